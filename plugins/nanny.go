@@ -61,10 +61,8 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 
 // pythonNanny says how to start the Python process of a nanny. It is false when the worker runs no tasks in Python.
 func (c *WorkerClasses) pythonNanny(plugin catalog.Entry, spec launch.Spec) (launch.Spec, bool) {
-	if script := c.settings.Scripts[worker.Python]; script != nil && plugin.Builtin && spec.Script == nil {
-		if class := c.builtins[plugin.Name]; class != nil && class.RunsPython() {
-			spec.Name, spec.Script = worker.Python, script(c.classes[worker.Python].Command)
-		}
+	if c.hasPythonProcess(plugin) {
+		spec = c.withScript(worker.Dask, spec)
 	}
 	return spec, plugin.Builtin && spec.Script != nil
 }

@@ -48,7 +48,7 @@ type Settings struct {
 	// Builtins are the worker classes of this program.
 	Builtins []*worker.Class `json:"-"`
 	// Scripts are the worker classes of this program that an interpreter runs, by their names. Each function gets the interpreter that the
-	// user has chosen as the command of the class; "" is the default.
+	// user has chosen as the command of the class; "" is the default. A script takes the place of a class of its name in Builtins.
 	Scripts map[string]func(interpreter string) launch.Script `json:"-"`
 	// BuiltinManagers are the cluster managers of this program.
 	BuiltinManagers []*clustermanager.Class `json:"-"`

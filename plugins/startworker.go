@@ -35,7 +35,7 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 	if err != nil {
 		return nil, err
 	}
-	if inProcess && (c.builtins[plugin.Name] == nil || plugin.Name == worker.Subprocess) {
+	if inProcess && (c.builtins[plugin.Name] == nil || plugin.Name == worker.Subprocess || c.hasPythonProcess(plugin)) {
 		return nil, fmt.Errorf("worker class %q runs in processes of its own; leave processes on, or use %s", plugin.Name, worker.Threadpool)
 	}
 	if o, err = o.WithReadAddresses(); err != nil {
@@ -128,6 +128,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 			if err != nil {
 				return nil, err
 			}
+			spec = c.forNannyPlugins(plugin, spec, nanny.logger(c.settings.Logger))
 			w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)
 			if err == nil && o.Name == "" {
 				output.setName(w.Address())
@@ -205,10 +206,7 @@ func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 		maps.Copy(own, class.Env)
 	}
 	spec.Env = process.WithDefaults(c.environment(plugin, own), nanny.PreSpawn, nanny.Environ)
-	if script := c.settings.Scripts[plugin.Name]; script != nil && plugin.Builtin {
-		spec.Script = script(class.Command)
-	}
-	return spec, nil
+	return c.withInterpreter(plugin, spec), nil
 }
 
 // memoryWatcher returns what watches the memory of a worker's processes; nil when

@@ -61,12 +61,7 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 		c.builtins[worker.Subprocess] = threadpool
 		c.catalog.Builtins = append(c.catalog.Builtins, worker.Subprocess)
 	}
-	for name := range s.Scripts {
-		c.catalog.Builtins = append(c.catalog.Builtins, name)
-		if !s.Classes[name].Override {
-			delete(c.catalog.Commands, name) // it is the interpreter
-		}
-	}
+	c.addScripts()
 	return c, nil
 }
 
@@ -80,11 +75,15 @@ func (c *WorkerClasses) Validate(ctx context.Context, class string) error {
 		return err
 	}
 	defer c.starts.Done()
-	return c.validate(ctx, class, func(plugin catalog.Entry) (launch.Spec, error) {
+	spec := func(plugin catalog.Entry) (launch.Spec, error) {
 		spec, err := c.launchSpec(plugin)
 		spec.Print = c.workerOutput(class, "").print()
 		return spec, err
-	})
+	}
+	if err := c.validate(ctx, class, spec); err != nil {
+		return err
+	}
+	return c.checkPython(ctx, class, spec)
 }
 
 // Transports returns the protocols of the settings; nil when there are none.

@@ -27,7 +27,7 @@ func Transports() (*comm.Set, error) {
 // Workers returns the builtin worker classes. Their workers can call the functions of
 // reg.
 func Workers(reg *task.Registry, set *comm.Set) []*worker.Class {
-	return []*worker.Class{threadpool.New(reg, set), python.NewPreview(reg, set)}
+	return []*worker.Class{threadpool.New(reg, set), python.New(reg, set)}
 }
 
 // Managers returns the builtin cluster managers.

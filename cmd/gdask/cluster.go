@@ -161,6 +161,6 @@ func (a *app) banner(c *cluster.LocalCluster) {
 			_, _ = fmt.Fprintf(a.out, "                 %s\n", reason)
 		}
 	}
-	runsPython := slices.ContainsFunc(c.Pools(), func(p scaling.Pool) bool { return p.WorkerClass == worker.Python })
+	runsPython := slices.ContainsFunc(c.Pools(), func(p scaling.Pool) bool { return p.WorkerClass == worker.Python || p.WorkerClass == worker.Dask })
 	_, _ = fmt.Fprintf(a.out, "\nRun programs on it, %s\nInterrupt (Ctrl-C) to close.\n", howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), runsPython))
 }

@@ -257,7 +257,7 @@ or in Python, on other machines with the same GDASK_TOKEN:
 
   from gdask import Client; client = Client("tcp://10.0.0.7:8786")
 
-What Python programs submit runs on workers of Dask, which you start where its packages are:
+What Python programs submit runs on workers for Python, which you start where its packages are:
 
   gdask worker --worker-class=python tcp://10.0.0.7:8786
 `

@@ -50,7 +50,7 @@ var connectTexts = template.Must(template.New("").Parse(`
 {{- define "python"}}  from {{if .Token}}gdask{{else}}dask.distributed{{end}} import Client; client = Client({{printf "%q" .Address}})
 {{- if not .RunsPython}}
 
-What Python programs submit runs on workers of Dask, which you start where its packages are:
+What Python programs submit runs on workers for Python, which you start where its packages are:
 
   gdask worker --worker-class=python {{.Address}}
 {{- end}}{{end}}

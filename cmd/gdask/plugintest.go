@@ -115,7 +115,7 @@ func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Pro
 	if !e.Builtin {
 		return p, nil
 	}
-	if e.Kind == pluginhandshake.KindWorker && e.Name == worker.Python {
+	if e.Kind == pluginhandshake.KindWorker && e.Name == worker.Dask {
 		return p, usagef("the workers of the class %s are Dask's own, and the suite has no tasks for them", e.Name)
 	}
 	if p.Class = e.Name; e.Kind == pluginhandshake.KindWorker && e.Name == worker.Subprocess { // threadpool in a process of its own

@@ -25,9 +25,9 @@ type LocalOptions struct {
 	// runs at a time; 0 follows the number of cores, also on other machines. [NoWorkers] starts an
 	// empty cluster.
 	Workers, Threads int
-	// WorkerClass is worker.Subprocess, worker.Threadpool, worker.Python or the name of a plugin;
-	// "" is worker.Subprocess. All of them run the functions of this program, but for
-	// worker.Python, whose workers are Dask's and run what clients in Python submit. Workers of the
+	// WorkerClass is worker.Subprocess, worker.Threadpool, worker.Python, worker.Dask or the name of a plugin;
+	// "" is worker.Subprocess. All of them run the functions of this program, but for worker.Dask, whose workers
+	// are Dask's own. These and those of worker.Python run what clients in Python submit. Workers of the
 	// class worker.Threadpool are in this process, where values pass by reference. Dask's names
 	// Nanny and Worker are understood.
 	WorkerClass string

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"os"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -118,9 +119,7 @@ func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 		s.Builtins = all.Workers(s.Functions, s.Transports)
 	}
 	if s.Scripts == nil {
-		s.Scripts = map[string]func(string) launch.Script{
-			worker.Python: func(interpreter string) launch.Script { return python.Program{Python: interpreter}.Script },
-		}
+		s.Scripts = scripts(&s)
 	}
 	if s.Memory == nil {
 		monitor := memorywatch.New(s.Logger.Named("nanny"))
@@ -129,6 +128,17 @@ func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 		}
 	}
 	return s, nil
+}
+
+// scripts returns the classes whose workers are Dask's own. The configuration of the class python is about those: it names a
+// subclass of distributed.Worker, or its arguments.
+func scripts(s *plugins.Settings) map[string]func(string) launch.Script {
+	dask := func(interpreter string) launch.Script { return python.Program{Python: interpreter}.Script }
+	all := map[string]func(string) launch.Script{worker.Dask: dask}
+	if len(s.Classes[worker.Python].Config) > 0 || !slices.ContainsFunc(s.Builtins, func(c *worker.Class) bool { return c.Name() == worker.Python }) {
+		all[worker.Python] = dask
+	}
+	return all
 }
 
 // NewClusterManagers finds cluster managers: those of this program and plugins.

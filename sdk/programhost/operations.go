@@ -44,4 +44,7 @@ const (
 	// OpIdentity asks for the map that Dask's operation identity returns. Its field status is
 	// what the worker does, such as running.
 	OpIdentity = "identity"
+	// OpChangeWorker is for the program host of Dask's tasks, whose code may set the worker's status,
+	// resources and metrics, and add plugins that follow tasks.
+	OpChangeWorker = "change-worker"
 )

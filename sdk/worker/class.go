@@ -21,7 +21,8 @@ const Kind = "worker"
 const (
 	Threadpool = "threadpool" // Dask's Worker: runs in the process that starts it
 	Subprocess = "subprocess" // Dask's Nanny: the same in a supervised process
-	Python     = "python"     // workers of Dask itself, supervised in the same way; they run what Dask's clients submit
+	Python     = "python"     // the same with a Python process, which runs what Dask's clients submit
+	Dask       = "dask"       // workers of Dask itself, supervised in the same way; an installed plugin of this name goes first
 )
 
 // Aliases are Dask's names of the builtin worker classes.

@@ -34,7 +34,7 @@ var _ Handle = (*Running)(nil)
 // Start starts a worker and returns when it has joined the scheduler. When ctx ends
 // before that, Start fails; afterwards ctx has no effect.
 func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
-	if err := o.Preload.Check(c.opts.registry); err != nil {
+	if err := o.Preload.Check(c.opts.registry); err != nil && !c.RunsPython() { // whose preloads may be modules
 		return nil, fmt.Errorf("worker class %s: preload %w", c.Name(), err)
 	}
 	set := c.opts.transports

@@ -1,27 +1,34 @@
-// Package python has the program of the builtin worker class "python": workers of Dask, which run the tasks of Dask's
-// Python clients with the user's own interpreter and packages.
+// Package python has the builtin worker classes that run the tasks of Dask's Python clients, with the user's own interpreter and
+// packages: "python", whose workers are in Go, and "dask", whose workers are Dask's own.
 package python
 
 import (
 	"context"
 	"io/fs"
 
+	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/comm"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
+	gdaskprogram "github.com/gdask/gdask/sdk/python/gdask_program"
+	gdasktasks "github.com/gdask/gdask/sdk/python/gdask_tasks"
 	gdasktoken "github.com/gdask/gdask/sdk/python/gdask_token"
 	gdaskworker "github.com/gdask/gdask/sdk/python/gdask_worker"
 	"github.com/gdask/gdask/sdk/python/interpreter"
+	"github.com/gdask/gdask/sdk/task"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Program is the program of a worker process. The zero value is ready to use.
-type Program struct {
-	// Python is the interpreter, by path or name. Default is the one that GDASK_PYTHON
-	// names, or else python3 or python on PATH.
-	Python string
+// interpreterKey is the key of the configuration that names the Python of both classes.
+const interpreterKey = "plugins.worker.python.cmd"
+
+// New returns the class "python". Each of its workers has a Python process for Dask's tasks, and can also run the Go functions of reg.
+func New(reg *task.Registry, transports *comm.Set) *worker.Class {
+	return worker.New[struct{}](worker.Python, nil, worker.Functions(reg), worker.Transports(transports), worker.Version(sdk.Version), worker.PythonTasks(script))
 }
 
-// Script returns what to execute with the environment env, and writes the source of the class below dir. If no interpreter
-// can be used, the error is an *interpreter.MissingError.
-func (p Program) Script(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
-	return interpreter.Plugin(ctx, p.Python, "plugins.worker.python.cmd", env, dir, gdaskworker.Name+".server",
-		map[string]fs.FS{gdaskworker.Name: gdaskworker.Source, gdaskplugin.Name: gdaskplugin.Source, gdasktoken.Name: gdasktoken.Source})
+func script(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
+	return interpreter.Plugin(ctx, "", interpreterKey, env, dir, gdasktasks.Name, map[string]fs.FS{
+		gdasktasks.Name: gdasktasks.Source, gdaskprogram.Name: gdaskprogram.Source, gdaskworker.Name: gdaskworker.Source,
+		gdaskplugin.Name: gdaskplugin.Source, gdasktoken.Name: gdasktoken.Source,
+	})
 }

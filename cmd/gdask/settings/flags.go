@@ -104,7 +104,7 @@ func withTLSFlagKeys(keys map[string]string, role security.Role) map[string]stri
 
 // AddWorkerFlags adds those about what each worker is, has and does.
 func AddWorkerFlags(f *pflag.FlagSet) {
-	f.String("worker-class", "", "`name` of the worker class: subprocess, threadpool, python (workers of Dask) or a plugin (default subprocess)")
+	f.String("worker-class", "", "`name` of the worker class: subprocess, threadpool, python (for Dask's clients), dask (Dask's own workers) or a plugin (default subprocess)")
 	f.String("memory-limit", "", "memory `limit` of each worker: auto for an even share, 0 for none, a fraction of this machine such as 0.5, or an amount such as 2GiB (default auto)")
 	f.String("local-directory", "", "`directory` for the files of workers (default the system's for temporary files)")
 	f.String("worker-dashboard-address", "", "`address` of each worker's /health and /metrics, such as 127.0.0.1:0 (default none)")

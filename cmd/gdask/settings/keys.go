@@ -70,7 +70,7 @@ func logLevel(v any) (string, error) {
 
 func (s *Settings) clusterKeys(k *config.Keys) {
 	o := &s.Options
-	config.Var(k, "worker-class", `builtin worker class or plugin: subprocess, threadpool, python for workers of Dask, or a name of others; "" is subprocess, or threadpool when cluster.processes is false`, className, &o.WorkerClass).
+	config.Var(k, "worker-class", `builtin worker class or plugin: subprocess, threadpool, python for the tasks of Dask's clients, dask for Dask's own workers, or a name of others; "" is subprocess, or threadpool when cluster.processes is false`, className, &o.WorkerClass).
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
 	config.Var(k, "protocol", `protocol of connections: tcp, tls, ws, wss, unix, inproc or the name of a comm plugin; "" is tls when encryption is required, and else distributed.comm.default-scheme`, scheme, &o.Protocol).
 		Matches(protocolPattern, protocolHint)

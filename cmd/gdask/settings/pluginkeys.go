@@ -53,7 +53,7 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 
 // keys are those of a plugin, whatever its kind.
 func (c *classSettings) keys(k *config.Keys) {
-	k.Text("cmd", `absolute path of the executable; "" searches for it by the plugin's name. For the worker class python, the Python that runs its workers`, &c.Command).AbsolutePath()
+	k.Text("cmd", `absolute path of the executable; "" searches for it by the plugin's name. For the worker class python, the Python of its workers, and of those of the class dask`, &c.Command).AbsolutePath()
 	k.List("args", "arguments of the executable", &c.Args)
 	k.Text("checksum", "checksum of the executable, as gdask plugin verify prints it: sha256: and 64 hexadecimal digits", &c.Checksum).
 		Matches(`^sha256:[0-9a-fA-F]{64}$`, "write sha256: and 64 hexadecimal digits, as `gdask plugin verify` prints them")

@@ -102,7 +102,7 @@ func (l *Loop) warnOfMissingPython(client string) {
 	}
 	c.pythonWarned = true
 	text := fmt.Sprintf("The tasks of this client wait, since none of the %d workers runs Python: they are of gdask and run functions of Go programs. "+
-		"Start the cluster with --worker-class=python, or give it workers of Dask: gdask worker --worker-class=python ADDRESS, "+
+		"Start the cluster with --worker-class=python, or give it such workers: gdask worker --worker-class=python ADDRESS, "+
 		"where ADDRESS is client.scheduler.address", len(l.Workers))
 	l.Log.Warn("tasks of a Python client wait, since no worker runs Python; start the cluster with --worker-class=python, or add some with `gdask worker --worker-class=python`", "client", client)
 	msg, err := wire.OpaqueOf(text)

@@ -14,6 +14,12 @@ type workerDeath struct {
 	pid         int
 	expected    bool       // somebody stopped it, or its work was done
 	blamedTasks []wire.Key // tasks that may have killed the worker
+	running     []wire.Key // those that had begun, if the worker could tell; the others are innocent
+}
+
+// mayBeCauseOf reports whether a task that the worker was processing may have killed it.
+func (t *task) mayBeCauseOf(d *workerDeath) bool {
+	return len(d.running) == 0 || slices.Contains(d.running, t.key)
 }
 
 func (w *worker) newDeath() *workerDeath {
@@ -29,7 +35,7 @@ func (d *workerDeath) setReport(e WorkerExit) {
 	if d.Cause != "" {
 		return
 	}
-	d.pid, d.expected, d.Reported = e.Pid, e.Expected, true
+	d.pid, d.expected, d.Reported, d.running = e.Pid, e.Expected, true, e.Running
 	d.ExitCode, d.Signal, d.OutOfMemory, d.LastLog, d.Cause, d.Reason = e.ExitCode, e.Signal, e.OOM, e.LastLog, e.Cause, e.Reason
 }
 
@@ -49,7 +55,7 @@ func (w *worker) exitIsReported() bool {
 // taskLostWorker takes a task from a lost worker, so that another worker can run it. The
 // task fails if too many workers have died while they were processing it.
 func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
-	if !expected {
+	if !expected && t.mayBeCauseOf(w.death) {
 		w.death.blamedTasks = append(w.death.blamedTasks, t.key)
 		if m.blame(t, w, &w.death.Death) {
 			m.transition(t, Erred) // at once, before a dependent can start it again
@@ -86,6 +92,8 @@ type WorkerExit struct {
 	Expected bool   // somebody stopped it, or its work was done; no task is blamed
 	Cause    string // why its supervisor has killed it; "" when it has not
 	Reason   string // of the supervisor or cluster manager, such as failure.Frozen; "" if it gives none
+	// Running are the tasks that had begun. A worker that outlives its Python process knows them, and reports before it ends.
+	Running []wire.Key
 }
 
 // apply looks for the worker among the lost ones and those that are still connected. Other
@@ -104,6 +112,9 @@ func (e WorkerExit) apply(m *Machine) {
 	}
 	for _, w := range m.workers.list {
 		if e.matches(w) {
+			if w.death != nil && len(w.death.running) > 0 {
+				return // the worker has known more than its supervisor
+			}
 			w.death = w.newDeath()
 			w.death.setReport(e)
 			return

@@ -11,7 +11,7 @@ distributed.get_worker, is in taskworker.py, which uses these:
         threads, log_level, profile_interval, and security (JSON as bytes, or missing).
     process.current_run() -> Run | None
         The run that the calling thread is busy with. A Run has id (a number), key, priority (a list), annotations
-        (a dict), and start (seconds since 1970).
+        (a dict), start (seconds since 1970), and seceded.
     process.values: Mapping[key, value]
         The results that are here, by the keys of their tasks, and the inputs that came from elsewhere. A value that
         is on disk, or was never needed here, is missing.

@@ -6,33 +6,40 @@ It never joins the scheduler and does not listen: the worker in Go does both, an
 from __future__ import annotations
 
 import asyncio
-import json
+import contextvars
 import os
 import sys
 from collections import ChainMap, deque
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Coroutine
 from concurrent.futures import TimeoutError as FutureTimeout
 from contextlib import suppress
+from inspect import isawaitable
 from typing import Any
 
 import distributed
 import msgpack
-from distributed.comm import get_address_host
-from distributed.core import Server
+from distributed.comm import get_address_host, get_address_host_port
+from distributed.compatibility import PeriodicCallback
+from distributed.core import Server, Status
 from distributed.diagnostics.plugin import WorkerPlugin
 from distributed.proctitle import setproctitle
+from distributed.utils import set_thread_state
 from distributed.worker_state_machine import SecedeEvent
 from tornado.ioloop import IOLoop
 
 from gdask_tasks.shuffles import ShufflePlugin
-from gdask_tasks.views import Data, TaskStates, Transformed
+from gdask_tasks.startup import options_of
+from gdask_tasks.transitions import Transitions, wants_transitions
+from gdask_tasks.views import Data, Running, TaskStates, Transformed
+
+METRICS_INTERVAL = 500  # milliseconds, as between two heartbeats
 
 
-def start_worker(process: Any) -> Worker:
+def start_worker(process: Any, preload: list[str], preload_argv: list[Any]) -> Worker:
     """Make a worker, in the event loop in which tasks run that are coroutines."""
 
     async def start() -> Worker:
-        return await Worker(process)
+        return await Worker(process, preload, preload_argv)
 
     return asyncio.run_coroutine_threadsafe(start(), process.event_loop()).result()
 
@@ -41,37 +48,39 @@ class Worker(distributed.Worker):
     """What get_worker returns."""
 
     ending = False
+    follows_tasks = False  # a plugin wants to know their transitions
 
-    def __init__(self, process: Any) -> None:
+    def __init__(self, process: Any, preload: list[str], preload_argv: list[Any]) -> None:
         self.process = process
+        self.transitions = Transitions()
         worker = process.request("identity")
         directory = process.welcome["local_directory"]
         IOLoop.current().profile = deque()  # else Dask starts a thread that watches the event loop
         super().__init__(
             process.welcome["scheduler"], name=process.welcome["name"], nthreads=process.welcome["threads"],
-            contact_address=process.welcome["worker"], data={}, memory_limit=worker.get("memory_limit") or 0,
-            local_directory=directory, needs_workdir=False, lifetime=0, security=security_of(process.welcome),
+            contact_address=process.welcome["worker"], data={}, memory_limit=worker["memory_limit"], nanny=worker["nanny"] or None,
+            resources=dict(worker["resources"] or {}), local_directory=directory, needs_workdir=False, lifetime=0,
+            security=options_of(process.welcome).security(), preload=preload, preload_argv=preload_argv,
         )  # fmt: skip
+        self.id = worker["id"]
         self.use_directory(directory)
-        self.nanny = worker.get("nanny") or None
         self.show_tasks()
 
     def show_tasks(self) -> None:
         """Have views of the process where Dask's workers keep results and tasks."""
-        self.memory_manager.data = self.state.data = data = Data(self.process, self.connection_args)
+        process = self.process
+        self.memory_manager.data = self.state.data = data = Data(process, self.connection_args)
         this: Any = self  # the views have other types than what Dask keeps there
-        this.active_threads = ChainMap({}, Transformed(self.process.running, lambda thread, run: run.key))
-        this.state.tasks = ChainMap({}, TaskStates(self.process, data))
-        this.state.actors = self.process.values
-        this.state.executing = Transformed(self.process.running, lambda thread, run: self.state.tasks[run.key])
+        this.active_threads = ChainMap(process.actor_calls, Transformed(process.running, lambda thread, run: run.key))
+        this.state.tasks = ChainMap({}, TaskStates(process, data, self.transitions.tasks))
+        this.state.actors = process.actors
+        this.state.executing, this.state.long_running = Running(process, seceded=False), Running(process, seceded=True)
 
     def use_directory(self, directory: str) -> None:
         """Use the directory of the worker itself, and not one below it."""
         if self.local_directory != directory:
             with suppress(OSError):
                 os.rmdir(self.local_directory)
-            with suppress(ValueError):
-                sys.path.remove(self.local_directory)
             sys.path.insert(0, directory)
             self.local_directory = directory
 
@@ -80,9 +89,56 @@ class Worker(distributed.Worker):
         self.ip = get_address_host(self.address)
         self.state.address = self.address
         setproctitle(f"dask worker [{self.address}]")
+        self.periodic_callbacks.clear()  # the worker in Go does what these are for
+        self.periodic_callbacks["metrics"] = PeriodicCallback(self.send_metrics, METRICS_INTERVAL)
         await self.preloads.start()
         await self.plugin_add(ShufflePlugin(), name="shuffle")
+        self.start_periodic_callbacks()
         return self
+
+    def registration(self) -> dict[str, Any]:
+        """Return what preloads may have changed of the registration."""
+        return {"resources": self.state.total_resources, "extra": self.wait_for(self.get_startup_information())}
+
+    def wait_for(self, coroutine: Coroutine[Any, Any, Any], timeout: float | None = None) -> Any:
+        """Return the result of a coroutine, in another thread than that of the event loop."""
+        return asyncio.run_coroutine_threadsafe(coroutine, self.loop.asyncio_loop).result(timeout)
+
+    @property
+    def port(self) -> int:
+        return int(get_address_host_port(self.address)[1])
+
+    @property
+    def listen_address(self) -> str:
+        return str(self.address)
+
+    @property
+    def status(self) -> Status:
+        """That of the worker in Go, between the start and the end of this one."""
+        return Status[self.process.status] if self._status == Status.running and not self.ending else self._status
+
+    @status.setter
+    def status(self, status: Status) -> None:
+        if self._status == Status.running and status in (Status.running, Status.paused):
+            self.process.request("change-worker", {"status": status.name})
+        else:
+            self._status = status
+
+    async def set_resources(self, **resources: float) -> None:
+        self.process.request("change-worker", {"resources": resources})
+        await super().set_resources(**resources)
+
+    async def send_metrics(self) -> None:
+        """Give the worker in Go the results of the functions that plugins and preloads have added to metrics."""
+        figures = {}
+        for name, metric in list(self.metrics.items()):
+            with suppress(Exception):  # as in Dask
+                figure = metric(self)
+                figure = await figure if isawaitable(figure) else figure
+                msgpack.packb(figure)
+                figures[name] = figure
+        if figures and not self.ending:
+            self.process.request("change-worker", {"metrics": figures})
 
     def log_event(self, topic: str | Collection[str], msg: Any) -> None:
         """Publish an event. Clients get it before the result of the task that calls this."""
@@ -104,45 +160,48 @@ class Worker(distributed.Worker):
         """Change the state of tasks. The worker in Go knows already which ones have seceded."""
         super().handle_stimulus(*(s for s in stims if not isinstance(s, SecedeEvent)))
 
+    def execute_in(self, name: str, key: Any, task: Any, inputs: dict[Any, Any]) -> Any:
+        """Run a task in one of the executors, and return its result."""
+        if name not in self.executors:
+            raise ValueError(f"Invalid executor {name!r}; expected one of: {sorted(self.executors)}")
+        executor = self.executors[name]
+        if "ThreadPoolExecutor" not in str(type(executor)):  # by which Dask knows that the task stays in this process
+            return executor.submit(task, inputs).result()
+
+        def call() -> Any:
+            with set_thread_state(key=key, execution_state=self.execution_state):
+                return task(inputs)
+
+        return executor.submit(contextvars.copy_context().run, call).result()
+
     async def plugin_add(self, plugin: WorkerPlugin | bytes, name: str | None = None, catch_errors: bool = True) -> Any:
-        """Start a plugin, and say whether the worker in Go is to tell it what becomes of tasks."""
         answer = await super().plugin_add(plugin, name, catch_errors)
-        return {**answer, "transitions": any(map(wants_transitions, self.plugins.values()))}
+        self.find_followers()
+        return answer
 
-    def tell_plugins(self, transitions: list[tuple[Any, str, str]]) -> None:
-        """Tell plugins how tasks have changed, in the event loop."""
-        for plugin in filter(wants_transitions, list(self.plugins.values())):
-            for key, start, finish in transitions:
-                try:
-                    plugin.transition(key, start, finish)
-                except Exception:
-                    distributed.worker.logger.exception("Plugin %s failed with an exception", plugin)
+    async def plugin_remove(self, name: str) -> Any:
+        answer = await super().plugin_remove(name)
+        self.find_followers()
+        return answer
 
-    async def close(self, *args: Any, reason: str = "worker-close", **kwargs: Any) -> str | None:
+    def find_followers(self) -> None:
+        """Have the worker in Go report the transitions of tasks as long as a plugin wants to know them."""
+        follows = any(map(wants_transitions, self.plugins.values()))
+        if follows != self.follows_tasks and not self.ending:
+            self.follows_tasks = follows
+            self.transitions.tasks.clear()
+            self.process.request("change-worker", {"transitions": follows})
+
+    async def close(self, *args: Any, nanny: bool = True, reason: str = "worker-close", **kwargs: Any) -> str | None:
         """End the worker in Go, which then ends this process."""
         with suppress(OSError):  # the worker may end before it answers
+            if nanny and self.nanny:
+                await self.rpc(self.nanny).close_gracefully(reason=reason)
             await self.rpc(self.address).terminate(reason=reason)
         return "OK"
 
     def end(self, timeout: float) -> None:
         """Tear down the plugins, and close the client of tasks."""
         self.ending = True
-        closing = super().close(timeout=timeout, executor_wait=False, nanny=False, reason="the process ends")
         with suppress(TimeoutError, FutureTimeout):
-            asyncio.run_coroutine_threadsafe(closing, self.loop.asyncio_loop).result(timeout)
-
-
-def wants_transitions(plugin: Any) -> bool:
-    return getattr(type(plugin), "transition", WorkerPlugin.transition) is not WorkerPlugin.transition
-
-
-def security_of(welcome: Mapping[str, Any]) -> distributed.Security | None:
-    """Return the certificates for connections to the cluster, and keep its token for them."""
-    from gdask_worker.options import StartRequest
-
-    request = StartRequest(options={"security": json.loads(welcome.get("security") or "{}")})
-    if token := request.token():
-        import gdask_token
-
-        gdask_token.remember(welcome["scheduler"], token)
-    return request.security()
+            self.wait_for(super().close(timeout=timeout, executor_wait=False, nanny=False, reason="the process ends"), timeout)

@@ -10,6 +10,8 @@ from distributed.core import error_message
 from distributed.protocol.core import dumps, loads
 from distributed.versions import get_versions
 
+from gdask_tasks import startup
+
 UNCOMPRESSED = {"compression": None}  # messages stay on this machine until the worker sends them
 
 
@@ -56,8 +58,13 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
         message = loads(frames)
     except Exception as e:
         return encode(error_message(e, status="uncaught-error"))
+    if message["op"] == "gdask-start":
+        return encode(startup.start(worker, list(message["preload"] or ()), list(message["preload_argv"] or ())))
     if message["op"] == "versions":  # needs no worker
         return encode(get_versions(message.get("packages")))
+    if message["op"] == "worker-status-change":
+        worker.process.status = message["status"]
+        return encode(None)
     if message["op"] == "shuffle-fail":  # of the scheduler, which awaits no answer
         if worker.made is not None:
             worker.made.loop.add_callback(worker.made.stream_handlers[message.pop("op")], **message)

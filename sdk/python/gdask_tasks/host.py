@@ -12,8 +12,9 @@ import queue
 import sys
 import threading
 import time
-from collections.abc import Iterator, Mapping
 from typing import Any
+
+import dask
 
 from gdask_program.failures import text_of
 from gdask_program.frames import FILES_LOST, SENDING_TIME
@@ -24,49 +25,13 @@ from gdask_program.sharedmemory import AVAILABLE, pool
 from . import messages, taskworker
 from .profiles import Profile, call_stacks
 from .runs import Run, TaskThread
+from .values import Actors, Values
 
 LOST_PATIENCE = 2.0  # seconds for tasks to end when the worker has ended
 
 FORWARDED = ("forward", "plugin-add", "plugin-remove")  # requests whose body is a message of Dask's protocol
 
 MOST_CANCELLED = 10_000  # runs to remember that were cancelled before they arrived
-
-
-class Values(Mapping):
-    """The values that are here, by the keys of their tasks."""
-
-    def __init__(self) -> None:
-        self.by_handle: dict[int, Any] = {}
-        self.handles: dict[Any, int] = {}  # by key
-        self.keys_of: dict[int, Any] = {}  # by handle
-        self.actors: set[int] = set()  # handles of objects that stay here
-
-    def add(self, handle: int, key: Any, value: Any) -> None:
-        self.by_handle[handle], self.handles[key], self.keys_of[handle] = value, handle, key
-
-    def release(self, handle: int) -> None:
-        self.by_handle.pop(handle, None)
-        self.actors.discard(handle)
-        key = self.keys_of.pop(handle, None)
-        if self.handles.get(key) == handle:
-            del self.handles[key]
-
-    def get_handle(self, handle: int) -> Any:
-        value = self.by_handle[handle]
-        if type(value) is messages.Arrived:
-            value = value.load()
-            if handle in self.by_handle:
-                self.by_handle[handle] = value
-        return value
-
-    def __getitem__(self, key: Any) -> Any:
-        return self.get_handle(self.handles[key])
-
-    def __iter__(self) -> Iterator:
-        return iter(list(self.handles))
-
-    def __len__(self) -> int:
-        return len(self.handles)
 
 
 class Process:
@@ -76,13 +41,16 @@ class Process:
         self.path, self.token = path, token
         self.welcome: dict[str, Any] = {}
         self.values = Values()
+        self.actors = Actors(self.values)
         self.shares_memory = False  # the worker can read it
         self.running: dict[int, Run] = {}  # by thread
         self.cancelled: dict[int, str] = {}  # causes of runs that have not begun
         self.groups: queue.SimpleQueue = queue.SimpleQueue()  # messages with several runs, see watch_groups
-        self.profile = Profile(self.running)
+        self.actor_calls: dict[int, str] = {}  # names of the methods that run, by thread
+        self.status = "running"  # of the worker
+        self.profile = Profile(self.work)
         self.operations = {
-            "call_stack": lambda request: call_stacks(self.running, request or {}),
+            "call_stack": lambda request: call_stacks(self.work(), request or {}),
             "profile": lambda request: self.profile.answer(request or {}),
             "collect-garbage": collect_garbage,
             "transitions": lambda changes: taskworker.transitions(self, changes),
@@ -96,6 +64,10 @@ class Process:
 
     def current_run(self) -> Run | None:
         return self.running.get(threading.get_ident())
+
+    def work(self) -> dict[int, Any]:
+        """Return the keys of the tasks, and the names of the actors' methods, that threads are busy with."""
+        return {thread: run.key for thread, run in list(self.running.items())} | self.actor_calls
 
     def request(self, op: str, body: Any = None, run: int | None = None) -> Any:
         number = next(self.request_ids)
@@ -111,6 +83,7 @@ class Process:
         run = self.current_run()
         if run is None:
             raise ValueError("only a task can secede, in the thread in which it runs")
+        run.seceded = True
         run.thread.results.append({"run": run.id, "outcome": "seceded"})
         run.thread.give_back()
 
@@ -286,7 +259,16 @@ class Process:
         for i in run._message.get("inputs") or ():
             handle = i.get("handle")
             inputs[i["key"]] = self.input_of(handle) if handle else messages.load_value(i.get("value"), run._frames)
+        annotations = run.annotations if run._message.get("annotations") else None
+        if annotations and "span" in annotations:  # tasks that this one submits belong to the same span
+            with dask.annotate(span=annotations["span"]):
+                return self.execute(task, inputs, annotations)
+        return self.execute(task, inputs, annotations)
+
+    def execute(self, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any] | None) -> Any:
         if getattr(task, "is_coro", False):
             return asyncio.run_coroutine_threadsafe(task(inputs), self.event_loop()).result()
+        if annotations and annotations.get("executor", "default") != "default":
+            return taskworker.execute(annotations["executor"], task, inputs)
         return task(inputs)
 

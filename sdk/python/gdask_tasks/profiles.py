@@ -5,36 +5,35 @@ from __future__ import annotations
 import sys
 import time
 import traceback
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 from gdask_program import profile
 
 from .results import of_task
 
-if TYPE_CHECKING:
-    from .runs import Run
-
 IDLE = 0.1  # seconds between two looks while no task runs
 
 
 class Profile(profile.Profile):
-    """Samples of what all threads do while they run tasks."""
+    """Samples of what all threads do while they run tasks or methods of actors."""
 
-    def __init__(self, runs: dict[int, Run]) -> None:
+    def __init__(self, work: Callable[[], dict[int, Any]]) -> None:
         super().__init__(lambda: None)
-        self.runs = runs  # by thread
+        self.work = work  # returns keys by thread
 
     def record(self, interval: float) -> None:
         """Take samples for ever."""
         while True:
-            before = dict(self.runs)
-            time.sleep(interval if before else IDLE)
-            if not before:
-                continue
-            frames = sys._current_frames()
-            for thread, run in before.items():
-                if self.runs.get(thread) is run and thread in frames:
-                    self.add(profile.prefix_of(run.key), frames[thread])
+            time.sleep(interval if self.work() else IDLE)
+            self.sample()
+
+    def sample(self) -> None:
+        """Look at the threads once. Their frames, which refer to values, are gone after the call."""
+        work = self.work()
+        for thread, frame in sys._current_frames().items():
+            if thread in work:
+                self.add(profile.prefix_of(work[thread]), frame)
 
     def add(self, prefix: str, frame: Any) -> None:
         super().add(prefix, frame)
@@ -42,13 +41,13 @@ class Profile(profile.Profile):
         self.samples.append((at, name, of_task(stack, lambda call: call[0].co_filename)))
 
 
-def call_stacks(runs: dict[int, Run], request: dict[str, Any]) -> dict[Any, list[str]]:
+def call_stacks(work: dict[int, Any], request: dict[str, Any]) -> dict[Any, list[str]]:
     """Answer the operation call_stack of Dask."""
     keys = request.get("keys")
     frames = sys._current_frames()
     stacks = {}
-    for thread, run in list(runs.items()):
-        if thread in frames and (keys is None or run.key in keys):
+    for thread, key in work.items():
+        if thread in frames and (keys is None or key in keys):
             stack = of_task(traceback.extract_stack(frames[thread]), lambda call: call.filename)
-            stacks[run.key] = traceback.format_list(stack)
+            stacks[key] = traceback.format_list(stack)
     return stacks

@@ -9,6 +9,7 @@ from itertools import dropwhile
 from traceback import format_tb
 from typing import TYPE_CHECKING, Any
 
+import distributed.worker
 from dask.utils import typename
 from distributed.core import error_message
 from distributed.exceptions import Reschedule
@@ -67,8 +68,12 @@ def of_task(stack: list, file_of: Any) -> list:
 
     That is the call of the function if it is not in Python.
     """
-    first = next((i for i, call in enumerate(stack) if is_internal(file_of(call))), 0)
-    return list(dropwhile(lambda call: is_internal(file_of(call)), stack[first:])) or stack[-1:]
+
+    def leads_to_task(call: Any) -> bool:
+        return is_internal(file_of(call)) or file_of(call) == distributed.worker.__file__  # which calls the methods of actors
+
+    first = next((i for i, call in enumerate(stack) if leads_to_task(call)), 0)
+    return list(dropwhile(leads_to_task, stack[first:])) or stack[-1:]
 
 
 def is_internal(file: str) -> bool:

@@ -6,11 +6,12 @@ import errno
 import threading
 import time
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from gdask_program.frames import FILES_LOST
 
 from . import messages, results, taskworker
+from .runningkey import RunningKey
 
 if TYPE_CHECKING:
     from .host import Process
@@ -19,15 +20,18 @@ GIVE_BACK = 0.002  # seconds after which runs that have not begun are given back
 
 CONNECT_PAUSE = 0.1  # seconds between two attempts to connect while this process has too many open files
 
+MOST_KINDS = 10_000  # of short tasks that a thread remembers
+
 
 class Run:
     """One run of a task."""
 
-    __slots__ = ("id", "key", "start", "thread", "_message", "_frames")
+    __slots__ = ("id", "key", "start", "seceded", "thread", "_message", "_frames")
 
     def __init__(self, message: dict, frames: list, thread: TaskThread) -> None:
         self.id, self.key, self.thread = message["id"], message["key"], thread
         self.start = 0.0  # seconds since 1970
+        self.seceded = False
         self._message, self._frames = message, frames
 
     @property
@@ -53,9 +57,12 @@ class TaskThread:
         self.results: deque = deque()  # that are ready and not sent
         self.at_once = False  # whether each result is sent by itself, and not with those after it
         self.sending = threading.Lock()
+        self.short_kinds: set[Any] = set()  # of tasks whose last run here was short
+        self.running_key = RunningKey(process.welcome["local_directory"])
 
     def serve(self) -> None:
         """Do what the worker asks, until it closes the connection."""
+        threading.current_thread().name = f"{self.process.welcome['name']}-Dask-Default-Threads-{threading.get_native_id()}"
         self.connection = self.connect()
         while self.handle_next():
             pass
@@ -109,12 +116,27 @@ class TaskThread:
                 message = self.waiting.popleft()
             except IndexError:
                 break  # it was given back just now
-            if message.get("timeout"):
+            kind = kind_of(message["key"])
+            if kind not in self.short_kinds:
+                self.give_back()  # it may hold the interpreter lock for long, and then no other thread could do this
+            elif message.get("timeout"):
                 self.flush()  # the worker takes the first run without a result for the one that is under way
-            self.results.append(self.result_of(Run(message, frames, self)))
+            result = self.result_of(Run(message, frames, self))
+            self.results.append(result)
+            self.note_duration(kind, result)
             if self.at_once:
                 self.flush()
         self.flush()
+
+    def note_duration(self, kind: Any, result: dict) -> None:
+        if "stop" not in result:
+            return
+        if result["stop"] - result["start"] > GIVE_BACK * 1e9:
+            self.short_kinds.discard(kind)
+        elif kind not in self.short_kinds:
+            if len(self.short_kinds) >= MOST_KINDS:
+                self.short_kinds.clear()
+            self.short_kinds.add(kind)
 
     def give_back(self, group: int | None = None) -> None:
         """Return the runs that have not begun, and send the results that are ready. Another thread may call this."""
@@ -137,6 +159,7 @@ class TaskThread:
         run.start = start / 1e9
         ident = threading.get_ident()
         process.running[ident] = run
+        self.running_key.set(run.key)
         try:
             taskworker.begin(process, run)
             try:
@@ -147,6 +170,16 @@ class TaskThread:
             result = results.describe(run, value, start)
             if "kept" in result:
                 process.keep(run, value)
-            return result
+            taskworker.finished(run, result, None)
         except BaseException as e:  # SystemExit, too: only the task ends
-            return results.describe_error(run.id, e, start)
+            result = results.describe_error(run.id, e, start)
+            taskworker.finished(run, result, e)
+        self.running_key.clear()
+        return result
+
+
+def kind_of(key: Any) -> Any:
+    """Return the first word of a key, which is mostly the name of the function. Dask's key_split takes longer than a short task."""
+    if type(key) is tuple and key:
+        key = key[0]
+    return key.partition("-")[0] if type(key) is str else None

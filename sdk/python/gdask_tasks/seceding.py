@@ -27,25 +27,24 @@ class Slots:
 
     def __init__(self, process: Any) -> None:
         self.process = process
-        self.seceded: int | None = None  # the run of this thread that has left
         self._threads = self._rejoin_list = self
         self._rejoin_lock = nullcontext()
 
     def remove(self, thread: threading.Thread) -> None:
         """Leave: the worker may run another task."""
-        run = self.process.current_run()
-        if run.id == self.seceded:
+        if self.process.current_run().seceded:
             raise KeyError(thread)  # which tells Dask that it has left already
         self.process.secede()
-        self.seceded = run.id
 
     def _adjust_thread_count(self) -> None:
         pass  # the worker does that
 
     def append(self, waiting: tuple[threading.Thread, threading.Event]) -> None:
         """Come back as soon as the worker has room."""
-        self.process.request("rejoin", run=self.seceded)
-        self.seceded = None
+        run = self.process.current_run()
+        if run.seceded:
+            self.process.request("rejoin", run=run.id)
+            run.seceded = False
         waiting[1].set()
 
     def submit(self, function: Any) -> None:

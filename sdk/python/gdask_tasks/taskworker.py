@@ -3,12 +3,13 @@
 The worker is in Go. Whoever asks for it in Python gets a distributed.Worker that stands for it, see daskworker.py. It is made when somebody
 asks for the first time, since most tasks never do.
 
-The process uses stop, actor and transitions, too.
+The process uses the other functions here, too.
 """
 
 from __future__ import annotations
 
 import threading
+from collections.abc import Iterator, Mapping
 from contextvars import ContextVar, Token
 from typing import TYPE_CHECKING, Any
 
@@ -30,13 +31,14 @@ class LazyWorker:
         self.process = process
         self.lock = threading.Lock()
         self.made: Worker | None = None
+        self.preloads: tuple[list[str], list[Any]] = [], []  # names and arguments
 
     def get(self) -> Worker:
         with self.lock:
             if self.made is None:
                 from gdask_tasks.daskworker import start_worker
 
-                self.made = start_worker(self.process)
+                self.made = start_worker(self.process, *self.preloads)
             return self.made
 
 
@@ -63,6 +65,21 @@ class WorkerVariable:
         self.variable.reset(token)
 
 
+class ExecutionState(Mapping[str, Any]):
+    """What Dask has in the thread_state of tasks, where libraries look for the worker."""
+
+    def __getitem__(self, name: str) -> Any:
+        return _worker.get().execution_state[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_worker.get().execution_state)
+
+    def __len__(self) -> int:
+        return len(_worker.get().execution_state)
+
+
+_execution_state = ExecutionState()
+
 _in_task: ContextVar[bool] = ContextVar("_in_task", default=False)  # goes along to other threads where tasks copy their context
 
 _worker: LazyWorker
@@ -86,14 +103,25 @@ def stop(process: Any, timeout: float) -> None:
 
 def begin(process: Any, run: Any) -> None:
     """Prepare the calling thread for a task."""
-    thread_state.key, thread_state.start_time = run.key, run.start
+    thread_state.key, thread_state.start_time, thread_state.execution_state = run.key, run.start, _execution_state
     _in_task.set(True)
 
 
 def end(process: Any, run: Any) -> None:
     """Undo what begin has done."""
     _in_task.set(False)
-    del thread_state.key, thread_state.start_time
+    del thread_state.key, thread_state.start_time, thread_state.execution_state
+
+
+def finished(run: Any, result: dict[str, Any], error: BaseException | None) -> None:
+    """Note the result of a task for the plugins that follow tasks."""
+    if _worker.made is not None and _worker.made.follows_tasks:
+        _worker.made.transitions.add_result(run, result, error)
+
+
+def execute(executor: str, task: Any, inputs: dict[Any, Any]) -> Any:
+    """Run a task in the executor that its annotation names."""
+    return _worker.get().execute_in(executor, thread_state.key, task, inputs)
 
 
 def forward(process: Any, frames: list[bytes]) -> list[bytes]:
@@ -113,4 +141,4 @@ def actor(process: Any, key: Any, value: Any) -> Any:
 def transitions(process: Any, transitions: list[Any]) -> None:
     """Tell the plugins of users how tasks of the worker have changed."""
     if _worker.made is not None:
-        _worker.made.loop.add_callback(_worker.made.tell_plugins, transitions)
+        _worker.made.loop.add_callback(_worker.made.transitions.tell, _worker.made.plugins.values(), transitions)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Set
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -58,6 +58,9 @@ class Data(MutableMapping[Any, Any]):
     def __setitem__(self, key: Any, value: Any) -> None:
         self.set_here[key] = value
 
+    def clear(self) -> None:
+        self.set_here.clear()  # results belong to the worker in Go
+
     def __delitem__(self, key: Any) -> None:
         del self.set_here[key]
 
@@ -71,25 +74,53 @@ class Data(MutableMapping[Any, Any]):
         return len(list(iter(self)))
 
 
-class TaskStates(Mapping[Any, TaskState]):
-    """The tasks that run here, and those whose results are here."""
+def state_of(run: Any) -> TaskState:
+    """Return a task that runs as Dask's workers describe it."""
+    return TaskState(
+        run.key, state="long-running" if run.seceded else "executing", priority=tuple(run.priority), annotations=dict(run.annotations),
+        start_time=run.start,
+    )  # fmt: skip
 
-    def __init__(self, process: Any, data: Mapping[Any, Any]) -> None:
-        self.process, self.data = process, data
+
+class TaskStates(Mapping[Any, TaskState]):
+    """The tasks that run here, those that plugins follow, and those whose results are here."""
+
+    def __init__(self, process: Any, data: Mapping[Any, Any], followed: Mapping[Any, TaskState]) -> None:
+        self.process, self.data, self.followed = process, data, followed
 
     def __getitem__(self, key: Any) -> TaskState:
         for run in list(self.process.running.values()):
             if run.key == key:
-                return TaskState(
-                    key, state="executing", priority=tuple(run.priority), annotations=dict(run.annotations), start_time=run.start
-                )
+                return state_of(run)
+        if task := self.followed.get(key):
+            return task
         if key not in self.data:
             raise KeyError(key)
         value = self.process.values.get(key)
         return TaskState(key, state="memory", nbytes=sizeof(value), type=type(value))
 
     def __iter__(self) -> Iterator[Any]:
-        return iter({run.key: None for run in list(self.process.running.values())} | dict.fromkeys(self.data))
+        return iter(dict.fromkeys([*(run.key for run in list(self.process.running.values())), *self.followed, *self.data]))
 
     def __len__(self) -> int:
         return len(list(iter(self)))
+
+
+class Running(Set[TaskState]):
+    """The tasks that occupy a thread, or those that have seceded."""
+
+    def __init__(self, process: Any, seceded: bool) -> None:
+        self.process, self.seceded = process, seceded
+
+    def __iter__(self) -> Iterator[TaskState]:
+        return (state_of(run) for run in list(self.process.running.values()) if run.seceded == self.seceded)
+
+    def __contains__(self, task: Any) -> bool:
+        return any(task.key == running.key for running in self)
+
+    def __len__(self) -> int:
+        return len(list(iter(self)))
+
+    @classmethod
+    def _from_iterable(cls, tasks: Iterable[Any]) -> set[Any]:
+        return set(tasks)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 DIRECTORY = "GDASK_NANNY_DIRECTORY"  # the variable that names the private directory of a worker's nanny
+CHANGED_WORKER = "GDASK_NANNY_CHANGES"  # the variable that names changes which only Dask's own workers can follow
 UPLOADS = "dask-scratch-space"  # the directory in it where nanny plugins and workers have their files
 
 

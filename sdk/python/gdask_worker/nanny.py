@@ -10,11 +10,13 @@ import copy
 import glob
 import os
 import sys
+from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
 import distributed
+import psutil
 from distributed.core import Status, error_message
 from distributed.protocol.core import dumps, loads
 
@@ -88,7 +90,7 @@ class Nanny(distributed.Nanny):
         return Changes(path, config, arguments, None if self.Worker is self.first_worker else self.Worker)
 
     def set_worker(self, address: str, pid: int) -> None:
-        self.process = WorkerProcess(self.local_directory, address or None, pid or None) if pid else None  # type: ignore[assignment]
+        self.process = WorkerProcess(self.local_directory, address or None, python_of(pid)) if pid else None  # type: ignore[assignment]
 
     async def answer(self, message: dict[str, Any]) -> Any:
         """Answer one of the operations that run code."""
@@ -128,6 +130,15 @@ class Nanny(distributed.Nanny):
 
     async def close(self, timeout: float = 5, reason: str = "nanny-close") -> str:
         return await self.rpc(self.address).terminate(timeout=timeout, reason=reason)
+
+
+def python_of(worker: int) -> int:
+    """The process in which the tasks of a worker run. For a worker in Go that is its child."""
+    with suppress(psutil.Error):
+        for child in psutil.Process(worker).children():
+            if "start_gdask_tasks" in " ".join(child.cmdline()):
+                return int(child.pid)
+    return worker
 
 
 def differs(first: dict[str, Any], name: str, value: Any) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Coroutine
 from typing import Any
 
 from gdask_plugin import codec, server
+from gdask_worker.changes import CHANGED_WORKER
 from gdask_worker.options import StartRequest
 
 log = logging.getLogger("gdask_worker")
@@ -17,7 +18,7 @@ log = logging.getLogger("gdask_worker")
 class NannyProcess(server.Plugin):
     """Serves gdask.worker.v1.Nanny. The nanny lives in the main thread's event loop."""
 
-    kind, name = "worker", "python"
+    kind, name = "worker", "dask"
     packages = ("dask", "distributed")
     max_message = -1  # directories that clients upload may be large
     threads = 1000  # each call takes one for as long as its code runs
@@ -94,7 +95,10 @@ class NannyProcess(server.Plugin):
         from distributed.protocol.pickle import dumps
 
         before, after = self.nanny.first_environ, self.nanny.environ()
-        self.nanny.changes().write(os.path.dirname(self.nanny.local_directory), dumps)
+        changes = self.nanny.changes()
+        changes.write(os.path.dirname(self.nanny.local_directory), dumps)
+        if changes.arguments or changes.worker:
+            after[CHANGED_WORKER] = ", ".join([*changes.arguments, *(["Worker"] if changes.worker else [])])
         m = codec.Message()
         for name, value in after.items():
             if before.get(name) != value:

@@ -1,4 +1,4 @@
-"""The services of the worker class python."""
+"""The services of the worker class dask."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CLOSE_TIMEOUT = 5  # seconds for workers to end when the process was asked to, o
 class Python(server.Plugin):
     """Starts and ends workers of Dask, which live in the main thread's event loop."""
 
-    kind, name = "worker", "python"
+    kind, name = "worker", "dask"
     runtimes = ("python",)
     packages = ("dask", "distributed")
     config_schema = """{"type": "object", "additionalProperties": false, "properties": {

@@ -1,4 +1,4 @@
-// Package gdaskworker carries the source of the Python package gdask_worker, the worker class python.
+// Package gdaskworker carries the source of the Python package gdask_worker, the worker class dask.
 package gdaskworker
 
 import "embed"

@@ -48,7 +48,7 @@ def fail():
 def test_workers_for_python_tasks_join(scheduler):
     with Client(scheduler.address, timeout=START) as client:
         client.register_plugin(Marking())
-        worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--worker-class=python-preview", "--host", "127.0.0.1",
+        worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--worker-class=python", "--host", "127.0.0.1",
                          "--nworkers", "2", "--nthreads", "1", GDASK_PYTHON=os.environ.get("GDASK_PYTHON", sys.executable))  # fmt: skip
         try:
             client.wait_for_workers(2, timeout=START)

@@ -14,7 +14,7 @@ from distributed.diagnostics.plugin import WorkerPlugin
 from conftest import ROOT, START, Process, start_scheduler, until
 
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
-CLASSES = ["python-preview", "python", "threadpool"]
+CLASSES = ["python", "dask", "threadpool"]
 
 
 class Marking(WorkerPlugin):

@@ -1,4 +1,4 @@
-"""What Dask's tasks and clients see of workers in Go: the worker class python-preview."""
+"""What Dask's tasks and clients see of workers in Go: the worker class python."""
 
 import logging
 import os
@@ -18,7 +18,7 @@ from conftest import ROOT, START, Process, until
 
 LIMIT = 60  # seconds for one wait
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
-CLASS = os.environ.get("GDASK_TESTED_CLASS", "python-preview")  # all of this is also true of the class python
+CLASS = os.environ.get("GDASK_TESTED_CLASS", "python")  # all of this is also true of the class python
 
 
 @pytest.fixture(scope="module")

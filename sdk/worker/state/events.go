@@ -97,6 +97,9 @@ type Pause struct{}
 // Unpause ends a Pause.
 type Unpause struct{}
 
+// SetResources changes the amounts of these resources that the worker has. Running tasks keep what they use.
+type SetResources map[string]float64
+
 // Secede says that a running task gives up its slot, or no longer waits for one.
 // Seconds is how long it has run.
 type Secede struct {

@@ -269,6 +269,8 @@ func (m *Machine) handleOther(e Event) error {
 		m.forceResume()
 	case SetPrefetch:
 		m.slots.prefetch = max(e.Tasks, 0)
+	case SetResources:
+		m.setResources(e)
 	case Reset:
 		m.stimulus = "reset"
 		m.reset()

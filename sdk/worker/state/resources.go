@@ -1,6 +1,7 @@
 package state
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,6 +46,19 @@ func (m *Machine) bestConstrained(t *Task) *Task {
 	}
 	return t
 }
+
+func (m *Machine) setResources(amounts SetResources) {
+	all := make(map[string]float64, len(m.config.Resources)+len(amounts)) // the caller of New still has the first map
+	maps.Copy(all, m.config.Resources)
+	for name, n := range amounts {
+		m.slots.freeResources[name] += n - all[name]
+		all[name] = n
+	}
+	m.config.Resources = all
+}
+
+// Resources returns the amounts that the worker has. The caller must not change them.
+func (m *Machine) Resources() map[string]float64 { return m.config.Resources }
 
 func (m *Machine) hasFreeResources(needs wire.Resources) bool {
 	for name, n := range needs {

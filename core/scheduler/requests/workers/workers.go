@@ -120,15 +120,20 @@ func unregister(c *request.Call) (any, error) {
 }
 
 // workerExited takes the report of a nanny about the end of its worker's process. Only gdask's
-// nannies send it.
+// nannies send it, and workers whose Python process has ended.
 func workerExited(c *request.Call) (any, error) {
 	lines, err := c.Texts("last_log")
+	if err != nil {
+		return nil, err
+	}
+	running, err := c.Keys("running")
 	if err != nil {
 		return nil, err
 	}
 	c.Loop.Push(state.WorkerExit{
 		Address: c.Text("address"), Pid: int(c.Float("pid", 0)), ExitCode: int(c.Float("code", 0)), Signal: c.Text("signal"),
 		OOM: c.Bool("out_of_memory", false), LastLog: lines, Expected: c.Bool("expected", false), Cause: c.Text("cause"), Reason: c.Text("reason"),
+		Running: running,
 	})
 	return "OK", nil
 }

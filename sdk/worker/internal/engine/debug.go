@@ -101,7 +101,7 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 	}
 	dump := w.identity()
 	dump["versions"], dump["runtimes"] = versions(), w.settings.Runtimes
-	dump["resources"], dump["logs"] = w.settings.Resources, w.logs.Reply(wire.Opaque{})
+	dump["logs"] = w.logs.Reply(wire.Opaque{})
 	var tasks []taskDump
 	var log []state.Transition
 	w.inbox.Do(func(s *taskState) { // only copies: encoding takes long, and tasks must go on

@@ -111,6 +111,7 @@ func (w *Worker) heartbeatMetrics() wire.Metrics {
 		},
 		Extra: w.plugins.userMetrics.latest(w.ctx, w.wg.Go),
 	}
+	w.pythonTasks.addMetrics(&m)
 	m.Net, m.Disk = w.hostIO.rates()
 	addText(&m, wire.DiskProblem, w.spiller.Problem())
 	addText(&m, wire.OverdueFunctions, w.executor.OverdueFunctions(time.Now()))

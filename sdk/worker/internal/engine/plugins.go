@@ -9,6 +9,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
@@ -112,7 +113,7 @@ func (w *Worker) closePlugins() {
 // updateTransitionPlugins checks, after plugins have come or gone, whether one of them
 // follows the states of tasks. Without such a plugin transitions cost nothing.
 func (w *Worker) updateTransitionPlugins() {
-	found := w.programs.FollowsTasks()
+	found := w.programs.FollowsTasks() || w.pythonTasks.follows.Load()
 	_ = w.plugins.installed.Each(w.ctx, func(_ string, p hook.Plugin[hook.Worker]) {
 		_, follows := p.(hook.WorkerTransition)
 		found = found || follows
@@ -157,6 +158,9 @@ func (w *Worker) notifyTransitions() {
 			cancel()
 			if w.programs.FollowsTasks() {
 				w.programs.SendTransitions(transitionsBody(transitions))
+			}
+			if w.pythonTasks.follows.Load() {
+				w.programs.Notify(pythonProgram, programhost.OpTransitions, transitionsBody(transitions))
 			}
 		case <-w.ctx.Done():
 			return

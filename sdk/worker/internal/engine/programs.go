@@ -25,7 +25,7 @@ func (w *Worker) newPrograms() *parent.Programs {
 	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // it has nothing that JSON cannot say
 	return parent.New(parent.Settings{
 		Open: w.openAnyProgram, Args: func(string) []string { return w.pythonTasks.args }, Command: w.settings.ProgramCommand, Slots: w.settings.NThreads,
-		Answer: w.answerProgram, Ended: w.giveUpLostValues, Print: w.printHosted, Logger: w.logs,
+		Answer: w.answerProgram, Ended: w.giveUpLostValues, Died: w.endWithPython, Print: w.printHosted, Logger: w.logs,
 		IdleTimeout: w.settings.Tuning.ProgramIdleTimeout,
 		Welcome: func() programhost.Welcome {
 			return programhost.Welcome{
@@ -99,7 +99,7 @@ func (w *Worker) borrowProgramHost(ctx context.Context, program string, near *pa
 }
 
 // answerProgram answers a request of a program host.
-func (w *Worker) answerProgram(ctx context.Context, _ string, r *programhost.Request) (wire.Opaque, error) {
+func (w *Worker) answerProgram(ctx context.Context, program string, r *programhost.Request) (wire.Opaque, error) {
 	switch r.Op {
 	case programhost.OpRejoin:
 		return wire.Opaque{}, w.calls.Rejoin(ctx, r.Run)
@@ -116,6 +116,10 @@ func (w *Worker) answerProgram(ctx context.Context, _ string, r *programhost.Req
 		return wire.BodyOpaque(wire.KeySet(w.Keys()))
 	case programhost.OpIdentity:
 		return wire.OpaqueOf(w.identity())
+	case programhost.OpChangeWorker:
+		if program == pythonProgram {
+			return wire.Opaque{}, w.changeForPython(r.Body)
+		}
 	}
 	return wire.Opaque{}, fmt.Errorf("worker: unknown request %q of a program host", r.Op)
 }

@@ -3,75 +3,14 @@ package engine
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
-	"sync"
 
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/sdk/hook"
-	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 )
-
-// pythonProgram stands for the program of Dask's tasks, which name none: the Python process of this
-// worker. The IDs of other programs are hashes.
-const pythonProgram = "python"
-
-// pythonDirectory has the source of that process, in the worker's local directory.
-const pythonDirectory = "python"
-
-// pythonPrefetch is how many seconds of work a thread of the Python process gets in one message. A
-// message costs more than a short task, and what has to wait longer is given back.
-const pythonPrefetch = 2e-3
-
-// pythonTasks is what the worker needs for tasks of Python.
-type pythonTasks struct {
-	executable program.Executable // of the process
-	args       []string           // of the process
-	versions   wire.Opaque        // of Python and its packages there
-
-	mu      sync.Mutex
-	plugins wire.Opaque // those in Python that the scheduler named at the last registration
-}
-
-// startPython starts the Python process. That comes before the worker joins the scheduler, so that a
-// problem with the interpreter ends the start of the worker and not each task.
-func (w *Worker) startPython(ctx context.Context) error {
-	if w.settings.Python == nil {
-		return nil
-	}
-	path, args, err := w.settings.Python(ctx, filepath.Join(w.directory.Path(), pythonDirectory), os.Environ())
-	if err != nil {
-		return fmt.Errorf("worker: the process for Python tasks: %w", err)
-	}
-	w.pythonTasks.executable = program.Executable{ID: pythonProgram, Name: "python", Path: path}
-	w.pythonTasks.args = args
-	w.pythonTasks.versions, err = w.forward(ctx, &wire.UnknownMsg{Name: "versions", Map: wire.Opaque{Raw: []byte{0x80}}})
-	if err != nil {
-		return fmt.Errorf("worker: the process for Python tasks does not start: %w", err)
-	}
-	return nil
-}
-
-// openAnyProgram returns the executable of a client's program, or that of the Python process.
-func (w *Worker) openAnyProgram(ctx context.Context, id string) (*program.Executable, error) {
-	if id == pythonProgram && w.settings.Python != nil {
-		python := w.pythonTasks.executable
-		return &python, nil
-	}
-	return w.settings.OpenProgram(ctx, id)
-}
-
-// registeredVersions are those that schedulers and clients compare with their own.
-func (w *Worker) registeredVersions() wire.Opaque {
-	if w.settings.Python != nil {
-		return w.pythonTasks.versions
-	}
-	return mapOpaque(versions())
-}
 
 // nameProgram gives tasks of Python the program that runs them here.
 func (w *Worker) nameProgram(m *wire.ComputeTask) {
@@ -123,7 +62,6 @@ func (w *Worker) askPython(m wire.Msg) any {
 	switch m.Op() {
 	case "plugin-add", "plugin-remove":
 		answer, err = w.changePythonPlugin(w.ctx, m)
-		defer w.updateTransitionPlugins()
 	default:
 		answer, err = w.forward(w.ctx, m)
 	}
@@ -159,8 +97,8 @@ func (w *Worker) tellPython(m wire.Msg) {
 	w.programs.Notify(pythonProgram, programhost.OpForward, body)
 }
 
-// changePythonPlugin adds or removes a plugin in Python. When the process has died, its successor
-// gets the plugins as well.
+// changePythonPlugin adds or removes a plugin in Python. The worker remembers their names, so that the next
+// scheduler does not install them a second time.
 func (w *Worker) changePythonPlugin(ctx context.Context, m wire.Msg) (answer wire.Opaque, err error) {
 	request, err := wire.MapOf(m)
 	if err != nil {

@@ -131,8 +131,14 @@ func (w *Worker) identity() map[string]any {
 	return map[string]any{
 		"type": "Worker", "id": w.id, "name": w.name, "address": w.address, "scheduler": w.settings.Scheduler,
 		"nthreads": w.settings.NThreads, "memory_limit": w.settings.MemoryLimit, "local_directory": w.directory.Path(),
-		"status": w.Status(), "pid": os.Getpid(),
+		"status": w.Status(), "pid": os.Getpid(), "nanny": w.settings.Nanny, "resources": w.resources(),
 	}
+}
+
+// resources returns the amounts that the worker has now.
+func (w *Worker) resources() (amounts map[string]float64) {
+	w.inbox.Do(func(s *taskState) { amounts = s.machine.Resources() })
+	return amounts
 }
 
 func (w *Worker) freeKeys(request wire.Opaque) (any, error) {

@@ -138,13 +138,17 @@ func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 }
 
 func (w *Worker) registration() *wire.RegisterWorker {
-	return &wire.RegisterWorker{
+	m := &wire.RegisterWorker{
 		Address: w.address, Status: w.Status(), NThreads: w.settings.NThreads, Name: wire.StringOpaque(w.name),
-		Now: state.UnixSeconds(time.Now()), Resources: w.settings.Resources, MemoryLimit: wire.Number(w.settings.MemoryLimit),
+		Now: state.UnixSeconds(time.Now()), Resources: w.resources(), MemoryLimit: wire.Number(w.settings.MemoryLimit),
 		LocalDirectory: w.directory.Path(), Services: w.dashboard.services(), Nanny: textOrNil(w.settings.Nanny), Pid: os.Getpid(),
-		Versions: w.registeredVersions(), Metrics: w.heartbeatMetrics(), Extra: mapOpaque(w.startupInformation()), ServerID: w.id,
+		Versions: mapOpaque(versions()), Metrics: w.heartbeatMetrics(), Extra: mapOpaque(w.startupInformation()), ServerID: w.id,
 		StimulusID: "worker-connect",
 	}
+	if python := &w.pythonTasks.started; w.settings.Python != nil {
+		m.Versions, m.Name = python.versions, python.name
+	}
+	return m
 }
 
 // startupInformation is what schedulers show of a worker beside Dask's own fields: its class, and what the user's functions have returned.
@@ -154,6 +158,7 @@ func (w *Worker) startupInformation() map[string]any {
 		all[wire.WorkerClass], all[wire.WorkerClassVersion] = w.settings.Class, w.settings.ClassVersion
 	}
 	maps.Copy(all, w.plugins.userMetrics.startup)
+	maps.Copy(all, w.pythonTasks.started.extra)
 	return all
 }
 

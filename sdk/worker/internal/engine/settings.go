@@ -35,6 +35,8 @@ type Settings struct {
 	// Python returns how to start the process for tasks of the runtime "python", whose source it writes
 	// below dir; nil: the worker runs no such tasks.
 	Python func(ctx context.Context, dir string, env []string) (path string, args []string, err error)
+	// pythonPreloads are those of the preloads that the Python process runs.
+	pythonPreloads []string
 	// Execute runs a task; default: [exec.Run.Invoke].
 	Execute func(ctx context.Context, r *exec.Run) (any, error)
 	// Metrics returns figures of the worker class; default: none.
@@ -92,6 +94,9 @@ func (s Settings) withDefaults() (Settings, error) {
 	s.NThreads = max(s.NThreads, 1)
 	if s.Registry == nil {
 		s.Registry = task.NewRegistry()
+	}
+	if s.Python != nil {
+		s.Preload.Names, s.pythonPreloads = splitPreloads(s.Preload.Names, s.Registry)
 	}
 	if len(s.Runtimes) == 0 {
 		s.Runtimes = []string{exec.RuntimeGo}

@@ -61,6 +61,9 @@ func (w *Worker) setStatus(status string) {
 	default:
 		w.post(state.Pause{})
 	}
+	if w.settings.Python != nil && status != "closed" {
+		w.tellPython(&wire.WorkerStatusChange{Status: status})
+	}
 	if stream := w.session.stream.Load(); stream != nil && status != "closed" {
 		stream.Send(&wire.WorkerStatusChange{Status: status})
 	}

@@ -112,9 +112,17 @@ func (h *programHost) describeExit() *ExitError {
 		limit = 0 // this worker has killed it
 	}
 	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(limit)
-	if e.Reason != process.ReasonShutdown {
+	return e
+}
+
+// reportExit says that the process has ended, unless the worker has asked for that.
+func (h *programHost) reportExit(e *ExitError) {
+	switch {
+	case e.Reason == process.ReasonShutdown:
+	case h.isWorkers && h.programs.settings.Died != nil:
+		h.programs.settings.Died(e)
+	default:
 		h.logger.Warn("a program has ended unexpectedly; the next task starts it again", "program", h.name, "pid", e.Pid,
 			"cause", e.cause(), "oom", e.OOM, "after", time.Since(h.started).Round(time.Millisecond).String())
 	}
-	return e
 }

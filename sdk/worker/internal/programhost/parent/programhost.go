@@ -100,7 +100,9 @@ func (h *programHost) run() {
 	}
 	h.exit = err
 	if err == nil {
-		h.exit = h.describeExit()
+		exit := h.describeExit()
+		h.exit = exit
+		h.reportExit(exit)
 	}
 	h.cancel(h.exit)
 	p.removeProgramHost(h, err)

@@ -38,6 +38,8 @@ type Settings struct {
 	Answer func(ctx context.Context, program string, r *programhost.Request) (wire.Opaque, error)
 	// Ended is called when a program host has ended, and with it the values that were there.
 	Ended func()
+	// Died is called when a program without a File has ended unexpectedly. Its runs fail when the call has returned.
+	Died func(*ExitError)
 	// Print gets the lines that functions of a program print, those of a run mostly before its
 	// result is reported. It must not block for long. Default: they are logged.
 	Print func(program string, lines []string)

@@ -1,7 +1,6 @@
-"""Ordinary programs of Dask on workers in Go: the worker class python-preview."""
+"""Ordinary programs of Dask on workers in Go: the worker class python."""
 
 import os
-import signal
 
 import dask
 import dask.array as da
@@ -19,7 +18,7 @@ BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 @pytest.fixture(scope="module")
 def client():
-    p = Process("gdask", BINARY, "--worker-class", "python-preview", "--port", "0", "--n-workers", "2", "--threads-per-worker", "2",
+    p = Process("gdask", BINARY, "--worker-class", "python", "--port", "0", "--n-workers", "2", "--threads-per-worker", "2",
                 "--memory-limit", "800 MiB", "--dashboard-address", "127.0.0.1:0",
                 DASK_DISTRIBUTED__WORKER__MEMORY__TARGET="0.15")  # fmt: skip
     address = p.wait_for(r"tcp://127\.0\.0\.1:\d+")
@@ -94,14 +93,9 @@ def test_errors_arrive_as_they_are(client, tmp_path):
         client.submit(lambda: (i for i in "ab"), pure=False).result(timeout=LIMIT)
 
 
-def test_results_go_to_disk_and_are_computed_again_when_the_process_dies(client):
+def test_results_go_to_disk(client):
     worker = next(iter(client.scheduler_info(n_workers=-1)["workers"]))
     parts = client.map(lambda i: np.full(2_000_000, i), range(12), workers=[worker], pure=False)  # 192 MB
     wait(parts, timeout=LIMIT)
     assert client.gather(client.map(lambda a: int(a[-1]), parts, workers=[worker])) == [*range(12)]
     until(lambda: client.scheduler_info(n_workers=-1)["workers"][worker]["metrics"]["spilled_bytes"]["disk"])
-    x = client.submit(list, "ab", workers=[worker], pure=False)
-    wait(x, timeout=LIMIT)
-    os.kill(client.submit(os.getpid, workers=[worker], pure=False).result(timeout=LIMIT), signal.SIGKILL)
-    assert client.submit(len, x).result(timeout=LIMIT) == 2 and x.result(timeout=LIMIT) == ["a", "b"]
-    assert worker in client.scheduler_info(n_workers=-1)["workers"]  # it has started another process

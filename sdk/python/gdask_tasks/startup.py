@@ -1,0 +1,40 @@
+"""What this process does before its worker joins the scheduler."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from typing import Any
+
+import dask.config
+from distributed.core import error_message
+from distributed.versions import get_versions
+
+import gdask_token
+from gdask_worker.options import StartRequest
+
+NUMBERED = "GDASK_PYTHON_WORKER_NUMBERED"  # set by the cluster managers of the Python package, whose workers have numbers as their names
+
+
+def start(worker: Any, preload: list[str], preload_argv: list[Any]) -> dict[str, Any]:
+    """Run the preloads, and return what the worker registers with."""
+    welcome = worker.process.welcome
+    if os.environ.pop(NUMBERED, "") and welcome["name"].isdecimal():
+        welcome["name"] = int(welcome["name"])
+    if token := options_of(welcome).token():
+        gdask_token.remember(welcome["scheduler"], token)
+    answer = {"status": "OK", "name": welcome["name"]}
+    preload = preload or dask.config.get("distributed.worker.preload")
+    worker.preloads = preload, preload_argv
+    if set(preload) - {gdask_token.__name__}:  # that has been imported, and needs no worker
+        try:
+            answer |= worker.get().registration()
+        except Exception as e:
+            return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
+    return answer | {"versions": get_versions()}
+
+
+def options_of(welcome: Mapping[str, Any]) -> StartRequest:
+    """Return the options with the worker's certificates and token."""
+    return StartRequest(options={"security": json.loads(welcome.get("security") or "{}")})

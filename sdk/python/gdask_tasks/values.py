@@ -1,0 +1,63 @@
+"""The results and inputs that are in this process."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from . import messages
+
+
+class Values(Mapping):
+    """The values that are here, by the keys of their tasks."""
+
+    def __init__(self) -> None:
+        self.by_handle: dict[int, Any] = {}
+        self.handles: dict[Any, int] = {}  # by key
+        self.keys_of: dict[int, Any] = {}  # by handle
+        self.actors: set[int] = set()  # handles of objects that stay here
+
+    def add(self, handle: int, key: Any, value: Any) -> None:
+        self.by_handle[handle], self.handles[key], self.keys_of[handle] = value, handle, key
+
+    def release(self, handle: int) -> None:
+        self.by_handle.pop(handle, None)
+        self.actors.discard(handle)
+        key = self.keys_of.pop(handle, None)
+        if self.handles.get(key) == handle:
+            del self.handles[key]
+
+    def get_handle(self, handle: int) -> Any:
+        value = self.by_handle[handle]
+        if type(value) is messages.Arrived:
+            value = value.load()
+            if handle in self.by_handle:
+                self.by_handle[handle] = value
+        return value
+
+    def __getitem__(self, key: Any) -> Any:
+        return self.get_handle(self.handles[key])
+
+    def __iter__(self) -> Iterator:
+        return iter(list(self.handles))
+
+    def __len__(self) -> int:
+        return len(self.handles)
+
+
+class Actors(Mapping):
+    """Those of the values that are actors."""
+
+    def __init__(self, values: Values) -> None:
+        self.values_here = values
+
+    def __getitem__(self, key: Any) -> Any:
+        if self.values_here.handles[key] not in self.values_here.actors:
+            raise KeyError(key)
+        return self.values_here[key]
+
+    def __iter__(self) -> Iterator:
+        return iter([self.values_here.keys_of[handle] for handle in list(self.values_here.actors)])
+
+    def __len__(self) -> int:
+        return len(self.values_here.actors)

@@ -1,0 +1,89 @@
+"""Tasks that kill or hold the Python process of a worker of the class python harm no others."""
+
+import ctypes
+import os
+import signal
+
+import dask
+import dask.dataframe as dd
+import numpy as np
+import pandas as pd
+import pytest
+from distributed import Client, Event, KilledWorker, wait
+
+from conftest import ROOT, START, Process, until
+
+LIMIT = 60  # seconds for one wait
+BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    p = Process("gdask", BINARY, "--worker-class", "python", "--port", "0", "--n-workers", "2", "--threads-per-worker", "1",
+                "--memory-limit", "600 MiB", "--dashboard-address", "127.0.0.1:0",
+                DASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES="1")  # fmt: skip
+    p.address = p.wait_for(r"tcp://127\.0\.0\.1:\d+")
+    p.report = p.text
+    p.wait_for("Ctrl-C")
+    yield p
+    assert p.stop() == 0, p.text()
+
+
+@pytest.fixture
+def client(cluster):
+    with Client(cluster.address, timeout=START) as c:
+        c.wait_for_workers(2, timeout=START)
+        yield c
+
+
+def test_only_the_task_that_crashes_fails(client):
+    def crash_at_300(i):
+        return ctypes.string_at(0) if i == 300 else i
+
+    futures = client.map(crash_at_300, range(600))
+    wait(futures, timeout=LIMIT)
+    assert [i for i, f in enumerate(futures) if f.status == "error"] == [300]
+    with pytest.raises(KilledWorker, match="segmentation fault"):
+        futures[300].result()
+
+
+def test_memory_of_the_python_process_counts_for_its_worker(client):
+    def take_memory():
+        taken = np.ones(700_000_000, "u1")
+        Event("never").wait()
+        return taken
+
+    with pytest.raises(KilledWorker, match="memory"):
+        client.submit(take_memory).result(timeout=LIMIT)
+
+
+def test_a_shuffle_begins_again_when_a_python_process_dies(client, tmp_path):
+    def die_once(part, partition_info, path=str(tmp_path / "died")):
+        if partition_info["number"] == 7 and not os.path.exists(path):  # when parts of others have been sent to this worker
+            open(path, "w").close()
+            os.kill(os.getpid(), signal.SIGKILL)
+        return part
+
+    table = pd.DataFrame({"id": np.arange(5000) % 100, "x": np.arange(5000)})
+    with dask.config.set({"dataframe.shuffle.method": "p2p"}):
+        parts = dd.from_pandas(table, npartitions=10).map_partitions(die_once, meta=table[:0])
+        found = client.compute(parts.shuffle("id")).result(timeout=LIMIT)
+    assert (tmp_path / "died").exists() and sorted(found.x) == [*range(5000)]
+
+
+def test_short_tasks_do_not_wait_for_one_that_holds_the_interpreter(client, tmp_path):
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+
+    def hold(path=bytes(pipe)):
+        libc = ctypes.PyDLL(None)  # whose calls keep the lock
+        return libc.close(libc.open(path, os.O_RDONLY))
+
+    client.gather(client.map(abs, range(-2000, 0)))  # the workers now get short tasks in groups
+    before, holder, after = client.map(abs, range(200)), client.submit(hold), client.map(abs, range(200, 400))
+    try:
+        until(lambda: all(f.done() for f in before + after), what="the end of the short tasks")
+        assert client.gather(before + after) == [*range(400)] and not holder.done()
+    finally:
+        open(pipe, "w").close()
+    assert holder.result(timeout=LIMIT) == 0
