@@ -44,6 +44,8 @@ const (
 	// OpIdentity asks for the map that Dask's operation identity returns. Its field status is
 	// what the worker does, such as running.
 	OpIdentity = "identity"
+	// OpTasks asks for the states of the worker's tasks: of all, or of the one with the key of the body.
+	OpTasks = "tasks"
 	// OpChangeWorker is for the program host of Dask's tasks, whose code may set the worker's status,
 	// resources and metrics, and add plugins that follow tasks.
 	OpChangeWorker = "change-worker"

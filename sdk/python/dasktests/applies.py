@@ -11,10 +11,11 @@ import ast
 import inspect
 import textwrap
 
-from dasktests import outside
+from dasktests import outside, outsideworker, remote
 
 FIXTURES = {"cluster_fixture", "tls_cluster"}
 SCHEDULER = "s"  # the name of the parameter in all of these tests
+WORKERS = {"a", "b", "w", "w1", "w2", "w3"}  # the usual names of theirs
 ATTRIBUTES = {name for name in dir(outside.Scheduler) if not name.startswith("_")} | outside.REQUESTS | {"address", "status"}
 
 
@@ -32,6 +33,16 @@ def reason_not(item) -> str:
         inside = sorted({node.attr for node in ast.walk(source) if is_scheduler_attribute(node)} - ATTRIBUTES)
         if inside:
             return f"Scheduler.{inside[0]}"
+    return ""
+
+
+def reason_not_for_workers(item) -> str:
+    """Why a test that applies to schedulers does not apply to workers outside, or "" when it does."""
+    source = ast.parse(textwrap.dedent(inspect.getsource(inspect.unwrap(item.function)))).body[0]
+    for node in ast.walk(source):
+        worker, *path = ast.unparse(node).split(".") if isinstance(node, ast.Attribute) else [""]
+        if worker in WORKERS and path[0] not in dir(outsideworker.Worker) and not remote.is_seen(tuple(path[:-1]), path[-1]):
+            return ".".join(["Worker", *path])
     return ""
 
 

@@ -158,6 +158,10 @@ def become(argv: list[str], env: dict[str, str], directory: str, numbers: list[i
     os.environ.clear()
     os.environ.update(env)
     os.chdir(directory)
+    if config := env.get("DASK_TESTS_CONFIG"):  # Dask has read its configuration before the fork
+        import dask.config
+
+        dask.config.update(dask.config.config, json.loads(config))
     sys.argv = argv[1:]
 
 

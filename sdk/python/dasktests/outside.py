@@ -124,7 +124,7 @@ def known_settings(config: dict) -> dict:
                 found[key] = "inf" if value == float("inf") else pick(schema["properties"][key], value, default)
         return found
 
-    schema = json.loads(os.environ["DASK_TESTS_SCHEMA"])
+    schema = json.loads(pathlib.Path(os.environ["DASK_TESTS_ROOT"], "schema.json").read_text())
     defaults = dask.config.merge(*dask.config.defaults)
     return {"distributed": pick(schema["properties"]["distributed"], config.get("distributed", {}), defaults["distributed"])}
 

@@ -1,6 +1,7 @@
 """The pytest plugin by which distributed's own tests use another scheduler. `run.py` starts pytest with it.
 
 A test applies when a scheduler was started for it, and when it passes with Dask's own scheduler from outside, too.
+With DASK_TESTS_WORKERS, its workers are of that class of gdask. It then applies when one was started, and when it passes with Dask's.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import distributed.utils
 import distributed.utils_test
 import pytest
 
-from dasktests import applies, fastpython, outside, parallel
+from dasktests import applies, fastpython, outside, outsideworker, parallel
 
 distributed.utils_test.Scheduler = outside.Scheduler
 CONNECT = "distributed.comm.timeouts.connect"
@@ -31,9 +32,31 @@ def patient_config(**config):
 
 distributed.utils_test.config_for_cluster_tests = patient_config
 
+WORKERS = os.environ.get("DASK_TESTS_WORKERS")
+start_cluster = distributed.utils_test.start_cluster
+
+
+async def start_cluster_outside(nthreads, *args, Worker=distributed.Worker, worker_kwargs=None, **kwargs):
+    """Start the cluster of a test with workers outside. Classes of the test itself stay what they are."""
+    try:
+        for keywords in [worker_kwargs or {}, *(worker[2] for worker in nthreads if len(worker) > 2)]:
+            outsideworker.check_keywords(keywords)
+    except outside.InsideError as e:  # after which the test would try again until its time is over
+        pytest.skip(str(e))
+    return await start_cluster(nthreads, *args, Worker=outsideworker.CLASSES.get(Worker, Worker), worker_kwargs=worker_kwargs, **kwargs)
+
+
+def use_workers_outside(module, directory: pathlib.Path) -> None:
+    distributed.utils_test.start_cluster = start_cluster_outside
+    distributed.utils_test.run_worker = distributed.utils_test.run_nanny = functools.partial(outsideworker.run_worker, directory)
+    for inside, replacement in outsideworker.CLASSES.items():
+        if getattr(module, inside.__name__, None) is inside:
+            setattr(module, inside.__name__, replacement)
+
+
 # Workers of cluster() are forks of a process that has imported these. distributed.utils_test is not among them: it
 # starts a thread, which a fork would not have.
-multiprocessing.get_context("forkserver").set_forkserver_preload([*fastpython.MODULES, "dasktests.outside"])
+multiprocessing.get_context("forkserver").set_forkserver_preload([*fastpython.MODULES, "dasktests.outside", "dasktests.outsideworker"])
 distributed.utils._forkserver_preload_set = True  # or distributed would put fewer modules in their place
 
 DEADLINE = 90  # seconds after which the process of a test ends
@@ -44,6 +67,8 @@ def pytest_collection_modifyitems(config, items):
     """Keep the selected tests or, when none are named, those that use a cluster from outside."""
     selected = set((ROOT / "selected").read_text().splitlines())
     chosen = [i for i in items if (i.nodeid in selected if selected else not applies.reason_not(i))]
+    if WORKERS:
+        chosen = [i for i in chosen if not applies.reason_not_for_workers(i)]
     config.hook.pytest_deselected(items=[item for item in items if item not in set(chosen)])
     items[:] = chosen
 
@@ -55,6 +80,8 @@ def pytest_runtest_protocol(item, nextitem):
     with tempfile.TemporaryDirectory(prefix="test", dir=ROOT, ignore_cleanup_errors=True) as directory:
         outside.processes.directory = pathlib.Path(directory)
         distributed.utils_test.run_scheduler = functools.partial(outside.run_scheduler, outside.processes.directory)
+        if WORKERS:
+            use_workers_outside(item.module, outside.processes.directory)
         yield
 
 
@@ -66,7 +93,7 @@ def pytest_runtest_makereport(item, call):
         output = outside.processes.end()
         if output and report.failed:
             report.sections.append(("schedulers", output))
-    report.user_properties.append(("scheduler", any(outside.processes.directory.glob("*.pid"))))
+    report.user_properties.append(("scheduler", any(outside.processes.directory.glob("worker*.pid" if WORKERS else "*.pid"))))
     if call.excinfo and report.failed:
         report.user_properties.append(("inside", call.excinfo.errisinstance(outside.InsideError)))
         report.user_properties.append(("error", f"{call.excinfo.typename}: {call.excinfo.value}"[:500]))

@@ -1,4 +1,4 @@
-"""One request to a scheduler, without an event loop: tests read attributes of their scheduler in the middle of one."""
+"""One request to a scheduler or worker, without an event loop: tests read attributes of their scheduler in the middle of one."""
 
 from __future__ import annotations
 
@@ -11,13 +11,30 @@ from collections.abc import Mapping
 
 import distributed
 from distributed.comm.addressing import parse_host_port
+from distributed.core import clean_exception
 from distributed.protocol import dumps, loads
 
-TIMEOUT = 5  # seconds for the whole answer
+TIMEOUT = 15  # seconds for the whole answer
 
 
 def ask(address: str, security, operation: str, **fields):
     """The answer of the scheduler; what it reports as an error is raised."""
+    answer = exchange(address, security, operation, fields)
+    if isinstance(answer, dict) and answer.get("status") in ("error", "uncaught-error"):
+        raise RuntimeError(f"{operation}: {answer.get('text')}")
+    return answer
+
+
+def run(address: str, security, function: bytes, keywords: bytes):
+    """The result of a pickled function in a worker or nanny; its exception is raised."""
+    answer = exchange(address, security, "run", {"function": function, "kwargs": keywords})
+    if answer["status"] != "OK":
+        _, error, traceback = clean_exception(**answer)
+        raise error.with_traceback(traceback)
+    return answer["result"]
+
+
+def exchange(address: str, security, operation: str, fields: dict):
     protocol, _, place = address.partition("://")
     if protocol in ("ws", "wss"):
         with concurrent.futures.ThreadPoolExecutor(1) as thread:
@@ -35,10 +52,7 @@ def ask(address: str, security, operation: str, **fields):
         send(connection, {"compression": None, "python": (3, 11), "pickle-protocol": 5, "distributed": version})
         receive(connection)
         send(connection, {"op": operation, "reply": True, "close": True, **fields})
-        answer = receive(connection)
-    if isinstance(answer, dict) and answer.get("status") in ("error", "uncaught-error"):
-        raise RuntimeError(f"{operation}: {answer.get('text')}")
-    return answer
+        return receive(connection)
 
 
 async def ask_by_rpc(address: str, security, operation: str, fields: dict):

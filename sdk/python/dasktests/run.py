@@ -3,6 +3,8 @@
 check   run the tests of the table; fail when one that passed there fails twice
 update  the same, and write the new results into the table
 select  find out which tests apply, and write their results into the table
+
+With --workers, the tests have workers of the class python, each in a process of its own. They have a table of their own.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ import tempfile
 from dasktests import fastpython, table
 
 HERE = pathlib.Path(__file__).parent
+SCHEDULER_TABLE, WORKERS_TABLE = HERE / "results.txt", HERE / "results-workers.txt"
 QUICK = 6  # a quick run takes every sixth test
 
 
@@ -37,10 +40,13 @@ def kill_schedulers(root: pathlib.Path) -> None:
 
 
 class Runner:
-    """Runs pytest with the plugin. scheduler is the path of the gdask command, or "dask"."""
+    """Runs pytest with the plugin. scheduler is the path of the gdask command, or "dask".
 
-    def __init__(self, scheduler: str, checkout: pathlib.Path, processes: int):
-        self.scheduler, self.checkout, self.processes = scheduler, checkout, processes
+    workers is a worker class of gdask, or "" for Dask's workers in the process of the test.
+    """
+
+    def __init__(self, scheduler: str, checkout: pathlib.Path, processes: int, workers: str = ""):
+        self.scheduler, self.checkout, self.processes, self.workers = scheduler, checkout, processes, workers
 
     def run(self, tests: list[str], processes: int | None = None, files: list[str] = ()) -> dict[str, table.Result]:
         """Run tests or, when there are none, all that apply, of these files or of all."""
@@ -63,16 +69,14 @@ class Runner:
         variables = {
             "PYTHONPATH": os.pathsep.join(map(str, path)), "HOME": home, "XDG_RUNTIME_DIR": home, "TMPDIR": home,
             "PYTHONDONTWRITEBYTECODE": "",  # compiling distributed takes longer than most tests
-            "DASK_TESTS_ROOT": home, "DASK_TESTS_SCHEDULER": self.scheduler,
+            "DASK_TESTS_ROOT": home, "DASK_TESTS_SCHEDULER": self.scheduler, "DASK_TESTS_WORKERS": self.workers,
             "DASK_TESTS_FAILURES": str(self.checkout.parent / "failures.txt"),
             # Workers that are processes start as forks, too.
             "DASK_DISTRIBUTED__WORKER__MULTIPROCESSING_METHOD": "forkserver",
         }
         if self.scheduler != "dask":
-            command = [self.scheduler, "config", "schema"]
-            variables["DASK_TESTS_SCHEMA"] = subprocess.run(
-                command, check=True, stdout=subprocess.PIPE, text=True, timeout=60
-            ).stdout
+            with (root / "schema.json").open("wb") as schema:  # too large for a variable
+                subprocess.run([self.scheduler, "config", "schema"], check=True, stdout=schema, timeout=60)
         return variables
 
     def command(self, tests: list[str], files: list[str]) -> list[str]:
@@ -88,6 +92,16 @@ def select(o: argparse.Namespace) -> dict[str, table.Result]:
     """Run all tests that could apply. Those that fail apply when they pass with Dask's scheduler, which takes their time only."""
     gdask, dask = (Runner(s, o.checkout.resolve(), o.processes) for s in (str(o.gdask.resolve()), "dask"))
     results = {t: r for t, r in gdask.run([], files=o.tests).items() if r.scheduler and r.outcome != "skipped" and not r.inside}
+    failed = [test for test, result in results.items() if result.outcome == "failed"]
+    compared = dask.run(failed) if failed else {}
+    return {t: r for t, r in results.items() if r.outcome == "passed" or t in compared and compared[t].outcome == "passed"}
+
+
+def select_for_workers(o: argparse.Namespace) -> dict[str, table.Result]:
+    """The same for workers: of the tests that pass with gdask's scheduler, those that fail apply when they pass with the class dask."""
+    python, dask = (Runner(str(o.gdask.resolve()), o.checkout.resolve(), o.processes, workers) for workers in ("python", "dask"))
+    tests = [t for t, r in table.read(SCHEDULER_TABLE).items() if r.outcome == "passed" and t.startswith(tuple(o.tests or [""]))]
+    results = {t: r for t, r in python.run(tests).items() if r.scheduler and r.outcome != "skipped" and not r.inside}
     failed = [test for test, result in results.items() if result.outcome == "failed"]
     compared = dask.run(failed) if failed else {}
     return {t: r for t, r in results.items() if r.outcome == "passed" or t in compared and compared[t].outcome == "passed"}
@@ -109,25 +123,28 @@ def main() -> int:
     parser.add_argument("action", choices=["check", "update", "select"])
     parser.add_argument("--gdask", type=pathlib.Path, required=True, help="the gdask command")
     parser.add_argument("--checkout", type=pathlib.Path, required=True, help="distributed's repository")
-    parser.add_argument("--table", type=pathlib.Path, default=HERE / "results.txt")
+    parser.add_argument("--table", type=pathlib.Path)
+    parser.add_argument("--workers", action="store_true", help="test the workers of the class python")
     parser.add_argument("--quick", action="store_true", help=f"only every {QUICK}th test")
     parser.add_argument("--processes", type=int, default=2 * (os.cpu_count() or 1), help="number of tests at a time")
     parser.add_argument("tests", nargs="*", help="only tests whose names contain one of these texts; for select, only these files")
     o = parser.parse_intermixed_args()
+    o.table = o.table or (WORKERS_TABLE if o.workers else SCHEDULER_TABLE)
+    head = table.HEAD_OF_WORKERS if o.workers else table.HEAD
     known = table.read(o.table)
     release = importlib.metadata.version("distributed")
     if o.action == "select":
         others = {t: r for t, r in known.items() if o.tests and not t.startswith(tuple(o.tests))}
-        table.write(o.table, release, others | select(o))
+        table.write(o.table, head, release, others | (select_for_workers if o.workers else select)(o))
         return 0
     tests = [t for t in sorted(known) if known[t].outcome != "unknown" and (not o.tests or any(text in t for text in o.tests))]
     tests = tests[::QUICK] if o.quick else tests
     if not tests:
         parser.error(f"{o.table} has no such tests; `make dask-tests-select` finds those that apply")
     passed = {t for t in tests if known[t].outcome == "passed"}
-    results = run_twice(Runner(str(o.gdask.resolve()), o.checkout.resolve(), o.processes), tests, passed)
+    results = run_twice(Runner(str(o.gdask.resolve()), o.checkout.resolve(), o.processes, "python" if o.workers else ""), tests, passed)
     if o.action == "update":
-        table.write(o.table, release, known | results)
+        table.write(o.table, head, release, known | results)
         return 0
     return report(results, passed)
 

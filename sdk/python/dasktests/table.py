@@ -17,6 +17,11 @@ HEAD = """\
 # passed TEST, or: failed TEST | error | cause. The causes are written by hand, and kept.
 # unknown TEST: it may apply, but was not run yet. `make dask-tests-select` runs all of them.
 """
+HEAD_OF_WORKERS = """\
+# distributed's own tests with workers of the class python, written by `make dask-tests-table WORKERS=1`.
+# A test applies when it sees its workers as client.run does (see remote.py), and passes so with the class python or dask.
+# passed TEST, or: failed TEST | error | cause.
+"""
 
 
 @dataclasses.dataclass
@@ -68,7 +73,7 @@ def read(file: pathlib.Path) -> dict[str, Result]:
     return found
 
 
-def write(file: pathlib.Path, release: str, results: dict[str, Result]) -> None:
+def write(file: pathlib.Path, head: str, release: str, results: dict[str, Result]) -> None:
     before = read(file)
     lines = []
     for test, result in sorted(results.items()):
@@ -77,7 +82,7 @@ def write(file: pathlib.Path, release: str, results: dict[str, Result]) -> None:
         else:
             cause = before.get(test, Result()).cause
             lines.append(" | ".join(["failed " + test, result.error, cause]).rstrip(" |"))
-    head = HEAD + f"#\n# distributed {release}: {summary(results)}\n"
+    head += f"#\n# distributed {release}: {summary(results)}\n"
     for name, (passed, count, unknown) in sorted(by_file(results).items()):
         head += f"# {passed:4} of {count:4}  {name}" + (f" ({unknown} not run)" if unknown else "") + "\n"
     file.write_text(head + "\n".join(lines) + "\n")

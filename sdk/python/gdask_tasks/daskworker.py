@@ -30,7 +30,7 @@ from tornado.ioloop import IOLoop
 from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.startup import options_of
 from gdask_tasks.transitions import Transitions, wants_transitions
-from gdask_tasks.views import Data, Running, TaskStates, Transformed
+from gdask_tasks.views import Data, FreeResources, Running, TaskStates, Transformed
 
 METRICS_INTERVAL = 500  # milliseconds, as between two heartbeats
 
@@ -69,10 +69,11 @@ class Worker(distributed.Worker):
     def show_tasks(self) -> None:
         """Have views of the process where Dask's workers keep results and tasks."""
         process = self.process
-        self.memory_manager.data = self.state.data = data = Data(process, self.connection_args)
+        self.memory_manager.data = self.state.data = Data(process, self.connection_args)
         this: Any = self  # the views have other types than what Dask keeps there
         this.active_threads = ChainMap(process.actor_calls, Transformed(process.running, lambda thread, run: run.key))
-        this.state.tasks = ChainMap({}, TaskStates(process, data, self.transitions.tasks))
+        this.state.tasks = ChainMap({}, TaskStates(process, self.transitions.tasks))
+        this.state.available_resources = FreeResources(process, self.state.total_resources)
         this.state.actors = process.actors
         this.state.executing, this.state.long_running = Running(process, seceded=False), Running(process, seceded=True)
 
@@ -126,7 +127,8 @@ class Worker(distributed.Worker):
 
     async def set_resources(self, **resources: float) -> None:
         self.process.request("change-worker", {"resources": resources})
-        await super().set_resources(**resources)
+        self.state.total_resources.update(resources)
+        await self.scheduler.set_resources(resources=self.state.total_resources, worker=self.address)
 
     async def send_metrics(self) -> None:
         """Give the worker in Go the results of the functions that plugins and preloads have added to metrics."""

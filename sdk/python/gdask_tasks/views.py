@@ -5,12 +5,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Set
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any
 
-from dask.sizeof import sizeof
 from distributed.core import ConnectionPool
 from distributed.worker import get_data_from_worker
 from distributed.worker_state_machine import TaskState
+
+
+def rows_of(process: Any, key: Any) -> list[Any]:
+    """Return what the worker in Go knows of a task: a row with key, state, size, priority and resources, or none."""
+    try:
+        return list(process.request("tasks", {"key": key}))
+    except TypeError:  # it cannot be a key
+        return []
 
 
 class Transformed(Mapping[Any, Any]):
@@ -37,11 +45,12 @@ class Data(MutableMapping[Any, Any]):
         self.set_here: dict[Any, Any] = {}  # by functions of users
 
     def __getitem__(self, key: Any) -> Any:
-        for values in self.set_here, self.process.values:
-            if key in values:
-                return values[key]
+        if key in self.set_here:
+            return self.set_here[key]
         if key not in self:
             raise KeyError(key)
+        with suppress(KeyError):
+            return self.process.values[key]
         with ThreadPoolExecutor(1) as thread:  # the caller may be in an event loop
             return thread.submit(asyncio.run, self.copy_from_worker(key)).result()
 
@@ -65,7 +74,7 @@ class Data(MutableMapping[Any, Any]):
         del self.set_here[key]
 
     def __contains__(self, key: Any) -> bool:
-        return key in self.set_here or key in self.process.values or key in self.process.request("keys")
+        return key in self.set_here or any(row[1] == "memory" for row in rows_of(self.process, key))
 
     def __iter__(self) -> Iterator[Any]:
         return iter(dict.fromkeys([*self.process.request("keys"), *self.set_here]))
@@ -83,27 +92,31 @@ def state_of(run: Any) -> TaskState:
 
 
 class TaskStates(Mapping[Any, TaskState]):
-    """The tasks that run here, those that plugins follow, and those whose results are here."""
+    """The tasks of the worker. Those that plugins follow have the state of which the plugins were told last."""
 
-    def __init__(self, process: Any, data: Mapping[Any, Any], followed: Mapping[Any, TaskState]) -> None:
-        self.process, self.data, self.followed = process, data, followed
+    def __init__(self, process: Any, followed: Mapping[Any, TaskState]) -> None:
+        self.process, self.followed = process, followed
 
     def __getitem__(self, key: Any) -> TaskState:
-        for run in list(self.process.running.values()):
-            if run.key == key:
-                return state_of(run)
-        if task := self.followed.get(key):
+        run = next((run for run in list(self.process.running.values()) if run.key == key), None)
+        if run is None and key in self.followed:
+            return self.followed[key]
+        for _, state, nbytes, priority, resources in rows_of(self.process, key):
+            task = state_of(run) if run else TaskState(key, priority=priority, nbytes=nbytes if state == "memory" else None)
+            task.resource_restrictions = resources or {}
+            if not (run and state == "executing"):  # this process knows first that a task has seceded
+                task.state = "ready" if state == "executing" and self.is_busy() else state  # it was sent in advance
             return task
-        if key not in self.data:
-            raise KeyError(key)
-        value = self.process.values.get(key)
-        return TaskState(key, state="memory", nbytes=sizeof(value), type=type(value))
+        raise KeyError(key)
+
+    def is_busy(self) -> bool:
+        return len(Running(self.process, seceded=False)) >= int(self.process.welcome["threads"])
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(dict.fromkeys([*(run.key for run in list(self.process.running.values())), *self.followed, *self.data]))
+        return (row[0] for row in self.process.request("tasks", {}))
 
     def __len__(self) -> int:
-        return len(list(iter(self)))
+        return len(self.process.request("tasks", {}))
 
 
 class Running(Set[TaskState]):
@@ -124,3 +137,21 @@ class Running(Set[TaskState]):
     @classmethod
     def _from_iterable(cls, tasks: Iterable[Any]) -> set[Any]:
         return set(tasks)
+
+
+class FreeResources(Mapping[str, float]):
+    """The amounts of the worker's resources that no task uses."""
+
+    def __init__(self, process: Any, total: Mapping[str, float]) -> None:
+        self.process, self.total = process, total
+
+    def __getitem__(self, name: str) -> float:
+        rows = self.process.request("tasks", {})
+        used = [(resources or {}).get(name, 0) for _, state, _, _, resources in rows if state in ("executing", "long-running")]
+        return self.total[name] - float(sum(used))
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.total)
+
+    def __len__(self) -> int:
+        return len(self.total)

@@ -118,6 +118,28 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 	return dump, nil
 }
 
+// taskStates answers programhost.OpTasks.
+func (w *Worker) taskStates(request wire.Opaque) (wire.Opaque, error) {
+	rows := []any{}
+	add := func(t *state.Task) {
+		row := []any{t.Key, t.State.String(), t.Nbytes, nil, nil}
+		if t.Msg != nil {
+			row[3], row[4] = []float64(t.Msg.Priority), map[string]float64(t.Msg.ResourceRestrictions)
+		}
+		rows = append(rows, row)
+	}
+	field, one := request.Field("key")
+	key, _, err := wire.ParseKey(field.Raw)
+	w.inbox.Do(func(s *taskState) {
+		if !one {
+			s.machine.Each(add)
+		} else if t := s.machine.Task(key); err == nil && t != nil {
+			add(t)
+		}
+	})
+	return wire.OpaqueOf(rows)
+}
+
 // excludeField reads the names of fields that a dump is to leave out.
 func excludeField(request wire.Opaque) ([]string, error) {
 	keys, err := keysField(request, "exclude")

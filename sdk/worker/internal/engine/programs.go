@@ -114,6 +114,8 @@ func (w *Worker) answerProgram(ctx context.Context, program string, r *programho
 		return wire.Opaque{}, nil
 	case programhost.OpKeys:
 		return wire.BodyOpaque(wire.KeySet(w.Keys()))
+	case programhost.OpTasks:
+		return w.taskStates(r.Body)
 	case programhost.OpIdentity:
 		return wire.OpaqueOf(w.identity())
 	case programhost.OpChangeWorker:
