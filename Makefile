@@ -34,7 +34,7 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 # The example plugins are modules of their own. In a workspace with gdask they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dist wheel package-test dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dist wheel package-test dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci
 
 help: ## print the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -150,7 +150,9 @@ compare: build venv ## measure gdask and Dask in turn, which gives the first tab
 
 compare-client: build venv ## run many short calls of the Python package and of Dask in turn, and print how many times as fast they are
 	$(VENV)/bin/python sdk/python/bench/client.py $(BIN)/gdask
-	$(VENV)/bin/python sdk/python/bench/client.py $(BIN)/gdask --worker-class python-preview
+
+compare-python: build venv ## run Dask's programs on Dask and on workers of the class python in turn (half an hour), and print the ratios
+	$(VENV)/bin/python sdk/python/bench/workers.py $(BIN)/gdask
 
 compare-schedulers: build venv ## run Dask's programs under both schedulers, on Dask's workers, and print gdask's figures divided by Dask's
 	$(VENV)/bin/python sdk/python/bench/schedulers.py $(BIN)/gdask
@@ -169,6 +171,7 @@ venv: $(VENV)/.ready ## make the Python environment that interop uses
 $(VENV)/.ready: sdk/python/requirements.txt
 	python3 -m venv $(VENV)
 	$(VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -r sdk/python/requirements.txt
+	.tools/compile-python.sh $(VENV)/bin/python
 	touch $@
 
 golden: venv ## make the golden vectors of the wire anew with distributed, which also reads what Go writes
@@ -182,7 +185,7 @@ interop: build venv golden ## run the suite against unmodified Python workers an
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 5m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python
 	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 1200 $(VENV)/bin/python -m pytest -q sdk/python/tests sdk/python/interop
 
-dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests, from DASK_REPOSITORY, and compare with sdk/python/dasktests/results.txt
+dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests, from DASK_REPOSITORY, and compare with sdk/python/dasktests/results.txt; WORKERS=1 tests the class python
 	$(call dask-tests,check)
 
 dask-tests-quick: build $(DASKTESTS)/.ready ## run every sixth of them
@@ -194,7 +197,7 @@ dask-tests-table: build $(DASKTESTS)/.ready ## run them and write results.txt an
 dask-tests-select: build $(DASKTESTS)/.ready ## find out which of its tests apply, with Dask's own scheduler for those that fail
 	$(call dask-tests,select)
 
-dask-tests = PYTHONPATH=sdk/python $(DASKTESTS)/venv/bin/python -m dasktests.run $(1) --gdask $(BIN)/gdask --checkout $(DASKTESTS)/distributed
+dask-tests = PYTHONPATH=sdk/python $(DASKTESTS)/venv/bin/python -m dasktests.run $(1) $(if $(WORKERS),--workers) --gdask $(BIN)/gdask --checkout $(DASKTESTS)/distributed
 
 $(DASKTESTS)/.ready: sdk/python/dasktests/requirements.txt
 	rm -rf $(DASKTESTS)
@@ -207,6 +210,7 @@ $(DASKTESTS)/.ready: sdk/python/dasktests/requirements.txt
 $(OLDEST)/.ready: sdk/python/requirements-oldest.txt
 	python3 -m venv $(OLDEST)
 	$(OLDEST)/bin/pip install --quiet --disable-pip-version-check --no-compile --only-binary :all: -r sdk/python/requirements-oldest.txt
+	.tools/compile-python.sh $(OLDEST)/bin/python
 	touch $@
 
 interop-oldest: build $(OLDEST)/.ready ## run what differs most between releases with the oldest supported release of distributed

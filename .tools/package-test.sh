@@ -17,6 +17,7 @@ if [ -n "${SHARED:-}" ]; then
 fi
 python -m pip install --quiet --disable-pip-version-check --no-compile "$wheel" -r "$tests/requirements.txt" -c "$versions"
 [ -n "${SHARED:-}" ] || python -m pip check # that of the shared environment is not new
+"$sdk/../.tools/compile-python.sh" python
 mkdir -p "$work/empty" "$work/sdk/python" "$work/sdk/helper/testing"
 cp -R "$tests" "$work/sdk/python"
 cp -R "$sdk/helper/testing/slurmtest" "$work/sdk/helper/testing" # has the configuration of the Slurm that tests start

@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -63,13 +61,19 @@ func (c *WorkerClasses) withScript(class string, spec launch.Spec) launch.Spec {
 	return spec
 }
 
-// forNannyPlugins has one of Dask's own workers start where nanny plugins ask for a subclass of it, or for other arguments.
-func (c *WorkerClasses) forNannyPlugins(plugin catalog.Entry, spec launch.Spec, l hclog.Logger) launch.Spec {
-	changed := environment(spec.Env).get(nannyChangesEnv)
-	if changed == "" || !c.hasPythonProcess(plugin) {
+// daskIfNeeded has one of Dask's own workers start in the place of one in Go that could not do what is asked of it.
+func (c *WorkerClasses) daskIfNeeded(plugin catalog.Entry, spec launch.Spec, n *workerNanny) launch.Spec {
+	if n == nil || !c.hasPythonProcess(plugin) {
 		return spec
 	}
-	l.Info("the next worker is of the class dask, since nanny plugins have changed its options", "options", changed)
+	switch changed := environment(spec.Env).get(nannyChangesEnv); {
+	case changed != "":
+		n.Logger().Info("the next worker is of the class dask, since nanny plugins have changed its options", "options", changed)
+	case n.SchedulerIsOlder():
+		n.Logger().Info("the next worker is of the class dask, since the scheduler is of an older release", "scheduler", n.Scheduler())
+	default:
+		return spec
+	}
 	return c.withScript(worker.Dask, spec)
 }
 

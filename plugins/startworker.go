@@ -128,7 +128,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 			if err != nil {
 				return nil, err
 			}
-			spec = c.forNannyPlugins(plugin, spec, nanny.logger(c.settings.Logger))
+			spec = c.daskIfNeeded(plugin, spec, nanny)
 			w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)
 			if err == nil && o.Name == "" {
 				output.setName(w.Address())

@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -75,6 +76,8 @@ type Nanny struct {
 	log      *logs.Logger
 	plugins  *hook.Set[hook.Nanny]
 	python   *python // nil for a worker of Go
+
+	olderScheduler atomic.Bool // see SchedulerIsOlder
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc

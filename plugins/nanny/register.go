@@ -46,6 +46,10 @@ func (n *Nanny) Register(ctx context.Context) (*Plugins, error) {
 	}
 }
 
+// SchedulerIsOlder reports whether the scheduler of the last registration is of a release that sends the plugins, functions and
+// shuffles of Python to Dask's own workers only.
+func (n *Nanny) SchedulerIsOlder() bool { return n.olderScheduler.Load() }
+
 // connect connects to the scheduler.
 func (n *Nanny) connect(ctx context.Context) (*wire.Conn, error) {
 	nc, err := n.settings.Transports.Dial(ctx, n.settings.Scheduler)
@@ -77,7 +81,8 @@ func (n *Nanny) registerOnce(ctx context.Context) (*Plugins, error) {
 	}
 	plugins := &Plugins{}
 	ofGo, _ := answer.Field("nanny-plugins")
-	ofPython, _ := answer.Field(hook.PythonField)
+	ofPython, knowsPython := answer.Field(hook.PythonField)
+	n.olderScheduler.Store(n.python != nil && c.Peer().GDask > 0 && !knowsPython)
 	if c.Peer().GDask == 0 {
 		ofGo, ofPython = wire.Opaque{}, ofGo
 	}

@@ -23,6 +23,10 @@ type ToHost struct {
 	// NoFiles says that the worker cannot open files of shared memory at the moment. The program
 	// host sends large values themselves on this connection, for a minute.
 	NoFiles bool `msg:"no_files,omitempty"`
+	// Recipient and Serializers are who and serializers of the get_data that Get is for. Only the
+	// program host of Dask's tasks gets them.
+	Recipient   string   `msg:"recipient,omitempty"`
+	Serializers []string `msg:"serializers,omitempty,allownil"`
 	// Cancel ends the contexts of runs that are no longer needed.
 	Cancel []Cancel `msg:"cancel,omitempty,allownil"`
 	// Connect asks for so many more work connections.

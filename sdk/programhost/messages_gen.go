@@ -1583,8 +1583,8 @@ func (z Stop) Msgsize() (s int) {
 func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Welcome == nil {
 		zb0001Len--
@@ -1610,29 +1610,37 @@ func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Cancel == nil {
+	if z.Recipient == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Connect == 0 {
+	if z.Serializers == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.HeapLimit == 0 {
+	if z.Cancel == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Request == nil {
+	if z.Connect == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Answer == nil {
+	if z.HeapLimit == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Stop == nil {
+	if z.Request == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Answer == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.Stop == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1691,30 +1699,43 @@ func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.NoFiles)
 		}
 		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "recipient"
+			o = append(o, 0xa9, 0x72, 0x65, 0x63, 0x69, 0x70, 0x69, 0x65, 0x6e, 0x74)
+			o = msgp.AppendString(o, z.Recipient)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "serializers"
+			o = append(o, 0xab, 0x73, 0x65, 0x72, 0x69, 0x61, 0x6c, 0x69, 0x7a, 0x65, 0x72, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Serializers)))
+			for za0004 := range z.Serializers {
+				o = msgp.AppendString(o, z.Serializers[za0004])
+			}
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "cancel"
 			o = append(o, 0xa6, 0x63, 0x61, 0x6e, 0x63, 0x65, 0x6c)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Cancel)))
-			for za0004 := range z.Cancel {
+			for za0005 := range z.Cancel {
 				// map header, size 2
 				// string "run"
 				o = append(o, 0x82, 0xa3, 0x72, 0x75, 0x6e)
-				o = msgp.AppendUint64(o, z.Cancel[za0004].Run)
+				o = msgp.AppendUint64(o, z.Cancel[za0005].Run)
 				// string "cause"
 				o = append(o, 0xa5, 0x63, 0x61, 0x75, 0x73, 0x65)
-				o = msgp.AppendString(o, z.Cancel[za0004].Cause)
+				o = msgp.AppendString(o, z.Cancel[za0005].Cause)
 			}
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "connect"
 			o = append(o, 0xa7, 0x63, 0x6f, 0x6e, 0x6e, 0x65, 0x63, 0x74)
 			o = msgp.AppendInt(o, z.Connect)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "heap_limit"
 			o = append(o, 0xaa, 0x68, 0x65, 0x61, 0x70, 0x5f, 0x6c, 0x69, 0x6d, 0x69, 0x74)
 			o = msgp.AppendInt64(o, z.HeapLimit)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "request"
 			o = append(o, 0xa7, 0x72, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74)
 			if z.Request == nil {
@@ -1727,7 +1748,7 @@ func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "answer"
 			o = append(o, 0xa6, 0x61, 0x6e, 0x73, 0x77, 0x65, 0x72)
 			if z.Answer == nil {
@@ -1770,7 +1791,7 @@ func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "stop"
 			o = append(o, 0xa4, 0x73, 0x74, 0x6f, 0x70)
 			if z.Stop == nil {
@@ -1905,53 +1926,83 @@ func (z *ToHost) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NoFiles")
 				return
 			}
+		case "recipient":
+			z.Recipient, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Recipient")
+				return
+			}
+		case "serializers":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Serializers = nil
+			} else {
+				var zb0005 uint32
+				zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Serializers")
+					return
+				}
+				if z.Serializers != nil && cap(z.Serializers) >= int(zb0005) {
+					z.Serializers = (z.Serializers)[:zb0005]
+				} else {
+					z.Serializers = make([]string, zb0005)
+				}
+				for za0004 := range z.Serializers {
+					z.Serializers[za0004], bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Serializers", za0004)
+						return
+					}
+				}
+			}
 		case "cancel":
 			if msgp.IsNil(bts) {
 				bts = bts[1:]
 				z.Cancel = nil
 			} else {
-				var zb0005 uint32
-				zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				var zb0006 uint32
+				zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Cancel")
 					return
 				}
-				if z.Cancel != nil && cap(z.Cancel) >= int(zb0005) {
-					z.Cancel = (z.Cancel)[:zb0005]
+				if z.Cancel != nil && cap(z.Cancel) >= int(zb0006) {
+					z.Cancel = (z.Cancel)[:zb0006]
 				} else {
-					z.Cancel = make([]Cancel, zb0005)
+					z.Cancel = make([]Cancel, zb0006)
 				}
-				for za0004 := range z.Cancel {
-					var zb0006 uint32
-					zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+				for za0005 := range z.Cancel {
+					var zb0007 uint32
+					zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Cancel", za0004)
+						err = msgp.WrapError(err, "Cancel", za0005)
 						return
 					}
-					for zb0006 > 0 {
-						zb0006--
+					for zb0007 > 0 {
+						zb0007--
 						field, bts, err = msgp.ReadMapKeyZC(bts)
 						if err != nil {
-							err = msgp.WrapError(err, "Cancel", za0004)
+							err = msgp.WrapError(err, "Cancel", za0005)
 							return
 						}
 						switch msgp.UnsafeString(field) {
 						case "run":
-							z.Cancel[za0004].Run, bts, err = msgp.ReadUint64Bytes(bts)
+							z.Cancel[za0005].Run, bts, err = msgp.ReadUint64Bytes(bts)
 							if err != nil {
-								err = msgp.WrapError(err, "Cancel", za0004, "Run")
+								err = msgp.WrapError(err, "Cancel", za0005, "Run")
 								return
 							}
 						case "cause":
-							z.Cancel[za0004].Cause, bts, err = msgp.ReadStringBytes(bts)
+							z.Cancel[za0005].Cause, bts, err = msgp.ReadStringBytes(bts)
 							if err != nil {
-								err = msgp.WrapError(err, "Cancel", za0004, "Cause")
+								err = msgp.WrapError(err, "Cancel", za0005, "Cause")
 								return
 							}
 						default:
 							bts, err = msgp.Skip(bts)
 							if err != nil {
-								err = msgp.WrapError(err, "Cancel", za0004)
+								err = msgp.WrapError(err, "Cancel", za0005)
 								return
 							}
 						}
@@ -1998,14 +2049,14 @@ func (z *ToHost) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Answer == nil {
 					z.Answer = new(Answer)
 				}
-				var zb0007 uint32
-				zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0008 uint32
+				zb0008, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Answer")
 					return
 				}
-				for zb0007 > 0 {
-					zb0007--
+				for zb0008 > 0 {
+					zb0008--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Answer")
@@ -2050,14 +2101,14 @@ func (z *ToHost) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Stop == nil {
 					z.Stop = new(Stop)
 				}
-				var zb0008 uint32
-				zb0008, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0009 uint32
+				zb0009, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Stop")
 					return
 				}
-				for zb0008 > 0 {
-					zb0008--
+				for zb0009 > 0 {
+					zb0009--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Stop")
@@ -2103,9 +2154,13 @@ func (z *ToHost) Msgsize() (s int) {
 	for za0002 := range z.Runs {
 		s += z.Runs[za0002].Msgsize()
 	}
-	s += 4 + msgp.ArrayHeaderSize + (len(z.Get) * (msgp.Uint64Size)) + 6 + msgp.BoolSize + 9 + msgp.BoolSize + 7 + msgp.ArrayHeaderSize
-	for za0004 := range z.Cancel {
-		s += 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Cancel[za0004].Cause)
+	s += 4 + msgp.ArrayHeaderSize + (len(z.Get) * (msgp.Uint64Size)) + 6 + msgp.BoolSize + 9 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.Recipient) + 12 + msgp.ArrayHeaderSize
+	for za0004 := range z.Serializers {
+		s += msgp.StringPrefixSize + len(z.Serializers[za0004])
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0005 := range z.Cancel {
+		s += 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Cancel[za0005].Cause)
 	}
 	s += 8 + msgp.IntSize + 11 + msgp.Int64Size + 8
 	if z.Request == nil {

@@ -344,3 +344,15 @@ func TestResultsThatWorkersSendReachTheClients(t *testing.T) {
 		t.Errorf("clients got %v", got)
 	}
 }
+
+func TestOnlyTheTasksThatAWorkerNamesAreBlamedForItsDeath(t *testing.T) {
+	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
+	s.do(AddWorker{Address: "w", Status: "running", NThreads: 2, Nanny: "n", Runtimes: []string{"go"}})
+	s.submit("x y", goDef("x"), goDef("y"))
+	s.states("x processing", "y processing")
+	s.do(WorkerExit{Address: "w", Pid: 6, Signal: "segmentation fault", Running: ks("y")})
+	s.do(WorkerExit{Address: "w", Pid: 5, ExitCode: 1}) // the supervisor's report may come before the connection ends
+	s.lose("w")
+	s.states("x no-worker", "y erred")
+	s.contains(s.said("c: y erred"), "segmentation fault")
+}

@@ -150,7 +150,7 @@ def compare(gdask: str, worker_class: str, repeats: int, only: str) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("gdask", nargs="?", help="the gdask command")
-    parser.add_argument("--worker-class", default="", help="of gdask's workers; default: Dask's workers")
+    parser.add_argument("--worker-class", default="", help="of gdask's workers; default: python")
     parser.add_argument("--repeats", type=int, default=5)
     parser.add_argument("--only", default="", help="only workloads with this word in their name")
     parser.add_argument("--serve", help=argparse.SUPPRESS)

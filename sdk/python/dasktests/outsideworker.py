@@ -40,14 +40,10 @@ OTHERS = {"resources", "security", "env", "config"}
 HEARTBEAT = 1.1  # seconds in which a worker has sent one
 
 
-def check_keywords(keywords: Mapping[str, Any]) -> None:
-    if unknown := sorted(keywords.keys() - FLAGS.keys() - IGNORED - OTHERS):
-        raise InsideError(f"a worker with {unknown[0]}=")
-
-
 def start(scheduler: str, keywords: dict[str, Any], directory: pathlib.Path) -> tuple[subprocess.Popen[bytes], pathlib.Path]:
     """Start a worker; the file will have its address."""
-    check_keywords(keywords)
+    if unknown := sorted(keywords.keys() - FLAGS.keys() - IGNORED - OTHERS):
+        raise InsideError(f"a worker with {unknown[0]}=")
     base = pathlib.Path(tempfile.mkdtemp(prefix="worker", dir=directory))
     config = json.loads(json.dumps(dask.config.merge(dask.config.config, keywords.get("config") or {}), default=str))
     (base / "config.json").write_text(json.dumps(outside.known_settings(config)))

@@ -33,17 +33,21 @@ def patient_config(**config):
 distributed.utils_test.config_for_cluster_tests = patient_config
 
 WORKERS = os.environ.get("DASK_TESTS_WORKERS")
+MOST_WORKERS = 5  # of one test
 start_cluster = distributed.utils_test.start_cluster
 
 
 async def start_cluster_outside(nthreads, *args, Worker=distributed.Worker, worker_kwargs=None, **kwargs):
     """Start the cluster of a test with workers outside. Classes of the test itself stay what they are."""
-    try:
-        for keywords in [worker_kwargs or {}, *(worker[2] for worker in nthreads if len(worker) > 2)]:
-            outsideworker.check_keywords(keywords)
-    except outside.InsideError as e:  # after which the test would try again until its time is over
+    if len(nthreads) > MOST_WORKERS:
+        pytest.skip(f"{len(nthreads)} workers would not start in time")
+    worker = outsideworker.CLASSES.get(Worker, Worker)
+    try:  # after an exception, the test would start more and more workers until its time is over
+        return await start_cluster(nthreads, *args, Worker=worker, worker_kwargs=worker_kwargs, **kwargs)
+    except outside.InsideError as e:
         pytest.skip(str(e))
-    return await start_cluster(nthreads, *args, Worker=outsideworker.CLASSES.get(Worker, Worker), worker_kwargs=worker_kwargs, **kwargs)
+    except Exception as e:
+        pytest.fail(f"the cluster has not started: {e!r}")
 
 
 def use_workers_outside(module, directory: pathlib.Path) -> None:

@@ -126,6 +126,9 @@ class Remote:
     def __eq__(self, other: object) -> Any:
         return self._do("==", dict(Items(other)) if isinstance(other, Remote) else other)
 
+    def __hash__(self) -> int:
+        return hash(repr(self._path))
+
     def __repr__(self) -> Any:
         return self._do("repr")
 

@@ -237,11 +237,12 @@ class Process:
         value = self.values.get_handle(handle)
         return taskworker.actor(self, self.values.keys_of[handle], value) if handle in self.values.actors else value
 
-    def encode_values(self, handles: tuple, exact: bool) -> messages.Message:
-        """Return the message with the values of handles."""
-        message = messages.Message()
-        encoded = []
-        for handle in handles:
+    def encode_values(self, get: dict) -> messages.Message:
+        """Return the answer to a message that asks for values."""
+        context = {"sender": {"address": self.welcome["worker"]}, "recipient": {"address": get.get("recipient")}}
+        message = messages.Message(get.get("serializers"), context)
+        exact, encoded = get.get("exact", False), []
+        for handle in get["get"]:
             count = len(message.frames)
             try:
                 encoded.append({"value": message.value(self.input_of(handle), exact)})

@@ -13,6 +13,7 @@ from typing import Any
 import msgpack
 from distributed.protocol.compression import decompress
 from distributed.protocol.serialize import merge_and_deserialize, msgpack_decode_default, msgpack_encode_default, serialize
+from distributed.utils import ensure_memoryview
 
 from gdask_program import frames
 from gdask_program.values import in_frames, load
@@ -31,7 +32,8 @@ decoding = threading.RLock()
 class Message:
     """A message to the worker: what frame 0 says, and the frames behind it."""
 
-    def __init__(self) -> None:
+    def __init__(self, serializers: tuple[str, ...] | None = None, context: dict | None = None) -> None:
+        self.serializers, self.context = serializers, context  # for Dask's serialization of values
         self.out = b""
         self.frames: list = []
 
@@ -46,7 +48,7 @@ class Message:
         """
         if is_plain(value):
             return value
-        header, parts = serialize(value, on_error="raise" if exact else "message")
+        header, parts = serialize(value, self.serializers, on_error="raise" if exact else "message", context=self.context)
         return self.framed(header, parts)
 
     def framed(self, header: dict, parts: list) -> dict:
@@ -54,7 +56,7 @@ class Message:
         header.setdefault("compression", [None] * len(parts))
         place = 1 + len(self.frames)
         self.frames.append(msgpack.packb(header, default=msgpack_encode_default, use_bin_type=True))
-        self.frames += (memoryview(part).cast("B") for part in parts)
+        self.frames += (ensure_memoryview(part) for part in parts)
         return {SERIALIZED: place}
 
 

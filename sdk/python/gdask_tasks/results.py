@@ -9,6 +9,7 @@ from itertools import dropwhile
 from traceback import format_tb
 from typing import TYPE_CHECKING, Any
 
+import dask.config
 import distributed.worker
 from dask.utils import typename
 from distributed.core import error_message
@@ -94,7 +95,8 @@ def describe_error(run: int, error: BaseException, start: int) -> dict:
         traceback = traceback.tb_next
     failure = {"text": message["exception_text"], "exception": message["exception"].data, "errors": errors_for_go(error)}
     try:
-        failure["pickled_traceback"] = dask_pickle.dumps(traceback)
+        if len(pickled := dask_pickle.dumps(traceback)) <= dask.config.get("distributed.admin.max-error-length"):
+            failure["pickled_traceback"] = pickled
     except Exception:  # the text says where it happened
         pass
     failure["traceback"] = "".join(format_tb(traceback))

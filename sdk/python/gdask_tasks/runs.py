@@ -90,7 +90,7 @@ class TaskThread:
             self.process.keep_inputs(runs, frames)
             self.run_all(runs, frames)
         if message.get("get"):
-            self.connection.send_encoded(self.process.encode_values(message["get"], message.get("exact", False)))
+            self.connection.send_encoded(self.process.encode_values(message))
         return True
 
     def send(self, ready: list) -> None:

@@ -95,7 +95,8 @@ class Nanny(distributed.Nanny):
     async def answer(self, message: dict[str, Any]) -> Any:
         """Answer one of the operations that run code."""
         op = message.pop("op")
-        message.pop("reply", None)
+        for name in ("reply", "close"):  # about the connection
+            message.pop(name, None)
         if op == "run":
             return await self.run(None, **message)
         operations: dict[str, Any] = {"plugin_add": self.plugin_add, "plugin_remove": self.plugin_remove}

@@ -59,6 +59,9 @@ func changedVariables(before []string, after string) map[string]string {
 	return now
 }
 
+// callMain has the guard that multiprocessing needs: processes that tasks spawn import the script again.
+const callMain = "if __name__ == \"__main__\":\n    main()\n"
+
 // Install writes Python packages, by their names, below dir and returns a script that calls the function main of a module.
 func Install(dir, module string, packages map[string]fs.FS) (script string, err error) {
 	for name, source := range packages {
@@ -67,7 +70,7 @@ func Install(dir, module string, packages map[string]fs.FS) (script string, err 
 		}
 	}
 	script = filepath.Join(dir, "start_"+strings.ReplaceAll(module, ".", "_")+".py")
-	if err := os.WriteFile(script, []byte("from "+module+" import main\n\nmain()\n"), 0o600); err != nil {
+	if err := os.WriteFile(script, []byte("from "+module+" import main\n\n"+callMain), 0o600); err != nil {
 		return "", fmt.Errorf("no place for the source of %s: %w", module, err)
 	}
 	return script, nil

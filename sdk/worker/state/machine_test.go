@@ -220,6 +220,22 @@ func TestTasksWaitForTheirOwnResourcesOnly(t *testing.T) {
 	}
 }
 
+func TestTasksStartWhenTheirResourcesAreAdded(t *testing.T) {
+	first := map[string]float64{"gpu": 1}
+	m := New(Config{NThreads: 4, Resources: first})
+	for k := 1; k <= 3; k++ {
+		c := task(k, float64(k))
+		c.ResourceRestrictions = wire.Resources{"gpu": 1}
+		apply(t, m, c)
+	}
+	if o := apply(t, m, SetResources{"gpu": 2, "disk": 1}); len(o.Execute) != 1 || state(m, 3) != Constrained {
+		t.Errorf("execute %v, the third task is %s", o.Execute, state(m, 3))
+	}
+	if now := m.Resources(); now["gpu"] != 2 || now["disk"] != 1 || first["gpu"] != 1 {
+		t.Errorf("the worker has %v, and the map of its configuration %v", now, first)
+	}
+}
+
 func TestOnlyTasksThatHaveNotStartedAreStolen(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), task(2, 0))

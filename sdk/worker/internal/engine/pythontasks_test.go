@@ -2,8 +2,11 @@ package engine
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -11,6 +14,8 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
+	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
 )
 
 // pythonArgument has the test binary take the place of the Python process.
@@ -35,8 +40,34 @@ func runPython() {
 			if r.Op == programhost.OpPluginAdd {
 				answer.Body, _ = wire.OpaqueOf(map[string]any{"status": "OK"})
 			}
+			if m, err := wire.DecodeFrames(r.Body.Frames[min(1, len(r.Body.Frames)):]); err == nil {
+				answerInPython(answer, m)
+			}
 			_ = control.SendValue(&programhost.ToWorker{Answer: answer})
 		}
+	}
+}
+
+// answerInPython has the versions name the preloads, and ends the process when asked to.
+func answerInPython(answer *programhost.Answer, m wire.Opaque) {
+	switch op, _ := m.Field("op"); op.Text() {
+	case "gdask-start":
+		preload, _ := m.Field("preload")
+		started, _ := wire.NewRequest("", "status", "OK", "name", 7, "versions", preload, "resources", map[string]float64{"GPU": 1})
+		answer.Body, _ = framesOf(started)
+	case "die":
+		os.Exit(3)
+	}
+}
+
+// withPython returns the settings of a worker whose Python process is the test binary.
+func withPython() Settings {
+	return Settings{
+		Runtimes: []string{"go", "python"},
+		Python: func(context.Context, string, []string) (string, []string, error) {
+			path, err := os.Executable()
+			return path, []string{pythonArgument}, err
+		},
 	}
 }
 
@@ -86,15 +117,15 @@ func TestTasksAndRequestsOfPythonGoToThePythonProcess(t *testing.T) {
 		registered <- m
 		return &wire.RegisterWorkerReply{Status: "OK", HeartbeatInterval: 0.5, PythonPlugins: plugins}
 	}
-	w, session := s.start(Settings{
-		Runtimes: []string{"go", "python"},
-		Python: func(context.Context, string, []string) (string, []string, error) {
-			path, err := os.Executable()
-			return path, []string{pythonArgument}, err
-		},
-	})
-	if m := <-registered; !m.Python || !slices.Equal(m.Runtimes, []string{"go", "python"}) || field(t, m.Versions, "op") != "versions" {
-		t.Errorf("registered with runtimes %q, python %v, versions %v", m.Runtimes, m.Python, decodeAny(t, m.Versions))
+	settings := withPython()
+	settings.Preload.Names = []string{"module"}
+	w, session := s.start(settings)
+	m := <-registered
+	if !m.Python || !slices.Equal(m.Runtimes, []string{"go", "python"}) || m.Resources["GPU"] != 1 {
+		t.Errorf("registered with runtimes %q, python %v, resources %v", m.Runtimes, m.Python, m.Resources)
+	}
+	if got := fmt.Sprint(decodeAny(t, m.Name), decodeAny(t, m.Versions)); got != "7 [module]" {
+		t.Errorf("the name and the preloads of the Python process are %s", got)
 	}
 	if !w.programs.HasPlugin(pythonProgram, "assigned") {
 		t.Error("the scheduler's plugin is not there")
@@ -114,5 +145,41 @@ func TestTasksAndRequestsOfPythonGoToThePythonProcess(t *testing.T) {
 	}
 	if answer, err := request(t, w, "run", map[string]any{hook.CallField: []byte("bad")}); err == nil {
 		t.Errorf("a call of a Go function went to Python: %v", decodeAny(t, answer))
+	}
+}
+
+func TestAWorkerDiesWithItsPythonProcess(t *testing.T) {
+	set, err := comm.NewSet(comm.TCP())
+	if err != nil {
+		t.Fatal(err)
+	}
+	w, session := newScheduler(t, set).start(withPython())
+	if _, err := w.forward(t.Context(), &wire.UnknownMsg{Name: "die"}); err == nil {
+		t.Error("a process that has ended has answered")
+	}
+	waitEnded(t, w)
+	if exit, ok := errors.AsType[*parent.ExitError](w.Err()); !ok || exit.Code != 3 {
+		t.Errorf("the worker has ended with %v", w.Err())
+	}
+	if ops := fakescheduler.OpsOf(session.WaitClosed()); slices.Contains(ops, "close-stream") {
+		t.Errorf("the worker has left in order, after which nobody is blamed: %q", ops)
+	}
+}
+
+func TestRunningTasksAreThoseInTheFilesOfThreads(t *testing.T) {
+	directory := t.TempDir()
+	write := func(name, text string) {
+		if err := os.WriteFile(filepath.Join(directory, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("idle", "\xc0rest of an earlier key")
+	write("busy", string(wire.StrKey("x"))+"\xc0\xc0")
+	if keys := runningKeys(directory); !slices.Equal(keys, wire.KeySet{wire.StrKey("x")}) {
+		t.Errorf("running: %v", keys)
+	}
+	write("with a key that is too long", "\xc1")
+	if keys := runningKeys(directory); keys != nil {
+		t.Errorf("%v are blamed, though another task ran as well", keys)
 	}
 }

@@ -231,7 +231,7 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData) (reply any, nbytes int64
 	var found []storedValue
 	w.inbox.Do(func(s *taskState) { found, nbytes = retainValues(s.machine, m.Keys) })
 	defer releaseValues(found)
-	hosted := fetchHosted(found)
+	hosted := fetchHosted(found, m)
 	out := &wire.GetDataReply{Status: "OK", Data: make(wire.DataMap, 0, len(found))}
 	for _, v := range found {
 		var o wire.Opaque
@@ -280,7 +280,7 @@ func releaseValues(found []storedValue) {
 }
 
 // fetchHosted fetches the values that are in program hosts, all at once.
-func fetchHosted(found []storedValue) []parent.Fetched {
+func fetchHosted(found []storedValue, request *wire.GetData) []parent.Fetched {
 	var hosted []*parent.Value
 	for i := range found {
 		if v, ok := found[i].data.(*parent.Value); ok {
@@ -290,7 +290,7 @@ func fetchHosted(found []storedValue) []parent.Fetched {
 	if len(hosted) == 0 {
 		return nil
 	}
-	return parent.Fetch(hosted)
+	return parent.Fetch(hosted, request)
 }
 
 // fetchedForPeer returns ok = false for a value that is lost with its program host: the peer then

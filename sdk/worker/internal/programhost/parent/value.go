@@ -100,13 +100,13 @@ func (v *Value) Lost() error {
 // Encode returns the value, which is fetched if it is large. The error is a *[ExitError] if the
 // value is gone with its program host.
 func (v *Value) Encode() (wire.Opaque, error) {
-	f := Fetch([]*Value{v})[0]
+	f := Fetch([]*Value{v}, nil)[0]
 	return f.Value, f.Err
 }
 
 // EncodeExact is Encode, and fails for a value that would change when it is encoded and decoded.
 func (v *Value) EncodeExact() (wire.Opaque, error) {
-	f := v.programHost.fetch([]*Value{v}, true)[0]
+	f := v.programHost.fetch([]*Value{v}, programhost.ToHost{Exact: true})[0]
 	return f.Value, f.Err
 }
 
@@ -128,8 +128,9 @@ type Fetched struct {
 // maxFetch is the size in bytes of the values that are asked for in one message.
 const maxFetch = 64 << 20
 
-// Fetch fetches many values at once. The caller must have retained them.
-func Fetch(vs []*Value) []Fetched {
+// Fetch fetches many values at once. The caller must have retained them. request is that of the peer who
+// wants them, or nil.
+func Fetch(vs []*Value, request *wire.GetData) []Fetched {
 	fetched := make([]Fetched, len(vs))
 	byProgramHost := make(map[*programHost][]int) // positions in vs
 	for i, v := range vs {
@@ -140,6 +141,10 @@ func Fetch(vs []*Value) []Fetched {
 		byProgramHost[v.programHost] = append(byProgramHost[v.programHost], i)
 	}
 	for h, positions := range byProgramHost {
+		var how programhost.ToHost
+		if request != nil && h.isWorkers {
+			how.Recipient, how.Serializers = request.Who, request.Serializers
+		}
 		for len(positions) > 0 {
 			var next []*Value
 			size := int64(0)
@@ -149,7 +154,7 @@ func Fetch(vs []*Value) []Fetched {
 				}
 				next = append(next, vs[at])
 			}
-			for i, f := range h.fetch(next, false) {
+			for i, f := range h.fetch(next, how) {
 				fetched[positions[i]] = f
 			}
 			positions = positions[len(next):]
@@ -158,11 +163,10 @@ func Fetch(vs []*Value) []Fetched {
 	return fetched
 }
 
-// fetch asks the program host for some of its values. With exact it gets an error for those that
-// would change when they are encoded and decoded.
-func (h *programHost) fetch(vs []*Value, exact bool) []Fetched {
+// fetch asks the program host for some of its values. how has the other fields of the message.
+func (h *programHost) fetch(vs []*Value, how programhost.ToHost) []Fetched {
 	fetched := make([]Fetched, len(vs))
-	answers, err := h.get(vs, exact)
+	answers, err := h.get(vs, &how)
 	for i, v := range vs {
 		switch {
 		case err != nil:
@@ -184,13 +188,12 @@ func (c *Connection) ask(m *programhost.ToHost) error {
 	return c.receive()
 }
 
-func (h *programHost) get(vs []*Value, exact bool) ([]programhost.Value, error) {
+func (h *programHost) get(vs []*Value, m *programhost.ToHost) ([]programhost.Value, error) {
 	c, err := h.connection(h.programs.ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Return()
-	m := &programhost.ToHost{Exact: exact}
 	for _, v := range vs {
 		m.Get = append(m.Get, v.handle)
 	}

@@ -1,0 +1,77 @@
+"""Runs ordinary Dask programs on Dask, and on gdask with workers of the class python.
+
+    workers.py GDASK [--repeats N] [--saturation S] [--only WORD] [--dask-scheduler]
+
+GDASK is the gdask command. Each cluster has two workers of one thread, and is measured with worker-saturation at its default and at
+inf. gdask is used by Dask's unmodified client and by gdask.Client. The table has medians of the repeats: Dask's seconds, how many
+times as fast gdask is, and its processor time divided by Dask's for client, scheduler and workers. The last line has what idle
+workers use.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from clusters import DASK_SCHEDULER, DASK_WORKER, Cluster, Figures, in_turn, processor_time
+from programs import PROGRAMS
+
+IDLE = 10  # seconds for which idle workers are watched
+
+
+def row(program: str | None, saturation: str, side: str, ours: Figures, theirs: Figures) -> str:
+    shares = [f"{getattr(ours, part) / max(getattr(theirs, part), 0.01):.2f}" for part in ("client", "scheduler", "workers")]
+    return "| " + " | ".join([str(program), saturation, side, f"{theirs.time:.2f}", f"{theirs.time / ours.time:.1f}", *shares]) + " |"
+
+
+def idle_use(clusters: list[Cluster]) -> list[float]:
+    """For each cluster, the per cent of a core that one of its workers uses without tasks."""
+    before = [processor_time(cluster.workers) for cluster in clusters]
+    time.sleep(IDLE)
+    return [100 * (processor_time(cluster.workers) - was) / IDLE / cluster.count for cluster, was in zip(clusters, before)]
+
+
+def compare(o: argparse.Namespace, saturation: str, is_last: bool) -> None:
+    """Print the rows of one worker-saturation."""
+    from gdask import Client
+
+    gdask = os.path.abspath(o.gdask)
+    worker = [gdask, "worker", "--worker-class", "python"]
+    with ExitStack() as stack:
+        theirs = Cluster(stack, DASK_SCHEDULER, DASK_WORKER, 2, saturation)
+        ours = Cluster(stack, [gdask, "scheduler", "--dashboard-address", "none"], worker, 2, saturation)
+        sides = {"Dask": (theirs, theirs.connect()), "Dask's client": (ours, ours.connect()), "gdask.Client": (ours, ours.connect(Client))}
+        if o.dask_scheduler:
+            mixed = Cluster(stack, DASK_SCHEDULER, worker, 2, saturation)
+            sides["Dask's client and scheduler"] = mixed, mixed.connect()
+        for program in (p for p in PROGRAMS if o.only in p.__name__):
+            medians = in_turn(sides, program, o.repeats)
+            dask = medians.pop("Dask")
+            for side, figures in medians.items():
+                print(row(program.__doc__, saturation, side, figures, dask), flush=True)
+        if is_last:
+            print("\nAn idle worker uses {:.1f} % of a core, and one of Dask {:.1f} %.".format(*idle_use([ours, theirs])))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("gdask", help="the gdask command")
+    parser.add_argument("--repeats", type=int, default=10)
+    parser.add_argument("--saturation", action="append", help="only this worker-saturation")
+    parser.add_argument("--only", default="", help="only programs with this word in their name")
+    parser.add_argument("--dask-scheduler", action="store_true", help="also measure gdask's workers under Dask's scheduler")
+    o = parser.parse_args()
+    sys.path.insert(0, str(Path(__file__).parent.parent))  # for the package gdask
+    print("| work | saturation | with | Dask (s) | times as fast | processor time: client | scheduler | workers |")
+    print("| --- |" + " --- |" * 7, flush=True)
+    saturations = o.saturation or ["1.1", "inf"]
+    for saturation in saturations:
+        compare(o, saturation, saturation == saturations[-1])
+
+
+if __name__ == "__main__":
+    main()
