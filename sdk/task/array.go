@@ -3,6 +3,7 @@ package task
 import (
 	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/tinylib/msgp/msgp"
 )
@@ -16,7 +17,7 @@ func readShape(b []byte) ([]int, []byte, error) {
 	if err == nil && n > maxDimensions {
 		err = fmt.Errorf("an array of %d dimensions, at most %d are possible", n, maxDimensions)
 	}
-	var shape []int
+	shape := []int{}
 	for i := uint32(0); i < n && err == nil; i++ {
 		var length int
 		if length, b, err = msgp.ReadIntBytes(b); err == nil && length < 0 {
@@ -30,6 +31,9 @@ func readShape(b []byte) ([]int, []byte, error) {
 // decodeArray returns the numbers of a frame as a t: a slice, or slices of slices for an array
 // with several dimensions. They share memory with the frame if t has numbers of the same kind.
 func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
+	if h.typ == tableFrame {
+		return asType(Table(slices.Clip(data)), t)
+	}
 	have := frameType(h.typ)
 	if h.typ == "[]bool" {
 		have = reflect.TypeFor[[]uint8]()

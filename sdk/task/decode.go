@@ -18,7 +18,7 @@ import (
 // Otherwise it has the type of the data: nil, bool, int, float64, string, []byte, []any,
 // map[string]any or a slice of numbers. Large bytes and numbers share memory
 // with o's frames. An array of NumPy with two dimensions is a slice of rows, or all rows one
-// after the other if t is a slice of numbers.
+// after the other if t is a slice of numbers; an [Array] has its shape, too. Arrow data is a [Table].
 func DecodeValue(o wire.Opaque, t reflect.Type) (any, error) { return decodeValue(o, t, false) }
 
 // decodeValue is DecodeValue. With plain the types in notes do not count.
@@ -39,12 +39,23 @@ func decodeValue(o wire.Opaque, t reflect.Type, plain bool) (any, error) {
 		return decodeFrames(o.Frames, i, t)
 	}
 	if isNumber(t.Kind()) && !encodesItself(t) {
-		return decodeConverted(o, t)
+		return decodeNumber(o, t)
 	}
 	v, err := decodeMsgpack(o, t, plain)
-	if err != nil && t.Kind() == reflect.Slice {
+	if err != nil && t.Kind() == reflect.Slice && t != tableType {
 		if converted, err := decodeConverted(o, t); err == nil {
 			return converted, nil
+		}
+	}
+	return v, err
+}
+
+// decodeNumber decodes a number of any type, which may be an array of NumPy without dimensions.
+func decodeNumber(o wire.Opaque, t reflect.Type) (any, error) {
+	v, err := decodeConverted(o, t)
+	if err != nil && len(o.Frames) > 0 {
+		if single, err := decodeMsgpack(o, t, false); err == nil {
+			return single, nil
 		}
 	}
 	return v, err
@@ -177,7 +188,7 @@ func (c *codec) readFrame(d *decoder, i int, v reflect.Value) error {
 	}
 	if o, is, err := fromPython(d.frames, i); is {
 		if err == nil {
-			err = c.decode(&decoder{b: o.Raw, frames: o.Frames, plain: d.plain}, v)
+			err = c.read(&decoder{b: o.Raw, frames: o.Frames, plain: d.plain}, v)
 		}
 		return err
 	}
@@ -198,6 +209,10 @@ func (c *codec) setFrame(h header, data []byte, v reflect.Value) error {
 		elem := codecOf(c.typ.Elem())
 		elem.once.Do(elem.build)
 		return elem.setFrame(h, data, v.Elem())
+	case c.typ == tableType || h.typ == tableFrame:
+		return setTable(h, data, v)
+	case isArray(c.typ):
+		return setArray(h, data, v)
 	case isContent && c.methods != nil && c.methods.takesContent():
 		return c.methods.decodeFrom(data, v)
 	case isContent && c.typ.Kind() == reflect.String:
@@ -231,6 +246,9 @@ func (c *codec) setCopy(h header, data []byte, v reflect.Value) error {
 		var err error
 		if content, err = decodeArray(h, data, anyType); err != nil {
 			return err
+		}
+		if numbers := reflect.ValueOf(content); h.shape != nil && len(h.shape) == 0 && numbers.Len() == 1 {
+			content = numbers.Index(0).Interface()
 		}
 	}
 	if err := e.valueAs(content, reflect.TypeOf(content)); err != nil {

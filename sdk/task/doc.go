@@ -28,6 +28,7 @@
 //     does, which leaves out the other fields
 //   - structs in which two fields have the same name in their tags
 //   - channels, functions, complex numbers, and values that contain themselves
+//   - an [Array] whose shape does not fit its numbers, and a [Table] that is no stream of Arrow
 //   - maps whose keys have pointers, which are others in another process
 //   - interfaces with methods, except error, since the receiver cannot know the type. An error
 //     arrives as its text, with those errors in it that both processes know.

@@ -214,7 +214,7 @@ func (d *decoder) noted(note string, value []byte) (any, error) {
 func (d *decoder) anyInFrame(i int) (any, error) {
 	v, err := decodeFrames(d.frames, i, anyType)
 	switch v.(type) {
-	case nil, string, []byte:
+	case nil, string, []byte, Table, []any, map[string]any, map[any]any:
 		return v, err
 	}
 	e := encoder{}

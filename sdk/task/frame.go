@@ -92,7 +92,7 @@ func readPlaceholder(b []byte) (int, bool) {
 type header struct {
 	serializer, typ string
 	frames          int
-	shape           []int // of an array of NumPy, nil for others
+	shape           []int // of an array of NumPy, nil for others; empty for a single number
 }
 
 func readHeader(b []byte) (h header, err error) {

@@ -22,7 +22,12 @@ const exactNote = "exact:"
 
 // specialCodec returns the codec of a type whose own methods do not suffice.
 func specialCodec(t reflect.Type) (encode func(*encoder, reflect.Value) error, decode func(*decoder, reflect.Value) error) {
+	if isArray(t) {
+		return encodeArray, decodeSmallArray
+	}
 	switch t {
+	case tableType:
+		return encodeTable, decodeTable
 	case reflect.TypeFor[time.Time]():
 		return encodeTime, decodeTime
 	case reflect.TypeFor[big.Float]():

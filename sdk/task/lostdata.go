@@ -71,7 +71,7 @@ func CheckType(t reflect.Type) error {
 // losses is what is known about the values of one type.
 type losses struct {
 	why string // what each value would lose; "" for nothing
-	// byValue says that the type has interfaces inside, or contains itself. Then each value
+	// byValue says that the type has interfaces, tables or arrays inside, or contains itself. Then each value
 	// has to be looked at.
 	byValue bool
 }
@@ -99,7 +99,7 @@ func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
 	if why := leftOutByEmbedded(t); why != "" || encodesItself(t) {
 		return losses{why: why}
 	}
-	if open[t] {
+	if open[t] || t == tableType || isArray(t) {
 		return losses{byValue: true}
 	}
 	open[t] = true
@@ -252,6 +252,12 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 	}
 	if depth == 0 {
 		return fmt.Sprintf("it nests deeper than %d levels, or contains itself; use keys or indexes in place of pointers", maxDepth)
+	}
+	switch {
+	case v.Type() == tableType:
+		return tableProblem(v.Bytes())
+	case isArray(v.Type()):
+		return shapeProblem(partsOfArray(v))
 	}
 	switch v.Kind() {
 	case reflect.Interface:

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/tinylib/msgp/msgp"
@@ -35,10 +34,25 @@ func fromPython(frames [][]byte, i int) (o wire.Opaque, ok bool, err error) {
 		err = e.fromPython(h, parts, maxDepth)
 	}
 	if err != nil {
-		return o, true, fmt.Errorf("task: the value is a Python object that Go cannot read: %w; "+
-			"return plain numbers, strings, bytes, lists, dicts or arrays of numbers from the Python task", err)
+		return o, true, fmt.Errorf("task: the value is a Python object that Go cannot read: %w; %s", err, adviceFor(err))
 	}
 	return wire.Opaque{Raw: e.b, Frames: e.frames}, true, nil
+}
+
+// adviceFor says what a Python task can return in place of what an error names.
+func adviceFor(err error) string {
+	switch text := err.Error(); {
+	case strings.Contains(text, " pandas."):
+		return "return pyarrow.Table.from_pandas(df) from the Python task, or to_numpy() of a Series"
+	case strings.Contains(text, " pyarrow."):
+		return `return a pyarrow.Table by itself from the Python task, such as pyarrow.table({"values": array})`
+	case strings.Contains(text, "NumPy's type"):
+		return "convert it in the Python task to bool, integers, float32 or float64 by astype, or return a pyarrow.Table, " +
+			"which can have times and texts"
+	case strings.Contains(text, "compressed"):
+		return "set distributed.comm.compression to false where the value is made"
+	}
+	return "return plain numbers, strings, bytes, lists, dicts, arrays of numbers or a pyarrow.Table from the Python task"
 }
 
 var errPythonHeader = errors.New("it does not say how the value is encoded")
@@ -87,21 +101,34 @@ func (e *encoder) fromPython(h map[string]any, parts [][]byte, depth int) (err e
 	}
 	name, _ := h["type"].(string)
 	switch s, _ := h["serializer"].(string); {
-	case s == "pickle" && len(parts) > 1:
-		return fmt.Errorf("it is or has a %s", pickle.Inspect(parts[0]).Class)
 	case s == "pickle":
-		e.b, err = pickle.AppendMsgpack(e.b, parts[0])
+		e.b, err = pickle.AppendMsgpack(e.b, parts[0], parts[1:], e.fromPickle)
 		return err
 	case s == "dask" && (name == "bytes" || name == "bytearray" || name == "memoryview"):
 		e.pythonFrame("bytes", nil, bytes.Join(parts, nil))
 		return nil
-	case s == "dask" && name == "numpy.ndarray":
+	case s == "dask" && name == numPyArray:
 		return e.fromNumPy(h["sub-header"], parts[0])
+	case s == "dask" && (name == arrowTable || name == "pyarrow.lib.RecordBatch"):
+		e.pythonFrame(tableFrame, nil, parts[0])
+		return nil
 	case name != "":
 		return fmt.Errorf("it is or has a %s", name)
 	default:
 		return fmt.Errorf("its serializer is %q", s)
 	}
+}
+
+// fromPickle appends an array or a table of a pickle to b.
+func (e *encoder) fromPickle(b []byte, v any) (_ []byte, err error) {
+	e.b = b
+	switch v := v.(type) {
+	case *pickle.Array:
+		err = e.fromPickledArray(v)
+	case pickle.Table:
+		e.pythonFrame(tableFrame, nil, v)
+	}
+	return e.b, err
 }
 
 // fromCollection writes a list, tuple or dict. Dask sends the elements one after the other, each as if it were a value by itself.
@@ -138,90 +165,26 @@ func (e *encoder) fromCollection(h map[string]any, parts [][]byte, depth int) er
 	return nil
 }
 
-// numPyTypes are the types of frames by those of NumPy.
-var numPyTypes = map[string]string{
-	"b1": "[]bool", "i1": "[]int8", "i2": "[]int16", "i4": "[]int32", "i8": "[]int64",
-	"u1": "[]uint8", "u2": "[]uint16", "u4": "[]uint32", "u8": "[]uint64", "f4": "[]float32", "f8": "[]float64",
-}
-
-// fromNumPy writes an array of numbers, row after row.
-func (e *encoder) fromNumPy(header any, data []byte) error {
-	h, _ := header.(map[string]any)
-	dtype := asList(h["dtype"])
-	if len(dtype) != 2 {
-		return errors.New("it is or has an array of Python objects")
-	}
-	name, _ := dtype[1].(string)
-	typ := numPyTypes[strings.TrimLeft(name, "<|")]
-	if typ == "" {
-		return fmt.Errorf("it is or has an array with NumPy's type %v", dtype[1])
-	}
-	shape, ok := integers(h["shape"])
-	steps, ok2 := integers(h["strides"])
-	if whole, broadcast := integers(h["broadcast_to"]); broadcast && len(whole) > 0 {
-		shape = whole
-	}
-	if !ok || !ok2 || len(shape) != len(steps) || len(shape) > maxDimensions {
-		return errPythonHeader
-	}
-	rows, err := inRows(data, shape, steps, int(name[len(name)-1]-'0'))
-	if err != nil {
-		return err
-	}
-	if len(shape) == 0 { // a single number
-		shape = []int{1}
-	}
-	e.pythonFrame(typ, shape, rows)
-	return nil
-}
-
-// maxRepeated is how many bytes an array may have that names the same numbers again and again.
-const maxRepeated = 1 << 32
-
-// inRows returns the numbers of an array one row after the other. steps has the distance of neighbours in bytes, for each dimension.
-func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
-	total, last, inOrder, step := size, 0, true, size
-	for i, length := range slices.Backward(shape) {
-		if length <= 0 {
-			return nil, nil
-		}
-		if steps[i] < 0 || total > maxRepeated/length {
-			return nil, errPythonHeader
-		}
-		inOrder = inOrder && (steps[i] == step || length == 1)
-		total, step, last = total*length, step*length, last+(length-1)*steps[i]
-	}
-	if last+size > len(data) {
-		return nil, errPythonHeader
-	}
-	if inOrder {
-		return data[:total], nil
-	}
-	rows, at := make([]byte, 0, total), make([]int, len(shape))
-	for from := 0; len(rows) < total; {
-		rows = append(rows, data[from:from+size]...)
-		for i := len(shape) - 1; i >= 0; i-- { // the next number
-			if at[i]++; at[i] < shape[i] {
-				from += steps[i]
-				break
-			}
-			from -= (at[i] - 1) * steps[i]
-			at[i] = 0
-		}
-	}
-	return rows, nil
-}
-
 // pythonFrame writes a placeholder, and appends a header and data to the frames.
 func (e *encoder) pythonFrame(typ string, shape []int, data []byte) {
 	e.placeholder(len(e.frames))
 	h := msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(nil, 4), "serializer"), serializer)
 	h = msgp.AppendString(msgp.AppendString(h, "type"), typ)
 	h = msgp.AppendInt(msgp.AppendString(h, "num-sub-frames"), 1)
-	h = msgp.AppendArrayHeader(msgp.AppendString(h, "shape"), uint32(len(shape)))
-	for _, length := range shape {
-		h = msgp.AppendInt(h, length)
-	}
+	h = appendInts(msgp.AppendString(h, "shape"), shape)
+	e.frames = append(e.frames, h, data)
+}
+
+// daskFrame writes a value as Dask's own serializer for a class does, so that Dask's workers and clients need nothing of gdask
+// to read it. more is a map in msgpack, with what that serializer wants to know.
+func (e *encoder) daskFrame(class string, more, data []byte) {
+	e.placeholder(len(e.frames))
+	dot := strings.LastIndexByte(class, '.')
+	h := msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(nil, 5), "serializer"), "dask")
+	h = msgp.AppendString(msgp.AppendString(h, "type"), class)
+	h = msgp.AppendBytes(msgp.AppendString(h, "type-serialized"), pickle.Class(class[:dot], class[dot+1:]).Bytes())
+	h = append(msgp.AppendString(h, "sub-header"), more...)
+	h = msgp.AppendInt(msgp.AppendString(h, "num-sub-frames"), 1)
 	e.frames = append(e.frames, h, data)
 }
 

@@ -16,32 +16,36 @@ const (
 	maxMsgpack = 1 << 31 // bytes; a pickle can name the same list again and again
 )
 
-// AppendMsgpack appends a pickled value as msgpack: None, a bool, a number, also one of NumPy, a text, bytes, or a list, tuple or dict
-// of these. It calls nothing that the pickle names, and returns an error for everything else.
-func AppendMsgpack(b, pickled []byte) ([]byte, error) {
-	v, err := load(pickled)
+// AppendFunc appends an [*Array] or a [Table], for which msgpack has no form.
+type AppendFunc func(b []byte, v any) ([]byte, error)
+
+// AppendMsgpack appends a pickled value as msgpack: None, a bool, a number, also one of NumPy, a text, bytes, an array of NumPy, a
+// table of Arrow, or a list, tuple or dict of these. buffers are those that were beside the pickle. It calls nothing that the
+// pickle names, and returns an error for everything else.
+func AppendMsgpack(b, pickled []byte, buffers [][]byte, other AppendFunc) ([]byte, error) {
+	v, err := load(pickled, buffers)
 	if err != nil {
 		return b, err
 	}
-	return appendValue(b, v, maxDepth)
+	return other.appendValue(b, v, maxDepth)
 }
 
-// The other values of a pickle are nil, bool, int64, uint64, float64, string and []byte.
+// The other values of a pickle are nil, bool, int64, uint64, float64, string, []byte and those of objects.go.
 type (
 	list  struct{ items []any } // or a tuple
 	dict  struct{ items []any } // each key with its value behind it
 	class string                // or a function, with its module
-	dtype struct{ kind string } // of a number of NumPy, such as f8
 	mark  struct{}
 )
 
 type loader struct {
-	stack []any
-	memo  map[uint32]any
+	stack   []any
+	memo    map[uint32]any
+	buffers [][]byte // that no instruction has taken yet
 }
 
-func load(pickled []byte) (any, error) {
-	l := loader{memo: map[uint32]any{}}
+func load(pickled []byte, buffers [][]byte) (any, error) {
+	l := loader{memo: map[uint32]any{}, buffers: buffers}
 	for {
 		op, arg, rest, ok := next(pickled)
 		if !ok {
@@ -64,7 +68,13 @@ func (l *loader) do(op byte, arg []byte) error {
 		return nil
 	}
 	switch op {
-	case 0x80, 0x95: // PROTO, FRAME
+	case 0x80, 0x95, 0x98: // PROTO, FRAME, READONLY_BUFFER
+		return nil
+	case 0x97: // NEXT_BUFFER
+		if len(l.buffers) == 0 {
+			return errDamaged
+		}
+		l.stack, l.buffers = append(l.stack, l.buffers[0]), l.buffers[1:]
 		return nil
 	case 0x94, 'q', 'r': // MEMOIZE, BINPUT, LONG_BINPUT
 		if len(l.stack) == 0 {
@@ -204,7 +214,7 @@ func (l *loader) make(op byte) error {
 	var made any = &list{from}
 	switch op {
 	case 0x93: // STACK_GLOBAL
-		made = class(fmt.Sprintf("%v.%v", from[0], from[1]))
+		made, err = knownClass(from[0], from[1])
 	case 'R':
 		made, err = call(from[0], from[1])
 	case 'b':
@@ -218,7 +228,7 @@ func (l *loader) make(op byte) error {
 func (l *loader) unreadable(op byte) error {
 	for _, v := range slices.Backward(l.stack) {
 		if c, ok := v.(class); ok {
-			return fmt.Errorf("it has a %s", c)
+			return unreadableObject(c)
 		}
 	}
 	if op == 0x8f || op == 0x90 || op == 0x91 {
@@ -227,53 +237,7 @@ func (l *loader) unreadable(op byte) error {
 	return fmt.Errorf("it has something unknown (instruction %#x of pickle)", op)
 }
 
-// call returns what functions of NumPy for numbers return.
-func call(f, args any) (any, error) {
-	a, ok := args.(*list)
-	switch name, _ := f.(class); {
-	case name == "numpy.dtype" && ok && len(a.items) > 0:
-		kind, _ := a.items[0].(string)
-		return &dtype{kind}, nil
-	case (name == "numpy._core.multiarray.scalar" || name == "numpy.core.multiarray.scalar") && ok && len(a.items) == 2:
-		t, isType := a.items[0].(*dtype)
-		data, isData := a.items[1].([]byte)
-		if isType && isData {
-			return t.number(data)
-		}
-	}
-	return nil, fmt.Errorf("it has a %v", f)
-}
-
-// build accepts what pickles say of the types of numbers beside their kind, if the bytes are in the usual order.
-func build(v, with any) (any, error) {
-	t, isType := v.(*dtype)
-	more, isTuple := with.(*list)
-	if isType && isTuple && len(more.items) > 1 && (more.items[1] == "<" || more.items[1] == "|") {
-		return t, nil
-	}
-	return nil, errors.New("it has an object with attributes")
-}
-
-func (t *dtype) number(data []byte) (any, error) {
-	n, bits := littleEndian(data), 8*len(data)
-	if len(data) > 0 && len(data) <= 8 && t.kind == fmt.Sprintf("%c%d", (t.kind + " ")[0], len(data)) {
-		switch {
-		case t.kind == "b1":
-			return n != 0, nil
-		case t.kind[0] == 'i':
-			return int64(n<<(64-bits)) >> (64 - bits), nil
-		case t.kind[0] == 'u':
-			return n, nil
-		case t.kind == "f8":
-			return math.Float64frombits(n), nil
-		case t.kind == "f4":
-			return float64(math.Float32frombits(uint32(n))), nil
-		}
-	}
-	return nil, fmt.Errorf("it has a number of NumPy's type %s", t.kind)
-}
-
-func appendValue(b []byte, v any, depth int) ([]byte, error) {
+func (other AppendFunc) appendValue(b []byte, v any, depth int) ([]byte, error) {
 	if depth == 0 || len(b) > maxMsgpack {
 		return b, errors.New("it is too large, or contains itself")
 	}
@@ -293,6 +257,8 @@ func appendValue(b []byte, v any, depth int) ([]byte, error) {
 		return msgp.AppendString(b, v), nil
 	case []byte:
 		return msgp.AppendBytes(b, v), nil
+	case *Array, Table:
+		return other(b, v)
 	case *list:
 		b, items = msgp.AppendArrayHeader(b, uint32(len(v.items))), v.items
 	case *dict:
@@ -301,11 +267,11 @@ func appendValue(b []byte, v any, depth int) ([]byte, error) {
 		}
 		b, items = msgp.AppendMapHeader(b, uint32(len(v.items)/2)), v.items
 	default:
-		return b, fmt.Errorf("it has a %v", v)
+		return b, unreadableObject(v)
 	}
 	for _, item := range items {
 		var err error
-		if b, err = appendValue(b, item, depth-1); err != nil {
+		if b, err = other.appendValue(b, item, depth-1); err != nil {
 			return b, err
 		}
 	}

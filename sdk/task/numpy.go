@@ -1,0 +1,162 @@
+package task
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/helper/pickle"
+)
+
+// Arrays of NumPy, as Dask's serializer and pickle describe them.
+
+const numPyArray = "numpy.ndarray"
+
+// numPyTypes are the types of frames by those of NumPy.
+var numPyTypes = map[string]string{
+	"b1": "[]bool", "i1": "[]int8", "i2": "[]int16", "i4": "[]int32", "i8": "[]int64",
+	"u1": "[]uint8", "u2": "[]uint16", "u4": "[]uint32", "u8": "[]uint64", "f4": "[]float32", "f8": "[]float64",
+}
+
+// toNumPy writes numbers or bools that are row after row.
+func (e *encoder) toNumPy(shape []int, data reflect.Value) {
+	elem := data.Type().Elem()
+	kind, order, size := elem.Kind().String()[:1], "<", int(elem.Size()) // both languages begin the names with b, i, u and f
+	if !littleEndian() {
+		order = ">"
+	}
+	h := msgp.AppendArrayHeader(msgp.AppendString(msgp.AppendMapHeader(nil, 4), "dtype"), 2)
+	h = msgp.AppendString(msgp.AppendInt(h, 0), order+kind+strconv.Itoa(size))
+	h = appendInts(msgp.AppendString(h, "shape"), shape)
+	h = appendInts(msgp.AppendString(h, "strides"), stepsOf(shape, nil, size))
+	h = msgp.AppendBool(msgp.AppendArrayHeader(msgp.AppendString(h, "writeable"), 1), true)
+	e.daskFrame(numPyArray, h, sliceBytes(data))
+}
+
+func appendInts(b []byte, ns []int) []byte {
+	b = msgp.AppendArrayHeader(b, uint32(len(ns)))
+	for _, n := range ns {
+		b = msgp.AppendInt(b, n)
+	}
+	return b
+}
+
+// stepsOf returns the distance of neighbours in bytes, for each dimension of an array without gaps. The last dimension in order
+// changes fastest; nil stands for their own order.
+func stepsOf(shape, order []int, size int) []int {
+	steps := make([]int, len(shape))
+	for i := range slices.Backward(shape) {
+		if order != nil {
+			i = order[i]
+		}
+		steps[i] = size
+		size *= max(shape[i], 1)
+	}
+	return steps
+}
+
+// fromNumPy writes an array of Dask's serializer.
+func (e *encoder) fromNumPy(header any, data []byte) error {
+	h, _ := header.(map[string]any)
+	dtype := asList(h["dtype"])
+	if len(dtype) != 2 {
+		return errors.New("it is or has an array with NumPy's type |O (Python objects)")
+	}
+	name, isName := dtype[1].(string)
+	if !isName {
+		name = "|V" // records have a pickle or a list there
+	}
+	shape, ok := integers(h["shape"])
+	steps, ok2 := integers(h["strides"])
+	if whole, broadcast := integers(h["broadcast_to"]); broadcast && len(whole) > 0 {
+		shape = whole
+	}
+	if !ok || !ok2 {
+		return errPythonHeader
+	}
+	return e.numbers(name, shape, steps, data)
+}
+
+// fromPickledArray writes an array of a pickle.
+func (e *encoder) fromPickledArray(a *pickle.Array) error {
+	_, size := numPyType(a.Type)
+	return e.numbers(a.Type, a.Shape, stepsOf(a.Shape, a.Order, size), a.Data)
+}
+
+// numPyType returns the type of a frame for one of NumPy, and the size of a number; 0 if Go does not have such numbers.
+func numPyType(name string) (typ string, size int) {
+	if typ = numPyTypes[strings.TrimLeft(name, "<>|")]; typ != "" {
+		size = int(name[len(name)-1] - '0')
+	}
+	return typ, size
+}
+
+// numbers writes an array row after row, with the lowest byte of each number first.
+func (e *encoder) numbers(name string, shape, steps []int, data []byte) error {
+	typ, size := numPyType(name)
+	if size == 0 {
+		return fmt.Errorf("it is or has an array with NumPy's type %s", pickle.TypeName(name))
+	}
+	if len(shape) != len(steps) || len(shape) > maxDimensions {
+		return errPythonHeader
+	}
+	rows, err := inRows(data, shape, steps, size)
+	if err != nil {
+		return err
+	}
+	if name[0] == '>' {
+		rows = slices.Clone(rows)
+		for number := range slices.Chunk(rows, size) {
+			slices.Reverse(number)
+		}
+	}
+	e.pythonFrame(typ, shape, rows)
+	return nil
+}
+
+// maxRepeated is how many bytes an array may have that names the same numbers again and again.
+const maxRepeated = 1 << 32
+
+// inRows returns the numbers of an array one row after the other. steps has the distance of neighbours in bytes, for each dimension.
+func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
+	if slices.Contains(shape, 0) {
+		return nil, nil
+	}
+	total, last, inOrder := size, 0, true
+	for i, length := range slices.Backward(shape) {
+		switch {
+		case length == 1: // its step may be anything
+			continue
+		case length < 0 || steps[i] < 0 || steps[i] > len(data)/(length-1):
+			return nil, errPythonHeader
+		case total > max(maxRepeated, len(data))/length:
+			return nil, fmt.Errorf("it is or has an array of the shape %v that repeats its numbers to more than 4 GiB", shape)
+		}
+		inOrder = inOrder && steps[i] == total
+		total, last = total*length, last+(length-1)*steps[i]
+	}
+	if last+size > len(data) {
+		return nil, errPythonHeader
+	}
+	if inOrder {
+		return data[:total], nil
+	}
+	rows, at := make([]byte, 0, total), make([]int, len(shape))
+	for from := 0; len(rows) < total; {
+		rows = append(rows, data[from:from+size]...)
+		for i := len(shape) - 1; i >= 0; i-- { // the next number
+			if at[i]++; at[i] < shape[i] {
+				from += steps[i]
+				break
+			}
+			from -= (at[i] - 1) * steps[i]
+			at[i] = 0
+		}
+	}
+	return rows, nil
+}
