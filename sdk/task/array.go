@@ -32,6 +32,9 @@ func readShape(b []byte) ([]int, []byte, error) {
 // with several dimensions. They share memory with the frame if t has numbers of the same kind.
 func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
 	if h.typ == tableFrame {
+		if _, err := Table(data).Messages(); err != nil {
+			return nil, fmt.Errorf("task: %w", err)
+		}
 		return asType(Table(slices.Clip(data)), t)
 	}
 	have := frameType(h.typ)

@@ -31,7 +31,10 @@ const (
 // Messages divides the stream. The messages share its memory, so that a library for Arrow can use them without a copy.
 func (t Table) Messages() ([]TableMessage, error) {
 	var messages []TableMessage
-	for b := []byte(t); len(b) > 0; { // writers may leave out the mark at the end
+	for b := []byte(t); ; {
+		if len(b) == 0 { // Arrow allows that, but rows may be missing
+			return nil, fmt.Errorf("the Arrow IPC stream of %d bytes has no mark at its end", len(t))
+		}
 		if len(b) < 8 || binary.LittleEndian.Uint32(b) != continuation {
 			return nil, fmt.Errorf("no message of an Arrow IPC stream begins at byte %d of %d", len(t)-len(b), len(t))
 		}
