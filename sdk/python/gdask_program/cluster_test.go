@@ -120,6 +120,26 @@ func TestValuesGoFromPythonToGoAndBack(t *testing.T) {
 	}
 }
 
+func TestTablesAndArraysGoFromPythonToGoAndBack(t *testing.T) {
+	ctx, c := newCluster(t, 1, 1)
+	type sales struct {
+		Orders gdask.Table          `msgpack:"orders"`
+		Grid   gdask.Array[float64] `msgpack:"grid"`
+	}
+	got, err := gdask.FuncOf[sales](onCluster, "sales").Submit(c).Result(ctx)
+	if err != nil || !slices.Equal(got.Grid.Shape, []int{3, 2}) || !slices.Equal(got.Grid.Data, []float64{0, 3, 1, 4, 2, 5}) {
+		t.Fatalf("got %v, %v", got.Grid, err)
+	}
+	byCountry, err := revenue.Submit(c, got.Orders).Result(ctx)
+	if want := map[string]float64{"fr": 4, "de": 10}; err != nil || !maps.Equal(byCountry, want) {
+		t.Errorf("got %v, %v, want %v", byCountry, err, want)
+	}
+	text, err := gdask.FuncOf[string](onCluster, "describe").Submit(c, got.Orders, got.Grid).Result(ctx)
+	if want := "Table 3 ndarray [[0.0, 3.0], [1.0, 4.0], [2.0, 5.0]]"; err != nil || text != want {
+		t.Errorf("got %q, %v, want %q", text, err, want)
+	}
+}
+
 // newSpillingCluster starts a worker that has up to 10 MB of results in memory, and returns its directory.
 func newSpillingCluster(t *testing.T) (context.Context, *gdask.Client, string) {
 	t.Helper()

@@ -68,6 +68,8 @@ FLAGS = getattr(socket, "MSG_CMSG_CLOEXEC", 0)
 class Connection:
     """One connection to the worker. One thread reads, any thread sends."""
 
+    maps_privately = False  # frames in shared memory can be written to, which no other process sees
+
     def __init__(self, path: str) -> None:
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.socket.connect(path)
@@ -110,7 +112,7 @@ class Connection:
             return self.read(n)
         place = PLACE.unpack(self.read(PLACE.size))
         file = self.received.take_file()
-        return None if file is None else sharedmemory.read_frame(file, *place)
+        return None if file is None else sharedmemory.read_frame(file, place[0], place[1], self.maps_privately)
 
     def read(self, n: int) -> bytes:
         data = self.input.read(n)

@@ -12,6 +12,7 @@ import typing
 from typing import Any, Callable, Optional
 
 from .codec import hashable
+from .tables import is_arrow
 from .values import Framed, load, numpy_if_loaded
 
 # Kinds of arguments in a call that are not plain numbers or texts: an array that begins with
@@ -116,6 +117,8 @@ def _as_array(v: Any) -> Any:
 
 def _as_pandas(kind: type, v: Any) -> Any:
     v = v.load(as_array=True) if type(v) is Framed else load(v)
+    if is_arrow(v):  # of which pandas would take each column for a row
+        v = v.to_pandas()
     return v if isinstance(v, kind) else kind(v)
 
 

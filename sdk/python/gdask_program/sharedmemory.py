@@ -7,6 +7,7 @@ system removes the lock with the reader's last mapping. New memory would cost se
 
 from __future__ import annotations
 
+import bisect
 import fcntl
 import mmap
 import os
@@ -17,6 +18,7 @@ import time
 import weakref
 from typing import Any, Optional
 
+from .pages import is_unwritten
 from .values import NUMBERS, SCALARS, Framed, MessageEncoder, numpy_if_loaded, type_name
 
 SMALLEST = 256 << 10  # bytes of a frame from which on this is faster than sending
@@ -58,8 +60,11 @@ class Memory(mmap.mmap):
 
     file = -1
     is_own = False  # made by this process, which writes into it
+    start = 0  # the address of private memory: there this process may write, and then gets pages of its own
 
     def __del__(self) -> None:
+        if self.start:
+            private_starts.remove(self.start)
         if self.file >= 0:
             os.close(self.file)
 
@@ -82,6 +87,10 @@ class Memory(mmap.mmap):
 
 mapped: weakref.WeakSet = weakref.WeakSet()  # all memory of this module
 
+# Frames lead to their memory by way of objects that Python cannot follow, such as buffers of Arrow. So they are found by address.
+private_starts: list = []  # sorted
+private_at: weakref.WeakValueDictionary = weakref.WeakValueDictionary()  # by start
+
 
 def has_room() -> bool:
     """Report whether one more file may be mapped. Each takes two of those that a process may open, and functions need some, too."""
@@ -95,12 +104,25 @@ def own(memory: Memory, file: int) -> Memory:
     return memory
 
 
-def read_frame(file: int, offset: int, length: int) -> Any:
+def map_file(file: int, private: bool) -> Memory:
+    """Map a file that is not to change, and take it over."""
+    size = os.fstat(file).st_size
+    if not private:
+        return own(Memory(file, size, mmap.MAP_SHARED, mmap.PROT_READ), file)
+    import ctypes  # takes long, and only this needs it
+
+    memory = Memory(file, size, mmap.MAP_PRIVATE, mmap.PROT_READ | mmap.PROT_WRITE)
+    memory.start = ctypes.addressof(ctypes.c_char.from_buffer(memory))
+    private_at[memory.start] = memory
+    bisect.insort(private_starts, memory.start)
+    return own(memory, file)
+
+
+def read_frame(file: int, offset: int, length: int, private: bool = False) -> Any:
     """Return a part of a file of the worker, and take over the file."""
     try:
         if has_room():
-            memory = own(Memory(file, os.fstat(file).st_size, mmap.MAP_SHARED, mmap.PROT_READ), file)
-            return memoryview(memory)[offset : offset + length]
+            return memoryview(map_file(file, private))[offset : offset + length]
     except OSError:
         pass  # the system allows no more mappings
     with open(file, "rb") as f:
@@ -200,9 +222,9 @@ def share_frame(frame: Any) -> Optional[tuple]:
     The caller closes the file.
     """
     try:
-        memory = memory_of(frame)
-        if memory is not None:
-            return memory.open_for_reader(), address_of(frame) - address_of(memory)
+        place = place_of(frame)
+        if place is not None:
+            return place[0].open_for_reader(), place[1]
         memory = pool.take(len(frame))
         if memory is None:
             return None
@@ -212,6 +234,41 @@ def share_frame(frame: Any) -> Optional[tuple]:
         return file, 0
     except OSError:  # no more files or memory
         return None
+
+
+def place_of(frame: Any) -> Optional[tuple]:
+    """Return the memory whose file has the content of a frame, and where that begins there."""
+    memory = memory_of(frame)
+    if memory is not None and not memory.start:
+        return memory, address_of(frame) - address_of(memory)
+    if not private_starts or numpy_if_loaded() is None:
+        return None
+    address = address_of(frame)
+    after = bisect.bisect(private_starts, address)
+    for start in private_starts[after - 1 : after]:  # other threads change the list meanwhile
+        memory = private_at.get(start)
+        if memory is None or len(frame) < len(memory) // 4:  # a small part would keep all of it for as long as others use that
+            continue
+        if start <= address <= start + len(memory) - len(frame) and is_unwritten(address, len(frame)):
+            return memory, address - start
+    return None
+
+
+def private_copy(frame: Any) -> Optional[memoryview]:
+    """Return a copy of a frame in shared memory, which is private to this process; None if there can be no more of it."""
+    np = numpy_if_loaded()
+    try:
+        memory = pool.take(len(frame)) if np is not None else None
+        if memory is None:
+            return None
+        np.copyto(np.frombuffer(memory, np.uint8, len(frame)), np.frombuffer(frame, np.uint8))  # other threads go on meanwhile
+        copy = read_frame(memory.open_for_reader(), 0, len(frame), private=True)
+    except OSError:  # no more files or memory
+        return None
+    if type(copy) is not memoryview:
+        return None
+    weakref.finalize(copy.obj, pool.give_back, memory).atexit = False  # so long it counts as memory of this process
+    return copy
 
 
 def memory_of(frame: Any) -> Optional[Memory]:

@@ -2,7 +2,7 @@
 
 Numbers, texts, bytes, aware datetimes, lists and dicts of them are msgpack. Arrays are frames of
 their own, which are not copied. These are what other languages can read. Everything else is
-pickled, for Python alone.
+pickled, for Python alone, except that Go finds Arrow data in pickles.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import sys
 from typing import Any, Optional
 
 from .codec import PLACEHOLDER, UTC, Encoder, Unencodable, decode, describe_zone
+from .tables import has_arrow, pickle_for_go
 
 SCALARS = frozenset((type(None), bool, int, float, str, bytes))
 
@@ -109,7 +110,8 @@ class MessageEncoder(Encoder):
     def pickled(self, v: Any) -> None:
         buffers: list = []
         data = pickle.dumps(v, 5, buffer_callback=buffers.append)
-        self.framed({"serializer": "pickle"}, [data, *(b.raw() for b in buffers)])
+        for_go = pickle_for_go(v) if has_arrow(data) else None
+        self.framed({"serializer": "pickle"}, for_go or [data, *(b.raw() for b in buffers)])
 
     def framed(self, header: dict, frames: list) -> None:
         """Point to frames that follow a header, whose other fields are those of Dask."""
@@ -162,6 +164,8 @@ class Framed:
             raise ValueError("a value is compressed, which this program cannot undo; set distributed.comm.compression to None")
         if serializer == "pickle":
             return pickle.loads(self.frames[0], buffers=self.frames[1:])
+        if serializer == "dask" and (self.header["type"] == "pyarrow.lib.Table" or self.is_array_of_dask()):
+            return self.decode_as_dask()
         if serializer != "gdask":
             raise ValueError(f"a value was written by the serializer {serializer!r}, which this program does not have; "
                              "return plain numbers, texts, lists or dicts from that task")
@@ -170,6 +174,22 @@ class Framed:
         if number == "string":
             return str(self.frames[0], "utf-8", "surrogateescape")
         return bytes(self.frames[0])  # which copies only what is in shared memory
+
+    def is_array_of_dask(self) -> bool:
+        """Report whether this is an array whose type a text says, such as <f8."""
+        return self.header["type"] == "numpy.ndarray" and type(self.header["sub-header"].get("dtype", [None])[-1]) is str
+
+    def decode_as_dask(self) -> Any:
+        """Return a Table or an Array of Go, which are written as Dask writes tables and arrays."""
+        data = self.frames[0] if len(self.frames) == 1 else b"".join(self.frames)
+        if self.header["type"] == "pyarrow.lib.Table":
+            import pyarrow
+
+            return pyarrow.ipc.open_stream(data).read_all()
+        import numpy as np
+
+        array = self.header["sub-header"]
+        return np.ndarray(array.get("broadcast_to") or array["shape"], array["dtype"][1], data, strides=array["strides"])
 
 
 def in_frames(frames: list, i: int) -> Any:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import concurrent.futures
+import functools
 import itertools
 import logging
 import os
@@ -244,7 +245,9 @@ class Process:
         for handle in handles:
             count = len(message.frames)
             try:
-                encoded.append({"value": message.value(self.input_of(handle), exact)})
+                moves = self.shares_memory and not exact and handle not in self.values.actors  # exact ones go to disk
+                replace = functools.partial(self.values.replace, handle) if moves else None
+                encoded.append({"value": message.value(self.input_of(handle), exact, replace)})
             except Exception as e:
                 del message.frames[count:]
                 encoded.append({"error": text_of(e)})

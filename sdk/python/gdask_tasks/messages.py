@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import pickle
 import threading
+from collections.abc import Callable
 from typing import Any
 
 import msgpack
 from distributed.protocol.compression import decompress
-from distributed.protocol.serialize import merge_and_deserialize, msgpack_decode_default, msgpack_encode_default, serialize
+from distributed.protocol.serialize import merge_and_deserialize, msgpack_decode_default, msgpack_encode_default
 
 from gdask_program import frames
-from gdask_program.values import in_frames, load
+from gdask_program.values import Framed
+
+from .serializing import as_bytes, frames_of, move
 
 SERIALIZED, PICKLED = "__Serialized__", "__Pickled__"
 
@@ -39,14 +42,18 @@ class Message:
         self.out = msgpack.packb(fields, use_bin_type=True, unicode_errors="surrogatepass")
         return self
 
-    def value(self, value: Any, exact: bool = True) -> Any:
+    def value(self, value: Any, exact: bool = True, replace: Callable[[Any], None] | None = None) -> Any:
         """Return what stands for a value in frame 0, and keep the frames that it needs.
 
         Without exact, a value that cannot be sent is replaced by what raises an error where it is read, as in Dask.
+        With replace, the value may move to shared memory, and that function gets the new one.
         """
         if is_plain(value):
             return value
-        header, parts = serialize(value, on_error="raise" if exact else "message")
+        header, parts = frames_of(value, exact)
+        if replace is not None:
+            value, parts = move(value, header, parts)
+            replace(value)
         return self.framed(header, parts)
 
     def framed(self, header: dict, parts: list) -> dict:
@@ -54,7 +61,7 @@ class Message:
         header.setdefault("compression", [None] * len(parts))
         place = 1 + len(self.frames)
         self.frames.append(msgpack.packb(header, default=msgpack_encode_default, use_bin_type=True))
-        self.frames += (memoryview(part).cast("B") for part in parts)
+        self.frames += map(as_bytes, parts)
         return {SERIALIZED: place}
 
 
@@ -75,6 +82,8 @@ def unpack(data: bytes) -> Any:
 
 class Connection(frames.Connection):
     """A connection of gdask_program whose messages are read by Dask's packages."""
+
+    maps_privately = True  # Dask's tasks may write into their inputs
 
     def receive(self) -> dict | None:
         """Return the next message, or None at the end. Its field "frames" has what its placeholders point to."""
@@ -116,9 +125,12 @@ def load_value(value: Any, parts: list) -> Any:
 
 def load_serialized(parts: list, place: int) -> Any:
     header = msgpack.unpackb(parts[place], object_hook=msgpack_decode_default, use_list=False, strict_map_key=False)
-    if header.get("serializer") == "gdask":  # of a task in another language
-        return load(in_frames(parts, place))
     own = parts[place + 1 : place + 1 + header["num-sub-frames"]]
+    if header.get("serializer") == "gdask":  # of a function of a program
+        if header["type"] == "msgpack":
+            return load_value(unpack(own[0]), own[1:])
+        value = Framed(parts, place).load()
+        return value.copy() if "shape" in header and not value.flags.writeable else value
     if "compression" in header:
         own = decompress(header, own)
     with decoding:

@@ -31,9 +31,13 @@ class Values(Mapping):
         value = self.by_handle[handle]
         if type(value) is messages.Arrived:
             value = value.load()
-            if handle in self.by_handle:
-                self.by_handle[handle] = value
+            self.replace(handle, value)
         return value
+
+    def replace(self, handle: int, value: Any) -> None:
+        """Keep a value in another form, unless it was released meanwhile."""
+        if handle in self.by_handle:
+            self.by_handle[handle] = value
 
     def __getitem__(self, key: Any) -> Any:
         return self.get_handle(self.handles[key])

@@ -54,6 +54,17 @@ def revenue(orders: pd.DataFrame):
     return (orders["Price"] * orders["Pieces"]).groupby(orders["Country"]).sum().to_dict()
 
 
+def sales():
+    import pyarrow as pa
+
+    orders = pa.table({"Country": ["fr", "de", "fr"], "Price": [1.5, 10, 1], "Pieces": [2, 1, 1]})
+    return {"orders": orders, "grid": np.arange(6).reshape(2, 3).T}
+
+
+def describe(orders, grid):
+    return f"{type(orders).__name__} {len(orders)} {type(grid).__name__} {grid.tolist()}"
+
+
 class NoPrices(ValueError):
     def __init__(self, day):
         super().__init__(f"no prices for {day}")

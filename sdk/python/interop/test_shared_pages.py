@@ -1,0 +1,109 @@
+"""Workers in Go on one machine have the arrays and tables of Python tasks at the same pages."""
+
+import os
+import sys
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pytest
+from distributed import Client
+
+from conftest import ROOT, START, Process
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux shares memory")
+
+BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
+N = 200_000
+
+
+@pytest.fixture(scope="module")
+def client():
+    p = Process("gdask", BINARY, "--worker-class", "python", "--host", "127.0.0.1", "--port", "0", "--n-workers", "2",
+                "--threads-per-worker", "1", "--dashboard-address", "127.0.0.1:0")  # fmt: skip
+    address = p.wait_for(r"tcp://127\.0\.0\.1:\d+")
+    p.wait_for("Ctrl-C")
+    with Client(address, timeout=START) as c:
+        yield c
+    assert p.stop() == 0, p.text()
+
+
+@pytest.fixture
+def on(client):
+    """Functions that submit a task to the first and the second worker."""
+    return [lambda *call, w=w: client.submit(*call, workers=[w], pure=False) for w in client.scheduler_info(n_workers=-1)["workers"]]
+
+
+def place_finder(numbers_of):
+    def find(value):
+        """Return the file of shared memory in which the numbers are, and where they begin there; None if they are in none."""
+        address = numbers_of(value).ctypes.data
+        with open("/proc/self/maps") as maps:
+            for span, _, offset, _, inode, *name in map(str.split, maps):
+                start, end = (int(x, 16) for x in span.split("-"))
+                if start <= address < end:
+                    return (inode, int(offset, 16) + address - start) if name[:1] == ["/memfd:gdask"] else None
+
+    return find
+
+
+VALUES = {
+    "array": (lambda: np.arange(N), lambda a: a),
+    "Fortran": (lambda: np.arange(N).reshape(2, -1).T, lambda a: a),
+    "table": (lambda: pa.table({"n": np.arange(N)}), lambda t: t["n"].chunk(0).to_numpy()),
+    "Arrow array": (lambda: pa.array(np.arange(N)), lambda a: a.to_numpy()),
+    "DataFrame": (lambda: pd.DataFrame({"n": np.arange(N), "x": np.ones(N)}), lambda df: df["n"].to_numpy()),
+    "Series": (lambda: pd.Series(np.arange(N)), lambda s: s.to_numpy()),
+}
+
+
+@pytest.mark.parametrize("kind", VALUES)
+def test_both_workers_have_the_same_pages(on, kind):
+    make, numbers_of = VALUES[kind]
+    value = on[0](make)
+    there = on[1](place_finder(numbers_of), value).result(timeout=START)
+    assert there is not None
+    assert numbers_of(value.result(timeout=START)).sum() == sum(range(N))  # which does not move it again
+    assert on[0](place_finder(numbers_of), value).result(timeout=START) == there
+
+
+def test_arrays_inside_of_other_values_are_mapped(on):
+    value = on[0](lambda: {"count": 1, "numbers": np.arange(N)})
+    assert on[1](place_finder(lambda v: v["numbers"]), value).result(timeout=START) is not None
+
+
+def test_a_part_of_an_input_is_passed_on_without_a_copy(on):
+    whole = on[0](np.arange, N)
+    half = on[1](lambda a: a[N // 2 :], whole)
+    file, offset = on[0](place_finder(lambda a: a), half).result(timeout=START)
+    assert on[0](place_finder(lambda a: a), whole).result(timeout=START) == (file, offset - 8 * N // 2)
+    assert half.result(timeout=START).tolist() == list(range(N // 2, N))
+    small_part = on[1](lambda a: a[: N // 5], whole)  # which must not keep the whole
+    assert on[0](place_finder(lambda a: a), small_part).result(timeout=START)[0] != file
+
+
+@pytest.mark.parametrize("make", [lambda: np.zeros(N), lambda: pd.Series(np.zeros(N))], ids=["array", "Series"])
+def test_what_a_task_writes_is_in_its_result_and_nowhere_else(on, make):
+    def write(numbers, x):
+        numbers[N - 1] = x
+        return numbers
+
+    def last(numbers):
+        return numbers[N - 1]
+
+    value = on[0](make)
+    changed = on[1](write, value, 1)
+    assert on[0](last, changed).result(timeout=START) == 1
+    assert on[0](last, value).result(timeout=START) == 0
+    assert last(on[0](write, value, 2).result(timeout=START)) == 2  # where it was made, after it has moved
+    assert on[1](last, value).result(timeout=START) == 1
+
+
+def test_memory_is_not_used_again_while_a_worker_has_it(client, on):
+    first = on[0](np.full, N, 1)
+    view = on[1](lambda a: a[1:], first)
+    assert on[1](np.sum, view).result(timeout=START) == N - 1
+    del first
+    for i in range(2, 12):
+        assert on[1](np.sum, on[0](np.full, N, i)).result(timeout=START) == N * i
+    assert view.result(timeout=START).sum() == N - 1
