@@ -10,7 +10,6 @@ import (
 	"os"
 	"strings"
 
-	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
@@ -90,7 +89,7 @@ func inClient[T any](ctx context.Context, c *gdask.Client) error {
 	return gdask.NewVariable[T](c, "out").SetFuture(ctx, out[0])
 }
 
-func main() { cluster.Main(serve) }
+func main() { gdask.Main(serve) }
 
 func serve(ctx context.Context) error {
 	c, err := gdask.NewClient(ctx, os.Args[1])
@@ -103,7 +102,7 @@ func serve(ctx context.Context) error {
 		if err := commands[lines.Text()](ctx, c); err != nil {
 			answer = strings.ReplaceAll(err.Error(), "\n", " ")
 		}
-		fmt.Println(answer)
+		_, _ = fmt.Fprintln(os.Stdout, answer) // the test notices when it is missing
 	}
 	return nil
 }
