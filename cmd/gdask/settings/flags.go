@@ -109,7 +109,7 @@ func AddWorkerFlags(f *pflag.FlagSet) {
 	f.String("local-directory", "", "`directory` for the files of workers (default the system's for temporary files)")
 	f.String("worker-dashboard-address", "", "`address` of each worker's /health and /metrics, such as 127.0.0.1:0 (default none)")
 	f.String("resources", "", "`amounts` of resources that each worker has, such as \"GPU=2 MEM=10e9\"")
-	f.StringSlice("preload", nil, "`name` of a registered function, or executable, that runs when a worker starts and ends; may be repeated")
+	f.StringSlice("preload", nil, "`name` of a registered function, executable or Python module that runs when a worker starts and ends; may be repeated")
 	f.StringSlice("preload-nanny", nil, "`name` of a registered function, or executable, that runs when a nanny starts and ends; may be repeated")
 	f.StringSlice("preload-argv", nil, "`argument` for what --preload names; may be repeated")
 	f.String("lifetime", "", "`duration` after which a worker hands its data to others and ends (default never)")

@@ -13,7 +13,7 @@ func (s *Settings) workerKeys(k *config.Keys) {
 	const prefix = "distributed.worker."
 	config.Map(k, prefix+"resources", "amounts of resources that each worker has, by name, such as GPU: 2", resourceAmount, &o.Resources).CaseSensitive().LowerCaseInDask()
 	k.List(prefix+"blocked-handlers", "names of requests that workers refuse", &o.BlockedHandlers).Check(knownOperations("Worker"))
-	k.List(prefix+"preload", "registered functions and executables that run when a worker starts and ends", &o.Preload.Names)
+	k.List(prefix+"preload", "registered functions and executables, or Python modules for the classes python and dask, that run when a worker starts and ends", &o.Preload.Names)
 	k.List(prefix+"preload-argv", "arguments for the functions and executables of preload", &o.Preload.Args)
 	k.Int(prefix+"connections.incoming", "number of workers that may copy data from a worker at the same time", &o.Tuning.Incoming).AtLeast(1)
 	k.Int(prefix+"connections.outgoing", "number of workers from which a worker copies data at the same time", &o.Tuning.Outgoing).AtLeast(1)

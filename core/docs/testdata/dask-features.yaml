@@ -6,7 +6,7 @@
 # The most important differences, for somebody who switches. Each fits on a line of the page.
 differences:
 - Only you can connect, from the same machine. Others need a certificate or the cluster's [token](security.md).
-- Python functions run on workers of Dask, which gdask [starts](dask.md), too; Go functions on its own.
+- Python functions run on [workers in Go with a Python process](python-workers.md), or on Dask's own.
 - Releases of Dask before 2025.4.0 are refused.
 - A Go program [registers its functions](first-program.md) at its start, and travels to the workers as a whole.
 - Values of Go travel as MessagePack, not as pickles. One that [would lose data](data.md) is refused.
@@ -577,7 +577,7 @@ sections:
       tests: TestWorkerPlugins sdk/worker/internal/engine.TestPluginsAreSetUpReplacedAndTornDown core/scheduler.TestPluginsTakeAsLongAsTheyNeed sdk/helper/supervise.TestAProcessMayWaitForOthers test_interop.py::test_worker_plugins test_nannies.py::test_other_requests_wait_for_a_plugin_that_holds_the_interpreter
     - name: '`NannyPlugin`'
       status: same
-      note: those in Python work for workers of the class `python`
+      note: those in Python work for workers of the classes `python` and `dask`
       tests: TestNannyPluginRestartsItsWorker TestUnregisteringANannyPluginUndoesIt core/scheduler.TestAStartingNannyGetsNewPlugins plugins/nanny.TestPluginsChangeTheEnvironmentAndRestart test_interop.py::test_nanny_plugins test_nannies.py::test_plugins_come_and_go test_nannies.py::test_later_workers_get_the_plugins test_nannies.py::test_the_next_python_process_of_a_nanny_has_the_same_plugins
     - name: preloads of the scheduler
       status: same
@@ -693,8 +693,8 @@ sections:
       tests: TestTasksRunInTheRightProcesses cmd/gdask.TestFlagsOfTheWorkerCommandBecomeOptions
     - name: '`preload`'
       status: differs
-      note: an executable or a registered function; for workers of the class `python`, a module
-      tests: TestPreloads sdk/hook.TestPreloadsThatFailAreLogged
+      note: an executable or a registered function; for workers of the classes `python` and `dask`, a module
+      tests: test_worker_class.py::test_preloads_run_before_the_worker_joins TestPreloads sdk/hook.TestPreloadsThatFailAreLogged
     - name: '`local_directory`'
       status: differs
       note: workers use a folder of their own there, below `gdask-<uid>`
@@ -746,9 +746,13 @@ sections:
       status: only in gdask
       note: they are not copied until somebody needs them elsewhere
       tests: sdk/worker/internal/engine.TestResultsStayInTheirProgramHost sdk/worker/internal/engine.TestHostedValuesGoToDiskAndComeBack sdk/worker/internal/engine.TestActorInAProgramHost
+    - name: workers in Go that run Python tasks
+      status: only in gdask
+      note: the worker class `python`, also under Dask's scheduler
+      tests: test_task_worker.py::test_tasks_and_functions_see_their_worker test_task_faults.py::test_only_the_task_that_crashes_fails test_dask_scheduler.py::test_workers_for_python_tasks_join
     - name: workers of Dask that gdask starts and supervises
       status: only in gdask
-      note: the worker class `python`
+      note: the worker class `dask`
       tests: test_worker_class.py::test_the_options_of_workers_reach_them test_worker_class.py::test_killed_workers_are_replaced test_worker_class.py::test_workers_find_a_scheduler_that_has_restarted sdk/python/gdask_worker.TestConformance
     - name: worker classes of others run functions of any program
       status: only in gdask
@@ -1297,7 +1301,7 @@ sections:
       tests: core/cluster.TestEveryOptionOfAWorkerReachesItsJob
     - name: '`remote_python`'
       status: differs
-      note: the program is copied to the hosts; for workers of Dask, `plugins.worker.python.cmd` names the Python
+      note: the program is copied to the hosts; `plugins.worker.python.cmd` names the Python of the workers
       tests: builtin/cluster/ssh.TestHostsGetTheBuildForTheirPlatform
     - name: '`dask ssh`'
       status: same

@@ -158,6 +158,7 @@ def become(argv: list[str], env: dict[str, str], directory: str, numbers: list[i
     os.environ.clear()
     os.environ.update(env)
     os.chdir(directory)
+    sys.modules["numpy"].random.seed()  # or all forks would draw the same numbers
     if config := env.get("DASK_TESTS_CONFIG"):  # Dask has read its configuration before the fork
         import dask.config
 

@@ -31,11 +31,11 @@ from dasktests.outside import InsideError
 # Keywords of Dask's workers, and the flags of `gdask worker`.
 FLAGS = {
     name: "--" + name.replace("_", "-")
-    for name in ("nthreads", "name", "host", "memory_limit", "local_directory", "death_timeout", "preload", "preload_argv", "protocol")
+    for name in ("nthreads", "name", "host", "memory_limit", "local_directory", "death_timeout", "protocol")
 }
 # These have no effect on what a test can see from outside.
 IGNORED = {"transition_counter_max", "validate", "heartbeat_interval", "silence_logs", "loop"}
-OTHERS = {"resources", "security", "env", "config"}
+OTHERS = {"resources", "security", "env", "config", "preload", "preload_argv"}
 
 HEARTBEAT = 1.1  # seconds in which a worker has sent one
 
@@ -46,25 +46,25 @@ def start(scheduler: str, keywords: dict[str, Any], directory: pathlib.Path) -> 
         raise InsideError(f"a worker with {unknown[0]}=")
     base = pathlib.Path(tempfile.mkdtemp(prefix="worker", dir=directory))
     config = json.loads(json.dumps(dask.config.merge(dask.config.config, keywords.get("config") or {}), default=str))
+    for name in ("preload", "preload_argv"):  # which may be texts of several lines
+        if value := keywords.get(name):
+            config["distributed"]["worker"][name.replace("_", "-")] = [value] if isinstance(value, str) else list(value)
     (base / "config.json").write_text(json.dumps(outside.known_settings(config)))
     command = [os.environ["DASK_TESTS_SCHEDULER"], "worker", scheduler, "--config", str(base / "config.json"), *flags(keywords)]
     variables = {"GDASK_PYTHON": os.environ["DASK_TESTS_PYTHON"], "DASK_TESTS_CONFIG": json.dumps(config)}
+    variables |= {name: str(value) for name, value in (keywords.get("env") or {}).items()}
     if type(keywords.get("name")) is int:
         variables["GDASK_PYTHON_WORKER_NUMBERED"] = "1"
     log = base.with_suffix(".log")
     with log.open("wb") as output:
-        process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=os.environ | variables | (keywords.get("env") or {})
-        )
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=os.environ | variables)
     base.with_suffix(".pid").write_text(str(process.pid))
     return process, log
 
 
 def flags(keywords: dict[str, Any]) -> list[str]:
     found = ["--worker-class", os.environ["DASK_TESTS_WORKERS"]]
-    for name, value in keywords.items():
-        if name in FLAGS and value is not None:
-            found += [f"{FLAGS[name]}={item}" for item in (value if isinstance(value, (list, tuple)) else [value])]
+    found += [f"{FLAGS[name]}={value}" for name, value in keywords.items() if name in FLAGS and value is not None]
     if resources := keywords.get("resources"):
         found += ["--resources", " ".join(f"{name}={amount}" for name, amount in resources.items())]
     if (security := security_of(keywords)) and security.tls_ca_file:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import operator
 import pickle
 from collections.abc import Iterator, Mapping
 from enum import Enum
@@ -66,8 +67,8 @@ def elements(value: Any) -> list[Any]:
 
 
 ACTIONS: dict[str, Any] = {
-    "len": len, "bool": bool, "iter": elements, "set": setattr, "repr": repr, "in": lambda found, item: item in found,
-    "==": lambda found, other: comparable(found) == other,
+    "len": len, "bool": bool, "iter": elements, "set": setattr, "item": operator.setitem,
+    "repr": repr, "in": operator.contains, "==": lambda found, other: comparable(found) == other,
 }  # fmt: skip
 
 
@@ -102,6 +103,9 @@ class Remote:
 
     def __getitem__(self, key: Any) -> Any:
         return self._step([key])
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        self._do("item", key, value)
 
     def __setattr__(self, name: str, value: Any) -> None:
         if not is_seen(self._path, name):

@@ -19,13 +19,12 @@ from typing import Any
 import distributed
 import msgpack
 from distributed.comm import get_address_host, get_address_host_port
-from distributed.compatibility import PeriodicCallback
 from distributed.core import Server, Status
 from distributed.diagnostics.plugin import WorkerPlugin
 from distributed.proctitle import setproctitle
 from distributed.utils import set_thread_state
 from distributed.worker_state_machine import SecedeEvent
-from tornado.ioloop import IOLoop
+from tornado.ioloop import IOLoop, PeriodicCallback
 
 from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.startup import options_of

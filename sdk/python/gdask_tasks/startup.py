@@ -32,7 +32,7 @@ def start(worker: Any, preload: list[str], preload_argv: list[Any]) -> dict[str,
             answer |= worker.get().registration()
         except Exception as e:
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
-    return answer | {"versions": get_versions()}
+    return answer | {"versions": get_versions(), "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
 
 
 def options_of(welcome: Mapping[str, Any]) -> StartRequest:

@@ -1,7 +1,10 @@
 """What Dask's tasks and clients see of workers in Go: the worker class python."""
 
 import logging
+import multiprocessing
 import os
+import threading
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from itertools import chain
 
 import dask
@@ -18,7 +21,7 @@ from conftest import ROOT, START, Process, until
 
 LIMIT = 60  # seconds for one wait
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
-CLASS = os.environ.get("GDASK_TESTED_CLASS", "python")  # all of this is also true of the class python
+CLASS = os.environ.get("GDASK_TESTED_CLASS", "python")  # all of this is also true of the class dask
 
 
 @pytest.fixture(scope="module")
@@ -160,3 +163,69 @@ def test_actors(client):
         for address in client.nthreads():
             client.submit(lambda c: c.add(1).result(timeout=LIMIT), counter, workers=[address], pure=False).result(timeout=LIMIT)
         assert counter.n == 4
+
+
+def test_methods_of_actors_are_in_stacks_and_profiles(client):
+    class Waiter:
+        def wait_for_event(self):
+            distributed.Event("actor-goes-on").wait()
+
+    with client.as_current():
+        waiter = client.submit(Waiter, actor=True, key="waiter").result(timeout=LIMIT)
+        call = waiter.wait_for_event()
+        until(lambda: "wait_for_event" in str(client.profile(key="waiter.wait_for_event")), LIMIT)
+        stacks = client.sync(client.scheduler.broadcast, msg={"op": "call_stack"})
+        distributed.Event("actor-goes-on").set()
+        call.result(timeout=LIMIT)
+    assert "waiter.wait_for_event" in str(stacks)
+
+
+def test_plugins_read_the_exceptions_of_tasks(client):
+    class ErrorLogger(WorkerPlugin):
+        def setup(self, worker):
+            self.worker, worker.errors = worker, []
+
+        def transition(self, key, start, finish, **kwargs):
+            if finish == "error":
+                self.worker.errors.append((key, self.worker.state.tasks[key].exception_text))
+
+    client.register_plugin(ErrorLogger(), name="errors")
+    assert client.submit(int, "x", key="wrong").exception(timeout=LIMIT)
+    [(key, text)] = until(lambda: list(chain(*client.run(lambda dask_worker: dask_worker.errors).values())), LIMIT)
+    client.unregister_worker_plugin("errors")
+    assert key == "wrong" and text.startswith("ValueError(")
+
+
+def test_tasks_run_in_the_executor_of_their_annotation(client):
+    client.run(lambda dask_worker: dask_worker.executors.update(gpu=ThreadPoolExecutor(1, "of-the-gpu")))
+    with dask.annotate(executor="gpu"):
+        found = client.submit(lambda: (threading.current_thread().name, get_worker().address), pure=False)
+    with dask.annotate(executor="absent"):
+        wrong = client.submit(int, pure=False)
+    thread, address = found.result(timeout=LIMIT)
+    assert thread.startswith("of-the-gpu") and address in client.nthreads()
+    with pytest.raises(ValueError, match="Invalid executor 'absent'"):
+        wrong.result(timeout=LIMIT)
+
+
+def test_functions_give_workers_resources(client):
+    async def add(dask_worker):
+        await dask_worker.set_resources(ADDED=1)
+
+    waiting = client.submit(int, "5", resources={"ADDED": 1})
+    client.run(add)
+    assert waiting.result(timeout=LIMIT) == 5
+
+
+def test_tasks_spawn_processes(client):
+    def in_another_process():
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+            return pool.submit(os.getppid).result() == os.getpid()
+
+    assert client.submit(in_another_process).result(timeout=LIMIT)
+
+
+def test_empty_arrays_and_tables_travel(client):
+    here, there = client.nthreads()
+    empty = client.submit(lambda: (np.zeros((0, 3)), pd.DataFrame({"x": np.zeros(0), "y": np.zeros(0)})), workers=[here])
+    assert client.submit(lambda both: [v.shape for v in both], empty, workers=[there]).result(timeout=LIMIT) == [(0, 3), (0, 2)]

@@ -1,4 +1,4 @@
-"""Workers of Dask that gdask starts and supervises: the worker class python."""
+"""Workers for Python that gdask starts and supervises: the worker classes python and dask."""
 
 import os
 import signal
@@ -13,19 +13,31 @@ LIMIT = 60  # seconds for one wait
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 
-def start(*arguments, **env) -> Process:
-    return Process("gdask", BINARY, *arguments, "--worker-class", "python", **env)
+def start(*arguments, worker_class="python", **env) -> Process:
+    return Process("gdask", BINARY, *arguments, "--worker-class", worker_class, **env)
 
 
 def info(client):
     return client.scheduler_info(n_workers=-1)["workers"]
 
 
-@pytest.fixture(scope="module")
-def cluster_of_class(tmp_path_factory):
+PRELOAD = """
+def dask_setup(worker):
+    worker.state.total_resources["PRELOADED"] = 1
+    worker.metrics["temperature"] = lambda worker: 60
+    worker.startup_information["rack"] = lambda worker: "r7"
+"""
+
+
+@pytest.fixture(scope="module", params=["python", "dask"])
+def cluster_of_class(tmp_path_factory, request):
     directory = tmp_path_factory.mktemp("scratch")
+    preload = tmp_path_factory.mktemp("preload") / "prepare.py"
+    preload.write_text(PRELOAD)
     p = start("--port", "0", "--n-workers", "2", "--memory-limit", "1 GiB", "--resources", "LICENSE=2",
-              "--local-directory", str(directory), "--dashboard-address", "127.0.0.1:0")  # fmt: skip
+              "--local-directory", str(directory), "--dashboard-address", "127.0.0.1:0", "--preload", preload,
+              worker_class=request.param)  # fmt: skip
+    p.worker_class = request.param
     p.address = p.wait_for(r"tcp://127\.0\.0\.1:\d+")
     p.directory = directory
     p.wait_for("Ctrl-C")
@@ -41,9 +53,21 @@ def test_the_options_of_workers_reach_them(cluster_of_class):
     assert "dask worker" not in p.text() and "--worker-class" not in p.text()  # it needs no other workers
     workers = info(client).values()
     assert [(w["name"], w["nthreads"], w["memory_limit"], w["resources"]) for w in sorted(workers, key=lambda w: w["name"])] == [
-        (name, 1, 1 << 30, {"LICENSE": 2}) for name in ("0", "1")
+        (name, 1, 1 << 30, {"LICENSE": 2, "PRELOADED": 1}) for name in ("0", "1")
     ]
     assert all(w["local_directory"].startswith(str(p.directory)) and w["nanny"] for w in workers)
+
+
+def test_the_class_has_its_own_workers(cluster_of_class):
+    p, client = cluster_of_class
+    modules = client.run(lambda dask_worker: type(dask_worker).__module__.partition(".")[0])
+    assert set(modules.values()) == {"gdask_tasks" if p.worker_class == "python" else "gdask_worker"}
+
+
+def test_preloads_run_before_the_worker_joins(cluster_of_class):
+    _, client = cluster_of_class
+    assert [w["rack"] for w in info(client).values()] == ["r7", "r7"]
+    until(lambda: [w["metrics"].get("temperature") for w in info(client).values()] == [60, 60], what="the preload's metric")
 
 
 def test_tasks_print_after_the_name_of_their_worker(cluster_of_class):

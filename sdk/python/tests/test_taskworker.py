@@ -26,6 +26,7 @@ class Run:
     priority: list = field(default_factory=lambda: [0, 1])
     annotations: dict = field(default_factory=dict)
     start: float = 0.0
+    seceded: bool = False
 
 
 class Process:
@@ -38,6 +39,8 @@ class Process:
         }  # fmt: skip
         self.values = {}
         self.running = {}
+        self.actors, self.actor_calls = {}, {}
+        self.status = "running"
         self.loop = asyncio.new_event_loop()
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
         self.requests = []
@@ -51,12 +54,15 @@ class Process:
         return self.running.get(threading.get_ident())
 
     def secede(self):
+        self.current_run().seceded = True
         self.seceded.append(self.current_run().id)
 
     def request(self, op, body=None, run=None):
         self.requests.append((op, body, run))
         if op == "identity":
-            return {"type": "Worker", "memory_limit": 1 << 30, "status": "running"}
+            return {"type": "Worker", "id": "Worker-1", "memory_limit": 1 << 30, "nanny": "", "resources": {}}
+        if op == "tasks":
+            return [(body["key"], "memory" if body["key"] in self.values else "executing", 0, None, None)]
         return list(self.values) if op == "keys" else None
 
     def call(self, function, key="task", **fields):
@@ -175,11 +181,13 @@ def test_plugins_begin_and_end_and_learn_what_becomes_of_tasks(process):
         def teardown(self, worker):
             worker.seen.append("end")
 
-    assert process.send("plugin-add", plugin=pickle(Plugin()), name="p") == {"status": "OK", "transitions": True}
+    assert process.send("plugin-add", plugin=pickle(Plugin()), name="p") == {"status": "OK"}
+    assert process.requests[-1] == ("change-worker", {"transitions": True}, None)
     taskworker.transitions(process, [[("x", 1), "ready", "executing"]])
     assert process.send("plugin-remove", name="p") == {"status": "OK"}
     assert process.call(distributed.get_worker).seen == [(("x", 1), "ready", "executing"), "end"]
-    assert process.send("plugin-add", plugin=pickle(WorkerPlugin()), name="q") == {"status": "OK", "transitions": False}
+    assert process.send("plugin-add", plugin=pickle(WorkerPlugin()), name="q") == {"status": "OK"}
+    assert process.requests[-1] == ("change-worker", {"transitions": False}, None)
 
 
 def test_uploaded_modules_can_be_imported(process):

@@ -102,6 +102,9 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 	dump := w.identity()
 	dump["versions"], dump["runtimes"] = versions(), w.settings.Runtimes
 	dump["logs"] = w.logs.Reply(wire.Opaque{})
+	if python := &w.pythonTasks.started; w.settings.Python != nil {
+		dump["versions"], dump["config"] = python.versions, python.config
+	}
 	var tasks []taskDump
 	var log []state.Transition
 	w.inbox.Do(func(s *taskState) { // only copies: encoding takes long, and tasks must go on

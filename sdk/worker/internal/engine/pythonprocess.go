@@ -52,6 +52,7 @@ type pythonTasks struct {
 type pythonStart struct {
 	versions wire.Opaque    // of Python and its packages
 	name     wire.Opaque    // which may be a number in Dask
+	config   wire.Opaque    // of Dask, for dumps
 	extra    map[string]any // Dask's startup information
 }
 
@@ -100,6 +101,7 @@ func (w *Worker) preparePython(ctx context.Context) error {
 	}
 	started := &w.pythonTasks.started
 	started.versions, _ = answer.Field("versions")
+	started.config, _ = answer.Field("config")
 	started.name, _ = answer.Field("name")
 	if started.extra, err = mapField(answer, "extra"); err != nil {
 		return err

@@ -116,6 +116,9 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 		w.startLeaving(nil)
 		return "OK", nil
 	case "ping", "echo":
+		if w.settings.Python != nil {
+			return []byte("pong"), nil // as Dask's workers
+		}
 		return "pong", nil
 	case actors.OpExecute, actors.OpAttribute:
 		return w.callActor(op, request), nil

@@ -30,7 +30,7 @@ const (
 //
 // Nanny runs the Python code that clients of Dask give the nanny of a worker: nanny
 // plugins and functions. Its process runs beside that of the worker and outlives it.
-// gdask starts it only for workers of the class python, when there is such code.
+// gdask starts it only for workers of the classes python and dask, when there is such code.
 type NannyClient interface {
 	// Begin makes the nanny. It is the first call, with the worker's options; nanny and
 	// local_directory are those of the nanny.
@@ -86,7 +86,7 @@ func (c *nannyClient) Changes(ctx context.Context, in *ChangesRequest, opts ...g
 //
 // Nanny runs the Python code that clients of Dask give the nanny of a worker: nanny
 // plugins and functions. Its process runs beside that of the worker and outlives it.
-// gdask starts it only for workers of the class python, when there is such code.
+// gdask starts it only for workers of the classes python and dask, when there is such code.
 type NannyServer interface {
 	// Begin makes the nanny. It is the first call, with the worker's options; nanny and
 	// local_directory are those of the nanny.
