@@ -46,6 +46,9 @@ const (
 	OpIdentity = "identity"
 	// OpTasks asks for the states of the worker's tasks: of all, or of the one with the key of the body.
 	OpTasks = "tasks"
+	// OpScatter has the worker store a value that the program host of Dask's tasks has under a handle
+	// of its own choice.
+	OpScatter = "scatter"
 	// OpChangeWorker is for the program host of Dask's tasks, whose code may set the worker's status,
 	// resources and metrics, and add plugins that follow tasks.
 	OpChangeWorker = "change-worker"

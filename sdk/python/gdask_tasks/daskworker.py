@@ -14,6 +14,7 @@ from collections.abc import Collection, Coroutine
 from concurrent.futures import TimeoutError as FutureTimeout
 from contextlib import suppress
 from inspect import isawaitable
+from types import SimpleNamespace
 from typing import Any
 
 import distributed
@@ -61,7 +62,7 @@ class Worker(distributed.Worker):
             resources=dict(worker["resources"] or {}), local_directory=directory, needs_workdir=False, lifetime=0,
             security=options_of(process.welcome).security(), preload=preload, preload_argv=preload_argv,
         )  # fmt: skip
-        self.id = worker["id"]
+        self.id, self._listen_address = worker["id"], worker["listen_address"]
         self.use_directory(directory)
         self.show_tasks()
 
@@ -109,8 +110,9 @@ class Worker(distributed.Worker):
         return int(get_address_host_port(self.address)[1])
 
     @property
-    def listen_address(self) -> str:
-        return str(self.address)
+    def listener(self) -> Any:
+        """The addresses of the listener in Go."""
+        return SimpleNamespace(listen_address=self.listen_address, contact_address=self.address)
 
     @property
     def status(self) -> Status:
@@ -123,6 +125,10 @@ class Worker(distributed.Worker):
             self.process.request("change-worker", {"status": status.name})
         else:
             self._status = status
+
+    def update_data(self, data: dict[Any, object], stimulus_id: str | None = None) -> dict[str, Any]:
+        """Store what a task scatters."""
+        return {"nbytes": {key: self.process.scatter(key, value) for key, value in data.items()}, "status": "OK"}
 
     async def set_resources(self, **resources: float) -> None:
         self.process.request("change-worker", {"resources": resources})

@@ -16,6 +16,8 @@ import time
 from typing import Any
 
 import dask
+from dask.utils import typename
+from distributed.sizeof import safe_sizeof
 
 from gdask_program.failures import text_of
 from gdask_program.frames import FILES_LOST, SENDING_TIME
@@ -56,6 +58,7 @@ class Process:
             "collect-garbage": collect_garbage,
             "transitions": lambda changes: taskworker.transitions(self, changes),
         }
+        self.own_handles = itertools.count(1 << 62)  # which the worker never reaches
         self.request_ids = itertools.count(1)
         self.answers: dict[int, concurrent.futures.Future] = {}
         self.loop_lock = threading.Lock()
@@ -232,6 +235,13 @@ class Process:
         self.values.add(run.id, run.key, value)
         if run.is_actor:
             self.values.actors.add(run.id)
+
+    def scatter(self, key: Any, value: Any) -> int:
+        """Give the worker a value that stays here, and return its size."""
+        handle, nbytes = next(self.own_handles), safe_sizeof(value)
+        self.values.add(handle, key, value)
+        self.request("scatter", {"key": key, "type": typename(type(value)), "nbytes": nbytes}, run=handle)
+        return nbytes
 
     def input_of(self, handle: int) -> Any:
         """Return a value as other tasks and clients get it. Actors stay here, and their methods are called by messages."""

@@ -217,6 +217,17 @@ def test_functions_give_workers_resources(client):
     assert waiting.result(timeout=LIMIT) == 5
 
 
+def test_what_tasks_scatter_stays_where_it_is_and_reaches_others(client):
+    def task(other):
+        with worker_client() as c:
+            numbers = [1, 2, 3]
+            [scattered] = c.scatter([numbers])
+            return get_worker().data[scattered.key] is numbers, c.submit(sum, scattered, workers=[other]).result()
+
+    here, there = client.nthreads()
+    assert client.submit(task, there, workers=[here]).result(timeout=LIMIT) == (True, 6)
+
+
 def test_tasks_spawn_processes(client):
     def in_another_process():
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:

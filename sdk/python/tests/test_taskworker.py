@@ -60,7 +60,7 @@ class Process:
     def request(self, op, body=None, run=None):
         self.requests.append((op, body, run))
         if op == "identity":
-            return {"type": "Worker", "id": "Worker-1", "memory_limit": 1 << 30, "nanny": "", "resources": {}}
+            return {"type": "Worker", "id": "Worker-1", "memory_limit": 1 << 30, "nanny": "", "resources": {}, "listen_address": ""}
         if op == "tasks":
             return [(body["key"], "memory" if body["key"] in self.values else "executing", 0, None, None)]
         return list(self.values) if op == "keys" else None

@@ -118,6 +118,10 @@ func (w *Worker) answerProgram(ctx context.Context, program string, r *programho
 		return w.taskStates(r.Body)
 	case programhost.OpIdentity:
 		return wire.OpaqueOf(w.identity())
+	case programhost.OpScatter:
+		if program == pythonProgram {
+			return wire.Opaque{}, w.storeFromPython(r.Run, r.Body)
+		}
 	case programhost.OpChangeWorker:
 		if program == pythonProgram {
 			return wire.Opaque{}, w.changeForPython(r.Body)

@@ -10,6 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
+	"github.com/gdask/gdask/sdk/worker/state"
 )
 
 // nameProgram gives tasks of Python the program that runs them here.
@@ -117,6 +118,26 @@ func (w *Worker) changePythonPlugin(ctx context.Context, m wire.Msg) (answer wir
 		return w.forward(ctx, m)
 	}
 	return answer, err
+}
+
+// storeFromPython answers programhost.OpScatter.
+func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
+	keyField, _ := body.Field("key")
+	typ, _ := body.Field("type")
+	size, _ := body.Field("nbytes")
+	nbytes, _, _ := msgp.ReadInt64Bytes(size.Raw)
+	v, err := w.programs.Adopt(pythonProgram, handle, typ.Text(), nbytes)
+	if err != nil {
+		return err
+	}
+	key, _, err := wire.ParseKey(keyField.Raw)
+	if err == nil && !w.storeItems([]state.Item{{Key: key, Data: v, Nbytes: nbytes, Type: v.Type, Hosted: true}}) {
+		err = errNoScheduler
+	}
+	if err != nil {
+		v.Release()
+	}
+	return err
 }
 
 // assignPlugins remembers the plugins in Python that the scheduler names in its answer to the registration.

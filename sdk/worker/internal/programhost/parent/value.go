@@ -40,6 +40,15 @@ func (c *Connection) Stored(r *programhost.Result) any {
 	return v
 }
 
+// Adopt returns the value that the only program host of a program has put under a handle itself. The caller is its only user.
+func (p *Programs) Adopt(program string, handle uint64, typ string, nbytes int64) (*Value, error) {
+	programHosts := p.programHosts(program)
+	if len(programHosts) != 1 {
+		return nil, ErrClosed
+	}
+	return programHosts[0].newValue(handle, typ, nbytes), nil
+}
+
 // newValue returns a value with one user, which the program host has under a handle.
 func (h *programHost) newValue(handle uint64, typ string, nbytes int64) *Value {
 	v := &Value{Type: typ, Nbytes: nbytes, programHost: h, handle: handle}
