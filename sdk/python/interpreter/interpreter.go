@@ -20,6 +20,10 @@ import (
 // PythonEnv is the environment variable with the name of the interpreter. It is used when the configuration names none.
 const PythonEnv = "GDASK_PYTHON"
 
+// checkedEnv has the path of an interpreter that needs no check, which would delay the start of each worker. The Python package
+// names the one that runs it.
+const checkedEnv = "GDASK_PYTHON_WORKER_CHECKED"
+
 // checkTimeout is for one script, whose imports can take long on a busy machine.
 const checkTimeout = 2 * time.Minute
 
@@ -74,6 +78,9 @@ type found struct {
 func find(ctx context.Context, named, key string, env []string) (found, error) {
 	candidates := []string{"python3", "python"}
 	if named := cmp.Or(named, os.Getenv(PythonEnv)); named != "" {
+		if slices.Contains(env, checkedEnv+"="+named) {
+			return found{path: named}, nil
+		}
 		candidates = []string{named}
 	}
 	missing := &MissingError{Key: key}

@@ -55,6 +55,16 @@ func TestMissingInterpretersAndPackagesAreNamed(t *testing.T) {
 	}
 }
 
+func TestOnlyTheInterpreterOfThePythonPackageIsNotChecked(t *testing.T) {
+	broken := fakePython(t, "exit 1")
+	if path, err := Find(t.Context(), broken, "key", []string{checkedEnv + "=" + broken}); err != nil || path != broken {
+		t.Errorf("the one that the variable names: %q, %v", path, err)
+	}
+	if _, err := Find(t.Context(), broken, "key", []string{checkedEnv + "=/another/python"}); err == nil {
+		t.Error("another one was not checked")
+	}
+}
+
 func TestTheEnvironmentVariableNamesTheInterpreter(t *testing.T) {
 	t.Setenv(PythonEnv, fakePython(t, "echo /from/env; echo"))
 	if path, err := Find(t.Context(), "", "key", os.Environ()); err != nil || path != "/from/env" {
