@@ -53,8 +53,12 @@ def main() -> None:
     path, token = os.environ.pop("GDASK_PROGRAM_SOCKET"), os.environ.pop("GDASK_PROGRAM_TOKEN")
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(line_buffering=True)
+    from . import localprogram
+
+    if program := localprogram.find():
+        program.imitate()
     from . import host  # imports Dask, which takes most of a second
 
     global process
-    process = host.Process(path, token)
+    process = host.Process(path, token, program)
     process.serve()

@@ -23,6 +23,7 @@ from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 
 from . import messages, taskworker
+from .localprogram import LocalProgram
 from .profiles import Profile, call_stacks
 from .runs import Run, TaskThread
 from .values import Actors, Values
@@ -37,8 +38,8 @@ MOST_CANCELLED = 10_000  # runs to remember that were cancelled before they arri
 class Process:
     """Has the threads that run tasks, and the values that stay here."""
 
-    def __init__(self, path: str, token: str) -> None:
-        self.path, self.token = path, token
+    def __init__(self, path: str, token: str, program: LocalProgram | None = None) -> None:
+        self.path, self.token, self.program = path, token, program
         self.welcome: dict[str, Any] = {}
         self.values = Values()
         self.actors = Actors(self.values)
@@ -119,10 +120,13 @@ class Process:
     def start(self, welcome: dict) -> None:
         self.welcome = welcome
         self.shares_memory = self.control.shares_memory = AVAILABLE and welcome.get("shared_memory", False)
-        for name in ("distributed", "tornado", "bokeh"):  # their own handlers write text
-            logging.getLogger(name).handlers.clear()
-            logging.getLogger(name).propagate = True
-        log_to_worker(welcome.get("log_level") or "info")
+        if self.program:
+            self.program.started(welcome)
+        else:
+            for name in ("distributed", "tornado", "bokeh"):  # their own handlers write text
+                logging.getLogger(name).handlers.clear()
+                logging.getLogger(name).propagate = True
+            log_to_worker(welcome.get("log_level") or "info")
         start_thread(self.watch_groups)
         if welcome.get("profile_interval"):
             start_thread(self.profile.record, welcome["profile_interval"])

@@ -12,9 +12,7 @@ from distributed.core import error_message
 from distributed.versions import get_versions
 
 import gdask_token
-from gdask_worker.options import StartRequest
-
-NUMBERED = "GDASK_PYTHON_WORKER_NUMBERED"  # set by the cluster managers of the Python package, whose workers have numbers as their names
+from gdask_worker.options import NUMBERED, StartRequest
 
 
 def start(worker: Any, preload: list[str], preload_argv: list[Any]) -> dict[str, Any]:

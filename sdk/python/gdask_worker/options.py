@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import ssl
 import struct
 from dataclasses import dataclass, field
@@ -10,6 +11,7 @@ from typing import Any
 
 from gdask_plugin import codec
 
+NUMBERED = "GDASK_PYTHON_WORKER_NUMBERED"  # set by the cluster managers of the Python package, whose workers have numbers as their names
 TLS_VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
 
@@ -83,7 +85,7 @@ class StartRequest:
             host = local_address(self.scheduler)
         preload = self.options.get("preload", {})
         return {
-            "name": self.name or None,
+            "name": int(self.name) if os.environ.get(NUMBERED) and self.name.isdecimal() else self.name or None,
             "nthreads": self.nthreads,
             "memory_limit": self.memory_limit,
             "resources": self.resources,
