@@ -1,4 +1,4 @@
-"""gdask for Python: Dask's clients, collections and workers with gdask's scheduler.
+"""gdask for Python: Dask's clients and collections with gdask's scheduler and workers.
 
 Programs that import `Client`, `LocalCluster` or `SubprocessCluster` from here, and not from `dask.distributed`, need no other change.
 After `gdask.patch_dask()`, programs need no change at all.

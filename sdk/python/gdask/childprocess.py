@@ -25,11 +25,12 @@ class ChildProcess:
     reach it.
 
     `on_line` gets each line of the output, with the number of the stream that has it, and `on_end` the exit status after the last
-    line. Both run in threads of their own.
+    line. Both run in threads of their own. The command inherits the file descriptors in `files`.
     """
 
     def __init__(
-        self, arguments: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str, int], None], on_end: Callable[[int], None]
+        self, arguments: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str, int], None], on_end: Callable[[int], None],
+        files: Sequence[int] = (),
     ) -> None:
         self.lines: collections.deque[str] = collections.deque(maxlen=_LINES)
         self._on_line, self._on_end = on_line, on_end
@@ -37,7 +38,7 @@ class ChildProcess:
         watched, kept = os.pipe()
         try:
             self._process = subprocess.Popen(
-                arguments, env={**environment, "GDASK_LIFELINE": str(watched)}, pass_fds=[watched], start_new_session=True,
+                arguments, env={**environment, "GDASK_LIFELINE": str(watched)}, pass_fds=[watched, *files], start_new_session=True,
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, encoding="utf-8", errors="replace")
         except BaseException:
             os.close(kept)

@@ -13,12 +13,12 @@ from typing import Any
 import dask.config
 
 
-def environment() -> dict[str, str]:
-    """The variables of this process, with the values that `dask.config` has now in the place of those that Dask has read from them."""
+def environment(config: Mapping[str, Any] | None = None) -> dict[str, str]:
+    """The variables of this process, with the values of `config` or `dask.config` in the place of those that Dask has read from them."""
     read = ("DASK_DISTRIBUTED__", "DASK_TEMPORARY_DIRECTORY")
     variables = {name: value for name, value in os.environ.items() if not name.startswith(read)}
     files = dask.config.merge(*dask.config.collect_yaml(dask.config.paths))
-    changed = _changed(dask.config.config, dask.config.merge(*dask.config.defaults), files)
+    changed = _changed(config or dask.config.config, dask.config.merge(*dask.config.defaults), files)
     text = json.dumps(changed)
     variables["DASK_INTERNAL_INHERIT_CONFIG"] = base64.urlsafe_b64encode(text.encode()).decode()
     return variables

@@ -14,8 +14,12 @@ from distributed.core import Status
 from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
-from gdask import commandline, security, workerclass
+from gdask import commandline, pythonoptions, security, workerchoice, workerclass
+from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
+
+_KNOWN_CLASSES = (  # of workers whose keywords can be checked
+    None, "python", "dask", "Nanny", "Worker", "distributed.Nanny", "distributed.Worker", distributed.Nanny, distributed.Worker)
 
 
 class ClusterWithScheduler(SpecCluster):
@@ -67,7 +71,9 @@ class ClusterWithScheduler(SpecCluster):
 class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
     """Starts a scheduler of gdask and workers on this machine. It takes the keywords of `distributed.LocalCluster`.
 
-    With `processes=False`, the workers are threads of this process, as in Dask, and the scheduler is a process of its own.
+    The workers are of gdask's class `"python"`. They are Dask's own where a keyword asks for something that only those have, such as
+    `data=` or `worker_class="dask"`. With `processes=False`, they are threads of this process, as in Dask, and the scheduler is a
+    process of its own.
 
     `worker_class` can also be the name of a worker class of gdask, such as `"threadpool"`, or of an installed plugin. Its workers run
     functions in Go, or what the plugin runs.
@@ -87,23 +93,39 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     for name, least in (("n_workers", 0), ("threads_per_worker", 1)):
         if (number := given.get(name)) is not None and number < least:
             raise ValueError(f"{name} is {number}; give {least} or more")
-    if isinstance(given.get("worker_class"), str):
-        given["worker_class"] = workerclass.find(given["worker_class"])
-        if issubclass(given["worker_class"], workerclass.GdaskWorker) and given.get("processes") is None:
-            given["processes"] = True
-    if given.get("worker_class") in (None, distributed.Nanny, distributed.Worker):  # classes of users may take anything
+    if given.get("worker_class") in _KNOWN_CLASSES:  # classes of users may take anything
+        known = _keywords()
         for name in given:
-            commandline.check_keyword("LocalCluster", name, _keywords())
+            commandline.check_keyword("LocalCluster", name, known)
     protocol, host = given.get("protocol"), given.get("host") or given.get("ip")
     if protocol and protocol.startswith("inproc"):  # which ends at the border of a process
         protocol = None
     given["security"] = security.for_cluster(given.get("security"), host, given.get("interface"), protocol)
     if protocol is None and not (host and "://" in host):
         given["protocol"] = "tls://" if given["security"].require_encryption else "tcp://"
+    given["worker_class"] = _worker_class(given)
+    if issubclass(given["worker_class"], (PythonWorker, workerclass.GdaskWorker)) and given.get("processes") is None:
+        given["processes"] = True
     return given
+
+
+def _worker_class(given: dict[str, Any]) -> type:
+    wanted = given.get("worker_class")
+    in_threads = given.get("processes") is not None and not given["processes"]
+    if in_threads and wanted in (None, "dask"):
+        return distributed.Worker
+    own = {*inspect.signature(distributed.LocalCluster).parameters, "dashboard"}  # Dask warns of the last one, and sets it itself
+    options = {name: value for name, value in given.items() if name not in own or name in ("host", "protocol", "security")}
+    if in_threads:
+        options["processes=False"] = True
+    if given.get("worker_services"):
+        options["worker_services"] = True
+    if given.get("worker_dashboard_address") is not None:
+        options["worker_dashboard_address"] = True
+    return workerchoice.choose(wanted, options)
 
 
 def _keywords() -> set[str]:
     """The keywords of LocalCluster, and those that it hands to its workers."""
     classes = [distributed.LocalCluster, *distributed.Nanny.__mro__, *distributed.Worker.__mro__]
-    return {name for cls in classes if cls is not object for name in inspect.signature(cls).parameters}
+    return {name for cls in classes if cls is not object for name in inspect.signature(cls).parameters} | pythonoptions.KEYWORDS

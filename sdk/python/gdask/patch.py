@@ -18,6 +18,8 @@ def patch_dask() -> None:
     This works for `LocalCluster`, `Client()`, `SubprocessCluster`, `SSHCluster`, `SpecCluster`, and for the classes that other packages
     build on them, such as dask-jobqueue's `SLURMCluster`. It does not matter whether they were imported before. Clusters that run already
     stay as they are. `unpatch_dask` ends it.
+
+    The first three start workers of the class `python`, as the classes of gdask with those names do.
     """
     global _on
     _on = True

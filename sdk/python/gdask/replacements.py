@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import inspect
 import warnings
 from collections.abc import Callable
 from typing import Any
@@ -10,10 +11,11 @@ from typing import Any
 import distributed
 from distributed.deploy import old_ssh, ssh, subprocess
 
-from gdask import sshcluster
+from gdask import pythonoptions, sshcluster
 from gdask.client import Client
 from gdask.localcluster import LocalCluster
 from gdask.patch import is_patched
+from gdask.pythonworker import PythonWorkerWithoutMain
 from gdask.scheduler import Scheduler
 
 
@@ -27,6 +29,7 @@ def install() -> None:
     _replace(distributed.LocalCluster, LocalCluster)
     _replace(distributed.Scheduler, Scheduler, _warn_of_subclass)
     _replace(subprocess.SubprocessScheduler, _subprocess_scheduler, _warn_of_subclass)
+    _replace(subprocess.SubprocessWorker, _subprocess_worker)
     _replace(ssh.Scheduler, sshcluster.Scheduler, _warn_of_subclass)
     _replace(ssh.Worker, sshcluster.Worker)
     _replace(old_ssh.SSHCluster, _old_ssh_cluster)
@@ -51,6 +54,15 @@ def _replace(cls: type, replacement: Callable[..., object], for_subclass: Callab
 
 def _subprocess_scheduler(scheduler_kwargs: dict[str, Any] | None = None, timeout: int = 30) -> Scheduler:
     return Scheduler(**(scheduler_kwargs or {}))
+
+
+def _subprocess_worker(scheduler: str, worker_class: Any = None, name: Any = None, worker_kwargs: dict[str, Any] | None = None) -> object:
+    default = inspect.signature(subprocess.SubprocessCluster).parameters["worker_class"].default
+    options = {"name": name} | (worker_kwargs or {})
+    # A program that names Dask's Nanny itself has an equal text, and not the same one.
+    if worker_class == "python" or (worker_class is default and not pythonoptions.only_for_dask(options)):
+        return PythonWorkerWithoutMain(scheduler, **options)
+    return object.__new__(subprocess.SubprocessWorker)
 
 
 def _old_ssh_cluster(*args: Any, **kwargs: Any) -> object:

@@ -7,11 +7,13 @@ import math
 from typing import Any
 
 from dask.system import CPU_COUNT
+from dask.utils import parse_bytes
 from distributed.deploy.utils import nprocesses_nthreads
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import workerclass
+from gdask import workerchoice, workerclass
 from gdask.localcluster import ClusterWithScheduler
+from gdask.pythonworker import PythonWorkerWithoutMain
 
 logger = logging.getLogger("distributed.deploy.subprocess")
 
@@ -32,7 +34,8 @@ class SubprocessCluster(ClusterWithScheduler):
     dashboard_address:
         Address of the dashboard, such as 'localhost:8787' or ':0' for a free port; `None` for no dashboard
     worker_class:
-        Where to import a class of Dask's workers, or the name of a worker class or plugin of gdask
+        Where to import a class of Dask's workers, or the name of a worker class or plugin of gdask. By default it is `"python"`,
+        or Dask's Nanny where `worker_kwargs` ask for something that only Dask's workers have
     n_workers:
         Number of workers
     threads_per_worker:
@@ -51,7 +54,7 @@ class SubprocessCluster(ClusterWithScheduler):
         scheduler_port: int = 0,
         scheduler_kwargs: dict[str, Any] | None = None,
         dashboard_address: str | int | None = ":8787",
-        worker_class: str | type = "distributed.Nanny",
+        worker_class: str | type | None = None,
         n_workers: int | None = None,
         threads_per_worker: int | None = None,
         worker_kwargs: dict[str, Any] | None = None,
@@ -76,16 +79,19 @@ class SubprocessCluster(ClusterWithScheduler):
         return int(self._worker_options()["nthreads"])
 
     def _memory_per_worker(self) -> int:
-        return int(self._worker_options()["memory_limit"])
+        return int(parse_bytes(self._worker_options()["memory_limit"]))
 
     def _worker_options(self) -> dict[str, Any]:
         options: dict[str, Any] = self.new_spec["options"]
         return dict(options.get("worker_kwargs", options))
 
 
-def _worker(worker_class: str | type, options: dict[str, Any]) -> dict[str, Any]:
-    found = workerclass.find(worker_class) if isinstance(worker_class, str) and "." not in worker_class else worker_class
-    if isinstance(found, type) and issubclass(found, workerclass.GdaskWorker):
+def _worker(worker_class: str | type | None, options: dict[str, Any]) -> dict[str, Any]:
+    if isinstance(worker_class, str) and "." in worker_class:  # the worker's process imports it
+        found: str | type = worker_class
+    else:
+        found = workerchoice.choose(worker_class, options, PythonWorkerWithoutMain)
+    if isinstance(found, type) and issubclass(found, (PythonWorkerWithoutMain, workerclass.GdaskWorker)):
         return {"cls": found, "options": options}
     return {"cls": workerclass.DaskWorker, "options": {"worker_class": found, "worker_kwargs": options}}
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+from collections.abc import Callable
 from typing import Any, ClassVar
 
 import distributed
@@ -51,19 +52,29 @@ class ProcessWorker(ServerProcess):
         def read(line: str, stream: int) -> None:
             if line.startswith("Worker at:") and not self._started.done():
                 join(line.split()[2])
-            elif self._started.done() and (self._is_wanted() or "[WARN]" not in line):  # one that ends misses its scheduler
+            elif self._shows(line):
                 os.write(stream, f"{line}\n".encode())
 
-        arguments, variables = self.command()
-        self.process = ChildProcess(
-            arguments, daskconfig.environment() | variables, on_line=read, on_end=self._in_loop(self._end))
+        self.process = self._spawn(read, self._in_loop(self._end))
         try:
-            self.address = await self._started
+            self.address = await self._own_address(await self._started)
         except BaseException:
             self.process.end()
             self.status = Status.failed
             raise
         await super().start()
+
+    def _spawn(self, on_line: Callable[[str, int], None], on_end: Callable[[int], None]) -> ChildProcess:
+        arguments, variables = self.command()
+        return ChildProcess(arguments, daskconfig.environment() | variables, on_line, on_end)
+
+    async def _own_address(self, worker_address: str) -> str:
+        """What `address` is, once the worker has joined."""
+        return worker_address
+
+    def _shows(self, line: str) -> bool:
+        """Whether a line that the process has printed is for the user."""
+        return self._started.done() and (self._is_wanted() or "[WARN]" not in line)  # one that ends misses its scheduler
 
     def _join(self, address: str) -> None:
         if not self._started.done():
@@ -135,7 +146,7 @@ class DaskWorker(ProcessWorker):
 
 def find(name: str) -> type:
     """The class of workers with that name: where to import one of Dask's, or a class or plugin of gdask."""
-    if name in ("python", "Nanny"):
+    if name in ("dask", "Nanny"):
         return distributed.Nanny
     if name == "Worker":
         return distributed.Worker

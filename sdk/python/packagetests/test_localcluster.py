@@ -27,9 +27,10 @@ def workers(cluster: LocalCluster) -> list[dict[str, Any]]:
     return list(cluster.scheduler_info["workers"].values())
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(**SMALL, name="mine", memory_limit="1 GiB", resources={"GPU": 2}, worker_dashboard_address=":0") as c:
+@pytest.fixture(scope="module", params=[None, ":0"], ids=["python", "dask"])
+def cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
+    """Only Dask's own workers have a dashboard."""
+    with LocalCluster(**SMALL, name="mine", memory_limit="1 GiB", resources={"GPU": 2}, worker_dashboard_address=request.param) as c:
         yield c
 
 
@@ -41,7 +42,11 @@ def test_the_name_is_shown_once(cluster: LocalCluster) -> None:
 def test_workers_get_their_options(cluster: LocalCluster) -> None:
     [worker] = workers(cluster)
     assert (worker["name"], worker["nthreads"], worker["memory_limit"], worker["resources"]) == (0, 1, 1 << 30, {"GPU": 2})
-    assert worker["services"]["dashboard"] and worker["nanny"]
+    assert worker["nanny"] == cluster.workers[0].address
+    if cluster.new_spec["options"]["dashboard"]:
+        assert worker["services"]["dashboard"] and isinstance(cluster.workers[0], distributed.Nanny)
+    else:
+        assert worker["gdask_class"] == "python"
 
 
 def test_clusters_have_a_client(cluster: LocalCluster) -> None:

@@ -38,9 +38,7 @@ def uses_gdask(client: Client) -> bool:
 
 
 CLUSTERS: dict[str, Callable[[], Any]] = {
-    "LocalCluster": lambda: LocalCluster(n_workers=1, dashboard_address=":0"),
     "LocalCluster with threads": lambda: LocalCluster(n_workers=1, processes=False, dashboard_address=":0"),
-    "SubprocessCluster": lambda: SubprocessCluster(n_workers=1, dashboard_address=":0"),
     "SpecCluster without a scheduler": lambda: SpecCluster(workers=WORKERS),
     "SpecCluster with Dask's scheduler": lambda: SpecCluster(
         workers=WORKERS, scheduler={"cls": Scheduler, "options": {"dashboard_address": ":0"}}),
@@ -61,6 +59,16 @@ def test_a_client_without_an_address_starts_the_scheduler_of_gdask(patched: None
         assert uses_gdask(client)
         assert isinstance(client, gdask.Client)
         assert isinstance(client.cluster, LocalCluster)
+
+
+@pytest.mark.parametrize(("start", "options", "in_go"), [
+    (LocalCluster, {}, True), (SubprocessCluster, {}, True), (SubprocessCluster, {"worker_class": "distributed.Nanny"}, False),
+])  # fmt: skip
+def test_workers_are_of_the_class_python_unless_another_is_named(patched: None, start: Any, options: dict[str, Any], in_go: bool) -> None:
+    with start(n_workers=1, dashboard_address=":0", **options) as cluster, Client(cluster) as client:
+        assert uses_gdask(client)
+        [worker] = client.scheduler_info()["workers"].values()
+        assert (worker.get("gdask_class") == "python") == in_go
 
 
 def test_a_scheduler_that_a_program_starts_itself_is_that_of_gdask(patched: None) -> None:

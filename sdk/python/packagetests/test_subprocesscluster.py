@@ -14,9 +14,11 @@ from conftest import WAIT, until
 from gdask import Client, LocalCluster, SubprocessCluster
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[SubprocessCluster]:
-    with SubprocessCluster(n_workers=2, threads_per_worker=1, dashboard_address=":0", worker_kwargs={"memory_limit": "1 GiB"}) as c:
+@pytest.fixture(scope="module", params=[None, "distributed.Nanny"], ids=["python", "dask"])
+def cluster(request: pytest.FixtureRequest) -> Iterator[SubprocessCluster]:
+    options = {"worker_class": request.param, "worker_kwargs": {"memory_limit": "1 GiB"}}
+    with SubprocessCluster(n_workers=2, threads_per_worker=1, dashboard_address=":0", **options) as c:
+        assert {worker.get("gdask_class") == "python" for worker in info(c).values()} == {request.param is None}
         yield c
 
 

@@ -1,0 +1,117 @@
+"""The keywords of Dask's nannies, for workers of the class python."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import os
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import dask.config
+import distributed
+from dask.utils import parse_timedelta
+from distributed.security import Security
+
+# Keywords whose values `gdask worker` takes as they are, in the flag of that name. The last ones are of gdask alone.
+_FLAGS = ("contact_address", "interface", "lifetime_restart", "listen_address", "log_file", "log_level", "nanny_port", "plugin_dir")
+_DURATIONS = ("death_timeout", "lifetime", "lifetime_stagger")
+_OTHERS = (
+    "config", "env", "host", "local_directory", "memory_limit", "name", "nthreads", "port", "preload", "preload_argv", "protocol",
+    "resources", "security", "silence_logs", "worker_port",
+)
+KEYWORDS = frozenset(_FLAGS + _DURATIONS + _OTHERS)
+
+_PROTOCOLS = ("tcp", "tls", "ws", "wss")
+_LISTS = ("plugins", "preload_nanny", "preload_nanny_argv", "services")  # which ask for nothing when they are empty
+
+
+def only_for_dask(options: Mapping[str, Any]) -> list[str]:
+    """The keywords and settings among these that ask for something that only Dask's own workers have."""
+    found = [name for name, value in options.items() if name not in KEYWORDS and not _is_default(name, value)]
+    return [*found, *_values_for_dask(options), *_settings_for_dask(options)]
+
+
+def _is_default(name: str, value: Any) -> bool:
+    for cls in (distributed.Nanny, distributed.Worker):
+        if parameter := inspect.signature(cls).parameters.get(name):
+            return value is None or value is parameter.default or (name in _LISTS and not value)
+    return False
+
+
+def _values_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
+    if (protocol := _protocol(options)) and protocol not in _PROTOCOLS:
+        yield f"protocol={protocol!r}"
+    for name in ("port", "worker_port"):
+        if not isinstance(options.get(name) or 0, (int, str)):
+            yield f"{name}={options[name]!r}"
+    for name in options.get("resources") or ():
+        if not (isinstance(name, str) and re.fullmatch(r"[^\s,=]+", name)):
+            yield f"resources with the name {name!r}"
+    if type(given := security(options)) is not Security or given.extra_conn_args:
+        yield "security with a class of its own or extra_conn_args"
+
+
+def _settings_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
+    settings = config(options)
+    preloads = _as_list(dask.config.get("distributed.nanny.preload", config=settings))
+    if options.get("preload_nanny") is None and set(preloads) - {"gdask_token"}:
+        yield f"distributed.nanny.preload={preloads!r}"
+    if (method := dask.config.get("distributed.worker.multiprocessing-method", config=settings)) != "spawn":
+        yield f"distributed.worker.multiprocessing-method={method!r}"  # with fork, tasks see all that the program has in its memory
+
+
+def security(options: Mapping[str, Any]) -> Security:
+    """The certificates of the worker."""
+    given = options.get("security")
+    return Security(**given) if isinstance(given, Mapping) else given or Security()
+
+
+def config(options: Mapping[str, Any]) -> dict[str, Any]:
+    """The configuration of Dask that the worker has. It has the preloads, since flags cannot have whole scripts or lists of lists."""
+    merged = dask.config.merge(dask.config.config)
+    if isinstance(options.get("config"), Mapping):
+        for key, value in options["config"].items():
+            nested: dict[str, Any] = {}
+            dask.config.set({key: value}, config=nested)  # the key may have dots
+            dask.config.update(merged, nested)
+    worker = merged["distributed"]["worker"]
+    worker["preload"] = [os.fspath(name) for name in _as_list(options.get("preload") or worker["preload"])]
+    worker["preload-argv"] = options.get("preload_argv") or worker["preload-argv"]
+    return merged
+
+
+def config_for_command(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """That configuration without what only the Python process reads."""
+    return dask.config.merge(settings, {"distributed": {"worker": {"preload-argv": []}, "nanny": {"preload": [], "preload-argv": []}}})
+
+
+def flags(options: Mapping[str, Any]) -> dict[str, Any]:
+    """The flags of `gdask worker`."""
+    given = {name: value for name, value in options.items() if value is not None}
+    values = {"log-level": _log_level(given.get("silence_logs")), "nanny-port": given.get("port") or None}
+    values |= {name.replace("_", "-"): given[name] for name in _FLAGS if name in given}
+    values |= {name.replace("_", "-"): f"{parse_timedelta(given[name]):f}s" for name in _DURATIONS if given.get(name)}
+    return values | {
+        "config": None if isinstance(given.get("config"), Mapping) else given.get("config"),  # a file of gdask
+        "host": given.get("host", "").rpartition("://")[2], "protocol": _protocol(given), "worker-port": given.get("worker_port") or None,
+        "local-directory": os.path.abspath(given["local_directory"]) if given.get("local_directory") else None,
+        "resources": " ".join(f"{name}={float(amount)}" for name, amount in given.get("resources", {}).items()),
+    }
+
+
+def _protocol(options: Mapping[str, Any]) -> str:
+    return str(options.get("protocol") or (options.get("host") or "").rpartition("://")[0]).removesuffix("://")
+
+
+def _log_level(silence_logs: int | str | None) -> str:
+    if not silence_logs:
+        return "info"
+    level = getattr(logging, silence_logs.upper()) if isinstance(silence_logs, str) else silence_logs
+    names = {logging.DEBUG: "debug", logging.INFO: "info", logging.WARNING: "warn", logging.ERROR: "error"}
+    return next((name for number, name in names.items() if level <= number), "off")
+
+
+def _as_list(value: Any) -> list[Any]:
+    return [value] if isinstance(value, (str, os.PathLike)) else list(value or ())

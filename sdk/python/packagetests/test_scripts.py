@@ -1,0 +1,90 @@
+"""What a script with a cluster prints, and what stays when it has ended."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+import pytest
+
+from conftest import WAIT, until
+
+TALKS = """
+import logging, os, sys
+import gdask
+import accessor
+
+def talk():
+    print("out", end="")
+    print("err", file=sys.stderr)
+    logging.getLogger("mine").warning("logged")
+    os.system("echo put")
+    return getattr(os, "accessor", None)
+
+if __name__ == "__main__":
+    client = gdask.Client(n_workers=1, dashboard_address=":0", worker_class=sys.argv[1])
+    print(client.submit(lambda: (talk(), sys.stdout.flush())).result()[0])
+"""
+
+WAITS = """
+import sys, time
+import gdask
+
+def wait():
+    print("waits", flush=True)
+    time.sleep(600)
+
+if __name__ == "__main__":
+    client = gdask.Client(n_workers=2, threads_per_worker=1, dashboard_address=":0", local_directory=sys.argv[1])
+    kept = client.scatter([1, 2, 3])
+    try:
+        client.submit(wait).result()
+    except KeyboardInterrupt:
+        pass
+"""
+
+
+def run(folder: Path, text: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    (folder / "program.py").write_text(text)
+    return subprocess.run([sys.executable, folder / "program.py", *arguments], check=False, capture_output=True, text=True)
+
+
+@pytest.mark.parametrize("worker_class", ["python", "dask"])
+def test_tasks_have_the_imports_and_the_output_of_the_script(tmp_path: Path, worker_class: str) -> None:
+    (tmp_path / "accessor.py").write_text("import os\nos.accessor = 'registered'\n")
+    done = run(tmp_path, TALKS, worker_class)
+    assert sorted(done.stdout.replace("out", "out\n").split()) == ["out", "put", "registered"]
+    assert done.stderr == "err\nlogged\n"
+
+
+def test_a_script_that_would_start_clusters_without_end_is_told_why_not(tmp_path: Path) -> None:
+    done = run(tmp_path, "import gdask\ngdask.LocalCluster(n_workers=1, dashboard_address=None)\n")
+    assert done.returncode == 1 and "worker 0 has not started" in done.stderr and "if __name__ == '__main__':" in done.stderr
+
+
+def runs(process: psutil.Process) -> bool:
+    with suppress(psutil.NoSuchProcess):
+        return bool(process.status() != psutil.STATUS_ZOMBIE)
+    return False
+
+
+@pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGKILL], ids=["interrupted", "killed"])
+def test_a_script_that_is_ended_leaves_nothing_behind(tmp_path: Path, end: int) -> None:
+    (tmp_path / "program.py").write_text(WAITS)
+    arguments = [sys.executable, tmp_path / "program.py", tmp_path / "files"]
+    with subprocess.Popen(arguments, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True) as program:
+        try:
+            assert program.stdout and program.stdout.readline() == "waits\n"
+            started = psutil.Process(program.pid).children(recursive=True)
+            os.killpg(program.pid, end)  # as a terminal does
+            assert program.communicate(timeout=WAIT) == ("", "")
+        finally:
+            program.kill()
+    until(lambda: not any(map(runs, started)), what="the end of all processes")
+    if end == signal.SIGINT:
+        assert not list((tmp_path / "files").rglob("worker-*"))
