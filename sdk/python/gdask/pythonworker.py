@@ -48,7 +48,7 @@ class PythonWorker(ProcessWorker):
         self.memory_manager = SimpleNamespace(memory_limit=limit)
         # Each new process for tasks writes there who it is before it joins, so no answer here is older than the scheduler's.
         self._report = tempfile.TemporaryFile()
-        weakref.finalize(self, self._report.close)
+        weakref.finalize(self, self._report.close).atexit = False  # clusters that close at the exit need it
         self._has_failed = False
 
     def __repr__(self) -> str:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any
 
+import dask.config
 import distributed
 from distributed import versions
 from distributed.comm.addressing import get_address_host_port
@@ -27,6 +28,9 @@ from gdask.serverprocess import ServerProcess
 logger = logging.getLogger("distributed.scheduler")  # for which people have settings
 
 _DASHBOARD = 0.1  # seconds in which a scheduler that has printed its address prints that of its dashboard, too, if it has one
+
+# The scheduler would warn that it cannot find those of workers, which are Python's and run all the same.
+_WITHOUT_PRELOADS: dict[str, Any] = {"distributed": {server: {"preload": [], "preload-argv": []} for server in ("worker", "nanny")}}
 
 # A message of the process, such as "2026-01-31T12:00:00.000Z [WARN]  gdask.scheduler: text".
 _MESSAGE = re.compile(r"\S+ \[(TRACE|DEBUG|INFO|WARN|ERROR)\] +(.*)")
@@ -76,7 +80,8 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self._ended = self._loop.create_future()
         self.options = jobqueue.prepare(self._cluster(), self.options)
         self.security = self.options["security"]
-        environment = _interpreter() | daskconfig.environment() | scheduleroptions.environment(self.options)
+        config = dask.config.merge(dask.config.config, _WITHOUT_PRELOADS)
+        environment = _interpreter() | daskconfig.environment(config) | scheduleroptions.environment(self.options)
         # The scheduler's Python reads graphs, which name functions of modules beside the program.
         environment["PYTHONPATH"] = os.pathsep.join(path or os.getcwd() for path in sys.path)
         read = self._in_loop(self._read)

@@ -168,3 +168,11 @@ def test_a_worker_keeps_its_number_when_a_nanny_plugin_needs_one_of_dask() -> No
         client.register_plugin(Validate())
         assert client.submit(lambda: distributed.get_worker().state.validate, workers=[0]).result(WAIT)
         until(lambda: client.cluster.workers[0].worker_address == names(client)[0], what="the new address")
+
+
+def test_preloads_of_the_configuration_run_without_a_warning(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(logging.getLogger("distributed"), "propagate", True)
+    settings = {"distributed.worker.preload": [PRELOAD], "distributed.worker.preload-argv": ["--words", "set"]}
+    with dask.config.set(settings), Client(n_workers=1, dashboard_address=None) as client:
+        assert client.submit(lambda: distributed.get_worker().words).result(WAIT) == ("set", 0)
+    assert "preload" not in caplog.text
