@@ -271,6 +271,7 @@ class Process:
 
     def execute(self, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any] | None) -> Any:
         if getattr(task, "is_coro", False):
+            taskworker.make_worker()
             return asyncio.run_coroutine_threadsafe(task(inputs), self.event_loop()).result()
         if annotations and annotations.get("executor", "default") != "default":
             return taskworker.execute(annotations["executor"], task, inputs)

@@ -119,6 +119,11 @@ def finished(run: Any, result: dict[str, Any], error: BaseException | None) -> N
         _worker.made.transitions.add_result(run, result, error)
 
 
+def make_worker() -> None:
+    """Make the worker before a coroutine runs. That happens in the event loop, which would wait for itself if the coroutine asked."""
+    _worker.get()
+
+
 def execute(executor: str, task: Any, inputs: dict[Any, Any]) -> Any:
     """Run a task in the executor that its annotation names."""
     return _worker.get().execute_in(executor, thread_state.key, task, inputs)
