@@ -164,7 +164,7 @@ def test_dask_on_two_machines_needs_only_the_token(
     try:
         assert run([*there, sys.executable, "-c", PROGRAM, address], env=environment, timeout=WAIT).stdout == "[13, 13]\n"
         stranger = run([*there, sys.executable, "-c", STRANGER, worker_here])
-        assert "accepts only programs that know the token of its cluster" in stranger.stderr
+        assert "programs that know its token: set GDASK_TOKEN" in stranger.stderr
         assert stranger.stdout == ""
     finally:
         worker.terminate()

@@ -39,11 +39,11 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def client(directory: Path) -> Iterator[Client]:
     with dask.config.set({"team.colour": "red", "team.shape": (2, 3), "array.chunk-size": "3 MiB"}):
-        client = Client(
+        cluster = LocalCluster(
             n_workers=2, threads_per_worker=2, dashboard_address=None, memory_limit=1e9, local_directory=directory, security=True,
             preload=PRELOAD, preload_argv=[["--words", "a, b"]], resources={"GPU_memory": 1e16}, death_timeout=600, lifetime="1 day",
             env={"TEAM": 7}, config={"team.colour": "blue", "team": {"size": None}}, silence_logs=logging.ERROR)
-    with client:
+    with cluster, Client(cluster) as client:
         yield client
 
 

@@ -283,7 +283,7 @@ def test_actors_live_on_a_worker(client: gdask.Client) -> None:
 def test_coroutine_functions_run_on_the_event_loop(client: gdask.Client) -> None:
     async def sleep(x: int) -> tuple[int, bool]:
         await asyncio.sleep(0)
-        return x, threading.current_thread().name == "MainThread"
+        return x, asyncio.get_running_loop() is distributed.get_worker().loop.asyncio_loop
 
     assert client.submit(sleep, 3).result() == (3, True)
 
