@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import concurrent.futures
+import functools
 import itertools
 import logging
 import os
@@ -241,14 +242,17 @@ class Process:
         value = self.values.get_handle(handle)
         return taskworker.actor(self, self.values.keys_of[handle], value) if handle in self.values.actors else value
 
-    def encode_values(self, handles: tuple, exact: bool) -> messages.Message:
-        """Return the message with the values of handles."""
-        message = messages.Message()
-        encoded = []
-        for handle in handles:
+    def encode_values(self, get: dict) -> messages.Message:
+        """Return the answer to a message that asks for values."""
+        context = {"sender": {"address": self.welcome["worker"]}, "recipient": {"address": get.get("recipient")}}
+        message = messages.Message(get.get("serializers"), context)
+        exact, encoded = get.get("exact", False), []
+        for handle in get["get"]:
             count = len(message.frames)
             try:
-                encoded.append({"value": message.value(self.input_of(handle), exact)})
+                moves = self.shares_memory and not exact and handle not in self.values.actors  # exact ones go to disk
+                replace = functools.partial(self.values.replace, handle) if moves else None
+                encoded.append({"value": message.value(self.input_of(handle), exact, replace)})
             except Exception as e:
                 del message.frames[count:]
                 encoded.append({"error": text_of(e)})
