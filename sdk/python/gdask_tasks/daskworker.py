@@ -30,7 +30,7 @@ from tornado.ioloop import IOLoop, PeriodicCallback
 from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.startup import options_of
 from gdask_tasks.transitions import Transitions, wants_transitions
-from gdask_tasks.views import Data, FreeResources, Running, TaskStates, Transformed
+from gdask_tasks.views import Data, ExecutorThreads, FreeResources, Running, TaskStates, Transformed
 
 METRICS_INTERVAL = 500  # milliseconds, as between two heartbeats
 
@@ -74,6 +74,7 @@ class Worker(distributed.Worker):
         this.active_threads = ChainMap(process.actor_calls, Transformed(process.running, lambda thread, run: run.key))
         this.state.tasks = ChainMap({}, TaskStates(process, self.transitions.tasks))
         this.state.available_resources = FreeResources(process, self.state.total_resources)
+        this.executor._threads = ExecutorThreads(process)
         this.state.actors = process.actors
         this.state.executing, this.state.long_running = Running(process, seceded=False), Running(process, seceded=True)
 

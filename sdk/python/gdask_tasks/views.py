@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Set
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -137,6 +138,18 @@ class Running(Set[TaskState]):
     @classmethod
     def _from_iterable(cls, tasks: Iterable[Any]) -> set[Any]:
         return set(tasks)
+
+
+class ExecutorThreads(set[threading.Thread]):
+    """The threads of Dask's default executor. Those that run tasks here belong to them, until they secede."""
+
+    def __init__(self, process: Any) -> None:
+        super().__init__()
+        self.process = process
+
+    def __contains__(self, thread: Any) -> bool:
+        run = self.process.running.get(thread.ident)
+        return not run.seceded if run else super().__contains__(thread)
 
 
 class FreeResources(Mapping[str, float]):

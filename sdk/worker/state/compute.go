@@ -31,7 +31,7 @@ func (m *Machine) compute(msg *wire.ComputeTask) {
 
 // toWaiting has a task wait for its inputs, and starts to copy those that are missing.
 func (m *Machine) toWaiting(t *Task, msg *wire.ComputeTask) {
-	t.Msg, t.replicaWanted, t.Actor, t.transfers = msg, false, msg.Actor, nil
+	t.Msg, t.Needs, t.replicaWanted, t.Actor, t.transfers = msg, msg.ResourceRestrictions, false, msg.Actor, nil
 	m.setState(t, Waiting)
 	m.sequence++
 	t.priority = Priority{3: m.sequence}

@@ -61,6 +61,7 @@ type Task struct {
 	Scattered bool
 	RunID     int64
 	Msg       *wire.ComputeTask // how to run it; nil for inputs, and after the run
+	Needs     wire.Resources    // those of Msg, also after the run
 	Deps      []*Task           // its inputs; nil after the run
 	Data      any               // the value, which the machine never looks at
 	Nbytes    int64

@@ -125,9 +125,9 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 func (w *Worker) taskStates(request wire.Opaque) (wire.Opaque, error) {
 	rows := []any{}
 	add := func(t *state.Task) {
-		row := []any{t.Key, t.State.String(), t.Nbytes, nil, nil}
+		row := []any{t.Key, t.State.String(), t.Nbytes, nil, map[string]float64(t.Needs)}
 		if t.Msg != nil {
-			row[3], row[4] = []float64(t.Msg.Priority), map[string]float64(t.Msg.ResourceRestrictions)
+			row[3] = []float64(t.Msg.Priority)
 		}
 		rows = append(rows, row)
 	}

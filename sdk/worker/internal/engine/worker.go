@@ -253,6 +253,14 @@ func (w *Worker) listenAddress() (string, error) {
 	return address, nil
 }
 
+// listenedAddress is where the worker listens. Go says [::] for all addresses, also when it was asked for 0.0.0.0.
+func (w *Worker) listenedAddress() string {
+	if strings.Contains(w.settings.ListenAddress, "0.0.0.0:") {
+		return strings.Replace(w.listener.ListenAddress(), "[::]", "0.0.0.0", 1)
+	}
+	return w.listener.ListenAddress()
+}
+
 // Name is the worker's name.
 func (w *Worker) Name() string { return w.name }
 
