@@ -3,6 +3,7 @@ package plugins
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/launch"
@@ -13,6 +14,9 @@ import (
 
 // nannyChangesEnv names what nanny plugins have changed of the worker's class and arguments; see sdk/python/gdask_worker/changes.py.
 const nannyChangesEnv = "GDASK_NANNY_CHANGES"
+
+// pythonWatchInterval is the least time between two looks of a nanny at the memory of a worker that watches its Python process itself.
+const pythonWatchInterval = 2 * time.Second
 
 // addScripts makes the classes known that an interpreter runs.
 func (c *WorkerClasses) addScripts() {

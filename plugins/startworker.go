@@ -135,7 +135,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 			}
 			return w, err
 		},
-		MemoryLimit: o.MemoryLimit, Memory: c.memoryWatcher(plugin.Name, o),
+		MemoryLimit: o.MemoryLimit, Memory: c.memoryWatcher(plugin, o),
 		OnMemoryExceeded: func(e *supervise.ExitError) { report(e, true) },
 		OnExpectedExit:   func(e *supervise.ExitError) { report(e, true) },
 		OnExit: func(e *supervise.ExitError) {
@@ -211,7 +211,7 @@ func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 
 // memoryWatcher returns what watches the memory of a worker's processes; nil when
 // the worker has no limit.
-func (c *WorkerClasses) memoryWatcher(class string, o worker.StartOptions) func(ctx context.Context, pid int, terminate func(kill bool)) {
+func (c *WorkerClasses) memoryWatcher(plugin catalog.Entry, o worker.StartOptions) func(ctx context.Context, pid int, terminate func(kill bool)) {
 	if c.settings.Memory == nil || o.MemoryLimit <= 0 {
 		return nil
 	}
@@ -219,7 +219,10 @@ func (c *WorkerClasses) memoryWatcher(class string, o worker.StartOptions) func(
 	if o.Memory != nil {
 		memory = *o.Memory
 	}
-	p := WatchedProcess{Worker: cmp.Or(o.Name, class), Limit: o.MemoryLimit, Terminate: memory.Terminate, Interval: memory.Interval}
+	p := WatchedProcess{Worker: cmp.Or(o.Name, plugin.Name), Limit: o.MemoryLimit, Terminate: memory.Terminate, Interval: memory.Interval}
+	if c.hasPythonProcess(plugin) {
+		p.Interval = max(p.Interval, pythonWatchInterval)
+	}
 	return func(ctx context.Context, pid int, terminate func(kill bool)) {
 		p := p
 		p.Pid = pid

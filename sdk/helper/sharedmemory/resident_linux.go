@@ -4,8 +4,11 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"maps"
 	"os"
 	"strings"
+	"sync"
+	"time"
 )
 
 // CountedElsewhere returns how many bytes of the resident memory of a process must not count for it: shared memory that other
@@ -20,8 +23,40 @@ func CountedElsewhere(pid int) int64 {
 	if shared == 0 {
 		return ofFiles
 	}
-	mapped, own := mappedBytes(pid)
+	mapped, own := lastMapped.of(pid, shared)
 	return ofFiles + max(0, min(shared, mapped)-own) // Linux counts shared memory once for each address
+}
+
+// mappedAge is how long the mappings of a process are taken to be the same while its resident shared memory is.
+const mappedAge = time.Second
+
+// mappedCache has the latest results of mappedBytes, which takes milliseconds for a process with Python's libraries.
+type mappedCache struct {
+	mu    sync.Mutex
+	byPid map[int]mapped
+}
+
+type mapped struct {
+	at                 time.Time
+	resident, all, own int64
+}
+
+var lastMapped = mappedCache{byPid: map[int]mapped{}}
+
+func (c *mappedCache) of(pid int, resident int64) (all, own int64) {
+	if pid == os.Getpid() { // which has few, and measures itself right after it has changed them
+		return mappedBytes(pid)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.byPid, func(_ int, m mapped) bool { return time.Since(m.at) >= mappedAge })
+	m, ok := c.byPid[pid]
+	if !ok || m.resident != resident {
+		m = mapped{at: time.Now(), resident: resident}
+		m.all, m.own = mappedBytes(pid)
+		c.byPid[pid] = m
+	}
+	return m.all, m.own
 }
 
 // bytesOf returns a field of a status file, which has kilobytes.
@@ -35,13 +70,13 @@ func bytesOf(status []byte, field string) (n int64) {
 // mappedBytes returns the sizes of all mappings of segments in a process, and of the segments that it has made. Only these can be
 // written there.
 func mappedBytes(pid int) (all, own int64) {
-	maps, err := os.Open(fmt.Sprintf("/proc/%d/maps", pid))
+	list, err := os.Open(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
 		return 0, 0
 	}
-	defer func() { _ = maps.Close() }()
+	defer func() { _ = list.Close() }()
 	counted := map[string]bool{} // by inode
-	for lines := bufio.NewScanner(maps); lines.Scan(); {
+	for lines := bufio.NewScanner(list); lines.Scan(); {
 		if !strings.Contains(lines.Text(), "/memfd:"+fileName+" ") {
 			continue
 		}

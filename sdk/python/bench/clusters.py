@@ -17,7 +17,7 @@ import psutil
 from programs import Program
 
 DASK_SCHEDULER = [sys.executable, "-m", "distributed.cli.dask_scheduler", "--no-dashboard"]
-DASK_WORKER = [sys.executable, "-m", "distributed.cli.dask_worker", "--no-nanny", "--no-dashboard"]
+DASK_WORKER = [sys.executable, "-m", "distributed.cli.dask_worker", "--no-dashboard"]
 
 RELEASE = 30  # seconds in which a cluster must have forgotten the tasks of a program
 

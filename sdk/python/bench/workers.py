@@ -48,7 +48,7 @@ def compare(o: argparse.Namespace, saturation: str, is_last: bool) -> None:
         if o.dask_scheduler:
             mixed = Cluster(stack, DASK_SCHEDULER, worker, 2, saturation)
             sides["Dask's client and scheduler"] = mixed, mixed.connect()
-        for program in (p for p in PROGRAMS if o.only in p.__name__):
+        for program in (p for p in PROGRAMS if any(word in p.__name__ for word in o.only or [""])):
             medians = in_turn(sides, program, o.repeats)
             dask = medians.pop("Dask")
             for side, figures in medians.items():
@@ -62,7 +62,7 @@ def main() -> None:
     parser.add_argument("gdask", help="the gdask command")
     parser.add_argument("--repeats", type=int, default=10)
     parser.add_argument("--saturation", action="append", help="only this worker-saturation")
-    parser.add_argument("--only", default="", help="only programs with this word in their name")
+    parser.add_argument("--only", action="append", help="only programs with this word in their name")
     parser.add_argument("--dask-scheduler", action="store_true", help="also measure gdask's workers under Dask's scheduler")
     o = parser.parse_args()
     sys.path.insert(0, str(Path(__file__).parent.parent))  # for the package gdask

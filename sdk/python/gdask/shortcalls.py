@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import gc
 import inspect
 import logging
 from collections import deque
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from importlib.metadata import version
 from typing import Any
 
@@ -43,6 +44,18 @@ def check_distributed() -> None:
 
 
 check_distributed()
+
+
+@contextmanager
+def _without_collections() -> Iterator[None]:
+    """Keep Python from looking for garbage again and again among thousands of new futures, which would take a third of the time."""
+    enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if enabled:
+            gc.enable()
 
 
 class ShortCalls(distributed.Client):
@@ -109,6 +122,11 @@ class ShortCalls(distributed.Client):
                 keywords = {name: value for name, value in options.items() if name not in SUBMIT_OPTIONS}
                 options["key"] = function.key(args, keywords)
         return super().submit(func, *args, **options)
+
+    def map(self, func: Any, *iterables: Any, **options: Any) -> Any:
+        """Submit a call for each element: see `distributed.Client.map`."""
+        with _without_collections():
+            return super().map(func, *iterables, **options)
 
     def _submit_call(self, func: Any, function: functions.Pickled, args: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
         """Submit a call without options, as most are, by a shorter way than that of distributed.Client."""

@@ -32,7 +32,7 @@ from gdask_tasks.startup import options_of
 from gdask_tasks.transitions import Transitions, wants_transitions
 from gdask_tasks.views import Data, ExecutorThreads, FreeResources, Running, TaskStates, Transformed
 
-METRICS_INTERVAL = 500  # milliseconds, as between two heartbeats
+METRICS_INTERVAL = 1000  # milliseconds
 
 
 def start_worker(process: Any, preload: list[str], preload_argv: list[Any]) -> Worker:

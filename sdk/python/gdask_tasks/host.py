@@ -25,7 +25,7 @@ from gdask_program.host import VERSION, collect_garbage, exit_now, start_thread
 from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 
-from . import messages, taskworker
+from . import memory, messages, taskworker
 from .localprogram import LocalProgram
 from .profiles import Profile, call_stacks
 from .runs import Run, TaskThread
@@ -135,6 +135,7 @@ class Process:
         if welcome.get("profile_interval"):
             start_thread(self.profile.record, welcome["profile_interval"])
         taskworker.started(self)
+        memory.tune()
         self.add_threads(welcome["connections"])
 
     def connect(self, hello: dict) -> messages.Connection:

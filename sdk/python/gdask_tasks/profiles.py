@@ -12,7 +12,7 @@ from gdask_program import profile
 
 from .results import of_task
 
-IDLE = 0.1  # seconds between two looks while no task runs
+IDLE = 0.25  # seconds between two looks while no task runs
 
 
 class Profile(profile.Profile):

@@ -16,7 +16,8 @@ from .runningkey import RunningKey
 if TYPE_CHECKING:
     from .host import Process
 
-GIVE_BACK = 0.002  # seconds after which runs that have not begun are given back, since other threads or workers may be free
+SHORT = 0.002  # seconds that a task may take if others are to wait behind it
+GIVE_BACK = 0.01  # seconds after which runs that have not begun are given back, since other threads or workers may be free
 
 CONNECT_PAUSE = 0.1  # seconds between two attempts to connect while this process has too many open files
 
@@ -131,7 +132,7 @@ class TaskThread:
     def note_duration(self, kind: Any, result: dict) -> None:
         if "stop" not in result:
             return
-        if result["stop"] - result["start"] > GIVE_BACK * 1e9:
+        if result["stop"] - result["start"] > SHORT * 1e9:
             self.short_kinds.discard(kind)
         elif kind not in self.short_kinds:
             if len(self.short_kinds) >= MOST_KINDS:

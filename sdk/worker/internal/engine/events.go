@@ -144,6 +144,7 @@ func (w *Worker) afterBatch(s *taskState) {
 	if stats := s.machine.Stats(); *w.stats.Load() != stats {
 		changed := stats // a copy, so that only changes are allocated
 		w.stats.Store(&changed)
+		w.rest.end()
 	}
 }
 

@@ -30,6 +30,7 @@ func (w *Worker) sendHeartbeats() {
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
 	var files fileWatch
+	var stats *state.Stats
 	lastAnswer, lastKeepAlive, lastFindMissing := time.Now(), time.Now(), time.Now()
 	for {
 		select {
@@ -40,6 +41,7 @@ func (w *Worker) sendHeartbeats() {
 			continue
 		case <-timer.C:
 		}
+		stats = w.restWhileIdle(stats)
 		now := time.Now()
 		if err := files.check(now); err != nil && w.settings.OwnProcess {
 			w.logs.Warn("this process ends", "error", err)

@@ -93,7 +93,12 @@ func (w *Worker) watchMemory() {
 	start := time.Now()
 	ticker := time.NewTicker(w.settings.Memory.Interval)
 	defer ticker.Stop()
+	var stats *state.Stats
 	for {
+		if w.isIdle(stats) {
+			w.memory.ticks.interrupt()
+		}
+		stats = w.restWhileIdle(stats)
 		sample := &state.MemorySample{}
 		select {
 		case <-w.ctx.Done():
@@ -142,7 +147,9 @@ func (w *Worker) memoryInUse() int64 {
 func (w *Worker) watchPrograms() {
 	ticker := time.NewTicker(w.settings.Memory.Interval)
 	defer ticker.Stop()
+	var stats *state.Stats
 	for w.settings.MemoryLimit > 0 {
+		stats = w.restWhileIdle(stats)
 		select {
 		case <-w.ctx.Done():
 			return

@@ -8,6 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/taskprofile"
+	"github.com/gdask/gdask/sdk/worker/state"
 )
 
 // profileInterval returns the least time between two looks at what tasks do; 0 when nobody is to look.
@@ -21,7 +22,11 @@ func (w *Worker) profileInterval() time.Duration {
 // profileTasks records what the tasks of this process do, until the worker ends.
 func (w *Worker) profileTasks() {
 	if interval := w.profileInterval(); interval > 0 {
-		taskprofile.Repeat(w.ctx, func() time.Duration { return w.settings.Process.sampleTasks(interval) })
+		var stats *state.Stats
+		taskprofile.Repeat(w.ctx, func() time.Duration {
+			stats = w.restWhileIdle(stats)
+			return w.settings.Process.sampleTasks(interval)
+		})
 	}
 }
 

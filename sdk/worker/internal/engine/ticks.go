@@ -25,6 +25,13 @@ func (t *ticks) add(now time.Time) {
 	t.previous = now
 }
 
+// interrupt has the time until the next tick not count, since the worker sleeps on purpose.
+func (t *ticks) interrupt() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.previous = time.Time{}
+}
+
 // last returns how many ticks there were, and the time between the last two.
 func (t *ticks) last() (count int64, interval time.Duration) {
 	t.mu.Lock()

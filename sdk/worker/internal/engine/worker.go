@@ -65,6 +65,7 @@ type Worker struct {
 	server    *wire.Server
 	transfers transfers
 	memory    memoryMonitor
+	rest      rest
 	plugins   plugins
 	hostIO    hostIO
 	dashboard *dashboard
