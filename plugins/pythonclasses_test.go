@@ -57,7 +57,7 @@ func TestTheCommandOfTheClassPythonIsTheInterpreterOfBothClasses(t *testing.T) {
 
 func TestAnInstalledPluginNamedDaskGoesFirst(t *testing.T) {
 	directory := t.TempDir()
-	if err := os.WriteFile(filepath.Join(directory, "gdask-plugin-worker-dask"), []byte("#!/bin/sh\n"), 0o700); err != nil { //nolint:gosec // a plugin is executable
+	if err := os.WriteFile(filepath.Join(directory, "gdask-plugin-worker-dask"), []byte("#!/bin/sh\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if spec := specOfClass(t, pythonClasses(t, directory), worker.Dask); spec.Script != nil || filepath.Base(spec.Path) != "gdask-plugin-worker-dask" {

@@ -179,10 +179,13 @@ type Result struct {
 	Stop    int64    `msg:"stop,omitempty"`
 	Failure *Failure `msg:"failure,omitempty"`
 	// Class is the pickled class of the value, for clients in Python. Only the program host of Dask's
-	// tasks sends it, and Pickled.
+	// tasks sends it, and the fields below.
 	Class wire.Opaque `msg:"class,omitzero"`
 	// Pickled is a small value as a pickle, so that clients in Python need not fetch it.
 	Pickled wire.Opaque `msg:"pickled,omitzero"`
+	// Thread and Metadata are the fields of these names in Dask's report that a task has finished.
+	Thread   wire.Opaque `msg:"thread,omitzero"`
+	Metadata wire.Opaque `msg:"metadata,omitzero"`
 }
 
 // Failure is an error.

@@ -946,8 +946,8 @@ func (z *Request) Msgsize() (s int) {
 func (z *Result) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.Outcome == "" {
 		zb0001Len--
@@ -988,6 +988,14 @@ func (z *Result) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Pickled.IsZero() {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.Thread.IsZero() {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.Metadata.IsZero() {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1064,6 +1072,24 @@ func (z *Result) MarshalMsg(b []byte) (o []byte, err error) {
 			o, err = z.Pickled.MarshalMsg(o)
 			if err != nil {
 				err = msgp.WrapError(err, "Pickled")
+				return
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "thread"
+			o = append(o, 0xa6, 0x74, 0x68, 0x72, 0x65, 0x61, 0x64)
+			o, err = z.Thread.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Thread")
+				return
+			}
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "metadata"
+			o = append(o, 0xa8, 0x6d, 0x65, 0x74, 0x61, 0x64, 0x61, 0x74, 0x61)
+			o, err = z.Metadata.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Metadata")
 				return
 			}
 		}
@@ -1166,6 +1192,18 @@ func (z *Result) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Pickled")
 				return
 			}
+		case "thread":
+			bts, err = z.Thread.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Thread")
+				return
+			}
+		case "metadata":
+			bts, err = z.Metadata.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Metadata")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1186,7 +1224,7 @@ func (z *Result) Msgsize() (s int) {
 	} else {
 		s += z.Failure.Msgsize()
 	}
-	s += 6 + z.Class.Msgsize() + 8 + z.Pickled.Msgsize()
+	s += 6 + z.Class.Msgsize() + 8 + z.Pickled.Msgsize() + 7 + z.Thread.Msgsize() + 9 + z.Metadata.Msgsize()
 	return
 }
 

@@ -74,6 +74,10 @@ const DiskProblem = "gdask_disk_problem"
 // their timeout has passed. It is there only while there are some.
 const OverdueFunctions = "gdask_overdue_functions"
 
+// SilentPython is the name of the figure that says for how long the Python process of a worker in Go has not
+// answered. It is there only while that is so, as when a task holds the interpreter lock.
+const SilentPython = "gdask_silent_python"
+
 // WorkerClass and WorkerClassVersion are names in the field "extra" of a worker's registration: of its class, and the version of that. In Python
 // they are startup_information of distributed.Worker.
 const (

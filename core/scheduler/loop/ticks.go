@@ -84,11 +84,12 @@ func (l *Loop) readTimeout() time.Duration {
 	return max(l.options.Wire.WriteTimeout, l.options.State.WorkerTTL)
 }
 
-// silentHosts returns the hosts with a worker or client of Dask that has missed some heartbeats.
+// silentHosts returns the hosts with a worker or client of Dask that has missed some heartbeats, or with a worker whose Python
+// process is silent.
 func (l *Loop) silentHosts() (hosts []string) {
 	late := time.Duration(4 * WorkerHeartbeat(len(l.Workers)) * float64(time.Second))
 	for _, w := range l.Workers {
-		if !w.GDask && l.now.Sub(time.Unix(0, w.LastSeen.Load())) > late {
+		if !w.GDask && l.now.Sub(time.Unix(0, w.LastSeen.Load())) > late || w.Metrics.ExtraText(wire.SilentPython) != "" {
 			hosts = addHost(hosts, w.conn)
 		}
 	}

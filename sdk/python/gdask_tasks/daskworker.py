@@ -52,7 +52,6 @@ class Worker(distributed.Worker):
 
     def __init__(self, process: Any, preload: list[str], preload_argv: list[Any]) -> None:
         self.process = process
-        self.transitions = Transitions()
         worker = process.request("identity")
         directory = process.welcome["local_directory"]
         IOLoop.current().profile = deque()  # else Dask starts a thread that watches the event loop
@@ -63,13 +62,14 @@ class Worker(distributed.Worker):
             security=options_of(process.welcome).security(), preload=preload, preload_argv=preload_argv,
         )  # fmt: skip
         self.id, self._listen_address = worker["id"], worker["listen_address"]
+        self.transitions = Transitions(self.plugins.values())
         self.use_directory(directory)
         self.show_tasks()
 
     def show_tasks(self) -> None:
         """Have views of the process where Dask's workers keep results and tasks."""
         process = self.process
-        self.memory_manager.data = self.state.data = Data(process, self.connection_args)
+        self.memory_manager.data = self.state.data = Data(process, self.connection_args, self.transitions.ending)
         this: Any = self  # the views have other types than what Dask keeps there
         this.active_threads = ChainMap(process.actor_calls, Transformed(process.running, lambda thread, run: run.key))
         this.state.tasks = ChainMap({}, TaskStates(process, self.transitions.tasks))
@@ -147,6 +147,9 @@ class Worker(distributed.Worker):
                 figures[name] = figure
         if figures and not self.ending:
             self.process.request("change-worker", {"metrics": figures})
+
+    async def get_profile_metadata(self, start: float = 0, stop: float | None = None) -> dict[str, Any]:
+        return dict(self.process.profile.counts(start, stop))
 
     def log_event(self, topic: str | Collection[str], msg: Any) -> None:
         """Publish an event. Clients get it before the result of the task that calls this."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from concurrent.futures import Future
 from typing import Any
 
@@ -62,6 +63,8 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
         return encode(startup.start(worker, list(message["preload"] or ()), list(message["preload_argv"] or ())))
     if message["op"] == "versions":  # needs no worker
         return encode(get_versions(message.get("packages")))
+    if message["op"] == "gdask-ping":  # is for the event loop, which refreshes the leases of locks
+        return encode(worker.made and worker.made.wait_for(asyncio.sleep(0)))
     if message["op"] == "worker-status-change":
         worker.process.status = message["status"]
         return encode(None)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 import sys
 import time
 import traceback
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from typing import Any
 
@@ -34,6 +36,14 @@ class Profile(profile.Profile):
         for thread, frame in sys._current_frames().items():
             if thread in work:
                 self.add(profile.prefix_of(work[thread]), frame)
+
+    def counts(self, start: float, stop: float | None) -> dict[str, Any]:
+        """Answer the operation profile_metadata of Dask: how many samples each second has, in all and by kind of task."""
+        seconds: defaultdict[int, Counter[str]] = defaultdict(Counter)
+        for at, prefix, _ in list(self.samples):
+            if start < at < (stop or math.inf):
+                seconds[math.ceil(at)][prefix] += 1
+        return {"counts": [(at, c.total()) for at, c in seconds.items()], "keys": [(at, dict(c)) for at, c in seconds.items()]}
 
     def add(self, prefix: str, frame: Any) -> None:
         super().add(prefix, frame)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pickle
+import threading
 import time
 from itertools import dropwhile
 from traceback import format_tb
@@ -49,6 +50,7 @@ def describe(run: Run, value: Any, start: int) -> dict:
     stop = time.time_ns()
     name, pickled_class = class_of(value)
     result = {"run": run.id, "type": name, "class": pickled_class, "start": start, "stop": stop, "nbytes": safe_sizeof(value)}
+    result["thread"] = threading.get_ident()
     if run.is_actor:
         result["kept"] = True
         return result

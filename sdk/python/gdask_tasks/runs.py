@@ -171,7 +171,7 @@ class TaskThread:
             result = results.describe(run, value, start)
             if "kept" in result:
                 process.keep(run, value)
-            taskworker.finished(run, result, None)
+            taskworker.finished(run, result, value)
         except BaseException as e:  # SystemExit, too: only the task ends
             result = results.describe_error(run.id, e, start)
             taskworker.finished(run, result, e)

@@ -10,12 +10,15 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from contextvars import ContextVar, Token
 from typing import TYPE_CHECKING, Any
 
 import distributed.worker
+import msgpack
 from dask.context import thread_state
 from distributed import threadpoolexecutor
+from distributed.protocol.serialize import msgpack_encode_default
 
 from gdask_tasks.seceding import ThreadState
 from gdask_worker import changes
@@ -105,6 +108,8 @@ def begin(process: Any, run: Any) -> None:
     """Prepare the calling thread for a task."""
     thread_state.key, thread_state.start_time, thread_state.execution_state = run.key, run.start, _execution_state
     _in_task.set(True)
+    if _worker.made is not None and _worker.made.follows_tasks:
+        _worker.made.transitions.await_beginning(run)
 
 
 def end(process: Any, run: Any) -> None:
@@ -113,10 +118,12 @@ def end(process: Any, run: Any) -> None:
     del thread_state.key, thread_state.start_time, thread_state.execution_state
 
 
-def finished(run: Any, result: dict[str, Any], error: BaseException | None) -> None:
-    """Note the result of a task for the plugins that follow tasks."""
-    if _worker.made is not None and _worker.made.follows_tasks:
-        _worker.made.transitions.add_result(run, result, error)
+def finished(run: Any, result: dict[str, Any], outcome: Any) -> None:
+    """Tell the plugins that follow tasks of a value or an exception, and add the metadata that they have written to the result."""
+    worker = _worker.made
+    if worker is not None and worker.follows_tasks and (metadata := worker.wait_for(worker.transitions.end(run, result, outcome))):
+        with suppress(TypeError, ValueError):  # only msgpack reaches the scheduler
+            result["metadata"] = msgpack.unpackb(msgpack.packb(metadata, default=msgpack_encode_default), strict_map_key=False)
 
 
 def make_worker() -> None:
@@ -146,4 +153,4 @@ def actor(process: Any, key: Any, value: Any) -> Any:
 def transitions(process: Any, transitions: list[Any]) -> None:
     """Tell the plugins of users how tasks of the worker have changed."""
     if _worker.made is not None:
-        _worker.made.loop.add_callback(_worker.made.transitions.tell, _worker.made.plugins.values(), transitions)
+        _worker.made.loop.add_callback(_worker.made.transitions.tell, transitions)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterable
 from typing import Any
 
@@ -12,36 +13,67 @@ from distributed.worker_state_machine import TaskState
 
 from gdask_tasks.views import state_of
 
+PATIENCE = 1.0  # seconds that a task waits for its transition to executing. One that began before the plugin came has none
+
+RUNNING = ("executing", "long-running")
+
 
 def wants_transitions(plugin: Any) -> bool:
     return getattr(type(plugin), "transition", WorkerPlugin.transition) is not WorkerPlugin.transition
 
 
 class Transitions:
-    """The worker in Go reports transitions a moment later. Plugins then look at the task, so its state is kept until it is forgotten."""
+    """The worker in Go reports transitions a moment later. Plugins then look at the task, so its state is kept until it is forgotten.
 
-    def __init__(self) -> None:
+    Plugins take times and write metadata when a task begins and ends. So the task waits for these two calls, as in Dask.
+    """
+
+    def __init__(self, plugins: Iterable[Any]) -> None:
+        self.plugins = plugins  # a view, which has later ones, too
         self.tasks: dict[Any, TaskState] = {}
+        self.ending: dict[Any, Any] = {}  # results of which the worker in Go does not know yet
+        self.told = threading.Condition()
 
-    def add_result(self, run: Any, result: dict[str, Any], error: BaseException | None) -> None:
-        """Remember how a run has ended. This is called in its thread."""
+    def await_beginning(self, run: Any) -> None:
+        """Return when plugins know that a task runs. This is called in its thread."""
+        with self.told:
+            self.told.wait_for(lambda: run.key in self.tasks and self.tasks[run.key].state in RUNNING, PATIENCE)
+
+    async def end(self, run: Any, result: dict[str, Any], outcome: Any) -> dict[Any, Any]:
+        """Tell plugins that a task has ended with a value or an exception, and return its metadata."""
         task = self.tasks.setdefault(run.key, state_of(run))
         task.annotations, task.priority = dict(run.annotations), tuple(run.priority)
         task.start_time, task.stop_time, task.nbytes = run.start, result["stop"] / 1e9, result.get("nbytes")
         task.startstops.append({"action": "compute", "start": task.start_time, "stop": task.stop_time})
-        if error is not None and (failure := result.get("failure")):
-            task.exception, task.traceback = to_serialize(error), to_serialize(error.__traceback__)
+        if task.state not in RUNNING or result.get("outcome") == "reschedule":  # the worker in Go knows what comes next
+            return {}
+        if failure := result.get("failure"):
+            task.exception, task.traceback = to_serialize(outcome), to_serialize(outcome.__traceback__)
             task.exception_text, task.traceback_text = failure["text"], failure["traceback"]
+        else:
+            task.type, self.ending[run.key] = type(outcome), outcome
+        self.tell([(run.key, task.state, "error" if failure else "memory")])
+        self.ending.pop(run.key, None)
+        return task.metadata
 
-    def tell(self, plugins: Iterable[Any], changes: list[tuple[Any, Any, Any]]) -> None:
+    def tell(self, changes: list[tuple[Any, Any, Any]]) -> None:
         """Call the plugins, in the event loop."""
-        plugins = list(filter(wants_transitions, plugins))
+        plugins = list(filter(wants_transitions, self.plugins))
         for key, start, finish in changes if plugins else ():
-            self.tasks.setdefault(key, TaskState(key)).state = finish
-            for plugin in plugins:
-                try:
-                    plugin.transition(key, start, finish)
-                except Exception:
-                    logger.exception("Plugin %s failed with an exception", plugin)
+            task = self.tasks.setdefault(key, TaskState(key))
+            if start in RUNNING and task.state == finish:
+                continue  # end has said it
+            with self.told:
+                task.state = finish
+                call_plugins(plugins, key, start, finish)
+                self.told.notify_all()
             if finish == "forgotten":
                 del self.tasks[key]
+
+
+def call_plugins(plugins: list[Any], key: Any, start: str, finish: str) -> None:
+    for plugin in plugins:
+        try:
+            plugin.transition(key, start, finish)
+        except Exception:
+            logger.exception("Plugin %s failed with an exception", plugin)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Set
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -41,9 +42,9 @@ class Transformed(Mapping[Any, Any]):
 class Data(MutableMapping[Any, Any]):
     """All results that the worker has: those in this process, and those that it has elsewhere, such as on disk."""
 
-    def __init__(self, process: Any, connection_args: dict[str, Any]) -> None:
+    def __init__(self, process: Any, connection_args: dict[str, Any], ending: dict[Any, Any]) -> None:
         self.process, self.connection_args = process, connection_args
-        self.set_here: dict[Any, Any] = {}  # by functions of users
+        self.set_here = ChainMap({}, ending)  # by functions of users, and by tasks of whose end plugins are being told
 
     def __getitem__(self, key: Any) -> Any:
         if key in self.set_here:
@@ -100,8 +101,10 @@ class TaskStates(Mapping[Any, TaskState]):
 
     def __getitem__(self, key: Any) -> TaskState:
         run = next((run for run in list(self.process.running.values()) if run.key == key), None)
-        if run is None and key in self.followed:
-            return self.followed[key]
+        if followed := self.followed.get(key):
+            if run:
+                followed.annotations, followed.priority = dict(run.annotations), tuple(run.priority)
+            return followed
         for _, state, nbytes, priority, resources in rows_of(self.process, key):
             task = state_of(run) if run else TaskState(key, priority=priority, nbytes=nbytes if state == "memory" else None)
             task.resource_restrictions = resources or {}

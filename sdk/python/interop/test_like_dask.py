@@ -39,7 +39,9 @@ def take():
         return time.time()
 
 
-def test_a_lock_stays_with_a_holder_that_is_busy():
+@pytest.mark.parametrize("worker_class", ["", "python"], ids=["of Dask", "python"])
+def test_a_lock_stays_with_a_holder_that_is_busy(worker_class, monkeypatch):
+    monkeypatch.setenv("GDASK_TESTED_CLASS", worker_class)
     timeouts = {
         "DASK_DISTRIBUTED__SCHEDULER__LOCKS__LEASE_TIMEOUT": "4s",
         "DASK_DISTRIBUTED__SCHEDULER__LOCKS__LEASE_VALIDATION_INTERVAL": "500ms",

@@ -20,8 +20,11 @@ def functions(profile):
 
 
 def profiled_periods(client, n):
-    """Whether each worker has measured n whole periods; Dask's workers never leave out their first and their last."""
-    periods = client.run(lambda dask_worker: len(dask_worker.profile_history))
+    """Whether each worker has measured n whole periods; Dask's workers never leave out their first and their last.
+
+    Workers of the class python have no periods.
+    """
+    periods = client.run(lambda dask_worker: n if hasattr(dask_worker, "process") else len(dask_worker.profile_history))
     return min(periods.values()) >= n
 
 

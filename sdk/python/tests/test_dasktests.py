@@ -41,10 +41,10 @@ def test_a_fast_python_ends_with_the_program_that_asked_for_it(python):
 def test_the_table_keeps_causes_of_what_still_fails(tmp_path):
     file = tmp_path / "results.txt"
     failed = table.Result("failed", "KeyError: 'x'")
-    table.write(file, "1.2", {"a.py::one": failed, "a.py::two": failed, "b.py::three": table.Result()})
+    table.write(file, table.HEAD, "1.2", {"a.py::one": failed, "a.py::two": failed, "b.py::three": table.Result()})
     text = file.read_text().replace("two | KeyError: 'x'", "two | KeyError: 'x' | it has no x")
     file.write_text(text.replace("one | KeyError: 'x'", "one | KeyError: 'x' | forgotten"))
-    table.write(file, "1.2", table.read(file) | {"a.py::one": table.Result(), "a.py::two": table.Result("failed", "new")})
+    table.write(file, table.HEAD, "1.2", table.read(file) | {"a.py::one": table.Result(), "a.py::two": table.Result("failed", "new")})
     assert table.read(file) == {
         "a.py::one": table.Result(), "a.py::two": table.Result("failed", "new", "it has no x"), "b.py::three": table.Result(),
     }

@@ -35,8 +35,8 @@ type Done struct {
 	Hosted bool
 	// Encoded is a small value in the form for clients, which is sent with the report; nil for others.
 	Encoded *wire.Opaque
-	// Class is the pickled class of the value, for clients in Python; zero for others.
-	Class wire.Opaque
+	// Python is nil unless the task is one of Dask's.
+	Python *PythonReport
 	// Lost are inputs that could not be read, so that the task did not run.
 	Lost []Lost
 	// Overdue is the function if it still runs. It is only set with Failure.
@@ -90,6 +90,13 @@ type FindMissing struct{}
 
 // UpdateData has values that a client scattered.
 type UpdateData struct{ Items []Item }
+
+// PythonReport has the fields of a task-finished that only Python knows.
+type PythonReport struct {
+	Class    wire.Opaque // of the value, pickled
+	Thread   wire.Opaque
+	Metadata wire.Opaque // that plugins have written
+}
 
 // Pause stops the start of tasks and copies until Unpause.
 type Pause struct{}

@@ -40,7 +40,10 @@ func (m *Machine) sendFinished(t *Task, e *Done) {
 	f := m.slabs.taskFinished()
 	f.Key, f.RunID, f.Nbytes, f.Typename, f.Status = t.Key, t.RunID, t.Nbytes, t.Type, "OK"
 	if e != nil {
-		f.StartStops, f.Value, f.Type = t.withTransfers(m.slabs.startStop(e)), e.Encoded, e.Class
+		f.StartStops, f.Value = t.withTransfers(m.slabs.startStop(e)), e.Encoded
+		if p := e.Python; p != nil {
+			f.Type, f.Thread, f.Metadata = p.Class, p.Thread, p.Metadata
+		}
 	}
 	m.out.Send = append(m.out.Send, f)
 }

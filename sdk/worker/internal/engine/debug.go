@@ -192,7 +192,7 @@ func encodeTasks(tasks []taskDump, exclude []string) (wire.Opaque, error) {
 }
 
 func (t *taskDump) fields(exclude []string) map[string]any {
-	fields := map[string]any{"state": t.state.String(), "nbytes": t.nbytes, "run_id": t.runID}
+	fields := map[string]any{"key": t.key, "state": t.state.String(), "nbytes": t.nbytes, "run_id": t.runID}
 	if t.typ != "" {
 		fields["type"] = t.typ
 	}

@@ -113,7 +113,10 @@ func (w *Worker) heartbeatMetrics() wire.Metrics {
 		},
 		Extra: w.plugins.userMetrics.latest(w.ctx, w.wg.Go),
 	}
-	w.pythonTasks.addMetrics(&m)
+	if w.settings.Python != nil {
+		w.pythonTasks.addMetrics(&m)
+		addText(&m, wire.SilentPython, w.pythonSilence(time.Now()))
+	}
 	m.Net, m.Disk = w.hostIO.rates()
 	addText(&m, wire.DiskProblem, w.spiller.Problem())
 	addText(&m, wire.OverdueFunctions, w.executor.OverdueFunctions(time.Now()))

@@ -46,6 +46,7 @@ type pythonTasks struct {
 	mu      sync.Mutex
 	plugins wire.Opaque    // those in Python that the scheduler named at the last registration
 	metrics map[string]any // the latest ones of Python code
+	pinged  time.Time      // when the process got the ping that it has not answered; zero if there is none
 }
 
 // pythonStart is what the Python process has for the registration, after its preloads.
@@ -179,6 +180,29 @@ func (p *pythonTasks) addMetrics(m *wire.Metrics) {
 		maps.Copy(extra, m.Extra)
 		m.Extra = extra
 	}
+}
+
+// silentAfter is when a Python process that does not answer may miss to refresh the leases of its locks.
+const silentAfter = time.Second
+
+// pythonSilence returns for how long the Python process has not answered, or "" if it has lately. It sends the next ping without waiting.
+func (w *Worker) pythonSilence(now time.Time) string {
+	p := &w.pythonTasks
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.pinged.IsZero():
+		p.pinged = now
+		w.wg.Go(func() {
+			_, _ = w.forward(w.ctx, &wire.UnknownMsg{Name: "gdask-ping"}) // it fails only when the worker ends
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.pinged = time.Time{}
+		})
+	case now.Sub(p.pinged) >= silentAfter:
+		return now.Sub(p.pinged).Round(time.Second).String()
+	}
+	return ""
 }
 
 // endWithPython ends the worker after the death of its Python process. Results, actors and the parts of shuffles were there.

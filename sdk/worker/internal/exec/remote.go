@@ -48,7 +48,8 @@ type Result struct {
 	Run    *Run // that has called the function
 
 	// For clients in Python, see programhost.Result:
-	Class, Pickled wire.Opaque
+	Python  *state.PythonReport
+	Pickled wire.Opaque
 }
 
 // isNil reports whether the function has no result, or nil, in Go or Python.
@@ -118,7 +119,7 @@ func (r *Run) setRemoteResult(v *Result) {
 		d.Failure = failureOf(fmt.Errorf("worker: Execute has returned the result of the function of %s for %s; return that of the task's own call of Run", v.Run.key, r.key))
 		return
 	}
-	d.Data, d.Type, d.Nbytes, d.Class = v.Data, v.Type, v.Nbytes, v.Class
+	d.Data, d.Type, d.Nbytes, d.Python = v.Data, v.Type, v.Nbytes, v.Python
 	if !v.Pickled.IsZero() && r.executor.sendsResults() {
 		pickled := v.Pickled // the memory of v is used again
 		d.Encoded = &pickled

@@ -11,7 +11,7 @@ const maxSentResult = 1 << 10
 // other tasks wait for a slot, it is cheaper when clients fetch many results at once.
 func (r *Run) encodeSmallResult() {
 	d, e := &r.result, r.executor
-	if !d.Class.IsZero() { // clients in Python want a pickle, which is there if the value is small
+	if d.Python != nil { // clients in Python want a pickle, which is there if the value is small
 		return
 	}
 	if d.Nbytes > maxSentResult || r.msg.Actor || !needsNoUserCode(d.Data) || !e.sendsResults() || e.hasWaiting() {

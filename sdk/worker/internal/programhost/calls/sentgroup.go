@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
 	"github.com/gdask/gdask/sdk/worker/internal/values"
+	"github.com/gdask/gdask/sdk/worker/state"
 )
 
 // outcome is what became of a call. Without an error and notBegun, result has the value.
@@ -195,7 +196,10 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 	o := outcome{call: c, start: result.Start, stop: result.Stop}
 	switch result.Outcome {
 	case "":
-		o.result = exec.Result{Data: g.connection.Stored(result), Type: result.Type, Nbytes: result.Nbytes, Run: &c.run, Class: result.Class, Pickled: result.Pickled}
+		o.result = exec.Result{Data: g.connection.Stored(result), Type: result.Type, Nbytes: result.Nbytes, Run: &c.run, Pickled: result.Pickled}
+		if !result.Class.IsZero() {
+			o.result.Python = &state.PythonReport{Class: result.Class, Thread: result.Thread, Metadata: result.Metadata}
+		}
 	case programhost.Reschedule:
 		o.err = task.ErrReschedule
 	case programhost.NotBegun, programhost.NotReceived:

@@ -139,7 +139,7 @@ func TestCopyOfAValueIsUsedInsteadOfAskingTheProgramHost(t *testing.T) {
 	if v, err := vs[0].As(reflect.TypeFor[int]()); v != 2 || err != nil {
 		t.Errorf("got %v, %v", v, err)
 	}
-	fetched := Fetch(vs)
+	fetched := Fetch(vs, nil)
 	if !bytes.Equal(fetched[0].Value.Raw, []byte{2}) || fetched[1].Value.Nbytes() < 1000 {
 		t.Errorf("fetched %+v", fetched)
 	}
@@ -184,7 +184,7 @@ func TestManyValuesAreFetchedAtOnce(t *testing.T) {
 		vs[i] = v.(*Value)
 		defer vs[i].Release()
 	}
-	for i, f := range Fetch(vs) {
+	for i, f := range Fetch(vs, nil) {
 		got, err := task.DecodeValue(f.Value, nil)
 		if b, _ := got.([]byte); err != nil || f.Err != nil || int64(len(b)) != vs[i].Nbytes {
 			t.Errorf("value %d has %d bytes, %v, %v", i, len(b), err, f.Err)
