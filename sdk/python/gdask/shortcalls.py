@@ -48,7 +48,7 @@ check_distributed()
 
 @contextmanager
 def _without_collections() -> Iterator[None]:
-    """Keep Python from looking for garbage again and again among thousands of new futures, which would take a third of the time."""
+    """Keep Python from looking for garbage again and again among thousands of new futures."""
     enabled = gc.isenabled()
     gc.disable()
     try:

@@ -64,6 +64,7 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
     if message["op"] == "versions":  # needs no worker
         return encode(get_versions(message.get("packages")))
     if message["op"] == "gdask-ping":  # is for the event loop, which refreshes the leases of locks
+        worker.process.trimmer.look()
         return encode(worker.made and worker.made.wait_for(asyncio.sleep(0)))
     if message["op"] == "worker-status-change":
         worker.process.status = message["status"]

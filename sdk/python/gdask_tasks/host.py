@@ -51,6 +51,7 @@ class Process:
         self.cancelled: dict[int, str] = {}  # causes of runs that have not begun
         self.groups: queue.SimpleQueue = queue.SimpleQueue()  # messages with several runs, see watch_groups
         self.actor_calls: dict[int, str] = {}  # names of the methods that run, by thread
+        self.trimmer = memory.Trimmer()
         self.status = "running"  # of the worker
         self.profile = Profile(self.work)
         self.operations = {

@@ -12,6 +12,9 @@ type MemoryLimits struct {
 	// Pause is for the process. Above it no task and no copy starts, until the process is
 	// below Floor, or has been below Resume for a while.
 	Pause, Resume int64
+	// FreesAtOnce says that a value which has gone to disk leaves no garbage, as in Python. Writing then waits for no garbage
+	// collection, and a pause ends as soon as the process is below Resume.
+	FreesAtOnce bool
 }
 
 // Times of the measures against full memory.
@@ -135,7 +138,7 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 		if ordered := m.orderCollection(); e.Status == "running" && !ordered && !m.memory.collecting && !m.memory.pauseDisabled {
 			m.out.Memory.Status, m.memory.pausedSince = "paused", e.Now
 		}
-	case e.Status == "paused" && (e.Process < l.Floor || e.Process < l.Resume && e.Now-m.memory.pausedSince >= minPause):
+	case e.Status == "paused" && (e.Process < l.Floor || e.Process < l.Resume && (l.FreesAtOnce || e.Now-m.memory.pausedSince >= minPause)):
 		m.out.Memory.Status = "running"
 	case e.Status == "paused":
 		m.orderCollection() // so that garbage does not prolong the pause
@@ -162,6 +165,10 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 	if mem.heapRaised && e.Process <= l.Floor {
 		mem.heapRaised, m.out.Memory.HeapLimit = false, HeapNormal
 	}
+	if mem.spilling && l.FreesAtOnce && mem.tail != nil {
+		m.spillBytes(e.Process - l.Floor - mem.writingBytes)
+		return
+	}
 	if !mem.spilling || mem.collecting || mem.writingBytes > 0 {
 		return
 	}
@@ -176,7 +183,12 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 		m.warnNothingToSpill()
 		return
 	}
-	for need := e.Process - l.Floor; need > 0 && mem.tail != nil && m.canWrite(); {
+	m.spillBytes(e.Process - l.Floor)
+}
+
+// spillBytes orders the least recently used values to be written, until they have this size together.
+func (m *Machine) spillBytes(need int64) {
+	for mem := &m.memory; need > 0 && mem.tail != nil && m.canWrite(); {
 		need -= max(mem.tail.Nbytes, 1)
 		m.spill(mem.tail)
 	}
