@@ -261,7 +261,7 @@ ci: ## everything a change must pass
 	$(MAKE) wire-check
 	$(MAKE) interop-oldest
 	@if test -e $(DASKTESTS)/.ready || git -c http.lowSpeedLimit=1 -c http.lowSpeedTime=20 ls-remote -q $(DASK_REPOSITORY) HEAD >/dev/null 2>&1; \
-	then $(MAKE) dask-tests-quick; else echo "ci runs without dask-tests-quick, since $(DASK_REPOSITORY) cannot be reached"; fi
+	then $(MAKE) dask-tests-quick && $(MAKE) dask-tests-quick WORKERS=1; else echo "ci runs without dask-tests-quick, since $(DASK_REPOSITORY) cannot be reached"; fi
 
 clean: ## remove what the other targets made
 	rm -rf $(BIN) $(VENV) $(OLDEST) dist

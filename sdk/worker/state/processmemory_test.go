@@ -105,6 +105,18 @@ func TestValuesGoToDiskUntilTheProcessIsSmallEnough(t *testing.T) {
 	}
 }
 
+func TestValuesThatLeaveNoGarbageWaitForNoCollection(t *testing.T) {
+	m := limitedMachine()
+	m.config.Memory.FreesAtOnce = true
+	storeValues(t, m, 6, 6, 6, 6, 6)
+	wantSpills(t, apply(t, m, sampleAt(1, 72, "running")), 0, 1)
+	wantSpills(t, apply(t, m, sampleAt(1.1, 78, "running")), 2) // the first two are still being written
+	apply(t, m, sampleAfterCollection(2, 81, "running"), sampleAfterCollection(2.1, 82, "running"))
+	if got := apply(t, m, sampleAt(2.2, 77, "paused")).Memory.Status; got != "running" {
+		t.Errorf("below Resume the status becomes %q", got)
+	}
+}
+
 func TestUnmanagedMemoryIsReportedSometimes(t *testing.T) {
 	m := limitedMachine()
 	m.config.Memory.Pause = 0

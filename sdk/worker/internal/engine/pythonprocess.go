@@ -41,7 +41,8 @@ type pythonTasks struct {
 	executable program.Executable // of the process
 	args       []string           // of the process
 	started    pythonStart
-	follows    atomic.Bool // a plugin there wants to know the transitions of tasks
+	follows    atomic.Bool                      // a plugin there wants to know the transitions of tasks
+	exit       atomic.Pointer[parent.ExitError] // nil until the process has died
 
 	mu      sync.Mutex
 	plugins wire.Opaque    // those in Python that the scheduler named at the last registration
@@ -128,7 +129,7 @@ func (w *Worker) openAnyProgram(ctx context.Context, id string) (*program.Execut
 	if id != pythonProgram || w.settings.Python == nil {
 		return w.settings.OpenProgram(ctx, id)
 	}
-	if w.leaving.Load() { // a second process would have neither the preloads nor the values of the first
+	if w.pythonTasks.exit.Load() != nil { // a second process would have neither the preloads nor the values of the first
 		return nil, parent.ErrClosed
 	}
 	python := w.pythonTasks.executable
@@ -208,7 +209,7 @@ func (w *Worker) pythonSilence(now time.Time) string {
 // endWithPython ends the worker after the death of its Python process. Results, actors and the parts of shuffles were there.
 // Schedulers know that all of these are gone only when a worker dies: a shuffle would go on without its parts otherwise.
 func (w *Worker) endWithPython(exit *parent.ExitError) {
-	if w.Status() == "init" { // the start fails
+	if w.pythonTasks.exit.Store(exit); w.Status() == "init" { // Start fails, or calls this again
 		return
 	}
 	stream := w.session.stream.Swap(nil) // so that the end looks like a death, and tasks report no errors of their own

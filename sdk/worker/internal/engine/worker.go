@@ -116,6 +116,9 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 	w.wg.Go(w.notifyTransitions)
 	w.installPlugins()
 	w.setStatus("running")
+	if exit := w.pythonTasks.exit.Load(); exit != nil { // as when a plugin has crashed
+		w.endWithPython(exit) //nolint:contextcheck // the end has its own time
+	}
 	return w, nil
 }
 
