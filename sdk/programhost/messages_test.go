@@ -62,3 +62,17 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 		t.Errorf("got %+v and %+v", gotHost, gotWorker)
 	}
 }
+
+// A value that EachOpaque misses stays a view of the connection's buffer, which the next message overwrites.
+func TestAllValuesOfResultsAreVisited(t *testing.T) {
+	m := ToWorker{Results: []Result{{Failure: &Failure{}}}}
+	visited := map[*wire.Opaque]bool{}
+	m.EachOpaque(func(o *wire.Opaque) { visited[o] = true })
+	for _, part := range []any{&m.Results[0], m.Results[0].Failure} {
+		for field, value := range reflect.ValueOf(part).Elem().Fields() {
+			if o, ok := value.Addr().Interface().(*wire.Opaque); ok && !visited[o] {
+				t.Errorf("%T: %s is not visited", part, field.Name)
+			}
+		}
+	}
+}

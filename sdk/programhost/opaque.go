@@ -32,6 +32,8 @@ func (m *ToWorker) EachOpaque(f func(*wire.Opaque)) {
 		f(&r.Value)
 		f(&r.Class)
 		f(&r.Pickled)
+		f(&r.Thread)
+		f(&r.Metadata)
 		if r.Failure != nil {
 			f(&r.Failure.Exception)
 			f(&r.Failure.PickledTraceback)
