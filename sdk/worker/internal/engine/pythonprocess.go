@@ -212,6 +212,9 @@ func (w *Worker) endWithPython(exit *parent.ExitError) {
 	if w.pythonTasks.exit.Store(exit); w.Status() == "init" { // Start fails, or calls this again
 		return
 	}
+	if !w.leaving.Load() {
+		w.logs.Warn("the worker ends with its Python process", "error", exit)
+	}
 	stream := w.session.stream.Swap(nil) // so that the end looks like a death, and tasks report no errors of their own
 	if stream != nil && w.schedulerIsGDask() && !w.leaving.Load() {
 		if err := w.reportPythonExit(exit); err != nil {
