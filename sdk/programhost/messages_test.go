@@ -70,7 +70,7 @@ func TestAllValuesOfResultsAreVisited(t *testing.T) {
 	m.EachOpaque(func(o *wire.Opaque) { visited[o] = true })
 	for _, part := range []any{&m.Results[0], m.Results[0].Failure} {
 		for field, value := range reflect.ValueOf(part).Elem().Fields() {
-			if o, ok := value.Addr().Interface().(*wire.Opaque); ok && !visited[o] {
+			if o, ok := reflect.TypeAssert[*wire.Opaque](value.Addr()); ok && !visited[o] {
 				t.Errorf("%T: %s is not visited", part, field.Name)
 			}
 		}
