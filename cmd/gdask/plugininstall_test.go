@@ -260,7 +260,7 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 	}
 	var list []listedPlugin
 	read(&list, "plugin", "list")
-	if p := list[0]; p.Name != "demo" || p.Version != "1.2.3" || p.Locked != lockAgrees || p.Problem != "" || !list[1].Builtin {
+	if p := list[1]; p.Name != "demo" || p.Version != "1.2.3" || p.Locked != lockAgrees || p.Problem != "" || !list[0].Builtin { // which is the class dask
 		t.Errorf("%+v", list)
 	}
 	var verified verifiedPlugin
