@@ -187,13 +187,16 @@ def test_other_requests_wait_for_a_plugin_that_holds_the_interpreter(workers, tm
     workers.client.unregister_worker_plugin("slow")
 
 
-def test_plugins_change_the_options_of_the_worker(nanny_of_gdask):
+def test_plugins_change_the_options_of_the_worker():
     class MoreThreads(NannyPlugin):
         restart = True
 
         def setup(self, nanny) -> None:
             nanny.nthreads = 3
 
-    nanny_of_gdask.client.register_plugin(MoreThreads(), name="threads")
-    until(lambda: list(nanny_of_gdask.client.nthreads().values()) == [3], what="a worker with three threads")
-    nanny_of_gdask.client.unregister_worker_plugin("threads", nanny=True)
+    workers = Workers(GDASK)  # the scheduler of the other tests has plugins that end nannies
+    try:
+        workers.client.register_plugin(MoreThreads(), name="threads")
+        until(lambda: list(workers.client.nthreads().values()) == [3], what="a worker with three threads")
+    finally:
+        workers.close()
