@@ -226,4 +226,5 @@ async def _close_client(client: distributed.Client, why: str) -> None:
     """Tell those who wait for futures why there will be no results. The client itself would wait for another scheduler at the address."""
     for future in list(client.futures.values()):
         future.cancel(reason="scheduler-connection-lost", msg=why)
+    client.futures.clear()  # else the client cancels them again as it closes, without the reason
     await client._close(fast=True)
