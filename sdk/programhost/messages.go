@@ -77,6 +77,9 @@ type Hello struct {
 	// Notes says that the program host reads the notes of values, which have the zones of times and the
 	// types of Go.
 	Notes bool `msg:"notes,omitempty"`
+	// ProgressFile is the path of the file in which the thread of a work connection notes how far it has come. Only the process
+	// for Dask's tasks has them.
+	ProgressFile string `msg:"progress_file,omitempty"`
 	// Version is the newest version of the contract that the program host speaks, and
 	// OldestVersion the oldest one.
 	Version       int        `msg:"version,omitempty"`

@@ -439,8 +439,8 @@ func (z *Gather) Msgsize() (s int) {
 func (z *Hello) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.SharedMemory == false {
 		zb0001Len--
@@ -454,33 +454,37 @@ func (z *Hello) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.Version == 0 {
+	if z.ProgressFile == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.OldestVersion == 0 {
+	if z.Version == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Pid == 0 {
+	if z.OldestVersion == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Language == "" {
+	if z.Pid == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Functions == nil {
+	if z.Language == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.MaxRuns == 0 {
+	if z.Functions == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Operations == nil {
+	if z.MaxRuns == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Operations == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -509,26 +513,31 @@ func (z *Hello) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.Notes)
 		}
 		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "progress_file"
+			o = append(o, 0xad, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x65, 0x73, 0x73, 0x5f, 0x66, 0x69, 0x6c, 0x65)
+			o = msgp.AppendString(o, z.ProgressFile)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "version"
 			o = append(o, 0xa7, 0x76, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
 			o = msgp.AppendInt(o, z.Version)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "oldest_version"
 			o = append(o, 0xae, 0x6f, 0x6c, 0x64, 0x65, 0x73, 0x74, 0x5f, 0x76, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
 			o = msgp.AppendInt(o, z.OldestVersion)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "pid"
 			o = append(o, 0xa3, 0x70, 0x69, 0x64)
 			o = msgp.AppendInt(o, z.Pid)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "language"
 			o = append(o, 0xa8, 0x6c, 0x61, 0x6e, 0x67, 0x75, 0x61, 0x67, 0x65)
 			o = msgp.AppendString(o, z.Language)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "functions"
 			o = append(o, 0xa9, 0x66, 0x75, 0x6e, 0x63, 0x74, 0x69, 0x6f, 0x6e, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Functions)))
@@ -542,12 +551,12 @@ func (z *Hello) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Functions[za0001].Signature)
 			}
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "max_runs"
 			o = append(o, 0xa8, 0x6d, 0x61, 0x78, 0x5f, 0x72, 0x75, 0x6e, 0x73)
 			o = msgp.AppendInt(o, z.MaxRuns)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "operations"
 			o = append(o, 0xaa, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Operations)))
@@ -605,6 +614,12 @@ func (z *Hello) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.Notes, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Notes")
+				return
+			}
+		case "progress_file":
+			z.ProgressFile, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ProgressFile")
 				return
 			}
 		case "version":
@@ -728,7 +743,7 @@ func (z *Hello) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Hello) Msgsize() (s int) {
-	s = 1 + 11 + msgp.StringPrefixSize + len(z.Connection) + 6 + msgp.StringPrefixSize + len(z.Token) + 14 + msgp.BoolSize + 13 + msgp.BoolSize + 6 + msgp.BoolSize + 8 + msgp.IntSize + 15 + msgp.IntSize + 4 + msgp.IntSize + 9 + msgp.StringPrefixSize + len(z.Language) + 10 + msgp.ArrayHeaderSize
+	s = 1 + 11 + msgp.StringPrefixSize + len(z.Connection) + 6 + msgp.StringPrefixSize + len(z.Token) + 14 + msgp.BoolSize + 13 + msgp.BoolSize + 6 + msgp.BoolSize + 14 + msgp.StringPrefixSize + len(z.ProgressFile) + 8 + msgp.IntSize + 15 + msgp.IntSize + 4 + msgp.IntSize + 9 + msgp.StringPrefixSize + len(z.Language) + 10 + msgp.ArrayHeaderSize
 	for za0001 := range z.Functions {
 		s += 1 + 5 + msgp.StringPrefixSize + len(z.Functions[za0001].Name) + 10 + msgp.StringPrefixSize + len(z.Functions[za0001].Signature)
 	}

@@ -64,6 +64,9 @@ type Worker struct {
 	// DiskProblem says why the worker cannot write results to disk, such as that it is full; ""
 	// while it can.
 	DiskProblem string `json:"disk_problem"`
+	// SilentPython says for how long the worker's process for Python tasks has not answered, as when a task holds the
+	// interpreter lock; "" while it answers.
+	SilentPython string `json:"silent_python"`
 	// OverdueFunctions lists tasks that have failed because their timeout had passed, and whose
 	// functions still run; "" if there are none.
 	OverdueFunctions string `json:"overdue_functions"`

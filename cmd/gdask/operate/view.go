@@ -50,6 +50,8 @@ func problemsOf(s *status.Cluster) (problems []string) {
 			problems = append(problems, fmt.Sprintf("worker %s is paused, because it cannot write results to disk to free memory: %s", w.Name, w.DiskProblem))
 		case w.DiskProblem != "":
 			problems = append(problems, fmt.Sprintf("worker %s cannot write results to disk: %s", w.Name, w.DiskProblem))
+		case w.SilentPython != "" && w.Status == "paused":
+			problems = append(problems, fmt.Sprintf("worker %s is paused, because a task has held Python's interpreter lock for %s", w.Name, w.SilentPython))
 		case w.Status == "paused":
 			problems = append(problems, fmt.Sprintf("worker %s is paused, because it uses %s of memory", w.Name, memoryOf(w.Memory, w.MemoryLimit)))
 		}

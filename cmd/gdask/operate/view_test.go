@@ -74,7 +74,7 @@ func TestFieldsOfJSONStay(t *testing.T) {
 		newClusterView(s, pools):                   "address clients dashboard finished longest_turn_seconds name pools prefixes problems result_bytes saturation tasks threads time_seconds unexpected_exits uptime_seconds version workers",
 		&newClusterView(s, pools).Pools[1]:         "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
 		newClusterView(s, pools).Pools[1].Adaptive: "interval_seconds maximum maximum_cores maximum_memory_bytes minimum minimum_cores minimum_memory_bytes target_duration_seconds wait_count",
-		&newWorkerViews(s, pools)[0]:               "address class class_version cpu_percent disk_problem in_memory last_exit memory_bytes memory_limit_bytes name overdue_functions pool processing reason restarts silent_seconds status threads unresponsive",
+		&newWorkerViews(s, pools)[0]:               "address class class_version cpu_percent disk_problem in_memory last_exit memory_bytes memory_limit_bytes name overdue_functions pool processing reason restarts silent_python silent_seconds status threads unresponsive",
 	} {
 		b, err := json.Marshal(v)
 		fields := map[string]any{}

@@ -82,7 +82,7 @@ func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 			Processing: info.Processing, InMemory: info.HasWhat,
 			Silent: silent.Seconds(), Unresponsive: silent > usual,
 			Restarts: restarts.Count, LastExit: newExit(restarts.Last, now), DiskProblem: w.Metrics.ExtraText(wire.DiskProblem),
-			OverdueFunctions: w.Metrics.ExtraText(wire.OverdueFunctions),
+			SilentPython: w.Metrics.ExtraText(wire.SilentPython), OverdueFunctions: w.Metrics.ExtraText(wire.OverdueFunctions),
 		})
 	}
 	return workers

@@ -90,7 +90,7 @@ class Process:
         if run is None:
             raise ValueError("only a task can secede, in the thread in which it runs")
         run.seceded = True
-        run.thread.results.append({"run": run.id, "outcome": "seceded"})
+        run.thread.report(run.id, "seceded")
         run.thread.give_back()
 
     def event_loop(self) -> asyncio.AbstractEventLoop:

@@ -8,10 +8,12 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
+import msgpack
+
 from gdask_program.frames import FILES_LOST
 
 from . import messages, results, taskworker
-from .runningkey import RunningKey
+from .progress import ProgressFile
 
 if TYPE_CHECKING:
     from .host import Process
@@ -20,6 +22,9 @@ SHORT = 0.002  # seconds that a task may take if others are to wait behind it
 GIVE_BACK = 0.01  # seconds after which runs that have not begun are given back, since other threads or workers may be free
 
 CONNECT_PAUSE = 0.1  # seconds between two attempts to connect while this process has too many open files
+
+RESULTS = msgpack.packb({"results": None})[:-1]  # how a message with results begins
+ARRAY = b"\xdd"  # msgpack's mark of a list whose length follows in four bytes
 
 MOST_KINDS = 10_000  # of short tasks that a thread remembers
 
@@ -55,11 +60,12 @@ class TaskThread:
         self.process = process
         self.group = 0  # number of the message whose runs are under way
         self.waiting: deque = deque()  # runs of the message that have not begun
-        self.results: deque = deque()  # that are ready and not sent
+        self.results: deque[bytes] = deque()  # that are ready and not sent
         self.at_once = False  # whether each result is sent by itself, and not with those after it
         self.sending = threading.Lock()
         self.short_kinds: set[Any] = set()  # of tasks whose last run here was short
-        self.running_key = RunningKey(process.welcome["local_directory"])
+        self.progress = ProgressFile(process.welcome["local_directory"])
+        self.pack = msgpack.Packer(unicode_errors="surrogatepass").pack  # only for this thread
 
     def serve(self) -> None:
         """Do what the worker asks, until it closes the connection."""
@@ -71,7 +77,7 @@ class TaskThread:
     def connect(self) -> messages.Connection:
         while True:
             try:
-                return self.process.connect({"connection": "work"})
+                return self.process.connect({"connection": "work", "progress_file": self.progress.path})
             except OSError as e:
                 if e.errno not in (errno.EMFILE, errno.ENFILE):
                     raise
@@ -86,7 +92,7 @@ class TaskThread:
         runs, frames = message.get("runs"), message["frames"]
         if runs and message.get("files_lost"):
             lost = {"outcome": "not-received", "failure": {"text": FILES_LOST}}
-            self.send([{"run": run["id"], **lost} for run in runs])
+            self.send([self.pack({"run": run["id"], **lost}) for run in runs])
         elif runs:
             self.process.keep_inputs(runs, frames)
             self.run_all(runs, frames)
@@ -94,8 +100,14 @@ class TaskThread:
             self.connection.send_encoded(self.process.encode_values(message))
         return True
 
-    def send(self, ready: list) -> None:
-        self.connection.send_encoded(messages.Message().pack({"results": ready}))
+    def send(self, results: list[bytes]) -> None:
+        message = messages.Message()
+        message.out = b"".join((RESULTS, ARRAY, len(results).to_bytes(4, "big"), *results))
+        self.connection.send_encoded(message)
+
+    def report(self, run: int, outcome: str) -> None:
+        """Add a result without a value to those that are ready. Another thread may call this."""
+        self.results.append(msgpack.packb({"run": run, "outcome": outcome}))
 
     def flush(self) -> None:
         """Send the results that are ready."""
@@ -109,6 +121,7 @@ class TaskThread:
     def run_all(self, runs: tuple, frames: list) -> None:
         self.group += 1
         self.at_once = False
+        self.progress.clear_results()
         self.waiting.extend(runs)
         if len(runs) > 1:
             self.process.groups.put((self, self.group, time.monotonic() + GIVE_BACK))
@@ -123,9 +136,10 @@ class TaskThread:
             elif message.get("timeout"):
                 self.flush()  # the worker takes the first run without a result for the one that is under way
             result = self.result_of(Run(message, frames, self))
-            self.results.append(result)
+            packed = self.pack(result)
+            self.results.append(packed)
             self.note_duration(kind, result)
-            if self.at_once:
+            if self.at_once or not self.progress.add_result(packed):
                 self.flush()
         self.flush()
 
@@ -146,7 +160,7 @@ class TaskThread:
         self.at_once = True
         while self.waiting:
             try:
-                self.results.append({"run": self.waiting.pop()["id"], "outcome": "not-begun"})
+                self.report(self.waiting.pop()["id"], "not-begun")
             except IndexError:
                 break
         self.flush()
@@ -154,13 +168,12 @@ class TaskThread:
     def result_of(self, run: Run) -> dict:
         """Run a task and return its result."""
         process = self.process
-        if process.cancelled and process.cancelled.pop(run.id, None):
+        if process.cancelled and process.cancelled.pop(run.id, None) or not self.progress.begin(run.id, run.key):
             return {"run": run.id, "outcome": "not-begun"}
         start = time.time_ns()
         run.start = start / 1e9
         ident = threading.get_ident()
         process.running[ident] = run
-        self.running_key.set(run.key)
         try:
             taskworker.begin(process, run)
             try:
@@ -175,7 +188,7 @@ class TaskThread:
         except BaseException as e:  # SystemExit, too: only the task ends
             result = results.describe_error(run.id, e, start)
             taskworker.finished(run, result, e)
-        self.running_key.clear()
+        self.progress.end()
         return result
 
 

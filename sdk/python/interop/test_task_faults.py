@@ -1,4 +1,4 @@
-"""Tasks that kill or hold the Python process of a worker of the class python harm no others."""
+"""Tasks that kill the Python process of a worker of the class python harm no others."""
 
 import ctypes
 import os
@@ -69,21 +69,3 @@ def test_a_shuffle_begins_again_when_a_python_process_dies(client, tmp_path):
         parts = dd.from_pandas(table, npartitions=10).map_partitions(die_once, meta=table[:0])
         found = client.compute(parts.shuffle("id")).result(timeout=LIMIT)
     assert (tmp_path / "died").exists() and sorted(found.x) == [*range(5000)]
-
-
-def test_short_tasks_do_not_wait_for_one_that_holds_the_interpreter(client, tmp_path):
-    pipe = tmp_path / "pipe"
-    os.mkfifo(pipe)
-
-    def hold(path=bytes(pipe)):
-        libc = ctypes.PyDLL(None)  # whose calls keep the lock
-        return libc.close(libc.open(path, os.O_RDONLY))
-
-    client.gather(client.map(abs, range(-2000, 0)))  # the workers now get short tasks in groups
-    before, holder, after = client.map(abs, range(200)), client.submit(hold), client.map(abs, range(200, 400))
-    try:
-        until(lambda: all(f.done() for f in before + after), what="the end of the short tasks")
-        assert client.gather(before + after) == [*range(400)] and not holder.done()
-    finally:
-        open(pipe, "w").close()
-    assert holder.result(timeout=LIMIT) == 0

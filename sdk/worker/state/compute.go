@@ -105,7 +105,7 @@ func (m *Machine) startTasks() {
 		t.hasSlot = true
 		m.out.Rejoined = append(m.out.Rejoined, t.Key)
 	}
-	for !m.paused && m.slots.executing < m.config.NThreads+m.slots.prefetch {
+	for !m.paused && !m.blocked && m.slots.executing < m.config.NThreads+m.slots.prefetch {
 		t := m.slots.ready.first()
 		if m.slots.executing < m.config.NThreads {
 			t = m.bestConstrained(t)

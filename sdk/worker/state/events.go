@@ -12,7 +12,7 @@ import (
 //   - of tasks: *Done, *Revoked, *Secede, *Rejoin, *EndOverdue, SetPrefetch
 //   - of values from peers and clients: *Gathered, *PeerRetry, FindMissing, *UpdateData
 //   - of memory and disk: *MemorySample, *Spilled, *SpillFailed, *Unspilled, []Lost, ForceResume
-//   - of the worker: Pause, Unpause, Reset
+//   - of the worker: Pause, Unpause, Blocked, Reset
 type Event any
 
 // Done says that a run has ended. It has exactly one outcome: a value, a Failure,

@@ -68,6 +68,7 @@ type Machine struct {
 	now             int64  // of the present events
 	stimulus        string // of the present event
 	paused          bool
+	blocked         bool    // see Blocked
 	reportFreedKeys bool    // see SetReportFreedKeys
 	sequence        float64 // number of the last task that came, see Priority
 
@@ -265,6 +266,8 @@ func (m *Machine) handleOther(e Event) error {
 		m.paused = true
 	case Unpause:
 		m.paused = false
+	case Blocked:
+		m.blocked = bool(e)
 	case ForceResume:
 		m.forceResume()
 	case SetPrefetch:
@@ -283,6 +286,9 @@ func (m *Machine) handleOther(e Event) error {
 // Schedule starts tasks and copies as far as slots, resources and limits allow.
 func (m *Machine) Schedule() {
 	m.stimulus = "schedule"
+	if m.blocked {
+		m.returnReadyTasks()
+	}
 	m.startTasks()
 	m.startCopies()
 	if len(m.copies.keysToLocate) > 0 {

@@ -273,7 +273,7 @@ func (w *world) random() {
 	case n < 94:
 		w.apply(FindMissing{})
 	case n < 96:
-		w.apply([]Event{Pause{}, Unpause{}}[w.rng.IntN(2)])
+		w.apply([]Event{Pause{}, Unpause{}, Blocked(true), Blocked(false), Blocked(false)}[w.rng.IntN(5)])
 	case n < 97:
 		w.apply(SetPrefetch{w.rng.IntN(3)})
 	case n < 99:
@@ -300,6 +300,7 @@ func (w *world) randomUnstarted() {
 // settle ends all runs and copies and frees all keys. The machine must then be empty.
 func (w *world) settle() {
 	w.apply(Unpause{})
+	w.apply(Blocked(false))
 	var all []wire.Key
 	for i := range worldKeys {
 		all = append(all, key(i))

@@ -25,7 +25,7 @@ func (w *Worker) newPrograms() *parent.Programs {
 	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // it has nothing that JSON cannot say
 	return parent.New(parent.Settings{
 		Open: w.openAnyProgram, Args: func(string) []string { return w.pythonTasks.args }, Command: w.settings.ProgramCommand, Slots: w.settings.NThreads,
-		Answer: w.answerProgram, Ended: w.giveUpLostValues, Died: w.endWithPython, Print: w.printHosted, Logger: w.logs,
+		Answer: w.answerProgram, Ended: w.giveUpLostValues, Died: w.endWithPython, Blocked: w.setBlocked, Print: w.printHosted, Logger: w.logs,
 		IdleTimeout: w.settings.Tuning.ProgramIdleTimeout,
 		Welcome: func() programhost.Welcome {
 			return programhost.Welcome{

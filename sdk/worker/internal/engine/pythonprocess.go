@@ -26,7 +26,7 @@ const pythonProgram = "python"
 // Below the worker's local directory:
 const (
 	pythonDirectory  = "python"         // has the source of that process
-	runningDirectory = "python/running" // has a file for each of its threads, with the key of the task that runs there
+	runningDirectory = "python/running" // has a progress file for each of its threads
 )
 
 // pythonPrefetch is how many seconds of work a thread of the Python process gets in one message. A
@@ -232,28 +232,11 @@ func (w *Worker) reportPythonExit(exit *parent.ExitError) error {
 	d := exit.Death()
 	m, err := wire.NewRequest("worker_exited", "address", w.address, "pid", exit.Pid, "code", d.ExitCode, "signal", d.Signal,
 		"out_of_memory", d.OutOfMemory, "last_log", d.LastLog, "cause", d.Cause, "reason", string(exit.Reason),
-		"running", runningKeys(filepath.Join(w.directory.Path(), runningDirectory)))
+		"running", parent.RunningKeys(filepath.Join(w.directory.Path(), runningDirectory)))
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, exitReportTimeout)
 	defer cancel()
 	return w.pool.Call(ctx, w.settings.Scheduler, m, nil)
-}
-
-// runningKeys returns the keys that the threads of the Python process have left in a directory; none if one of them cannot be read.
-func runningKeys(directory string) (keys wire.KeySet) {
-	files, _ := os.ReadDir(directory)
-	for _, f := range files {
-		data, err := os.ReadFile(filepath.Join(directory, f.Name()))
-		if err == nil && msgp.IsNil(data) {
-			continue
-		}
-		key, _, err := wire.ParseKey(data)
-		if err != nil {
-			return nil
-		}
-		keys = append(keys, key)
-	}
-	return keys
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -163,23 +162,5 @@ func TestAWorkerDiesWithItsPythonProcess(t *testing.T) {
 	}
 	if ops := fakescheduler.OpsOf(session.WaitClosed()); slices.Contains(ops, "close-stream") {
 		t.Errorf("the worker has left in order, after which nobody is blamed: %q", ops)
-	}
-}
-
-func TestRunningTasksAreThoseInTheFilesOfThreads(t *testing.T) {
-	directory := t.TempDir()
-	write := func(name, text string) {
-		if err := os.WriteFile(filepath.Join(directory, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write("idle", "\xc0rest of an earlier key")
-	write("busy", string(wire.StrKey("x"))+"\xc0\xc0")
-	if keys := runningKeys(directory); !slices.Equal(keys, wire.KeySet{wire.StrKey("x")}) {
-		t.Errorf("running: %v", keys)
-	}
-	write("with a key that is too long", "\xc1")
-	if keys := runningKeys(directory); keys != nil {
-		t.Errorf("%v are blamed, though another task ran as well", keys)
 	}
 }

@@ -200,9 +200,7 @@ func (w *Worker) beginSession(c *wire.Conn) {
 	w.inbox.Do(func(s *taskState) { s.machine.SetReportFreedKeys(c.Peer().GDask == 0) })
 	w.session.conn.Store(c)
 	w.session.stream.Store(stream)
-	if status := w.Status(); status != "init" { // a new worker sends its status when it is running
-		stream.Send(&wire.WorkerStatusChange{Status: status})
-	}
+	w.sendStatus()
 	w.wg.Go(func() { w.readStream(c, stream) })
 }
 

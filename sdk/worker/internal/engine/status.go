@@ -14,6 +14,7 @@ import (
 type status struct {
 	mu      sync.Mutex
 	current string
+	blocked bool // see setBlocked
 	changes wait.Notifier
 	ordered []string // statuses that the scheduler has ordered and that are not applied, oldest first
 	// cancelRetirement allows one change from closing_gracefully back to another
@@ -64,7 +65,18 @@ func (w *Worker) setStatus(status string) {
 	if w.settings.Python != nil && status != "closed" {
 		w.tellPython(&wire.WorkerStatusChange{Status: status})
 	}
-	if stream := w.session.stream.Load(); stream != nil && status != "closed" {
+	w.sendStatus()
+}
+
+// sendStatus tells the scheduler the status, unless the worker is new or has ended.
+func (w *Worker) sendStatus() {
+	w.status.mu.Lock() // so that the last status is the last one sent
+	defer w.status.mu.Unlock()
+	status := w.status.current
+	if status == "running" && w.status.blocked {
+		status = "paused"
+	}
+	if stream := w.session.stream.Load(); stream != nil && status != "init" && status != "closed" {
 		stream.Send(&wire.WorkerStatusChange{Status: status})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -24,6 +25,12 @@ type Connection struct {
 	pending []uint64     // IDs of the runs without a final result
 	inputs  []*keptInput // that the runs name by their handles
 	unsent  []*keptInput // those of inputs whose values go with the next message
+
+	// For threads with a progress file:
+	progressFile string
+	reporting    sync.Mutex // guards pending, the following fields and the reports of Run
+	reported     []uint64   // IDs of pending runs whose results were reported from the file
+	blocked      bool       // the thread has sent nothing since then
 }
 
 // ErrNotBegun is the error of runs that no program host has got, because it had ended before.
@@ -49,19 +56,9 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 		h.control.order(func(m *programhost.ToHost) { m.Connect++ })
 	}
 	p.mu.Unlock()
-	timeout := time.NewTimer(p.settings.StartTimeout)
-	defer timeout.Stop()
-	var err error
-	select {
-	case c := <-found:
+	c, err := h.awaitConnection(ctx, found)
+	if err == nil {
 		return c, nil
-	case <-h.gone:
-		return nil, h.exit
-	case <-timeout.C:
-		err = fmt.Errorf("program %q has opened no further connection to its worker within %v; if it has too many open files, close some, or raise the limit (ulimit -n)",
-			h.name, p.settings.StartTimeout)
-	case <-ctx.Done():
-		err = context.Cause(ctx)
 	}
 	p.mu.Lock()
 	h.waiting = slices.DeleteFunc(h.waiting, func(other chan *Connection) bool { return other == found })
@@ -74,8 +71,33 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 	return nil, err
 }
 
+// awaitConnection waits for a connection that the program host was asked for.
+func (h *programHost) awaitConnection(ctx context.Context, found <-chan *Connection) (*Connection, error) {
+	limit := h.programs.settings.StartTimeout
+	mayBeBlocked := h.isWorkers
+	for {
+		select {
+		case c := <-found:
+			return c, nil
+		case <-h.gone:
+			return nil, h.exit
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		case <-time.After(limit):
+		}
+		if !mayBeBlocked {
+			return nil, fmt.Errorf("program %q has opened no further connection to its worker within %v; if it has too many open files, close some, or raise the limit (ulimit -n)",
+				h.name, limit)
+		}
+		// A task may hold Python's interpreter lock for any time. It has given it up when an answer comes.
+		asked := time.Now()
+		_, _ = h.control.request(ctx, "ping", 0, wire.Opaque{})
+		mayBeBlocked = time.Since(asked) > limit/10
+	}
+}
+
 // addConnection takes a work connection that the process has opened.
-func (h *programHost) addConnection(conn *wire.Conn) error {
+func (h *programHost) addConnection(conn *wire.Conn, progressFile string) error {
 	p := h.programs
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -86,7 +108,7 @@ func (h *programHost) addConnection(conn *wire.Conn) error {
 		return h.ctx.Err()
 	}
 	h.asked--
-	c := &Connection{programHost: h, conn: conn}
+	c := &Connection{programHost: h, conn: conn, progressFile: progressFile}
 	h.conns[c] = struct{}{}
 	h.giveLocked(c)
 	return nil
@@ -145,7 +167,7 @@ func (c *Connection) IsStarting() bool { return c.programHost.loading.Load() }
 
 // Run has the program host do runs, one after the other, and returns when each has a final result.
 // report gets the results of each message of the program host; their memory is used again
-// afterwards. A run that secedes has two. With a *[ExitError] the program host is gone: the first
+// afterwards. A run that secedes has two. Those of a blocked thread are reported earlier, by another goroutine. With a *[ExitError] the program host is gone: the first
 // run without a final result was under way, and the others had not begun. With any other error no
 // run has begun; it is [ErrNotBegun] if the next program host can do the runs.
 func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Result)) error {
@@ -157,24 +179,29 @@ func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Resul
 	if err := c.send(runs); err != nil {
 		return err
 	}
+	if c.progressFile != "" {
+		defer c.watchProgress(report)()
+	}
 	for len(c.pending) > 0 {
-		if err := c.receiveResults(); err != nil {
+		if err := c.receiveResults(report); err != nil {
 			return c.programHost.connectionLost(err)
 		}
-		c.programHost.awaitOutput()
-		report(c.in.Results)
 	}
 	return nil
 }
 
-// receiveResults reads the next results, and takes their runs off the list.
-func (c *Connection) receiveResults() error {
+// receiveResults reads the next results, takes their runs off the list, and reports them.
+func (c *Connection) receiveResults(report func([]programhost.Result)) error {
 	err := c.receive()
+	c.reporting.Lock()
+	defer c.reporting.Unlock()
 	if errors.Is(err, wire.ErrFilesLost) {
 		failIncomplete(c.in.Results, err)
 	} else if err != nil {
+		c.pending = c.pending[:0] // nothing is taken back from a process that has ended
 		return err
 	}
+	c.setBlocked(false)
 	if c.programHost.loading.Load() {
 		c.programHost.loading.Store(false)
 	}
@@ -191,6 +218,11 @@ func (c *Connection) receiveResults() error {
 	} else {
 		c.inputsReceived()
 	}
+	if len(c.reported) > 0 {
+		c.in.Results = slices.DeleteFunc(c.in.Results, func(r programhost.Result) bool { return slices.Contains(c.reported, r.Run) })
+	}
+	c.programHost.awaitOutput()
+	report(c.in.Results)
 	return nil
 }
 

@@ -226,7 +226,7 @@ func (h *programHost) welcome(first hello) error {
 func (h *programHost) accept(c *wire.Conn, m *programhost.Hello) error {
 	switch m.Connection {
 	case programhost.WorkConnection:
-		return h.addConnection(c)
+		return h.addConnection(c, m.ProgressFile)
 	case programhost.ControlConnection:
 		if h.connected.Swap(true) {
 			return errors.New("a program host has opened a second control connection")

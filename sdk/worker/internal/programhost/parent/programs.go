@@ -40,6 +40,10 @@ type Settings struct {
 	Ended func()
 	// Died is called when a program without a File has ended unexpectedly. Its runs fail when the call has returned.
 	Died func(*ExitError)
+	// Blocked is called with true before runs are given back because a thread with a progress file has not begun them for
+	// BlockedAfter, by default 2 s, and with false when all such threads have answered.
+	Blocked      func(bool)
+	BlockedAfter time.Duration
 	// Print gets the lines that functions of a program print, those of a run mostly before its
 	// result is reported. It must not block for long. Default: they are logged.
 	Print func(program string, lines []string)
@@ -63,6 +67,10 @@ type Programs struct {
 	wg       sync.WaitGroup
 	meter    meter
 	lastID   atomic.Uint64 // of runs and values, in all program hosts
+	blocked  struct {
+		sync.Mutex
+		connections int
+	}
 
 	mu      sync.Mutex // guards the rest, and the fields of programs and program hosts that say so
 	socket  *socket    // nil before the first program host
@@ -92,6 +100,9 @@ func New(s Settings) *Programs {
 	}
 	if s.StartTimeout <= 0 {
 		s.StartTimeout = 30 * time.Second
+	}
+	if s.BlockedAfter <= 0 {
+		s.BlockedAfter = 2 * time.Second // moving tasks costs more than waiting for an ordinary call of pandas
 	}
 	p := &Programs{settings: s, started: make(map[string]*startedProgram)}
 	p.ctx, p.cancel = context.WithCancelCause(context.Background())

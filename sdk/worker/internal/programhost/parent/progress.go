@@ -1,0 +1,154 @@
+package parent
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/programhost"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// While a task of Python holds the interpreter lock, its process can send nothing. So each of its threads also writes into a
+// progress file how far it has come. With that the worker takes back the runs that have not begun, and none of them runs twice: a
+// thread writes which run it begins and then reads which ones are withdrawn, and the worker does the same in the opposite order.
+
+// Where the parts of a progress file begin, see CONTRACT.md. The numbers have 8 bytes.
+const (
+	begunAt       = 0
+	withdrawnAt   = 8
+	resultsSizeAt = 16
+	keyAt         = 24
+	resultsAt     = 4096
+)
+
+// progress is what a thread has written into its file.
+type progress struct {
+	begun   uint64 // ID of the last run
+	key     []byte // of the task that runs, and bytes that mean nothing
+	results []byte // of runs of the last message, one after the other
+}
+
+func readProgress(path string) (p progress, err error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return p, err
+	}
+	if len(data) < resultsAt || binary.NativeEndian.Uint64(data[resultsSizeAt:]) > uint64(len(data)-resultsAt) {
+		return p, fmt.Errorf("%s is not a whole progress file", path)
+	}
+	results := data[resultsAt:][:binary.NativeEndian.Uint64(data[resultsSizeAt:])]
+	return progress{begun: binary.NativeEndian.Uint64(data[begunAt:]), key: data[keyAt:resultsAt], results: results}, nil
+}
+
+// withdraw keeps a thread from beginning the runs up to an ID, and returns how far it has come.
+func withdraw(path string, last uint64) (progress, error) {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return progress{}, err
+	}
+	defer func() { _ = f.Close() }()
+	if _, err := f.WriteAt(binary.NativeEndian.AppendUint64(nil, last), withdrawnAt); err != nil {
+		return progress{}, err
+	}
+	return readProgress(path)
+}
+
+// resultsOf returns the results that are known for some runs: those in the file, and that the later runs have not begun.
+func (p progress) resultsOf(runs []uint64) (results []programhost.Result) {
+	for rest := p.results; len(rest) > 0; {
+		var r programhost.Result
+		var err error
+		if rest, err = r.UnmarshalMsg(rest); err != nil {
+			break // the thread sends these results itself
+		}
+		if slices.Contains(runs, r.Run) {
+			results = append(results, r)
+		}
+	}
+	for _, id := range runs {
+		if id > p.begun && !slices.ContainsFunc(results, func(r programhost.Result) bool { return r.Run == id }) {
+			results = append(results, programhost.Result{Run: id, Outcome: programhost.NotBegun})
+		}
+	}
+	return results
+}
+
+// RunningKeys returns the keys of the running tasks in a directory of progress files; none if one of them cannot be read.
+func RunningKeys(directory string) (keys wire.KeySet) {
+	files, _ := os.ReadDir(directory)
+	for _, f := range files {
+		p, err := readProgress(filepath.Join(directory, f.Name()))
+		if err == nil && msgp.IsNil(p.key) {
+			continue
+		}
+		key, _, err := wire.ParseKey(p.key)
+		if err != nil {
+			return nil
+		}
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+// watchProgress has the pending runs taken back if the program host is slow to answer, until stop is called.
+func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func()) {
+	stopped := false
+	timer := time.AfterFunc(c.programHost.programs.settings.BlockedAfter, func() {
+		c.reporting.Lock()
+		defer c.reporting.Unlock()
+		if !stopped && len(c.pending) > 0 {
+			c.takeBack(report)
+		}
+	})
+	return func() {
+		timer.Stop()
+		c.reporting.Lock()
+		defer c.reporting.Unlock()
+		stopped, c.reported = true, c.reported[:0]
+		c.setBlocked(false)
+	}
+}
+
+// takeBack reports what the progress file says of the pending runs. The thread's own results of these are ignored when they come.
+func (c *Connection) takeBack(report func([]programhost.Result)) {
+	p, err := withdraw(c.progressFile, slices.Max(c.pending))
+	if err != nil {
+		c.programHost.logger.Warn("tasks wait for a thread that may be blocked", "program", c.programHost.name, "error", err)
+		return
+	}
+	results := p.resultsOf(c.pending)
+	if len(results) == 0 { // a single task takes long
+		return
+	}
+	for i := range results {
+		c.reported = append(c.reported, results[i].Run)
+	}
+	c.setBlocked(true) // first, so that the worker does not send the runs here again
+	report(results)
+}
+
+// setBlocked tells the worker when the first of its connections is blocked, and when the last one is no longer.
+func (c *Connection) setBlocked(blocked bool) {
+	if c.blocked == blocked {
+		return
+	}
+	c.blocked = blocked
+	p := c.programHost.programs
+	p.blocked.Lock()
+	defer p.blocked.Unlock()
+	before := p.blocked.connections
+	if blocked {
+		p.blocked.connections++
+	} else {
+		p.blocked.connections--
+	}
+	if (before == 0 || p.blocked.connections == 0) && p.settings.Blocked != nil {
+		p.settings.Blocked(blocked)
+	}
+}

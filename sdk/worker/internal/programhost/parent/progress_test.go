@@ -1,0 +1,126 @@
+package parent
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/sdk/program"
+	"github.com/gdask/gdask/sdk/programhost"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func writeProgress(t *testing.T, path string, begun uint64, key string, finished ...uint64) {
+	t.Helper()
+	data := make([]byte, resultsAt)
+	copy(data[keyAt:], key)
+	for _, id := range finished {
+		var err error
+		if data, err = (&programhost.Result{Run: id}).MarshalMsg(data); err != nil {
+			t.Fatal(err)
+		}
+	}
+	binary.NativeEndian.PutUint64(data[begunAt:], begun)
+	binary.NativeEndian.PutUint64(data[resultsSizeAt:], uint64(len(data)-resultsAt))
+	if err := os.WriteFile(path, append(data, "rest of earlier results"...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRunningTasksAreThoseInTheFilesOfThreads(t *testing.T) {
+	directory := t.TempDir()
+	writeProgress(t, filepath.Join(directory, "idle"), 1, "\xc0rest of an earlier key")
+	writeProgress(t, filepath.Join(directory, "busy"), 2, string(wire.StrKey("x"))+"\xc0\xc0")
+	if keys := RunningKeys(directory); !slices.Equal(keys, wire.KeySet{wire.StrKey("x")}) {
+		t.Errorf("running: %v", keys)
+	}
+	writeProgress(t, filepath.Join(directory, "with a key that is too long"), 3, "\xc1")
+	if keys := RunningKeys(directory); keys != nil {
+		t.Errorf("%v are blamed, though another task ran as well", keys)
+	}
+}
+
+// The thread has the runs 5, 6 and 7, and answers only after the worker has looked at its file.
+func TestRunsOfABlockedThreadAreReportedOnce(t *testing.T) {
+	for name, c := range map[string]struct {
+		begun         uint64
+		finished      []uint64
+		before, after []string
+	}{
+		"it has not read the message": {4, []uint64{3, 4}, []string{"blocked", "5 not-begun", "6 not-begun", "7 not-begun"}, []string{"free"}},
+		"the second holds the lock":   {6, []uint64{5}, []string{"blocked", "5 ", "7 not-begun"}, []string{"free", "6 late"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			events := make(chan string, 10)
+			p := newPrograms(t, Settings{BlockedAfter: time.Millisecond, Blocked: func(blocked bool) {
+				events <- map[bool]string{true: "blocked", false: "free"}[blocked]
+			}})
+			h := borrow(t, p, "a").programHost
+			near, far := net.Pipe()
+			defer func() { _ = far.Close() }()
+			thread, path := wire.NewPlainConn(far, wire.Settings{}), filepath.Join(t.TempDir(), "progress")
+			writeProgress(t, path, c.begun, "", c.finished...)
+			go func() {
+				defer close(events)
+				connection := &Connection{programHost: h, conn: wire.NewPlainConn(near, wire.Settings{}), progressFile: path}
+				x := wire.StrKey("x")
+				err := run(connection, []programhost.Run{{ID: 5, Key: x}, {ID: 6, Key: x}, {ID: 7, Key: x}}, func(r *programhost.Result) {
+					events <- fmt.Sprint(r.Run, " ", r.Outcome)
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			}()
+			if err := thread.RecvValue(&programhost.ToHost{}); err != nil {
+				t.Fatal(err)
+			}
+			for _, want := range c.before {
+				if got := <-events; got != want {
+					t.Errorf("got %q, want %q", got, want)
+				}
+			}
+			if data, _ := os.ReadFile(path); binary.NativeEndian.Uint64(data[withdrawnAt:]) != 7 {
+				t.Errorf("the thread may still begin runs: % x", data[:keyAt])
+			}
+			late := []programhost.Result{{Run: 5, Outcome: "late"}, {Run: 6, Outcome: "late"}, {Run: 7, Outcome: "late"}}
+			if err := thread.SendValue(&programhost.ToWorker{Results: late}); err != nil {
+				t.Fatal(err)
+			}
+			var after []string
+			for event := range events {
+				after = append(after, event)
+			}
+			if !slices.Equal(after, c.after) {
+				t.Errorf("then got %q, want %q", after, c.after)
+			}
+		})
+	}
+}
+
+// A stopped process stands for one in which a task holds the interpreter lock.
+func TestValuesOfTheWorkersOwnProcessAreAwaitedWhileItIsBlocked(t *testing.T) {
+	p := newPrograms(t, Settings{Open: func(_ context.Context, id string) (*program.Executable, error) {
+		path, err := os.Executable()
+		return &program.Executable{ID: id, Name: "python", Path: path}, err
+	}})
+	v := call(t, p, "python", "keep 100000")[0].(*Value)
+	defer v.Release()
+	c := borrow(t, p, "python")
+	defer c.Return()
+	p.settings.StartTimeout = 300 * time.Millisecond // for connections; the process itself has started
+	pid := c.programHost.pid()
+	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	defer time.AfterFunc(4*p.settings.StartTimeout, func() { _ = syscall.Kill(pid, syscall.SIGCONT) }).Stop()
+	if _, err := v.Encode(); err != nil {
+		t.Error(err)
+	}
+}
