@@ -187,9 +187,12 @@ func (x *explainer) processing(t *task) {
 		x.addLine("%v is running on %s%s and has seceded from the thread pool: it may be waiting for other tasks", t.key, w.address, x.enteredText(t))
 	} else {
 		x.addLine("%v is processing on %s%s, which has %s and %s", t.key, w.address, x.enteredText(t),
-			units.Count(w.usedSlots()-1, "other task"), units.Count(w.nthreads, "thread"))
+			units.Count(len(w.processing)-w.seceded-1, "other task"), units.Count(w.nthreads, "thread"))
 	}
 	x.executing(t, w)
+	if holder := t.silentHolder(); holder != nil && holder != w {
+		x.addLine("an input of %v is on %s, where a task has held Python's interpreter lock for %s", t.key, holder.address, holder.metrics.ExtraText(wire.SilentPython))
+	}
 	if overdue := w.metrics.ExtraText(wire.OverdueFunctions); overdue != "" {
 		x.addLine("functions whose timeout has passed still run on %s, and may keep its threads busy: %s", w.address, overdue)
 	}

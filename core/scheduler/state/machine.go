@@ -125,6 +125,7 @@ func (e Tick) apply(m *Machine) {
 	m.placement.checkNoWorkerTimeouts()
 	m.sendPendingErrors()
 	m.countSureExits()
+	m.placement.findStalledTasks()
 	m.stealing.run()
 	m.watchdog.run()
 	m.replicas.timeOut()

@@ -33,6 +33,9 @@ func (m *Machine) removeProcessing(t *task) *worker {
 	w.processing[end] = nil
 	w.processing = w.processing[:end]
 	w.tasksRemoved++
+	if w.stalled != nil {
+		delete(w.stalled, t)
+	}
 	t.processingOn, t.processingIndex = nil, -1
 	if t.is(flagStealing) {
 		m.stealing.end(t)
@@ -179,6 +182,7 @@ func (e LongRunning) apply(m *Machine) {
 	m.placement.removeOccupancy(t, w)
 	t.set(flagSeceded)
 	w.seceded++
+	delete(w.stalled, t)
 	m.placement.updateAvailability(w)
 }
 

@@ -51,6 +51,8 @@ type worker struct {
 	occupancy        float64 // expected seconds of all tasks in processing
 	pipelinedSeconds float64 // the work that it has in advance, see pipelineCost
 	usedResources    map[string]float64
+	stalled          map[*task]bool // tasks in processing that take no slot, since they wait for a silent Python process
+	silentPython     bool
 
 	availability availability
 	neighbours   queueRange // queued tasks that it is to run because they belong together
@@ -197,7 +199,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 }
 
 // usedSlots returns the number of tasks that occupy slots.
-func (w *worker) usedSlots() int { return len(w.processing) - w.seceded }
+func (w *worker) usedSlots() int { return len(w.processing) - w.seceded - len(w.stalled) }
 
 // Lists in workerIndex.available.
 const (
@@ -278,6 +280,7 @@ func (e Heartbeat) apply(m *Machine) {
 		return
 	}
 	w.metrics, w.lastSeen, w.lastHeartbeat, w.executing = e.Metrics, m.event.now, m.event.now, e.Executing
+	w.silentPython = isPythonSilent(&w.metrics)
 	m.recordUnmanagedMemory(w)
 	m.workers.learnBandwidth(e.Metrics.Bandwidth)
 	for _, d := range e.Executing {
