@@ -1,14 +1,23 @@
-"""What P2P shuffles and rechunks need on each worker."""
+"""What P2P shuffles and rechunks need on each worker.
+
+Messages and files are those of Dask, so workers of both classes can take part in one shuffle.
+"""
 
 from __future__ import annotations
 
 from typing import Any
 
-from distributed.shuffle._worker_plugin import ShuffleWorkerPlugin
+from distributed.shuffle._worker_plugin import ShuffleWorkerPlugin, _ShuffleRunManager
+
+from gdask_tasks import shards
 
 
 class ShufflePlugin(ShuffleWorkerPlugin):
     """Dask's plugin, for a process that does not get the messages of the scheduler itself."""
+
+    def setup(self, worker: Any) -> None:
+        super().setup(worker)
+        self.shuffle_runs = RunManager(self)
 
     def get_or_create_shuffle(self, *args: Any, **kwargs: Any) -> Any:
         """Return the shuffle to which a task adds its partition.
@@ -18,3 +27,12 @@ class ShufflePlugin(ShuffleWorkerPlugin):
         """
         self.worker.process.request("identity")
         return super().get_or_create_shuffle(*args, **kwargs)
+
+
+class RunManager(_ShuffleRunManager):
+    """Has each new run take shorter ways."""
+
+    async def _refresh(self, *args: Any, **kwargs: Any) -> Any:
+        run = await super()._refresh(*args, **kwargs)
+        shards.speed_up(run)
+        return run
