@@ -20,7 +20,7 @@ class Client(ReconnectingClient, ShortCalls):
 
     Without an address it starts a `gdask.LocalCluster`, which gets all further keywords, and which ends with the client.
 
-    It sends the calls of `submit` and `map` at once and in the form in which workers take them, and small results come back
+    It sends the calls of `submit`, `map` and `delayed` at once and in the form in which workers take them, and small results come back
     with the report that their tasks have finished. With a scheduler of Dask, it does what `distributed.Client` does.
     """
 

@@ -11,12 +11,13 @@ from contextlib import contextmanager, suppress
 from importlib.metadata import version
 from typing import Any
 
+import dask.config
 import distributed
 from dask._task_spec import Task, parse_input
 from dask.core import validate_key
 from distributed.batched import BatchedSend
 
-from gdask import functions, tasks
+from gdask import delayedgraphs, functions, tasks
 from gdask.directtcp import DirectTCP
 from gdask.futures import Future, State, all_done, find, has_small_result, load
 from gdask.stream import RELEASE_DELAY, Stream
@@ -59,7 +60,7 @@ def _without_collections() -> Iterator[None]:
 
 
 class ShortCalls(distributed.Client):
-    """Sends the calls of `submit` and `map` in the form in which workers take them, and gets small results with the report of their end.
+    """Sends the calls of `submit`, `map` and `delayed` in the form in which workers take them, and gets small results without asking.
 
     What cannot be said so goes as a graph, as with `distributed.Client`; with a scheduler of Dask, all does.
     """
@@ -137,9 +138,7 @@ class ShortCalls(distributed.Client):
             message = None if keywords else tasks.short_message(key, function, args)
             if message is None:
                 parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
-                message = self._describe_calls(
-                    lambda: {key: Task(key, func, *map(parse_input, args), **parsed)}, [key], {"internal_priority": {key: 0}}
-                )
+                message = self._describe_calls(lambda: {key: Task(key, func, *map(parse_input, args), **parsed)}, [key], {})
             if message:
                 return self._send_calls(message)[key]
         return super().submit(func, *args, key=key, **keywords)
@@ -149,7 +148,9 @@ class ShortCalls(distributed.Client):
             with self._refcount_lock:
                 for key in keys:
                     validate_key(key)
-                if message := self._describe_calls(getattr(expr, "_layer", None), keys, options):
+                with _without_collections():
+                    message = self._describe_graph(expr, keys, options)
+                if message:
                     return self._send_calls(message)
                 new = [key for key in keys if key not in self.futures]
                 self.futures.update((key, State(key, self)) for key in new)
@@ -161,6 +162,13 @@ class ShortCalls(distributed.Client):
                             self.futures.pop(key, None)
                     raise
         return super()._graph_to_futures(expr, keys, *args, **options)
+
+    def _describe_graph(self, expr: Any, keys: Any, options: dict[str, Any]) -> dict[str, Any] | None:
+        if options.get("internal_priority") is not None:  # of submit and map
+            return self._describe_calls(getattr(expr, "_layer", None), keys, options)
+        if delayedgraphs.is_delayed(expr) and not dask.config.get("distributed.diagnostics.computations.nframes"):  # only graphs have code
+            return self._describe_calls(lambda: delayedgraphs.read(expr), keys, options)
+        return None
 
     def _describe_calls(self, nodes: Any, keys: Any, options: dict[str, Any]) -> dict[str, Any] | None:
         """The message that submits calls, or None if they have to go as a graph."""

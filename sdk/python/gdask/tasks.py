@@ -35,13 +35,13 @@ CONVERSIONS: dict[str, Callable[[Any], Any]] = {
 
 
 def message(nodes: Callable[[], Mapping[Any, GraphNode]], keys: Iterable[Any], options: Mapping[str, Any]) -> dict[str, Any] | None:
-    """The message that submits the calls of `Client.submit` or `Client.map`, or None if only a graph can say what they mean.
+    """The message that submits calls in this order, or None if only a graph can say what they mean.
 
     The options are those of `distributed.Client._graph_to_futures`.
     """
     actor = options.get("actors") or False
     annotations = merge_annotations(options)
-    if options.get("internal_priority") is None or actor is not True and actor is not False or any(map(callable, annotations.values())):
+    if actor is not True and actor is not False or any(map(callable, annotations.values())):
         return None
     common: dict[str, Any] = {"runtime": "python"}
     if actor:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import logging
 import pickle
 import sys
@@ -41,6 +42,7 @@ class Graph(server.Plugin):
         return b"".join(self.read_parts([request], context, sys.maxsize))
 
     def read_parts(self, requests: Iterable[bytes], context, size: int = codec.PART) -> Iterator[bytes]:
+        gc.disable()  # it would look for cycles again and again among the new tasks
         try:
             from gdask_graph import reader
 
@@ -50,6 +52,8 @@ class Graph(server.Plugin):
             yield codec.read_error(
                 f"{type(e).__name__}: {e}", *pickled(e), "".join(traceback.format_exception(e))
             )
+        finally:
+            gc.enable()
 
     def connect(self, requests, context):
         """Run the Python code of clients until the scheduler or this process ends."""

@@ -133,6 +133,40 @@ def test_collections_are_arguments(client: gdask.Client) -> None:
     assert client.submit(compute, dask.delayed(double)(3)).result() == 6
 
 
+def test_delayed_calls_are_sent_without_a_graph(client: gdask.Client, sent: Sent) -> None:
+    future, shared = client.submit(double, 1), dask.delayed({"a": [1, 2]})
+    first, second = dask.delayed(lambda x: (x, -x), nout=2)(future)
+    unused, total = dask.delayed(pytest.fail)(), dask.delayed(sum)([first, double(second), shared["a"][1]])
+    assert dask.compute(total, {"key": [shared]}, scheduler=client) == (0, {"key": [{"a": [1, 2]}]})
+    assert client.compute(total + 1, retries=1).result() == 1
+    assert client.persist(dask.delayed(double)(total + 2)).compute(scheduler=client) == 4
+    assert all(sent.were_short()) and not client.story(unused.key)
+
+
+def test_delayed_calls_run_in_dasks_order(client: gdask.Client, sent: Sent) -> None:
+    level = [dask.delayed(double)(i) for i in range(16)]
+    while len(level) > 1:
+        level = [dask.delayed(add)(*level[i : i + 2]) for i in range(0, len(level), 2)]
+    assert level[0].compute(scheduler=client) == 240
+    [message] = sent.graphs
+    assert {task["key"]: task.get("order", 0) for task in message["gdask_tasks"]} == dask.order.order(dict(level[0].dask))
+
+
+def test_delayed_calls_with_annotations_of_their_own_are_sent_as_a_graph(client: gdask.Client, sent: Sent) -> None:
+    with dask.annotate(color="red"):
+        annotated = dask.delayed(lambda: distributed.get_worker().state.tasks[distributed.get_worker().get_current_task()].annotations)()
+    assert dask.delayed(dict)(annotated).compute(scheduler=client) == {"color": "red"}
+    assert sent.were_short() == [False]
+
+
+def test_delayed_partitions_of_a_shuffle(client: gdask.Client) -> None:
+    import dask.array
+
+    with dask.config.set({"array.rechunk.method": "p2p"}):
+        columns = dask.array.arange(16, chunks=4).reshape(4, 4).rechunk((4, 1)).to_delayed().ravel()
+    assert dask.compute(*(column.sum() for column in columns), scheduler=client) == (24, 28, 32, 36)
+
+
 def test_pure_calls_have_the_same_key(client: gdask.Client) -> None:
     assert client.submit(double, 1).key == client.submit(double, 1).key != client.submit(double, 1, pure=False).key
     assert client.submit(double, 1, key="my-key").key == "my-key"
