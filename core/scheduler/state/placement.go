@@ -354,10 +354,12 @@ func (p *placement) hasPipelineRoom(w *worker) bool {
 // fitsPipeline reports whether a worker may get this task in advance. Besides the work and
 // the expected size of results, the number of finished short runs is a limit, so that a new
 // name starts slowly. Users of Dask's own workers expect that no more results wait in memory for later tasks than
-// worker-saturation allows, so those do not get tasks in advance that others depend on.
+// worker-saturation allows, so those do not get tasks in advance that others depend on. Neither do other workers for Python
+// when it is as low as 1.
 func (p *placement) fitsPipeline(w *worker, t *task, n int) bool {
 	stats := t.prefix
-	return (len(t.dependents) == 0 || !w.isDasks()) && p.hasPipelineRoom(w) && n < w.slots+stats.samples &&
+	isStrict := func() bool { return w.isDasks() || p.config.WorkerSaturation <= 1 && w.supportsRuntime(pythonRuntime) }
+	return (len(t.dependents) == 0 || !isStrict()) && p.hasPipelineRoom(w) && n < w.slots+stats.samples &&
 		float64(n+1)*stats.meanBytes <= float64(p.config.PipelineBytes) &&
 		w.pipelinedSeconds+stats.meanDuration <= float64(w.nthreads)*p.config.PipelineDuration.Seconds()
 }

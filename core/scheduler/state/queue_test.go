@@ -156,10 +156,14 @@ func TestShortTasksArePipelined(t *testing.T) {
 
 // What Dask's workers keep in memory for later tasks is limited by worker-saturation.
 func TestDasksWorkersGetNoTasksWithDependentsInAdvance(t *testing.T) {
-	for kind, most := range map[string]int{"python": 1, "go": 10, "go python": 10} {
-		t.Run(kind, func(t *testing.T) {
-			s := newScript(t)
-			runtimes := strings.Fields(kind)
+	for _, c := range []struct {
+		runtimes   string
+		saturation float64
+		most       int
+	}{{"python", 1, 1}, {"python", 1.1, 2}, {"go", 1, 10}, {"go python", 1, 1}, {"go python", 1.1, 11}} {
+		t.Run(fmt.Sprint(c.runtimes, " at ", c.saturation), func(t *testing.T) {
+			s := newScript(t, func(config *Config) { config.WorkerSaturation = c.saturation })
+			runtimes, most := strings.Fields(c.runtimes), c.most
 			s.do(AddWorker{Address: "w", Runtimes: runtimes, Status: "running"})
 			runtime := runtimes[len(runtimes)-1]
 			defs := []any{wire.TaskDef{Key: wire.StrKey("y"), Runtime: runtime}}
