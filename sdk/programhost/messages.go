@@ -122,6 +122,8 @@ type Welcome struct {
 	// ProfileInterval is the least time in seconds between two looks at what functions do, for
 	// OpProfile; 0 means that the worker wants no profiles.
 	ProfileInterval float64 `msg:"profile_interval,omitempty"`
+	// MemoryTarget is the size in bytes above which a result goes to disk at once; 0 means no limit.
+	MemoryTarget int64 `msg:"memory_target,omitempty"`
 }
 
 // Run is one run of a task.

@@ -2706,8 +2706,8 @@ func (z *Value) Msgsize() (s int) {
 func (z *Welcome) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.LogLevel == "" {
 		zb0001Len--
@@ -2728,6 +2728,10 @@ func (z *Welcome) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.ProfileInterval == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.MemoryTarget == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2779,6 +2783,11 @@ func (z *Welcome) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "profile_interval"
 			o = append(o, 0xb0, 0x70, 0x72, 0x6f, 0x66, 0x69, 0x6c, 0x65, 0x5f, 0x69, 0x6e, 0x74, 0x65, 0x72, 0x76, 0x61, 0x6c)
 			o = msgp.AppendFloat64(o, z.ProfileInterval)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "memory_target"
+			o = append(o, 0xad, 0x6d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x5f, 0x74, 0x61, 0x72, 0x67, 0x65, 0x74)
+			o = msgp.AppendInt64(o, z.MemoryTarget)
 		}
 	}
 	return
@@ -2874,6 +2883,12 @@ func (z *Welcome) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ProfileInterval")
 				return
 			}
+		case "memory_target":
+			z.MemoryTarget, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MemoryTarget")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2888,6 +2903,6 @@ func (z *Welcome) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Welcome) Msgsize() (s int) {
-	s = 1 + 8 + msgp.IntSize + 7 + msgp.StringPrefixSize + len(z.Worker) + 5 + msgp.StringPrefixSize + len(z.Name) + 10 + msgp.StringPrefixSize + len(z.Scheduler) + 16 + msgp.StringPrefixSize + len(z.LocalDirectory) + 8 + msgp.IntSize + 12 + msgp.IntSize + 10 + msgp.StringPrefixSize + len(z.LogLevel) + 14 + msgp.BoolSize + 13 + msgp.BoolSize + 9 + msgp.BytesPrefixSize + len(z.Security) + 17 + msgp.Float64Size
+	s = 1 + 8 + msgp.IntSize + 7 + msgp.StringPrefixSize + len(z.Worker) + 5 + msgp.StringPrefixSize + len(z.Name) + 10 + msgp.StringPrefixSize + len(z.Scheduler) + 16 + msgp.StringPrefixSize + len(z.LocalDirectory) + 8 + msgp.IntSize + 12 + msgp.IntSize + 10 + msgp.StringPrefixSize + len(z.LogLevel) + 14 + msgp.BoolSize + 13 + msgp.BoolSize + 9 + msgp.BytesPrefixSize + len(z.Security) + 17 + msgp.Float64Size + 14 + msgp.Int64Size
 	return
 }

@@ -78,7 +78,7 @@ func (s *shared) rejectWorker(e AddWorker, reason string) {
 func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	t := m.tasks.Get(h.Key)
 	switch {
-	case t == nil || t.state == Erred || t.state == Released && !t.needed():
+	case t == nil || t.state == Erred || t.state == Released && !t.needed() || t.returnsShuffleRun():
 		m.freeKey(w, h.Key)
 	case t.state == Memory:
 		m.replicas.add(t, w)

@@ -42,6 +42,13 @@ const barrierPrefix = "shuffle-barrier-"
 
 func barrierKey(id string) wire.Key { return wire.StrKey(barrierPrefix + id) }
 
+// returnsShuffleRun reports whether the task is a barrier or a transfer task. Their results are the number of a run, so those that
+// a worker brings back after it was lost are of no use.
+func (t *task) returnsShuffleRun() bool {
+	isBarrier := func(t *task) bool { return strings.Contains(string(t.key), barrierPrefix) }
+	return isBarrier(t) || slices.ContainsFunc(t.dependents, func(e edge) bool { return isBarrier(e.task) })
+}
+
 // shuffleOf returns the shuffle that a barrier belongs to, or nil.
 func (ix *shuffleIndex) shuffleOf(barrier *task) *shuffle {
 	if !barrier.is(flagShuffleBarrier) {

@@ -47,6 +47,13 @@ func runShuffle(t *testing.T) *script {
 	return s
 }
 
+func TestAWorkerThatComesBackBringsNoResultsOfAnEndedRun(t *testing.T) {
+	s := runShuffle(t)
+	s.lose("w")
+	s.do(AddWorker{Address: "w", Status: "running", NThreads: 1, Held: slices.Concat(held("in1"), held("in2"), held("shuffle-barrier-s"))})
+	s.states("in1 processing", "in2 processing", "shuffle-barrier-s waiting", "out1 waiting")
+}
+
 func (s *script) bind(key, worker string) {
 	s.t.Helper()
 	s.do(BindShuffleOutput{Key: wire.StrKey(key), Worker: worker})

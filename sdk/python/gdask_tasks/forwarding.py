@@ -73,6 +73,10 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
         if worker.made is not None:
             worker.made.loop.add_callback(worker.made.stream_handlers[message.pop("op")], **message)
         return encode(None)
+    if message["op"] == "gdask-scheduler-lost":
+        if worker.made is not None:
+            worker.made.loop.add_callback(worker.made.extensions["shuffle"].shuffle_runs.fail_all)
+        return encode(None)
     made = worker.get()
     comm = PassedOn(message, made.scheduler.address)
     made.loop.add_callback(made.handle_comm, comm)

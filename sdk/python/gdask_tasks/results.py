@@ -16,7 +16,9 @@ from dask.utils import typename
 from distributed.core import error_message
 from distributed.exceptions import Reschedule
 from distributed.protocol import pickle as dask_pickle
+from distributed.protocol import serialize
 from distributed.sizeof import safe_sizeof
+from distributed.spill import PickleError
 
 from gdask_program.failures import errors_for_go
 from gdask_worker.smallresults import LARGEST
@@ -45,7 +47,7 @@ def class_of(value: Any) -> tuple[str, bytes]:
     return found
 
 
-def describe(run: Run, value: Any, start: int) -> dict:
+def describe(run: Run, value: Any, start: int, memory_target: float) -> dict:
     """Return the result of a run that has returned a value. It is kept here unless it is in the result."""
     stop = time.time_ns()
     name, pickled_class = class_of(value)
@@ -54,6 +56,8 @@ def describe(run: Run, value: Any, start: int) -> dict:
     if run.is_actor:
         result["kept"] = True
         return result
+    if result["nbytes"] > memory_target:
+        check_spillable(run.key, value)
     if messages.is_plain(value):
         result["value"] = value
     else:
@@ -61,6 +65,14 @@ def describe(run: Run, value: Any, start: int) -> dict:
     if result["nbytes"] <= LARGEST and pickles_wholly(value):
         result["pickled"] = pickle.dumps(value, 5)
     return result
+
+
+def check_spillable(key: Any, value: Any) -> None:
+    """Raise Dask's error if a value cannot go to disk."""
+    try:
+        serialize(value, on_error="raise")
+    except Exception as e:
+        raise PickleError(key) from e
 
 
 OWN_FILES = (os.path.dirname(__file__) + os.sep, os.path.join("dask", "_task_spec"))

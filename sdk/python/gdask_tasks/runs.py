@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import math
 import threading
 import time
 from collections import deque
@@ -64,6 +65,7 @@ class TaskThread:
         self.at_once = False  # whether each result is sent by itself, and not with those after it
         self.sending = threading.Lock()
         self.short_kinds: set[Any] = set()  # of tasks whose last run here was short
+        self.memory_target = process.welcome.get("memory_target") or math.inf
         self.progress = ProgressFile(process.welcome["local_directory"])
         self.pack = msgpack.Packer(unicode_errors="surrogatepass").pack  # only for this thread
 
@@ -181,7 +183,7 @@ class TaskThread:
             finally:
                 taskworker.end(process, run)
                 del process.running[ident]
-            result = results.describe(run, value, start)
+            result = results.describe(run, value, start, self.memory_target)
             if "kept" in result:
                 process.keep(run, value)
             taskworker.finished(run, result, value)

@@ -30,7 +30,13 @@ class ShufflePlugin(ShuffleWorkerPlugin):
 
 
 class RunManager(_ShuffleRunManager):
-    """Has each new run take shorter ways."""
+    """Knows the runs of shuffles on a worker that may outlive its scheduler."""
+
+    def fail_all(self) -> None:
+        """End all runs, as the scheduler does when it loses a worker. Another scheduler would number its runs from the start."""
+        for run in list(self._active_runs.values()):
+            self.fail(run.id, run.run_id, "the worker has lost its connection to the scheduler")
+        self._stale_run_ids.clear()
 
     async def _refresh(self, *args: Any, **kwargs: Any) -> Any:
         run = await super()._refresh(*args, **kwargs)

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Any
 
 import dask.config
+import distributed.worker
 from distributed.core import error_message
-from distributed.versions import get_versions
 
 import gdask_token
 from gdask_worker.options import NUMBERED, StartRequest
@@ -30,7 +30,8 @@ def start(worker: Any, preload: list[str], preload_argv: list[Any]) -> dict[str,
             answer |= worker.get().registration()
         except Exception as e:
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
-    return answer | {"versions": get_versions(), "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
+    versions = distributed.worker.get_versions()  # type: ignore[attr-defined]  # as Dask's workers call it
+    return answer | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
 
 
 def options_of(welcome: Mapping[str, Any]) -> StartRequest:

@@ -97,6 +97,10 @@ def start_scheduler(*options: str, **env: str) -> Process:
     return p
 
 
+ALL_HAVE_NANNIES = bool(os.environ.get("GDASK_TESTED_CLASS"))  # as the workers of all classes for Python do
+JOINED = "Registered to|Worker at: tcp.*process"  # what workers of Dask and gdask print
+
+
 def start_worker(address: str, name: str, *options: str, **env: str) -> Process:
     """Start a worker of Dask, or one of the class that GDASK_TESTED_CLASS names."""
     if worker_class := os.environ.get("GDASK_TESTED_CLASS"):

@@ -13,7 +13,7 @@ from dask import delayed
 from distributed import Client, as_completed, wait
 
 import jobs
-from conftest import START, start_scheduler, start_worker, until
+from conftest import ALL_HAVE_NANNIES, START, start_scheduler, start_worker, until
 
 LIMIT = 60  # seconds for one wait
 
@@ -32,7 +32,7 @@ def test_scheduler_info(client, cluster):
     for address, w in workers.values():
         assert address.startswith("tcp://127.0.0.1:")
         assert w["nthreads"] == 1 and w["memory_limit"] > 0 and w["status"] == "running"
-    assert workers["nursed"][1]["nanny"] and not workers["bare"][1]["nanny"]
+    assert workers["nursed"][1]["nanny"] and bool(workers["bare"][1]["nanny"]) == ALL_HAVE_NANNIES
     assert client.nthreads() == {address: 1 for address, _ in workers.values()}
 
 

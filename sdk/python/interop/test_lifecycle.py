@@ -9,7 +9,7 @@ from distributed import Client
 from distributed.scheduler import NoValidWorkerError, NoWorkerError
 
 import jobs
-from conftest import ROOT, START, Process, start_scheduler, start_worker, until
+from conftest import ALL_HAVE_NANNIES, JOINED, ROOT, START, Process, start_scheduler, start_worker, until
 
 LIMIT = 60  # seconds for one wait
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
@@ -117,6 +117,7 @@ def test_logs_of_nannies(mixed, old):
     assert any("asked to kill" in text for _, text in lines)
 
 
+@pytest.mark.skipif(ALL_HAVE_NANNIES, reason="all workers of the tested class have one")
 def test_workers_without_a_nanny_are_removed():
     s = start_scheduler()
     w = start_worker(s.address, "bare", "--no-nanny")
@@ -138,7 +139,7 @@ def test_duplicate_names_are_refused():
     s = start_scheduler()
     first = start_worker(s.address, "same", "--no-nanny")
     try:
-        first.wait_for("Registered to")
+        first.wait_for(JOINED)
         second = start_worker(s.address, "same", "--no-nanny", "--death-timeout", "20")
         second.wait_for("name taken, same")
         second.popen.wait(LIMIT)
@@ -154,7 +155,7 @@ def test_duplicate_addresses_are_refused():
     s = start_scheduler()
     first = start_worker(s.address, "first", "--no-nanny")
     try:
-        first.wait_for("Registered to")
+        first.wait_for(JOINED)
         with Client(s.address, timeout=START, set_as_default=False) as client:
             client.wait_for_workers(1, timeout=START)
             (address,) = info(client)

@@ -10,7 +10,7 @@ import pytest
 from distributed import Client, Event, SchedulerPlugin, wait
 from distributed.diagnostics.plugin import Environ, PipInstall, UploadDirectory
 
-from conftest import START, Cluster, until
+from conftest import ALL_HAVE_NANNIES, START, Cluster, until
 
 
 def scheduler(client: Client, function, *args):
@@ -57,7 +57,7 @@ def test_a_function_sees_the_scheduler(client):
     assert seen["state"] == ("memory", None, None, "int", "total", "total") and seen["states"] == 1
     assert seen["status"] == {"total": "memory", "nobody": None} and seen["unknown"] == (False, None)
     assert seen["story"][0] == ("released", "waiting") and seen["story"][-1] == ("processing", "memory")
-    assert seen["nanny"] == {True, False} and seen["hosts"] == {"127.0.0.1": (2, workers)}
+    assert seen["nanny"] == {not ALL_HAVE_NANNIES, False} and seen["hosts"] == {"127.0.0.1": (2, workers)}
 
 
 def test_a_function_sees_limits_and_what_workers_run(client):
@@ -307,7 +307,7 @@ def test_environ(client):
     client.register_plugin(Environ({"GDASK_INTEROP": "yes"}))
     client.wait_for_workers(2, timeout=START)
     nursed = [a for a, w in client.scheduler_info(n_workers=-1)["workers"].items() if w["nanny"]]
-    assert list(client.run(lambda: os.environ.get("GDASK_INTEROP"), workers=nursed).values()) == ["yes"]
+    assert list(client.run(lambda: os.environ.get("GDASK_INTEROP"), workers=nursed).values()) == ["yes"] * len(nursed) != []
 
 
 def test_plugins_are_told_the_end(tmp_path):

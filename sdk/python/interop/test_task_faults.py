@@ -57,6 +57,18 @@ def test_memory_of_the_python_process_counts_for_its_worker(client):
         client.submit(take_memory).result(timeout=LIMIT)
 
 
+def test_a_result_that_must_go_to_disk_and_cannot_is_an_error(client):
+    class Huge:
+        def __sizeof__(self):
+            return 10**12
+
+        def __reduce__(self):
+            raise OSError("it has a socket")
+
+    with pytest.raises(TypeError, match="Failed to pickle 'huge'"):
+        client.submit(Huge, key="huge").result(timeout=LIMIT)
+
+
 def test_a_shuffle_begins_again_when_a_python_process_dies(client, tmp_path):
     def die_once(part, partition_info, path=str(tmp_path / "died")):
         if partition_info["number"] == 7 and not os.path.exists(path):  # when parts of others have been sent to this worker

@@ -1,8 +1,11 @@
 """P2P shuffles on workers of the class python give what they give on Dask's, also with both classes in one shuffle."""
 
 import os
+import socket
 import sys
-from contextlib import ExitStack
+import threading
+import time
+from contextlib import ExitStack, suppress
 
 import dask
 import dask.array as da
@@ -12,7 +15,7 @@ import pandas as pd
 import pytest
 from distributed import Client
 
-from conftest import ROOT, START, Process
+from conftest import ROOT, START, Process, until
 
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 WORKERS = {"go": [BINARY, "worker", "--worker-class", "python"], "dask": [sys.executable, "-m", "distributed.cli.dask_worker", "--no-dashboard"]}
@@ -65,3 +68,58 @@ def test_a_rechunk_with_several_batches_of_shards(client):
     values = np.arange(3_000_000, dtype="f8").reshape(1000, 3000)
     rows = da.arange(3_000_000, chunks=75_000, dtype="f8").reshape(1000, 3000)
     assert (rows.rechunk((1000, 500)).compute() == values).all()
+
+
+class Relay:
+    """Passes connections on to a scheduler, and can cut them."""
+
+    def __init__(self, address):
+        self.port, self.sockets = int(address.rpartition(":")[2]), []
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.address = f"tcp://127.0.0.1:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with suppress(OSError):
+            while True:
+                pair = [self.listener.accept()[0], socket.create_connection(("127.0.0.1", self.port))]
+                self.sockets += pair
+                for source, target in pair, pair[::-1]:
+                    threading.Thread(target=self.copy, args=(source, target), daemon=True).start()
+
+    def copy(self, source, target):
+        with source, suppress(OSError):
+            while data := source.recv(1 << 16):
+                target.sendall(data)
+            target.shutdown(socket.SHUT_RDWR)
+
+    def cut(self):
+        for one in list(self.sockets):
+            with suppress(OSError):
+                one.shutdown(socket.SHUT_RDWR)
+
+
+@pytest.mark.parametrize("phase", ["transfer", "output"])
+def test_a_shuffle_begins_again_when_a_worker_loses_only_its_connection(client, tmp_path, phase):
+    def gate(part, name, partition_info, directory=tmp_path):
+        if name == phase and partition_info["number"] >= 3:
+            (directory / "reached").touch()
+            while not (directory / "open").exists():
+                time.sleep(0.01)
+        return part
+
+    relay, table = Relay(client.scheduler.address), pd.DataFrame({"x": NUMBERS})
+    worker = Process(phase, *WORKERS["go"], relay.address, "--name", phase, "--nthreads", "1")
+    try:
+        client.wait_for_workers(4, timeout=START)
+        shuffled = dd.from_pandas(table, npartitions=8).map_partitions(gate, "transfer", meta=table[:0]).shuffle("x")
+        result = client.compute(shuffled.map_partitions(gate, "output", meta=table[:0]), workers=[phase])
+        until((tmp_path / "reached").exists, what="the middle of the shuffle")
+        relay.cut()
+        worker.wait_for("connection to the scheduler ended")
+        (tmp_path / "open").touch()
+        assert sorted(result.result(timeout=START).x) == [*NUMBERS]
+    finally:
+        (tmp_path / "open").touch()
+        worker.stop()
+        relay.listener.close()

@@ -44,7 +44,7 @@ def test_an_old_worker_is_refused_with_the_reason(cluster, tmp_path, nanny):
     preload.write_text(PRELOAD)
     worker = start_worker(cluster.address, f"old{nanny}", nanny, "--preload", preload)
     try:
-        worker.wait_for("Unable to connect to scheduler: .*2024.12.1.*2025.4.0 or newer.*pip install")
+        worker.wait_for("2024.12.1.*2025.4.0 or newer.*pip install")
         cluster.scheduler.wait_for(f"worker refused.*old{nanny}.*2024.12.1")
         assert worker.popen.wait(START) != 0
     finally:

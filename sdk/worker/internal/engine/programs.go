@@ -31,6 +31,7 @@ func (w *Worker) newPrograms() *parent.Programs {
 			return programhost.Welcome{
 				Worker: w.address, Name: w.name, Scheduler: w.settings.Scheduler, LocalDirectory: w.directory.Path(),
 				LogLevel: w.logs.GetLevel().String(), Security: security, ProfileInterval: w.profileInterval().Seconds(),
+				MemoryTarget: w.memoryLimits().Target,
 			}
 		},
 	})

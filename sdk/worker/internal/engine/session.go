@@ -273,6 +273,9 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	}
 	w.logs.Warn("the connection to the scheduler ended; keeping all results until it comes back", "scheduler", scheduler, "error", cause, "timeout", timeout.String())
 	w.post(state.Reset{})
+	if w.settings.Python != nil {
+		w.tellPython(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
+	}
 	ctx, cancel := context.WithTimeout(w.ctx, timeout)
 	defer cancel()
 	if err := w.join(ctx); err != nil {
