@@ -2,16 +2,16 @@ package memorywatch
 
 import (
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 )
 
 // descendants returns the processes that one has started, those that they have started, and so on.
 func descendants(pid int) (all []int) {
-	lists, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/children") // one for each thread
-	for _, list := range lists {
-		text, err := os.ReadFile(list)
+	directory := "/proc/" + strconv.Itoa(pid) + "/task/"
+	threads, _ := os.ReadDir(directory)
+	for _, thread := range threads {
+		text, err := os.ReadFile(directory + thread.Name() + "/children")
 		if err != nil {
 			continue // the thread has ended
 		}

@@ -20,6 +20,8 @@ import (
 const (
 	maxUsageAge = 20 * time.Millisecond
 	maxGroupAge = 2 * time.Second // of the list of processes that program hosts have started
+	// maxIdleGroupAge is the same while no task runs. Making the list takes a call for each process of the machine.
+	maxIdleGroupAge = 10 * time.Second
 )
 
 // Usage is what program hosts use, together with the processes that they have started.
@@ -37,6 +39,7 @@ type meter struct {
 	programHosts map[*programHost]Usage
 	ended        float64 // processor time of program hosts that have ended
 	grouped      time.Time
+	groupedID    uint64          // idleID at that time
 	groups       map[int][]int32 // from process groups to their members
 }
 
@@ -56,6 +59,7 @@ func (p *Programs) Usage() Usage {
 // measure returns what each program host uses, without those that are being killed.
 func (p *Programs) measure() map[*programHost]Usage {
 	programHosts := slices.DeleteFunc(p.programHosts(""), func(h *programHost) bool { return h.pid() == 0 || h.killedBy.Load() != nil })
+	idleID := p.idleID(programHosts)
 	m := &p.meter
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -67,8 +71,9 @@ func (p *Programs) measure() map[*programHost]Usage {
 	if now.Sub(m.measured) < maxUsageAge && !slices.ContainsFunc(programHosts, isNew) {
 		return m.programHosts
 	}
-	if len(programHosts) > 0 && now.Sub(m.grouped) >= maxGroupAge {
-		m.groups, m.grouped = processGroups(), now
+	hasWorked := idleID == 0 || idleID != m.groupedID
+	if age := now.Sub(m.grouped); len(programHosts) > 0 && (hasWorked && age >= maxGroupAge || age >= maxIdleGroupAge) {
+		m.groups, m.grouped, m.groupedID = processGroups(), now, idleID
 	}
 	last := m.programHosts
 	m.programHosts, m.measured = make(map[*programHost]Usage, len(programHosts)), now
@@ -89,6 +94,16 @@ func (p *Programs) measure() map[*programHost]Usage {
 		}
 	}
 	return m.programHosts
+}
+
+// idleID returns a number that changes with each run; 0 while one is under way.
+func (p *Programs) idleID(programHosts []*programHost) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if slices.ContainsFunc(programHosts, func(h *programHost) bool { return h.reserved[forRun] > 0 }) {
+		return 0
+	}
+	return p.lastID.Load() + 1
 }
 
 // usageOf measures one process; all is 0 when it has ended.
