@@ -55,6 +55,23 @@ func TestVersionsWorkTogether(t *testing.T) {
 	}
 }
 
+// A released scheduler sends the functions, plugins and shuffles of Python only to Dask's own workers.
+func TestPythonWorkersOfTodayServeAReleasedScheduler(t *testing.T) {
+	python := os.Getenv("GDASK_PYTHON")
+	if python == "" {
+		t.Skip("GDASK_PYTHON names no Python with Dask")
+	}
+	env := privateEnv(t, "GDASK_PYTHON="+python)
+	address := startCluster(t, env, listingBinary(t, releasedTree(t, lastRelease(t))), "scheduler")
+	start(t, env, listingBinary(t, thisTree), "worker", address, "--worker-class=python", "--nthreads=1").says(t, "Worker at:")
+	out := run(t, "", env, python, "-c", `import distributed, sys
+with distributed.Client(sys.argv[1]) as client:
+    print(client.submit(abs, -1).result(), *client.run(abs, -2).values())`, address)
+	if string(out) != "1 2\n" {
+		t.Errorf("the client printed %q", out)
+	}
+}
+
 func startCluster(t *testing.T, env []string, gdask string, args ...string) (address string) {
 	t.Helper()
 	return start(t, env, gdask, append(args, "--port=0", "--dashboard-address=none")...).says(t, "Scheduler at:")

@@ -21,6 +21,7 @@ from clusters import DASK_SCHEDULER, DASK_WORKER, Cluster, Figures, in_turn, pro
 from programs import PROGRAMS
 
 IDLE = 10  # seconds for which idle workers are watched
+SETTLE = 5  # seconds before that, in which they free the memory of the last program
 
 
 def row(program: str | None, saturation: str, side: str, ours: Figures, theirs: Figures) -> str:
@@ -30,6 +31,7 @@ def row(program: str | None, saturation: str, side: str, ours: Figures, theirs: 
 
 def idle_use(clusters: list[Cluster]) -> list[float]:
     """For each cluster, the per cent of a core that one of its workers uses without tasks."""
+    time.sleep(SETTLE)
     before = [processor_time(cluster.workers) for cluster in clusters]
     time.sleep(IDLE)
     return [100 * (processor_time(cluster.workers) - was) / IDLE / cluster.count for cluster, was in zip(clusters, before)]

@@ -16,4 +16,4 @@ def choose(wanted: str | type | None, options: dict[str, Any], python: type = py
     if wanted == "python":
         pythonworker.check(options)
         return python
-    return workerclass.find(wanted) if isinstance(wanted, str) else wanted
+    return workerclass.find(wanted, options) if isinstance(wanted, str) else wanted

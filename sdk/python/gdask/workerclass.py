@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
+import subprocess
 import sys
 from collections.abc import Callable
 from typing import Any, ClassVar
@@ -16,6 +18,8 @@ from distributed.utils import import_term
 from gdask import command, commandline, daskconfig, security, workerprocess
 from gdask.childprocess import ChildProcess
 from gdask.serverprocess import ServerProcess
+
+LIST_TIMEOUT = 60  # seconds for `gdask plugin list`
 
 # Keywords of Dask's workers, and the flags of `gdask worker`.
 _FLAGS = {
@@ -144,9 +148,17 @@ class DaskWorker(ProcessWorker):
         return [sys.executable, "-m", "gdask.workerprocess"], workerprocess.encode(self.worker_class, self.scheduler, **options)
 
 
-def find(name: str) -> type:
+def is_plugin(name: str, options: dict[str, Any]) -> bool:
+    """Whether workers with these keywords find an installed plugin with the name."""
+    where = commandline.flags({"plugin-dir": options.get("plugin_dir"), "config": options.get("config")})
+    listed = subprocess.run([command.find(), "plugin", "list", "--json", *where], capture_output=True, check=False, timeout=LIST_TIMEOUT)
+    classes = json.loads(listed.stdout or "[]")
+    return any(one["kind"] == "worker" and one["name"] == name and not one["builtin"] for one in classes)
+
+
+def find(name: str, options: dict[str, Any]) -> type:
     """The class of workers with that name: where to import one of Dask's, or a class or plugin of gdask."""
-    if name in ("dask", "Nanny"):
+    if name == "Nanny" or name == "dask" and not is_plugin(name, options):
         return distributed.Nanny
     if name == "Worker":
         return distributed.Worker

@@ -9,7 +9,12 @@ from typing import Any
 
 from distributed.shuffle._worker_plugin import ShuffleWorkerPlugin, _ShuffleRunManager
 
-from gdask_tasks import shards
+try:
+    from gdask_tasks.shards import speed_up
+except ImportError:  # a release of distributed that gdask does not know yet
+
+    def speed_up(run: Any) -> None:
+        """Leave a run as Dask has made it."""
 
 
 class ShufflePlugin(ShuffleWorkerPlugin):
@@ -40,5 +45,5 @@ class RunManager(_ShuffleRunManager):
 
     async def _refresh(self, *args: Any, **kwargs: Any) -> Any:
         run = await super()._refresh(*args, **kwargs)
-        shards.speed_up(run)
+        speed_up(run)
         return run

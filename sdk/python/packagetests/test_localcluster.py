@@ -154,6 +154,16 @@ def test_a_class_of_the_user_runs_as_before() -> None:
         assert client.submit(lambda: distributed.get_worker().greeting).result() == "hello"
 
 
+def test_an_installed_plugin_with_the_name_dask_goes_first(tmp_path: Any) -> None:
+    plugin = tmp_path / "gdask-plugin-worker-dask"
+    plugin.write_text("#!/bin/sh\nexit 3\n")
+    plugin.chmod(0o755)
+    with LocalCluster(**EMPTY, worker_class="dask", plugin_dir=str(tmp_path)) as c:
+        assert c.new_spec["cls"].worker_class == "dask"
+    with LocalCluster(**EMPTY, worker_class="dask") as c:
+        assert c.new_spec["cls"] is distributed.Nanny
+
+
 @pytest.mark.parametrize(("keywords", "text"), [
     ({"n_worker": 2}, "no keyword 'n_worker'; did you mean 'n_workers'"),
     ({"n_workers": -1}, "n_workers is -1; give 0 or more"),
