@@ -34,7 +34,7 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 # The example plugins are modules of their own. In a workspace with gdask they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dist wheel package-test dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dist wheel package-test dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-tests
 
 help: ## print the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -215,7 +215,7 @@ $(OLDEST)/.ready: sdk/python/requirements-oldest.txt
 
 interop-oldest: build $(OLDEST)/.ready ## run what differs most between releases with the oldest supported release of distributed
 	$(OLDEST)/bin/python sdk/python/wirecheck/wire_check.py $(BIN)/gdask
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(OLDEST)/bin/python timeout 400 $(OLDEST)/bin/python -m pytest -q $(addprefix sdk/python/interop/test_,$(addsuffix .py,interop versions annotations coordination data recreate)) \
+	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(OLDEST)/bin/python timeout 400 $(OLDEST)/bin/python -m pytest -q $(addprefix sdk/python/interop/test_,$(addsuffix .py,interop versions annotations coordination data recreate task_shuffles)) \
 	  --deselect sdk/python/interop/test_interop.py::test_clean_close # workers of that release may log an error when they end
 
 ifneq ($(OLDEST_PYTHON),)
@@ -247,7 +247,11 @@ ci: ## everything a change must pass
 	$(MAKE) format-check
 	$(MAKE) lint lint-python
 	$(MAKE) generate-check tidy-check
-	$(MAKE) build cross
+	$(MAKE) build
+	nice -n 19 $(MAKE) cross >$(BIN)/cross.log 2>&1 & $(MAKE) ci-tests; tests=$$?; wait $$! || { cat $(BIN)/cross.log; exit 1; }; exit $$tests
+
+# Tests wait for much of their time, in which cross gets the cores.
+ci-tests:
 	$(MAKE) race
 	$(MAKE) newest-go
 	$(MAKE) compatible
