@@ -46,7 +46,9 @@ func barrierKey(id string) wire.Key { return wire.StrKey(barrierPrefix + id) }
 // a worker brings back after it was lost are of no use.
 func (t *task) returnsShuffleRun() bool {
 	isBarrier := func(t *task) bool { return strings.Contains(string(t.key), barrierPrefix) }
-	return isBarrier(t) || slices.ContainsFunc(t.dependents, func(e edge) bool { return isBarrier(e.task) })
+	return isBarrier(t) || slices.ContainsFunc(t.dependents, func(e edge) bool {
+		return isBarrier(e.task) || e.task.fusedTask() == t && e.task.returnsShuffleRun()
+	})
 }
 
 // shuffleOf returns the shuffle that a barrier belongs to, or nil.
@@ -114,7 +116,10 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 		return p, fmt.Errorf("task %s asks for the shuffle %s, but it is %v and not processing", key, id, state)
 	}
 	p.RunID, p.BarrierRunSpec = m.shuffles.lastRunID+1, barrier.runSpec
-	if p.Workers = m.shuffles.workersFor(barrier.restrictions); len(p.Workers) == 0 {
+	if p.Workers = m.shuffles.workersFor(barrier.restrictions, statusRunning); len(p.Workers) == 0 {
+		p.Workers = m.shuffles.workersFor(barrier.restrictions, statusPaused) // as that of the task may be by now
+	}
+	if len(p.Workers) == 0 {
 		return p, fmt.Errorf("no running worker can take part in the shuffle %s", id)
 	}
 	seen := map[*shuffle]bool{}
@@ -129,13 +134,13 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 	return p, nil
 }
 
-// workersFor returns the workers that can run the tasks of a shuffle. Each run has another
+// workersFor returns the workers with a status that can run the tasks of a shuffle. Each run has another
 // one first, so that small shuffles do not all use the same worker.
-func (ix *shuffleIndex) workersFor(l *restrictions) []string {
+func (ix *shuffleIndex) workersFor(l *restrictions, status string) []string {
 	var named, others []string
 	for _, w := range ix.workers.list {
 		switch {
-		case !w.running() || !l.allows(w):
+		case w.status != status || !l.allows(w):
 		case l.names(w):
 			named = append(named, w.address)
 		default:
@@ -306,7 +311,19 @@ func (ix *shuffleIndex) restart(s *shuffle, reason string) {
 	ix.restartTask(s.barrier)
 	for _, transfer := range s.barrier.dependencies {
 		ix.restartTask(transfer.task)
+		if fused := transfer.task.fusedTask(); fused != nil {
+			ix.restartTask(fused)
+		}
 	}
+}
+
+// fusedTask returns the task that does the work of this one; nil if it does that itself. When Dask fuses a chain of tasks, the last
+// one stays as an alias of a new task, whose name ends with its own.
+func (t *task) fusedTask() *task {
+	if len(t.dependencies) == 1 && strings.HasSuffix(t.dependencies[0].task.group.name, "-"+t.group.name) {
+		return t.dependencies[0].task
+	}
+	return nil
 }
 
 // restartTask releases a task, and so starts it again if somebody needs it.

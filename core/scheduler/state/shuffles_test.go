@@ -54,6 +54,41 @@ func TestAWorkerThatComesBackBringsNoResultsOfAnEndedRun(t *testing.T) {
 	s.states("in1 processing", "in2 processing", "shuffle-barrier-s waiting", "out1 waiting")
 }
 
+func TestAShuffleStartsWhileAllWorkersArePaused(t *testing.T) {
+	s := newScript(t)
+	s.join("w")
+	s.submit("out1 out2", shuffleTasks...)
+	s.status("w", "paused")
+	if p := s.startShuffle("s", "in1"); !slices.Equal(p.Workers, []string{"w"}) {
+		t.Errorf("the shuffle has the workers %v", p.Workers)
+	}
+}
+
+func TestAShuffleFailsWithATaskThatKillsItsWorkers(t *testing.T) {
+	s := newScript(t, noFailFast, func(c *Config) { c.AllowedFailures = 0 })
+	s.join("v", "w")
+	s.submit("sum", append(slices.Clone(shuffleTasks), "sum<-out1,out2")...)
+	s.startShuffle("s", "in1")
+	s.lose(s.where("in1"))
+	s.states("in1 erred", "shuffle-barrier-s erred", "out1 erred", "out2 erred", "sum erred", "in2 released")
+}
+
+func TestFusedTransferTasksStartAgainWithTheirShuffle(t *testing.T) {
+	s := newScript(t, noFailFast)
+	s.join("w")
+	s.submit("out", "read", "merge-send<-read", "send<-merge-send", "shuffle-barrier-s<-send", "out<-shuffle-barrier-s")
+	s.finish("w", "read")
+	s.join("v")
+	s.startShuffle("s", "merge-send")
+	s.skip()
+	before := s.run("w", "merge-send").RunID
+	s.lose("v")
+	s.states("read memory", "merge-send processing")
+	if s.run("w", "merge-send").RunID == before {
+		t.Error("the task goes on with the ended run, and so will fail")
+	}
+}
+
 func (s *script) bind(key, worker string) {
 	s.t.Helper()
 	s.do(BindShuffleOutput{Key: wire.StrKey(key), Worker: worker})
@@ -109,7 +144,7 @@ func TestAShuffleThatCannotStart(t *testing.T) {
 			t.Errorf("%s for %s: %v, want %q", c.id, c.key, err, c.want)
 		}
 	}
-	s.status("w", "paused")
+	s.status("w", "closing_gracefully")
 	if _, err := s.m.PlanShuffle("s", wire.StrKey("in1")); err == nil || !strings.Contains(err.Error(), "no running worker") {
 		t.Error(err)
 	}

@@ -58,7 +58,8 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 	if !expected && t.mayBeCauseOf(w.death) {
 		w.death.blamedTasks = append(w.death.blamedTasks, t.key)
 		if m.blame(t, w, &w.death.Death) {
-			m.transition(t, Erred) // at once, before a dependent can start it again
+			t.recommended = noRecommendation // the restart of its shuffle would be a retry
+			m.transition(t, Erred)           // at once, before a dependent can start it again
 			return
 		}
 	}
