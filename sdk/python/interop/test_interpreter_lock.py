@@ -7,7 +7,7 @@ import sys
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from distributed import Client
+from distributed import Client, wait
 
 from conftest import ROOT, START, Process, until
 
@@ -74,6 +74,20 @@ def test_tasks_for_other_threads_go_to_another_worker_and_run_once(scheduler, tm
         assert holder.result(timeout=LIMIT) == -1
         assert client.gather(client.map(call, range(400, 410), workers="a")) == [*range(400, 410)]
         assert calls(tmp_path) == [*range(-1, 410)]
+
+
+def test_tasks_that_need_its_results_hold_up_no_others(tmp_path):
+    with cluster("gdask", threads=2) as client:
+        with holding(tmp_path) as call:
+            kept = client.map(lambda n: [n] * 1000, range(6), workers="a")
+            wait(kept)
+            holder = client.submit(call, -1, workers="a")
+            until(lambda: calls(tmp_path) == [-1], what="the task that holds the lock")
+            sums = client.map(sum, kept, workers="b")
+            until(lambda: any(w["metrics"]["transfer"]["outgoing_count"] for w in client.scheduler_info()["workers"].values()))
+            short = client.map(call, range(400))
+            until(lambda: all(f.done() for f in short), what="the end of the short tasks")
+        assert client.gather([holder, *sums]) == [-1, *range(0, 6000, 1000)]
 
 
 def test_calls_of_the_same_function_before_and_after_it_do_not_wait(tmp_path):

@@ -40,8 +40,8 @@ type Settings struct {
 	Ended func()
 	// Died is called when a program without a File has ended unexpectedly. Its runs fail when the call has returned.
 	Died func(*ExitError)
-	// Blocked is called with true before runs are given back because a thread with a progress file has not begun them for
-	// BlockedAfter, by default 2 s, and with false when all such threads have answered.
+	// Blocked is called with true before runs are given back because the worker's own process has not begun them for
+	// BlockedAfter, by default 2 s, and with false when it answers again.
 	Blocked      func(bool)
 	BlockedAfter time.Duration
 	// Print gets the lines that functions of a program print, those of a run mostly before its
@@ -69,7 +69,7 @@ type Programs struct {
 	lastID   atomic.Uint64 // of runs and values, in all program hosts
 	blocked  struct {
 		sync.Mutex
-		connections int
+		signs int // see countBlocked
 	}
 
 	mu      sync.Mutex // guards the rest, and the fields of programs and program hosts that say so
@@ -122,7 +122,7 @@ func (p *Programs) Borrow(ctx context.Context, program string, near *Value) (*Co
 		if err != nil {
 			return nil, err
 		}
-		c, err := h.connection(ctx)
+		c, err := h.connectionForRuns(ctx)
 		if err == nil {
 			c.reserved = true
 			return c, nil

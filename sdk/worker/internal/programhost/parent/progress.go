@@ -133,22 +133,10 @@ func (c *Connection) takeBack(report func([]programhost.Result)) {
 	report(results)
 }
 
-// setBlocked tells the worker when the first of its connections is blocked, and when the last one is no longer.
+// setBlocked notes whether the thread of the connection is blocked.
 func (c *Connection) setBlocked(blocked bool) {
-	if c.blocked == blocked {
-		return
-	}
-	c.blocked = blocked
-	p := c.programHost.programs
-	p.blocked.Lock()
-	defer p.blocked.Unlock()
-	before := p.blocked.connections
-	if blocked {
-		p.blocked.connections++
-	} else {
-		p.blocked.connections--
-	}
-	if (before == 0 || p.blocked.connections == 0) && p.settings.Blocked != nil {
-		p.settings.Blocked(blocked)
+	if c.blocked != blocked {
+		c.blocked = blocked
+		c.programHost.programs.countBlocked(blocked)
 	}
 }

@@ -3,6 +3,7 @@ package parent
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -104,23 +105,47 @@ func TestRunsOfABlockedThreadAreReportedOnce(t *testing.T) {
 	}
 }
 
-// A stopped process stands for one in which a task holds the interpreter lock.
 func TestValuesOfTheWorkersOwnProcessAreAwaitedWhileItIsBlocked(t *testing.T) {
-	p := newPrograms(t, Settings{Open: func(_ context.Context, id string) (*program.Executable, error) {
-		path, err := os.Executable()
-		return &program.Executable{ID: id, Name: "python", Path: path}, err
-	}})
+	p := newPrograms(t, Settings{Open: openAsOwn, BlockedAfter: time.Hour})
 	v := call(t, p, "python", "keep 100000")[0].(*Value)
 	defer v.Release()
 	c := borrow(t, p, "python")
 	defer c.Return()
 	p.settings.StartTimeout = 300 * time.Millisecond // for connections; the process itself has started
-	pid := c.programHost.pid()
-	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
-	defer time.AfterFunc(4*p.settings.StartTimeout, func() { _ = syscall.Kill(pid, syscall.SIGCONT) }).Stop()
+	time.AfterFunc(4*p.settings.StartTimeout, stop(t, c.programHost.pid()))
 	if _, err := v.Encode(); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestRunsDoNotWaitForABlockedProcessToOpenAConnection(t *testing.T) {
+	blocked := make(chan bool, 2)
+	p := newPrograms(t, Settings{Open: openAsOwn, BlockedAfter: time.Hour, Blocked: func(b bool) { blocked <- b }})
+	c := borrow(t, p, "python")
+	defer c.Return()
+	p.settings.BlockedAfter = 10 * time.Millisecond
+	resume := stop(t, c.programHost.pid())
+	_, err := p.Borrow(t.Context(), "python", nil)
+	resume()
+	if !errors.Is(err, ErrNotBegun) || !<-blocked || <-blocked {
+		t.Errorf("got %v, and the worker is told that it is blocked and then free in another order", err)
+	}
+}
+
+// openAsOwn makes the fake program host a part of the worker.
+func openAsOwn(_ context.Context, id string) (*program.Executable, error) {
+	path, err := os.Executable()
+	return &program.Executable{ID: id, Name: "python", Path: path}, err
+}
+
+// stop returns when a process is stopped. It then stands for one in which a task holds the interpreter lock.
+func stop(t *testing.T, pid int) (resume func()) {
+	t.Helper()
+	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := syscall.Wait4(pid, nil, syscall.WUNTRACED, nil); err != nil {
+		t.Fatal(err)
+	}
+	return func() { _ = syscall.Kill(pid, syscall.SIGCONT) }
 }
