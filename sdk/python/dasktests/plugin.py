@@ -33,7 +33,7 @@ def patient_config(**config):
 distributed.utils_test.config_for_cluster_tests = patient_config
 
 WORKERS = os.environ.get("DASK_TESTS_WORKERS")
-MOST_WORKERS = 5  # of one test
+MOST_WORKERS = 10  # of one test
 start_cluster = distributed.utils_test.start_cluster
 
 

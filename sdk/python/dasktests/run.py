@@ -113,7 +113,7 @@ def run_twice(runner: Runner, tests: list[str], expected: set[str]) -> dict[str,
     for test in tests:
         results.setdefault(test, table.Result("failed", "the test was not run"))
     if again := [t for t, r in results.items() if r.outcome == "failed" and t in expected]:
-        print(f"{len(again)} tests failed that have passed before; once more:", flush=True)
+        print("These tests failed, though they have passed before, and run once more:", *again, sep="\n  ", flush=True)
         results |= runner.run(again, processes=1)
     return results
 
