@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
 
@@ -14,6 +15,13 @@ from distributed.versions import get_versions
 from gdask_tasks import startup
 
 UNCOMPRESSED = {"compression": None}  # messages stay on this machine until the worker sends them
+
+# Messages without an answer, which matter only if there is a distributed.Worker.
+NOTICES: dict[str, Callable[[Any, dict[str, Any]], None]] = {
+    "shuffle-fail": lambda worker, message: worker.stream_handlers["shuffle-fail"](**message),
+    "remove-worker": lambda worker, message: worker.rpc.remove(message["worker"]),  # else shards for it would wait for a timeout
+    "gdask-scheduler-lost": lambda worker, message: worker.extensions["shuffle"].shuffle_runs.fail_all(),
+}
 
 
 class PassedOn(Comm):
@@ -69,13 +77,9 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
     if message["op"] == "worker-status-change":
         worker.process.status = message["status"]
         return encode(None)
-    if message["op"] == "shuffle-fail":  # of the scheduler, which awaits no answer
+    if message["op"] in NOTICES:
         if worker.made is not None:
-            worker.made.loop.add_callback(worker.made.stream_handlers[message.pop("op")], **message)
-        return encode(None)
-    if message["op"] == "gdask-scheduler-lost":
-        if worker.made is not None:
-            worker.made.loop.add_callback(worker.made.extensions["shuffle"].shuffle_runs.fail_all)
+            worker.made.loop.add_callback(NOTICES[message.pop("op")], worker.made, message)
         return encode(None)
     made = worker.get()
     comm = PassedOn(message, made.scheduler.address)

@@ -17,12 +17,20 @@ except ImportError:  # a release of distributed that gdask does not know yet
         """Leave a run as Dask has made it."""
 
 
+COMM_BUFFER, STORAGE_BUFFER = 1 << 30, 100 << 20  # Dask's defaults in distributed.p2p
+BUFFER_SHARE = 16  # each of these takes one part in so many of the memory limit at most
+
+
 class ShufflePlugin(ShuffleWorkerPlugin):
     """Dask's plugin, for a process that does not get the messages of the scheduler itself."""
 
     def setup(self, worker: Any) -> None:
         super().setup(worker)
         self.shuffle_runs = RunManager(self)
+        if limit := worker.memory_manager.memory_limit:
+            for limiter, default in (self.memory_limiter_comms, COMM_BUFFER), (self.memory_limiter_disk, STORAGE_BUFFER):
+                if limiter.limit == default:  # which may be more than the worker has, and cannot go to disk
+                    limiter.limit = min(default, limit // BUFFER_SHARE)
 
     def get_or_create_shuffle(self, *args: Any, **kwargs: Any) -> Any:
         """Return the shuffle to which a task adds its partition.

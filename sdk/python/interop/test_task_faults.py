@@ -69,6 +69,14 @@ def test_a_result_that_must_go_to_disk_and_cannot_is_an_error(client):
         client.submit(Huge, key="huge").result(timeout=LIMIT)
 
 
+def test_the_buffers_of_shuffles_fit_into_the_memory_limit(client):
+    def buffers(dask_worker):
+        plugin = dask_worker.plugins["shuffle"]
+        return plugin.memory_limiter_comms.limit + plugin.memory_limiter_disk.limit
+
+    assert set(client.run(buffers).values()) == {75 << 20}
+
+
 def test_a_shuffle_begins_again_when_a_python_process_dies(client, tmp_path):
     def die_once(part, partition_info, path=str(tmp_path / "died")):
         if partition_info["number"] == 7 and not os.path.exists(path):  # when parts of others have been sent to this worker

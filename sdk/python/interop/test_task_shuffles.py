@@ -70,6 +70,24 @@ def test_a_rechunk_with_several_batches_of_shards(client):
     assert (rows.rechunk((1000, 500)).compute() == values).all()
 
 
+def test_no_connection_waits_for_a_worker_that_has_left(client):
+    def note_removals(dask_worker):
+        dask_worker.removed, remove = [], dask_worker.rpc.remove
+        dask_worker.rpc.remove = lambda address: (dask_worker.removed.append(address), remove(address))
+
+    def address_of(name):
+        return next((address for address, info in client.scheduler_info(n_workers=-1)["workers"].items() if info["name"] == name), None)
+
+    stays = address_of("go")
+    client.run(note_removals, workers=[stays])
+    worker = Process("leaves", *WORKERS["go"], client.scheduler.address, "--name", "leaves", "--nthreads", "1")
+    try:
+        address = until(lambda: address_of("leaves"))
+    finally:
+        worker.stop()
+    until(lambda: address in client.run(lambda dask_worker: dask_worker.removed, workers=[stays])[stays])
+
+
 class Relay:
     """Passes connections on to a scheduler, and can cut them."""
 

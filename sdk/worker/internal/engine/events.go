@@ -78,6 +78,9 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 			cancel()
 		}
 		w.pool.Forget(msg.Worker)
+		if w.settings.Python != nil {
+			w.tellPython(msg)
+		}
 	case *wire.ComputeTask:
 		w.nameProgram(msg)
 	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas:
