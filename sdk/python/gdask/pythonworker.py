@@ -16,6 +16,7 @@ from typing import Any
 
 from dask.system import CPU_COUNT
 from distributed.core import Status, rpc
+from distributed.deploy.spec import SpecCluster
 from distributed.worker_memory import parse_memory_limit
 
 from gdask import command, commandline, daskconfig, pythonoptions, security, thisprogram
@@ -141,7 +142,7 @@ class PythonWorker(ProcessWorker):
 
     async def close(self, timeout: float = 5, reason: str = "nanny-close") -> None:
         """End the worker and its nanny. As in Dask, its results are lost: a cluster that gets smaller has moved them before."""
-        address = self.worker_address
+        address, dropped_by = self.worker_address, self._cluster_that_has_dropped_it()
         if address is not None and self.is_alive():
             self.status = Status.closing
             # Else the worker would look for others that take its results, and complain when they end, too.
@@ -149,6 +150,18 @@ class PythonWorker(ProcessWorker):
             await asyncio.wait([self._ended, leaving], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
             leaving.cancel()
         await super().close()
+        if dropped_by and dropped_by.status == Status.running:
+            dropped_by._correct_state()
+
+    def _cluster_that_has_dropped_it(self) -> SpecCluster | None:
+        """The cluster, if it closes this worker though it wants one with this name.
+
+        It does so when a worker is missing some seconds after a death, also if that is because of the next one. No other would follow.
+        """
+        for cluster in list(SpecCluster._instances):
+            if self.status == Status.running and self in cluster._created and self.name in cluster.worker_spec.keys() - cluster.workers:
+                return cluster
+        return None
 
     async def _leave(self, address: str, reason: str) -> None:
         with suppress(Exception):  # the worker is restarting or has ended, or the program has blocked these requests
