@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 from distributed import Client, Event, KilledWorker, wait
 
-from conftest import ROOT, START, Process, until
+from conftest import ROOT, START, Process
 
 LIMIT = 60  # seconds for one wait
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")

@@ -18,7 +18,10 @@ from distributed import Client
 from conftest import ROOT, START, Process, until
 
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
-WORKERS = {"go": [BINARY, "worker", "--worker-class", "python"], "dask": [sys.executable, "-m", "distributed.cli.dask_worker", "--no-dashboard"]}
+WORKERS = {
+    "go": [BINARY, "worker", "--worker-class", "python"],
+    "dask": [sys.executable, "-m", "distributed.cli.dask_worker", "--no-dashboard"],
+}
 ROWS = 300
 NUMBERS = np.arange(ROWS)
 
