@@ -30,7 +30,7 @@ def start(worker: Any, preload: list[str], preload_argv: list[Any]) -> dict[str,
             answer |= worker.get().registration()
         except Exception as e:
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
-    versions = distributed.worker.get_versions()  # type: ignore[attr-defined]  # as Dask's workers call it
+    versions = distributed.worker.get_versions()  # as Dask's workers call it
     return answer | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
 
 
