@@ -154,9 +154,9 @@ class PythonWorker(ProcessWorker):
             dropped_by._correct_state()
 
     def _cluster_that_has_dropped_it(self) -> SpecCluster | None:
-        """The cluster, if it closes this worker though it wants one with this name.
+        """The cluster that has given this worker up for lost, if any.
 
-        It does so when a worker is missing some seconds after a death, also if that is because of the next one. No other would follow.
+        Dask's clusters check 15 s after a death whether the worker is back. If it has just died again, they close it and start no other.
         """
         for cluster in list(SpecCluster._instances):
             if self.status == Status.running and self in cluster._created and self.name in cluster.worker_spec.keys() - cluster.workers:

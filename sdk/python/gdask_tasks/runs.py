@@ -14,7 +14,7 @@ import msgpack
 from gdask_program.frames import FILES_LOST
 
 from . import messages, results, taskworker
-from .progress import ProgressFile
+from .progressfile import ProgressFile
 
 if TYPE_CHECKING:
     from .host import Process

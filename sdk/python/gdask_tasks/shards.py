@@ -1,4 +1,4 @@
-"""Shorter ways for the shards of a P2P shuffle: the parts into which it splits each input."""
+"""Faster versions of Dask's code that splits the inputs of a P2P shuffle into shards, sends these, and joins them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SMALL_OUTPUT = 16 << 20  # bytes of an output that may be in memory once more fo
 
 
 class BatchingRun(ShuffleRun[Any, Any]):
-    """Sends small shards together, and those for this worker not at all.
+    """Sends small shards together, and hands those for this worker over without the network.
 
     The receiver of a message splits it by output and appends to the file of each, which takes much the same time for few rows as for many.
     Nobody reads these files before the barrier, which has all workers send the rest.

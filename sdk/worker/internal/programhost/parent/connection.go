@@ -167,7 +167,8 @@ func (c *Connection) IsStarting() bool { return c.programHost.loading.Load() }
 
 // Run has the program host do runs, one after the other, and returns when each has a final result.
 // report gets the results of each message of the program host; their memory is used again
-// afterwards. A run that secedes has two. Those of a blocked thread are reported earlier, by another goroutine. With a *[ExitError] the program host is gone: the first
+// afterwards. A run that secedes has two. If the thread is blocked, another goroutine calls report
+// with the results in its progress file. With a *[ExitError] the program host is gone: the first
 // run without a final result was under way, and the others had not begun. With any other error no
 // run has begun; it is [ErrNotBegun] if the next program host can do the runs.
 func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Result)) error {

@@ -69,7 +69,7 @@ type Programs struct {
 	lastID   atomic.Uint64 // of runs and values, in all program hosts
 	blocked  struct {
 		sync.Mutex
-		signs int // see countBlocked
+		waiters int // see countBlocked
 	}
 
 	mu      sync.Mutex // guards the rest, and the fields of programs and program hosts that say so

@@ -14,9 +14,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// While a task of Python holds the interpreter lock, its process can send nothing. So each of its threads also writes into a
-// progress file how far it has come. With that the worker takes back the runs that have not begun, and none of them runs twice: a
-// thread writes which run it begins and then reads which ones are withdrawn, and the worker does the same in the opposite order.
+// A Python process cannot send messages while a task holds the interpreter lock. So each thread also records its progress in a
+// file, which the worker can read at any time to withdraw the runs that have not begun.
+//
+// No run is executed twice, because each side writes before it reads. The thread writes the ID of its next run, and then checks
+// whether that was withdrawn. The worker writes the withdrawal, and then checks which run has begun.
 
 // Where the parts of a progress file begin, see CONTRACT.md. The numbers have 8 bytes.
 const (
@@ -59,7 +61,7 @@ func withdraw(path string, last uint64) (progress, error) {
 	return readProgress(path)
 }
 
-// resultsOf returns the results that are known for some runs: those in the file, and that the later runs have not begun.
+// resultsOf returns the results that the file has for these runs, and a NotBegun result for each run that has not begun.
 func (p progress) resultsOf(runs []uint64) (results []programhost.Result) {
 	for rest := p.results; len(rest) > 0; {
 		var r programhost.Result

@@ -6,8 +6,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Blocked says whether the threads cannot begin tasks, because a task of Python holds the interpreter lock. The scheduler must know
-// before, or it would send the tasks back that the machine returns to it.
+// Blocked says whether the threads cannot begin tasks, because a task of Python holds the interpreter lock. Report the worker as
+// paused first, or the scheduler would assign the returned tasks to it again.
 type Blocked bool
 
 // returnReadyTasks has the scheduler find other workers for the tasks that could run. Those with an input in a program host stay,

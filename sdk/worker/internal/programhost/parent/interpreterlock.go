@@ -9,18 +9,18 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// countBlocked adds or removes a sign that the worker's own process is blocked. The worker is told of the first one, and when the last
-// one is gone.
+// countBlocked counts the connections and pings that wait for the interpreter lock. It tells the worker when the first one begins
+// to wait, and when none waits any more.
 func (p *Programs) countBlocked(blocked bool) {
 	p.blocked.Lock()
 	defer p.blocked.Unlock()
-	before := p.blocked.signs
+	before := p.blocked.waiters
 	if blocked {
-		p.blocked.signs++
+		p.blocked.waiters++
 	} else {
-		p.blocked.signs--
+		p.blocked.waiters--
 	}
-	if (before == 0 || p.blocked.signs == 0) && p.settings.Blocked != nil {
+	if (before == 0 || p.blocked.waiters == 0) && p.settings.Blocked != nil {
 		p.settings.Blocked(blocked)
 	}
 }
