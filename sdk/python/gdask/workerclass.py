@@ -7,7 +7,7 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, ClassVar
 
 import distributed
@@ -150,7 +150,8 @@ class DaskWorker(ProcessWorker):
 
 def is_plugin(name: str, options: dict[str, Any]) -> bool:
     """Whether workers with these keywords find an installed plugin with the name."""
-    where = commandline.flags({"plugin-dir": options.get("plugin_dir"), "config": options.get("config")})
+    file = None if isinstance(options.get("config"), Mapping) else options.get("config")  # a mapping is Dask's configuration
+    where = commandline.flags({"plugin-dir": options.get("plugin_dir"), "config": file})
     listed = subprocess.run([command.find(), "plugin", "list", "--json", *where], capture_output=True, check=False, timeout=LIST_TIMEOUT)
     classes = json.loads(listed.stdout or "[]")
     return any(one["kind"] == "worker" and one["name"] == name and not one["builtin"] for one in classes)

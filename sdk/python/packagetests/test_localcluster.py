@@ -158,7 +158,7 @@ def test_an_installed_plugin_with_the_name_dask_goes_first(tmp_path: Any) -> Non
     plugin = tmp_path / "gdask-plugin-worker-dask"
     plugin.write_text("#!/bin/sh\nexit 3\n")
     plugin.chmod(0o755)
-    with LocalCluster(**EMPTY, worker_class="dask", plugin_dir=str(tmp_path)) as c:
+    with LocalCluster(**EMPTY, worker_class="dask", plugin_dir=str(tmp_path), config={"team": 1}) as c:
         assert c.new_spec["cls"].worker_class == "dask"
     with LocalCluster(**EMPTY, worker_class="dask") as c:
         assert c.new_spec["cls"] is distributed.Nanny
