@@ -67,8 +67,8 @@ race: ## run all tests, also those that take long, with the race detector, and t
 	CGO_ENABLED=1 $(GO) test -race -timeout 20m $(SLOWEST) $(PKGS)
 	$(GO) test -run 'TestReadingLargeValues|TestAMovingValueCountsOnce|TestResultsMayTakeMore' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 
-compatible: ## fail when something that users rely on is gone or means something else than in the last released commit
-	GDASK_PYTHON=$(wildcard $(VENV)/bin/python) $(GO) test -tags compatible -timeout 20m ./core/compatibility
+compatible: venv ## fail when something that users rely on is gone or means something else than in the last released commit
+	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -timeout 20m ./core/compatibility
 
 compatible-lists: ## write anew what compatible compares with, from the commit RELEASED
 	@test -n "$(RELEASED)" || { echo "give a released commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }

@@ -59,7 +59,7 @@ func TestVersionsWorkTogether(t *testing.T) {
 func TestPythonWorkersOfTodayServeAReleasedScheduler(t *testing.T) {
 	python := os.Getenv("GDASK_PYTHON")
 	if python == "" {
-		t.Skip("GDASK_PYTHON names no Python with Dask")
+		t.Fatal("set GDASK_PYTHON to a Python with Dask, as make compatible does")
 	}
 	env := privateEnv(t, "GDASK_PYTHON="+python)
 	address := startCluster(t, env, listingBinary(t, releasedTree(t, lastRelease(t))), "scheduler")
