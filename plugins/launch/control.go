@@ -116,7 +116,8 @@ const exitDelay = time.Second
 // call that has failed.
 func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err error) *process.StartError {
 	// The plugin knows the time limit of a call, and may end it a moment before ctx does.
-	if deadline, ok := ctx.Deadline(); ok && status.Code(err) == codes.Canceled && time.Until(deadline) < exitDelay {
+	interrupted := status.Code(err) == codes.Canceled || status.Code(err) == codes.DeadlineExceeded
+	if deadline, ok := ctx.Deadline(); ok && interrupted && time.Until(deadline) < exitDelay {
 		<-ctx.Done()
 	}
 	if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) { // it says what was seen

@@ -10,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
@@ -33,6 +36,22 @@ func TestAConfigurationThatIsNotTakenInTimeHasASentence(t *testing.T) {
 	err := p.Configure(ctx, nil, "info")
 	if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonConfig || !strings.Contains(err.Error(), "it did not take its configuration in time; perhaps") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// The plugin's side ends a call at its deadline, too, and that can arrive before the timer of the caller's context has
+// fired. gRPC gives it one code or the other, by the clock.
+func TestACallThatThePluginEndsAtItsDeadlineIsLate(t *testing.T) {
+	s, _ := spec(t, "configure-hang")
+	s.Path, _ = os.Executable()
+	p := start(t, s)
+	for _, code := range []codes.Code{codes.Canceled, codes.DeadlineExceeded} {
+		ctx, cancel := context.WithTimeout(t.Context(), exitDelay/10)
+		err := p.StartFailed(ctx, process.ReasonConfig, status.Error(code, "stream terminated by RST_STREAM with error code: CANCEL"))
+		cancel()
+		if !strings.Contains(err.Error(), "it did not take its configuration in time; perhaps") {
+			t.Errorf("%v: got %v", code, err)
+		}
 	}
 }
 
