@@ -190,6 +190,8 @@ func (a *Actor) runCalls() {
 		}
 		c.answer(wire.FailureOf(exec.ErrGoexit))
 		if !a.actors.settings.Executor.Go(a.runCalls) {
+			a.mu.Lock()
+			defer a.mu.Unlock()
 			a.failQueued()
 		}
 	}()
@@ -241,23 +243,21 @@ func (a *Actor) run(c *call) any {
 func (a *Actor) end() bool {
 	a.mu.Lock()
 	a.ended = true
+	a.failQueued() // before the running call can return, or the next one would begin
 	if a.current != nil {
 		a.current.Cancel(context.Canceled)
 	}
 	idle := !a.running
 	a.mu.Unlock()
-	a.failQueued()
 	return !idle || a.actors.settings.Executor.Go(a.closeObject)
 }
 
+// failQueued fails the calls that have not begun. The caller holds a.mu.
 func (a *Actor) failQueued() {
-	a.mu.Lock()
-	queued := a.queue
-	a.queue = nil
-	a.mu.Unlock()
-	for _, c := range queued {
+	for _, c := range a.queue {
 		c.answer(wire.FailureOf(errActorEnded))
 	}
+	a.queue = nil
 }
 
 // closeObject closes the object of an actor that has ended, if it can be closed.
