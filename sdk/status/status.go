@@ -24,6 +24,10 @@ type Cluster struct {
 	Exits       Exits    `json:"unexpected_exits"` // of workers
 	Pools       []Pool   `json:"pools"`            // none when the scheduler was started alone
 	Prefixes    []Prefix `json:"prefixes"`         // the 50 with most tasks, unfinished ones first; also those whose tasks are forgotten
+	Reasons     []Reason `json:"reasons"`          // why the work is not faster, the most urgent first
+	Events      []Event  `json:"events"`           // the latest 20, and the latest 20 deaths; newest first
+	// TasksPerSecond is how many runs have ended in each of the last three seconds.
+	TasksPerSecond float64 `json:"tasks_per_second"`
 }
 
 // Tasks has numbers of tasks by Dask's names of their states: released, waiting, no-worker, queued, processing, memory and
@@ -70,6 +74,16 @@ type Worker struct {
 	// OverdueFunctions lists tasks that have failed because their timeout had passed, and whose
 	// functions still run; "" if there are none.
 	OverdueFunctions string `json:"overdue_functions"`
+	// Managed is the size of the results in its memory, Unmanaged the rest of Memory, and Spilled the size that the results
+	// on disk had in memory.
+	Managed   int64   `json:"managed_bytes"`
+	Unmanaged int64   `json:"unmanaged_bytes"`
+	Spilled   int64   `json:"spilled_bytes"`
+	Occupancy float64 `json:"occupancy_seconds"` // of work that its tasks are expected to take
+	// Slowdown is how many times as long as the other workers it has lately taken for the same kinds of tasks; 0 when that is
+	// not known. Slow says that this is much, and no chance.
+	Slowdown float64 `json:"slowdown"`
+	Slow     bool    `json:"slow"`
 }
 
 // Prefix is a kind of task: all whose keys begin with the same name, such as that of their function.
@@ -77,4 +91,11 @@ type Prefix struct {
 	Name     string `json:"name"`
 	Tasks    Tasks  `json:"tasks"`
 	Finished int64  `json:"finished"` // successful runs since the start
+	Runs     Runs   `json:"runs"`     // since the start
+	// Share is its part of the compute time in the last 15 minutes with work, from 0 to 1.
+	Share       float64  `json:"share"`
+	ResultBytes int64    `json:"result_bytes"` // of the results that workers hold now
+	SecondsLeft *float64 `json:"seconds_left"` // estimated; null when it has no unfinished tasks, or none has run
+	Inputs      []string `json:"inputs"`       // the kinds that it depends on
+	Colour      int      `json:"colour"`       // its number on all pages; -1 while no task has begun
 }

@@ -20,6 +20,8 @@ type client struct {
 	id          string
 	wantsWhat   []*task
 	connectedAt time.Time
+	program     string // see AddClient
+	cancelled   cancellation
 }
 
 func (m *Machine) getOrAddClient(id string) *client {
@@ -72,9 +74,12 @@ func (m *Machine) releaseFireAndForget(t *task) {
 }
 
 // AddClient says that a client connected.
-type AddClient struct{ ID string }
+type AddClient struct {
+	ID      string
+	Program string // describes its process for people; "" if the client has not
+}
 
-func (e AddClient) apply(m *Machine) { m.getOrAddClient(e.ID) }
+func (e AddClient) apply(m *Machine) { m.getOrAddClient(e.ID).program = e.Program }
 
 // RemoveClient says that a client is gone. It wants no results any more.
 type RemoveClient struct{ ID string }
@@ -201,6 +206,8 @@ func (e CancelKeys) apply(m *Machine) {
 		}
 	}
 	seen := map[*task]bool{}
+	var example *task
+	unfinished := 0
 	for len(stack) > 0 {
 		t := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
@@ -208,6 +215,10 @@ func (e CancelKeys) apply(m *Machine) {
 			continue
 		}
 		seen[t] = true
+		if t.state.active() {
+			example = t
+			unfinished++
+		}
 		others := t.whoWants.len() > 0 && (c == nil || t.whoWants.len() > 1 || t.whoWants.find(c) == nil)
 		if e.Force || !others {
 			for i := range t.dependents {
@@ -216,6 +227,7 @@ func (e CancelKeys) apply(m *Machine) {
 		}
 		m.cancelWants(t, c, &e)
 	}
+	m.addCancellation(c, example, unfinished)
 }
 
 // cancelWants removes the task from what the client wants, with Force from what all clients
@@ -272,16 +284,17 @@ func (ix *clientIndex) check(m *Machine, report reportFunc) {
 
 // ClientInfo describes one client.
 type ClientInfo struct {
-	ID    string
-	Wants int
-	Since time.Time
+	ID      string
+	Program string // see AddClient
+	Wants   int
+	Since   time.Time
 }
 
 // Clients describes all clients, sorted by ID.
 func (m *Machine) Clients() []ClientInfo {
 	r := make([]ClientInfo, 0, len(m.clients.byID))
 	for _, c := range m.clients.byID {
-		r = append(r, ClientInfo{ID: c.id, Wants: len(c.wantsWhat), Since: c.connectedAt})
+		r = append(r, ClientInfo{ID: c.id, Program: c.program, Wants: len(c.wantsWhat), Since: c.connectedAt})
 	}
 	slices.SortFunc(r, func(a, b ClientInfo) int { return strings.Compare(a.ID, b.ID) })
 	return r

@@ -49,6 +49,7 @@ type Config struct {
 	// Terminate is the fraction of its memory limit at which a worker is ended; default 0.95. A task whose
 	// inputs exceed the limit fails at once, unless this is 0: then no worker is ended for its memory.
 	Terminate float64
+	Trace     bool // put spans of graphs and runs into the output
 	Validate  bool // check all invariants after each event; slow
 }
 

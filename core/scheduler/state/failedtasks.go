@@ -23,6 +23,7 @@ func (m *Machine) recordFailure(t *task, c *failure.Cause) {
 	case c.Key == t.key:
 		c.Failed = failure.NewTask(c, m.event.now, submitterOf(t), t.rareFields().erredOn)
 		m.records.failures.Add(c.Failed)
+		m.addFailure(t, c.Failed, false)
 		m.output.FailedTasks = append(m.output.FailedTasks, c.Failed)
 	case c.Failed != nil && t.whoWants.len() > 0:
 		c.Failed.AddDependent(t.key)

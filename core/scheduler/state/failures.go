@@ -87,6 +87,9 @@ func (m *Machine) erredReleased(t *task) {
 	m.freeErred(t)
 	old := t.cause()
 	t.rare.cause = nil
+	if old != nil && old.Key == t.key {
+		t.rare.retried += max(len(t.rare.deaths), 1)
+	}
 	t.suspicious, t.rare.deaths = 0, nil
 	m.setState(t, Released)
 	for i := range t.dependents {
@@ -217,11 +220,13 @@ func (e TaskErred) apply(m *Machine) {
 		m.inputFailed(w, e.TaskErred)
 		return
 	}
-	failed := m.taskFailed(t, w, &failure.Cause{
+	cause := &failure.Cause{
 		Key: t.key, Exception: e.Exception, Traceback: e.Traceback,
 		ExceptionText: e.ExceptionText, TracebackText: e.TracebackText, KnownErrors: e.KnownErrors,
-	})
-	if failed && m.records.taskStream != nil {
+	}
+	m.addRun(t, w, e.StartStops, 0, cause)
+	w.forgetExecuting(t)
+	if m.taskFailed(t, w, cause) && m.records.taskStream != nil {
 		m.records.taskStream.erred(e.TaskErred, w.address, m.event.now)
 	}
 }
@@ -230,7 +235,9 @@ func (e TaskErred) apply(m *Machine) {
 func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) bool {
 	x := t.rareFields()
 	if x.retries > 0 {
+		m.addFailure(t, failure.NewTask(c, m.event.now, submitterOf(t), w.addressList), true)
 		x.retries--
+		x.retried++
 		m.transitions.recommend(t, Released)
 		return false
 	}

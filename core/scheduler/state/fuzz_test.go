@@ -8,9 +8,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// history turns bytes into events. There are only a few keys, workers and clients, so that
+// eventSequence turns bytes into events. There are only a few keys, workers and clients, so that
 // events often concern the same ones, in a sensible order or not.
-type history struct {
+type eventSequence struct {
 	data    []byte
 	m       *Machine
 	runs    []*wire.ComputeTask // all assignments so far
@@ -21,7 +21,7 @@ type history struct {
 	now     time.Time
 }
 
-func (h *history) byte() byte {
+func (h *eventSequence) byte() byte {
 	if len(h.data) == 0 {
 		return 0
 	}
@@ -30,10 +30,10 @@ func (h *history) byte() byte {
 	return b
 }
 
-func (h *history) pick(n int) int { return int(h.byte()) % n }
+func (h *eventSequence) pick(n int) int { return int(h.byte()) % n }
 
 // key returns keys of different types.
-func (h *history) key() wire.Key {
+func (h *eventSequence) key() wire.Key {
 	n := h.pick(12)
 	if n%4 == 3 {
 		return wire.TupleKey(wire.StrKey("t-0a"), wire.IntKey(int64(n)))
@@ -41,7 +41,7 @@ func (h *history) key() wire.Key {
 	return wire.StrKey(fmt.Sprintf("%c-%d", 'a'+n%3, n))
 }
 
-func (h *history) keys() []wire.Key {
+func (h *eventSequence) keys() []wire.Key {
 	r := make([]wire.Key, h.pick(4))
 	for i := range r {
 		r[i] = h.key()
@@ -49,28 +49,28 @@ func (h *history) keys() []wire.Key {
 	return r
 }
 
-func (h *history) worker() string { return fmt.Sprint("w", h.pick(4)) }
+func (h *eventSequence) worker() string { return fmt.Sprint("w", h.pick(4)) }
 
-func (h *history) client() string {
+func (h *eventSequence) client() string {
 	return []string{"c", "d", fireAndForget, ""}[h.pick(4)]
 }
 
-func (h *history) float() float64 {
+func (h *eventSequence) float() float64 {
 	return []float64{0, 1e-5, 1e-4, 1, 100, nan, inf, -inf, -1, 1e300}[h.pick(10)]
 }
 
-func (h *history) amount() float64 { return []float64{1, 2, 0.5, 0, -1, nan, inf}[h.pick(7)] }
+func (h *eventSequence) amount() float64 { return []float64{1, 2, 0.5, 0, -1, nan, inf}[h.pick(7)] }
 
-func (h *history) size() int64 {
+func (h *eventSequence) size() int64 {
 	return []int64{0, 1, 100, 1 << 20, 1 << 28, -1, 1 << 62, -1 << 62}[h.pick(8)]
 }
 
-func (h *history) status() string {
+func (h *eventSequence) status() string {
 	return []string{"running", "running", "paused", "init", "closing_gracefully"}[h.pick(5)]
 }
 
 // run usually returns an assignment that was made, sometimes a wrong one.
-func (h *history) run() (key wire.Key, run int64, worker string) {
+func (h *eventSequence) run() (key wire.Key, run int64, worker string) {
 	worker = h.worker()
 	if n := len(h.runs); n > 0 && h.pick(5) > 0 {
 		r := h.runs[n-1-h.pick(min(n, 8))]
@@ -82,7 +82,7 @@ func (h *history) run() (key wire.Key, run int64, worker string) {
 	return h.key(), int64(h.pick(5)), worker
 }
 
-func (h *history) def() wire.TaskDef {
+func (h *eventSequence) def() wire.TaskDef {
 	d := wire.TaskDef{Key: h.key(), RunSpec: wire.StringOpaque("f"), Dependencies: h.keys(), Order: int64(h.pick(8))}
 	switch h.pick(12) {
 	case 0:
@@ -103,7 +103,7 @@ func (h *history) def() wire.TaskDef {
 	return d
 }
 
-func (h *history) submit() Event {
+func (h *eventSequence) submit() Event {
 	u := UpdateGraph{Client: h.client(), FifoTimeout: time.Duration(h.pick(3)) * time.Second}
 	for range 1 + h.pick(6) {
 		u.Tasks = append(u.Tasks, h.def())
@@ -115,7 +115,7 @@ func (h *history) submit() Event {
 	return u
 }
 
-func (h *history) joining() Event {
+func (h *eventSequence) joining() Event {
 	a := AddWorker{Address: h.worker(), NThreads: h.pick(4), Status: h.status(), Pid: h.pick(3), Program: "w"}
 	a.Platform = a.Address
 	for _, k := range h.keys() {
@@ -134,7 +134,7 @@ func (h *history) joining() Event {
 	return a
 }
 
-func (h *history) scattered() Event {
+func (h *eventSequence) scattered() Event {
 	u := UpdateData{Client: h.client()}
 	for _, k := range h.keys() {
 		u.WhoHas = append(u.WhoHas, wire.KeyAddress{Key: k, Addresses: []string{h.worker(), h.worker()}})
@@ -143,7 +143,7 @@ func (h *history) scattered() Event {
 	return u
 }
 
-func (h *history) finished() Event {
+func (h *eventSequence) finished() Event {
 	k, run, w := h.run()
 	start := h.float()
 	return TaskFinished{Worker: w, TaskFinished: &wire.TaskFinished{Key: k, RunID: run, Nbytes: h.size(),
@@ -151,7 +151,7 @@ func (h *history) finished() Event {
 }
 
 // report returns what a worker reports about a run.
-func (h *history) report() Event {
+func (h *eventSequence) report() Event {
 	switch k, run, w := h.run(); h.pick(7) {
 	case 0:
 		return TaskErred{Worker: w, TaskErred: &wire.TaskErred{Key: k, RunID: run, ExceptionText: "no"}}
@@ -169,7 +169,7 @@ func (h *history) report() Event {
 }
 
 // yielded answers a steal request correctly, late, or without a request.
-func (h *history) yielded() Event {
+func (h *eventSequence) yielded() Event {
 	k, _, w := h.run()
 	r := &wire.StealResponse{Key: k, StimulusID: "steal-1"}
 	if n := len(h.steals); n > 0 && h.pick(8) > 0 {
@@ -182,7 +182,7 @@ func (h *history) yielded() Event {
 }
 
 // replicas returns what a worker reports about replicas.
-func (h *history) replicas() Event {
+func (h *eventSequence) replicas() Event {
 	switch h.pick(6) {
 	case 4, 5:
 		return h.copied()
@@ -197,7 +197,7 @@ func (h *history) replicas() Event {
 	}
 }
 
-func (h *history) wish() Event {
+func (h *eventSequence) wish() Event {
 	switch h.pick(7) {
 	case 0:
 		return ClientDesiresKeys{Client: h.client(), Keys: h.keys()}
@@ -214,7 +214,7 @@ func (h *history) wish() Event {
 	}
 }
 
-func (h *history) event() Event {
+func (h *eventSequence) event() Event {
 	switch n := h.pick(16); {
 	case n < 3:
 		return h.submit()
@@ -263,7 +263,7 @@ func (h *history) event() Event {
 }
 
 // operation starts or cancels an operation.
-func (h *history) operation() Event {
+func (h *eventSequence) operation() Event {
 	h.id++
 	timeout := time.Duration(h.pick(40)) * time.Second
 	var workers []string
@@ -287,7 +287,7 @@ func (h *history) operation() Event {
 }
 
 // copied reports replicas that a worker was asked to fetch.
-func (h *history) copied() Event {
+func (h *eventSequence) copied() Event {
 	if n := len(h.fetches); n > 0 {
 		f := h.fetches[n-1-h.pick(min(n, 4))]
 		e := &wire.AddKeys{}
@@ -302,8 +302,8 @@ func (h *history) copied() Event {
 }
 
 // fuzzed creates a machine. The first byte chooses its settings.
-func fuzzed(data []byte) *history {
-	h := &history{data: data, now: time.Unix(1e9, 0), done: map[int64]bool{}}
+func fuzzed(data []byte) *eventSequence {
+	h := &eventSequence{data: data, now: time.Unix(1e9, 0), done: map[int64]bool{}}
 	c := DefaultConfig()
 	c.Validate = true
 	s := h.byte()
@@ -320,7 +320,7 @@ func fuzzed(data []byte) *history {
 }
 
 // apply applies an event and checks the output.
-func (h *history) apply(t *testing.T, e Event) Output {
+func (h *eventSequence) apply(t *testing.T, e Event) Output {
 	h.now = h.now.Add(time.Millisecond)
 	h.m.Apply(h.now, e)
 	out := h.m.Drain()

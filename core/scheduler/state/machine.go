@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/keytable"
 	"github.com/gdask/gdask/sdk/helper/ring"
 	"github.com/gdask/gdask/sdk/wire"
@@ -85,7 +86,9 @@ func New(c Config) *Machine {
 	m.memoryManager = memoryManager{shared: s, replicas: &m.replicas, operations: &m.operations, enabled: c.MemoryManager.Start}
 	m.shuffles = shuffleIndex{shared: s, machine: m, active: map[string]*shuffle{}}
 	m.scaling = scaling{shared: s, placement: &m.placement, shuffles: &m.shuffles}
-	m.records = records{transitions: ring.New[Transition](c.TransitionLogLength), failures: failure.NewHistory(c.FailedTasksLength)}
+	m.records = records{
+		transitions: ring.New[Transition](c.TransitionLogLength), failures: failure.NewHistory(c.FailedTasksLength), history: history.New(c.FailedTasksLength),
+	}
 	m.watchdog = watchdog{shared: s, placement: &m.placement, machine: m}
 	return m
 }
@@ -105,6 +108,9 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	if len(m.replicas.workersWithOrders) > 0 {
 		m.replicas.sendOrders()
 	}
+	if len(m.records.traces.ending) > 0 {
+		m.endGraphSpans()
+	}
 	m.event.value = nil
 	if m.config.Validate {
 		m.validate()
@@ -116,6 +122,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 type Tick struct{}
 
 func (e Tick) apply(m *Machine) {
+	m.sampleLoad()
 	if m.forgetAway(m.event.now) {
 		m.runTransitions() // what follows gives no orders for results that are lost, or no longer needed
 	}
@@ -174,6 +181,9 @@ type Output struct {
 	Warnings []string
 	// FailedTasks are the tasks that have failed themselves, to be logged.
 	FailedTasks []*failure.Task
+	// GraphSpans and RunSpans are for traces, see Config.Trace.
+	GraphSpans []GraphSpan
+	RunSpans   []RunSpan
 }
 
 // WorkerMessage is a message to send to a worker.

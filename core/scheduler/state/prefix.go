@@ -26,6 +26,7 @@ type prefix struct {
 	suspicious         int64
 	resultType         *resultType // of the latest result
 	assumed            assumedDurations
+	inputs             []string // the kinds of its tasks' dependencies, since it last had no tasks
 }
 
 // group holds the tasks with the same name and token, for instance one collection.
@@ -50,6 +51,9 @@ func (s *shared) groupOf(k wire.Key) *group {
 		name = string(append([]byte(nil), name...)) // a copy, since the group outlives the key
 		g = &group{name: name, prefix: s.prefixOf(name)}
 		s.tasks.groups[name] = g
+		if g.prefix.counts.Total() == 0 {
+			g.prefix.inputs = nil
+		}
 	}
 	s.tasks.lastGroup = g
 	return g
@@ -192,6 +196,8 @@ type PrefixInfo struct {
 	TransferTotal time.Duration
 	// Entered counts how often tasks have entered each state.
 	Entered Counts
+	// Inputs are the names of the tasks that the latest of these depend on. Callers must not change the slice.
+	Inputs []string
 }
 
 // GroupInfo has the statistics of the tasks with the same name and token.
@@ -215,7 +221,7 @@ func (m *Machine) Prefixes() []PrefixInfo {
 		r = append(r, PrefixInfo{
 			Name: p.name, Counts: p.counts, MeanDuration: mean, MaxDuration: seconds(p.maxDuration),
 			Finished: p.finished, Suspicious: p.suspicious, MeanNbytes: int64(p.meanBytes),
-			ComputeTotal: seconds(p.computeSeconds), TransferTotal: seconds(p.transferSeconds), Entered: p.stateEntries,
+			ComputeTotal: seconds(p.computeSeconds), TransferTotal: seconds(p.transferSeconds), Entered: p.stateEntries, Inputs: p.inputs,
 		})
 	}
 	slices.SortFunc(r, func(a, b PrefixInfo) int { return strings.Compare(a.Name, b.Name) })
@@ -236,3 +242,13 @@ func (m *Machine) Groups() []GroupInfo {
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// maxInputKinds is how many kinds of inputs are remembered of one kind of task.
+const maxInputKinds = 32
+
+// addInput notes that a task needs one of another kind.
+func (p *prefix) addInput(input *prefix) {
+	if input != p && len(p.inputs) < maxInputKinds && !slices.Contains(p.inputs, input.name) {
+		p.inputs = append(p.inputs, input.name)
+	}
+}

@@ -149,6 +149,7 @@ func (e TaskFinished) apply(m *Machine) {
 		return
 	}
 	m.recordRun(t, e.TaskFinished)
+	m.addRun(t, w, e.StartStops, e.Nbytes, nil)
 	if m.records.taskStream != nil {
 		m.records.taskStream.finished(e.TaskFinished, w.address, m.event.now)
 	}
@@ -196,12 +197,17 @@ func (e Reschedule) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
 	if w := m.reportingWorker(e.Worker); w != nil {
 		t := m.assignedTask(w, e.Key, 0)
-		switch {
-		case t == nil:
-		case e.Death != nil && m.blame(t, w, w.programDeath(e.Death)):
-			m.transitions.recommend(t, Erred)
-		default:
-			m.transitions.recommend(t, Released)
+		if t == nil {
+			return
 		}
+		next := Released
+		if e.Death != nil {
+			death := w.programDeath(e.Death)
+			if m.blame(t, w, death) {
+				next = Erred
+			}
+			m.programDied(t, w, death, next == Erred)
+		}
+		m.transitions.recommend(t, next)
 	}
 }

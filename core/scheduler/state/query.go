@@ -338,6 +338,7 @@ type WorkerInfo struct {
 	Slots      int     // number of queued tasks that it accepts
 	Used       map[string]float64
 	Memory     MemoryUse
+	OnDisk     int64         // the part of Nbytes that is on disk; its files may be smaller
 	Executing  []KeyDuration // tasks that were running at the last heartbeat
 }
 
@@ -416,8 +417,51 @@ func (w *worker) info() WorkerInfo {
 		AddWorker: w.registration, Since: w.registeredAt, LastSeen: w.lastSeen, Metrics: w.metrics,
 		Processing: len(w.processing), Seceded: w.seceded, HasWhat: len(w.hasWhat), Nbytes: w.nbytes,
 		Occupancy: w.occupancy, Slots: w.slots, Used: maps.Clone(w.usedResources),
-		Memory: w.memory(), Executing: w.executing,
+		Memory: w.memory(), OnDisk: clampBytes(w.metrics.SpilledMem), Executing: w.executing,
 	}
 	i.Status, i.Held = w.status, nil
 	return i
+}
+
+// TaskFilter selects tasks. Fields that are "" select all.
+type TaskFilter struct {
+	Prefix string
+	State  string // Dask's name
+	Worker string // address of one that processes the task or has its result
+}
+
+func (f *TaskFilter) matches(t *task, w *worker) bool {
+	return (f.Prefix == "" || t.prefix.name == f.Prefix) && (f.State == "" || t.state.String() == f.State) &&
+		(f.Worker == "" || w != nil && (t.processingOn == w || t.whoHas.find(w) != nil))
+}
+
+// FindTasks returns how many tasks a filter selects, and up to limit of them: the largest results, then the tasks that run first.
+func (m *Machine) FindTasks(f TaskFilter, limit int) (keys []wire.Key, n int) {
+	var found []*task
+	var last *task // of those that are kept so far
+	order := func(a, b *task) int {
+		return cmp.Or(cmp.Compare(b.heldBytes(), a.heldBytes()), comparePriority(a, b), cmp.Compare(a.key, b.key))
+	}
+	w := m.workers.byAddress[f.Worker]
+	for t := range m.tasks.All() {
+		if !f.matches(t, w) {
+			continue
+		}
+		if n++; last != nil && order(t, last) > 0 {
+			continue
+		}
+		if found = append(found, t); len(found) > 2*limit {
+			slices.SortFunc(found, order)
+			found, last = found[:limit], found[limit]
+		}
+	}
+	slices.SortFunc(found, order)
+	return keysOf(found[:min(len(found), limit)]), n
+}
+
+func (t *task) heldBytes() int64 {
+	if t.state != Memory {
+		return -1
+	}
+	return t.nbytes
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/ring"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -16,6 +17,8 @@ type records struct {
 	transitions ring.Ring[Transition]
 	failures    failure.History
 	exits       workerExits
+	history     *history.History
+	traces      traces
 	taskStream  *taskStream // nil until StartTaskStream
 	collectors  []*taskCollector
 	reported    map[wire.Key]struct{} // keys for Output.ForgottenKeys

@@ -59,6 +59,7 @@ func (e AddWorker) apply(m *Machine) {
 	m.workers.threads += w.nthreads
 	m.workers.lastJoin = m.event.now
 	m.workerJoined(w)
+	m.addJoinEvent(w)
 	m.workers.lost = slices.DeleteFunc(m.workers.lost, func(x *worker) bool { return x.address == e.Address })
 	m.placement.updateAvailability(w)
 	for _, h := range e.Held {
@@ -164,6 +165,7 @@ func (e WorkerStatus) apply(m *Machine) {
 	if w == nil || w.confirmsOldOrder(e.Status) || w.status == e.Status {
 		return
 	}
+	m.addStatusEvent(w, e.Status)
 	w.status, w.lastSeen = e.Status, m.event.now
 	m.placement.updateAvailability(w)
 	m.placement.workersChanged()

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -330,4 +331,69 @@ func (m *Machine) restrictWorkers(t *task, workers []string, loose bool) {
 	m.placement.releaseRestrictions(t)
 	t.restrictions = m.placement.restrictionsOf(&wire.TaskDef{Runtime: old.runtime, Resources: old.resources, Workers: workers, AllowOther: loose}, old.program)
 	t.restrictions.tasks++
+}
+
+// HeldBack are tasks that are ready, and wait because of their restrictions.
+type HeldBack struct {
+	Tasks   int
+	Example wire.Key
+	Prefix  string // of Example
+	Needs   string // such as "the resource GPU >= 1"
+	// Missing says why no worker can run them; "" when some can, and are busy.
+	Missing string
+}
+
+// HeldBack returns the tasks that no worker can run, and those that are queued for certain workers or resources. The largest groups are
+// first.
+func (m *Machine) HeldBack() (all []HeldBack) {
+	examples := map[*restrictions]*task{}
+	seen := 0
+	for t := range m.placement.unrunnable.eachWhile {
+		examples[t.restrictions] = cmp.Or(examples[t.restrictions], t)
+		if seen++; seen == maxExamples {
+			break
+		}
+	}
+	for l, t := range examples {
+		all = append(all, HeldBack{l.unrunnable, t.key, t.prefix.name, l.needs(), m.workers.missing(l)})
+	}
+	for _, l := range m.placement.queues {
+		if len(l.resources) == 0 && (len(l.workers) == 0 || l.loose) {
+			continue
+		}
+		for t := range l.queue.eachWhile {
+			all = append(all, HeldBack{l.queue.length, t.key, t.prefix.name, l.needs(), ""})
+			break
+		}
+	}
+	slices.SortFunc(all, func(a, b HeldBack) int {
+		return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.Example, b.Example))
+	})
+	return all
+}
+
+// maxExamples is how many tasks without a worker HeldBack looks at.
+const maxExamples = 10_000
+
+// needs says the restrictions that users have given, or else the runtime.
+func (l *restrictions) needs() string {
+	var parts []string
+	for _, r := range slices.Sorted(maps.Keys(l.resources)) {
+		parts = append(parts, fmt.Sprintf("the resource %s >= %g", r, l.resources[r]))
+	}
+	if len(l.workers) > 0 && !l.loose {
+		parts = append(parts, "the worker or host "+strings.Join(l.workers, " or "))
+	}
+	return cmp.Or(strings.Join(parts, " and "), "the runtime "+l.runtime)
+}
+
+// missing says in short why no worker can run the tasks.
+func (ix *workerIndex) missing(l *restrictions) string {
+	switch {
+	case slices.ContainsFunc(ix.list, l.allows):
+		return "the workers that fit are paused or about to end"
+	case !slices.ContainsFunc(ix.list, l.hasResources):
+		return "no worker has that"
+	}
+	return ix.explainUnrunnable(l)
 }

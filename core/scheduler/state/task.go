@@ -70,7 +70,9 @@ type task struct {
 type rareFields struct {
 	annotations     wire.Opaque
 	timeout         float64
-	retries         int
+	retries         int            // that are left
+	retried         int            // attempts that have failed, without those in deaths
+	graph           *tracedGraph   // that it came with; nil without Config.Trace
 	cause           *failure.Cause // why the task is erred
 	erredOn         []string
 	deaths          []*failure.Death

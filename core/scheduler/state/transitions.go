@@ -213,6 +213,9 @@ func (m *Machine) setState(t *task, s State) {
 	if len(m.records.collectors) > 0 && (s == Memory || s == Erred) {
 		m.collectFinished(t)
 	}
+	if m.config.Trace && t.rare != nil && t.rare.graph != nil {
+		m.traceTransition(t.rare.graph, old, s)
+	}
 	m.tasks.counts[old]--
 	m.tasks.counts[s]++
 	p, g := t.prefix, t.group
@@ -316,6 +319,7 @@ func (m *Machine) queuedReleased(t *task) {
 // processingReleased cancels a task on its worker.
 func (m *Machine) processingReleased(t *task) {
 	w := m.removeProcessing(t)
+	m.addAbandonedRun(t, w)
 	if m.workers.byAddress[w.address] == w {
 		m.freeKey(w, t.key)
 	}

@@ -32,6 +32,8 @@ func (e UpdateGraph) apply(m *Machine) {
 	created := m.createTasks(e.Tasks, e.Program, generation)
 	m.linkAllDependencies(created, e.Tasks)
 	m.markCycles(created)
+	m.records.history.AddGraph(m.event.now, len(created))
+	m.traceGraph(c, created, e.Keys)
 	unfinished := m.wantKeys(c, e.Keys, created)
 	for _, t := range slices.Backward(created) {
 		switch {
@@ -136,6 +138,7 @@ func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
 		case len(d.dependents) > 0 && d.dependents[len(d.dependents)-1].task == t: // a key that is named twice
 		default:
 			addDependency(t, d)
+			t.prefix.addInput(d.prefix)
 		}
 	}
 }

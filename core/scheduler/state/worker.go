@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/state/memoryuse"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -80,8 +81,10 @@ type worker struct {
 
 	orderedStatuses []string // that it was told to have and has not reported yet, oldest first
 
-	closeRequested bool // it was in Output.CloseWorkers
-	death          *workerDeath
+	closeRequested   bool // it was in Output.CloseWorkers
+	death            *workerDeath
+	lastProgramDeath programDeath
+	history          *history.Worker
 }
 
 // availability is a worker's place in workerIndex.available.
@@ -189,7 +192,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		registration: e, address: e.Address, addressList: []string{e.Address}, status: e.Status,
 		nthreads: e.NThreads, registeredAt: s.event.now, lastSeen: s.event.now, lastHeartbeat: s.event.now, availability: availability{list: -1},
 	}
-	w.registration.Held = nil
+	w.registration.Held, w.history = nil, &history.Worker{Name: e.Name, Address: e.Address, Threads: e.NThreads}
 	_, w.hostPort, _ = strings.Cut(e.Address, "://")
 	w.slots = math.MaxInt
 	if s := math.Ceil(s.config.WorkerSaturation * float64(e.NThreads)); s < math.MaxInt32 {
@@ -279,6 +282,7 @@ func (e Heartbeat) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+	m.addHeartbeat(w, &e)
 	w.metrics, w.lastSeen, w.lastHeartbeat, w.executing = e.Metrics, m.event.now, m.event.now, e.Executing
 	w.silentPython = isPythonSilent(&w.metrics)
 	m.recordUnmanagedMemory(w)

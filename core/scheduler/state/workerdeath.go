@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -12,9 +13,11 @@ import (
 type workerDeath struct {
 	failure.Death
 	pid         int
-	expected    bool       // somebody stopped it, or its work was done
-	blamedTasks []wire.Key // tasks that may have killed the worker
-	running     []wire.Key // those that had begun, if the worker could tell; the others are innocent
+	expected    bool           // somebody stopped it, or its work was done
+	blamedTasks []wire.Key     // tasks that may have killed the worker
+	running     []wire.Key     // those that had begun, if the worker could tell; the others are innocent
+	event       *history.Event // nil if the end was expected
+	tasks       string         // the kinds of those that it had
 }
 
 // mayBeCauseOf reports whether a task that the worker was processing may have killed it.
@@ -58,12 +61,14 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 	if !expected && t.mayBeCauseOf(w.death) {
 		w.death.blamedTasks = append(w.death.blamedTasks, t.key)
 		if m.blame(t, w, &w.death.Death) {
+			m.addKilledRun(t, w, t.cause())
 			t.recommended = noRecommendation // the restart of its shuffle would be a retry
 			m.transition(t, Erred)           // at once, before a dependent can start it again
 			return
 		}
 	}
 	m.removeProcessing(t)
+	m.addAbandonedRun(t, w)
 	m.toReleased(t)
 }
 
@@ -105,6 +110,7 @@ func (e WorkerExit) apply(m *Machine) {
 		// the second report about the same process knows more than the first
 		if e.matches(w) && (!w.death.Reported || w.death.pid == e.Pid) {
 			w.death.setReport(e)
+			m.correctEndEvent(w, false)
 			m.clearSuspicion(w)
 			m.countSureExits()
 			m.sendPendingErrors()

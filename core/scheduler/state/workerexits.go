@@ -46,6 +46,7 @@ type WorkerEnds struct {
 // workerEnded notes the end of a worker. reason is what is known of the end of its connection.
 func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 	w.death.Disconnected = reason
+	m.addEndEvent(w, expected)
 	if expected && !w.death.TakenAway() {
 		return
 	}
@@ -61,7 +62,11 @@ func (m *Machine) workerJoined(w *worker) {
 		same := old.address == w.address && old.registration.ServerID != "" && old.registration.ServerID == w.registration.ServerID
 		if !same && slices.ContainsFunc(w.identities(), func(id string) bool { return slices.Contains(old.identities(), id) }) {
 			x.count(old)
+			m.correctEndEvent(old, true)
 			return true
+		}
+		if same {
+			m.cameBack(old)
 		}
 		return same
 	})
@@ -80,6 +85,7 @@ func (m *Machine) countSureExits() {
 			return true
 		case w.death.Reported, m.event.now.Sub(w.lastSeen) >= wait:
 			x.count(w)
+			m.correctEndEvent(w, true)
 			return true
 		}
 		return false

@@ -160,3 +160,15 @@ func FormatDuration(d time.Duration) string {
 	}
 	return d.Round(100 * time.Millisecond).String()
 }
+
+// FormatSeconds writes a measured time with about two digits, such as 3.2ms, 45s and 2m10s.
+func FormatSeconds(seconds float64) string {
+	if seconds >= 10 {
+		return FormatDuration(time.Duration(seconds+0.5) * time.Second)
+	}
+	d, unit := time.Duration(seconds*float64(time.Second)), time.Nanosecond
+	for d >= 100*unit {
+		unit *= 10
+	}
+	return d.Round(unit).String()
+}

@@ -1,0 +1,315 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// History returns what has happened since the start. It belongs to the machine: callers only read it.
+func (m *Machine) History() *history.History { return m.records.history }
+
+// addRun remembers a run that a worker has reported. cause is nil unless it has failed.
+func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int64, cause *failure.Cause) {
+	r := history.Run{Key: t.key, Kind: t.prefix.name, Phases: phases, Bytes: clampBytes(nbytes), Failed: cause != nil}
+	if len(phases) > 1 {
+		r.Fetched = t.fetchedKind(phases)
+	}
+	m.records.history.AddRun(m.event.now, w.history, &r)
+	if t.rare != nil && t.rare.graph != nil {
+		m.traceRun(t, w, &r, cause)
+	}
+}
+
+// maxComparedInputs is how many inputs of a task fetchedKind looks at.
+const maxComparedInputs = 64
+
+// fetchedKind returns the kind of the largest input that came from another worker. Reports name only the sender of a transfer.
+func (t *task) fetchedKind(phases []wire.StartStop) string {
+	kind, largest := history.Others, int64(-1)
+	for i := range min(len(t.dependencies), maxComparedInputs) {
+		d := t.dependencies[i].task
+		for j := 0; d.nbytes > largest && j < d.whoHas.len(); j++ {
+			holder := d.whoHas.at(j).address
+			if slices.ContainsFunc(phases, func(p wire.StartStop) bool { return p.Source == holder }) {
+				kind, largest = d.prefix.name, d.nbytes
+			}
+		}
+	}
+	return kind
+}
+
+// runningFor returns for how many seconds a worker has been running a task, according to its heartbeats; 0 if they did not name it.
+func (m *Machine) runningFor(t *task, w *worker) float64 {
+	for _, r := range w.executing {
+		if r.Key == t.key && r.Seconds >= 0 && r.Seconds < maxSeconds {
+			return r.Seconds + m.event.now.Sub(w.lastHeartbeat).Seconds()
+		}
+	}
+	return 0
+}
+
+// forgetExecuting keeps a run that has ended from counting as one that goes on, when its task is sent to the same worker again.
+func (w *worker) forgetExecuting(t *task) {
+	if i := slices.IndexFunc(w.executing, func(r KeyDuration) bool { return r.Key == t.key }); i >= 0 {
+		w.executing = slices.Concat(w.executing[:i], w.executing[i+1:]) // others may have the old slice
+	}
+}
+
+// addAbandonedRun counts the time of a run that will not be reported.
+func (m *Machine) addAbandonedRun(t *task, w *worker) {
+	if took := m.runningFor(t, w); took > 0 {
+		m.records.history.AddTime(m.event.now, t.prefix.name, took)
+		w.forgetExecuting(t)
+	}
+}
+
+// addKilledRun remembers a run that has ended with its process.
+func (m *Machine) addKilledRun(t *task, w *worker, cause *failure.Cause) {
+	now := float64(m.event.now.UnixMicro()) / 1e6
+	m.addRun(t, w, []wire.StartStop{{Action: "compute", Start: now - m.runningFor(t, w), Stop: now}}, 0, cause)
+	w.forgetExecuting(t)
+}
+
+// addFailure remembers why an attempt has failed.
+func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
+	x := t.rareFields()
+	a := status.Attempt{Number: x.retried + len(x.deaths), Retried: retried}
+	switch {
+	case len(f.Deaths) > 0:
+		last := f.Deaths[len(f.Deaths)-1]
+		a.Worker, a.Address = last.Name, last.Address
+	case len(f.ErredOn) > 0:
+		a.Address = f.ErredOn[len(f.ErredOn)-1]
+		a.Worker = a.Address
+		if w := m.workers.byAddress[a.Address]; w != nil {
+			a.Worker = w.registration.Name
+		}
+		fallthrough
+	default:
+		a.Number++
+	}
+	if c := m.clients.byID[f.Client]; c != nil {
+		a.Program = c.program
+	}
+	m.records.history.AddFailure(t.prefix.name, f, a)
+}
+
+// programDeath tells deaths of programs apart. A worker reports one with each task that the process had begun.
+type programDeath struct {
+	program string
+	at      time.Time
+	tasks   []wire.Key
+}
+
+func (d *programDeath) isAnother(task wire.Key, program string, now time.Time) bool {
+	const reportTime = 200 * time.Millisecond
+	another := program != d.program || now.Sub(d.at) > reportTime || slices.Contains(d.tasks, task)
+	if another {
+		*d = programDeath{program: program, at: now}
+	}
+	d.tasks = append(d.tasks, wire.Key(strings.Clone(string(task))))
+	return another
+}
+
+// programDied remembers that the process in which a worker ran a task has ended. failed says that the task does not run again.
+func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool) {
+	name := "a program"
+	if d.ProgramName != "" {
+		name = "program " + d.ProgramName
+	}
+	if w.lastProgramDeath.isAnother(t.key, d.ProgramName, m.event.now) {
+		m.addWorkerEvent(w, status.ProgramDied, fmt.Sprintf("%s died on worker %s while it ran %v: %s", name, w.registration.Name, t.prefix.name, d.Summary()))
+	}
+	cause := &failure.Cause{Key: t.key, ExceptionText: "its process died: " + d.Summary(), Deaths: []*failure.Death{d}}
+	m.addKilledRun(t, w, cause)
+	if !failed {
+		m.addFailure(t, failure.NewTask(cause, m.event.now, submitterOf(t), nil), true)
+	}
+}
+
+// sampleLoad tells the history what the threads do.
+func (m *Machine) sampleLoad() {
+	counts := &m.tasks.counts
+	l := history.Load{Threads: m.workers.threads, Running: counts[Processing], Ready: counts[Queued], Waiting: counts[Waiting]}
+	if l.Running == 0 { // otherwise a task that can never run would hide why the others are slow
+		l.Ready += counts[NoWorker]
+	}
+	for _, w := range m.workers.list {
+		used := min(w.usedSlots(), w.nthreads)
+		if !w.running() {
+			used = min(used, len(w.executing))
+		}
+		l.Free += w.nthreads - used
+		l.Ready += w.usedSlots() - used
+	}
+	m.records.history.Sample(m.event.now, l)
+}
+
+// addHeartbeat tells the history what a worker has done since its last heartbeat.
+func (m *Machine) addHeartbeat(w *worker, e *Heartbeat) {
+	if len(w.processing) > 0 {
+		m.records.history.AddCPU(w.history, e.Metrics.CPU/100*m.event.now.Sub(w.lastHeartbeat).Seconds())
+	}
+	for _, r := range e.Executing {
+		if t := m.tasks.Get(r.Key); t != nil {
+			m.records.history.Running(m.event.now, t.prefix.name)
+		}
+	}
+}
+
+// RunningTask is a task that a worker ran at its last heartbeat, and has not finished since.
+type RunningTask struct {
+	Key                   wire.Key
+	Kind, Worker, Address string
+	Seconds               float64
+}
+
+// Running returns the tasks that run at a time, the longest first.
+func (m *Machine) Running(now time.Time) (running []RunningTask) {
+	for _, w := range m.workers.list {
+		for _, r := range w.executing {
+			if t := m.tasks.Get(r.Key); t != nil && t.processingOn == w && r.Seconds >= 0 && r.Seconds < maxSeconds {
+				running = append(running, RunningTask{t.key, t.prefix.name, w.registration.Name, w.address, r.Seconds + max(now.Sub(w.lastHeartbeat).Seconds(), 0)})
+			}
+		}
+	}
+	slices.SortStableFunc(running, func(a, b RunningTask) int { return cmp.Compare(b.Seconds, a.Seconds) })
+	return running
+}
+
+// Timeline returns what the threads have done since a time, with the tasks that still run.
+func (m *Machine) Timeline(since, now time.Time) []history.Step {
+	steps := m.records.history.Steps(since)
+	if len(steps) == 0 {
+		return nil
+	}
+	first, end := float64(steps[0].Start), float64(now.UnixMicro())/1e6
+	for _, r := range m.Running(now) {
+		start := max(end-r.Seconds, first)
+		history.Spread(steps, start, end-start, func(s *history.Step, seconds float64) { s.Of(r.Kind).Compute += seconds })
+	}
+	return steps
+}
+
+func (m *Machine) addWorkerEvent(w *worker, t status.EventType, text string) *history.Event {
+	return m.records.history.AddEvent(status.Event{Time: m.event.now, Type: t, Worker: w.registration.Name, Address: w.address, Text: text})
+}
+
+func (m *Machine) addJoinEvent(w *worker) {
+	text := fmt.Sprintf("worker %s joined with %s", w.registration.Name, units.Count(w.nthreads, "thread"))
+	if limit := w.registration.MemoryLimit; limit > 0 {
+		text += " and " + units.FormatBytes(limit)
+	}
+	m.addWorkerEvent(w, status.WorkerJoined, text)
+}
+
+// addStatusEvent is called before a worker gets another status.
+func (m *Machine) addStatusEvent(w *worker, next string) {
+	switch {
+	case next == statusPaused:
+		why := "it uses " + units.FormatBytes(w.memory().Process)
+		if w.silentPython {
+			why = "a task holds Python's interpreter lock"
+		}
+		m.addWorkerEvent(w, status.WorkerPaused, fmt.Sprintf("worker %s paused: %s", w.registration.Name, why))
+	case w.status == statusPaused && next == statusRunning:
+		m.addWorkerEvent(w, status.WorkerResumed, fmt.Sprintf("worker %s runs tasks again", w.registration.Name))
+	}
+}
+
+// addEndEvent remembers the end of a worker, of which the supervisor may tell more later.
+func (m *Machine) addEndEvent(w *worker, expected bool) {
+	if expected && !w.death.TakenAway() {
+		m.addWorkerEvent(w, status.WorkerLeft, fmt.Sprintf("worker %s left: %s", w.registration.Name, cmp.Or(w.death.Disconnected, "it has closed")))
+		return
+	}
+	w.death.tasks = w.kindsOfTasks()
+	w.death.event = m.addWorkerEvent(w, status.WorkerLost, "")
+	m.correctEndEvent(w, false)
+}
+
+// maxNamedKinds is how many kinds of tasks the event about a death names.
+const maxNamedKinds = 3
+
+// kindsOfTasks names what a worker was given to run.
+func (w *worker) kindsOfTasks() string {
+	var kinds []string
+	for _, t := range w.processing {
+		if len(kinds) < maxNamedKinds && t.mayBeCauseOf(w.death) && !slices.Contains(kinds, t.prefix.name) {
+			kinds = append(kinds, t.prefix.name)
+		}
+	}
+	return strings.Join(kinds, ", ")
+}
+
+// correctEndEvent says what is known of the end of a worker by now. sure says that it will not come back.
+func (m *Machine) correctEndEvent(w *worker, sure bool) {
+	d, t := w.death, status.WorkerLost
+	if d.event == nil {
+		return
+	}
+	what := "was lost"
+	switch {
+	case d.Reported && d.expected && !d.OutOfMemory && !d.TakenAway():
+		m.records.history.Correct(d.event, status.WorkerLeft, fmt.Sprintf("worker %s left: it was stopped", w.registration.Name))
+		return
+	case sure || d.Reported || d.Cause != "":
+		t, what = status.WorkerDied, "died"
+	}
+	if d.tasks != "" {
+		what += " with tasks of " + d.tasks
+	}
+	m.records.history.Correct(d.event, t, fmt.Sprintf("worker %s %s: %s", w.registration.Name, what, d.Summary()))
+}
+
+// cameBack says that a lost worker has not died.
+func (m *Machine) cameBack(w *worker) {
+	if e := w.death.event; e != nil {
+		m.records.history.Correct(e, status.WorkerLeft, fmt.Sprintf("worker %s lost its connection for a while: %s", w.registration.Name, w.death.Summary()))
+	}
+}
+
+// cancellation is the event about the tasks that a client has cancelled lately. Those of one moment are told together.
+type cancellation struct {
+	event *history.Event
+	tasks int
+}
+
+// cancellationTime is for how long further cancellations of a client join its last event.
+const cancellationTime = 10 * time.Second
+
+// addCancellation remembers that a client has cancelled n unfinished tasks, of which first is one.
+func (m *Machine) addCancellation(c *client, first *task, n int) {
+	if c == nil || n == 0 {
+		return
+	}
+	if e := c.cancelled.event; e == nil || m.event.now.Sub(e.Time) > cancellationTime {
+		c.cancelled = cancellation{event: m.records.history.AddEvent(status.Event{Time: m.event.now, Type: status.Cancelled, By: cmp.Or(c.program, c.id)})}
+	}
+	c.cancelled.tasks += n
+	m.records.history.Correct(c.cancelled.event, status.Cancelled, fmt.Sprintf("cancelled %s, such as of %s", units.Count(c.cancelled.tasks, "task"), first.prefix.name))
+}
+
+// Changed says that somebody has changed the cluster, such as the number of its workers.
+type Changed struct {
+	Type     status.EventType
+	By, Text string
+}
+
+func (e Changed) apply(m *Machine) {
+	m.records.history.AddEvent(status.Event{Time: m.event.now, Type: e.Type, By: cmp.Or(e.By, "somebody"), Text: e.Text})
+}
+
+// ReportBegins keeps the runs so far apart from those that a report is going to be about.
+type ReportBegins struct{}
+
+func (ReportBegins) apply(m *Machine) { m.records.history.Cut() }

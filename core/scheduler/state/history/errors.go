@@ -1,0 +1,103 @@
+package history
+
+import (
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+const (
+	// maxGroups is how many groups of equal failures are kept. Another one replaces the one that has not grown for the longest time.
+	maxGroups = 200
+	// maxCauses is how many groups one kind of task has, so that errors with a name in each do not push out all others. Its further
+	// failures share one more group.
+	maxCauses = 10
+	// maxAttempts is how many failures of a group are kept one by one.
+	maxAttempts = 20
+)
+
+type errorGroups struct {
+	kept   int
+	groups []*errorGroup // the one with the latest failure last
+}
+
+type errorGroup struct {
+	kind, cause    string
+	count, retried int64
+	first          time.Time
+	task           *failure.Task    // of the latest failure
+	attempts       []status.Attempt // oldest first
+}
+
+// AddFailure remembers why a task has failed. It takes the key and the message of the attempt from the task.
+func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt) {
+	h.changes++
+	if h.errors.kept == 0 {
+		return
+	}
+	a.Time, a.Key, a.Client, a.Message = t.At, strings.Clone(t.Name()), t.Client, strings.Clone(t.Summary())
+	g := h.errors.take(kind, causeOf(a.Message))
+	if g.count++; g.count == 1 {
+		g.first = t.At
+	}
+	if a.Retried {
+		g.retried++
+	}
+	if len(g.attempts) == h.errors.kept {
+		g.attempts = slices.Delete(g.attempts, 0, 1)
+	}
+	g.task, g.attempts = t, append(g.attempts, a)
+	h.errors.groups = append(h.errors.groups, g)
+}
+
+// take removes a group from the list, or makes room for a new one.
+func (e *errorGroups) take(kind, cause string) *errorGroup {
+	causes := 0
+	for i, g := range slices.Backward(e.groups) {
+		if g.kind != kind {
+			continue
+		}
+		if g.cause == cause {
+			e.groups = slices.Delete(e.groups, i, i+1)
+			return g
+		}
+		causes++
+	}
+	if causes >= maxCauses && cause != Others {
+		return e.take(kind, Others)
+	}
+	if len(e.groups) == maxGroups {
+		e.groups = slices.Delete(e.groups, 0, 1)
+	}
+	return &errorGroup{kind: kind, cause: cause}
+}
+
+// causeOf returns a message without the words that have digits, such as numbers, keys and addresses.
+func causeOf(message string) string {
+	words := strings.FieldsFunc(message, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`()[]{}"',:=`, r) })
+	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return strings.ContainsAny(w, "0123456789") }), " ")
+}
+
+// Errors returns the groups with failures since a time, the one with the latest first.
+func (h *History) Errors(since time.Time) []status.ErrorGroup {
+	all := []status.ErrorGroup{}
+	for _, g := range slices.Backward(h.errors.groups) {
+		if g.task.At.Before(since) {
+			break
+		}
+		group := status.ErrorGroup{
+			Kind: g.kind, Count: g.count, Retried: g.retried, First: g.first, Last: g.task.At,
+			Error: g.task.Text(), Traceback: g.task.TracebackText, Dependents: []string{}, Latest: slices.Clone(g.attempts),
+		}
+		for _, k := range g.task.Dependents {
+			group.Dependents = append(group.Dependents, k.String())
+		}
+		slices.Reverse(group.Latest)
+		all = append(all, group)
+	}
+	return all
+}

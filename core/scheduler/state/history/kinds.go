@@ -1,0 +1,115 @@
+package history
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/status"
+)
+
+const (
+	// Others is the name below which kinds and workers are summed up for which there is no room.
+	Others = "(others)"
+	// Colours is the number of colours that kinds of tasks have.
+	Colours = 8
+	// maxKinds is how many kinds have sums of their own. Then the half that has not run for the longest time joins Others.
+	maxKinds = 2000
+	// latelySeconds is for how long after its last run a kind counts as in use.
+	latelySeconds = 15 * 60
+)
+
+// kinds has the sums since the start, without the open minute.
+type kinds struct{ byName map[string]*kind }
+
+type kind struct {
+	name   string
+	colour int
+	runs   status.Runs
+	last   float64 // when it last ran, to a minute
+}
+
+// Running notes that a task of a kind has begun, so that the kind has its colour before the task ends.
+func (h *History) Running(now time.Time, name string) { h.kindOf(name, seconds(now)) }
+
+func (h *History) kindOf(name string, now float64) *kind {
+	k := h.kinds.byName[name]
+	if k == nil {
+		k = &kind{name: name, colour: h.freeColour(now)}
+		h.kinds.byName[name] = k
+		h.changes++
+	}
+	k.last = now
+	return k
+}
+
+// freeColour returns the colour that takes the least room in charts. With many kinds, the large ones then stay apart.
+func (h *History) freeColour(now float64) int {
+	var used [Colours]int64 // milliseconds, whose sum does not depend on the order of a map
+	for _, k := range h.kinds.byName {
+		if now-k.last < latelySeconds {
+			used[k.colour] += 1 + int64(1000*k.runs.ComputeSeconds)
+		}
+	}
+	for _, c := range h.minutes.open.cells {
+		used[c.kind.colour] += int64(1000 * c.ComputeSeconds)
+	}
+	return slices.Index(used[:], slices.Min(used[:]))
+}
+
+// Colour returns the number of a kind's colour, which does not change; -1 while none of its tasks has begun.
+func (h *History) Colour(name string) int {
+	if k := h.kinds.byName[name]; k != nil && name != Others {
+		return k.colour
+	}
+	return -1
+}
+
+// trim returns the kinds that it has removed.
+func (ks *kinds) trim() (removed map[string]bool) {
+	if len(ks.byName) <= maxKinds {
+		return nil
+	}
+	others := cmp.Or(ks.byName[Others], &kind{name: Others})
+	delete(ks.byName, Others)
+	oldest := slices.SortedFunc(maps.Values(ks.byName), func(a, b *kind) int { return cmp.Or(cmp.Compare(a.last, b.last), cmp.Compare(a.name, b.name)) })
+	removed = map[string]bool{}
+	for _, k := range oldest[:len(oldest)-maxKinds/2] {
+		others.runs.Add(&k.runs)
+		removed[k.name] = true
+		delete(ks.byName, k.name)
+	}
+	ks.byName[Others] = others
+	return removed
+}
+
+// Totals returns the runs of each kind since the start.
+func (h *History) Totals() map[string]status.Runs {
+	totals := make(map[string]status.Runs, len(h.kinds.byName))
+	for name, k := range h.kinds.byName {
+		totals[name] = k.runs
+	}
+	for _, c := range h.minutes.open.cells {
+		addTo(totals, c.Kind, &c.Runs)
+	}
+	return totals
+}
+
+func addTo[K comparable](sums map[K]status.Runs, key K, r *status.Runs) {
+	sum := sums[key]
+	sum.Add(r)
+	sums[key] = sum
+}
+
+// longestFirst sorts sums by their compute time.
+func longestFirst(sums map[string]status.Runs) []status.NamedRuns {
+	sorted := make([]status.NamedRuns, 0, len(sums))
+	for name, runs := range sums {
+		sorted = append(sorted, status.NamedRuns{Name: name, Runs: runs})
+	}
+	slices.SortFunc(sorted, func(a, b status.NamedRuns) int {
+		return cmp.Or(cmp.Compare(b.Runs.ComputeSeconds, a.Runs.ComputeSeconds), cmp.Compare(a.Name, b.Name))
+	})
+	return sorted
+}

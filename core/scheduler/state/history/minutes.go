@@ -1,0 +1,271 @@
+package history
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/status"
+)
+
+const (
+	// maxMinutes is how many minutes with runs are kept, and maxMinuteKinds how many sums of kinds they may have together.
+	maxMinutes     = 24 * 60
+	maxMinuteKinds = 50_000
+	// maxCells is how many sums of one kind on one worker the minutes may have together. The oldest minutes lose theirs. As many are kept
+	// for the time since the start.
+	maxCells = 50_000
+	// maxOpenCells is the number at which a minute is closed early.
+	maxOpenCells = 10_000
+	// shortestSeconds is the duration below which differences between runs are noise.
+	shortestSeconds = 1e-3
+)
+
+// Cell has the runs of one kind on one worker.
+type Cell struct {
+	Kind, Worker string
+	status.Runs
+	// Logs is the sum of the logarithms of the durations of successful runs, and Squares that of their squares. With them a slow worker
+	// can be told from one that has had a few long tasks. Durations are in milliseconds, and at least 1.
+	Logs, Squares float64
+}
+
+type cellKey struct{ kind, worker string }
+
+type cell struct {
+	Cell
+	kind   *kind
+	closed bool // its minute is over
+}
+
+func (c *cell) add(r *Run, p *phases) {
+	d := p.compute.seconds
+	c.Count++
+	c.ComputeSeconds += d
+	c.LongestSeconds = max(c.LongestSeconds, d)
+	c.TransferSeconds += p.transfer.seconds
+	c.DiskSeconds += p.disk.seconds
+	c.Bytes += r.Bytes
+	switch {
+	case r.Failed:
+		c.Failed++
+	case d > shortestSeconds:
+		x := math.Log(d / shortestSeconds)
+		c.Logs += x
+		c.Squares += x * x
+	}
+}
+
+// minute has the runs of one minute of the clock, or of a part of it.
+type minute struct {
+	first, last float64 // when its first and its last run ended
+	cells       []*cell
+	cpu         map[string]float64 // seconds of processor time, by worker
+	kinds       []status.NamedRuns // set when it is closed
+}
+
+// isAfter reports whether most of the minute lies after a time.
+func (m *minute) isAfter(since float64) bool { return (m.first+m.last)/2 >= since }
+
+type minutes struct {
+	open   minute
+	index  map[cellKey]*cell // of open
+	closed []minute
+	totals map[cellKey]*total // since the start, without open
+}
+
+type total struct {
+	status.Runs
+	last float64
+}
+
+func newMinutes() minutes {
+	return minutes{open: minute{cpu: map[string]float64{}}, index: map[cellKey]*cell{}, totals: map[cellKey]*total{}}
+}
+
+func (h *History) cellOf(w *Worker, kind string, now float64) *cell {
+	if c := w.latest; c != nil && !c.closed && c.Kind == kind {
+		return c
+	}
+	m, key := &h.minutes, cellKey{kind, w.Name}
+	c := m.index[key]
+	if c == nil {
+		if len(m.open.cells) >= maxOpenCells || len(h.kinds.byName) > maxKinds {
+			h.Cut()
+		}
+		if len(m.open.cells) == 0 {
+			m.open.first = now
+		}
+		c = &cell{Cell: Cell{Kind: kind, Worker: w.Name}, kind: h.kindOf(kind, now)}
+		m.index[key], m.open.cells = c, append(m.open.cells, c)
+	}
+	w.latest = c
+	return c
+}
+
+// AddCPU adds processor time that a worker has used while it had tasks.
+func (h *History) AddCPU(w *Worker, seconds float64) {
+	cpu := h.minutes.open.cpu
+	if _, known := cpu[w.Name]; seconds > 0 && seconds < maxSeconds && (known || len(cpu) < maxOpenCells) {
+		cpu[w.Name] += seconds
+	}
+}
+
+// Cut keeps the runs so far apart from later ones, so that a report can begin in the middle of a minute.
+func (h *History) Cut() {
+	m := &h.minutes
+	if len(m.open.cells) > 0 {
+		sums := map[string]status.Runs{}
+		for _, c := range m.open.cells {
+			c.closed = true
+			c.kind.runs.Add(&c.Runs)
+			addTo(sums, c.Kind, &c.Runs)
+			m.addTotal(cellKey{c.Kind, c.Worker}, &c.Runs, m.open.last)
+		}
+		m.open.kinds = longestFirst(sums)
+		m.closed = append(m.closed, m.open)
+		m.open = minute{cpu: map[string]float64{}}
+		clear(m.index)
+	}
+	m.trimMinutes()
+	m.trimTotals(h.kinds.trim())
+}
+
+func (m *minutes) addTotal(key cellKey, r *status.Runs, last float64) {
+	t := m.totals[key]
+	if t == nil {
+		t = &total{}
+		m.totals[key] = t
+	}
+	t.Add(r)
+	t.last = max(t.last, last)
+}
+
+func (m *minutes) trimMinutes() {
+	cells, kinds := 0, 0
+	for i := range slices.Backward(m.closed) {
+		x := &m.closed[i]
+		if cells += len(x.cells) + len(x.cpu); cells > maxCells {
+			x.cells, x.cpu = nil, nil
+		}
+		if kinds += len(x.kinds); kinds > maxMinuteKinds || len(m.closed)-i > maxMinutes {
+			m.closed = slices.Delete(m.closed, 0, i+1)
+			return
+		}
+	}
+}
+
+// trimTotals removes the sums of kinds that are gone. If there are still too many, the older half goes to the worker Others.
+func (m *minutes) trimTotals(gone map[string]bool) {
+	if gone != nil {
+		maps.DeleteFunc(m.totals, func(k cellKey, _ *total) bool { return gone[k.kind] })
+	}
+	if len(m.totals) <= maxCells {
+		return
+	}
+	keys := slices.SortedFunc(maps.Keys(m.totals), func(a, b cellKey) int {
+		return cmp.Or(cmp.Compare(m.totals[a].last, m.totals[b].last), cmp.Compare(a.worker, b.worker), cmp.Compare(a.kind, b.kind))
+	})
+	for _, k := range keys[:len(keys)/2] {
+		t := m.totals[k]
+		delete(m.totals, k)
+		m.addTotal(cellKey{k.kind, Others}, &t.Runs, t.last)
+	}
+}
+
+// since returns the minutes after a time, with the open one.
+func (m *minutes) since(t time.Time) (after []*minute) {
+	for i := range slices.Backward(m.closed) {
+		if !m.closed[i].isAfter(seconds(t)) {
+			break
+		}
+		after = append(after, &m.closed[i])
+	}
+	slices.Reverse(after)
+	if len(m.open.cells) > 0 && m.open.isAfter(seconds(t)) {
+		after = append(after, &m.open)
+	}
+	return after
+}
+
+// Cells returns the runs of each kind on each worker since about a time, and the processor time of each worker.
+func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) {
+	cpu, index := map[string]float64{}, map[cellKey]int{}
+	for _, m := range h.minutes.since(since) {
+		for worker, s := range m.cpu {
+			cpu[worker] += s
+		}
+		for _, c := range m.cells {
+			i, known := index[cellKey{c.Kind, c.Worker}]
+			if !known {
+				index[cellKey{c.Kind, c.Worker}], cells = len(cells), append(cells, c.Cell)
+				continue
+			}
+			cells[i].Add(&c.Runs)
+			cells[i].Logs += c.Logs
+			cells[i].Squares += c.Squares
+		}
+	}
+	return cells, cpu
+}
+
+// Minutes returns the runs of each minute of the clock since about a time.
+func (h *History) Minutes(since time.Time) []status.Minute {
+	all := []status.Minute{}
+	var sums map[string]status.Runs
+	for _, m := range h.minutes.since(since) {
+		if start := timeOf(m.first).Truncate(time.Minute); len(all) == 0 || !all[len(all)-1].Start.Equal(start) {
+			all, sums = append(all, status.Minute{Start: start}), map[string]status.Runs{}
+		}
+		m.addKindsTo(sums)
+		all[len(all)-1].Kinds = longestFirst(sums)
+	}
+	return all
+}
+
+func (m *minute) addKindsTo(sums map[string]status.Runs) {
+	for i := range m.kinds {
+		addTo(sums, m.kinds[i].Name, &m.kinds[i].Runs)
+	}
+	if m.kinds == nil {
+		for _, c := range m.cells {
+			addTo(sums, c.Kind, &c.Runs)
+		}
+	}
+}
+
+// Kinds returns the runs of each kind since about a time, also by worker. The zero time is the start.
+func (h *History) Kinds(since time.Time) []status.KindHistory {
+	sums, cells := map[string]status.Runs{}, []Cell(nil)
+	if since.IsZero() {
+		sums = h.Totals()
+		for key, t := range h.minutes.totals {
+			cells = append(cells, Cell{Kind: key.kind, Worker: key.worker, Runs: t.Runs})
+		}
+		for _, c := range h.minutes.open.cells {
+			cells = append(cells, c.Cell)
+		}
+	} else {
+		for _, m := range h.minutes.since(since) {
+			m.addKindsTo(sums)
+		}
+		cells, _ = h.Cells(since)
+	}
+	workers := map[string]map[string]status.Runs{}
+	for i := range cells {
+		c := &cells[i]
+		if workers[c.Kind] == nil {
+			workers[c.Kind] = map[string]status.Runs{}
+		}
+		addTo(workers[c.Kind], c.Worker, &c.Runs)
+	}
+	all := []status.KindHistory{}
+	for _, k := range longestFirst(sums) {
+		if k.Runs.Count > 0 {
+			all = append(all, status.KindHistory{Name: k.Name, Runs: k.Runs, Workers: longestFirst(workers[k.Name])})
+		}
+	}
+	return all
+}

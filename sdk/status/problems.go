@@ -1,0 +1,58 @@
+package status
+
+import (
+	"fmt"
+	"net/url"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/units"
+)
+
+// WorkerPart returns the name of a worker that leads to its page.
+func WorkerPart(name, address string) Part {
+	return Part{name, "info/worker/" + url.PathEscape(address) + ".html"}
+}
+
+// Problems returns what is wrong according to the other fields. They are among the Reasons, too, unless the scheduler is of a
+// release that has none.
+func (s *Cluster) Problems() (problems []Reason) {
+	if n := s.Tasks.Unfinished(); len(s.Workers) == 0 && n > 0 {
+		problems = append(problems, NewReason("no-workers", Problem, "%v cannot run, because there are no workers", units.Count(n, "task")).
+			WithAdvice("Start some, such as by `gdask scale 2`."))
+	}
+	for i := range s.Workers {
+		problems = append(problems, s.Workers[i].problems()...)
+	}
+	if s.Saturation > 0.9 {
+		problems = append(problems, NewReason("busy-scheduler", Problem, "%v is busy for %v % of the time",
+			Part{"the scheduler itself", "profile?worker=scheduler"}, fmt.Sprintf("%.0f", 100*s.Saturation)).WithAdvice("Make fewer and longer tasks."))
+	}
+	return problems
+}
+
+func (w *Worker) problems() (problems []Reason) {
+	add := func(code, advice, format string, value any) {
+		problems = append(problems, NewReason(code, Problem, "worker %v "+format, WorkerPart(w.Name, w.Address), value).WithAdvice(advice))
+	}
+	const freeDisk = "Free the disk, or set another `--local-directory`."
+	switch paused := w.Status == "paused"; {
+	case w.Unresponsive:
+		add("silent-worker", "Wait: it is busy, or it counts as lost after `worker-ttl`.", "has sent nothing for %v", units.FormatDuration(time.Duration(w.Silent*float64(time.Second))))
+	case w.DiskProblem != "" && paused:
+		add("disk-problem", freeDisk, "is paused, because it cannot write results to disk to free memory: %v", w.DiskProblem)
+	case w.DiskProblem != "":
+		add("disk-problem", freeDisk, "cannot write results to disk: %v", w.DiskProblem)
+	case w.SilentPython != "" && paused:
+		add("paused-worker", "Use more workers with one thread each.", "is paused, because a task has held Python's interpreter lock for %v", w.SilentPython)
+	case paused:
+		memory := units.FormatBytes(w.Memory)
+		if w.MemoryLimit > 0 {
+			memory += " of " + units.FormatBytes(w.MemoryLimit)
+		}
+		add("paused-worker", "Give workers more memory, or hold fewer results.", "is paused, because it uses %v of memory", memory)
+	}
+	if w.OverdueFunctions != "" {
+		add("overdue-functions", "Have the functions look at their context.", "still runs functions whose timeout has passed: %v", w.OverdueFunctions)
+	}
+	return problems
+}
