@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -55,6 +56,13 @@ func (r *retry) mayPass(err error) bool {
 // Metrics are on the page /metrics of the worker and of the scheduler.
 func (r *retry) Metrics(context.Context) []worker.Metric {
 	return []worker.Metric{{Name: "retries_total", Help: "Functions that ran again.", Value: float64(r.again.Load())}}
+}
+
+var _ worker.Page = (*retry)(nil)
+
+// Page is on the scheduler's dashboard, below the name of the class.
+func (r *retry) Page(context.Context) (string, error) {
+	return fmt.Sprintf("<p>Functions ran again %d times. Each has %d attempts.</p>", r.again.Load(), r.Attempts), nil
 }
 
 var class = worker.New("retry", build, worker.Version("0.1.0"))

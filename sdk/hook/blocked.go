@@ -37,8 +37,8 @@ var operations = map[string]string{
 	"Scheduler": `
 adapt adaptive_target add_keys amm_handler benchmark_hardware broadcast call_stack check_idle cluster_logs
 connection_stream dump_cluster_state_to_url dump_state echo event_clear event_is_set event_set event_wait
-events explain feed gather get_cluster_state get_error_cause get_logs get_metadata get_runspec get_story
-get_task_prefix_states get_task_status get_task_stream get_task_stream_index has_what heartbeat_worker
+errors events explain feed gather get_cluster_state get_error_cause get_logs get_metadata get_runspec get_story
+get_task_prefix_states get_task_status get_task_stream get_task_stream_index has_what heartbeat_worker history
 identity job_logs log_event logs memory_sampler_start memory_sampler_stop missing_workers multi_lock_acquire
 multi_lock_release nbytes ncores ncores_running performance_report pools processing profile program_find
 program_offer program_read program_remove program_upload programs proxy publish_delete publish_get
@@ -52,7 +52,7 @@ unregister_scheduler_plugin unregister_worker_plugin update_data variable_get va
 worker_exited worker_logs workers_to_close`,
 	"Worker": `
 actor_attribute actor_execute benchmark_disk benchmark_memory benchmark_network call_stack connection_stream
-dump_state echo free_keys gather get_data get_logs get_monitor_info get_story identity keys ping plugin-add
+dump_state echo free_keys gather gdask_page get_data get_logs get_monitor_info get_story identity keys ping plugin-add
 plugin-remove profile profile_metadata run run_coroutine shuffle_inputs_done shuffle_receive terminate
 update_data upload_file versions`,
 	"Nanny": `

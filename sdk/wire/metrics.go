@@ -85,6 +85,9 @@ const (
 	WorkerClassVersion = "gdask_class_version"
 )
 
+// WorkerPage is the operation that asks a worker for the page of its class, and the name in "extra" that says that it has one.
+const WorkerPage = "gdask_page"
+
 // ExtraText returns a text among the figures beside Dask's, "" if there is none.
 func (z *Metrics) ExtraText(name string) string {
 	if text, ok := z.Extra[name].(string); ok {

@@ -9,6 +9,8 @@ type RegisterClient struct {
 	Reply    bool   `msg:"reply"`
 	// Worker is the worker whose task the client belongs to; it ends with the worker.
 	Worker string `msg:"gdask_worker,omitempty"`
+	// Process tells people the client's program, user and machine.
+	Process string `msg:"gdask_process,omitempty"`
 }
 
 // StreamStart (scheduler to client, "stream-start") must travel alone in the first batch.

@@ -1224,12 +1224,16 @@ func (z *MessagesConfirmed) Msgsize() (s int) {
 func (z *RegisterClient) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Worker == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Process == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1253,6 +1257,11 @@ func (z *RegisterClient) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_worker"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x77, 0x6f, 0x72, 0x6b, 0x65, 0x72)
 			o = msgp.AppendString(o, z.Worker)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "gdask_process"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x70, 0x72, 0x6f, 0x63, 0x65, 0x73, 0x73)
+			o = msgp.AppendString(o, z.Process)
 		}
 	}
 	return
@@ -1300,6 +1309,12 @@ func (z *RegisterClient) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Worker")
 				return
 			}
+		case "gdask_process":
+			z.Process, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Process")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1314,7 +1329,7 @@ func (z *RegisterClient) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *RegisterClient) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Client) + 9 + z.Versions.Msgsize() + 6 + msgp.BoolSize + 13 + msgp.StringPrefixSize + len(z.Worker)
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Client) + 9 + z.Versions.Msgsize() + 6 + msgp.BoolSize + 13 + msgp.StringPrefixSize + len(z.Worker) + 14 + msgp.StringPrefixSize + len(z.Process)
 	return
 }
 

@@ -24,7 +24,7 @@ import (
 //  3. Resources, once. Then the worker joins the scheduler. If that fails, Teardown
 //     follows.
 //  4. Execute for each task, from as many goroutines as the worker has threads; short tasks of
-//     other programs have more calls at a time, see Execute. Pause, Metrics and
+//     other programs have more calls at a time, see Execute. Pause, Metrics, Page and
 //     ProgramCommand may come at the same time.
 //  5. Teardown, when all tasks have ended and the worker has left the scheduler.
 //
@@ -88,6 +88,14 @@ type Metrics interface {
 	// Metrics is called again and again, beside the tasks: before each heartbeat, so it should be quick.
 	// ctx ends after 5 s. When it hangs or panics, only its figures are missing.
 	Metrics(ctx context.Context) []Metric
+}
+
+// Page is an Executor with a page on the scheduler's dashboard, below the name of its class. There people choose the worker
+// whose page they see.
+type Page interface {
+	// Page returns the content as HTML, without html, head and body. It gets the styles of the dashboard, and its scripts do not
+	// run. Page is called beside the tasks whenever somebody opens it. ctx ends after 3 s.
+	Page(ctx context.Context) (html string, err error)
 }
 
 // Metric is one figure of [Metrics].

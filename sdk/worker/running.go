@@ -74,6 +74,9 @@ func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 	if p, ok := ex.(ProgramCommand); ok {
 		s.ProgramCommand = p.ProgramCommand
 	}
+	if p, ok := ex.(Page); ok {
+		s.Page = p.Page
+	}
 	if m, ok := ex.(Metrics); ok {
 		s.Metrics = func(ctx context.Context) []usermetrics.Metric { return metricsOf(ctx, m) }
 	}

@@ -50,7 +50,7 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 }
 
 func (c *Client) register(conn *wire.Conn) error {
-	if err := conn.Send(&wire.RegisterClient{Client: c.id, Worker: c.settings.Worker}); err != nil {
+	if err := conn.Send(&wire.RegisterClient{Client: c.id, Worker: c.settings.Worker, Process: describeProcess()}); err != nil {
 		return err
 	}
 	in, err := conn.Recv()

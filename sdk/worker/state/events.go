@@ -29,6 +29,8 @@ type Done struct {
 	// Death says how the program host has ended in which the function ran. It is only set
 	// with Reschedule.
 	Death *wire.WorkerDeath
+	// DiskRead is the time in which inputs were read from disk; nil if none was.
+	DiskRead *wire.StartStop
 	// DiskBytes is the size of the file when the value is on disk already, else 0.
 	DiskBytes int64
 	// Hosted says that Data is a value in a program host, see Task.Hosted.

@@ -26,6 +26,9 @@ func (s *slabs) taskFinished() *wire.TaskFinished {
 }
 
 func (s *slabs) startStop(e *Done) []wire.StartStop {
+	if e.DiskRead != nil {
+		return []wire.StartStop{*e.DiskRead, {Action: "compute", Start: e.Start, Stop: e.Stop}}
+	}
 	if len(s.times) == 0 {
 		s.times = make([]wire.StartStop, slabSize)
 	}

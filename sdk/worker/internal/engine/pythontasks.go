@@ -23,7 +23,7 @@ func (w *Worker) nameProgram(m *wire.ComputeTask) {
 // operationsInGo are the operations that the worker answers without its Python process, also for Dask's clients.
 var operationsInGo = map[string]bool{
 	"identity": true, "keys": true, "free_keys": true, "gather": true, "get_logs": true, "get_story": true,
-	"call_stack": true, "dump_state": true, "terminate": true, "ping": true, "echo": true, "profile": true,
+	"call_stack": true, "dump_state": true, "terminate": true, "ping": true, "echo": true, "profile": true, wire.WorkerPage: true,
 }
 
 // isForPython reports whether the Python process answers a request. That is so for operations that

@@ -124,6 +124,8 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 		return w.callActor(op, request), nil
 	case "profile":
 		return w.answerProfile(request), nil
+	case wire.WorkerPage:
+		return hook.CallPage(hook.WithHost(w.ctx, w), w.settings.Page)
 	case "run_coroutine":
 		return nil, fmt.Errorf("worker: operation %q is for Python workers; this is a Go worker", op)
 	}

@@ -157,6 +157,9 @@ func (w *Worker) startupInformation() map[string]any {
 	if w.settings.Class != "" {
 		all[wire.WorkerClass], all[wire.WorkerClassVersion] = w.settings.Class, w.settings.ClassVersion
 	}
+	if w.settings.Page != nil {
+		all[wire.WorkerPage] = true
+	}
 	maps.Copy(all, w.plugins.userMetrics.startup)
 	maps.Copy(all, w.pythonTasks.started.extra)
 	return all

@@ -39,6 +39,8 @@ type Settings struct {
 	pythonPreloads []string
 	// Execute runs a task; default: [exec.Run.Invoke].
 	Execute func(ctx context.Context, r *exec.Run) (any, error)
+	// Page returns the worker class's page for the scheduler's dashboard; default: it has none.
+	Page func(ctx context.Context) (string, error)
 	// Metrics returns figures of the worker class; default: none.
 	Metrics func(ctx context.Context) []usermetrics.Metric
 	// ProgramCommand may change how other programs are started; default: not at all.

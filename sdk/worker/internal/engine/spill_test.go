@@ -103,7 +103,9 @@ func TestValuesGoToDiskAndComeBack(t *testing.T) {
 			t.Error("a peer's question brought it to memory")
 		}
 		ss.Send(compute("uses a", heldBy("a", w.Address())))
-		waitFinished(t, ss, "uses a")
+		if phases := waitFinished(t, ss, "uses a").StartStops; len(phases) != 2 || phases[0].Action != "disk-read" || phases[1].Start < phases[0].Stop {
+			t.Errorf("the run has the phases %v", phases)
+		}
 		if got := getResult[*point](t, w, "uses a"); !reflect.DeepEqual(got, a) {
 			t.Errorf("a task gets %v", got)
 		}

@@ -6,7 +6,9 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/wire"
@@ -40,6 +42,27 @@ func (l *lostInputs) get() []state.Lost {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lost
+}
+
+// diskRead is the time in which a run has read inputs from disk. Several goroutines may read.
+type diskRead struct{ began, took atomic.Int64 } // nanoseconds
+
+func (d *diskRead) add(began time.Time) {
+	d.began.CompareAndSwap(0, began.UnixNano())
+	d.took.Add(int64(time.Since(began)))
+}
+
+// report takes that time out of the run's own, as Dask's workers read before a task begins.
+func (d *diskRead) report(done *state.Done) {
+	began, took := d.began.Load(), d.took.Load()
+	if began == 0 {
+		return
+	}
+	start := float64(began) / 1e9
+	done.DiskRead = &wire.StartStop{Action: "disk-read", Start: start, Stop: start + float64(took)/1e9}
+	if done.DiskRead.Stop > done.Start { // functions of other programs begin after it anyway
+		done.Start = min(done.Start+float64(took)/1e9, done.DiskRead.Stop, done.Stop)
+	}
 }
 
 // maxScannedInputs is the number of inputs up to which looking at each is faster
@@ -104,7 +127,9 @@ func (r *Run) readInput(in *input) (any, error) {
 	if !ok {
 		return in.value, nil
 	}
+	began := time.Now()
 	v, err := spilled.Load()
+	r.diskRead.add(began)
 	if err != nil {
 		if _, noRoom := errors.AsType[*sharedmemory.NoRoomError](err); !noRoom {
 			r.lostInputs.add(spilled.Lost(in.key, err))

@@ -44,7 +44,8 @@ type Run struct {
 	// slotGranted is closed when a task that waits in Rejoin has a slot. Only functions
 	// that may use the worker's state machine may touch it.
 	slotGranted chan struct{}
-	lostInputs  *lostInputs       // nil unless some inputs are on disk or in program hosts
+	lostInputs  *lostInputs // nil unless some inputs are on disk or in program hosts
+	diskRead    diskRead
 	remote      RemoteCall        // nil unless the function is in another program
 	assigned    map[string]string // in program hosts: see WithAssigned
 }
@@ -276,6 +277,7 @@ func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 		}
 	}
 	r.result = state.Done{Key: r.key, Start: start, Stop: stop}
+	r.diskRead.report(&r.result)
 	r.setResult(value, err)
 	r.encodeSmallResult()
 	r.call.Store(nil)
