@@ -1,0 +1,324 @@
+package diagnosis
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// lastWorker changes the fourth worker.
+func lastWorker(change func(w *worker)) func(int, *worker) {
+	return func(i int, w *worker) {
+		if i == 3 {
+			change(w)
+		}
+	}
+}
+
+func TestAHealthyClusterHasOnlyNotes(t *testing.T) {
+	c := newCluster(t, 4, lastWorker(func(w *worker) { w.clockAhead = 3600 }))
+	if reasons := Latest(c.m, c.now).Reasons; len(reasons) > 0 {
+		t.Errorf("before the first task: %v", reasons)
+	}
+	c.submit("load", 400, work{seconds: 0.1, bytes: 1 << 20})
+	c.submit("train", 400, work{seconds: 0.9, bytes: 1 << 10})
+	c.wait(30)
+	c.saysOnly()
+	c.says("most-time", "tasks of train take the most time: 83 %", "of 900ms on average")
+	c.says("most-memory", "results of load take the most memory: 400.00 MiB, 100 %")
+	c.says("all-busy", "tasks waiting for a free one")
+	c.saysNot("ended")
+	c.wait(600)
+	c.saysOnly()
+	c.saysNot("all-busy")
+	c.says("most-time", "train take the most time: 90 %", "400 runs")
+	c.says("ended", "the work that ended 9m")
+}
+
+func TestSmallResultsAreNotTold(t *testing.T) {
+	c := newCluster(t, 1)
+	c.submit("inc", 10, work{seconds: 0.1, bytes: 28})
+	c.saysNot("most-time")
+	c.wait(5)
+	c.saysNot("most-memory")
+}
+
+func TestASlowWorkerIsNamedWithItsCause(t *testing.T) {
+	for name, test := range map[string]struct {
+		change func(w *worker)
+		others float64 // cores for each of their tasks
+		why    string
+	}{
+		"shared machine":  {func(w *worker) { w.cores = 0.2 }, 1, "its tasks get 20 % of a core each"},
+		"slow processor":  {func(*worker) {}, 1, "its processor is slower"},
+		"slow network":    {func(w *worker) { w.cores = 0.01 }, 0.05, "so they wait for something"},
+		"short of memory": {func(w *worker) { w.metrics.Memory = 900 << 20 }, 1, "it is short of memory"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 4, func(_ int, w *worker) { w.cores = test.others }, lastWorker(func(w *worker) { w.slowdown = 5 }), lastWorker(test.change))
+			c.submit("load", 100, work{seconds: 0.05})
+			c.submit("features", 2000, work{seconds: 0.2})
+			c.wait(40)
+			r := c.says("slow-worker", "worker w3 takes 5.0 times as long as the others for the same tasks (features: 1s in place of 200ms)", test.why)
+			if r.Level != status.Problem || !slices.Contains(r.Parts, status.Part{Text: "w3", Page: "info/worker/tcp:%2F%2Fw3.html"}) {
+				t.Errorf("%+v", r)
+			}
+			c.wait(3600)
+			if r := c.says("slow-worker", "w3"); r.Level != status.Slow {
+				t.Errorf("long after the work it is still a %s", r.Level)
+			}
+		})
+	}
+}
+
+func TestAWorkerWithLargerTasksIsNotBlamed(t *testing.T) {
+	c := newCluster(t, 2)
+	c.submit("sort", 20, work{seconds: 0.2, bytes: 1 << 20, on: "w0"})
+	c.submit("sort", 20, work{seconds: 1, bytes: 5 << 20, on: "w1"})
+	c.wait(15)
+	c.says("slow-worker", "worker w1", "its tasks are larger, with results of 5.0 times the size")
+}
+
+func TestAWorkerWithLongerKindsOfTasksIsNotSlow(t *testing.T) {
+	c := newCluster(t, 4)
+	c.submit("train", 20, work{seconds: 2, on: "w3"})
+	c.submit("load", 1000, work{seconds: 0.1})
+	c.wait(60)
+	c.saysNot("slow-worker")
+}
+
+func TestChanceMakesNoWorkerSlow(t *testing.T) {
+	for seed := range uint64(20) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		c := newCluster(t, 20)
+		for range 50 + 20*seed {
+			c.submit("search", 1, work{seconds: 0.3 * math.Exp(1.2*random.NormFloat64())})
+		}
+		for range 5 {
+			c.wait(3)
+			c.saysNot("slow-worker")
+		}
+	}
+}
+
+func TestASlowWorkerShowsAmongTasksOfAllLengths(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	c := newCluster(t, 4, lastWorker(func(w *worker) { w.slowdown = 5 }))
+	for range 1000 {
+		c.submit("search", 1, work{seconds: 0.1 * math.Exp(random.NormFloat64())})
+	}
+	c.wait(25)
+	c.says("slow-worker", "worker w3")
+}
+
+func TestOneTaskRunsAlone(t *testing.T) {
+	c := newCluster(t, 4)
+	parts := c.submit("load", 160, work{seconds: 1})
+	model := c.submit("train", 1, work{seconds: 600}, parts...)
+	c.submit("predict", 8, work{seconds: 1}, model...)
+	c.wait(19)
+	c.saysOnly()
+	c.wait(13)
+	c.says("few-tasks", "32 % of the threads' time in the last 32s is idle, because one task of train runs alone; train-160 has run for 12s on worker w")
+	c.saysOnly("few-tasks")
+}
+
+func TestTheLastTaskOfLongWorkIsToldSoon(t *testing.T) {
+	c := newCluster(t, 4)
+	c.submit("merge", 1, work{seconds: 600}, c.submit("load", 1600, work{seconds: 1})...)
+	c.wait(215)
+	c.says("few-tasks", "in the last 15s is idle, because one task of merge runs alone")
+}
+
+func TestFewTasksRunAtATime(t *testing.T) {
+	c := newCluster(t, 4)
+	c.submit("fit", 3, work{seconds: 20})
+	c.wait(100)
+	c.says("few-tasks", "only 3 tasks run at a time, most of them fit")
+}
+
+func TestLongTasksOnAllThreadsAreNoIdleTime(t *testing.T) {
+	c := newCluster(t, 4)
+	c.submit("fit", 8, work{seconds: 3600})
+	c.wait(100)
+	c.saysOnly()
+	c.says("most-time", "tasks of fit take the most time: 100 %")
+}
+
+func TestResultsGoToDisk(t *testing.T) {
+	for _, spills := range []bool{false, true} {
+		c := newCluster(t, 2, func(_ int, w *worker) {
+			if spills {
+				w.diskSeconds, w.metrics.SpilledDisk, w.metrics.SpilledMem = 0.5, 1<<20, 175<<20
+			}
+		})
+		c.submit("sum", 40, work{seconds: 0.5}, c.submit("snapshot", 40, work{seconds: 0.01, bytes: 25 << 20})...)
+		c.wait(60)
+		if !spills {
+			c.saysOnly()
+			continue
+		}
+		c.says("spilling", "350.00 MiB of results went to disk for lack of memory, on 2 workers; that takes 4")
+		c.says("most-memory", "results of snapshot")
+	}
+}
+
+func TestUnmanagedMemory(t *testing.T) {
+	c := newCluster(t, 4, func(_ int, w *worker) { w.metrics.Memory = 100 << 20 })
+	c.wait(60)
+	c.saysOnly()
+	c.workers[3].metrics.Memory = 768 << 20
+	c.wait(10)
+	c.saysOnly() // a task may need it for a moment
+	c.wait(60)
+	c.says("unmanaged-memory", "worker w3 has 768.00 MiB of unmanaged memory, 75 % of its limit")
+}
+
+func TestTransfersOfOneKindTakeTheTime(t *testing.T) {
+	for _, seconds := range []float64{0.001, 1} {
+		c := newCluster(t, 2, func(_ int, w *worker) { w.fetchSeconds = seconds })
+		for range 2 { // one chain for each thread of a worker, from worker to worker
+			for first := range 2 {
+				input := c.submit("load", 1, work{bytes: 100 << 20, on: c.workers[first].Name})
+				for i := range 20 {
+					input = c.submit("rotate", 1, work{seconds: 1, bytes: 100 << 20, on: c.workers[(first+i+1)%2].Name}, input...)
+				}
+			}
+		}
+		c.wait(100)
+		if seconds < 1 {
+			c.saysOnly()
+			continue
+		}
+		c.says("transfers", "% of the threads' time goes to waiting for transfers between workers, 95 % of that for results of rotate (100.00 MiB each)")
+		if r, _ := c.reason("transfers"); r.Text < "45" || r.Text > "52" {
+			t.Errorf("half of the time is transfers: %s", r.Text)
+		}
+		c.saysOnly("transfers")
+	}
+}
+
+func TestTasksWaitForAResourceThatNoWorkerHas(t *testing.T) {
+	gpu := work{seconds: 1, resources: wire.Resources{"GPU": 1}}
+	c := newCluster(t, 2)
+	c.submit("render", 3, gpu)
+	c.wait(10)
+	c.says("no-worker-fits", "3 tasks cannot run on any worker that is there: tasks such as render need the resource GPU >= 1, and no worker has that")
+	c.saysOnly("no-worker-fits")
+
+	c = newCluster(t, 2, func(_ int, w *worker) { w.Resources = wire.Resources{"GPU": 2} })
+	c.submit("render", 100, gpu)
+	c.wait(10)
+	c.saysOnly()
+}
+
+func TestTasksWaitForAResourceThatIsInUse(t *testing.T) {
+	c := newCluster(t, 4, lastWorker(func(w *worker) { w.Resources = wire.Resources{"GPU": 1} }))
+	c.submit("render", 100, work{seconds: 1, resources: wire.Resources{"GPU": 1}})
+	c.wait(10)
+	c.says("restricted-tasks", "tasks such as render wait for the resource GPU >= 1")
+	c.saysOnly("restricted-tasks")
+}
+
+func TestTheClientIsSlowToSubmit(t *testing.T) {
+	for name, test := range map[string]struct {
+		every, seconds float64
+		says           string
+	}{
+		"between short tasks":    {0.5, 0.05, "2 tasks come in a second"},
+		"waits for each result":  {1.01, 1, "come in a second"},
+		"pauses between graphs":  {10, 1, "come in a second"},
+		"as fast as the workers": {0.1, 0.8, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 4)
+			c.every(test.every, func() { c.submit("score", 1, work{seconds: test.seconds}) })
+			c.wait(60.6)
+			if test.says == "" {
+				c.saysOnly()
+				return
+			}
+			c.says("slow-client", "is idle, because the client is slow to submit", test.says)
+			c.saysOnly("slow-client")
+		})
+	}
+}
+
+func TestAPauseBetweenJobsIsNoSlowClient(t *testing.T) {
+	c := newCluster(t, 4)
+	for _, kind := range []string{"first", "second", "third", "fourth"} {
+		c.submit(kind, 80, work{seconds: 1})
+		c.wait(70)
+	}
+	c.saysOnly()
+	c.says("most-time", "tasks of fourth take the most time: 100 %")
+}
+
+func TestTasksAreTooShort(t *testing.T) {
+	for seconds, short := range map[float64]bool{0.003: true, 0.3: false} {
+		c := newCluster(t, 1)
+		c.latency = 0.01
+		c.submit("inc", 5000, work{seconds: seconds})
+		c.wait(10)
+		if !short {
+			c.saysOnly()
+			continue
+		}
+		c.says("short-tasks", "goes to scheduling, because tasks of inc take only 3ms on average")
+	}
+}
+
+func TestTasksBeginLate(t *testing.T) {
+	c := newCluster(t, 2)
+	c.latency = 0.5
+	c.submit("score", 5000, work{seconds: 0.2})
+	c.wait(60)
+	c.says("slow-starts", "passes between tasks: 2", "ms for each")
+	c.saysOnly("slow-starts")
+}
+
+func TestDeathsAreToldForTenMinutes(t *testing.T) {
+	c := newCluster(t, 4)
+	c.submit("load", 8, work{seconds: 20})
+	c.wait(5)
+	c.workers[2].dead, c.workers[3].dead = true, true
+	c.apply(state.RemoveWorker{Address: "tcp://w2", Expected: true, Reason: "retired"})
+	c.saysNot("deaths")
+	c.apply(state.RemoveWorker{Address: "tcp://w3", Reason: "connection closed"})
+	c.apply(state.WorkerExit{Address: "tcp://w3", Signal: "killed", OOM: true})
+	c.wait(120)
+	c.says("deaths", "1 process died in the last 10 minutes; 2m0s ago worker w3 died with tasks of load: ended by signal killed, out of memory")
+	c.wait(500)
+	c.saysNot("deaths")
+}
+
+func TestFailuresAreToldWithoutTheirSecrets(t *testing.T) {
+	c := newCluster(t, 1)
+	c.submit("fetch", 4, work{seconds: 0.1, error: "no answer from redis://me:swordfish@store", retries: 2})
+	c.submit("parse", 1, work{seconds: 0.1, error: "empty"})
+	c.wait(5)
+	c.says("failures", "tasks of fetch have failed 12 times, the last with: no answer from redis://me:<redacted>@store (and 1 other error)")
+	c.wait(700)
+	c.saysNot("failures")
+}
+
+func TestAReportIsAboutItsOwnTime(t *testing.T) {
+	c := newCluster(t, 4, lastWorker(func(w *worker) { w.slowdown = 5 }))
+	c.submit("before", 400, work{seconds: 0.1})
+	c.wait(12)
+	c.workers[3].slowdown = 1
+	since := c.now.Add(-time.Millisecond)
+	c.apply(state.ReportBegins{})
+	c.submit("measured", 80, work{seconds: 0.5})
+	c.wait(10)
+	reasons := Since(c.m, since, c.now).Reasons
+	if len(reasons) != 1 || reasons[0].Text != "tasks of measured take the most time: 100 % of all computing, in 80 runs of 500ms on average" {
+		t.Errorf("%+v", reasons)
+	}
+}

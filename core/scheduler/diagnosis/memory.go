@@ -1,0 +1,74 @@
+package diagnosis
+
+import (
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+const (
+	// highMemory is the share of its limit at which a worker writes results to disk by default.
+	highMemory = 0.7
+	// muchUnmanaged is the share of its limit from which on other memory than that of results is told.
+	muchUnmanaged = 0.5
+	// minResults is the size of all results from which on they are told, and minDisk the share of the threads' time for disks.
+	minResults = 1 << 20
+	minDisk    = 0.01
+)
+
+// memory tells what fills the memory, and what follows from it.
+func (f *facts) memory() []status.Reason {
+	sizes, all := map[string]int64{}, int64(0)
+	for _, g := range f.m.Groups() {
+		sizes[g.Prefix] += g.Nbytes
+		all += g.Nbytes
+	}
+	reasons := append(f.spilling(), f.unmanaged()...)
+	if kind, size := largest(sizes); all >= minResults {
+		reasons = append(reasons, status.NewReason("most-memory", status.Note, "results of %v take the most memory: %v, %v of all results", kindPart(kind),
+			status.Part{Text: units.FormatBytes(size), Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"})}, percent(float64(size), float64(all))))
+	}
+	return reasons
+}
+
+func (f *facts) spilling() []status.Reason {
+	spilled, workers := int64(0), 0
+	for i := range f.workers {
+		if n := f.workers[i].OnDisk; n > 0 {
+			spilled, workers = spilled+n, workers+1
+		}
+	}
+	t := sumSteps(f.steps)
+	slowed := t.disk > 0 && t.disk >= minDisk*t.all
+	var r status.Reason
+	switch {
+	case spilled > 0:
+		r = status.NewReason("spilling", status.Slow, "%v of results went to disk for lack of memory, on %v", units.FormatBytes(spilled),
+			status.Part{Text: units.Count(workers, "worker"), Page: "info/main/workers.html"})
+	case slowed:
+		r = status.NewReason("spilling", status.Slow, "results went to disk for lack of memory")
+	default:
+		return nil
+	}
+	if slowed {
+		r = r.And("; that takes %v of the threads' time", percent(t.disk, t.all))
+	}
+	return []status.Reason{r.WithAdvice("Release results that are no longer needed, or give workers more memory.")}
+}
+
+// unmanaged tells of the worker with the most memory that is not results and has been in use for a while.
+func (f *facts) unmanaged() []status.Reason {
+	var worst *state.WorkerInfo
+	for i := range f.workers {
+		w := &f.workers[i]
+		if w.MemoryLimit > 0 && float64(w.Memory.UnmanagedOld) >= muchUnmanaged*float64(w.MemoryLimit) && (worst == nil || w.Memory.UnmanagedOld > worst.Memory.UnmanagedOld) {
+			worst = w
+		}
+	}
+	if worst == nil {
+		return nil
+	}
+	return []status.Reason{status.NewReason("unmanaged-memory", status.Slow, "worker %v has %v of unmanaged memory, %v of its limit: it is not results, so it cannot go to disk",
+		status.WorkerPart(worst.Name, worst.Address), units.FormatBytes(worst.Memory.UnmanagedOld), percent(float64(worst.Memory.UnmanagedOld), float64(worst.MemoryLimit))).
+		WithAdvice("Look for caches, leaks and large variables of running tasks.")}
+}

@@ -1,0 +1,239 @@
+package diagnosis
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/heap"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// cluster is the scheduler's state machine with simulated workers, in simulated time.
+type cluster struct {
+	t       *testing.T
+	m       *state.Machine
+	now     time.Time
+	events  heap.Heap[event]
+	serial  int
+	workers []*worker
+	work    map[wire.Key]work
+	latency float64 // seconds of each message to a worker
+}
+
+type event struct {
+	at     time.Time
+	serial int
+	do     func()
+}
+
+// work is what a task does.
+type work struct {
+	seconds   float64
+	bytes     int64
+	error     string
+	retries   int
+	resources wire.Resources
+	on        string // the only worker that may run it
+}
+
+type worker struct {
+	state.AddWorker
+	slowdown     float64
+	cores        float64 // that each running task uses
+	fetchSeconds float64 // for inputs from other workers
+	diskSeconds  float64 // for each task with inputs
+	clockAhead   float64
+	metrics      wire.Metrics
+	dead         bool
+
+	has     map[wire.Key]bool
+	ready   []*run
+	running []*run
+}
+
+type run struct {
+	*wire.ComputeTask
+	phases []wire.StartStop
+	began  time.Time
+}
+
+// newCluster starts workers w0, w1 and so on with two threads each.
+func newCluster(t *testing.T, workers int, change ...func(i int, w *worker)) *cluster {
+	t.Helper()
+	config := state.DefaultConfig()
+	config.FailFast, config.WorkStealing, config.MemoryManager.Start = false, false, false
+	c := &cluster{t: t, m: state.New(config), now: time.Unix(1_700_000_000, 0), work: map[wire.Key]work{}}
+	c.events = heap.New(func(a, b event) bool { return a.at.Before(b.at) || a.at.Equal(b.at) && a.serial < b.serial })
+	for i := range workers {
+		name := fmt.Sprint("w", i)
+		w := &worker{
+			AddWorker: state.AddWorker{Name: name, Address: "tcp://" + name, NThreads: 2, Status: "running", MemoryLimit: 1 << 30},
+			slowdown:  1, cores: 1, has: map[wire.Key]bool{},
+		}
+		for _, f := range change {
+			f(i, w)
+		}
+		c.workers = append(c.workers, w)
+		c.apply(w.AddWorker)
+		c.every(0.5, func() { c.heartbeat(w) })
+	}
+	c.every(0.25, func() { c.apply(state.Tick{}) })
+	return c
+}
+
+func (c *cluster) after(seconds float64, do func()) {
+	c.serial++
+	c.events.Push(event{c.now.Add(time.Duration(seconds * 1e9)), c.serial, do})
+}
+
+func (c *cluster) every(seconds float64, do func()) {
+	c.after(seconds, func() {
+		do()
+		c.every(seconds, do)
+	})
+}
+
+func (c *cluster) wait(seconds float64) {
+	over := false
+	c.after(seconds, func() { over = true })
+	for !over {
+		e := c.events.Pop()
+		c.now = e.at
+		e.do()
+	}
+}
+
+// submit submits n tasks of a kind. Each depends on the inputs.
+func (c *cluster) submit(kind string, n int, w work, inputs ...wire.Key) []wire.Key {
+	g := state.UpdateGraph{Client: "c"}
+	for range n {
+		k := wire.StrKey(fmt.Sprint(kind, "-", len(c.work)))
+		c.work[k] = w
+		d := wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f"), Dependencies: inputs, Resources: w.resources, Retries: w.retries}
+		if w.on != "" {
+			d.Workers = []string{w.on}
+		}
+		g.Tasks, g.Keys = append(g.Tasks, d), append(g.Keys, k)
+	}
+	c.apply(g)
+	return g.Keys
+}
+
+func (c *cluster) apply(e state.Event) {
+	c.m.Apply(c.now, e)
+	for _, msg := range c.m.Drain().WorkerMessages {
+		if task, ok := msg.Msg.(*wire.ComputeTask); ok {
+			w := c.workers[slices.IndexFunc(c.workers, func(w *worker) bool { return w.Address == msg.Address })]
+			c.after(c.latency, func() { c.fetch(w, &run{ComputeTask: task}) })
+		}
+	}
+}
+
+func (c *cluster) phase(w *worker, action string, after, seconds float64) wire.StartStop {
+	start := float64(c.now.UnixMicro())/1e6 + w.clockAhead + after
+	return wire.StartStop{Action: action, Start: start, Stop: start + seconds}
+}
+
+func (c *cluster) fetch(w *worker, r *run) {
+	took := 0.0
+	for _, input := range r.WhoHas {
+		if !w.has[input.Key] {
+			took = w.fetchSeconds
+			r.phases = []wire.StartStop{c.phase(w, "transfer", 0, took)}
+			r.phases[0].Source = input.Addresses[0]
+		}
+	}
+	c.after(took, func() {
+		w.ready = append(w.ready, r)
+		c.start(w)
+	})
+}
+
+func (c *cluster) start(w *worker) {
+	for len(w.running) < w.NThreads && len(w.ready) > 0 {
+		r := w.ready[0]
+		w.ready, w.running, r.began = w.ready[1:], append(w.running, r), c.now
+		disk, seconds := 0.0, c.work[r.Key].seconds*w.slowdown
+		if len(r.WhoHas) > 0 && w.diskSeconds > 0 {
+			disk = w.diskSeconds
+			r.phases = append(r.phases, c.phase(w, "disk-read", 0, disk))
+		}
+		r.phases = append(r.phases, c.phase(w, "compute", disk, seconds))
+		c.after(disk+seconds, func() { c.finish(w, r) })
+	}
+}
+
+func (c *cluster) finish(w *worker, r *run) {
+	if w.dead {
+		return
+	}
+	w.running = slices.DeleteFunc(w.running, func(x *run) bool { return x == r })
+	c.start(w)
+	if text := c.work[r.Key].error; text != "" {
+		c.apply(state.TaskErred{Worker: w.Address, TaskErred: &wire.TaskErred{Key: r.Key, RunID: r.RunID, ExceptionText: text, StartStops: r.phases}})
+		return
+	}
+	w.has[r.Key] = true
+	c.apply(state.TaskFinished{Worker: w.Address, TaskFinished: &wire.TaskFinished{Key: r.Key, RunID: r.RunID, Nbytes: c.work[r.Key].bytes, StartStops: r.phases}})
+}
+
+func (c *cluster) heartbeat(w *worker) {
+	beat := state.Heartbeat{Address: w.Address, Metrics: w.metrics}
+	beat.Metrics.CPU = 100 * w.cores * float64(len(w.running))
+	for _, r := range w.running {
+		beat.Executing = append(beat.Executing, state.KeyDuration{Key: r.Key, Seconds: c.now.Sub(r.began).Seconds()})
+	}
+	c.apply(beat)
+}
+
+func (c *cluster) reason(code string) (status.Reason, bool) {
+	reasons := Latest(c.m, c.now).Reasons
+	if i := slices.IndexFunc(reasons, func(r status.Reason) bool { return r.Code == code }); i >= 0 {
+		return reasons[i], true
+	}
+	return status.Reason{}, false
+}
+
+// says checks that there is a reason with these words.
+func (c *cluster) says(code string, words ...string) status.Reason {
+	c.t.Helper()
+	r, found := c.reason(code)
+	if !found {
+		c.t.Fatalf("no reason %s among\n%s", code, c.sentences())
+	}
+	for _, w := range words {
+		if !strings.Contains(r.Text, w) {
+			c.t.Errorf("no %q in: %s", w, r.Text)
+		}
+	}
+	return r
+}
+
+// saysOnly checks that all reasons but notes have one of these codes.
+func (c *cluster) saysOnly(codes ...string) {
+	c.t.Helper()
+	for _, r := range Latest(c.m, c.now).Reasons {
+		if r.Level != status.Note && !slices.Contains(codes, r.Code) {
+			c.t.Errorf("%s: %s", r.Code, r.Text)
+		}
+	}
+}
+
+func (c *cluster) saysNot(code string) {
+	c.t.Helper()
+	if r, found := c.reason(code); found {
+		c.t.Errorf("%s: %s", code, r.Text)
+	}
+}
+
+func (c *cluster) sentences() (all string) {
+	for _, r := range Latest(c.m, c.now).Reasons {
+		all += r.Code + ": " + r.Text + "\n"
+	}
+	return all
+}

@@ -1,0 +1,227 @@
+package diagnosis
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+const (
+	// minSeconds is how long work must have taken until anything is said about idle threads.
+	minSeconds = 3
+	// Shares of the threads' time from which on idle threads and transfers are told, and below which all threads count as busy.
+	minIdle, minTransfer, maxIdle = 0.25, 0.15, 0.15
+	// What holds for half of the time of the last seconds is told even if it is a small part of all the work.
+	lastSeconds, minLastIdle = 15, 0.5
+	// submitSeconds is the longest time between two graphs of a client that still submits.
+	submitSeconds = 3
+	// shortTask is the mean duration below which the cost of scheduling may matter.
+	shortTask = 0.01
+)
+
+// threadTime is the time of all threads in some steps, in seconds.
+type threadTime struct {
+	length, all             float64
+	compute, transfer, disk float64
+	// Idle time by its cause. overhead is that of threads which had a task.
+	client, fewTasks, notForAll, overhead float64
+	runs, submitted                       int64
+	submissions                           int // steps with some
+	computeOf, transferOf                 map[string]float64
+	// By the kind that ran most while there were too few tasks: idle time, time of the clock, and compute time.
+	idleBeside, aloneFor, aloneCompute map[string]float64
+}
+
+func sumSteps(steps []history.Step) *threadTime {
+	t := &threadTime{
+		computeOf: map[string]float64{}, transferOf: map[string]float64{},
+		idleBeside: map[string]float64{}, aloneFor: map[string]float64{}, aloneCompute: map[string]float64{},
+	}
+	for i := range steps {
+		s := &steps[i]
+		compute, transfer, disk, idle := s.Time()
+		t.length, t.all = t.length+s.Length(), t.all+compute+transfer+disk+idle
+		t.compute, t.transfer, t.disk = t.compute+compute, t.transfer+transfer, t.disk+disk
+		t.runs, t.submitted = t.runs+s.Runs, t.submitted+s.Submitted
+		t.submissions += int(min(s.Graphs, 1))
+		var most history.KindTime
+		for _, k := range s.Kinds {
+			t.computeOf[k.Kind] += k.Compute
+			t.transferOf[k.Kind] += k.Transfer
+			if k.Compute > most.Compute {
+				most = k
+			}
+		}
+		free := min(idle/max(s.Sum(), 1e-9), 1) // samples miss short tasks
+		few := free * (s.AllRun + s.Waiting)
+		t.notForAll += free * s.NotForAll
+		t.overhead += idle - free*s.Sum()
+		if slices.ContainsFunc(steps[i:], hasGraphs) && slices.ContainsFunc(steps[:i+1], hasGraphs) {
+			t.client += free * s.NoTasks
+		}
+		if stillSubmits(steps, i) {
+			t.client += few
+		} else if most.Compute > 0 && few > 0 {
+			t.fewTasks += few
+			t.idleBeside[most.Kind] += few
+			t.aloneFor[most.Kind] += s.Length()
+			t.aloneCompute[most.Kind] += compute
+		}
+	}
+	return t
+}
+
+func hasGraphs(s history.Step) bool { return s.Graphs > 0 }
+
+// stillSubmits reports whether a step lies between graphs that follow each other closely.
+func stillSubmits(steps []history.Step, i int) bool {
+	before, after := steps[max(i-submitSeconds+1, 0):i+1], steps[i+1:min(i+1+submitSeconds, len(steps))]
+	return slices.ContainsFunc(before, hasGraphs) && slices.ContainsFunc(after, hasGraphs)
+}
+
+// threadTime tells where the time of the threads goes.
+func (f *facts) threadTime() (reasons []status.Reason) {
+	whole := sumSteps(f.steps)
+	if whole.all <= 0 {
+		return nil
+	}
+	last := sumSteps(f.steps[max(len(f.steps)-lastSeconds, 0):])
+	for _, explain := range []func(t *threadTime, least float64) []status.Reason{f.fewTasks, f.transfers, f.slowClient, f.restricted, f.betweenTasks} {
+		if whole.length < minSeconds {
+			break
+		}
+		found := explain(whole, minIdle)
+		if found == nil && f.goesOn && last.all > 0 {
+			found = explain(last, minLastIdle)
+		}
+		reasons = append(reasons, found...)
+	}
+	return slices.Concat(reasons, f.mostTime(whole), f.allBusy(last))
+}
+
+// share begins a sentence about a part of the threads' time.
+func (f *facts) share(code string, t *threadTime, part float64) status.Reason {
+	r := status.NewReason(code, status.Slow, "%v of the threads' time", percent(part, t.all))
+	if f.goesOn {
+		r = r.And(" in the last %v", units.FormatSeconds(t.length))
+	}
+	return r
+}
+
+func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
+	if t.fewTasks < least*t.all {
+		return nil
+	}
+	kind, _ := largest(t.idleBeside)
+	r := f.share("few-tasks", t, t.fewTasks)
+	if n := math.Round(t.aloneCompute[kind] / t.aloneFor[kind]); n <= 1 {
+		r = r.And(" is idle, because one task of %v runs alone", kindPart(kind))
+	} else {
+		r = r.And(" is idle, because only %v tasks run at a time, most of them %v", n, kindPart(kind))
+	}
+	if running := f.m.Running(f.now); f.goesOn && len(running) > 0 && running[0].Kind == kind && running[0].Seconds >= minSeconds {
+		longest := running[0]
+		r = r.And("; %v has run for %v on worker %v", status.Part{Text: longest.Key.String(), Page: TaskPage(longest.Key.String())},
+			units.FormatSeconds(longest.Seconds), status.WorkerPart(longest.Worker, longest.Address))
+	}
+	return []status.Reason{r.WithAdvice("Divide this work into more tasks, or use fewer workers.")}
+}
+
+func (f *facts) transfers(t *threadTime, least float64) []status.Reason {
+	if t.transfer < least*minTransfer/minIdle*t.all {
+		return nil
+	}
+	r := f.share("transfers", t, t.transfer).And(" goes to waiting for transfers between workers")
+	if kind, seconds := largest(t.transferOf); kind != history.Others {
+		all := 0.0
+		for _, s := range t.transferOf {
+			all += s
+		}
+		r = r.And(", %v of that for results of %v", percent(seconds, all), kindPart(kind))
+		if runs := f.m.History().Totals()[kind]; runs.Count > runs.Failed {
+			r = r.And(" (%v each)", units.FormatBytes(runs.Bytes/(runs.Count-runs.Failed)))
+		}
+	}
+	return []status.Reason{r.WithAdvice("Make these results smaller, join the tasks with those that need them, or use fewer workers with more threads.")}
+}
+
+func (f *facts) slowClient(t *threadTime, least float64) []status.Reason {
+	const minSubmissions = 3
+	if t.client < least*t.all || t.submissions < minSubmissions {
+		return nil
+	}
+	rate := fmt.Sprintf("%.0f", float64(t.submitted)/t.length)
+	if t.submitted < int64(10*t.length) {
+		rate = fmt.Sprintf("%.2g", float64(t.submitted)/t.length)
+	}
+	return []status.Reason{f.share("slow-client", t, t.client).And(" is idle, because the client is slow to submit: %v come in a second", status.Part{Text: rate + " tasks", Page: "tasks"}).
+		WithAdvice("Submit many tasks before waiting for a result, as a map does, and let tasks load the data.")}
+}
+
+// restricted tells of free threads that may not take the tasks which are ready.
+func (f *facts) restricted(t *threadTime, least float64) []status.Reason {
+	held := f.m.HeldBack()
+	i := slices.IndexFunc(held, func(h state.HeldBack) bool { return h.Missing == "" })
+	if t.notForAll < least*t.all || i < 0 {
+		return nil
+	}
+	h := held[i]
+	return []status.Reason{f.share("restricted-tasks", t, t.notForAll).And(" is idle, while %v such as %v wait for %v, which other tasks are using",
+		status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "queued"})}, kindPart(h.Prefix), h.Needs).
+		WithAdvice("Add workers that fit these tasks.")}
+}
+
+// betweenTasks tells of threads that have a task and do not run it.
+func (f *facts) betweenTasks(t *threadTime, least float64) []status.Reason {
+	// With few runs, that time may be of tasks or transfers that have not been reported yet.
+	const minRuns, minRunsOfThread = 100, 10
+	if t.overhead < least*t.all || t.runs < minRuns || float64(t.runs) < minRunsOfThread*t.all/t.length {
+		return nil
+	}
+	counts := map[string]int64{}
+	for i := range f.cells {
+		counts[f.cells[i].Kind] += f.cells[i].Count
+	}
+	kind, _ := largest(counts)
+	if runs := f.runsOf(kind); runs.MeanSeconds() < shortTask && t.compute < shortTask*float64(t.runs) {
+		return []status.Reason{f.share("short-tasks", t, t.overhead).And(" goes to scheduling, because tasks of %v take only %v on average",
+			kindPart(kind), units.FormatSeconds(runs.MeanSeconds())).WithAdvice("Make fewer and longer tasks.")}
+	}
+	return []status.Reason{f.share("slow-starts", t, t.overhead).And(" passes between tasks: %v for each, although the threads have been given one",
+		units.FormatSeconds(t.overhead/float64(t.runs))).WithAdvice("Look for large arguments, overloaded machines, and a slow network to the scheduler.")}
+}
+
+func (f *facts) runsOf(kind string) (runs status.Runs) {
+	for i := range f.cells {
+		if f.cells[i].Kind == kind {
+			runs.Add(&f.cells[i].Runs)
+		}
+	}
+	return runs
+}
+
+func (f *facts) mostTime(t *threadTime) []status.Reason {
+	kind, seconds := largest(t.computeOf)
+	if seconds <= 0 {
+		return nil
+	}
+	r := status.NewReason("most-time", status.Note, "tasks of %v take the most time: %v of all computing", kindPart(kind), percent(seconds, t.compute))
+	if runs := f.runsOf(kind); runs.Count > 0 {
+		r = r.And(", in %v of %v on average", units.Count(int(runs.Count), "run"), units.FormatSeconds(runs.MeanSeconds()))
+	}
+	return []status.Reason{r}
+}
+
+func (f *facts) allBusy(t *threadTime) []status.Reason {
+	queued := f.m.Counts()[state.Queued]
+	if queued == 0 || t.length < minSeconds || t.compute < (1-maxIdle)*t.all {
+		return nil
+	}
+	return []status.Reason{status.NewReason("all-busy", status.Note, "the threads compute for %v of the time, with %v for a free one", percent(t.compute, t.all),
+		status.Part{Text: units.Count(queued, "task") + " waiting", Page: TasksPage(state.TaskFilter{State: "queued"})}).WithAdvice("More workers would make it faster.")}
+}
