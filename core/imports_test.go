@@ -16,7 +16,7 @@ import (
 // importRule forbids packages below one of ours to reach others, by any path.
 type importRule struct {
 	below  string
-	except string // a folder that the rule leaves out
+	except string // folders that the rule leaves out
 	deny   []string
 	// direct limits the rule to imports written in the package itself, for what
 	// arrives through a permitted package.
@@ -37,7 +37,7 @@ var importRules = []importRule{
 		why: "core declares the small interfaces that it needs; core/cluster alone joins all parts"},
 	{below: "core/cluster", deny: []string{"/cmd", "/examples"},
 		why: "the commands use what a Go program uses"},
-	{below: "core/scheduler", except: "core/scheduler/dashboard", deny: []string{"net/http", "html/template", "github.com/prometheus/client_golang"}, direct: true,
+	{below: "core/scheduler", except: "core/scheduler/dashboard core/scheduler/tracing", deny: []string{"net/http", "html/template", "github.com/prometheus/client_golang"}, direct: true,
 		why: "pages and metrics are made in core/scheduler/dashboard"},
 	{below: "core/scheduler/state", deny: []string{"net", "net/http", "os/exec"}, direct: true,
 		why: "the machine is pure: no sockets, no processes"},
@@ -62,7 +62,7 @@ func TestImportRule(t *testing.T) {
 	packages := listPackages(t)
 	for _, p := range packages {
 		for _, r := range importRules {
-			if !below(p.ImportPath, r.below) || r.except != "" && below(p.ImportPath, r.except) {
+			if !below(p.ImportPath, r.below) || slices.ContainsFunc(strings.Fields(r.except), func(dir string) bool { return below(p.ImportPath, dir) }) {
 				continue
 			}
 			reached := p.Deps

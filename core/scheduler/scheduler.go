@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests"
 	"github.com/gdask/gdask/core/scheduler/requests/operators"
 	"github.com/gdask/gdask/core/scheduler/requests/usercode"
+	"github.com/gdask/gdask/core/scheduler/tracing"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/garbage"
@@ -50,7 +52,8 @@ type Scheduler struct {
 	loop     *loop.Loop
 	requests *requests.Server
 	preloads usercode.Preloads
-	pool     *wire.Pool // connections to workers and nannies
+	traces   *tracing.Exporter // nil when nobody wants them
+	pool     *wire.Pool        // connections to workers and nannies
 
 	ctx    context.Context // ends when the scheduler closes
 	cancel context.CancelCauseFunc
@@ -90,7 +93,12 @@ func New(o Options) (*Scheduler, error) {
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.pool = wire.NewPool(s.dial, o.Wire, 0)
+	if s.traces = s.newExporter(); s.traces != nil {
+		o.State = new(*o.State)
+		o.State.Trace = true
+	}
 	s.loop = loop.New(s.ctx, &s.wg, o, s.log, s.closeWithTimeout)
+	s.loop.Traces = s.traces
 	s.info = &requests.Scheduler{
 		ID: "Scheduler-" + randomID(), Started: time.Now(), Address: s.Address, Close: s.closeWithTimeout,
 		Options: o, Log: s.log, Loop: s.loop, Peers: s.pool, Lifetime: s.ctx, Background: &s.wg,
@@ -100,6 +108,19 @@ func New(o Options) (*Scheduler, error) {
 	}
 	s.loop.Requests = s.requests
 	return s, nil
+}
+
+// newExporter returns nil when no traces are to be sent. Variables of the environment may be meant for other programs, so wrong
+// ones do not keep the scheduler from starting.
+func (s *Scheduler) newExporter() *tracing.Exporter {
+	o, err := tracing.NewOptions(s.options.OTLPEndpoint, os.Getenv)
+	if err != nil {
+		s.log.Warn("no traces are sent", "error", err)
+	}
+	if o.URL == "" {
+		return nil
+	}
+	return tracing.NewExporter(o, s.log)
 }
 
 // Start binds the addresses, starts the HTTP server, and returns when clients and
@@ -119,6 +140,9 @@ func (s *Scheduler) Start(ctx context.Context) error {
 	garbage.AllowMinimum()
 	go s.loop.Run() // Close waits for it
 	s.wg.Go(s.loop.RunTicks)
+	if s.traces != nil {
+		s.wg.Go(func() { s.traces.Run(s.ctx) })
+	}
 	if err := s.listen(ctx); err != nil {
 		return errors.Join(err, s.Close(ctx))
 	}

@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,7 @@ import (
 // Client is a registered client. One that comes back is kept for a grace period after it lost its connection.
 type Client struct {
 	id             string
+	Program        string // describes its process; "" if it has not
 	GDask          bool
 	out            batchedSend
 	Conn           *wire.Conn // nil while disconnected
@@ -44,6 +46,7 @@ func (l *Loop) addClient(m *wire.RegisterClient, c *wire.Conn) *Client {
 	if old := l.Clients[m.Client]; old != nil {
 		if old.GDask && c.Peer().GDask > 0 || old.resumes {
 			l.resumeClient(old, c)
+			l.describeClient(old, m) // a scheduler that was restarted knows only its ID
 			return old
 		}
 		l.removeClient(old, "registered again")
@@ -51,11 +54,19 @@ func (l *Loop) addClient(m *wire.RegisterClient, c *wire.Conn) *Client {
 	client := &Client{id: m.Client, Conn: c, GDask: c.Peer().GDask > 0, Versions: m.Versions, host: comm.PeerHost(c.NetConn()), taskWorker: m.Worker}
 	l.Clients[m.Client] = client
 	l.Totals.ClientsAdded++
-	l.Apply(state.AddClient{ID: m.Client})
+	l.describeClient(client, m)
 	l.recordPeerEvent("add-client", "client", m.Client)
 	NotifyPlugins(l, "add_client", func(p hook.ClientAdder) { p.AddClient(m.Client) })
 	l.Log.Log(levelFor(m.Client), "client connected", "client", m.Client)
 	return client
+}
+
+// maxProcessText is how many characters are kept of what a client says about its process.
+const maxProcessText = 200
+
+func (l *Loop) describeClient(client *Client, m *wire.RegisterClient) {
+	client.Program = fmt.Sprintf("%.*s", maxProcessText, m.Process)
+	l.Apply(state.AddClient{ID: m.Client, Program: client.Program})
 }
 
 func (l *Loop) resumeClient(client *Client, c *wire.Conn) {

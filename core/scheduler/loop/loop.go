@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/tracing"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/pickle"
@@ -78,6 +79,7 @@ type environment struct {
 	background     *sync.WaitGroup // goroutines that the scheduler waits for when it closes
 	closeScheduler func()          // closes the scheduler and waits for that
 	Requests       RequestServer
+	Traces         *tracing.Exporter // nil when nobody wants them
 }
 
 // RequestServer is the part of the scheduler that answers requests.

@@ -195,6 +195,17 @@ func (s *SchedulerPlugins) sorted() (rs []*PluginRunner) {
 	return rs
 }
 
+// Pagers returns the plugins that have a page, by name.
+func (s *SchedulerPlugins) Pagers() map[string]hook.Pager {
+	pagers := map[string]hook.Pager{}
+	for _, r := range s.sorted() {
+		if p, ok := r.plugin.(hook.Pager); ok {
+			pagers[r.name] = p
+		}
+	}
+	return pagers
+}
+
 // BeforeClose calls before_close of all plugins.
 func (s *SchedulerPlugins) BeforeClose(ctx context.Context) {
 	s.each(ctx, func(ctx context.Context, r *PluginRunner) {

@@ -48,6 +48,9 @@ func (l *Loop) deliver(out *state.Output) {
 	for _, t := range out.FailedTasks {
 		l.logFailure(l.failures.Add(t))
 	}
+	if l.Traces != nil && len(out.GraphSpans)+len(out.RunSpans) > 0 {
+		l.Traces.Add(out.GraphSpans, out.RunSpans)
+	}
 	for _, c := range out.CloseWorkers {
 		if w := l.Workers[c.Address]; w != nil {
 			l.RemoveWorker(w, c.Reason)

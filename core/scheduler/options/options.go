@@ -11,6 +11,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/tracing"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/httpserver"
@@ -45,7 +46,7 @@ type Options struct {
 	// for names that are not its own.
 	DashboardHosts []string
 	// DashboardAllowOtherUsers has the HTTP server serve all pages to other users of its machine, such as a proxy with an
-	// account of its own. Otherwise they get /health and /metrics alone.
+	// account of its own. Otherwise they get /health, /ready and /metrics alone.
 	DashboardAllowOtherUsers bool
 	// DashboardTLS has the certificates of the HTTP server; the zero value is HTTP without encryption.
 	DashboardTLS security.WebServer
@@ -105,6 +106,9 @@ type Options struct {
 	// TaskStreamLength is how many runs of tasks are kept once a client has asked for
 	// them; 0 means 100,000.
 	TaskStreamLength int
+	// OTLPEndpoint is the address of an OpenTelemetry collector, such as http://localhost:4318, that gets traces of graphs and tasks.
+	// "" is that of the variable OTEL_EXPORTER_OTLP_ENDPOINT, if that is set. "none" is no traces.
+	OTLPEndpoint string
 	// Programs say which programs of clients may run on the workers.
 	Programs Programs
 	// DumpDirectory is where clients may have the scheduler write dumps of its state;
@@ -190,6 +194,11 @@ func (o Options) WithDefaults() (_ Options, err error) {
 	}
 	if _, err = (DashboardServer{}).Link(o.DashboardLink); err != nil {
 		return o, fmt.Errorf("scheduler: %w", err)
+	}
+	if e := o.OTLPEndpoint; e != "" && e != tracing.Off {
+		if err := tracing.CheckEndpoint(e); err != nil {
+			return o, field.Errorf("scheduler: %s is %q; %w", field.Name("OTLPEndpoint"), e, err)
+		}
 	}
 	if o.LogLength < 0 || o.TaskStreamLength < 0 {
 		return o, field.Errorf("scheduler: %s is %d, and %s is %d; give 1 or more, or 0 for the default",
