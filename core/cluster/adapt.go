@@ -7,9 +7,11 @@ import (
 
 	"github.com/gdask/gdask/core/cluster/adaptive"
 	"github.com/gdask/gdask/core/cluster/pool"
+	"github.com/gdask/gdask/core/scheduler/requests/workers"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // loadTimeout is how long the scheduler may take to say how much work there is.
@@ -22,6 +24,14 @@ const loadTimeout = 10 * time.Second
 // More workers start as soon as the work needs them. Workers end only when they have been idle for some time: those that would have to hand
 // the fewest results to others first.
 func (c *LocalCluster) Adapt(name string, o *scaling.Adaptive) error {
+	err := c.adapt(name, o)
+	if err == nil {
+		c.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: ownProgram, Text: workers.DescribeAdapt(name, o)})
+	}
+	return err
+}
+
+func (c *LocalCluster) adapt(name string, o *scaling.Adaptive) error {
 	p, _, err := c.findPool("adapt", name)
 	if err != nil {
 		return err
@@ -177,6 +187,10 @@ func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 	}
 	if step := p.controller.Decide(seen); step.Reason != "" {
 		p.apply(pool.Scale{Target: scaling.Target{Workers: step.Target}, EndFirst: step.Close, Reason: step.Reason, Automatic: true})
+		if step.Target != s.Target {
+			text := workers.DescribeScale(p.settings.Name, scaling.Target{Workers: step.Target}) + ": " + step.Reason
+			p.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: "automatic scaling", Text: text})
+		}
 		p.logMessage(pool.Log{Level: pool.Info, Message: fmt.Sprintf("automatic scaling from %d to %d workers: %s", s.Target, step.Target, step.Reason)})
 	}
 	return p.nextDecision

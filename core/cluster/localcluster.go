@@ -83,6 +83,7 @@ type schedulerServer interface {
 	Logs() []string
 	WorkerLogs(ctx context.Context) map[string][]string
 	WorkerExited(e state.WorkerExit)
+	RecordChange(e state.Changed)
 	RemoveWorker(address string)
 	SetPools(p scheduler.Pools)
 	SkipRetirement()

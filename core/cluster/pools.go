@@ -99,8 +99,11 @@ func poolNames(pools []*workerPool) string {
 // clientPools are the pools as the scheduler lets clients use them.
 type clientPools struct{ *LocalCluster }
 
-// Scale is ScaleTo.
-func (c clientPools) Scale(name string, target scaling.Target) error { return c.ScaleTo(name, target) }
+// Scale is ScaleTo, but that the scheduler tells the history who has asked.
+func (c clientPools) Scale(name string, target scaling.Target) error { return c.scaleTo(name, target) }
+
+// Adapt is the same for automatic scaling.
+func (c clientPools) Adapt(name string, o *scaling.Adaptive) error { return c.adapt(name, o) }
 
 // ClusterLogs returns what the cluster itself has logged.
 func (c clientPools) ClusterLogs() []string {

@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/cluster/pool"
+	"github.com/gdask/gdask/core/scheduler/requests/workers"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // Scale sets how many workers there should be and returns at once; see
@@ -33,6 +36,17 @@ func (c *LocalCluster) Scale(n int) error {
 // ScaleTo sets how many workers a pool should have, and returns at once, as Scale does. The only pool of a cluster has
 // the name "". It ends automatic scaling.
 func (c *LocalCluster) ScaleTo(name string, target scaling.Target) error {
+	err := c.scaleTo(name, target)
+	if err == nil {
+		c.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: ownProgram, Text: workers.DescribeScale(name, target)})
+	}
+	return err
+}
+
+// ownProgram is who calls the methods of a cluster, for its history.
+const ownProgram = "the program that runs the cluster"
+
+func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 	p, pools, err := c.findPool("scale", name)
 	if err != nil {
 		return err

@@ -45,10 +45,11 @@ func TestEveryPageShowsItsSubject(t *testing.T) {
 	c := newClient(t, s, "c")
 	compute(w, c, "inc-1")
 	for path, want := range map[string]string{
-		"/health": "ok", "/": "<title>gdask status", "/status": "json/status.json", "/json/index.html": "identity.json",
+		"/health": "ok", "/": "<title>gdask status", "/status": `data-view="status"`, "/json/index.html": "identity.json",
 		"/info/main/workers.html": "tcp://127.0.0.1:1001", "/info": "<h1>Workers",
 		"/tasks": "<h1>Task stream", "/profile": "<h1>Profile",
-		"/workers": "<h1>Workers", "/system": "json/status.json", // of Dask
+		"/workers": "<h1>Workers", "/system": `data-view="status"`, "/groups": `data-view="graph"`, "/events": "<h1>What happened", // of Dask
+		"/individual-task-stream": "<h1>Task stream", "/favicon.ico": "<svg",
 	} {
 		if code, body := get(t, s, path); code != http.StatusOK || !strings.Contains(body, want) {
 			t.Errorf("%s: %d without %q: %s", path, code, want, body)
@@ -63,14 +64,13 @@ func TestTheTaskStreamShowsTheLatestTasks(t *testing.T) {
 	s := start(t, withDashboard)
 	w := newWorker(t, s, "tcp://127.0.0.1:1001", 2)
 	c := newClient(t, s, "c")
-	get(t, s, "/tasks") // which starts the recording
 	for i := range 3 {
 		k := fmt.Sprint("k-", i)
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop(k)}, Keys: keysOf(k)})
 		w.send(ran(next[*wire.ComputeTask](w), float64(1000+10*i), float64(1005+10*i)))
 		next[*wire.KeyInMemory](c)
 	}
-	for path, want := range map[string]int{"/tasks": 3, "/tasks/stream.html?runs=2": 2, "/tasks/stream.html?runs=x": 3} {
+	for path, want := range map[string]int{"/tasks/stream.html": 3, "/tasks/stream.html?runs=2": 2, "/tasks/stream.html?runs=x": 3} {
 		if _, body := get(t, s, path); strings.Count(body, ": compute, 5s</title>") != want {
 			t.Errorf("%s: want %d tasks: %s", path, want, body)
 		}
@@ -279,7 +279,7 @@ func TestTextsOfUsersAreEscapedOnPages(t *testing.T) {
 	next[*wire.TaskErred](c)
 	for _, path := range []string{"/info/main/exceptions.html", "/info/main/logs.html", info("task", evil), info("call-stack", evil)} {
 		code, body := get(t, s, path)
-		if code != http.StatusOK || strings.Contains(body, "<script") || strings.Contains(body, "<img") {
+		if code != http.StatusOK || strings.Contains(body, "<script>") || strings.Contains(body, "<img") {
 			t.Errorf("%s: %d\n%s", path, code, body)
 		}
 	}

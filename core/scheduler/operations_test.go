@@ -232,14 +232,15 @@ func TestPerformanceReportStandsAlone(t *testing.T) {
 	}
 	html, _ := mustRequest(t, s, "performance_report", "start", began-60, "last_count", 0, "code", "x = <script>", "mode", nil).(string)
 	for _, want := range []string{
-		"<td>3, <span class=\"bad\">1 failed</span>", "compute time</th><td>7s in 3", "transfer time</th><td>2s in 2", "<rect x=", "inc-1: compute, 2s",
+		"3 runs of tasks, of which <span class=\"bad\">1 failed</span>", "Compute time</th><td>7s", "Transfer time</th><td>2s", `"code":"most-time"`,
+		"dec: 1 failure", "<rect x=", "inc-1: compute, 2s",
 		"x = &lt;script&gt;", "&lt;b&gt;bold&lt;/b&gt;", "scheduler started", "tcp://127.0.0.1:1001", "all workers",
 	} {
 		if !strings.Contains(html, want) {
 			t.Errorf("no %q in\n%s", want, html)
 		}
 	}
-	for _, not := range []string{"<script", "<b>bold", "src=", "href=", "@import", "url("} {
+	for _, not := range []string{"x = <script", "<b>bold", " src=", " href=", "@import", "url("} {
 		if strings.Contains(html, not) {
 			t.Errorf("%q in the report", not)
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	linkOfPage = regexp.MustCompile(`(?:a|a class="card") href="([^"]+)"|fetch\("([^"]+)"`)
+	linkOfPage = regexp.MustCompile(`(?:<a|rel="\w+") href="([^"]+)"| src="([^"]+)"`)
 	baseOfPage = regexp.MustCompile(`<base href="([^"]+)">`)
 )
 
@@ -77,8 +77,8 @@ func TestAllPagesAreBelowThePrefix(t *testing.T) {
 			t.Errorf("%s: %d %s", path, code, body)
 		}
 	}
-	if code, _ := requestPage(t, http.MethodGet, root+"/status", nil); code != http.StatusNotFound {
-		t.Errorf("a page without the prefix answers %d", code)
+	if code, body := requestPage(t, http.MethodGet, root+"/status", nil); code != http.StatusNotFound || !strings.Contains(body, "open /foo/bar/status") {
+		t.Errorf("a page without the prefix answers %d %s", code, body)
 	}
 	if code, _ := requestPage(t, http.MethodGet, root+"/foo/bar/models/", map[string]string{"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}); code != http.StatusForbidden {
 		t.Errorf("a page of another site reads those of the program: %d", code)

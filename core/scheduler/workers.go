@@ -101,3 +101,6 @@ func (s *Scheduler) Assigned(ctx context.Context) map[string][]string {
 
 // maxAssignedKeys is the number of tasks that Assigned names for each worker.
 const maxAssignedKeys = 5
+
+// RecordChange tells the history that somebody has changed the cluster without asking the scheduler.
+func (s *Scheduler) RecordChange(e state.Changed) { s.loop.Push(e) }

@@ -70,8 +70,8 @@ func (c *Client) callForBody(ctx context.Context, into wire.Body, op string, fie
 }
 
 // callForJSON makes a request to the scheduler whose answer is JSON.
-func (c *Client) callForJSON(ctx context.Context, op string, into any) error {
-	answer, err := c.client.Call(ctx, op)
+func (c *Client) callForJSON(ctx context.Context, op string, into any, fields ...any) error {
+	answer, err := c.client.Call(ctx, op, fields...)
 	if err != nil {
 		return err
 	}

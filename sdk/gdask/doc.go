@@ -103,8 +103,8 @@
 //
 //   - why a task does not run, and what it does: [Admin.Explain], [Admin.Story],
 //     [Admin.CallStack], [Admin.Profile]
-//   - what the cluster does: [Admin.Status], [Admin.SchedulerInfo], [Admin.SchedulerLogs],
-//     [Admin.WorkerLogs], [Admin.ForwardLogging], [Admin.StartTaskStream], [Admin.PerformanceReport],
+//   - what the cluster does: [Admin.Status], [Admin.History], [Admin.Errors], [Admin.SchedulerInfo],
+//     [Admin.SchedulerLogs], [Admin.WorkerLogs], [Admin.ForwardLogging], [Admin.StartTaskStream], [Admin.PerformanceReport],
 //     [Admin.DumpClusterState], [Admin.Versions]
 //   - where results are, and how many copies there are: [Admin.WhoHas], [Admin.HasWhat],
 //     [Admin.NBytes], [Admin.Replicate], [Admin.Rebalance], [Admin.MemoryManager]

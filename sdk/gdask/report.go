@@ -79,7 +79,7 @@ func decodeRun(raw []byte) (TaskRun, error) {
 }
 
 // PerformanceReport calls do and writes an HTML page about what the cluster did in that
-// time: where and when each task ran, the time spent for each function, workers,
+// time: why it was not faster, where and when each task ran, the time spent for each function, workers,
 // transfers and the scheduler's log. When do returns an error, the page is written all
 // the same, and PerformanceReport returns that error.
 func (a Admin) PerformanceReport(ctx context.Context, file string, do func(ctx context.Context) error) error {
@@ -102,8 +102,8 @@ func (a Admin) PerformanceReport(ctx context.Context, file string, do func(ctx c
 	return errors.Join(failed, err)
 }
 
-// PerformancePage returns the HTML page of [Admin.PerformanceReport] about what the cluster has done since a time. It has only tasks that
-// ended after somebody has called [Admin.StartTaskStream]. code is a text about what ran.
+// PerformancePage returns the HTML page of [Admin.PerformanceReport] about what the cluster has done since a time. Its task stream has
+// the latest 5,000 runs, or 20,000 if somebody had called [Admin.StartTaskStream]. code is a text about what ran.
 func (a Admin) PerformancePage(ctx context.Context, since time.Time, code string) (string, error) {
 	page, err := a.c.client.Call(ctx, "performance_report", "start", float64(since.UnixNano())/1e9, "last_count", 0, "code", code)
 	return page.Text(), err

@@ -42,7 +42,7 @@ func (a Admin) Adapt(ctx context.Context, pool string, o *scaling.Adaptive) erro
 func (a Admin) changePool(ctx context.Context, op, pool string, o any) error {
 	b, err := json.Marshal(o)
 	if err == nil {
-		_, err = a.c.client.Call(ctx, op, "pool", pool, "options", string(b))
+		_, err = a.c.client.Call(ctx, op, "pool", pool, "options", string(b), "client", a.c.ID())
 	}
 	return err
 }
@@ -160,7 +160,7 @@ func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport
 	if o.Workers == nil && o.N < 1 || o.Workers != nil && o.N != 0 {
 		return RetireReport{}, fmt.Errorf("gdask: RetireWorkers got %d workers and N=%d; give either names of workers or a number", len(o.Workers), o.N)
 	}
-	fields := append([]any{"close_workers", o.Close, "report", true}, optionalField("workers", o.Workers)...)
+	fields := append([]any{"close_workers", o.Close, "report", true, "stimulus_id", a.c.ID()}, optionalField("workers", o.Workers)...)
 	if o.Workers == nil {
 		fields = append(fields, "n", o.N)
 	}

@@ -21,11 +21,11 @@ func (d *Dashboard) addAPIRoutes(mux *pageMux) {
 	mux.HandleFunc("GET /api/v1", func(w http.ResponseWriter, _ *http.Request) {
 		write(w, http.StatusOK, plainText, []byte("API V1"))
 	})
-	mux.HandleFunc("GET /api/v1/get_workers", d.jsonPage(func() any { return d.workerList() }))
-	mux.HandleFunc("GET /api/v1/adaptive_target", d.jsonPage(func() any {
+	mux.Handle("GET /api/v1/get_workers", d.jsonPage(func() any { return d.workerList() }))
+	mux.Handle("GET /api/v1/adaptive_target", d.jsonPage(func() any {
 		return message.OrderedMap{{"workers", d.loop.Machine.AdaptiveTarget(0)}}
 	}))
-	mux.HandleFunc("GET /api/v1/check_idle", d.jsonPage(func() any {
+	mux.Handle("GET /api/v1/check_idle", d.jsonPage(func() any {
 		return message.OrderedMap{{"idle_since", d.loop.IdleSince()}}
 	}))
 	mux.HandleFunc("POST /api/v1/remove_program", d.authenticated(d.removeProgram))
@@ -77,7 +77,7 @@ func (d *Dashboard) retireWorkers(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusBadRequest, message.OrderedMap{{"Error", err.Error()}})
 		return
 	}
-	answer, err := d.requests.RetireWorkers(r.Context(), body.N, body.Workers)
+	answer, err := d.requests.RetireWorkers(r.Context(), httpserver.Conn(r), body.N, body.Workers)
 	// The server's time limit for an answer may be over by now.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(pageTimeout)) // without it the answer is lost
 	if err != nil {

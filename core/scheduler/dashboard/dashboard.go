@@ -1,10 +1,12 @@
-// Package dashboard serves the scheduler's pages: the status page, the task stream, profiles, pages about
-// workers, tasks and failures, JSON for programs, and metrics for Prometheus. It also
-// makes the performance report.
+// Package dashboard serves the scheduler's pages, JSON for programs, and metrics for Prometheus. It also makes the performance report.
+//
+// Pages that follow the work are drawn by the script in the folder ui, from one snapshot a second. Pages about one task, worker or
+// kind of task are templates in the folder web.
 package dashboard
 
 import (
 	"context"
+	"net"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -25,13 +27,13 @@ type Requests interface {
 	// TaskRuns returns the runs of tasks that ended since a time, oldest first.
 	// Recording starts with the first call.
 	TaskRuns(ctx context.Context, since time.Time) ([]state.FinishedRun, error)
-	// LatestTaskRuns returns the last n runs of tasks that ended, oldest first. Recording starts with the first call.
-	LatestTaskRuns(ctx context.Context, n int) ([]state.FinishedRun, error)
 	// Profile returns in which functions workers or the scheduler have spent their time.
 	Profile(ctx context.Context, q ProfileQuery) (*profile.Tree, error)
 	// WorkerLog asks a worker for its latest log lines, newest first. known is false
 	// when there is no such worker.
 	WorkerLog(ctx context.Context, address string) (lines []LogLine, known bool, err error)
+	// WorkerPage asks a worker for the page of its class.
+	WorkerPage(ctx context.Context, address string) (html string, err error)
 	// CallStacks asks the workers that run these tasks, or tasks that these wait for,
 	// what they execute.
 	CallStacks(ctx context.Context, keys []wire.Key) ([]CallStack, error)
@@ -41,8 +43,8 @@ type Requests interface {
 	RemoveProgram(name string) (delivery.Info, error)
 	// RetireWorkers retires workers with these addresses, or n workers of the
 	// scheduler's choice when n is above 0. It returns once their results are safe, with
-	// an answer that encoding/json can write.
-	RetireWorkers(ctx context.Context, n int, addresses []string) (any, error)
+	// an answer that encoding/json can write. The history names the peer of the connection as who has asked.
+	RetireWorkers(ctx context.Context, by net.Conn, n int, addresses []string) (any, error)
 }
 
 // ProfileQuery selects samples of a profile. The zero value stands for all tasks on all workers.

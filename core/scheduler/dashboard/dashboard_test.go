@@ -3,6 +3,7 @@ package dashboard
 import (
 	"context"
 	"encoding/json"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -34,7 +35,7 @@ func (noRequests) Identity() message.OrderedMap { return message.OrderedMap{{"ty
 
 func (noRequests) TaskRuns(context.Context, time.Time) ([]state.FinishedRun, error) { return nil, nil }
 
-func (noRequests) LatestTaskRuns(context.Context, int) ([]state.FinishedRun, error) { return nil, nil }
+func (noRequests) WorkerPage(context.Context, string) (string, error) { return "", nil }
 
 func (noRequests) Profile(context.Context, ProfileQuery) (*profile.Tree, error) {
 	return profile.New(), nil
@@ -48,7 +49,9 @@ func (noRequests) Programs(context.Context) ([]delivery.Info, error) { return ni
 
 func (noRequests) RemoveProgram(string) (delivery.Info, error) { return delivery.Info{}, nil }
 
-func (noRequests) RetireWorkers(context.Context, int, []string) (any, error) { return nil, nil }
+func (noRequests) RetireWorkers(context.Context, net.Conn, int, []string) (any, error) {
+	return nil, nil
+}
 
 // newDashboard returns a dashboard and its loop, which runs until the end of the test.
 func newDashboard(t *testing.T) (*Dashboard, *loop.Loop) {

@@ -5,41 +5,35 @@ import (
 	"net/http"
 
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// exceptionsPage is the data of the page about tasks that have failed.
-type exceptionsPage struct {
-	Title string
-	Kinds []*failureKind // the latest first
-	More  bool
+// errorGroup is a group of equal failures on a page.
+type errorGroup struct {
+	status.ErrorGroup
+	ClientLeft bool // the one that has submitted the latest
 }
 
-// failureKind is a number of equal failures.
-type failureKind struct {
-	status.FailedTask // the latest
-	Others            []status.FailedTask
-}
-
-func (d *Dashboard) exceptionsPage(ctx context.Context, _ string) (page, error) {
-	data := exceptionsPage{Title: "Exceptions"}
-	failed, err := d.failedTasks(ctx)
-	kinds := map[failure.Kind]*failureKind{}
-	for i := range failed {
-		task, kind := newFailedTask(&failed[i]), failed[i].Kind()
-		if k := kinds[kind]; k != nil {
-			k.Others = append(k.Others, task)
-			continue
-		}
-		k := &failureKind{FailedTask: task}
-		kinds[kind] = k
-		data.Kinds = append(data.Kinds, k)
+// withClients is called on the loop.
+func (d *Dashboard) withClients(groups []status.ErrorGroup) (all []errorGroup) {
+	for i := range groups {
+		all = append(all, errorGroup{groups[i], d.loop.Clients[groups[i].Latest[0].Client] == nil})
 	}
-	data.More = len(failed) >= maxRows
-	return page{"exceptions", data}, err
+	return all
+}
+
+func (d *Dashboard) exceptionsPage(ctx context.Context, _ pageRequest) (page, error) {
+	var data struct {
+		Groups []errorGroup
+		Erred  int
+	}
+	e, err := d.Errors(ctx, 0)
+	if err == nil {
+		err = d.loop.Read(ctx, func() { data.Groups, data.Erred = d.withClients(e.Groups), d.loop.Machine.Counts()[state.Erred] })
+	}
+	return page{"exceptions", "Errors", data}, err
 }
 
 // failedTasks returns the latest tasks that have failed, and after them older ones that are still
@@ -64,19 +58,13 @@ func (d *Dashboard) failedTasks(ctx context.Context) (failed []state.FailedTask,
 	return failed, err
 }
 
-func (d *Dashboard) failedTasksJSON(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
-	defer cancel()
+func (d *Dashboard) failedTasksJSON(ctx context.Context, _ *http.Request) (any, error) {
 	failed, err := d.failedTasks(ctx)
-	if err != nil {
-		writeUnavailable(w, err)
-		return
-	}
 	list := status.FailedTasks{Tasks: make([]status.FailedTask, len(failed))}
 	for i := range failed {
 		list.Tasks[i] = newFailedTask(&failed[i])
 	}
-	writeJSON(w, http.StatusOK, list)
+	return list, err
 }
 
 // newFailedTask describes a failed task without the secrets that its error may have.

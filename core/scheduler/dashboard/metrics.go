@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -19,6 +20,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/helper/usermetrics"
+	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -26,7 +28,7 @@ import (
 // has a registry of its own.
 func (d *Dashboard) metricsHandler() http.Handler {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(newCollector(d.loop), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(newCollector(d), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry, Timeout: pageTimeout})
 }
 
@@ -52,6 +54,11 @@ var metrics = []struct {
 	{"dask_scheduler_workers_added_total", "Workers that joined.", nil},
 	{"dask_scheduler_workers_removed_total", "Workers that left.", nil},
 	{"gdask_scheduler_worker_exits_total", "Workers that ended unexpectedly, by reason.", []string{"reason"}},
+	{"gdask_scheduler_threads", "Threads of all workers.", nil},
+	{"gdask_scheduler_memory_bytes", "Memory of all workers: managed, unmanaged, spilled, and their limit.", []string{"type"}},
+	{"gdask_scheduler_reasons", "Reasons why the work is not faster, as the status page has them.", []string{"code", "level"}},
+	{"gdask_scheduler_runs_total", "Runs of tasks that ended, with attempts that failed, by task prefix.", []string{"task_prefix_name"}},
+	{"gdask_scheduler_failed_runs_total", "Runs of tasks that failed, by task prefix.", []string{"task_prefix_name"}},
 	{"dask_scheduler_tasks_forgotten_total", "Tasks that nobody wants any more and that were forgotten.", nil},
 	{"dask_scheduler_tasks_suspicious_total", "Times that a task's worker died while it ran, by task prefix.", []string{"task_prefix_name"}},
 	{"dask_scheduler_tasks_compute_seconds_total", "Time that tasks ran, by task prefix.", []string{"task_prefix_name"}},
@@ -72,12 +79,12 @@ var metrics = []struct {
 
 // collector reads the state once for each request and makes all metrics of it.
 type collector struct {
-	loop         *loop.Loop
+	d            *Dashboard
 	descriptions map[string]*prometheus.Desc
 }
 
-func newCollector(l *loop.Loop) *collector {
-	c := &collector{l, map[string]*prometheus.Desc{}}
+func newCollector(d *Dashboard) *collector {
+	c := &collector{d, map[string]*prometheus.Desc{}}
 	for _, m := range metrics {
 		c.descriptions[m.name] = prometheus.NewDesc(m.name, m.help, m.labels, nil)
 	}
@@ -92,7 +99,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), pageTimeout)
 	defer cancel()
 	var s metricsSnapshot
-	if err := c.loop.Read(ctx, func() { s.read(c.loop) }); err != nil {
+	if err := c.d.loop.Read(ctx, func() { s.read(c.d) }); err != nil {
 		out <- prometheus.NewInvalidMetric(c.descriptions["dask_scheduler_tasks"], err)
 		return
 	}
@@ -100,6 +107,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	e.load(&s.load)
 	e.peers(&s)
 	e.tasks(s.tasks)
+	e.cluster(s.cluster, s.runs)
 	e.stealing(&s.stealing)
 	e.semaphores(s.semaphores)
 	e.ofWorkers(s.heartbeats)
@@ -114,16 +122,19 @@ type metricsSnapshot struct {
 	totals     loop.Totals
 	exits      map[string]int64 // unexpected ends of workers by reason
 	tasks      *taskStats
+	cluster    *status.Cluster // without kinds of tasks
+	runs       map[string]status.Runs
 	stealing   state.StealingStats
 	semaphores []coord.SemaphoreStats
 	heartbeats map[string]wire.Metrics // the last one of each worker, by its name
 }
 
-func (s *metricsSnapshot) read(l *loop.Loop) {
+func (s *metricsSnapshot) read(d *Dashboard) {
+	l := d.loop
 	exits, _ := l.Machine.UnexpectedExits()
 	*s = metricsSnapshot{
-		exits: exits,
-		load:  l.Load(), clients: len(l.Clients), desired: l.Machine.AdaptiveTarget(0), workers: countWorkers(l), totals: l.Totals,
+		exits: exits, cluster: d.status(time.Now(), nil, 0), runs: l.Machine.History().Totals(),
+		load: l.Load(), clients: len(l.Clients), desired: l.Machine.AdaptiveTarget(0), workers: countWorkers(l), totals: l.Totals,
 		tasks: taskStatsOf(l.Machine), stealing: l.Machine.StealingStats(), semaphores: l.CoordinationMachine().Semaphores(),
 		heartbeats: make(map[string]wire.Metrics, len(l.Workers)),
 	}
@@ -164,6 +175,32 @@ func (e emitter) gauge(name string, value float64, labels ...string) {
 
 func (e emitter) counter(name string, value float64, labels ...string) {
 	e.out <- prometheus.MustNewConstMetric(e.descriptions[name], prometheus.CounterValue, value, labels...)
+}
+
+func (e emitter) cluster(s *status.Cluster, runs map[string]status.Runs) {
+	e.gauge("gdask_scheduler_threads", float64(s.Threads))
+	memory := map[string]int64{"managed": 0, "unmanaged": 0, "spilled": 0, "limit": 0}
+	for i := range s.Workers {
+		w := &s.Workers[i]
+		memory["managed"] += w.Managed
+		memory["unmanaged"] += w.Unmanaged
+		memory["spilled"] += w.Spilled
+		memory["limit"] += w.MemoryLimit
+	}
+	for name, n := range memory {
+		e.gauge("gdask_scheduler_memory_bytes", float64(n), name)
+	}
+	reasons := map[[2]string]int{}
+	for _, r := range s.Reasons {
+		reasons[[2]string{r.Code, string(r.Level)}]++
+	}
+	for labels, n := range reasons {
+		e.gauge("gdask_scheduler_reasons", float64(n), labels[:]...)
+	}
+	for name, r := range runs {
+		e.counter("gdask_scheduler_runs_total", float64(r.Count), name)
+		e.counter("gdask_scheduler_failed_runs_total", float64(r.Failed), name)
+	}
 }
 
 func (e emitter) load(l *loop.Load) {

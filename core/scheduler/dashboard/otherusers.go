@@ -15,7 +15,7 @@ namespace that does not know you. Open the pages for other users of this machine
 or set cluster.dashboard-allow-other-users: true in its configuration.
 Programs can send the token of the cluster instead, in the header "Authorization: Bearer TOKEN".
 
-/health and /metrics are for everybody.
+/health, /ready and /metrics are for everybody.
 `
 
 // withoutOtherUsers refuses requests of other users of this machine, except for what monitoring needs.
@@ -24,13 +24,11 @@ func (d *Dashboard) withoutOtherUsers(pages http.Handler) http.Handler {
 		return pages
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch strings.TrimPrefix(r.URL.Path, d.options.Prefix) {
-		case "/health", "/metrics":
-		default:
-			if !d.mayRead(r) {
-				write(w, http.StatusForbidden, plainText, []byte(refusal))
-				return
-			}
+		path := strings.TrimPrefix(r.URL.Path, d.options.Prefix)
+		forAll := path == "/health" || path == "/metrics" || path == "/ready" && d.options.Handlers[path] == nil
+		if !forAll && !d.mayRead(r) {
+			write(w, http.StatusForbidden, plainText, []byte(refusal))
+			return
 		}
 		pages.ServeHTTP(w, r)
 	})

@@ -3,9 +3,8 @@ package dashboard
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"html/template"
-	"net/http"
-	"net/url"
 	"path"
 	"time"
 
@@ -20,7 +19,6 @@ const (
 
 // profilePage is the data of the page about where tasks spend their time.
 type profilePage struct {
-	Title   string
 	Choices []choice
 	profileParts
 }
@@ -61,16 +59,12 @@ func (c *choice) add(value, text, selected string) {
 	c.Options = append(c.Options, option{value, text, value == selected})
 }
 
-// serveProfile serves the page about where tasks spend their time. Its address says which ones are meant.
-func (d *Dashboard) serveProfile(w http.ResponseWriter, r *http.Request) {
-	d.servePage(w, r, func(ctx context.Context, _ string) (page, error) { return d.profilePage(ctx, r.URL.Query()) })
-}
-
 // schedulerChoice is what the list of workers has for the scheduler.
 const schedulerChoice = "scheduler"
 
-func (d *Dashboard) profilePage(ctx context.Context, address url.Values) (page, error) {
-	worker, key, last := address.Get("worker"), address.Get("key"), address.Get("last")
+// profilePage shows where tasks spend their time. Its address says which ones are meant.
+func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error) {
+	worker, key, last := r.query.Get("worker"), r.query.Get("key"), r.query.Get("last")
 	q := ProfileQuery{Worker: worker, Prefix: key}
 	if worker == schedulerChoice {
 		q = ProfileQuery{Scheduler: true}
@@ -104,7 +98,7 @@ func (d *Dashboard) profilePage(ctx context.Context, address url.Values) (page, 
 	if q.Scheduler {
 		empty = noSchedulerSamples
 	}
-	return page{"profile", profilePage{"Profile", []choice{keys, workers, periods}, newProfileParts(tree, empty)}}, nil
+	return page{"profile", "Profile", profilePage{[]choice{keys, workers, periods}, newProfileParts(tree, empty)}}, nil
 }
 
 const (
@@ -135,11 +129,16 @@ func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall)
 		width := 100 * float64(c.Count()) / float64(t.Count())
 		calls = append(calls, profiledCall{
 			Name: name, Place: place, Share: share(c.Count(), all), Calls: profiledCalls(c, all, depth+1),
-			Style: template.CSS(fmt.Sprintf("width:%.3f%%;--colour:%s", width, prefixColour(place))), //nolint:gosec // numbers alone
+			Style: template.CSS(fmt.Sprintf("width:%.3f%%;--hue:%d", width, crc32.ChecksumIEEE([]byte(place))%360)), //nolint:gosec // numbers alone
 		})
 	}
 	return calls
 }
 
 // placeOf returns a file with its folder.
-func placeOf(file string) string { return path.Join(path.Base(path.Dir(file)), path.Base(file)) }
+func placeOf(file string) string {
+	if file == "" {
+		return ""
+	}
+	return path.Join(path.Base(path.Dir(file)), path.Base(file))
+}

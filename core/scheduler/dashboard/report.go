@@ -1,59 +1,54 @@
 package dashboard
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"html/template"
 	"maps"
 	"runtime"
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/diagnosis"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/dump"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// A report has the latest maxReportRuns in its task stream, and maxDrawnRuns in the drawing for those who allow no scripts.
+const (
+	maxReportRuns = 20_000
+	maxDrawnRuns  = 1000
+)
+
 // reportPage is the data of the performance report.
 type reportPage struct {
-	Title, Address, Version, Go, Code string
-	From, To, Duration                string
-	Tasks, Failed                     int
-	Threads                           int
-	Memory                            int64
-	Actions, Prefixes                 []reportRow
-	Stream                            taskStreamPlot
-	Profile, SchedulerProfile         profileParts
-	Workers                           []status.Worker
-	Bandwidth                         []fact
-	Lines                             []LogLine
+	Go, Code                  string
+	From, To                  time.Time
+	Runs                      status.Runs
+	Memory                    int64
+	Snapshot                  *snapshot
+	Drawing                   taskStreamPlot
+	Errors                    []status.ErrorGroup
+	Profile, SchedulerProfile profileParts
+	Bandwidth                 []fact
+	Lines                     []LogLine
+	Style                     template.CSS
+	Script                    template.JS
 }
 
-// reportRow sums up the tasks of one prefix, or the phases of one kind such as
-// "transfer".
-type reportRow struct {
-	Name           string
-	Count          int
-	Total, Longest float64 // seconds
-	Failed         int
-	Bytes          int64
-}
+// Duration is the time that the report is about.
+func (p *reportPage) Duration() time.Duration { return p.To.Sub(p.From).Round(time.Millisecond) }
 
-// Mean is the average time in seconds.
-func (r *reportRow) Mean() float64 { return r.Total / float64(max(r.Count, 1)) }
-
-// Colour is the colour of the prefix in the task stream.
-func (r *reportRow) Colour() string { return prefixColour(r.Name) }
-
-// PerformanceReport returns a page about everything that happened since a time. The
-// HTML text loads nothing else, so it can be kept as a file. code is the source text that
-// was measured; it may be empty.
+// PerformanceReport returns a page about everything that happened since a time, with the reasons, charts and tables of the status
+// page. The HTML text loads nothing else, so it can be kept as a file. code is the source text that was measured; it may be empty.
 func (d *Dashboard) PerformanceReport(ctx context.Context, since time.Time, code string) (string, error) {
-	runs, err := d.requests.TaskRuns(ctx, since)
-	if err != nil {
+	data := reportPage{Go: runtime.Version(), Code: code, From: since, Lines: d.logLines(since)}
+	if err := d.readReport(ctx, &data); err != nil {
 		return "", err
 	}
 	tasks, err := d.requests.Profile(ctx, ProfileQuery{Start: since})
@@ -64,75 +59,79 @@ func (d *Dashboard) PerformanceReport(ctx context.Context, since time.Time, code
 	if err != nil {
 		return "", err
 	}
-	now := time.Now()
-	data := reportPage{
-		Title: "Performance report", Version: d.options.Version, Go: runtime.Version(), Code: code,
-		From: formatTime(since), To: formatTime(now), Duration: now.Sub(since).Round(time.Millisecond).String(),
-		Tasks: len(runs), Stream: newTaskStreamPlot(runs), Lines: d.logLines(since),
-		Profile: newProfileParts(tasks, noTaskSamples), SchedulerProfile: newProfileParts(scheduler, noSchedulerSamples),
-	}
-	data.Actions, data.Prefixes = sumRuns(runs)
-	for i := range data.Prefixes {
-		data.Failed += data.Prefixes[i].Failed
-	}
-	err = d.loop.Read(ctx, func() {
-		data.Address, data.Workers, data.Bandwidth = d.options.Address(), workerStatuses(d.loop, now), bandwidths(d.loop)
-	})
-	if err != nil {
-		return "", err
-	}
-	for i := range data.Workers {
-		data.Threads += data.Workers[i].Threads
-		data.Memory += data.Workers[i].MemoryLimit
-	}
-	html, err := d.render(page{"report", &data})
+	data.Profile, data.SchedulerProfile = newProfileParts(tasks, noTaskSamples), newProfileParts(scheduler, noSchedulerSamples)
+	style, _ := web.ReadFile("web/assets/dashboard.css") // they are embedded
+	script, _ := web.ReadFile("web/assets/dashboard.js")
+	data.Style, data.Script = template.CSS(style), template.JS(script) //nolint:gosec // files of this package
+	html, err := d.render("report", &data)
 	if err != nil {
 		return "", fmt.Errorf("performance report: %w", err)
 	}
 	return string(html), nil
 }
 
-// sumRuns adds up the runs by kind of phase and by prefix. The time of a prefix is that
-// of computing alone.
-func sumRuns(runs []state.FinishedRun) (actions, prefixes []reportRow) {
-	byAction, byPrefix := map[string]*reportRow{}, map[string]*reportRow{}
-	row := func(rows map[string]*reportRow, name string) *reportRow {
-		if rows[name] == nil {
-			rows[name] = &reportRow{Name: name}
-		}
-		return rows[name]
+func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
+	recorded, err := d.requests.TaskRuns(ctx, p.From)
+	if err != nil {
+		return err
 	}
-	for i := range runs {
-		run := &runs[i]
-		prefix := row(byPrefix, run.Key.Prefix())
-		prefix.Count++
-		prefix.Bytes += max(run.Nbytes, 0)
-		if run.Erred {
-			prefix.Failed++
-		}
-		for _, p := range run.StartStops {
-			action := row(byAction, p.Action)
-			action.Count++
-			action.addTime(p.Stop - p.Start)
-			if p.Action == "compute" {
-				prefix.addTime(p.Stop - p.Start)
-			}
-		}
+	var steps []history.Step
+	var runs streamRuns
+	var s *status.Cluster
+	err = d.loop.Read(ctx, func() {
+		m := d.loop.Machine
+		p.To = time.Now()
+		steps = m.Timeline(p.From, p.To)
+		s = d.status(p.To, steps, maxSnapshotPrefixes)
+		setDiagnosis(s, diagnosis.Since(m, p.From, p.To))
+		s.Events, p.Errors, p.Bandwidth = latestEvents(m.History().Events(p.From)), redactErrors(m.History().Errors(p.From)), bandwidths(d.loop)
+		p.Runs = limitPrefixes(s, m.History().Kinds(p.From))
+		runs.read(m, 0, history.StreamLength, p.To)
+		d.limitRuns(&runs, p.From, recorded)
+	})
+	if err != nil {
+		return err
 	}
-	return longestFirst(byAction), longestFirst(byPrefix)
+	for i := range s.Workers {
+		p.Memory += s.Workers[i].MemoryLimit
+	}
+	s.Pools = status.NewPools(d.requests.Pools())
+	p.Snapshot = &snapshot{Cluster: s, Chart: newThreadChart(steps, s.Prefixes, p.To.Add(time.Minute)), Stream: runs.describe()}
+	ended := p.Snapshot.Stream.Runs
+	p.Drawing = newTaskStreamPlot(ended[max(len(ended)-maxDrawnRuns, 0):])
+	return nil
 }
 
-func (r *reportRow) addTime(seconds float64) {
-	r.Total += max(seconds, 0)
-	r.Longest = max(r.Longest, seconds)
+// limitPrefixes gives the kinds of tasks the runs of the report's time, and leaves out those that had no part in it. It returns
+// the sum of all.
+func limitPrefixes(s *status.Cluster, kinds []status.KindHistory) (sum status.Runs) {
+	runs := map[string]status.Runs{}
+	for i := range kinds {
+		runs[kinds[i].Name] = kinds[i].Runs
+		sum.Add(&kinds[i].Runs)
+	}
+	for i := range s.Prefixes {
+		p := &s.Prefixes[i]
+		p.Runs = runs[p.Name]
+		p.Finished = p.Runs.Count - p.Runs.Failed
+	}
+	s.Prefixes = slices.DeleteFunc(s.Prefixes, func(p status.Prefix) bool { return p.Runs.Count == 0 && p.Tasks.Unfinished() == 0 })
+	return sum
 }
 
-func longestFirst(rows map[string]*reportRow) (sorted []reportRow) {
-	for _, name := range slices.Sorted(maps.Keys(rows)) {
-		sorted = append(sorted, *rows[name])
+// limitRuns leaves the runs since a time. If more were recorded for the report than the history has, it takes those.
+func (d *Dashboard) limitRuns(s *streamRuns, since time.Time, recorded []state.FinishedRun) {
+	s.ended = slices.DeleteFunc(s.ended, func(r history.StreamRun) bool { return r.Compute[1] < unixSeconds(since) })
+	if len(recorded) <= len(s.ended) {
+		return
 	}
-	slices.SortStableFunc(sorted, func(a, b reportRow) int { return cmp.Compare(b.Total, a.Total) })
-	return sorted
+	s.ended = nil
+	for i := max(len(recorded)-maxReportRuns, 0); i < len(recorded); i++ {
+		r := &recorded[i]
+		w := &history.Worker{Name: d.workerPart(r.Worker).Text, Address: r.Worker}
+		s.ended = append(s.ended, history.NewStreamRun(r.At, w, &history.Run{Key: r.Key, Kind: r.Key.Prefix(), Phases: r.StartStops, Failed: r.Erred}))
+	}
+	s.readColours(d.loop.Machine)
 }
 
 // bandwidths returns how fast results travelled: on average, to each worker, and as

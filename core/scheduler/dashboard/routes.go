@@ -2,24 +2,25 @@ package dashboard
 
 import (
 	"context"
-	"embed"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/sdk/helper/httpserver"
 )
 
-//go:embed web
-var web embed.FS
-
-// pageTimeout bounds the time in which the scheduler provides the data of a page.
-const pageTimeout = 5 * time.Second
+// Addresses of pages that others lead to.
+const (
+	workersPath  = "info/main/workers.html"
+	graphPath    = "info/main/graph.html"
+	errorsPath   = "info/main/exceptions.html"
+	eventsPath   = "info/main/events.html"
+	programsPath = "info/main/programs.html"
+)
 
 // pageMux puts all pages below a prefix.
 type pageMux struct {
@@ -36,6 +37,12 @@ func (m *pageMux) Handle(pattern string, h http.Handler) {
 // HandleFunc is like Handle.
 func (m *pageMux) HandleFunc(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
 
+// patternOf returns the pattern of the page at a path; "" if there is none.
+func (m *pageMux) patternOf(path string) string {
+	_, pattern := m.mux.Handler(&http.Request{Method: http.MethodGet, URL: &url.URL{Path: m.prefix + path}})
+	return pattern
+}
+
 // redirect leads to an address that is relative to that of the page. http.Redirect would make it absolute, and so wrong
 // behind a proxy that serves the pages below another path.
 func redirect(to string) http.HandlerFunc {
@@ -51,50 +58,102 @@ func (d *Dashboard) routes() (http.Handler, error) {
 	if d.options.Prefix != "" {
 		mux.mux.Handle("GET /{$}", redirect(strings.TrimPrefix(d.options.Prefix, "/")+"/status"))
 	}
-	mux.HandleFunc("GET /{$}", redirect("status"))
-	mux.HandleFunc("GET /status", serveStatusPage)
-	mux.HandleFunc("GET /tasks", d.htmlPage(d.taskStreamPage))
-	mux.HandleFunc("GET /tasks/stream.html", d.serveTaskStream)
-	mux.HandleFunc("GET /profile", d.serveProfile)
-	for path, to := range pagesOfDask() {
-		mux.HandleFunc("GET /"+path, redirect(to))
+	for path, h := range d.fixedPages() {
+		mux.Handle("GET /"+path, h)
 	}
-	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) { write(w, http.StatusOK, plainText, []byte("ok")) })
-	mux.Handle("GET /metrics", d.metricsHandler())
-	jsonIndex := func(context.Context, string) (page, error) { return page{template: "json"}, nil }
-	mux.HandleFunc("GET /json/{$}", d.htmlPage(jsonIndex))
-	mux.HandleFunc("GET /json/index.html", d.htmlPage(jsonIndex))
-	mux.HandleFunc("GET /json/counts.json", d.jsonPage(func() any { return countsOf(d.loop) }))
-	mux.HandleFunc("GET /json/identity.json", d.jsonPage(func() any { return d.requests.Identity() }))
-	mux.HandleFunc("GET /json/status.json", d.statusJSON)
-	mux.HandleFunc("GET /json/programs.json", d.programsJSON)
-	mux.HandleFunc("GET /json/exceptions.json", d.failedTasksJSON)
-	d.addInfoRoutes(mux)
-	mux.HandleFunc("GET /proxy/{port}/{host}/{path...}", d.serveWorkerDashboard)
 	if d.options.API {
 		d.addAPIRoutes(mux)
 	}
-	mux.HandleFunc("GET /sitemap.json", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, message.OrderedMap{{"paths", d.sitemap()}})
-	})
-	// Tools of Dask ask for this list. Here are no pages with a single plot.
-	mux.HandleFunc("GET /individual-plots.json", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, message.OrderedMap{})
-	})
 	for path, h := range d.options.Handlers {
 		if err := mux.addHandler(path, h); err != nil {
 			return nil, err
 		}
 	}
-	return withSecurityHeaders(mux.mux), nil
+	for path, h := range d.replaceablePages() {
+		if mux.patternOf("/"+path) == "" {
+			mux.Handle("GET /"+path, h)
+		}
+	}
+	return withSecurityHeaders(mux), nil
 }
 
-// pagesOfDask returns pages of Dask's dashboard that people have in their bookmarks, with what shows the same here.
-func pagesOfDask() map[string]string {
-	return map[string]string{
-		"workers": "info/main/workers.html", "exceptions": "info/main/exceptions.html", "groups": "status", "graph": "status",
-		"system": "status", "hardware": "status", "profile-server": "profile?worker=" + schedulerChoice,
+// fixedPages are those whose paths programs cannot have for pages of their own.
+func (d *Dashboard) fixedPages() map[string]http.Handler {
+	jsonIndex := d.htmlPage(func(context.Context, pageRequest) (page, error) { return page{"json", "JSON", nil}, nil })
+	return map[string]http.Handler{
+		"{$}": redirect("status"), "info": redirect(workersPath), "info/{$}": redirect("main/workers.html"),
+		"workers": redirect(workersPath), "exceptions": redirect(errorsPath), "graph": redirect(graphPath), "groups": redirect(graphPath),
+		"system": redirect("status"), "hardware": redirect("status"), "profile-server": redirect("profile?worker=" + schedulerChoice),
+
+		"status":                        d.htmlPage(livePage("status", "Status")),
+		"tasks":                         d.htmlPage(livePage("stream", "Task stream")),
+		"tasks/stream.html":             http.HandlerFunc(d.serveStreamDrawing),
+		"profile":                       d.htmlPage(d.profilePage),
+		workersPath:                     d.htmlPage(d.workersPage),
+		programsPath:                    d.htmlPage(d.programsPage),
+		errorsPath:                      d.htmlPage(d.exceptionsPage),
+		"info/main/logs.html":           d.htmlPage(d.schedulerLogPage),
+		"info/worker/{name}":            d.htmlPage(d.workerPage),
+		"info/logs/{name}":              d.htmlPage(d.workerLogPage),
+		"info/call-stacks/{name}":       d.htmlPage(d.workerStacksPage),
+		"info/task/{name}":              d.htmlPage(d.taskPage),
+		"info/call-stack/{name}":        d.htmlPage(d.taskStackPage),
+		"proxy/{port}/{host}/{path...}": http.HandlerFunc(d.serveWorkerDashboard),
+
+		"health": http.HandlerFunc(serveHealth), "metrics": d.metricsHandler(),
+
+		"json/{$}": jsonIndex, "json/index.html": jsonIndex,
+		"json/counts.json":      d.jsonPage(func() any { return countsOf(d.loop) }),
+		"json/identity.json":    d.jsonPage(func() any { return d.requests.Identity() }),
+		"json/status.json":      jsonMaker(func(ctx context.Context, _ *http.Request) (any, error) { return d.Status(ctx) }),
+		"json/programs.json":    jsonMaker(d.programsJSON),
+		"json/exceptions.json":  jsonMaker(d.failedTasksJSON),
+		"sitemap.json":          fixedJSON(message.OrderedMap{{"paths", d.sitemap()}}),
+		"individual-plots.json": fixedJSON(message.OrderedMap{}), // tools of Dask ask for it; here are no pages with a single plot
 	}
+}
+
+// replaceablePages give way to pages of the program with the same path, which may be older than they are.
+func (d *Dashboard) replaceablePages() map[string]http.Handler {
+	pages := map[string]http.Handler{
+		graphPath:               d.htmlPage(livePage("graph", "Graph")),
+		eventsPath:              d.htmlPage(d.eventsPage),
+		"info/main/tasks.html":  d.htmlPage(d.taskListPage),
+		"info/main/search.html": d.htmlPage(d.searchPage),
+		"info/kind/{name}":      d.htmlPage(d.kindPage),
+		"info/plugin/{name}":    d.htmlPage(d.pluginPage),
+		"info/assets/{name}":    http.HandlerFunc(serveAsset),
+		"favicon.ico":           redirect("info/assets/icon.svg"),
+		"ready":                 http.HandlerFunc(d.serveReady),
+		"json/history.json":     sinceLast(d.History),
+		"json/errors.json":      sinceLast(d.Errors),
+		"json/snapshot.json":    jsonMaker(d.snapshotJSON),
+		"json/taskstream.json":  jsonMaker(d.taskStreamJSON),
+		httpserver.LivePath[1:]: http.HandlerFunc(d.live.serve),
+	}
+	for to, paths := range morePagesOfDask {
+		for path := range strings.FieldsSeq(paths) {
+			pages[path] = redirect(to)
+		}
+	}
+	return pages
+}
+
+// morePagesOfDask has pages of Dask's dashboard that people have in their bookmarks, by the page that answers the same question.
+var morePagesOfDask = map[string]string{
+	eventsPath:       "events individual-events",
+	errorsPath:       "individual-exceptions",
+	graphPath:        "individual-graph individual-groups",
+	"tasks":          "individual-task-stream",
+	"profile":        "individual-profile",
+	"status#kinds":   "individual-progress individual-compute-time-per-key",
+	"status#memory":  "individual-memory-by-key individual-cluster-memory",
+	"status#threads": "individual-group-progress individual-aggregate-time-per-action individual-fine-performance-metrics",
+	"status":         "individual-scheduler-system individual-contention",
+
+	"profile?worker=" + schedulerChoice: "individual-profile-server",
+	workersPath: "stealing individual-workers individual-workers-memory individual-cpu individual-nprocessing individual-occupancy " +
+		"individual-workers-cpu-timeseries individual-workers-memory-timeseries",
 }
 
 // addHandler adds a page of the program that the scheduler is a part of. It gets requests without the prefix.
@@ -107,20 +166,36 @@ func (m *pageMux) addHandler(path string, h http.Handler) (err error) {
 			err = fmt.Errorf("scheduler: the dashboard cannot have a page at %s: %v", path, r)
 		}
 	}()
-	pattern := m.prefix + path
-	m.mux.Handle(pattern, http.StripPrefix(m.prefix, h))
-	if _, found := m.mux.Handler(&http.Request{Method: http.MethodGet, URL: &url.URL{Path: pattern}}); found != pattern {
+	m.mux.Handle(m.prefix+path, http.StripPrefix(m.prefix, h))
+	if m.patternOf(path) != m.prefix+path {
 		return fmt.Errorf("scheduler: the dashboard has a page at %s already; choose another path for that of Handlers", path)
 	}
 	return nil
 }
 
+// ServeHTTP implements http.Handler.
+func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	path, below := strings.CutPrefix(r.URL.Path, m.prefix)
+	if !below && r.URL.Path != "/" {
+		http.Error(w, fmt.Sprintf("The pages of this dashboard are below %s: open %s/status.", m.prefix, m.prefix), http.StatusNotFound)
+		return
+	}
+	// Some proxies, such as that of Jupyter, decode the slashes in addresses of workers and in keys.
+	for _, folder := range []string{"worker", "logs", "call-stacks", "task", "call-stack", "kind", "plugin"} {
+		if name, ok := strings.CutPrefix(path, "/info/"+folder+"/"); ok && strings.HasSuffix(name, ".html") {
+			r = r.Clone(r.Context())
+			r.URL.RawPath = m.prefix + "/info/" + folder + "/" + url.PathEscape(name)
+		}
+	}
+	m.mux.ServeHTTP(w, r)
+}
+
 // sitemap returns the pages whose address contains no name of a worker or task.
 func (d *Dashboard) sitemap() []string {
-	paths := []string{
-		"/", "/status", "/tasks", "/tasks/stream.html", "/profile", "/health", "/metrics", "/info", "/info/main/workers.html", "/info/main/programs.html", "/info/main/exceptions.html", "/info/main/logs.html",
-		"/json/index.html", "/json/counts.json", "/json/identity.json", "/json/status.json", "/json/programs.json", "/json/exceptions.json", "/sitemap.json", "/individual-plots.json",
-	}
+	paths := strings.Fields(`/ /status /tasks /tasks/stream.html /profile /health /metrics /info /info/main/workers.html /info/main/graph.html
+		/info/main/tasks.html /info/main/programs.html /info/main/exceptions.html /info/main/events.html /info/main/logs.html /info/main/search.html
+		/json/index.html /json/counts.json /json/identity.json /json/status.json /json/history.json /json/errors.json /json/programs.json
+		/json/exceptions.json /sitemap.json /individual-plots.json`)
 	if d.options.API {
 		paths = slices.Concat(paths, []string{"/api/v1", "/api/v1/get_workers", "/api/v1/adaptive_target", "/api/v1/check_idle"})
 	}
@@ -129,59 +204,4 @@ func (d *Dashboard) sitemap() []string {
 		paths[i] = d.options.Prefix + paths[i]
 	}
 	return paths
-}
-
-// withSecurityHeaders forbids browsers to show the pages in frames of other sites, to
-// load anything from elsewhere, and to keep old pages.
-func withSecurityHeaders(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h := w.Header()
-		h.Set("X-Content-Type-Options", "nosniff")
-		h.Set("X-Frame-Options", "SAMEORIGIN")
-		h.Set("Cross-Origin-Resource-Policy", "same-origin")
-		h.Set("Referrer-Policy", "no-referrer")
-		h.Set("Content-Security-Policy", "default-src 'self'; style-src 'unsafe-inline'; script-src 'unsafe-inline'")
-		h.Set("Cache-Control", "no-store")
-		next.ServeHTTP(w, r)
-	})
-}
-
-// Content types.
-const (
-	plainText = "text/plain; charset=utf-8"
-	htmlText  = "text/html; charset=utf-8"
-)
-
-func write(w http.ResponseWriter, status int, contentType string, body []byte) {
-	w.Header().Set("Content-Type", contentType)
-	w.WriteHeader(status)
-	_, _ = w.Write(body) // it fails only when the browser has disconnected
-}
-
-func writeJSON(w http.ResponseWriter, status int, v any) {
-	body, err := json.Marshal(v)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
-	}
-	write(w, status, "application/json", body)
-}
-
-// writeUnavailable answers when the scheduler did not provide the data in time.
-func writeUnavailable(w http.ResponseWriter, err error) {
-	http.Error(w, "the scheduler is busy or closing: "+err.Error(), http.StatusServiceUnavailable)
-}
-
-// jsonPage serves what read returns as JSON. read is called on the loop.
-func (d *Dashboard) jsonPage(read func() any) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
-		defer cancel()
-		var data any
-		if err := d.loop.Read(ctx, func() { data = read() }); err != nil {
-			writeUnavailable(w, err)
-			return
-		}
-		writeJSON(w, http.StatusOK, data)
-	}
 }

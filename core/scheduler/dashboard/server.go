@@ -52,6 +52,7 @@ type Dashboard struct {
 	requests  Requests
 	options   Options
 	templates func() (*template.Template, error) // parsed at the first use
+	live      *live
 	server    *http.Server
 	serving   sync.WaitGroup
 
@@ -71,10 +72,12 @@ const (
 
 // New returns a dashboard that shows the state of l. It serves pages after Start.
 func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
-	return &Dashboard{
+	d := &Dashboard{
 		loop: l, requests: requests, options: o, templates: sync.OnceValues(parseTemplates),
 		server: httpserver.New(nil),
 	}
+	d.live = newLive(d)
+	return d
 }
 
 // Start serves the pages at address until Close. An address is "host:port", or a port
@@ -190,6 +193,7 @@ func (d *Dashboard) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
 	defer d.serving.Wait()
+	d.live.close()
 	if err := d.server.Shutdown(ctx); err != nil {
 		return d.server.Close()
 	}

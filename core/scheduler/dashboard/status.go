@@ -3,69 +3,89 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/diagnosis"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxPrefixes is the number of progress bars on the status page.
-const maxPrefixes = 50
-
-func serveStatusPage(w http.ResponseWriter, _ *http.Request) {
-	page, err := web.ReadFile("web/status.html")
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
-	}
-	write(w, http.StatusOK, htmlText, page)
-}
+const (
+	// maxPrefixes is the number of kinds of tasks in the status.
+	maxPrefixes = 50
+	// maxEvents is the number of the latest events in it, and that of the latest deaths.
+	maxEvents = 20
+	// rateSeconds is the time over which runs are counted for a rate.
+	rateSeconds = 3
+)
 
 // Status returns the state of the cluster.
 func (d *Dashboard) Status(ctx context.Context) (s *status.Cluster, err error) {
 	pools := status.NewPools(d.requests.Pools())
 	err = d.loop.Read(ctx, func() {
-		s = d.status()
+		now := time.Now()
+		s = d.status(now, latestSteps(d.loop.Machine, now), maxPrefixes)
 		s.Pools = pools
 	})
 	return s, err
 }
 
-func (d *Dashboard) statusJSON(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
-	defer cancel()
-	s, err := d.Status(ctx)
-	if err != nil {
-		writeUnavailable(w, err)
-		return
-	}
-	writeJSON(w, http.StatusOK, s)
-}
-
-// status reads the state of the loop.
-func (d *Dashboard) status() *status.Cluster {
-	now := time.Now()
-	load, tasks := d.loop.Load(), taskStatsOf(d.loop.Machine)
+// status reads the state of the loop, with the reasons for the latest work.
+func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *status.Cluster {
+	m := d.loop.Machine
+	load, tasks := d.loop.Load(), taskStatsOf(m)
 	s := &status.Cluster{
 		Address: d.options.Address(), Version: d.options.Version, TimeSeconds: message.UnixSeconds(now), Uptime: now.Sub(d.options.Started).Seconds(),
 		Clients: len(d.loop.Clients), Saturation: load.Saturation, LongestTurn: load.Longest.Seconds(),
-		ResultBytes: tasks.bytes, Finished: tasks.finished, Tasks: tasks.states,
-		Workers: workerStatuses(d.loop, now), Exits: exitsOf(d.loop, now), Prefixes: []status.Prefix{},
+		ResultBytes: tasks.bytes, Finished: tasks.finished, Tasks: tasks.states, TasksPerSecond: runsPerSecond(steps, now),
+		Workers: workerStatuses(d.loop, now), Exits: exitsOf(d.loop, now), Events: latestEvents(m.History().Events(time.Time{})),
 	}
 	s.Dashboard = d.Link(message.Host(s.Address))
 	for i := range s.Workers {
 		s.Threads += s.Workers[i].Threads
 	}
-	for _, p := range tasks.topPrefixes(maxPrefixes) {
-		s.Prefixes = append(s.Prefixes, status.Prefix{Name: p.name, Tasks: p.states, Finished: p.finished})
-	}
+	s.Prefixes = prefixStatuses(m, tasks, steps, s.Threads, prefixes)
+	setDiagnosis(s, diagnosis.Latest(m, now))
 	return s
+}
+
+func setDiagnosis(s *status.Cluster, d diagnosis.Diagnosis) {
+	s.Reasons = append(append([]status.Reason{}, s.Problems()...), d.Reasons...)
+	for i := range s.Workers {
+		w := &s.Workers[i]
+		w.Slowdown, w.Slow = d.Speeds[w.Name].Slowdown, d.Speeds[w.Name].Slow
+	}
+}
+
+// runsPerSecond leaves out the second that has only begun.
+func runsPerSecond(steps []history.Step, now time.Time) float64 {
+	var runs int64
+	for i := len(steps) - 1; i >= 0 && steps[i].Start >= now.Unix()-rateSeconds; i-- {
+		if steps[i].End <= now.Unix() {
+			runs += steps[i].Runs
+		}
+	}
+	return float64(runs) / rateSeconds
+}
+
+// latestEvents takes events with the oldest first, and returns the newest first.
+func latestEvents(all []status.Event) []status.Event {
+	latest, deaths := []status.Event{}, 0
+	for _, e := range slices.Backward(all) {
+		if e.Type.IsDeath() {
+			deaths++
+		}
+		if len(latest) < maxEvents || e.Type.IsDeath() && deaths <= maxEvents {
+			latest = append(latest, e)
+		}
+	}
+	return redactEvents(latest)
 }
 
 // workerStatuses returns the state of each worker, in the order of workersByName.
@@ -79,6 +99,7 @@ func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 		workers = append(workers, status.Worker{
 			Address: w.Address, Name: w.Name, Status: w.Status, Class: class, ClassVersion: version, Threads: w.Registration.NThreads,
 			CPU: w.Metrics.CPU, Memory: w.Metrics.Memory, MemoryLimit: int64(w.Registration.MemoryLimit),
+			Managed: info.Memory.Managed, Unmanaged: info.Memory.Unmanaged(), Spilled: info.OnDisk, Occupancy: info.Occupancy,
 			Processing: info.Processing, InMemory: info.HasWhat,
 			Silent: silent.Seconds(), Unresponsive: silent > usual,
 			Restarts: restarts.Count, LastExit: newExit(restarts.Last, now), DiskProblem: w.Metrics.ExtraText(wire.DiskProblem),
@@ -110,14 +131,14 @@ func newExit(e *state.WorkerEnd, now time.Time) *status.Exit {
 	}
 }
 
-// workersByName sorts the workers. Most names are numbers, so 10 comes after 9.
 func workersByName(l *loop.Loop) []*loop.Worker {
 	workers := l.ListWorkers()
-	slices.SortStableFunc(workers, func(a, b *loop.Worker) int {
-		return cmp.Or(cmp.Compare(len(a.Name), len(b.Name)), cmp.Compare(a.Name, b.Name))
-	})
+	slices.SortStableFunc(workers, func(a, b *loop.Worker) int { return compareNames(a.Name, b.Name) })
 	return workers
 }
+
+// compareNames puts 10 after 9, since most names of workers end with a number.
+func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) }
 
 // countsOf returns the data of /json/counts.json under Dask's names.
 func countsOf(l *loop.Loop) message.OrderedMap {

@@ -4,67 +4,114 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
 // taskPage is the data of the page about one task.
 type taskPage struct {
-	Title, Key                 string
+	Key, Kind                  string
 	Explain                    []string
-	Facts                      []fact
-	Workers                    []string
+	Facts                      []fact // none when it is forgotten
+	Workers                    []status.Part
 	NDependencies, NDependents int
 	Dependencies, Dependents   []string // the first keys
 	Text, Traceback            string   // of its failure
 	Blame                      string   // the input whose failure is meant; empty if its own
-	Story                      []transition
+	Runs                       []taskRun
+	Attempts                   []status.Attempt // that have failed
+	Story                      []state.Transition
 }
 
-type transition struct{ Time, From, To, Stimulus string }
+// taskRun is a run of a task, with the seconds of its phases.
+type taskRun struct {
+	Start                   float64
+	Worker                  status.Part
+	Compute, Transfer, Disk float64
+	Failed                  bool
+}
 
-func (d *Dashboard) taskPage(ctx context.Context, name string) (page, error) {
-	var data taskPage
-	key, err := d.loop.FindKey(ctx, name)
+func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
+	key, err := d.loop.FindKey(ctx, r.name)
 	if err != nil {
 		return page{}, err
 	}
-	known := false
+	data := taskPage{Key: r.name}
+	var runs []history.StreamRun
+	var groups []status.ErrorGroup
 	err = d.loop.Read(ctx, func() {
-		var t state.TaskInfo
-		if t, known = d.loop.Machine.Task(key); known {
-			data = newTaskPage(&t)
-		} else if f, failed := d.loop.Machine.Failure(key); failed {
-			known, data = true, newForgottenTaskPage(name, &f)
-		} else {
-			return
-		}
-		data.Explain = d.loop.Machine.Explain(key)
-		for _, x := range d.loop.Machine.Story(key) {
-			data.Story = append(data.Story, transition{formatTime(x.Time), x.From.String(), x.To.String(), x.Stimulus})
-		}
+		d.readTask(&data, key)
+		runs, _ = d.loop.Machine.History().Stream(0, history.StreamLength)
+		groups = d.loop.Machine.History().Errors(time.Time{})
 	})
-	if err == nil && !known {
-		err = noTask(name)
+	data.addPast(runs, redactErrors(groups))
+	if err == nil && data.Kind == "" {
+		err = noTask(r.name)
 	}
-	return page{"task", data}, err
+	return page{"task", "Task " + r.name, data}, err
+}
+
+// readTask adds what the scheduler has of a task, or of its failure.
+func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
+	m := d.loop.Machine
+	var workers []string
+	if t, known := m.Task(key); known {
+		data.setTask(&t)
+		if workers = t.WhoHas; t.ProcessingOn != "" {
+			workers = append([]string{t.ProcessingOn}, workers...)
+		}
+	} else if f, failed := m.Failure(key); failed {
+		workers, data.Text, data.Traceback = f.Workers(), f.Text(), f.TracebackText
+		if f.Key != key {
+			data.Blame = f.Key.String()
+		}
+	} else {
+		return
+	}
+	for _, address := range workers {
+		link := d.workerPart(address)
+		if link.Text != address {
+			link.Text += " at " + address
+		}
+		data.Workers = append(data.Workers, link)
+	}
+	data.Kind, data.Explain, data.Story = key.Prefix(), m.Explain(key), m.Story(key)
+}
+
+// addPast adds what the history has of the task, also when that is forgotten.
+func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup) {
+	length := func(phase [2]float64) float64 { return phase[1] - phase[0] }
+	for i := range runs {
+		if r := &runs[i]; r.Key != "" && r.Key.String() == p.Key {
+			p.Kind = r.Kind
+			p.Runs = append(p.Runs, taskRun{r.Compute[0], status.WorkerPart(r.Worker, r.Address), length(r.Compute), length(r.Transfer), length(r.Disk), r.Failed})
+		}
+	}
+	for i := range groups {
+		for _, a := range groups[i].Latest {
+			if a.Key == p.Key {
+				p.Kind, p.Attempts = groups[i].Kind, append(p.Attempts, a)
+			}
+		}
+	}
+	if p.Explain == nil {
+		p.Explain = []string{p.Key + " has ended and is forgotten: no client has a future of it any more"}
+	}
 }
 
 func noTask(name string) error { return &notFoundError{"no task " + name} }
 
-func newTaskPage(t *state.TaskInfo) taskPage {
-	data := taskPage{
-		Title: "Task " + t.Key.String(), Key: t.Key.String(), Workers: t.WhoHas,
-		NDependencies: len(t.Dependencies), NDependents: len(t.Dependents),
-		Dependencies: firstKeys(t.Dependencies), Dependents: firstKeys(t.Dependents), Text: t.ExceptionText, Traceback: t.TracebackText,
-	}
-	if t.ProcessingOn != "" {
-		data.Workers = append([]string{t.ProcessingOn}, data.Workers...)
-	}
+func (p *taskPage) setTask(t *state.TaskInfo) {
+	p.NDependencies, p.NDependents = len(t.Dependencies), len(t.Dependents)
+	p.Dependencies, p.Dependents = firstKeys(t.Dependencies), firstKeys(t.Dependents)
+	p.Text, p.Traceback = t.ExceptionText, t.TracebackText
 	if t.State == state.Erred && t.Blame != t.Key {
-		data.Blame = t.Blame.String()
+		p.Blame = t.Blame.String()
 	}
 	size := ""
 	if t.State == state.Memory {
@@ -74,9 +121,8 @@ func newTaskPage(t *state.TaskInfo) taskPage {
 	if allowed == "" {
 		allowed = "all"
 	}
-	data.Facts = []fact{
+	p.Facts = []fact{
 		{"State", t.State.String()},
-		{"Prefix", t.Prefix},
 		{"Group", t.Group},
 		{"Runtime", t.Runtime},
 		{"Program", t.Program},
@@ -89,19 +135,10 @@ func newTaskPage(t *state.TaskInfo) taskPage {
 		{"Wanted by", strings.Join(t.WhoWants, ", ")},
 		{"Allowed workers", allowed},
 	}
-	return data
 }
 
-// newForgottenTaskPage shows how a task has failed that the scheduler does not have any more.
-func newForgottenTaskPage(key string, f *state.FailedTask) taskPage {
-	data := taskPage{Title: "Task " + key, Key: key, Workers: f.Workers(), Text: f.Text(), Traceback: f.TracebackText}
-	if blame := f.Key.String(); blame != key {
-		data.Blame = blame
-	}
-	return data
-}
-
-func (d *Dashboard) taskStackPage(ctx context.Context, name string) (page, error) {
+func (d *Dashboard) taskStackPage(ctx context.Context, r pageRequest) (page, error) {
+	name := r.name
 	key, err := d.loop.FindKey(ctx, name)
 	if err != nil {
 		return page{}, err

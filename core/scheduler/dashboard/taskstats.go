@@ -1,9 +1,6 @@
 package dashboard
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
@@ -29,6 +26,7 @@ type prefixStats struct {
 	finished        int64 // successful runs since the start
 	tasks           int
 	unfinished      int
+	inputs          []string
 }
 
 func taskStatsOf(m *state.Machine) *taskStats {
@@ -47,7 +45,7 @@ func taskStatsOf(m *state.Machine) *taskStats {
 			name: p.Name, states: byState(&p.Counts), entered: enteredStates(&p.Entered),
 			bytes: bytes[p.Name], suspicious: p.Suspicious,
 			computeSeconds: p.ComputeTotal.Seconds(), transferSeconds: p.TransferTotal.Seconds(),
-			finished: p.Finished, tasks: tasks, unfinished: tasks - p.Counts[state.Memory] - p.Counts[state.Released],
+			finished: p.Finished, tasks: tasks, unfinished: tasks - p.Counts[state.Memory] - p.Counts[state.Released], inputs: p.Inputs,
 		})
 	}
 	return s
@@ -71,13 +69,4 @@ func enteredStates(c *state.Counts) map[string]int {
 		}
 	}
 	return m
-}
-
-// topPrefixes returns up to limit prefixes: those with unfinished tasks first, then those with the most tasks.
-func (s *taskStats) topPrefixes(limit int) []prefixStats {
-	top := slices.Clone(s.prefixes)
-	slices.SortStableFunc(top, func(a, b prefixStats) int {
-		return cmp.Or(cmp.Compare(min(b.unfinished, 1), min(a.unfinished, 1)), cmp.Compare(b.tasks, a.tasks))
-	})
-	return top[:min(limit, len(top))]
 }

@@ -10,24 +10,19 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func (d *Dashboard) workersPage(ctx context.Context, _ string) (page, error) {
+func (d *Dashboard) workersPage(ctx context.Context, _ pageRequest) (page, error) {
 	s, err := d.Status(ctx)
-	return page{"workers", s}, err
+	return page{"workers", "Workers", s}, err
 }
 
-// logPage is the data of a page with a log.
-type logPage struct {
-	Title string
-	Lines []LogLine
-}
-
-func (d *Dashboard) schedulerLogPage(context.Context, string) (page, error) {
-	return page{"logs", logPage{"Scheduler log", d.logLines(time.Time{})}}, nil
+func (d *Dashboard) schedulerLogPage(context.Context, pageRequest) (page, error) {
+	return page{"logs", "Scheduler log", d.logLines(time.Time{})}, nil
 }
 
 // logLines returns what the scheduler has logged since a time, newest first.
@@ -41,44 +36,82 @@ func (d *Dashboard) logLines(since time.Time) (lines []LogLine) {
 	return lines
 }
 
-func (d *Dashboard) workerLogPage(ctx context.Context, address string) (page, error) {
-	lines, known, err := d.requests.WorkerLog(ctx, address)
+func (d *Dashboard) workerLogPage(ctx context.Context, r pageRequest) (page, error) {
+	lines, known, err := d.requests.WorkerLog(ctx, r.name)
 	if !known && err == nil {
-		err = noWorker(address)
+		err = noWorker(r.name)
 	}
-	return page{"logs", logPage{"Log of " + address, lines}}, err
+	return page{"logs", "Log of " + r.name, lines}, err
 }
 
 func noWorker(address string) error { return &notFoundError{"no worker " + address} }
 
 // workerPage is the data of the page about one worker.
 type workerPage struct {
-	Title, Address         string
-	Dashboard              string          // link to its own; "" when it has none
-	Table                  []status.Worker // this worker only
+	Name, Address          string
+	Dashboard, Plugin      string // link to its own, and its class if that has a page; "" when it has none
+	Reasons                []status.Reason
+	Table                  []status.Worker // this worker only; none when it has left
 	Facts                  []fact
+	Kinds                  []kindOnWorker
+	Events                 []status.Event // newest first
 	NProcessing, NInMemory int
 	Processing, InMemory   []string // the first keys
 }
 
-func (d *Dashboard) workerPage(ctx context.Context, address string) (page, error) {
-	data := workerPage{Title: "Worker " + address, Address: address}
-	known := false
+// kindOnWorker compares the runs of a kind on one worker with those elsewhere.
+type kindOnWorker struct {
+	status.NamedRuns
+	Others status.Runs
+}
+
+func (d *Dashboard) workerPage(ctx context.Context, r pageRequest) (page, error) {
+	data := workerPage{Address: r.name}
 	err := d.loop.Read(ctx, func() {
-		w := d.loop.Workers[address]
-		if known = w != nil; !known {
-			return
-		}
-		info, _ := d.loop.Machine.Worker(address)
-		data.Table = slices.DeleteFunc(workerStatuses(d.loop, time.Now()), func(w status.Worker) bool { return w.Address != address })
-		data.Facts, data.Dashboard = workerFacts(w, &info), proxyLink(w)
-		data.NProcessing, data.NInMemory = info.Processing, info.HasWhat
-		data.Processing, data.InMemory = firstKeys(d.loop.Machine.Processing(address)), firstKeys(d.loop.Machine.HasWhat(address))
+		d.readWorker(&data)
+		data.addPast(d.loop.Machine.History())
 	})
-	if err == nil && !known {
-		err = noWorker(address)
+	if err == nil && data.Name == "" {
+		err = noWorker(r.name)
 	}
-	return page{"worker", data}, err
+	return page{"worker", "Worker " + data.Name, data}, err
+}
+
+func (d *Dashboard) readWorker(p *workerPage) {
+	w, m := d.loop.Workers[p.Address], d.loop.Machine
+	if w == nil {
+		return
+	}
+	info, _ := m.Worker(p.Address)
+	s, link := d.status(time.Now(), nil, 0), status.WorkerPart(w.Name, w.Address)
+	p.Name, p.Facts, p.Dashboard, p.Plugin = w.Name, workerFacts(w, &info), proxyLink(w), classWithPage(w)
+	p.Table = slices.DeleteFunc(s.Workers, func(w status.Worker) bool { return w.Address != p.Address })
+	p.Reasons = slices.DeleteFunc(s.Reasons, func(r status.Reason) bool { return !slices.Contains(r.Parts, link) })
+	p.NProcessing, p.NInMemory = info.Processing, info.HasWhat
+	p.Processing, p.InMemory = firstKeys(m.Processing(p.Address)), firstKeys(m.HasWhat(p.Address))
+}
+
+// addPast adds what the history has of workers with this name, also when this one has left.
+func (p *workerPage) addPast(h *history.History) {
+	events := h.Events(time.Time{})
+	if i := slices.IndexFunc(events, func(e status.Event) bool { return e.Address == p.Address }); i >= 0 && p.Name == "" {
+		p.Name = events[i].Worker
+	}
+	p.Events = redactEvents(slices.DeleteFunc(events, func(e status.Event) bool { return e.Worker != p.Name }))
+	slices.Reverse(p.Events)
+	for _, k := range h.Kinds(time.Time{}) {
+		row := kindOnWorker{NamedRuns: status.NamedRuns{Name: k.Name}}
+		for i := range k.Workers {
+			if k.Workers[i].Name == p.Name {
+				row.Runs = k.Workers[i].Runs
+			} else {
+				row.Others.Add(&k.Workers[i].Runs)
+			}
+		}
+		if row.Runs.Count > 0 && len(p.Kinds) < maxPrefixes {
+			p.Kinds = append(p.Kinds, row)
+		}
+	}
 }
 
 func workerFacts(w *loop.Worker, info *state.WorkerInfo) []fact {
@@ -92,22 +125,19 @@ func workerFacts(w *loop.Worker, info *state.WorkerInfo) []fact {
 		{"Process ID", fmt.Sprint(info.Pid)},
 		{"Nanny", w.Nanny},
 		{"Local directory", info.LocalDirectory},
-		{"Joined", formatTime(w.Joined)},
+		{"Joined", timeElement(w.Joined)},
 		{"Resources", strings.Join(resources, ", ")},
 		{"Size of results", units.FormatBytes(info.Nbytes)},
+		{"Managed memory", units.FormatBytes(info.Memory.Managed)},
+		{"Unmanaged memory", units.FormatBytes(info.Memory.Unmanaged())},
+		{"Results on disk", units.FormatBytes(info.OnDisk)},
 		{"Occupancy", formatSeconds(info.Occupancy) + " of expected work"},
 		{"Long-running tasks", fmt.Sprint(info.Seceded)},
 	}
 }
 
-// stacksPage is the data of a page with call stacks.
-type stacksPage struct {
-	Title  string
-	Stacks []CallStack
-}
-
-func (d *Dashboard) workerStacksPage(ctx context.Context, address string) (page, error) {
-	known := false
+func (d *Dashboard) workerStacksPage(ctx context.Context, r pageRequest) (page, error) {
+	address, known := r.name, false
 	var keys []wire.Key
 	err := d.loop.Read(ctx, func() {
 		if _, known = d.loop.Machine.Worker(address); known {
@@ -124,11 +154,9 @@ func (d *Dashboard) workerStacksPage(ctx context.Context, address string) (page,
 }
 
 func (d *Dashboard) stacksPage(ctx context.Context, title string, keys []wire.Key) (page, error) {
-	data := stacksPage{Title: title}
 	if len(keys) == 0 {
-		return page{"stacks", data}, nil
+		return page{"stacks", title, nil}, nil
 	}
-	var err error
-	data.Stacks, err = d.requests.CallStacks(ctx, keys)
-	return page{"stacks", data}, err
+	stacks, err := d.requests.CallStacks(ctx, keys)
+	return page{"stacks", title, stacks}, err
 }

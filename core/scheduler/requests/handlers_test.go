@@ -13,10 +13,10 @@ import (
 // operations are those that peers of older versions may ask for. None may go.
 const operations = `
 adapt adaptive_target add_keys amm_handler benchmark_hardware broadcast call_stack
-check_idle cluster_logs dump_cluster_state_to_url dump_state echo event_clear event_is_set
+check_idle cluster_logs dump_cluster_state_to_url dump_state echo errors event_clear event_is_set
 event_set event_wait events explain gather get_cluster_state get_error_cause get_logs
 get_metadata get_runspec get_story get_task_prefix_states get_task_status get_task_stream
-get_task_stream_index has_what heartbeat_worker identity job_logs log_event logs
+get_task_stream_index has_what heartbeat_worker history identity job_logs log_event logs
 memory_sampler_start memory_sampler_stop missing_workers multi_lock_acquire
 multi_lock_release nbytes ncores ncores_running performance_report pools processing profile
 program_find program_offer program_read program_remove program_upload programs proxy

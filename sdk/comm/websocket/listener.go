@@ -94,7 +94,7 @@ func (l *listener) Close() error {
 
 // ServeHTTP implements http.Handler.
 func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
+	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") || strings.HasSuffix(r.URL.Path, httpserver.LivePath) {
 		if pages := l.pages.Load(); pages != nil {
 			(*pages).ServeHTTP(w, r)
 			return

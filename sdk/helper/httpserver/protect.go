@@ -34,7 +34,7 @@ func Protect(next http.Handler, key string, hosts ...string) http.Handler {
 	crossOrigin := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := normal(withoutPort(r.Host))
-		if _, err := netip.ParseAddr(name); err != nil && !slices.Contains(known, name) {
+		if _, err := netip.ParseAddr(name); err != nil && !slices.Contains(known, name) && !isBehindHTTPSProxy(r) {
 			http.Error(w, fmt.Sprintf("This server does not know the name %q. Use its IP address, localhost or the name of its machine. "+
 				"If a proxy or name server has this name for it, add it to %s in the configuration of gdask.", name, key), http.StatusForbidden)
 			return
@@ -45,6 +45,18 @@ func Protect(next http.Handler, key string, hosts ...string) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// isBehindHTTPSProxy reports whether a browser has sent a request by HTTPS to a proxy, such as that of JupyterHub. The proxy has
+// shown a certificate for the name then, so the name is not one that a foreign site has resolved to this server.
+//
+// A page can set the headers of proxies itself. It cannot set those by which the browser tells that it uses HTTPS: Sec-Fetch-Site is only sent
+// there and to localhost, and websockets have the Origin of their page.
+func isBehindHTTPSProxy(r *http.Request) bool {
+	h := r.Header
+	proxySaysSo := strings.HasPrefix(h.Get("X-Forwarded-Proto"), "https") || h.Get("X-Scheme") == "https" || h.Get("X-Forwarded-Context") != "" ||
+		strings.Contains(h.Get("Forwarded"), "proto=https")
+	return proxySaysSo && (h.Get("Sec-Fetch-Site") != "" || strings.EqualFold(h.Get("Origin"), "https://"+r.Host))
 }
 
 // isForeignRead reports whether a page of another site has asked for something. Links to pages are allowed, since

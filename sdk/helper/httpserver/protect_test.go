@@ -33,6 +33,12 @@ func TestForeignPagesAreRefused(t *testing.T) {
 		{why: "name that somebody lets point to this machine", host: "evil.example:8787", refusal: "the.key"},
 		{why: "name that begins like an own one", host: "localhost.evil.example", refusal: `"localhost.evil.example"`},
 
+		{why: "HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: same-origin; X-Forwarded-Proto: https"},
+		{why: "websocket through Jupyter's proxy", host: "jupyter.example", headers: "Origin: https://jupyter.example; X-Forwarded-Context: /proxy/8787"},
+		{why: "page that poses as a proxy", host: "evil.example:8787", headers: "Origin: http://evil.example:8787; X-Forwarded-Proto: https; X-Forwarded-Context: /", refusal: "the.key"},
+		{why: "no proxy", host: "evil.example:8787", headers: "Sec-Fetch-Site: same-origin", refusal: "the.key"},
+		{why: "other page through an HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: cross-site; X-Forwarded-Proto: https", refusal: "other sites"},
+
 		{why: "own page", host: "localhost", headers: "Sec-Fetch-Site: same-origin; Sec-Fetch-Mode: cors; Origin: http://localhost"},
 		{why: "address line of the browser", host: "localhost", headers: "Sec-Fetch-Site: none; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document"},
 		{why: "link on another page", host: "localhost", headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document"},

@@ -22,6 +22,9 @@ type PageListener interface {
 	Encrypted() bool
 }
 
+// LivePath ends the address of the websocket by which pages get their updates. It opens no connection of a protocol.
+const LivePath = "/json/live"
+
 // Pages are handlers by path, such as /models/, which stands for all paths below it, too.
 type Pages = map[string]http.Handler
 

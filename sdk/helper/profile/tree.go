@@ -106,6 +106,57 @@ func (t *Tree) Add(other *Tree) {
 	}
 }
 
+// Subtract removes the samples of another profile, as far as this one has them. Those that have found no function go as well.
+func (t *Tree) Subtract(other *Tree) { t.count = t.subtractCallees(other) }
+
+// subtractCallees returns the samples that are left in them.
+func (t *Tree) subtractCallees(other *Tree) (left int64) {
+	t.names = slices.DeleteFunc(t.names, func(name string) bool {
+		c := t.children[name]
+		if o := other.children[name]; o != nil {
+			c.count = max(c.count-o.count, c.subtractCallees(o))
+		}
+		if left += c.count; c.count == 0 {
+			delete(t.children, name)
+		}
+		return c.count == 0
+	})
+	return left
+}
+
+// Below returns the profile as if a function with this name had called all others, unless that is so already. Functions in files
+// that are hidden count as a part of their callers.
+func (t *Tree) Below(name string, hidden func(file string) bool) *Tree {
+	root, top := New(), New()
+	top.addCallees(t, hidden)
+	for _, c := range t.children {
+		root.count += c.count
+	}
+	top.count = root.count
+	if len(top.names) == 1 {
+		if only := top.children[top.names[0]]; only.count == top.count {
+			if first, _, _ := only.Describe(); first == name {
+				return top
+			}
+		}
+	}
+	if root.count > 0 {
+		root.child("tasks of "+name, describe("", name, 0)).Add(top)
+	}
+	return root
+}
+
+func (t *Tree) addCallees(other *Tree, hidden func(file string) bool) {
+	for _, name := range other.names {
+		c, into := other.children[name], t
+		if _, file, _ := c.Describe(); !hidden(file) {
+			into = t.child(name, c.description)
+			into.count += c.count
+		}
+		into.addCallees(c, hidden)
+	}
+}
+
 // Decode reads a profile that a worker has sent.
 func Decode(o wire.Opaque) (*Tree, error) {
 	t := New()

@@ -1,6 +1,7 @@
 """What Dask's client measures in a cluster of a gdask scheduler: time, memory, hardware, tasks."""
 
 import time
+import urllib.request
 
 import pytest
 from distributed import get_task_metadata, wait
@@ -43,6 +44,16 @@ def test_profile_of_workers(client):
     assert set(separate) == set(addresses)
     assert sum(p["count"] for p in separate.values()) >= client.profile(workers=addresses[0])["count"] > 0
     assert client.profile(server=True)["identifier"] == "root"
+
+
+def test_the_dashboard_names_the_kind_of_task_in_profiles(client):
+    wait([client.submit(jobs.spin, 0.3, key=f"{kind}-{i}") for i in range(2) for kind in ("polish", "grind")], timeout=LIMIT)
+
+    def page():
+        with urllib.request.urlopen(client.dashboard_link.replace("/status", "/profile"), timeout=LIMIT) as answer:
+            return answer.read().decode()
+
+    until(lambda: all(f">{name}</b>" in page() for name in ("polish", "grind")), what="both kinds in the flame graph")
 
 
 def test_profile_of_the_scheduler(client, tmp_path):

@@ -2,12 +2,13 @@ package operators
 
 import (
 	"context"
+	"errors"
+	"net"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/dashboard"
-	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/requests/tasks"
@@ -56,16 +57,6 @@ func (d dashboardRequests) TaskRuns(ctx context.Context, since time.Time) ([]sta
 	return taskRuns(d.NewCall(ctx), streamQuery{start: message.UnixSeconds(since), count: -1})
 }
 
-// LatestTaskRuns implements dashboard.Requests.
-func (d dashboardRequests) LatestTaskRuns(ctx context.Context, n int) (runs []state.FinishedRun, err error) {
-	err = d.NewCall(ctx).Change(func(l *loop.Loop) {
-		m := l.Machine
-		m.StartTaskStream(d.Options.TaskStreamLength)
-		runs = m.TaskStream(max(m.TaskStreamTotal()-int64(n), 0))
-	})
-	return runs, err
-}
-
 // profileTimeout is how long pages wait for the profiles of workers. They do without those that
 // take longer.
 const profileTimeout = 2 * time.Second
@@ -79,16 +70,16 @@ func (d dashboardRequests) Profile(ctx context.Context, q dashboard.ProfileQuery
 	if q.Worker != "" {
 		workers = []string{q.Worker}
 	}
-	fields := []any{"server", false}
+	var fields []any
 	if !q.Start.IsZero() {
 		fields = append(fields, "start", message.UnixSeconds(q.Start))
 	}
-	if q.Prefix != "" {
-		fields = append(fields, "key", q.Prefix)
-	}
 	ctx, cancel := context.WithTimeout(ctx, profileTimeout)
 	defer cancel()
-	profiles, err := workerProfiles(d.NewCall(ctx), workers, fields...) //nolint:contextcheck // the call has it
+	if q.Prefix == "" {
+		return profileByKind(d.NewCall(ctx), workers, q.Start, fields) //nolint:contextcheck // the call has it
+	}
+	profiles, err := workerProfiles(d.NewCall(ctx), workers, append(fields, "key", q.Prefix)...) //nolint:contextcheck // the call has it
 	return sumOf(profiles), err
 }
 
@@ -104,6 +95,16 @@ func (d dashboardRequests) WorkerLog(ctx context.Context, address string) (lines
 		lines = []dashboard.LogLine{{Level: "ERROR", Text: "the worker did not answer: " + errs[0].Error()}}
 	}
 	return lines, true, nil
+}
+
+// WorkerPage implements dashboard.Requests.
+func (d dashboardRequests) WorkerPage(ctx context.Context, address string) (string, error) {
+	targets, err := d.NewCall(ctx).FindTargets([]string{address}, false)
+	if err != nil || len(targets) == 0 {
+		return "", errors.Join(err, errors.New("the worker has left"))
+	}
+	answers, errs := d.CallAll(ctx, targets, wire.WorkerPage)
+	return message.Text(answers[0]), errs[0]
 }
 
 // CallStacks implements dashboard.Requests.
@@ -141,7 +142,7 @@ func readCallStacks(worker string, b []byte) (stacks []dashboard.CallStack) {
 }
 
 // RetireWorkers implements dashboard.Requests.
-func (d dashboardRequests) RetireWorkers(ctx context.Context, n int, addresses []string) (any, error) {
+func (d dashboardRequests) RetireWorkers(ctx context.Context, by net.Conn, n int, addresses []string) (any, error) {
 	field := []any{"workers", addresses}
 	if n > 0 {
 		field = []any{"n", n}
@@ -151,6 +152,7 @@ func (d dashboardRequests) RetireWorkers(ctx context.Context, n int, addresses [
 		return nil, err
 	}
 	c := d.NewCall(ctx)
+	c.Caller = "the HTTP API, " + request.DescribePeer(by)
 	if err := c.Parse(m); err != nil {
 		return nil, err
 	}

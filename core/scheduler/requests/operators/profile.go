@@ -30,6 +30,10 @@ func requestedProfile(c *request.Call, s *loopSampler) (any, error) {
 		return nil, err
 	}
 	start, stop, key := c.Opaque("start"), c.Opaque("stop"), c.Opaque("key")
+	if !c.FromDask() && key.IsNil() && !c.Bool("server", false) && c.Bool("merge_workers", true) {
+		sum, err := profileByKind(c, names, timeOf(c.Float("start", 0)), []any{"start", &start, "stop", &stop})
+		return message.NewResponse(sum), err
+	}
 	profiles, err := workerProfiles(c, names, "start", &start, "stop", &stop, "key", &key, "server", c.Bool("server", false))
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package operators
 
 import (
+	"context"
 	"encoding/json"
 	"maps"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/dashboard"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
@@ -19,6 +21,8 @@ var statusHandlers = request.Handlers{
 	"versions":           versions,
 	"echo":               echo,
 	"status":             status,
+	"history":            sinceLast((*dashboard.Dashboard).History),
+	"errors":             sinceLast((*dashboard.Dashboard).Errors),
 	"performance_report": performanceReport,
 	"check_idle":         checkIdle,
 	"terminate":          terminate,
@@ -150,6 +154,18 @@ func status(c *request.Call) (any, error) {
 	s.Name = c.ClusterName()
 	b, err := json.Marshal(s)
 	return message.NewResponse(string(b)), err
+}
+
+// sinceLast answers with what the dashboard has about the seconds in the field last, as JSON.
+func sinceLast[T any](read func(*dashboard.Dashboard, context.Context, time.Duration) (T, error)) request.Handler {
+	return func(c *request.Call) (any, error) {
+		found, err := read(c.Dashboard, c.Ctx, c.Duration("last", 0))
+		if err != nil {
+			return nil, err
+		}
+		b, err := json.Marshal(found)
+		return message.NewResponse(string(b)), err
+	}
 }
 
 // performanceReport returns a page about everything since the time in the field start.

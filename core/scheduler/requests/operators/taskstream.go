@@ -25,6 +25,7 @@ func taskStream(c *request.Call, s *loopSampler) (any, error) {
 	}
 	if q.none { // a performance report begins, which also shows the scheduler's profile
 		s.Start(c)
+		c.Loop.Push(state.ReportBegins{})
 	}
 	runs, err := taskRuns(c, q)
 	if err != nil {
@@ -42,6 +43,7 @@ func taskStreamIndex(c *request.Call) (any, error) {
 	var n int64
 	err := c.Change(func(l *loop.Loop) {
 		l.Machine.StartTaskStream(c.Options.TaskStreamLength)
+		l.Apply(state.ReportBegins{}) // those of Go begin so
 		n = l.Machine.TaskStreamTotal()
 	})
 	return n, err

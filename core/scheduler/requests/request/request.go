@@ -20,6 +20,7 @@ type Call struct {
 	Ctx            context.Context // ends with the scheduler; see EndWithCaller
 	Msg            wire.Msg
 	Conn           *Conn  // nil if the scheduler itself asks
+	Caller         string // describes who asks when there is no Conn; "" for the scheduler itself
 	Undo           func() // releases what the request has acquired; called when the answer cannot be sent
 	CallerGone     bool   // nobody waits for the answer
 	// Confirm is set when the caller confirms the answer. Without a confirmation Undo

@@ -12,7 +12,9 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // PoolLoads tells the scheduler which workers may still start, and returns the work that counts for
@@ -63,7 +65,44 @@ func scalePool(c *request.Call) (any, error) {
 		return nil, message.PythonError("ValueError", "cannot scale to %d workers, %d cores and %d bytes of memory; give 0 or more",
 			target.Workers, target.Cores, target.Memory)
 	}
-	return nil, pools.Scale(name, target)
+	if err := pools.Scale(name, target); err != nil {
+		return nil, err
+	}
+	c.RecordChange(status.Scaled, DescribeScale(name, target))
+	return nil, nil
+}
+
+// DescribeScale says for the history that somebody has set the size of a pool.
+func DescribeScale(pool string, t scaling.Target) string {
+	var sizes []string
+	if t.Cores > 0 {
+		sizes = append(sizes, units.Count(t.Cores, "core"))
+	}
+	if t.Memory > 0 {
+		sizes = append(sizes, units.FormatBytes(t.Memory)+" of memory")
+	}
+	if t.Workers > 0 || sizes == nil {
+		sizes = append(sizes, units.Count(t.Workers, "worker"))
+	}
+	return fmt.Sprintf("scaled %s to %s", poolText(pool), strings.Join(sizes, " and "))
+}
+
+// DescribeAdapt says for the history that somebody has begun or ended automatic scaling.
+func DescribeAdapt(pool string, o *scaling.Adaptive) string {
+	switch {
+	case o == nil:
+		return "ended automatic scaling of " + poolText(pool)
+	case o.Maximum == 0:
+		return fmt.Sprintf("began automatic scaling of %s, with at least %s", poolText(pool), units.Count(o.Minimum, "worker"))
+	}
+	return fmt.Sprintf("began automatic scaling of %s, with %d to %s", poolText(pool), o.Minimum, units.Count(o.Maximum, "worker"))
+}
+
+func poolText(name string) string {
+	if name == "" {
+		return "the cluster"
+	}
+	return "pool " + name
 }
 
 func adaptPool(c *request.Call) (any, error) {
@@ -72,7 +111,11 @@ func adaptPool(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, pools.Adapt(name, o)
+	if err := pools.Adapt(name, o); err != nil {
+		return nil, err
+	}
+	c.RecordChange(status.Scaled, DescribeAdapt(name, o))
+	return nil, nil
 }
 
 func jobLogs(c *request.Call) (any, error) {

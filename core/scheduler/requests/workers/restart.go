@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -47,6 +48,7 @@ var restartHandlers = request.Handlers{
 
 // restart forgets all tasks, tells the clients, and restarts all workers.
 func restart(c *request.Call) (any, error) {
+	c.RecordChange(status.Restarted, "restarted the cluster: all tasks were forgotten")
 	err := c.Change(func(l *loop.Loop) {
 		l.Apply(state.Restart{StimulusID: c.Text("stimulus_id")})
 		loop.NotifyPlugins(l, "restart", hook.Restarter.Restart)
@@ -65,6 +67,7 @@ func restartWorkers(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	recordWorkers(c, status.Restarted, "restarted", names)
 	out, err := restartAndWait(c, names, c.Text("on_error") != "return")
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package workers
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // retireTimeout is how long a worker may take to finish its tasks and hand over its
@@ -39,6 +42,9 @@ func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
 		r.workerLeaves = true
 	} else if p := c.Pools(); p != nil {
 		r.beforeEnd = p.WorkersRetired
+	}
+	if !r.workerLeaves && len(names) > 0 {
+		recordWorkers(c, status.Retired, "asked to retire", names)
 	}
 	if err := w.retire(c, &r); err != nil {
 		return nil, err
@@ -251,4 +257,23 @@ func (w *Workers) Retire(c *request.Call, workers []string, timeout time.Duratio
 		}
 	}
 	return kept, nil
+}
+
+// maxNamedWorkers is how many workers an event of the history names.
+const maxNamedWorkers = 10
+
+// recordWorkers tells the history what the caller does with some workers; nil names stand for all.
+func recordWorkers(c *request.Call, t status.EventType, verb string, names []string) {
+	found, err := request.Ask(c, func(l *loop.Loop) []*loop.Worker { return l.FindWorkers(names) })
+	if err != nil || len(found) == 0 {
+		return
+	}
+	var named []string
+	for _, w := range found[:min(len(found), maxNamedWorkers)] {
+		named = append(named, w.Name)
+	}
+	if len(found) > len(named) {
+		named = append(named, "…")
+	}
+	c.RecordChange(t, fmt.Sprintf("%s %s: %s", verb, units.Count(len(found), "worker"), strings.Join(named, ", ")))
 }

@@ -4,19 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"hash/fnv"
 	"maps"
 	"math"
 	"net/http"
 	"slices"
 	"strconv"
 
-	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 )
-
-// maxBars is the number of bars in a plot. Earlier ones are left out.
-const maxBars = 20_000
 
 // Sizes in the plot, in pixels.
 const (
@@ -28,40 +23,34 @@ const (
 	maxTicks   = 6
 )
 
-// Numbers of runs that are drawn.
-const (
-	pageRuns = 5_000
-	maxRuns  = 20_000
-)
-
-func (d *Dashboard) taskStreamPage(ctx context.Context, _ string) (page, error) {
-	runs, err := d.requests.LatestTaskRuns(ctx, pageRuns)
-	return page{"tasks", struct {
-		Title  string
-		Stream taskStreamPlot
-	}{"Task stream", newTaskStreamPlot(runs)}}, err
-}
-
-// serveTaskStream serves the drawing alone, of as many runs as the address says, for pages that show it anew.
-func (d *Dashboard) serveTaskStream(w http.ResponseWriter, r *http.Request) {
+// serveStreamDrawing serves the task stream for pages of others, with as many runs as the address says.
+func (d *Dashboard) serveStreamDrawing(w http.ResponseWriter, r *http.Request) {
 	n, err := strconv.Atoi(r.URL.Query().Get("runs"))
-	if err != nil || n < 1 || n > maxRuns {
-		n = pageRuns
+	if err != nil || n < 1 {
+		n = history.StreamLength
 	}
-	d.servePage(w, r, func(ctx context.Context, _ string) (page, error) {
-		runs, err := d.requests.LatestTaskRuns(ctx, n)
-		return page{"taskstream", newTaskStreamPlot(runs)}, err
-	})
+	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
+	defer cancel()
+	stream, err := d.latestRuns(ctx, 0, n)
+	if err != nil {
+		writeUnavailable(w, err)
+		return
+	}
+	html, err := d.render("taskstream", newTaskStreamPlot(stream.Runs))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	write(w, http.StatusOK, htmlText, html)
 }
 
-// taskStreamPlot is Dask's task stream as an SVG drawing: time from left to right, one
+// taskStreamPlot is the task stream as an SVG drawing, for where no script runs: time from left to right, one
 // bar for each phase of a task, and a lane for each thread of a worker.
 type taskStreamPlot struct {
 	Width, Height int
 	Bars          []bar
 	Lanes         []label // the names of the workers
 	Ticks         []label // the time axis
-	Hidden        int     // number of bars that were left out
 }
 
 type bar struct {
@@ -75,35 +64,41 @@ type label struct {
 	Text string
 }
 
-// phase is a part of a task's run: transfer, compute and so on.
+// phase is a part of a task's run.
 type phase struct {
-	wire.StartStop
-	run *state.FinishedRun
+	Action      string
+	Start, Stop float64
+	run         *streamRun
 }
 
-func newTaskStreamPlot(runs []state.FinishedRun) taskStreamPlot {
+func (r *streamRun) phases() []phase {
+	all := []phase{{"compute", r.Compute[0], r.Compute[1], r}}
+	if p := r.Transfer; p != nil {
+		all = append(all, phase{"transfer", p[0], p[1], r})
+	}
+	if p := r.Disk; p != nil {
+		all = append(all, phase{"disk", p[0], p[1], r})
+	}
+	return all
+}
+
+func newTaskStreamPlot(runs []streamRun) taskStreamPlot {
 	byWorker := map[string][]phase{}
-	first, last, n, hidden := math.Inf(1), math.Inf(-1), 0, 0
-	for i := range slices.Backward(runs) {
-		run := &runs[i]
-		for _, s := range run.StartStops {
-			if n == maxBars {
-				hidden++
-				continue
-			}
-			n++
-			byWorker[run.Worker] = append(byWorker[run.Worker], phase{s, run})
-			first, last = min(first, s.Start), max(last, s.Stop)
+	first, last := math.Inf(1), math.Inf(-1)
+	for i := range runs {
+		for _, p := range runs[i].phases() {
+			byWorker[runs[i].Worker] = append(byWorker[runs[i].Worker], p)
+			first, last = min(first, p.Start), max(last, p.Stop)
 		}
 	}
-	p := taskStreamPlot{Width: plotWidth, Hidden: hidden}
-	if n == 0 {
+	p := taskStreamPlot{Width: plotWidth}
+	if len(runs) == 0 {
 		return p
 	}
 	seconds := max(last-first, 1e-6)
 	pixelsPerSecond := (plotWidth - labelWidth) / seconds
 	lanes := 0
-	for _, worker := range slices.Sorted(maps.Keys(byWorker)) {
+	for _, worker := range slices.SortedFunc(maps.Keys(byWorker), compareNames) {
 		p.Lanes = append(p.Lanes, label{4, lanes*laneHeight + laneHeight - 3, worker})
 		lanes += p.addBars(byWorker[worker], lanes, first, pixelsPerSecond)
 	}
@@ -136,7 +131,7 @@ func (p *taskStreamPlot) addBars(phases []phase, firstLane int, start, pixelsPer
 
 // addTicks writes round times below the bars.
 func (p *taskStreamPlot) addTicks(seconds, pixelsPerSecond float64) {
-	interval := tickInterval(seconds / maxTicks)
+	interval := roundInterval(seconds / maxTicks)
 	for i := 0; ; i++ {
 		at := float64(i) * interval
 		x := labelWidth + int(at*pixelsPerSecond)
@@ -147,33 +142,19 @@ func (p *taskStreamPlot) addTicks(seconds, pixelsPerSecond float64) {
 	}
 }
 
-// tickInterval returns the smallest of 1, 2, 5, 10, 20 and so on, or of their fractions,
-// that is not below least.
-func tickInterval(least float64) float64 {
-	unit := math.Pow(10, math.Floor(math.Log10(least)))
-	for _, n := range []float64{1, 2, 5} {
-		if n*unit >= least {
-			return n * unit
-		}
-	}
-	return 10 * unit
-}
+// kindColours are those of ui/src/style.css, since the drawing may stand where that is missing.
+var kindColours = [history.Colours]string{"#0d49d2", "#d38108", "#008e8d", "#a7d7ff", "#b28bd6", "#f4cb34", "#784586", "#69c48a"}
+
+const failedColour = "#bb2a2a"
 
 func (p *phase) colour() string {
 	switch {
-	case p.run.Erred:
-		return "#000000"
 	case p.Action == "transfer":
-		return "#d64550" // red, as in Dask
-	case p.Action == "compute":
-		return prefixColour(p.run.Key.Prefix())
+		return "#4d5560"
+	case p.Action == "disk", p.run.Colour < 0:
+		return "#8d939c"
+	case p.run.Failed:
+		return failedColour
 	}
-	return "#e08a3c" // orange: reading from and writing to disk
-}
-
-// prefixColour returns a colour between green and violet, always the same for a name.
-func prefixColour(name string) string {
-	h := fnv.New32a()
-	_, _ = h.Write([]byte(name)) // never fails
-	return fmt.Sprintf("hsl(%d, 55%%, 55%%)", 90+h.Sum32()%240)
+	return kindColours[p.run.Colour]
 }

@@ -1,0 +1,46 @@
+package dashboard
+
+import (
+	"fmt"
+	"html/template"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// fact is a row of a table with a name and a value.
+type fact struct {
+	Name  string
+	Value any
+}
+
+// firstKeys returns the beginning of a list of keys as texts.
+func firstKeys(keys []wire.Key) []string {
+	texts := make([]string, min(len(keys), maxRows))
+	for i := range texts {
+		texts[i] = keys[i].String()
+	}
+	return texts
+}
+
+// timeElement writes a time in UTC. The script of the pages puts it into the reader's zone.
+func timeElement(t time.Time) template.HTML {
+	t = t.UTC()
+	return template.HTML(fmt.Sprintf(`<time datetime="%s">%s</time>`, t.Format("2006-01-02T15:04:05.000Z"), t.Format("2006-01-02 15:04:05 UTC"))) //nolint:gosec // numbers alone
+}
+
+// formatSeconds writes a duration with up to three decimals, such as "282.541ms".
+func formatSeconds(seconds float64) string {
+	d, unit := time.Duration(seconds*float64(time.Second)), time.Microsecond
+	for unit < time.Second && d >= 1000*unit {
+		unit *= 1000
+	}
+	return d.Round(unit / 1000).String()
+}
+
+func formatPriority(p [3]float64) string {
+	if p[0] == 0 {
+		p[0] = 0 // -0 would be shown as "-0"
+	}
+	return fmt.Sprintf("%g, %g, %g", p[0], p[1], p[2])
+}

@@ -1,0 +1,45 @@
+package dashboard
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"github.com/gdask/gdask/sdk/helper/units"
+)
+
+// serveHealth answers as long as the process does.
+func serveHealth(w http.ResponseWriter, _ *http.Request) {
+	write(w, http.StatusOK, plainText, []byte("ok"))
+}
+
+// serveReady says whether tasks would run now: the scheduler answers, and a worker takes tasks, or as many as ?workers= says.
+func (d *Dashboard) serveReady(w http.ResponseWriter, r *http.Request) {
+	wanted := 1
+	if text := r.URL.Query().Get("workers"); text != "" {
+		var err error
+		if wanted, err = strconv.Atoi(text); err != nil || wanted < 0 {
+			http.Error(w, fmt.Sprintf("workers is %q; give 0 or more", text), http.StatusBadRequest)
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
+	defer cancel()
+	running := 0
+	err := d.loop.Read(ctx, func() {
+		for _, worker := range d.loop.Workers {
+			if worker.Status == "running" {
+				running++
+			}
+		}
+	})
+	switch {
+	case err != nil:
+		writeUnavailable(w, err)
+	case running < wanted:
+		http.Error(w, fmt.Sprintf("not ready: %s running, of %d that are needed", units.Count(running, "worker"), wanted), http.StatusServiceUnavailable)
+	default:
+		write(w, http.StatusOK, plainText, []byte("ok"))
+	}
+}

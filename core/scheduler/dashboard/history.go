@@ -1,0 +1,90 @@
+package dashboard
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// ago returns the time so long ago, and the zero time for 0.
+func ago(last time.Duration) time.Time {
+	if last <= 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(-last)
+}
+
+// History returns what has happened in the last time; with 0, since the start.
+func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.History, error) {
+	h, since := &status.History{Since: d.options.Started}, ago(last)
+	if since.After(h.Since) {
+		h.Since = since
+	}
+	err := d.loop.Read(ctx, func() {
+		all := d.loop.Machine.History()
+		h.Kinds, h.Minutes, h.Events = all.Kinds(since), all.Minutes(since), all.Events(since)
+	})
+	redactEvents(h.Events)
+	return h, err
+}
+
+// redactEvents removes secrets, which the last words of a worker may have.
+func redactEvents(events []status.Event) []status.Event {
+	for i := range events {
+		events[i].Text = secrets.RedactText(events[i].Text)
+	}
+	return events
+}
+
+// Errors returns the groups of equal failures with one in the last time; with 0, all.
+func (d *Dashboard) Errors(ctx context.Context, last time.Duration) (*status.Errors, error) {
+	e := new(status.Errors)
+	err := d.loop.Read(ctx, func() { e.Groups = d.loop.Machine.History().Errors(ago(last)) })
+	redactErrors(e.Groups)
+	return e, err
+}
+
+func redactErrors(groups []status.ErrorGroup) []status.ErrorGroup {
+	for i := range groups {
+		g := &groups[i]
+		g.Error, g.Traceback = secrets.RedactText(g.Error), secrets.RedactText(g.Traceback)
+		for j := range g.Latest {
+			g.Latest[j].Message = secrets.RedactText(g.Latest[j].Message)
+		}
+	}
+	return groups
+}
+
+// sinceLast serves what read returns about the time in the address, such as ?last=10m.
+func sinceLast[T any](read func(context.Context, time.Duration) (T, error)) jsonMaker {
+	return func(ctx context.Context, r *http.Request) (any, error) {
+		text := r.URL.Query().Get("last")
+		if text == "" {
+			return read(ctx, 0)
+		}
+		last, err := units.ParseDuration(text)
+		if err != nil || last < 0 {
+			return nil, &badRequestError{"last is " + text + "; give a time such as 10m, or leave it out for all since the start"}
+		}
+		return read(ctx, last)
+	}
+}
+
+func (d *Dashboard) eventsPage(ctx context.Context, r pageRequest) (page, error) {
+	var events []status.Event
+	err := d.loop.Read(ctx, func() { events = d.loop.Machine.History().Events(time.Time{}) })
+	title := "What happened"
+	switch r.query.Get("type") {
+	case "deaths":
+		title, events = "What died", slices.DeleteFunc(events, func(e status.Event) bool { return !e.Type.IsDeath() })
+	case "changes":
+		title, events = "Who changed what", slices.DeleteFunc(events, func(e status.Event) bool { return e.By == "" })
+	}
+	slices.Reverse(events)
+	return page{"events", title, redactEvents(events)}, err
+}

@@ -1,0 +1,98 @@
+package dashboard
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// kindPage is the data of the page about one kind of task.
+type kindPage struct {
+	status.Prefix
+	States   []stateCount
+	Explain  []string
+	NeededBy []string
+	Workers  []workerRuns
+	Minutes  []minuteRuns // newest first
+	Errors   []errorGroup
+}
+
+type stateCount struct {
+	State string
+	Count int
+}
+
+type workerRuns struct {
+	status.NamedRuns
+	Address string // "" when it has left
+}
+
+type minuteRuns struct {
+	Start time.Time
+	Runs  status.Runs
+}
+
+// maxMinuteRows is how many minutes the page about a kind has.
+const maxMinuteRows = 60
+
+func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
+	var data *kindPage
+	err := d.loop.Read(ctx, func() { data = d.readKind(r.name) })
+	if err == nil && data == nil {
+		err = &notFoundError{"no kind of task " + r.name}
+	}
+	return page{"kind", "Tasks of " + r.name, data}, err
+}
+
+// readKind returns nil if there is no such kind.
+func (d *Dashboard) readKind(name string) *kindPage {
+	m := d.loop.Machine
+	tasks := taskStatsOf(m)
+	prefixes := prefixStatuses(m, tasks, latestSteps(m, time.Now()), 0, len(tasks.prefixes))
+	i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == name })
+	if i < 0 {
+		return nil
+	}
+	data := &kindPage{Prefix: prefixes[i]}
+	for s := range state.Forgotten {
+		if n := data.Tasks[s.String()]; n > 0 {
+			data.States = append(data.States, stateCount{s.String(), n})
+		}
+	}
+	if data.Tasks.Unfinished() > 0 {
+		data.Explain = m.ExplainPrefix(name)
+	}
+	for j := range prefixes {
+		if slices.Contains(prefixes[j].Inputs, name) {
+			data.NeededBy = append(data.NeededBy, prefixes[j].Name)
+		}
+	}
+	data.Workers, data.Minutes = d.workersOfKind(name), minutesOfKind(m.History().Minutes(time.Time{}), name)
+	data.Errors = d.withClients(redactErrors(slices.DeleteFunc(m.History().Errors(time.Time{}), func(g status.ErrorGroup) bool { return g.Kind != name })))
+	return data
+}
+
+func (d *Dashboard) workersOfKind(name string) (rows []workerRuns) {
+	addresses := map[string]string{}
+	for _, w := range d.loop.Workers {
+		addresses[w.Name] = w.Address
+	}
+	for _, k := range d.loop.Machine.History().Kinds(time.Time{}) {
+		for i := 0; k.Name == name && i < min(len(k.Workers), maxRows); i++ {
+			rows = append(rows, workerRuns{k.Workers[i], addresses[k.Workers[i].Name]})
+		}
+	}
+	return rows
+}
+
+func minutesOfKind(minutes []status.Minute, name string) (rows []minuteRuns) {
+	for _, m := range slices.Backward(minutes) {
+		if i := slices.IndexFunc(m.Kinds, func(k status.NamedRuns) bool { return k.Name == name }); i >= 0 && len(rows) < maxMinuteRows {
+			rows = append(rows, minuteRuns{m.Start, m.Kinds[i].Runs})
+		}
+	}
+	return rows
+}

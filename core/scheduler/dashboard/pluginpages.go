@@ -1,0 +1,80 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"html/template"
+	"maps"
+	"slices"
+
+	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// pluginPage is the data of the page of a scheduler plugin or a worker class.
+type pluginPage struct {
+	Name    string
+	Workers choice // without options for a scheduler plugin
+	HTML    template.HTML
+	Error   error
+}
+
+// classWithPage returns the class of a worker if that has a page, and else "".
+func classWithPage(w *loop.Worker) string {
+	if _, has := w.Registration.Extra.Field(wire.WorkerPage); !has {
+		return ""
+	}
+	name, _ := w.Class()
+	return name
+}
+
+// pluginsWithPages returns their names, for the header of each page. That does without worker classes when the scheduler is busy.
+func (d *Dashboard) pluginsWithPages(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout/10)
+	defer cancel()
+	names := slices.Collect(maps.Keys(d.loop.SchedulerPlugins.Pagers()))
+	_ = d.loop.Read(ctx, func() {
+		for _, w := range d.loop.Workers {
+			if name := classWithPage(w); name != "" {
+				names = append(names, name)
+			}
+		}
+	})
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (d *Dashboard) pluginPage(ctx context.Context, r pageRequest) (page, error) {
+	data := pluginPage{Name: r.name, Workers: choice{Name: "worker", Label: "Worker"}}
+	var html string
+	if p := d.loop.SchedulerPlugins.Pagers()[r.name]; p != nil {
+		html, data.Error = hook.CallPage(ctx, p.Page)
+	} else {
+		address, err := d.chooseWorker(ctx, &data, r.query.Get("worker"))
+		if err != nil {
+			return page{}, err
+		}
+		html, data.Error = d.requests.WorkerPage(ctx, address)
+	}
+	data.HTML = template.HTML(html) //nolint:gosec // plugins run code in the cluster anyway, and the page's policy forbids its scripts
+	return page{"plugin", r.name, data}, nil
+}
+
+// chooseWorker lists the workers of a class, and returns the wanted one or else the first.
+func (d *Dashboard) chooseWorker(ctx context.Context, data *pluginPage, wanted string) (address string, err error) {
+	err = d.loop.Read(ctx, func() {
+		for _, w := range workersByName(d.loop) {
+			if classWithPage(w) == data.Name {
+				data.Workers.add(w.Address, w.Name, wanted)
+				if address = cmp.Or(address, w.Address); w.Address == wanted {
+					address = wanted
+				}
+			}
+		}
+	})
+	if err == nil && address == "" {
+		err = &notFoundError{"no plugin " + data.Name + " with a page"}
+	}
+	return address, err
+}

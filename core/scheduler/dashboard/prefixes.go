@@ -1,0 +1,60 @@
+package dashboard
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// rateSteps is over how many of the last seconds the speed of a kind of task is measured.
+const rateSteps = 30
+
+// prefixStatuses describes up to limit kinds of tasks: those with unfinished tasks first, then those that took the most time in the
+// steps, then those with the most tasks.
+func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, threads, limit int) []status.Prefix {
+	_, seconds := history.ComputeByKind(steps)
+	all := 0.0
+	for _, s := range seconds {
+		all += s
+	}
+	totals := m.History().Totals()
+	top := slices.Clone(tasks.prefixes)
+	slices.SortStableFunc(top, func(a, b prefixStats) int {
+		return cmp.Or(cmp.Compare(min(b.unfinished, 1), min(a.unfinished, 1)), cmp.Compare(seconds[b.name], seconds[a.name]), cmp.Compare(b.tasks, a.tasks))
+	})
+	prefixes := make([]status.Prefix, min(limit, len(top)))
+	for i := range prefixes {
+		p := &top[i]
+		prefixes[i] = status.Prefix{
+			Name: p.name, Tasks: p.states, Finished: p.finished, Runs: totals[p.name], Share: seconds[p.name] / max(all, 1e-9),
+			ResultBytes: p.bytes, Inputs: append([]string{}, p.inputs...), Colour: m.History().Colour(p.name),
+		}
+		prefixes[i].SecondsLeft = secondsLeft(&prefixes[i], steps[max(len(steps)-rateSteps, 0):], threads)
+	}
+	return prefixes
+}
+
+// secondsLeft assumes that a kind keeps the threads that it has had in the steps, or gets all if it has had none.
+func secondsLeft(p *status.Prefix, steps []history.Step, threads int) *float64 {
+	n := p.Tasks.Unfinished() - p.Tasks["no-worker"]
+	if n == 0 || p.Runs.Count == p.Runs.Failed || threads == 0 {
+		return nil
+	}
+	var compute, length float64
+	for i := range steps {
+		if j := slices.IndexFunc(steps[i].Kinds, func(k history.KindTime) bool { return k.Kind == p.Name }); j >= 0 {
+			compute += steps[i].Kinds[j].Compute
+		}
+		if compute > 0 {
+			length += steps[i].Length()
+		}
+	}
+	used := float64(threads)
+	if compute > 0 {
+		used = compute / length
+	}
+	return new(float64(n) * p.Runs.MeanSeconds() / min(used, float64(n)))
+}

@@ -1,0 +1,113 @@
+package dashboard
+
+import (
+	"bytes"
+	"context"
+	"embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"net/http"
+	"time"
+)
+
+// web has the templates, and in assets what `make dashboard` builds from the folder ui.
+//
+//go:embed web
+var web embed.FS
+
+// pageTimeout bounds the time in which the scheduler provides the data of a page.
+const pageTimeout = 5 * time.Second
+
+// Content types.
+const (
+	plainText = "text/plain; charset=utf-8"
+	htmlText  = "text/html; charset=utf-8"
+)
+
+// withSecurityHeaders forbids browsers to show the pages in frames of other sites, to load anything from elsewhere, and to keep old
+// pages. Those of programs may have scripts in them; htmlPage forbids that, too.
+func withSecurityHeaders(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("X-Frame-Options", "SAMEORIGIN")
+		h.Set("Cross-Origin-Resource-Policy", "same-origin")
+		h.Set("Referrer-Policy", "no-referrer")
+		h.Set("Content-Security-Policy", "default-src 'self'; style-src 'unsafe-inline'; script-src 'unsafe-inline'")
+		h.Set("Cache-Control", "no-store")
+		next.ServeHTTP(w, r)
+	})
+}
+
+func write(w http.ResponseWriter, status int, contentType string, body []byte) {
+	w.Header().Set("Content-Type", contentType)
+	w.WriteHeader(status)
+	_, _ = w.Write(body) //nolint:gosec // templates and JSON have escaped it. It fails only when the browser has disconnected
+}
+
+func writeJSON(w http.ResponseWriter, status int, v any) {
+	body, encoded := v.(json.RawMessage)
+	if !encoded {
+		var err error
+		if body, err = json.Marshal(v); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+	}
+	write(w, status, "application/json", body)
+}
+
+// writeUnavailable answers when the scheduler did not provide the data in time.
+func writeUnavailable(w http.ResponseWriter, err error) {
+	http.Error(w, "the scheduler is busy or closing: "+err.Error(), http.StatusServiceUnavailable)
+}
+
+// jsonMaker returns a value that is served as JSON.
+type jsonMaker func(ctx context.Context, r *http.Request) (any, error)
+
+// badRequestError says what is wrong with the address of a page.
+type badRequestError struct{ text string }
+
+func (e *badRequestError) Error() string { return e.text }
+
+// ServeHTTP implements http.Handler.
+func (f jsonMaker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
+	defer cancel()
+	v, err := f(ctx, r)
+	switch _, bad := errors.AsType[*badRequestError](err); {
+	case bad:
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	case err != nil:
+		writeUnavailable(w, err)
+	default:
+		writeJSON(w, http.StatusOK, v)
+	}
+}
+
+// jsonPage serves what read returns. read is called on the loop.
+func (d *Dashboard) jsonPage(read func() any) jsonMaker {
+	return func(ctx context.Context, _ *http.Request) (v any, err error) {
+		err = d.loop.Read(ctx, func() { v = read() })
+		return v, err
+	}
+}
+
+func fixedJSON(v any) jsonMaker {
+	return func(context.Context, *http.Request) (any, error) { return v, nil }
+}
+
+// serveAsset serves the script, the styles or the icon. Browsers keep them, and ask whether they have changed.
+func serveAsset(w http.ResponseWriter, r *http.Request) {
+	name := r.PathValue("name")
+	content, err := web.ReadFile("web/assets/" + name)
+	if err != nil {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Cache-Control", "no-cache")
+	w.Header().Set("ETag", fmt.Sprintf(`"%x"`, crc32.ChecksumIEEE(content)))
+	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))
+}

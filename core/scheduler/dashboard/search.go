@@ -1,0 +1,118 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/diagnosis"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// maxResults is how many results of one sort a search lists.
+const maxResults = 50
+
+// searchResults are those of one sort, such as workers.
+type searchResults struct {
+	Title string
+	Links []status.Part
+	More  int
+}
+
+type search struct {
+	text  string // in lower case
+	sorts []*searchResults
+	seen  map[string]bool
+	exact []string // pages of what has this very name
+}
+
+// offer adds a result if one of its names has the text.
+func (s *search) offer(sort *searchResults, link status.Part, names ...string) {
+	if !slices.ContainsFunc(names, s.matches) || s.seen[link.Page+link.Text] {
+		return
+	}
+	if slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, s.text) }) && !slices.Contains(s.exact, link.Page) {
+		s.exact = append(s.exact, link.Page)
+	} else if len(sort.Links) >= maxResults {
+		sort.More++
+		return
+	}
+	s.seen[link.Page+link.Text], sort.Links = true, append(sort.Links, link)
+}
+
+func (s *search) matches(name string) bool { return strings.Contains(strings.ToLower(name), s.text) }
+
+// searchPage finds tasks, kinds of tasks, workers and programs. The whole name of one leads to its page at once.
+func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error) {
+	text := strings.TrimSpace(r.query.Get("q"))
+	if text == "" {
+		return page{"search", "Search", nil}, nil
+	}
+	kinds, workers, programs, tasks := &searchResults{Title: "Kinds of tasks"}, &searchResults{Title: "Workers"}, &searchResults{Title: "Programs"}, &searchResults{Title: "Tasks"}
+	s := &search{text: strings.ToLower(text), sorts: []*searchResults{kinds, workers, programs, tasks}, seen: map[string]bool{}}
+	var keys []wire.Key
+	err := d.loop.Read(ctx, func() {
+		d.searchNames(s, kinds, workers, programs)
+		keys = rememberedKeys(d.loop.Machine)
+	})
+	if err != nil {
+		return page{}, err
+	}
+	for _, k := range keys { // outside of the loop, since there may be a million
+		if name := k.String(); s.matches(name) {
+			s.offer(tasks, status.Part{Text: name, Page: diagnosis.TaskPage(name)}, name)
+		}
+	}
+	slices.SortFunc(tasks.Links, func(a, b status.Part) int { return cmp.Compare(a.Text, b.Text) })
+	sent, err := d.requests.Programs(ctx)
+	for i := range sent {
+		s.offer(programs, status.Part{Text: sent[i].Name, Page: programsPath}, sent[i].Name, sent[i].ID)
+	}
+	if len(s.exact) == 1 {
+		return page{}, &redirectError{s.exact[0]}
+	}
+	return page{"search", fmt.Sprintf("Search for “%s”", text), slices.DeleteFunc(s.sorts, func(r *searchResults) bool { return len(r.Links) == 0 })}, err
+}
+
+func (d *Dashboard) searchNames(s *search, kinds, workers, programs *searchResults) {
+	m := d.loop.Machine
+	for _, p := range m.Prefixes() {
+		s.offer(kinds, status.Part{Text: p.Name, Page: diagnosis.KindPage(p.Name)}, p.Name)
+	}
+	present := map[string]bool{}
+	for _, w := range workersByName(d.loop) {
+		present[w.Name] = true
+		s.offer(workers, status.WorkerPart(w.Name, w.Address), w.Name, w.Address)
+	}
+	for _, e := range m.History().Events(time.Time{}) {
+		if e.Worker != "" && !present[e.Worker] {
+			s.offer(workers, status.WorkerPart(e.Worker+" (has left)", e.Address), e.Worker, e.Address)
+		}
+	}
+	for _, c := range d.clients() {
+		s.offer(programs, status.Part{Text: cmp.Or(c.Program, c.ID), Page: programsPath}, c.ID, c.Program)
+	}
+}
+
+// rememberedKeys returns the tasks that have a page, some of them more than once.
+func rememberedKeys(m *state.Machine) []wire.Key {
+	keys := m.UnsortedKeys()
+	runs, _ := m.History().Stream(0, history.StreamLength)
+	for i := range runs {
+		if _, known := m.State(runs[i].Key); !known && runs[i].Key != "" {
+			keys = append(keys, runs[i].Key)
+		}
+	}
+	for _, f := range m.Failures() {
+		if !f.Known {
+			keys = append(keys, f.Key)
+		}
+	}
+	return keys
+}

@@ -1,0 +1,149 @@
+package dashboard
+
+import (
+	"context"
+	"encoding/json"
+	"math"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// snapshot is all that the live pages and the report show. ui/src/types.ts is made from it.
+type snapshot struct {
+	Started float64         `json:"started"` // of the scheduler; tells it from the one before
+	Cluster *status.Cluster `json:"cluster"`
+	Chart   threadChart     `json:"chart"`
+	Stream  taskStream      `json:"stream"`
+}
+
+// taskStream has the latest runs of tasks.
+type taskStream struct {
+	Total   uint64      `json:"total"`   // number of all runs so far; Runs are the last of them
+	Runs    []streamRun `json:"runs"`    // oldest first
+	Running []streamRun `json:"running"` // that have not ended
+}
+
+type streamRun struct {
+	Key      string      `json:"key"`
+	Kind     string      `json:"kind"`
+	Colour   int         `json:"colour"`
+	Worker   string      `json:"worker"`
+	Address  string      `json:"address"`
+	Compute  [2]float64  `json:"compute"` // start and stop in Unix seconds
+	Transfer *[2]float64 `json:"transfer,omitempty"`
+	Disk     *[2]float64 `json:"disk,omitempty"`
+	Failed   bool        `json:"failed,omitempty"`
+}
+
+const (
+	// maxSnapshotPrefixes is how many kinds of tasks a snapshot has, and maxNewRuns how many runs since the one before.
+	maxSnapshotPrefixes = 200
+	maxNewRuns          = 1000
+)
+
+// newSnapshot returns the state of the cluster, with the runs after the first n.
+func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error) {
+	s := &snapshot{Started: unixSeconds(d.options.Started)}
+	pools := status.NewPools(d.requests.Pools())
+	var steps []history.Step
+	var runs streamRuns
+	now := time.Now()
+	err := d.loop.Read(ctx, func() {
+		now = time.Now()
+		steps = latestSteps(d.loop.Machine, now)
+		s.Cluster = d.status(now, steps, maxSnapshotPrefixes)
+		runs.read(d.loop.Machine, n, maxNewRuns, now)
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.Cluster.Pools = pools
+	s.Chart, s.Stream = newThreadChart(steps, s.Cluster.Prefixes, now), runs.describe()
+	return s, nil
+}
+
+// streamRuns is what the loop copies for a taskStream. The rest takes longer, and is done outside.
+type streamRuns struct {
+	total          uint64
+	ended, running []history.StreamRun
+	colours        map[string]int
+}
+
+func (s *streamRuns) read(m *state.Machine, after uint64, limit int, now time.Time) {
+	s.ended, s.total = m.History().Stream(after, limit)
+	running := m.Running(now)
+	for _, r := range running[:min(len(running), maxNewRuns)] {
+		end := unixSeconds(now)
+		s.running = append(s.running, history.StreamRun{Key: r.Key, Kind: r.Kind, Worker: r.Worker, Address: r.Address, Compute: [2]float64{end - r.Seconds, end}})
+	}
+	s.readColours(m)
+}
+
+func (s *streamRuns) readColours(m *state.Machine) {
+	s.colours = map[string]int{}
+	for _, runs := range [][]history.StreamRun{s.ended, s.running} {
+		for i := range runs {
+			if _, known := s.colours[runs[i].Kind]; !known {
+				s.colours[runs[i].Kind] = m.History().Colour(runs[i].Kind)
+			}
+		}
+	}
+}
+
+func (s *streamRuns) describe() taskStream {
+	describe := func(runs []history.StreamRun) []streamRun {
+		all := make([]streamRun, len(runs))
+		for i := range runs {
+			r := &runs[i]
+			all[i] = streamRun{
+				Kind: r.Kind, Colour: s.colours[r.Kind], Worker: r.Worker, Address: r.Address, Failed: r.Failed,
+				Compute: toMicroseconds(r.Compute), Transfer: optionalPhase(r.Transfer), Disk: optionalPhase(r.Disk),
+			}
+			if r.Key != "" {
+				all[i].Key = r.Key.String()
+			}
+		}
+		return all
+	}
+	return taskStream{Total: s.total, Runs: describe(s.ended), Running: describe(s.running)}
+}
+
+func optionalPhase(p [2]float64) *[2]float64 {
+	if p[1] == 0 {
+		return nil
+	}
+	return new(toMicroseconds(p))
+}
+
+func toMicroseconds(p [2]float64) [2]float64 {
+	return [2]float64{math.Round(p[0]*1e6) / 1e6, math.Round(p[1]*1e6) / 1e6}
+}
+
+func unixSeconds(t time.Time) float64 { return float64(t.UnixMicro()) / 1e6 }
+
+// latestRuns returns up to limit runs after the first n.
+func (d *Dashboard) latestRuns(ctx context.Context, n uint64, limit int) (taskStream, error) {
+	var runs streamRuns
+	err := d.loop.Read(ctx, func() { runs.read(d.loop.Machine, n, limit, time.Now()) })
+	return runs.describe(), err
+}
+
+// taskStreamJSON serves the runs that a page has missed: all that are remembered, or those after the number in the address.
+func (d *Dashboard) taskStreamJSON(ctx context.Context, r *http.Request) (any, error) {
+	after, _ := strconv.ParseUint(r.URL.Query().Get("after"), 10, 64) // 0 if there is none
+	return d.latestRuns(ctx, after, history.StreamLength)
+}
+
+// snapshotJSON is for pages whose websocket does not get through a proxy.
+func (d *Dashboard) snapshotJSON(ctx context.Context, _ *http.Request) (any, error) {
+	s, err := d.live.latest(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return json.RawMessage(s.text), nil
+}

@@ -1,0 +1,72 @@
+package dashboard
+
+import (
+	"context"
+	"strings"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// taskListPage is the data of the page that a number of tasks leads to.
+type taskListPage struct {
+	Filter  state.TaskFilter
+	Count   int
+	Rows    []taskRow
+	Explain []string // of the first one
+}
+
+type taskRow struct {
+	Key, State string
+	Workers    []status.Part
+	Bytes      int64 // -1 without a result
+}
+
+// maxTaskRows is how many tasks a list has.
+const maxTaskRows = 200
+
+func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, error) {
+	data := taskListPage{Filter: state.TaskFilter{Prefix: r.query.Get("kind"), State: r.query.Get("state"), Worker: r.query.Get("worker")}}
+	title := []string{"Tasks"}
+	err := d.loop.Read(ctx, func() {
+		var keys []wire.Key
+		keys, data.Count = d.loop.Machine.FindTasks(data.Filter, maxTaskRows)
+		for _, k := range keys {
+			data.Rows = append(data.Rows, d.taskRow(k))
+		}
+		if len(keys) > 0 && data.Rows[0].Bytes < 0 {
+			data.Explain = d.loop.Machine.Explain(keys[0])
+		}
+		for _, part := range [][2]string{{"of", data.Filter.Prefix}, {"in the state", data.Filter.State}, {"on worker", d.workerPart(data.Filter.Worker).Text}} {
+			if part[1] != "" {
+				title = append(title, part[:]...)
+			}
+		}
+	})
+	return page{"tasklist", strings.Join(title, " "), data}, err
+}
+
+func (d *Dashboard) taskRow(k wire.Key) taskRow {
+	t, _ := d.loop.Machine.TaskSummary(k)
+	row := taskRow{Key: k.String(), State: t.State.String(), Bytes: -1}
+	if t.State == state.Memory {
+		row.Bytes = max(t.Nbytes, 0)
+	}
+	if t.ProcessingOn != "" {
+		t.WhoHas = []string{t.ProcessingOn}
+	}
+	const maxHolders = 5
+	for _, address := range t.WhoHas[:min(len(t.WhoHas), maxHolders)] {
+		row.Workers = append(row.Workers, d.workerPart(address))
+	}
+	return row
+}
+
+// workerPart returns a link to a worker, with its name as long as that is known. It is called on the loop.
+func (d *Dashboard) workerPart(address string) status.Part {
+	if w := d.loop.Workers[address]; w != nil {
+		return status.WorkerPart(w.Name, address)
+	}
+	return status.WorkerPart(address, address)
+}

@@ -1,0 +1,66 @@
+// The colours are those of style.css. A name such as "kind-3" or "disk" is both a class and a variable there.
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+
+export const kindColour = (colour: number): string => `kind-${colour}`;
+
+export function Swatch({ colour }: { colour: string }): JSX.Element {
+  return <i class={`swatch ${colour}`} />;
+}
+
+/** A bar of parts, which together may be less than the whole. The text beside it must say the same. */
+export function Bar({ parts, whole }: { parts: [colour: string, amount: number][]; whole: number }): JSX.Element {
+  return (
+    <span class="bar">
+      {parts.map(([colour, amount]) => (
+        <i key={colour} class={colour} style={{ width: `${whole > 0 ? (100 * amount) / whole : 0}%` }} />
+      ))}
+    </span>
+  );
+}
+
+export type Paints = (name: string) => string | CanvasPattern;
+
+export function cssColour(name: string): string {
+  return getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
+}
+
+/** Returns what a canvas is filled with. Transfers and failures have stripes and disks dots, so that they need no colours. */
+export function paintsFor(context: CanvasRenderingContext2D): Paints {
+  const known = new Map<string, string | CanvasPattern>();
+  return (name) => {
+    const paint = known.get(name) ?? pattern(context, name) ?? cssColour(name);
+    known.set(name, paint);
+    return paint;
+  };
+}
+
+function pattern(context: CanvasRenderingContext2D, name: string): CanvasPattern | null {
+  if (!["transfer", "disk", "failed"].includes(name)) return null;
+  const size = 6;
+  const tile = Object.assign(document.createElement("canvas"), { width: size, height: size }).getContext("2d");
+  if (!tile) return null;
+  tile.fillStyle = cssColour(name);
+  tile.fillRect(0, 0, size, size);
+  tile.fillStyle = name === "failed" ? "#fff" : cssColour(name === "disk" ? "ink" : "card");
+  if (name === "disk") tile.fillRect(2, 2, 1.5, 1.5);
+  else for (let i = 0; i < size; i++) tile.fillRect(i, name === "failed" ? i : size - 1 - i, 1, 1);
+  return context.createPattern(tile.canvas, "repeat");
+}
+
+/** Returns what a canvas depends on beside its data: the width of its place, and whether the page is dark. */
+export function useAppearance(place: { current: HTMLElement | null }): { width: number; dark: boolean } {
+  const [appearance, set] = useState({ width: 0, dark: false });
+  useEffect(() => {
+    const scheme = matchMedia("(prefers-color-scheme: dark)");
+    const look = (): void => set({ width: place.current?.clientWidth ?? 0, dark: scheme.matches });
+    const observer = new ResizeObserver(look);
+    if (place.current) observer.observe(place.current);
+    scheme.addEventListener("change", look);
+    return () => {
+      observer.disconnect();
+      scheme.removeEventListener("change", look);
+    };
+  }, []);
+  return appearance;
+}

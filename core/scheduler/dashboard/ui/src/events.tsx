@@ -1,0 +1,33 @@
+import type { JSX } from "preact";
+import { clock, duration } from "./format";
+import { Link, workerPage } from "./links";
+import { Panel } from "./panel";
+import type { Cluster, Event } from "./types";
+
+const shownEvents = 8;
+
+const isDeath = (e: Event): boolean => ["worker-died", "worker-lost", "program-died"].includes(e.type);
+
+export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
+  const secondsOf = (e: Event): number => Date.parse(e.time) / 1000;
+  const ago = (e: Event): number => Math.max(Math.round(cluster.time_seconds - secondsOf(e)), 0);
+  // The workers that are started in their place must not push deaths out of sight.
+  const shown = cluster.events.filter((e, i) => i < shownEvents || (isDeath(e) && ago(e) <= 600));
+  return (
+    <Panel id="events" title={<Link to="info/main/events.html">What happened</Link>}>
+      <ul class="events">
+        {shown.map((e) => (
+          <li key={e.time + e.address + e.by + e.type}>
+            <span>
+              {clock(secondsOf(e))} <span class="dim">{duration(ago(e))} ago</span>
+            </span>
+            <span class={isDeath(e) ? "bad" : ""}>
+              <Link to={e.address && workerPage(e.address)}>{e.text}</Link> {e.by && <span class="dim">by {e.by}</span>}
+            </span>
+          </li>
+        ))}
+      </ul>
+      {shown.length === 0 && <p class="dim">No worker has come or gone.</p>}
+    </Panel>
+  );
+}

@@ -1,0 +1,19 @@
+// Addresses of other pages. They are relative to the root of the dashboard, which the element <base> names.
+import { type ComponentChildren, type Context, createContext, type JSX } from "preact";
+import { useContext } from "preact/hooks";
+
+/** False in a report, which has no other pages. */
+export const Linked: Context<boolean> = createContext(true);
+
+export function Link({ to, children }: { to: string; children: ComponentChildren }): JSX.Element {
+  return useContext(Linked) && to ? <a href={to}>{children}</a> : <span>{children}</span>;
+}
+
+export const kindPage = (name: string): string => `info/kind/${encodeURIComponent(name)}.html`;
+export const taskPage = (key: string): string => `info/task/${encodeURIComponent(key)}.html`;
+export const workerPage = (address: string): string => `info/worker/${encodeURIComponent(address)}.html`;
+export const workersPage = "info/main/workers.html";
+
+export function tasksPage(filter: { kind?: string; state?: string; worker?: string }): string {
+  return `info/main/tasks.html?${new URLSearchParams(filter)}`;
+}

@@ -1,0 +1,32 @@
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { follow, getJSON } from "./connection";
+import { StreamBuffer } from "./streambuffer";
+import type { Snapshot, TaskStream } from "./types";
+import type { View } from "./views";
+
+/** Shows a view of the latest snapshot. */
+export function Live({ view: Content, withStream }: { view: View; withStream: boolean }): JSX.Element {
+  const [snapshot, setSnapshot] = useState<Snapshot | undefined>(undefined);
+  const [answers, setAnswers] = useState(true);
+  useEffect(() => {
+    const buffer = new StreamBuffer((after) => getJSON<TaskStream>(`json/taskstream.json?after=${after}`));
+    const withRuns = (s: Snapshot): Snapshot => ({ ...s, stream: { ...s.stream, runs: buffer.runs } });
+    follow({
+      answers: setAnswers,
+      snapshot: (next) => {
+        if (withStream) buffer.add(next.started, next.stream, () => setSnapshot((s) => s && withRuns(s)));
+        setSnapshot(withRuns(next));
+      },
+    });
+  }, []);
+  const shown = snapshot !== undefined;
+  // The browser has looked for the place that a bookmark names before there was any.
+  useEffect(() => document.getElementById(location.hash.slice(1))?.scrollIntoView(), [shown]);
+  return (
+    <>
+      <div role="status">{!answers && <p class="banner">The scheduler does not answer. Trying again…</p>}</div>
+      {snapshot && <Content snapshot={snapshot} />}
+    </>
+  );
+}

@@ -1,0 +1,27 @@
+// What the script does for pages that the server makes from templates.
+import { clock, day } from "./format";
+
+/** Puts times into the reader's zone, as the live pages have them. */
+export function showLocalTimes(): void {
+  for (const time of document.querySelectorAll("time")) {
+    const seconds = Date.parse(time.dateTime) / 1000;
+    time.title = time.textContent ?? "";
+    time.textContent = `${day(seconds)} ${clock(seconds, time.closest(".exact") ? 3 : 0)}`;
+  }
+}
+
+/** A click on a function gives it the full width, and a second one shows all again. */
+export function addFlameGraphZoom(): void {
+  for (const graph of document.querySelectorAll<HTMLElement>(".calls")) {
+    graph.onclick = (event) => {
+      const chosen = (event.target as Element).closest(".call");
+      const again = chosen?.classList.contains("chosen");
+      for (const call of graph.querySelectorAll(".call")) call.classList.remove("full", "gone", "chosen");
+      if (!chosen || again) return;
+      chosen.classList.add("chosen");
+      for (let call: Element | null = chosen; call?.parentElement; call = call.parentElement.closest(".call")) {
+        for (const other of call.parentElement.children) other.classList.add(other === call ? "full" : "gone");
+      }
+    };
+  }
+}

@@ -1,0 +1,211 @@
+import type { JSX } from "preact";
+import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { kindColour, Swatch, useAppearance } from "./colours";
+import { clock, count, duration } from "./format";
+import { kindPage, Link, Linked, taskPage } from "./links";
+import { Panel } from "./panel";
+import { axisHeight, StreamCanvas } from "./streamcanvas";
+import { latestPeriod, layOut, type Period, type PlacedRun, periodOf } from "./streamlayout";
+import { Filter } from "./table";
+import type { StreamRun, TaskStream } from "./types";
+
+interface Props {
+  stream: TaskStream;
+  /** How much of the latest work is shown at first. */
+  seconds: number;
+  maxHeight: number;
+}
+
+/** A period that somebody has chosen, with the runs of that moment: the stream stands still meanwhile. */
+interface Zoom {
+  period: Period;
+  stream: TaskStream;
+}
+
+const shortestPeriod = 1e-4;
+
+function scaled([start, stop]: Period, factor: number, around = (start + stop) / 2): Period {
+  const by = Math.max(factor, shortestPeriod / (stop - start));
+  return [around - (around - start) * by, around + (stop - around) * by];
+}
+
+function shifted([start, stop]: Period, by: number): Period {
+  return [start + by * (stop - start), stop + by * (stop - start)];
+}
+
+export function Stream({ stream: latest, seconds, maxHeight }: Props): JSX.Element {
+  const [zoom, setZoom] = useState<Zoom | undefined>(undefined);
+  const [filter, setFilter] = useState("");
+  const stream = zoom?.stream ?? latest;
+  const period = useMemo(
+    () => zoom?.period ?? latestPeriod([...stream.runs, ...stream.running], seconds),
+    [zoom, stream],
+  );
+  const { layout, workers } = useMemo(() => {
+    const shown = (run: StreamRun): boolean =>
+      (run.worker.includes(filter) || run.kind.includes(filter)) &&
+      periodOf(run)[1] >= period[0] &&
+      periodOf(run)[0] <= period[1];
+    const made = layOut(stream.runs.filter(shown), stream.running.filter(shown), maxHeight);
+    return { layout: made, workers: made.workers.length };
+  }, [stream, period, filter]);
+  const choose = (next: Period | undefined): void => setZoom(next && { period: next, stream });
+  const button = (label: string, next: Period | undefined) => (
+    <button type="button" onClick={() => choose(next)}>
+      {label}
+    </button>
+  );
+  if (stream.runs.length + stream.running.length === 0) {
+    return (
+      <Panel id="stream" title="When tasks ran">
+        <p class="dim">No task has run yet.</p>
+      </Panel>
+    );
+  }
+  const note = `${count(layout.runs.length)} runs on ${count(workers)} workers; drag to zoom`;
+  return (
+    <Panel id="stream" title="When tasks ran" note={note}>
+      <Drawing layout={layout} period={period} choose={choose} />
+      <Legend runs={layout.runs} />
+      <div class="controls">
+        {button("Zoom in", scaled(period, 0.5))}
+        {button("Zoom out", scaled(period, 2))}
+        {button("Earlier", shifted(period, -0.5))}
+        {button("Later", shifted(period, 0.5))}
+        {zoom ? button("Reset", undefined) : button("Hold", period)}
+        <Filter name="by worker or kind" onChange={setFilter} />
+      </div>
+    </Panel>
+  );
+}
+
+function Legend({ runs }: { runs: PlacedRun[] }): JSX.Element {
+  const kinds = new Map(runs.map(({ run }) => [run.kind, run.colour]));
+  const shownKinds = 24;
+  return (
+    <ul class="legend">
+      {[...kinds]
+        .sort()
+        .slice(0, shownKinds)
+        .map(([name, colour]) => (
+          <li key={name}>
+            <Swatch colour={kindColour(colour)} />
+            <Link to={kindPage(name)}>{name}</Link>
+          </li>
+        ))}
+      {["failed", "transfer", "disk"].map((name) => (
+        <li key={` ${name}`}>
+          <Swatch colour={name} />
+          {name}
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+function describe({ run, running }: PlacedRun): string {
+  const took = (name: string, p: Period | undefined): string => (p ? `, ${name} ${duration(p[1] - p[0])}` : "");
+  const what = running ? "has run for" : run.failed ? "failed after" : "took";
+  return `${run.key || run.kind} on ${run.worker} at ${clock(run.compute[0], 3)}${took(what, run.compute)}${took("transfer", run.transfer)}${took("disk", run.disk)}`;
+}
+
+/** Returns the run that an arrow key leads to. */
+function neighbour(runs: PlacedRun[], from: PlacedRun | undefined, key: string): PlacedRun | undefined {
+  if (!from) return runs[0];
+  const distance = (r: PlacedRun): number => 1e6 * Math.abs(r.y - from.y) + Math.abs(r.period[0] - from.period[0]);
+  const lies: Record<string, (r: PlacedRun) => boolean> = {
+    ArrowLeft: (r) => r.y === from.y && r.period[0] < from.period[0],
+    ArrowRight: (r) => r.y === from.y && r.period[0] > from.period[0],
+    ArrowUp: (r) => r.y < from.y,
+    ArrowDown: (r) => r.y > from.y,
+  };
+  return runs.filter((r) => lies[key]?.(r)).sort((a, b) => distance(a) - distance(b))[0] ?? from;
+}
+
+interface DrawingProps {
+  layout: ReturnType<typeof layOut>;
+  period: Period;
+  choose(period: Period | undefined): void;
+}
+
+function Drawing({ layout, period, choose }: DrawingProps): JSX.Element {
+  const place = useRef<HTMLDivElement>(null);
+  const canvas = useRef<HTMLCanvasElement>(null);
+  const { width, dark } = useAppearance(place);
+  const drawing = useMemo(() => new StreamCanvas(layout, period, width), [layout, period, width]);
+  useEffect(() => {
+    if (canvas.current && width) drawing.draw(canvas.current);
+  }, [drawing, dark]);
+  const { marked, drag, handlers } = useInput(drawing, choose);
+  const box = (from: number, to: number, y: number, height: number) => ({
+    left: `${Math.max(Math.min(from, to), drawing.left)}px`,
+    width: `${Math.max(Math.min(Math.max(from, to), width) - Math.max(Math.min(from, to), drawing.left), 0)}px`,
+    top: `${y}px`,
+    height: `${height}px`,
+  });
+  return (
+    <>
+      <div class="stream" ref={place}>
+        <canvas
+          ref={canvas}
+          style={{ height: `${layout.height + axisHeight}px`, cursor: marked ? "pointer" : "crosshair" }}
+          tabIndex={0}
+          aria-label="Runs of tasks over time, by worker. Arrow keys go from run to run, and Enter opens one."
+          {...handlers}
+        />
+        {marked && (
+          <i
+            class="mark"
+            style={box(drawing.x(marked.period[0]), drawing.x(marked.period[1]), marked.y, layout.laneHeight)}
+          />
+        )}
+        {drag && <i class="mark chosen" style={box(drag[0], drag[1], 0, layout.height)} />}
+      </div>
+      <p class="pointed" aria-live="polite">
+        {marked && describe(marked)}
+      </p>
+    </>
+  );
+}
+
+/** Follows the pointer and the keys. */
+function useInput(drawing: StreamCanvas, choose: DrawingProps["choose"]) {
+  const [run, mark] = useState<StreamRun | undefined>(undefined);
+  const [drag, setDrag] = useState<[number, number] | undefined>(undefined);
+  const linked = useContext(Linked);
+  const marked = run && drawing.layout.runs.find((r) => r.run === run);
+  const open = (chosen: StreamRun | undefined): void => {
+    if (chosen && linked)
+      location.href = new URL(chosen.key ? taskPage(chosen.key) : kindPage(chosen.kind), document.baseURI).href;
+  };
+  const handlers = {
+    onPointerDown: (e: PointerEvent) => setDrag([e.offsetX, e.offsetX]),
+    onPointerMove: (e: PointerEvent) =>
+      drag ? setDrag([drag[0], e.offsetX]) : mark(drawing.at(e.offsetX, e.offsetY)?.run),
+    onPointerLeave: () => setDrag(undefined),
+    onPointerUp: (e: PointerEvent) => {
+      const [from, to] = [drag?.[0] ?? e.offsetX, e.offsetX];
+      const pointed = drawing.at(e.offsetX, e.offsetY)?.run;
+      setDrag(undefined);
+      if (Math.abs(to - from) > 5)
+        choose(scaled([drawing.time(Math.min(from, to)), drawing.time(Math.max(from, to)) + 1e-6], 1));
+      else if (pointed !== run && e.pointerType === "touch")
+        mark(pointed); // a finger has not hovered before
+      else if (e.button === 0) open(pointed);
+    },
+    onWheel: (e: WheelEvent) => {
+      if (!e.ctrlKey) return; // the page scrolls
+      e.preventDefault();
+      choose(scaled(drawing.period, e.deltaY > 0 ? 1.25 : 0.8, drawing.time(e.offsetX)));
+    },
+    onKeyDown: (e: KeyboardEvent) => {
+      if (e.key === "Enter") open(run);
+      if (e.key === "Escape") choose(undefined);
+      if (!e.key.startsWith("Arrow")) return;
+      e.preventDefault();
+      choose(drawing.period);
+      mark(neighbour(drawing.layout.runs, marked, e.key)?.run);
+    },
+  };
+  return { marked, drag, handlers };
+}

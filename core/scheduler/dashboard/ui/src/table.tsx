@@ -1,0 +1,129 @@
+import type { ComponentChildren, JSX } from "preact";
+import { useRef, useState } from "preact/hooks";
+import { compareNames, count } from "./format";
+
+export interface Column<Row> {
+  title: string;
+  /** Says more than the title. */
+  hint?: string;
+  /** What the column is sorted by. Numbers are sorted with the largest first. */
+  value(row: Row): number | string;
+  cell(row: Row): ComponentChildren;
+  class?: string;
+}
+
+interface Props<Row> {
+  /** What the rows are, in the plural. */
+  name: string;
+  columns: Column<Row>[];
+  rows: Row[];
+  id(row: Row): string;
+  /** How many rows are shown until somebody asks for all. */
+  limit: number;
+}
+
+interface Order {
+  column: string;
+  reversed: boolean;
+}
+
+function sorted<Row>(rows: Row[], column: Column<Row> | undefined, reversed: boolean): Row[] {
+  if (!column) return rows;
+  return [...rows].sort((a, b) => {
+    const [x, y] = [column.value(a), column.value(b)];
+    const order = typeof x === "number" ? Number(y) - x : compareNames(x, String(y));
+    return reversed ? -order : order;
+  });
+}
+
+/** Keeps rows in their places while the pointer or the focus is on one. A row that moves would lose the focus. */
+function useSteadyOrder<Row>(rows: Row[], id: (row: Row) => string, body: HTMLElement | null): Row[] {
+  const places = useRef(new Map<string, number>());
+  const place = (row: Row): number => places.current.get(id(row)) ?? places.current.size;
+  const inUse = body?.contains(document.activeElement) || (matchMedia("(hover)").matches && body?.matches(":hover"));
+  const steady = inUse ? [...rows].sort((a, b) => place(a) - place(b)) : rows;
+  places.current = new Map(steady.map((row, i) => [id(row), i]));
+  return steady;
+}
+
+/** A table that can be sorted, and searched if it is long. */
+export function Table<Row>({ name, columns, rows, id, limit }: Props<Row>): JSX.Element {
+  const [order, setOrder] = useState<Order>({ column: "", reversed: false });
+  const [filter, setFilter] = useState("");
+  const [all, setAll] = useState(false);
+  const body = useRef<HTMLTableSectionElement>(null);
+  const matching = rows.filter((row) =>
+    [id(row), ...columns.map((c) => c.value(row))].some(
+      (text) => typeof text === "string" && text.toLowerCase().includes(filter.toLowerCase()),
+    ),
+  );
+  const by = columns.find((c) => c.title === order.column);
+  const shown = useSteadyOrder(sorted(matching, by, order.reversed), id, body.current);
+  return (
+    <>
+      <div class="wide" tabIndex={0}>
+        <table aria-label={name}>
+          <Head columns={columns} example={rows[0]} order={order} setOrder={setOrder} />
+          <tbody ref={body}>
+            {shown.slice(0, all ? undefined : limit).map((row) => (
+              <tr key={id(row)}>
+                {columns.map((c) => (
+                  <td key={c.title} class={c.class}>
+                    {c.cell(row)}
+                  </td>
+                ))}
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      </div>
+      {(rows.length > limit || filter) && (
+        <div class="controls">
+          <button type="button" onClick={() => setAll(!all)}>
+            {all ? `Show the first ${limit}` : `Show all ${count(matching.length)} ${name}`}
+          </button>
+          <Filter name={name} onChange={setFilter} />
+        </div>
+      )}
+    </>
+  );
+}
+
+interface HeadProps<Row> {
+  columns: Column<Row>[];
+  example: Row | undefined;
+  order: Order;
+  setOrder(order: Order): void;
+}
+
+function Head<Row>({ columns, example, order, setOrder }: HeadProps<Row>): JSX.Element {
+  const direction = (c: Column<Row>): "ascending" | "descending" =>
+    (example !== undefined && typeof c.value(example) === "number") === order.reversed ? "ascending" : "descending";
+  return (
+    <thead>
+      <tr>
+        {columns.map((c) => {
+          const chosen = c.title === order.column;
+          return (
+            <th key={c.title} class={c.class} aria-sort={chosen ? direction(c) : undefined}>
+              <button
+                type="button"
+                title={c.hint}
+                onClick={() => setOrder({ column: c.title, reversed: chosen && !order.reversed })}
+              >
+                {c.title}
+              </button>
+            </th>
+          );
+        })}
+      </tr>
+    </thead>
+  );
+}
+
+export function Filter({ name, onChange }: { name: string; onChange(text: string): void }): JSX.Element {
+  const label = `Filter ${name}`;
+  return (
+    <input type="search" aria-label={label} placeholder={label} onInput={(e) => onChange(e.currentTarget.value)} />
+  );
+}

@@ -1,0 +1,56 @@
+// The panels of each page. A new page is a view here, and a line with livePage in routes.go.
+import type { JSX } from "preact";
+import { Events } from "./events";
+import { Graph } from "./graph";
+import { Kinds } from "./kinds";
+import { Memory } from "./memory";
+import { Reasons } from "./reasons";
+import { Stream } from "./stream";
+import { Summary } from "./summary";
+import { ThreadTime } from "./threadchart";
+import type { Snapshot } from "./types";
+import { Pools, Workers } from "./workers";
+
+export type View = (props: { snapshot: Snapshot }) => JSX.Element;
+
+/** What the status page and the report have in common. */
+function Work({ snapshot: { cluster, chart, stream }, seconds }: { snapshot: Snapshot; seconds: number }): JSX.Element {
+  return (
+    <>
+      <div class="columns">
+        <ThreadTime chart={chart} />
+        <Memory cluster={cluster} />
+      </div>
+      <Kinds kinds={cluster.prefixes} />
+      <Workers cluster={cluster} />
+      <Stream stream={stream} seconds={seconds} maxHeight={360} />
+      <Events cluster={cluster} />
+      <Pools pools={cluster.pools} />
+    </>
+  );
+}
+
+export const views: Record<string, View> = {
+  status: ({ snapshot }) => (
+    <>
+      <Reasons cluster={snapshot.cluster} />
+      <Summary cluster={snapshot.cluster} />
+      <Work snapshot={snapshot} seconds={60} />
+    </>
+  ),
+  report: ({ snapshot }) => (
+    <>
+      <Reasons cluster={snapshot.cluster} />
+      <Work snapshot={snapshot} seconds={Number.POSITIVE_INFINITY} />
+      <Graph kinds={snapshot.cluster.prefixes} />
+    </>
+  ),
+  stream: ({ snapshot }) => <Stream stream={snapshot.stream} seconds={900} maxHeight={800} />,
+  graph: ({ snapshot }) => <Graph kinds={snapshot.cluster.prefixes} />,
+  workers: ({ snapshot }) => (
+    <>
+      <Workers cluster={snapshot.cluster} detailed />
+      <Pools pools={snapshot.cluster.pools} />
+    </>
+  ),
+};

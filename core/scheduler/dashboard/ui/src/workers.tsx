@@ -1,0 +1,151 @@
+import type { JSX } from "preact";
+import { Bar } from "./colours";
+import { bytes, compareNames, count, duration, percent } from "./format";
+import { Link, tasksPage, workerPage } from "./links";
+import { memoryOf } from "./memory";
+import { Panel } from "./panel";
+import { type Column, Table } from "./table";
+import type { Cluster, Pool, Worker } from "./types";
+
+const isWell = (w: Worker): boolean => w.status === "running" && !w.unresponsive;
+
+function stateOf(w: Worker): string {
+  return w.status + (w.unresponsive ? `, silent for ${duration(w.silent_seconds)}` : "");
+}
+
+/** Small differences are chance, and would have the rows change places each second. */
+const noticeable = (w: Worker): number => (w.slowdown >= 1.3 ? Math.round(5 * w.slowdown) : 0);
+
+function worstFirst(a: Worker, b: Worker): number {
+  return (
+    Number(b.slow) - Number(a.slow) ||
+    Number(isWell(a)) - Number(isWell(b)) ||
+    noticeable(b) - noticeable(a) ||
+    compareNames(a.name, b.name)
+  );
+}
+
+function size(title: string, value: (w: Worker) => number, hint: string): Column<Worker> {
+  return { title, hint, class: "n", value, cell: (w) => (value(w) ? bytes(value(w)) : "") };
+}
+
+function tasks(title: string, state: string, value: (w: Worker) => number): Column<Worker> {
+  const cell = (w: Worker) => <Link to={tasksPage({ worker: w.address, state })}>{count(value(w))}</Link>;
+  return { title, class: "n", value, cell };
+}
+
+const columns: Column<Worker>[] = [
+  {
+    title: "Name",
+    value: (w) => w.name,
+    cell: (w) => (
+      <span class="name" title={w.address}>
+        <Link to={workerPage(w.address)}>{w.name}</Link>
+      </span>
+    ),
+  },
+  { title: "Status", value: stateOf, cell: (w) => <span class={isWell(w) ? "" : "bad"}>{stateOf(w)}</span> },
+  {
+    title: "Time per task",
+    hint: "How many times as long as the others it takes for the same kinds of tasks",
+    class: "n",
+    value: (w) => w.slowdown,
+    cell: (w) =>
+      w.slowdown > 0 && (
+        <span class={w.slow ? "bad" : ""}>{`${w.slow ? "slow: " : ""}${w.slowdown.toFixed(1)} ×`}</span>
+      ),
+  },
+  { title: "Threads", class: "n", value: (w) => w.threads, cell: (w) => w.threads },
+  {
+    title: "CPU",
+    hint: "Of one core",
+    class: "n",
+    value: (w) => w.cpu_percent,
+    cell: (w) => percent(w.cpu_percent / 100),
+  },
+  {
+    title: "Memory",
+    value: (w) => w.memory_bytes,
+    cell: (w) => (
+      <span class="gauge">
+        <Bar {...memoryOf([w])} />{" "}
+        {bytes(w.memory_bytes) + (w.memory_limit_bytes ? ` of ${bytes(w.memory_limit_bytes)}` : "")}
+      </span>
+    ),
+  },
+  size("Managed", (w) => w.managed_bytes, "Results in memory"),
+  size("Unmanaged", (w) => w.unmanaged_bytes, "Memory that is not results"),
+  size("On disk", (w) => w.spilled_bytes, "Results for which there was no memory"),
+  tasks("Processing", "processing", (w) => w.processing),
+  tasks("Results", "memory", (w) => w.in_memory),
+];
+
+const nameWithAddress: Column<Worker> = {
+  title: "Name",
+  value: (w) => w.name,
+  cell: (w) => (
+    <>
+      <Link to={workerPage(w.address)}>{w.name}</Link>
+      {w.name !== w.address && <small class="address">{w.address}</small>}
+    </>
+  ),
+};
+
+const moreColumns: Column<Worker>[] = [
+  {
+    title: "Occupancy",
+    hint: "How long its tasks are expected to take, together",
+    class: "n",
+    value: (w) => w.occupancy_seconds,
+    cell: (w) => duration(w.occupancy_seconds),
+  },
+  {
+    title: "Restarts",
+    class: "n",
+    value: (w) => w.restarts,
+    cell: (w) => <span title={w.last_exit?.cause}>{w.restarts}</span>,
+  },
+];
+
+export function Workers({ cluster, detailed }: { cluster: Cluster; detailed?: boolean }): JSX.Element {
+  const { workers } = cluster;
+  const slow = workers.filter((w) => w.slow).length;
+  const unwell = workers.filter((w) => !isWell(w)).length;
+  const note = `${count(workers.length)}, the slowest first; ${slow} slow, ${unwell} not running`;
+  return (
+    <Panel id="workers" title={detailed ? "Connected" : "Workers"} note={workers.length > 0 && note}>
+      {workers.length ? (
+        <Table
+          name="workers"
+          columns={detailed ? [nameWithAddress, ...columns.slice(1), ...moreColumns] : columns}
+          rows={[...workers].sort(worstFirst)}
+          id={(w) => w.address}
+          limit={detailed ? 25 : 8}
+        />
+      ) : (
+        <p class="dim">No workers yet.</p>
+      )}
+    </Panel>
+  );
+}
+
+function text(title: string, value: (p: Pool) => string): Column<Pool> {
+  return { title, class: "text", value, cell: value };
+}
+
+const poolColumns: Column<Pool>[] = [
+  text("Name", (p) => p.name || "-"),
+  text("Workers", (p) => `${p.running} of ${p.desired}`),
+  text("Scaling", ({ adaptive: a }) => (a ? `automatic, ${a.minimum} to ${a.maximum || "any number"}` : "by hand")),
+  text("Manager", (p) => p.manager),
+  text("Worker class", (p) => p.worker_class),
+  text("Why", (p) => p.reason || (p.decisions.at(-1)?.reason ?? "")),
+];
+
+export function Pools({ pools }: { pools: Pool[] }): JSX.Element | null {
+  return pools.length === 0 ? null : (
+    <Panel id="pools" title="Pools">
+      <Table name="pools" columns={poolColumns} rows={pools} id={(p) => p.name} limit={8} />
+    </Panel>
+  );
+}

@@ -1,0 +1,90 @@
+package scheduler
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	tracepb "go.opentelemetry.io/proto/slim/otlp/trace/v1"
+	"google.golang.org/protobuf/proto"
+)
+
+func TestReadyNeedsWorkers(t *testing.T) {
+	s := start(t, withDashboard)
+	check := func(path string, want int) {
+		t.Helper()
+		if code, body := get(t, s, path); code != want {
+			t.Errorf("%s: %d %s", path, code, body)
+		}
+	}
+	check("/ready", http.StatusServiceUnavailable)
+	check("/ready?workers=0", http.StatusOK)
+	newWorker(t, s, firstWorker, 1)
+	check("/ready", http.StatusOK)
+	check("/ready?workers=2", http.StatusServiceUnavailable)
+	check("/ready?workers=all", http.StatusBadRequest)
+}
+
+func TestAGraphIsOneTrace(t *testing.T) {
+	spans := make(chan *tracepb.Span, 100)
+	busy := make(chan struct{}, 1)
+	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case busy <- struct{}{}: // the first request is sent again
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		default:
+		}
+		var data tracepb.TracesData
+		body, _ := io.ReadAll(r.Body)
+		if err := proto.Unmarshal(body, &data); err != nil || r.URL.Path != "/v1/traces" || r.Header.Get("X-Key") != "a b" {
+			t.Errorf("%s with %v: %v", r.URL, r.Header, err)
+			return
+		}
+		for _, s := range data.GetResourceSpans()[0].GetScopeSpans()[0].GetSpans() {
+			spans <- s
+		}
+	}))
+	t.Cleanup(collector.Close)
+	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "x-key=a%20b")
+	afterAJob(t, func(o *Options) { o.OTLPEndpoint = collector.URL })
+	var all []*tracepb.Span
+	names := map[string]string{} // by ID
+	for len(all) == 0 || all[len(all)-1].GetName() != "graph sum" {
+		s := <-spans
+		all, names[string(s.GetSpanId())] = append(all, s), s.GetName()
+	}
+	var got []string
+	for _, s := range all {
+		got = append(got, strings.TrimSpace(names[string(s.GetParentSpanId())]+">"+s.GetName()+" "+s.GetStatus().GetMessage()))
+		if string(s.GetTraceId()) != string(all[0].GetTraceId()) || s.GetStartTimeUnixNano() > s.GetEndTimeUnixNano() {
+			t.Errorf("%v", s)
+		}
+	}
+	const want = "graph sum>load, load>transfer, load>compute, graph sum>sum no luck, password=<redacted>, graph sum>sum, sum>transfer, sum>compute, >graph sum"
+	if text := strings.Join(got, ", "); text != want || len(names) != len(all) {
+		t.Errorf("got  %s\nwant %s", text, want)
+	}
+}
+
+func TestTheGrafanaDashboardAsksForMetricsThatExist(t *testing.T) {
+	text, err := os.ReadFile("../../examples/grafana/gdask.json")
+	if err != nil || !json.Valid(text) {
+		t.Fatal("no JSON: ", err)
+	}
+	_, metrics := get(t, afterAJob(t, withDashboard), "/metrics")
+	names := regexp.MustCompile(`g?dask_scheduler_\w+`).FindAllString(string(text), -1)
+	for _, name := range names {
+		if !strings.Contains(metrics, "# TYPE "+name+" ") {
+			t.Errorf("there is no metric %s", name)
+		}
+	}
+	if len(names) < 10 {
+		t.Errorf("it has only %v", names)
+	}
+}

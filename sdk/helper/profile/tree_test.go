@@ -1,0 +1,31 @@
+package profile
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestAPartOfAProfileGetsTheNameOfItsKind(t *testing.T) {
+	stack := func(names ...string) (calls []Call) {
+		for _, n := range names {
+			calls = append(calls, Call{Function: "x." + n, File: n})
+		}
+		return calls
+	}
+	all, part := New(), New()
+	all.add("", stack("inc", "call"), 5)
+	all.add("", stack("dec", "call"), 3)
+	part.add("", stack("inc", "call"), 6) // it was asked for a moment later
+	all.Subtract(part)
+	hidden := func(file string) bool { return file == "call" }
+	named := part.Below("load", hidden)
+	all.Add(named)
+	var got []string
+	for _, f := range all.Functions() {
+		got = append(got, fmt.Sprint(f.Name, " ", f.Own, "/", f.Total))
+	}
+	if text := strings.Join(got, ", "); text != "inc 6/6, dec 3/3, load 0/6, call 0/3" || all.Count() != 9 || len(part.Below("inc", hidden).Functions()) != 1 {
+		t.Errorf("%d samples: %s", all.Count(), text)
+	}
+}
