@@ -125,7 +125,7 @@ func (a *app) logger(s *settings.Settings) hclog.Logger {
 		}
 		out = a.log
 	}
-	return hclog.New(&hclog.LoggerOptions{Name: "gdask", Level: hclog.LevelFromString(s.LogLevel), Output: out})
+	return hclog.New(&hclog.LoggerOptions{Name: "gdask", Level: hclog.LevelFromString(s.LogLevel), Output: out, JSONFormat: s.LogFormat == "json"})
 }
 
 func (a *app) root() *cobra.Command {
@@ -141,8 +141,9 @@ func (a *app) root() *cobra.Command {
 	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), operate.ExitCodesHelp())
 	for flag, complete := range map[string]cobra.CompletionFunc{
 		"worker-class": a.completePlugins(pluginhandshake.KindWorker), "protocol": a.completePlugins(pluginhandshake.KindComm),
-		"cluster":   a.completePlugins(pluginhandshake.KindCluster, "local"),
-		"log-level": cobra.FixedCompletions(settings.LogLevels(), cobra.ShellCompDirectiveNoFileComp),
+		"cluster":    a.completePlugins(pluginhandshake.KindCluster, "local"),
+		"log-format": cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp),
+		"log-level":  cobra.FixedCompletions(settings.LogLevels(), cobra.ShellCompDirectiveNoFileComp),
 	} {
 		for _, c := range append(cmd.Commands(), cmd) {
 			if c.Flags().Lookup(flag) != nil {

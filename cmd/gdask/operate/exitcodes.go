@@ -13,6 +13,7 @@ const (
 	ExitUsage     = 2
 	ExitNoCluster = 3
 	ExitTimeout   = 4
+	ExitProblems  = 5
 )
 
 // Error is an error for which the command has an exit code of its own.
@@ -37,7 +38,8 @@ func ExitCodesHelp() *cobra.Command {
 			"  1  it failed; the last lines on standard error say why\n" +
 			"  2  the command line is wrong\n" +
 			"  3  there is no cluster, or nobody answers at its address\n" +
-			"  4  the cluster did not get there within --timeout\n\n" +
+			"  4  the cluster did not get there within --timeout\n" +
+			"  5  `gdask status --check` has found problems\n\n" +
 			"`gdask run` ends with the exit code of its program, and with 128 plus the number of the signal\n" +
 			"when a signal has ended the program, as shells do.",
 	}

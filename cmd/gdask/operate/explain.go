@@ -16,17 +16,18 @@ import (
 func (p *Program) explainCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "explain [ADDRESS] [KEY | POOL]...", Short: "Say why tasks do not run, or why a pool has so many workers",
+		Use: "explain [ADDRESS] [KEY | POOL]...", Short: "Say why the work is slow, why tasks do not run, or why a pool has so many workers",
 		Long: "Say why tasks do not run, or what became of them, with a sentence for each cause. The name of a\n" +
-			"function in place of a KEY stands for one of its tasks in each state. For pools, and without\n" +
-			"arguments for all of them, say which decisions were made about the number of workers, and why.",
+			"function in place of a KEY stands for one of its tasks in each state. For pools, say which\n" +
+			"decisions were made about the number of workers, and why. Without arguments, say why the work is\n" +
+			"not faster and what to do about it, and explain all pools.",
 		Example: "  gdask explain load-prices\n  gdask explain load-prices-2f8a gpu",
 	}, 0, 100, "keys of tasks and names of pools", func(ctx context.Context, a gdask.Admin, names []string) error {
 		e, err := explain(ctx, a, names)
 		if err != nil {
 			return err
 		}
-		return q.print(e, e.text())
+		return q.print(e, e.text(widthOf(p.Out)))
 	})
 	q.addJSON(cmd)
 	cmd.ValidArgsFunction = q.complete(poolNames)
@@ -35,8 +36,9 @@ func (p *Program) explainCommand() *cobra.Command {
 
 // explanation is what `gdask explain` says. The names of the JSON fields do not change.
 type explanation struct {
-	Pools []status.Pool     `json:"pools"`
-	Tasks []taskExplanation `json:"tasks"`
+	Pools   []status.Pool     `json:"pools"`
+	Tasks   []taskExplanation `json:"tasks"`
+	Reasons []status.Reason   `json:"reasons"` // why the work is not faster; none when there are arguments
 }
 
 type taskExplanation struct {
@@ -46,7 +48,14 @@ type taskExplanation struct {
 
 // explain explains the pools with these names, and the tasks whose keys the other names are.
 func explain(ctx context.Context, a gdask.Admin, names []string) (*explanation, error) {
-	e := &explanation{Pools: []status.Pool{}, Tasks: []taskExplanation{}}
+	e := &explanation{Pools: []status.Pool{}, Tasks: []taskExplanation{}, Reasons: []status.Reason{}}
+	if len(names) == 0 {
+		s, err := a.Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		e.Reasons = append(e.Reasons, s.Reasons...)
+	}
 	pools, err := a.Pools(ctx)
 	if err != nil {
 		return nil, err
@@ -73,7 +82,7 @@ func explain(ctx context.Context, a gdask.Admin, names []string) (*explanation, 
 	return e, err
 }
 
-func (e *explanation) text() string {
+func (e *explanation) text(width int) string {
 	var b strings.Builder
 	for i := range e.Pools {
 		b.WriteString(decisionText(&e.Pools[i]))
@@ -84,7 +93,11 @@ func (e *explanation) text() string {
 		}
 	}
 	if b.Len() == 0 {
-		return "the scheduler was started alone, so there are no decisions about the number of its workers\n"
+		b.WriteString("the scheduler was started alone, so there are no decisions about the number of its workers\n")
 	}
-	return b.String()
+	var reasons []string
+	for _, r := range e.Reasons {
+		reasons = append(reasons, strings.TrimSpace(r.Text+". "+r.Advice))
+	}
+	return b.String() + section("Why it is not faster", reasons, width)
 }

@@ -44,25 +44,21 @@ type writtenFile struct {
 func (p *Program) reportCommand() *cobra.Command {
 	var q Query
 	var out string
-	var duration time.Duration
+	var duration, last time.Duration
 	cmd := q.command(p, &cobra.Command{
 		Use: "report [ADDRESS] -o FILE", Short: "Record what a cluster does, and write a performance report",
 		Long: "Record what the cluster does until Ctrl-C, or for the time of --duration, and write an HTML page\n" +
-			"about it: where and when each task ran, the time spent for each function, workers, transfers and\n" +
-			"the scheduler's log.",
+			"about it that opens without a network: why the work was not faster, the charts and tables of the\n" +
+			"status page, profiles and the scheduler's log. With --last, write one about the past at once.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		if err := CheckOutput("--output", out); err != nil { // before somebody has recorded for hours
 			return err
 		}
-		since := time.Now()
-		if _, err := a.StartTaskStream(ctx); err != nil {
-			return err
-		}
-		if duration == 0 {
-			_, _ = fmt.Fprintln(p.Err, "gdask: recording; interrupt (Ctrl-C) to write the report")
-		}
-		if err := waitWhileRunning(ctx, a, duration); err != nil {
-			return fmt.Errorf("the cluster ended before the report was written; `gdask run --report=FILE` writes that of one program in time: %w", err)
+		since := time.Now().Add(-last)
+		if last == 0 {
+			if err := p.record(ctx, a, duration); err != nil {
+				return err
+			}
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), q.timeout)
 		defer cancel()
@@ -79,8 +75,29 @@ func (p *Program) reportCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVarP(&out, "output", "o", "dask-report.html", "`file` to write")
 	flagvalue.DurationVar(f, &duration, "duration", 0, "record for this `duration` (default until Ctrl-C)")
+	flagvalue.DurationVar(f, &last, "last", 0, "report on this `duration` up to now, from what the scheduler remembers")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if last != 0 && duration != 0 {
+			return usagef("--last is about the past, and --duration about what comes; remove one of them")
+		}
+		return nil
+	}
 	q.addJSON(cmd)
 	return cmd
+}
+
+// record has the scheduler keep more runs than it does by itself, and waits for d or Ctrl-C.
+func (p *Program) record(ctx context.Context, a gdask.Admin, d time.Duration) error {
+	if _, err := a.StartTaskStream(ctx); err != nil {
+		return err
+	}
+	if d == 0 {
+		_, _ = fmt.Fprintln(p.Err, "gdask: recording; interrupt (Ctrl-C) to write the report")
+	}
+	if err := waitWhileRunning(ctx, a, d); err != nil {
+		return fmt.Errorf("the cluster ended before the report was written; `gdask run --report=FILE` writes that of one program in time: %w", err)
+	}
+	return nil
 }
 
 // CheckOutput returns an error if the directory of a file that a flag names does not exist.

@@ -25,7 +25,8 @@ type Program struct {
 // Commands returns all commands of this package.
 func (p *Program) Commands() []*cobra.Command {
 	return []*cobra.Command{
-		p.statusCommand(), p.workersCommand(), p.logsCommand(), p.scaleCommand(), p.adaptCommand(),
+		p.statusCommand(), p.topCommand(), p.workersCommand(), p.historyCommand(), p.errorsCommand(),
+		p.logsCommand(), p.scaleCommand(), p.adaptCommand(),
 		p.retireCommand(), p.restartCommand(), p.stopCommand(), p.explainCommand(), p.profileCommand(), p.dumpCommand(), p.reportCommand(),
 	}
 }

@@ -2,23 +2,25 @@ package operate
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/progress"
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 )
 
 func (p *Program) statusCommand() *cobra.Command {
 	var q Query
-	var watch bool
+	var watch, check bool
 	cmd := q.command(p, &cobra.Command{
 		Use: "status [ADDRESS]", Short: "Show what a cluster does, its pools and its problems",
 		Long: "Show the scheduler, the workers, the tasks by state, the pools with the number of workers that\n" +
-			"they have and should have, and problems. With --watch, show the progress of each kind of task\n" +
-			"until Ctrl-C.",
+			"they have and should have, problems, and why the work is not faster. With --watch, show the\n" +
+			"progress of each kind of task until Ctrl-C.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		if watch {
 			return p.watchTasks(ctx, a)
@@ -33,14 +35,21 @@ func (p *Program) statusCommand() *cobra.Command {
 			return err
 		}
 		v := newClusterView(s, pools)
-		return q.print(v, cut(v.text(), widthOf(p.Out)))
+		if err := q.print(v, v.text(widthOf(p.Out))); err != nil || !check || len(v.Problems) == 0 {
+			return err
+		}
+		return &Error{ExitProblems, fmt.Errorf("the cluster has %s", units.Count(len(v.Problems), "problem"))}
 	})
 	q.addJSON(cmd)
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "show the progress of tasks until Ctrl-C")
+	cmd.Flags().BoolVar(&check, "check", false, "end with the exit code 5 if there are problems, for monitoring")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		q.endless = watch
 		if watch && q.json {
 			return usagef("--watch shows the progress on a terminal, and --json prints one state; remove one of them")
+		}
+		if watch && check {
+			return usagef("--watch goes on until Ctrl-C, and --check ends with an exit code; remove one of them")
 		}
 		return nil
 	}

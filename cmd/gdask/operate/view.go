@@ -33,40 +33,20 @@ func newClusterView(s *status.Cluster, pools []scaling.Pool) *clusterView {
 	return v
 }
 
-// problemsOf returns what keeps the cluster from working at full speed.
-func problemsOf(s *status.Cluster) (problems []string) {
-	unfinished := s.Tasks.Unfinished()
-	switch {
-	case len(s.Workers) == 0 && unfinished > 0:
-		problems = append(problems, units.Count(unfinished, "task")+" cannot run, because there are no workers")
-	case s.Tasks["no-worker"] > 0:
-		problems = append(problems, fmt.Sprintf("%s cannot run on any worker that is there; `gdask explain KEY` says why", units.Count(s.Tasks["no-worker"], "task")))
+// problemsOf returns what is wrong with the cluster.
+func problemsOf(s *status.Cluster) []string {
+	if s.Reasons != nil {
+		return sentences(s.Reasons, status.Problem)
 	}
-	for _, w := range s.Workers {
-		switch {
-		case w.Unresponsive:
-			problems = append(problems, fmt.Sprintf("worker %s has sent nothing for %s", w.Name, since(w.Silent)))
-		case w.DiskProblem != "" && w.Status == "paused":
-			problems = append(problems, fmt.Sprintf("worker %s is paused, because it cannot write results to disk to free memory: %s", w.Name, w.DiskProblem))
-		case w.DiskProblem != "":
-			problems = append(problems, fmt.Sprintf("worker %s cannot write results to disk: %s", w.Name, w.DiskProblem))
-		case w.SilentPython != "" && w.Status == "paused":
-			problems = append(problems, fmt.Sprintf("worker %s is paused, because a task has held Python's interpreter lock for %s", w.Name, w.SilentPython))
-		case w.Status == "paused":
-			problems = append(problems, fmt.Sprintf("worker %s is paused, because it uses %s of memory", w.Name, memoryOf(w.Memory, w.MemoryLimit)))
-		}
-		if w.OverdueFunctions != "" {
-			problems = append(problems, fmt.Sprintf("worker %s still runs functions whose timeout has passed: %s", w.Name, w.OverdueFunctions))
-		}
+	var problems []string // of a scheduler of an earlier release
+	if n := s.Tasks["no-worker"]; n > 0 && len(s.Workers) > 0 {
+		problems = append(problems, fmt.Sprintf("%s cannot run on any worker that is there; `gdask explain KEY` says why", units.Count(n, "task")))
 	}
-	if s.Saturation > 0.9 {
-		problems = append(problems, fmt.Sprintf("the scheduler itself is busy for %.0f %% of the time", 100*s.Saturation))
-	}
-	return problems
+	return append(problems, sentences(s.Problems(), status.Problem)...)
 }
 
-// text returns what people read.
-func (v *clusterView) text() string {
+// text returns what people read, on a terminal of that width.
+func (v *clusterView) text(width int) string {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
 		_, _ = fmt.Fprintf(&b, "%-11s"+format+"\n", append([]any{name + ":"}, args...)...)
@@ -89,10 +69,7 @@ func (v *clusterView) text() string {
 	if len(v.Pools) > 0 {
 		b.WriteString("\n" + v.poolTable())
 	}
-	if len(v.Problems) > 0 {
-		b.WriteString("\nProblems:\n  " + strings.Join(v.Problems, "\n  ") + "\n")
-	}
-	return b.String()
+	return cut(b.String(), width) + section("Problems", v.Problems, width) + section("Why it is not faster", sentences(v.Reasons, status.Slow, status.Note), width)
 }
 
 // tasks returns the numbers of tasks, without those that are 0.

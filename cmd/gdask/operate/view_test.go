@@ -62,7 +62,7 @@ Problems:
   worker gpu-1 is paused, because it uses 4.00 GiB of 4.00 GiB of memory
   the scheduler itself is busy for 95 % of the time
 `
-	if got := newClusterView(example()).text(); got != want {
+	if got := newClusterView(example()).text(0); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
@@ -71,10 +71,10 @@ Problems:
 func TestFieldsOfJSONStay(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
-		newClusterView(s, pools):                   "address clients dashboard finished longest_turn_seconds name pools prefixes problems result_bytes saturation tasks threads time_seconds unexpected_exits uptime_seconds version workers",
+		newClusterView(s, pools):                   "address clients dashboard events finished longest_turn_seconds name pools prefixes problems reasons result_bytes saturation tasks tasks_per_second threads time_seconds unexpected_exits uptime_seconds version workers",
 		&newClusterView(s, pools).Pools[1]:         "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
 		newClusterView(s, pools).Pools[1].Adaptive: "interval_seconds maximum maximum_cores maximum_memory_bytes minimum minimum_cores minimum_memory_bytes target_duration_seconds wait_count",
-		&newWorkerViews(s, pools)[0]:               "address class class_version cpu_percent disk_problem in_memory last_exit memory_bytes memory_limit_bytes name overdue_functions pool processing reason restarts silent_python silent_seconds status threads unresponsive",
+		&newWorkerViews(s, pools)[0]:               "address class class_version cpu_percent disk_problem in_memory last_exit managed_bytes memory_bytes memory_limit_bytes name occupancy_seconds overdue_functions pool processing reason restarts silent_python silent_seconds slow slowdown spilled_bytes status threads unmanaged_bytes unresponsive",
 	} {
 		b, err := json.Marshal(v)
 		fields := map[string]any{}
@@ -274,19 +274,19 @@ func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
 	for i := range s.Workers {
 		s.Workers[i].Class, s.Workers[i].ClassVersion = "mycustom", "1.2.0"
 	}
-	if v := newClusterView(s, pools); !strings.Contains(v.text(), "slurm    subprocess 1.2.0  1 queued") || strings.Contains(v.text(), "different versions") {
-		t.Errorf("got\n%s", v.text())
+	if v := newClusterView(s, pools); !strings.Contains(v.text(0), "slurm    subprocess 1.2.0  1 queued") || strings.Contains(v.text(0), "different versions") {
+		t.Errorf("got\n%s", v.text(0))
 	}
 	s.Workers[2].ClassVersion = "1.10.0"
 	want := "workers of the pool gpu run different versions of mycustom: 1.10.0 (gpu-1) and 1.2.0 (gpu-0); `gdask restart"
-	if v := newClusterView(s, pools); !strings.Contains(v.text(), want) || !strings.Contains(v.text(), "subprocess 1.10.0, 1.2.0") {
-		t.Errorf("got\n%s", v.text())
+	if v := newClusterView(s, pools); !strings.Contains(v.text(0), want) || !strings.Contains(v.text(0), "subprocess 1.10.0, 1.2.0") {
+		t.Errorf("got\n%s", v.text(0))
 	}
 	if got := workerTable(newWorkerViews(s, pools)); !strings.Contains(got, "tcp://10.0.0.3:2  1.10.0   0") {
 		t.Errorf("got\n%s", got)
 	}
 	s.Workers[2].Class = "another" // two classes are no mixture
-	if v := newClusterView(s, pools); strings.Contains(v.text(), "different versions") {
-		t.Errorf("got\n%s", v.text())
+	if v := newClusterView(s, pools); strings.Contains(v.text(0), "different versions") {
+		t.Errorf("got\n%s", v.text(0))
 	}
 }

@@ -37,7 +37,7 @@ var keyGroups = []keyGroup{
 		distributed.nanny.blocked-handlers`},
 	{"Dashboard", "", `cluster.dashboard-address cluster.worker-dashboard-address distributed.scheduler.http distributed.dashboard cluster.dashboard-hosts
 		cluster.dashboard-allow-other-users distributed.scheduler.dashboard`},
-	{"Logs and profiles", "See [operating.md](operating.md).", `log-level log-file plugins.hide-output distributed.admin distributed.diagnostics distributed.worker.profile
+	{"Logs, traces and profiles", "See [operating.md](operating.md).", `log-level log-format log-file scheduler.otlp-endpoint plugins.hide-output distributed.admin distributed.diagnostics distributed.worker.profile
 		scheduler.dump-directory`},
 	{"Which worker runs a task", "", `distributed.scheduler.worker-saturation scheduler.unsatisfiable distributed.scheduler.no-workers-timeout distributed.scheduler.work-stealing
 		distributed.scheduler.work-stealing-interval distributed.scheduler.default-task-durations distributed.scheduler.unknown-task-duration

@@ -25,7 +25,7 @@ func sharedFlagKeys() map[string]string {
 		"lifetime": "distributed.worker.lifetime.duration", "lifetime-stagger": "distributed.worker.lifetime.stagger",
 		"lifetime-restart": "distributed.worker.lifetime.restart", "no-lifetime-restart": "!distributed.worker.lifetime.restart",
 		"preload": "distributed.worker.preload", "preload-argv": "distributed.worker.preload-argv",
-		"preload-nanny": "distributed.nanny.preload", "resources": "distributed.worker.resources", "log-file": "log-file",
+		"preload-nanny": "distributed.nanny.preload", "resources": "distributed.worker.resources", "log-file": "log-file", "log-format": "log-format",
 		"security": "security", "tls-ca-file": "distributed.comm.tls.ca-file",
 	}
 }
@@ -62,6 +62,7 @@ func WorkerFlagKeys() map[string]string {
 // AddLogFlags adds those for log messages.
 func AddLogFlags(f *pflag.FlagSet) {
 	f.String("log-level", "", "log messages from this `level` on: trace, debug, info, warn, error or off (default warn)")
+	f.String("log-format", "", "`format` of log messages: text, or json for one object on each line (default text)")
 	f.String("log-file", "", "`file` for log messages, in place of standard error; it may be moved or removed at any time, as logrotate does")
 }
 

@@ -75,6 +75,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	config.Var(k, "protocol", `protocol of connections: tcp, tls, ws, wss, unix, inproc or the name of a comm plugin; "" is tls when encryption is required, and else distributed.comm.default-scheme`, scheme, &o.Protocol).
 		Matches(protocolPattern, protocolHint)
 	config.Var(k, "log-level", "log messages from this level on: trace, debug, info, warn, error or off", logLevel, &s.LogLevel).OneOf(LogLevels()...).AcceptsAlso("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "warning", "critical")
+	k.Text("log-format", "form of log messages: text, or json for one object on each line", &s.LogFormat).OneOf("text", "json")
 	k.Text("log-file", `file for log messages, which may be moved or removed at any time, as logrotate does; "" is standard error`, &s.LogFile).Check(noTilde)
 	k.Text("token", "token by which clients and workers of other users or machines prove that they may connect; its environment variable is GDASK_TOKEN", &s.Security.Token).AnyText()
 	k.Text("token-file", `file with the token, which is made when there is none; "" is gdask/token in the user's configuration directory`, &s.Security.TokenFile).AbsolutePath()
@@ -109,7 +110,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	})
 	k.List("cluster.dashboard-hosts", "names by which proxies and name servers know the dashboards of the scheduler and workers, which refuse requests for others than their own",
 		&o.Scheduler.DashboardHosts, &o.Worker.DashboardHosts)
-	k.Bool("cluster.dashboard-allow-other-users", "serve all pages of the scheduler's dashboard to other users of its machine, such as a proxy with an account of its own; they get /health and /metrics anyway",
+	k.Bool("cluster.dashboard-allow-other-users", "serve all pages of the scheduler's dashboard to other users of its machine, such as a proxy with an account of its own; they get /health, /ready and /metrics anyway",
 		&o.Scheduler.DashboardAllowOtherUsers)
 	k.Text("cluster.local-directory", `directory for the files of workers; "" is temporary-directory`, &o.Worker.LocalDirectory).Check(noTilde)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/core/scheduler/tracing"
 )
 
 func (s *Settings) schedulerKeys(k *config.Keys) {
@@ -13,6 +14,14 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 	k.Duration("scheduler.client-grace", "how long results are kept for a client whose connection is lost; 0 for not at all", &o.ClientGrace)
 	k.Text("scheduler.dump-directory", `directory in which the scheduler writes dumps of the cluster for clients; "" refuses them`, &o.DumpDirectory).AbsolutePath()
 	k.Text("scheduler.state-directory", `directory in which a scheduler that ends by a signal leaves its tasks to the next one at the same address; "" is gdask in the user's cache directory`, &o.StateDirectory).AbsolutePath()
+	k.Text("scheduler.otlp-endpoint", `OpenTelemetry collector that gets traces of graphs and tasks over HTTP, such as http://localhost:4318, or none; "" is that of OTEL_EXPORTER_OTLP_ENDPOINT, if that is set`, &o.OTLPEndpoint).Check(func(v any) string {
+		if endpoint := v.(string); endpoint != "" && endpoint != tracing.Off {
+			if err := tracing.CheckEndpoint(endpoint); err != nil {
+				return err.Error()
+			}
+		}
+		return ""
+	})
 	k.Duration("distributed.scheduler.idle-timeout", "end a scheduler that had nothing to do for this time; 0 for never", &o.IdleTimeout)
 	k.Duration("distributed.scheduler.events-cleanup-delay", "how long the events of a worker or client are kept after its end", &o.EventsCleanupDelay)
 	k.Duration("distributed.scheduler.locks.lease-validation-interval", "time between two checks for semaphore leases that were not refreshed", &o.Coord.CheckInterval).Positive("")
@@ -22,7 +31,7 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 	k.Text("distributed.scheduler.dashboard.tls.cert", `certificate of the dashboard: path of a PEM file, or its text; "" is HTTP without encryption`, &o.DashboardTLS.Cert)
 	k.Text("distributed.scheduler.dashboard.tls.key", `private key of the dashboard's certificate: path of a PEM file, or its text; "" when the file of the certificate has it, too`, &o.DashboardTLS.Key)
 	k.Text("distributed.scheduler.dashboard.tls.ca-file", "certificates of the authorities whose certificates authenticate users of the dashboard for /api/v1: path of a PEM file, or its text", &o.DashboardTLS.CAFile)
-	k.Int("distributed.scheduler.dashboard.status.task-stream-length", "number of task runs that the task stream remembers", &s.taskStreamLengths[0]).AtLeast(1)
+	k.Int("distributed.scheduler.dashboard.status.task-stream-length", "number of task runs that are kept for get_task_stream and reports, once a client has asked for them", &s.taskStreamLengths[0]).AtLeast(1)
 	k.Int("distributed.scheduler.dashboard.tasks.task-stream-length", "the same as distributed.scheduler.dashboard.status.task-stream-length; the larger one counts", &s.taskStreamLengths[1]).AtLeast(1)
 	k.List("distributed.scheduler.blocked-handlers", "names of requests that the scheduler refuses", &o.BlockedHandlers).Check(knownOperations("Scheduler"))
 	k.List("distributed.scheduler.preload", "registered functions, executables and Python modules that run when the scheduler starts and ends", &o.Preload.Names)

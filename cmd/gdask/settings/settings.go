@@ -39,6 +39,7 @@ type Settings struct {
 	Security security.Options
 	// LogLevel is the least level of messages, and LogFile where they go; "" is standard error.
 	LogLevel, LogFile string
+	LogFormat         string // text or json
 	// LockFile is where the lock file of plugins is, or would be. That of Options is "" when there is none.
 	LockFile string
 	// Python is the executable that reads graphs; "" searches for it.
@@ -72,7 +73,7 @@ func newSettings() *Settings {
 			MemoryLimit: "auto", Scheduler: scheduler.DefaultOptions(), Worker: worker.DefaultOptions(),
 			Plugins: plugins.Settings{Nanny: plugins.NannySettings{PreSpawn: plugins.DefaultPreSpawn()}},
 		},
-		LogLevel: "warn", defaultProtocol: comm.DefaultScheme,
+		LogLevel: "warn", LogFormat: "text", defaultProtocol: comm.DefaultScheme,
 		classes: map[string]*classSettings{}, protocols: map[string]*classSettings{}, managers: map[string]*classSettings{},
 		adaptiveDefaults: scaling.Adaptive{Interval: time.Second, TargetDuration: 5 * time.Second, WaitCount: 3}, pools: map[string]*poolSettings{},
 	}

@@ -83,6 +83,7 @@ func TestEveryOptionHasAKey(t *testing.T) {
 		"Adapt":                          "made of the keys below cluster.adapt",
 		"Pools":                          "made of the keys below pools",
 		"Scheduler.DashboardHandlers":    "for programs in Go",
+		"Scheduler.State.Trace":          "follows scheduler.otlp-endpoint",
 		"Plugins.Classes":                "made of the keys below plugins.worker",
 		"Plugins.Protocols":              "made of the keys below plugins.comm",
 		"Plugins.Managers":               "made of the keys below plugins.cluster",
@@ -264,7 +265,7 @@ plugins:
 
 func TestWrongValuesAreExplained(t *testing.T) {
 	for yaml, want := range map[string][]string{
-		"zzz: 1":                                                      {"known there: allow-unauthenticated, cluster, distributed, log-file, log-level, plugins, pools, programs, protocol, scheduler, security, temporary-directory, token, token-file, websocket-headers, worker-class"},
+		"zzz: 1":                                                      {"known there: allow-unauthenticated, cluster, distributed, log-file, log-format, log-level, plugins, pools, programs, protocol, scheduler, security, temporary-directory, token, token-file, websocket-headers, worker-class"},
 		"worker-class: My_Class":                                      {"worker-class is", "lower case letters"},
 		"cluster: {n-workers: -1}":                                    {"cluster.n-workers", "give 0 or more"},
 		"cluster: {threads-per-worker: 0}":                            {"cluster.threads-per-worker is 0; give 1 or more"},

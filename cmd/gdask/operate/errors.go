@@ -1,0 +1,72 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/cmd/gdask/flagvalue"
+	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+func (p *Program) errorsCommand() *cobra.Command {
+	var q Query
+	var last time.Duration
+	var all bool
+	cmd := q.command(p, &cobra.Command{
+		Use: "errors [ADDRESS]", Short: "Show why tasks have failed, equal failures together",
+		Long: "Show the failures of tasks since the start of the scheduler, also those after which a task ran\n" +
+			"again or its program has ended. Failures of one function whose messages differ only in numbers\n" +
+			"are shown together, with the latest few of them.",
+	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
+		e, err := a.Errors(ctx, last)
+		if err != nil {
+			return err
+		}
+		return q.print(e, errorsText(e.Groups, all))
+	})
+	q.addJSON(cmd)
+	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only errors with a failure in this `duration` up to now (default all)")
+	cmd.Flags().BoolVar(&all, "long", false, "show whole messages, tracebacks, and the latest 20 failures of each error in place of 3")
+	return cmd
+}
+
+func errorsText(groups []status.ErrorGroup, long bool) string {
+	var parts []string
+	for i := range groups {
+		g := &groups[i]
+		text := printable(g.Kind) + ": " + units.Count(int(g.Count), "failure")
+		if g.Retried > 0 {
+			text += fmt.Sprintf(" (%d tried again)", g.Retried)
+		}
+		text += fmt.Sprintf(", first %s, last %s\n", localTime(g.First), localTime(g.Last))
+		attempts, lines := g.Latest[:min(len(g.Latest), 3)], g.Latest[0].Message
+		if long {
+			attempts, lines = g.Latest, strings.TrimSpace(g.Error+"\n"+g.Traceback)
+		}
+		text += indent(lines)
+		rows := [][]string{{"  TIME", "TASK", "ATTEMPT", "WORKER", "PROGRAM"}}
+		for j := range attempts {
+			a := &attempts[j]
+			rows = append(rows, []string{
+				"  " + a.Time.Local().Format(time.TimeOnly), printable(a.Key), fmt.Sprint(a.Number), printable(cmp.Or(a.Worker, "-")), printable(cmp.Or(a.Program, a.Client, "-")),
+			})
+		}
+		parts = append(parts, text+Table(rows))
+	}
+	return cmp.Or(strings.Join(parts, "\n"), "No task has failed.\n")
+}
+
+func indent(lines string) string {
+	var b strings.Builder
+	for line := range strings.Lines(lines) {
+		b.WriteString("  " + strings.TrimRight(printable(line), " ") + "\n")
+	}
+	return b.String()
+}

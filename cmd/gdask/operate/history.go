@@ -1,0 +1,143 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/cmd/gdask/flagvalue"
+	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// maxListed is how many minutes and events are printed for people. JSON has all.
+const maxListed = 30
+
+func (p *Program) historyCommand() *cobra.Command {
+	var q Query
+	var last time.Duration
+	cmd := q.command(p, &cobra.Command{
+		Use: "history [ADDRESS] [KIND]...", Short: "Show what a cluster has done, and what happened to it",
+		Long: "Show the runs of tasks since the start of the scheduler by kind, by worker and by minute, which\n" +
+			"workers came, left and died, and who has scaled, retired, restarted or cancelled what. With the\n" +
+			"names of functions, count only their runs.",
+		Example: "  gdask history\n  gdask history --last 10m train",
+	}, 0, 100, "kinds of tasks", func(ctx context.Context, a gdask.Admin, kinds []string) error {
+		h, err := a.History(ctx, last)
+		if err == nil {
+			err = keepKinds(h, kinds)
+		}
+		if err != nil {
+			return err
+		}
+		return q.print(h, historyText(h))
+	})
+	q.addJSON(cmd)
+	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only this `duration` up to now; runs count by whole minutes (default all)")
+	return cmd
+}
+
+// keepKinds removes the runs of other kinds, if there are names.
+func keepKinds(h *status.History, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	var known []string
+	for i := range h.Kinds {
+		known = append(known, h.Kinds[i].Name)
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return fmt.Errorf("no task of %q has run in that time%s; `gdask history` lists the kinds that have", name, suggest.DidYouMean(name, known))
+		}
+	}
+	h.Kinds = slices.DeleteFunc(h.Kinds, func(k status.KindHistory) bool { return !slices.Contains(names, k.Name) })
+	for i := range h.Minutes {
+		h.Minutes[i].Kinds = slices.DeleteFunc(h.Minutes[i].Kinds, func(k status.NamedRuns) bool { return !slices.Contains(names, k.Name) })
+	}
+	h.Minutes = slices.DeleteFunc(h.Minutes, func(m status.Minute) bool { return len(m.Kinds) == 0 })
+	return nil
+}
+
+func historyText(h *status.History) string {
+	text := "Since " + localTime(h.Since) + "\n\n"
+	if len(h.Kinds) == 0 {
+		return text + "No task has run.\n" + eventText(h.Events)
+	}
+	var kinds, workers, minutes []status.NamedRuns
+	places := map[string]int{}
+	for i := range h.Kinds {
+		k := &h.Kinds[i]
+		kinds = append(kinds, status.NamedRuns{Name: k.Name, Runs: k.Runs})
+		for _, w := range k.Workers {
+			if _, known := places[w.Name]; !known {
+				places[w.Name], workers = len(workers), append(workers, status.NamedRuns{Name: w.Name})
+			}
+			workers[places[w.Name]].Runs.Add(&w.Runs)
+		}
+	}
+	slices.SortFunc(workers, func(a, b status.NamedRuns) int { return compareNames(a.Name, b.Name) })
+	for _, m := range h.Minutes[max(len(h.Minutes)-maxListed, 0):] {
+		sum := status.NamedRuns{Name: m.Start.Local().Format("2006-01-02 15:04")}
+		for i := range m.Kinds {
+			sum.Runs.Add(&m.Kinds[i].Runs)
+		}
+		minutes = append(minutes, sum)
+	}
+	return text + runTable("KIND", kinds) + "\n" + runTable("WORKER", workers) + "\n" + runTable("MINUTE", minutes) + earlier(len(h.Minutes), "minute") + eventText(h.Events)
+}
+
+// compareNames puts 10 after 9, since most names of workers end with a number.
+func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) }
+
+func earlier(n int, noun string) string {
+	if n <= maxListed {
+		return ""
+	}
+	return "(--json also has " + units.Count(n-maxListed, "earlier "+noun) + ")\n"
+}
+
+func runTable(first string, all []status.NamedRuns) string {
+	rows := [][]string{{first, "RUNS", "FAILED", "COMPUTE", "MEAN", "LONGEST", "TRANSFER", "DISK", "RESULTS"}}
+	for _, x := range all {
+		r := x.Runs
+		rows = append(rows, []string{
+			printable(x.Name), fmt.Sprint(r.Count), fmt.Sprint(r.Failed), units.FormatSeconds(r.ComputeSeconds), units.FormatSeconds(r.MeanSeconds()),
+			units.FormatSeconds(r.LongestSeconds), units.FormatSeconds(r.TransferSeconds), units.FormatSeconds(r.DiskSeconds), units.FormatBytes(r.Bytes),
+		})
+	}
+	return Table(rows)
+}
+
+// eventText lists the latest events, and of the earlier ones the deaths and changes.
+func eventText(events []status.Event) string {
+	if len(events) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	left := 0
+	for i, e := range events {
+		if i < len(events)-maxListed && !e.Type.IsDeath() && e.By == "" {
+			left++
+			continue
+		}
+		_, _ = fmt.Fprintf(&b, "  %s  %s\n", localTime(e.Time), describeEvent(&e))
+	}
+	return "\nWhat happened:\n" + b.String() + earlier(left+maxListed, "event")
+}
+
+func describeEvent(e *status.Event) string {
+	if e.By == "" {
+		return printable(e.Text)
+	}
+	return printable(e.Text + ", by " + e.By)
+}
+
+func localTime(t time.Time) string { return t.Local().Format(time.DateTime) }
