@@ -24,6 +24,7 @@ PACKAGE_TESTS ?= test_package.py test_daskpage.py
 WHEELS  ?= dist
 NEWEST_GO ?= go1.27.3
 PKGS    := ./...
+UI      := core/scheduler/dashboard/ui
 # Tests of these packages wait for much of their time. They begin first, so that others run beside them.
 SLOWEST := ./sdk/gdask ./cmd/gdask ./core/cluster
 MODULES := examples/worker-minimal examples/comm-quic
@@ -34,14 +35,14 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 # The example plugins are modules of their own. In a workspace with gdask they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dist wheel package-test dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-tests
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-tests
 
 help: ## print the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build the gdask command and the examples into bin/
 	@mkdir -p $(BIN)
-	$(STATIC) $(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/gdask ./examples/taxi ./examples/localcluster ./examples/quickstart ./examples/coordinate ./examples/python-digits
+	$(STATIC) $(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/gdask ./examples/taxi ./examples/localcluster ./examples/quickstart ./examples/coordinate ./examples/python-digits ./examples/slow-job
 
 plugins: $(BIN)/plugins/gdask-plugin-worker-mycustom $(BIN)/plugins/gdask-plugin-comm-quic ## build the example plugins into bin/plugins/, where bin/gdask finds them
 
@@ -79,6 +80,25 @@ manual: build venv ## type what README.md and core/docs say, in empty folders, a
 
 pages: ## write the pages of core/docs anew that are made from the program: keys, commands, features
 	$(GO) test ./cmd/gdask -count=1 -run TestGeneratedPages -write-pages
+
+$(UI)/node_modules/.package-lock.json: $(UI)/package-lock.json
+	cd $(UI) && npm ci --ignore-scripts --loglevel=error
+
+dashboard: $(UI)/node_modules/.package-lock.json ## build the dashboard's script and styles, which Go embeds, from the TypeScript in core/scheduler/dashboard/ui (needs npm)
+	$(GO) test ./core/scheduler/dashboard -count=1 -run TestTheScriptHasTheTypesOfTheJSON -write-types
+	cd $(UI) && npm run --silent build
+
+dashboard-check: dashboard ## lint the TypeScript, check its types, and fail when what is built from it is not committed
+	cd $(UI) && npm run --silent lint
+	@git diff --exit-code --stat -- $(UI)/src/types.ts core/scheduler/dashboard/web/assets || { echo "the dashboard's assets are stale: commit what make dashboard wrote"; exit 1; }
+
+dashboard-test: build $(UI)/node_modules/.package-lock.json ## test the pages of a working cluster in Chromium, or in the browser that CHROMIUM names
+	$(STATIC) $(GO) build -o $(BIN)/dashboard-test/gdask-plugin-worker-retry ./examples/worker-retry
+	cd $(UI) && npm run --silent build && GDASK_BIN=$(BIN)/gdask timeout 600 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/*.test.mjs
+
+screenshots: dashboard ## take the pictures of the manual anew
+	$(MAKE) build
+	cd $(UI) && GDASK_BIN=$(BIN)/gdask node node_modules/.tests/screenshots.mjs $(CURDIR)/core/docs/pictures
 
 dist: ## write archives for Linux and macOS with all that an installation needs into dist/
 	VERSION='$(VERSION)' .tools/dist.sh
@@ -246,7 +266,7 @@ ci: export CGO_ENABLED := $(if $(STATIC),0,$(shell $(GO) env CGO_ENABLED))
 ci: ## everything a change must pass
 	$(MAKE) format-check
 	$(MAKE) lint lint-python
-	$(MAKE) generate-check tidy-check
+	$(MAKE) generate-check dashboard-check tidy-check
 	$(MAKE) build
 	nice -n 19 $(MAKE) cross >$(BIN)/cross.log 2>&1 & $(MAKE) ci-tests; tests=$$?; wait $$! || { cat $(BIN)/cross.log; exit 1; }; exit $$tests
 
@@ -259,7 +279,7 @@ ci-tests:
 	$(MAKE) demo
 	$(MAKE) tour
 	$(MAKE) chaos CHAOSTIME=15s
-	$(MAKE) --jobs=2 --output-sync interop package-test # which wait for most of their time
+	$(MAKE) --jobs=2 --output-sync interop package-test dashboard-test # which wait for most of their time
 	$(MAKE) manual
 	$(MAKE) dist PLATFORMS=darwin/arm64 # and that of this machine
 	$(MAKE) wire-check
@@ -268,5 +288,5 @@ ci-tests:
 	then $(MAKE) dask-tests-quick && $(MAKE) dask-tests-quick WORKERS=1; else echo "ci runs without dask-tests-quick, since $(DASK_REPOSITORY) cannot be reached"; fi
 
 clean: ## remove what the other targets made
-	rm -rf $(BIN) $(VENV) $(OLDEST) dist
+	rm -rf $(BIN) $(VENV) $(OLDEST) $(UI)/node_modules dist
 	$(GO) clean -testcache

@@ -1,0 +1,118 @@
+// Pages whose way to the scheduler is not the plain one, and a large cluster.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { request } from "node:http";
+import { createServer } from "node:https";
+import type { AddressInfo } from "node:net";
+import { after, before, type TestContext, test } from "node:test";
+import type { Browser, Page } from "playwright-core";
+import { launch, rowsOf, Visitor } from "./browser";
+import { eventually, freePort, Machine } from "./cluster";
+
+let browser: Browser;
+
+before(async () => {
+  browser = await launch();
+});
+
+after(() => browser?.close());
+
+function newMachine(t: TestContext): Machine {
+  const machine = new Machine();
+  t.after(() => machine.close());
+  return machine;
+}
+
+async function certificate(machine: Machine): Promise<{ cert: string; key: string }> {
+  const { scheduler } = JSON.parse(await machine.run("certificates"));
+  return { cert: scheduler.cert, key: scheduler.key };
+}
+
+const alone = ["scheduler", "--port=0", "--dashboard-address=127.0.0.1:0"];
+
+/** Starts a worker, waits until the status page shows it, and follows the link to its page. */
+async function followsNewWorker(page: Page, machine: Machine, address: string): Promise<void> {
+  machine.start(["worker", address, "--name=late", "--nthreads=1", "--no-nanny"]);
+  await page.locator("#workers").getByRole("link", { name: "late" }).click();
+  await page.getByRole("heading", { name: "Worker late" }).waitFor();
+  await page.getByRole("link", { name: "Status" }).click();
+  await page.locator("#workers").waitFor();
+}
+
+test("a page says when the scheduler is frozen or gone, and goes on with the next one", async (t) => {
+  const machine = newMachine(t);
+  const args = ["scheduler", `--port=${await freePort()}`, `--dashboard-address=127.0.0.1:${await freePort()}`];
+  const { part, address, root } = await machine.startCluster(args);
+  const visitor = await Visitor.of(browser);
+  const page = await visitor.open(`${root}status`);
+  const banner = page.getByText("The scheduler does not answer");
+  part.signal("SIGSTOP");
+  await banner.waitFor();
+  part.signal("SIGCONT");
+  await banner.waitFor({ state: "detached" });
+  await part.stop();
+  await banner.waitFor();
+  await machine.startCluster(args);
+  await banner.waitFor({ state: "detached" });
+  await followsNewWorker(page, machine, address);
+  await visitor.leave(/ERR_|WebSocket|503/);
+});
+
+test("pages work below a prefix with TLS", async (t) => {
+  const machine = newMachine(t);
+  const { cert, key } = await certificate(machine);
+  const tls = "DASK_DISTRIBUTED__SCHEDULER__DASHBOARD__TLS__";
+  const { address, root } = await machine.startCluster([...alone, "--dashboard-prefix=/team/a"], {
+    [`${tls}CERT`]: cert,
+    [`${tls}KEY`]: key,
+  });
+  assert.match(root, /^https:.*\/team\/a\/$/);
+  const visitor = await Visitor.of(browser, { ignoreHTTPSErrors: true });
+  await followsNewWorker(await visitor.open(`${root}status`), machine, address);
+  await visitor.leave();
+});
+
+test("pages work behind a proxy with another name and path, which decodes addresses and has no websockets", async (t) => {
+  const machine = newMachine(t);
+  const { address, root } = await machine.startCluster(alone);
+  const context = "/user/ada/proxy/8787";
+  const proxy = createServer(await certificate(machine), (from, to) => {
+    if (!from.url?.startsWith(`${context}/`)) return void to.writeHead(404).end();
+    const { upgrade: _, connection: __, ...headers } = from.headers;
+    const path = from.url.slice(context.length).replaceAll("%2F", "/");
+    request(root, { path, headers: { ...headers, "x-forwarded-context": context } }, (answer) => {
+      answer.pipe(to.writeHead(answer.statusCode ?? 502, answer.headers));
+    })
+      .on("error", () => to.destroy())
+      .end();
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  t.after(() => proxy.close().closeAllConnections());
+  const visitor = await Visitor.of(browser, { ignoreHTTPSErrors: true });
+  const page = await visitor.open(`https://jupyter.test:${(proxy.address() as AddressInfo).port}${context}/`);
+  await followsNewWorker(page, machine, address);
+  await visitor.leave(/WebSocket/);
+});
+
+test("200 workers take no more room than eight, and can be searched and sorted", async (t) => {
+  const machine = newMachine(t);
+  const many = [
+    "--n-workers=200",
+    "--threads-per-worker=1",
+    "--no-processes",
+    "--memory-limit=0",
+    "--dashboard-address=127.0.0.1:0",
+  ];
+  const { root } = await machine.startCluster(many);
+  const visitor = await Visitor.of(browser);
+  const page = await visitor.open(`${root}status`);
+  await page.getByRole("button", { name: "Show all 200 workers" }).waitFor();
+  assert.ok((await page.evaluate(() => document.documentElement.scrollHeight)) < 2000);
+  const names = async () => (await rowsOf(page, "workers")).map((r) => r.Name);
+  const name = page.locator("#workers").getByRole("button", { name: "Name" });
+  await name.dblclick();
+  await eventually(async () => assert.deepEqual((await names()).slice(0, 2), ["199", "198"]));
+  await page.getByRole("searchbox", { name: "Filter workers" }).fill("177");
+  await eventually(async () => assert.ok((await names()).includes("177")));
+  await visitor.leave();
+});

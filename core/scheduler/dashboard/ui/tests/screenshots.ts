@@ -1,0 +1,25 @@
+// Takes the pictures of the manual, into the folder that the command line names.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import type { Cluster } from "../src/types";
+import { getJSON, launch, Visitor, visit } from "./browser";
+import { eventually, fourWorkers, Machine } from "./cluster";
+
+const folder = process.argv[2] ?? ".";
+const machine = new Machine();
+const browser = await launch();
+try {
+  const { address, root } = await machine.startCluster([...fourWorkers, "--memory-limit=256MiB"]);
+  await eventually(async () => assert.equal((await getJSON<Cluster>(`${root}json/status.json`)).threads, 8));
+  machine.startJob(address, ["-training=60s"]);
+  const page = await (await Visitor.of(browser, { viewport: { width: 1280, height: 560 } })).open(`${root}status`);
+  await page.locator('[data-code="few-tasks"]').waitFor();
+  const stream = await page.locator("#stream").boundingBox();
+  const clip = { x: 0, y: 0, width: 1280, height: (stream?.y ?? 0) + (stream?.height ?? 0) + 6 };
+  await page.screenshot({ path: join(folder, "status.png"), fullPage: true, clip });
+  await visit(page, `${root}graph`);
+  await page.locator("#graph").screenshot({ path: join(folder, "graph.png") });
+} finally {
+  await browser.close();
+  await machine.close();
+}

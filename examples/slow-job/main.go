@@ -1,0 +1,98 @@
+// Slow-job gives the dashboard something to explain: a worker that is slow, tasks that fail and are tried again, results that do not
+// fit into memory, a process that dies, and one task that runs alone at the end.
+//
+//	gdask run --n-workers=4 --threads-per-worker=2 --memory-limit=256MiB -- go run ./examples/slow-job
+//
+// It keeps its results until Ctrl-C.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/sdk/gdask"
+)
+
+// work stands for reading from a network, which takes five times as long on the worker whose name ends with 3.
+func work(ctx context.Context, d time.Duration) {
+	if w, err := gdask.CurrentWorker(ctx); err == nil && strings.HasSuffix(w.Name(), "3") {
+		d *= 5
+	}
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+var (
+	load = gdask.Func[int]("load", func(ctx context.Context, day int) int {
+		work(ctx, 40*time.Millisecond)
+		return day
+	})
+	features = gdask.Func[int]("features", func(ctx context.Context, day int) int {
+		work(ctx, 150*time.Millisecond)
+		return day
+	})
+	validate = gdask.Func[int]("validate", func(ctx context.Context, day int) (int, error) {
+		work(ctx, 30*time.Millisecond)
+		if day%40 == 7 {
+			return 0, fmt.Errorf("day %d has no prices", day)
+		}
+		return day, nil
+	})
+	snapshot = gdask.Func[[]byte]("snapshot", func(ctx context.Context, day int) []byte {
+		work(ctx, 50*time.Millisecond)
+		return []byte(strings.Repeat(string(rune('a'+day%26)), 16<<20))
+	})
+	train = gdask.Func[int]("train", func(ctx context.Context, days []int, d time.Duration) int {
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
+		return len(days)
+	})
+	crash = gdask.Func[int]("crash", func() int {
+		os.Exit(3)
+		return 0
+	})
+)
+
+func main() { cluster.Main(run) }
+
+func run(ctx context.Context) error {
+	days := flag.Int("days", 600, "number of days, each of which makes three tasks")
+	snapshots := flag.Int("snapshots", 48, "number of results of 16 MiB")
+	training := flag.Duration("training", 20*time.Second, "time of the last task")
+	flag.Parse()
+	client, err := gdask.NewClient(ctx)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	crashed := crash.Submit(client)
+	_, err = crashed.Result(ctx)
+	fmt.Println("crash:", strings.SplitN(fmt.Sprint(err), "\n", 2)[0])
+
+	kept := []gdask.AnyFuture{crashed}
+	var all []*gdask.Future[int]
+	for day := range *days {
+		f := features.Submit(client, load.Submit(client, day))
+		all, kept = append(all, f), append(kept, validate.With(gdask.Options{Retries: 1}).Submit(client, f))
+		if day%max(*days / *snapshots, 1) == 0 {
+			kept = append(kept, snapshot.Submit(client, f))
+		}
+	}
+	n, err := train.Submit(client, all, *training).Result(ctx)
+	if err != nil {
+		return err
+	}
+	fmt.Printf("trained on %d days; see %s, and end this with Ctrl-C\n", n, client.DashboardLink())
+	<-ctx.Done()
+	gdask.Release(kept...)
+	return nil
+}
