@@ -47,6 +47,7 @@ cp -R "$work/source/LICENSE" "$work/source/CHANGELOG.md" "$work/source/examples"
 { cat "$work/source/.tools/dist-README.md" && sed -n '/^|.*](core\/docs\//s|core/docs/|docs/|p' "$work/source/README.md"; } >"$common/README.md"
 # The contracts of plugins and programs in other languages.
 git -C "$work/source" ls-files -z 'sdk/*.proto' 'sdk/*/CONTRACT.md' | "$tar" -C "$work/source" --null -T - -cf - | "$tar" -C "$common" -xf -
+cp -R "$work/source/core/docs/pictures" "$common/docs"
 for page in "$work"/source/core/docs/*.md; do # links to files that are not in an archive become plain text
   sed -E 's#\]\(\.\./\.\./(examples/|sdk/[a-z]+/CONTRACT)#](archive:\1#g; s/\[([^][]*)\]\(\.\.[^)]*\)/\1/g; s#\]\(archive:#](../#g' \
     "$page" >"$common/docs/${page##*/}"

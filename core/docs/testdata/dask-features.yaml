@@ -598,7 +598,7 @@ sections:
       tests: core/scheduler.TestEveryPageShowsItsSubject
     - name: what other users of the machine see
       status: only in gdask
-      note: they get `/health` and `/metrics` alone; `--dashboard-allow-other-users` opens the rest
+      note: they get `/health`, `/ready` and `/metrics` alone; `--dashboard-allow-other-users` opens the rest
       tests: core/scheduler.TestOtherUsersReadNoPages
     - name: '`/metrics`'
       status: same
@@ -621,8 +621,25 @@ sections:
       tests: core/scheduler.TestPagesOfWorkersAndTasks core/scheduler.TestTextsOfUsersAreEscapedOnPages
     - name: '`/tasks`'
       status: same
-      note: also on the status page
-      tests: core/scheduler.TestTheTaskStreamShowsTheLatestTasks
+      note: also on the status page; it is recorded before anybody looks, and has attempts that failed
+      tests: core/scheduler.TestTheTaskStreamShowsTheLatestTasks core/scheduler.TestSnapshotsArePushedUntilTheSchedulerCloses
+    - name: '`/graph`, `/groups`'
+      status: differs
+      note: both lead to a graph of the kinds of tasks; single tasks are in lists
+      tests: core/scheduler.TestEveryPageShowsItsSubject
+    - name: '`/system`, `/hardware`, `/stealing`, `/events`, `/individual-…`'
+      status: differs
+      note: they lead to the page that comes closest; figures of the scheduler's process over time are in `/metrics`
+      tests: core/scheduler.TestEveryPageShowsItsSubject
+    - name: why the work is not faster
+      status: only in gdask
+      tests: core/scheduler/diagnosis.TestASlowWorkerIsNamedWithItsCause core/scheduler/diagnosis.TestOneTaskRunsAlone core/scheduler/diagnosis.TestAHealthyClusterHasOnlyNotes
+    - name: history of runs, failures, workers and changes
+      status: only in gdask
+      tests: core/scheduler.TestWhoComesLateSeesWhatHappened cmd/gdask.TestHistoryErrorsAndCheckOfARunningCluster
+    - name: search, `/ready`, traces for OpenTelemetry
+      status: only in gdask
+      tests: core/scheduler.TestSearchFindsTasksKindsWorkersAndPrograms core/scheduler.TestReadyNeedsWorkers core/scheduler.TestAGraphIsOneTrace
     - name: '`/profile`, `/profile-server`'
       status: same
       tests: core/scheduler.TestProfilesAreShownOnAPage
@@ -637,7 +654,7 @@ sections:
       tests: core/scheduler.TestDashboardsOfWorkersAreReachedThroughTheScheduler
     - name: '`/statics/*`'
       status: differs
-      note: pages carry their style and scripts themselves
+      note: the style and the script of the pages are below `/info/assets`
       tests: core/scheduler.TestEveryPageShowsItsSubject
     - name: '`/api/v1`'
       status: same
