@@ -277,7 +277,7 @@ func TestTextsOfUsersAreEscapedOnPages(t *testing.T) {
 	m := next[*wire.ComputeTask](w)
 	w.send(&wire.TaskErred{Key: m.Key, RunID: m.RunID, ExceptionText: evil, TracebackText: evil})
 	next[*wire.TaskErred](c)
-	for _, path := range []string{"/info/main/exceptions.html", "/info/main/logs.html", info("task", evil), info("call-stack", evil)} {
+	for _, path := range []string{"/info/main/exceptions.html", "/info/main/logs.html", "/status", info("task", evil), info("call-stack", evil)} {
 		code, body := get(t, s, path)
 		if code != http.StatusOK || strings.Contains(body, "<script>") || strings.Contains(body, "<img") {
 			t.Errorf("%s: %d\n%s", path, code, body)

@@ -57,6 +57,7 @@ func TestWhoComesLateSeesWhatHappened(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	for path, wants := range map[string][]string{
+		"/status":                    {`<li>tasks of <a href="info/kind/load.html">load</a> take the most time`},
 		info("kind", "sum"):          {"1 failure", "no luck", "info/kind/load.html", "By minute"},
 		info("task", "sum-1"):        {"is forgotten", "1, tried again", "succeeded"},
 		info("worker", firstWorker):  {"info/kind/load.html", "joined with 1 thread"},

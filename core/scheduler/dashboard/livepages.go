@@ -3,6 +3,7 @@ package dashboard
 import (
 	"context"
 	"encoding/json"
+	"html/template"
 	"io"
 	"net"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"github.com/gobwas/ws"
 
 	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 const (
@@ -19,6 +21,8 @@ const (
 	idleInterval = 10 * time.Second
 	// aliveInterval is the longest time without a message. Empty ones tell a page that the scheduler answers.
 	aliveInterval = 2 * time.Second
+	// maxLoopShare limits the time that snapshots take from scheduling, as with 100,000 kinds of tasks: one part in so many.
+	maxLoopShare = 25
 	// maxLivePages is how many pages may have a websocket. Others ask each second.
 	maxLivePages = 200
 )
@@ -44,8 +48,10 @@ type live struct {
 // sharedSnapshot does not change.
 type sharedSnapshot struct {
 	text    []byte // JSON
+	reasons []status.Reason
 	made    time.Time
-	runs    uint64 // number of all so far
+	pause   time.Duration // until the next one, at least
+	runs    uint64        // number of all so far
 	version version
 }
 
@@ -71,7 +77,7 @@ func (l *live) latest(ctx context.Context) (*sharedSnapshot, error) {
 		return nil, context.Cause(ctx)
 	}
 	now := time.Now()
-	if l.current != nil && l.checked == now.Unix() {
+	if s := l.current; s != nil && (l.checked == now.Unix() || now.Sub(s.made) < s.pause) {
 		return l.current, nil
 	}
 	v, err := l.version(ctx, now)
@@ -107,9 +113,26 @@ func (l *live) renew(ctx context.Context, v version, now time.Time) error {
 	}
 	text, err := json.Marshal(s)
 	if err == nil {
-		l.current = &sharedSnapshot{text, now, s.Stream.Total, v}
+		l.current = &sharedSnapshot{text, s.Cluster.Reasons, now, min(maxLoopShare*s.took, idleInterval), s.Stream.Total, v}
 	}
 	return err
+}
+
+// livePage is the data of a page that its script draws.
+type livePage struct {
+	View     string      // a name in ui/src/views.tsx
+	Snapshot template.JS // the first one, so that the page is there at once; "" when the scheduler does not answer
+	Reasons  []status.Reason
+}
+
+func (l *live) page(view, title string) pageMaker {
+	return func(ctx context.Context, _ pageRequest) (page, error) {
+		data := livePage{View: view}
+		if s, err := l.latest(ctx); err == nil {
+			data.Snapshot, data.Reasons = template.JS(s.text), s.reasons //nolint:gosec // encoding/json escapes <
+		}
+		return page{"live", title, data}, nil
+	}
 }
 
 // serve pushes snapshots to one page until that or the dashboard closes.

@@ -35,11 +35,6 @@ type pageRequest struct {
 
 type pageMaker func(ctx context.Context, r pageRequest) (page, error)
 
-// livePage is a page that its script fills. The view is a name in ui/src/views.tsx.
-func livePage(view, title string) pageMaker {
-	return func(context.Context, pageRequest) (page, error) { return page{"live", title, view}, nil }
-}
-
 // notFoundError says which worker or task does not exist.
 type notFoundError struct{ text string }
 

@@ -29,10 +29,8 @@ func classWithPage(w *loop.Worker) string {
 	return name
 }
 
-// pluginsWithPages returns their names, for the header of each page. That does without worker classes when the scheduler is busy.
+// pluginsWithPages returns their names, for the header of each page. That does without worker classes when the scheduler does not answer.
 func (d *Dashboard) pluginsWithPages(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, pageTimeout/10)
-	defer cancel()
 	names := slices.Collect(maps.Keys(d.loop.SchedulerPlugins.Pagers()))
 	_ = d.loop.Read(ctx, func() {
 		for _, w := range d.loop.Workers {

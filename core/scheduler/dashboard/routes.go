@@ -85,8 +85,8 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 		"workers": redirect(workersPath), "exceptions": redirect(errorsPath), "graph": redirect(graphPath), "groups": redirect(graphPath),
 		"system": redirect("status"), "hardware": redirect("status"), "profile-server": redirect("profile?worker=" + schedulerChoice),
 
-		"status":                        d.htmlPage(livePage("status", "Status")),
-		"tasks":                         d.htmlPage(livePage("stream", "Task stream")),
+		"status":                        d.htmlPage(d.live.page("status", "Status")),
+		"tasks":                         d.htmlPage(d.live.page("stream", "Task stream")),
 		"tasks/stream.html":             http.HandlerFunc(d.serveStreamDrawing),
 		"profile":                       d.htmlPage(d.profilePage),
 		workersPath:                     d.htmlPage(d.workersPage),
@@ -116,7 +116,7 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 // replaceablePages give way to pages of the program with the same path, which may be older than they are.
 func (d *Dashboard) replaceablePages() map[string]http.Handler {
 	pages := map[string]http.Handler{
-		graphPath:               d.htmlPage(livePage("graph", "Graph")),
+		graphPath:               d.htmlPage(d.live.page("graph", "Graph")),
 		eventsPath:              d.htmlPage(d.eventsPage),
 		"info/main/tasks.html":  d.htmlPage(d.taskListPage),
 		"info/main/search.html": d.htmlPage(d.searchPage),

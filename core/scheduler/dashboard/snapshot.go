@@ -19,6 +19,8 @@ type snapshot struct {
 	Cluster *status.Cluster `json:"cluster"`
 	Chart   threadChart     `json:"chart"`
 	Stream  taskStream      `json:"stream"`
+
+	took time.Duration // of the loop's time
 }
 
 // taskStream has the latest runs of tasks.
@@ -58,6 +60,7 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error
 		steps = latestSteps(d.loop.Machine, now)
 		s.Cluster = d.status(now, steps, maxSnapshotPrefixes)
 		runs.read(d.loop.Machine, n, maxNewRuns, now)
+		s.took = time.Since(now)
 	})
 	if err != nil {
 		return nil, err

@@ -48,6 +48,9 @@ func (ts *typeScript) declare(t reflect.Type) string {
 	ts.declared[t] = true
 	fields := ""
 	for f := range t.Fields() {
+		if !f.IsExported() {
+			continue
+		}
 		field, option, _ := strings.Cut(f.Tag.Get("json"), ",")
 		typ := ts.typeOf(f.Type)
 		switch {

@@ -50,7 +50,11 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 }
 
 func (c *Client) register(conn *wire.Conn) error {
-	if err := conn.Send(&wire.RegisterClient{Client: c.id, Worker: c.settings.Worker, Process: describeProcess()}); err != nil {
+	m := &wire.RegisterClient{Client: c.id, Worker: c.settings.Worker}
+	if conn.Peer().GDask > 0 { // Dask's scheduler refuses fields that it does not know
+		m.Process = describeProcess()
+	}
+	if err := conn.Send(m); err != nil {
 		return err
 	}
 	in, err := conn.Recv()

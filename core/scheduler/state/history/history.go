@@ -100,7 +100,9 @@ func (h *History) AddRun(now time.Time, w *Worker, r *Run) {
 	at, s := seconds(now), h.stream.Next()
 	s.set(w, r, at)
 	h.advance(now)
-	h.cellOf(w, r.Kind, at).add(r, &s.phases)
+	c := h.cellOf(w, r.Kind, at)
+	c.add(r, &s.phases)
+	h.kinds.used[c.kind.colour] += s.phases.compute.seconds
 	h.minutes.open.last = at
 	h.timeline.addRun(r, s)
 }

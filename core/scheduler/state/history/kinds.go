@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -16,12 +17,16 @@ const (
 	Colours = 8
 	// maxKinds is how many kinds have sums of their own. Then the half that has not run for the longest time joins Others.
 	maxKinds = 2000
-	// latelySeconds is for how long after its last run a kind counts as in use.
-	latelySeconds = 15 * 60
+	// colourSeconds is after how long the time of a run counts a third for the choice of colours.
+	colourSeconds = 15 * 60
 )
 
 // kinds has the sums since the start, without the open minute.
-type kinds struct{ byName map[string]*kind }
+type kinds struct {
+	byName map[string]*kind
+	used   [Colours]float64 // how much room each colour takes in charts: seconds of runs, of which old ones count less
+	aged   float64          // the time up to which that has been done
+}
 
 type kind struct {
 	name   string
@@ -36,7 +41,7 @@ func (h *History) Running(now time.Time, name string) { h.kindOf(name, seconds(n
 func (h *History) kindOf(name string, now float64) *kind {
 	k := h.kinds.byName[name]
 	if k == nil {
-		k = &kind{name: name, colour: h.freeColour(now)}
+		k = &kind{name: name, colour: h.kinds.takeColour(now)}
 		h.kinds.byName[name] = k
 		h.changes++
 	}
@@ -44,18 +49,21 @@ func (h *History) kindOf(name string, now float64) *kind {
 	return k
 }
 
-// freeColour returns the colour that takes the least room in charts. With many kinds, the large ones then stay apart.
-func (h *History) freeColour(now float64) int {
-	var used [Colours]int64 // milliseconds, whose sum does not depend on the order of a map
-	for _, k := range h.kinds.byName {
-		if now-k.last < latelySeconds {
-			used[k.colour] += 1 + int64(1000*k.runs.ComputeSeconds)
-		}
+// takeColour returns the colour that takes the least room in charts. With many kinds, the large ones then stay apart.
+func (ks *kinds) takeColour(now float64) int {
+	const newKind = 1e-3 // seconds, so that the next one gets another colour
+	ks.age(now)
+	colour := slices.Index(ks.used[:], slices.Min(ks.used[:]))
+	ks.used[colour] += newKind
+	return colour
+}
+
+func (ks *kinds) age(now float64) {
+	factor := math.Exp(min(ks.aged-now, 0) / colourSeconds)
+	for i := range ks.used {
+		ks.used[i] *= factor
 	}
-	for _, c := range h.minutes.open.cells {
-		used[c.kind.colour] += int64(1000 * c.ComputeSeconds)
-	}
-	return slices.Index(used[:], slices.Min(used[:]))
+	ks.aged = now
 }
 
 // Colour returns the number of a kind's colour, which does not change; -1 while none of its tasks has begun.

@@ -124,6 +124,7 @@ func (h *History) Cut() {
 			addTo(sums, c.Kind, &c.Runs)
 			m.addTotal(cellKey{c.Kind, c.Worker}, &c.Runs, m.open.last)
 		}
+		h.kinds.age(m.open.last)
 		m.open.kinds = longestFirst(sums)
 		m.closed = append(m.closed, m.open)
 		m.open = minute{cpu: map[string]float64{}}

@@ -5,20 +5,26 @@ import { StreamBuffer } from "./streambuffer";
 import type { Snapshot, TaskStream } from "./types";
 import type { View } from "./views";
 
+interface Props {
+  view: View;
+  /** The snapshot that came with the page. */
+  first: Snapshot | undefined;
+  withStream: boolean;
+}
+
 /** Shows a view of the latest snapshot. */
-export function Live({ view: Content, withStream }: { view: View; withStream: boolean }): JSX.Element {
-  const [snapshot, setSnapshot] = useState<Snapshot | undefined>(undefined);
+export function Live({ view: Content, first, withStream }: Props): JSX.Element {
+  const [snapshot, setSnapshot] = useState(first);
   const [answers, setAnswers] = useState(true);
   useEffect(() => {
     const buffer = new StreamBuffer((after) => getJSON<TaskStream>(`json/taskstream.json?after=${after}`));
     const withRuns = (s: Snapshot): Snapshot => ({ ...s, stream: { ...s.stream, runs: buffer.runs } });
-    follow({
-      answers: setAnswers,
-      snapshot: (next) => {
-        if (withStream) buffer.add(next.started, next.stream, () => setSnapshot((s) => s && withRuns(s)));
-        setSnapshot(withRuns(next));
-      },
-    });
+    const show = (next: Snapshot): void => {
+      if (withStream) buffer.add(next.started, next.stream, () => setSnapshot((s) => s && withRuns(s)));
+      setSnapshot(withRuns(next));
+    };
+    if (first) show(first);
+    follow({ answers: setAnswers, snapshot: show });
   }, []);
   const shown = snapshot !== undefined;
   // The browser has looked for the place that a bookmark names before there was any.

@@ -4,23 +4,26 @@ import { render } from "preact";
 import { Linked } from "./links";
 import { Live } from "./live";
 import { addFlameGraphZoom, showLocalTimes } from "./serverpages";
+import type { Snapshot } from "./types";
 import { views } from "./views";
 
 showLocalTimes();
 addFlameGraphZoom();
 
 const place = document.querySelector<HTMLElement>("[data-view]");
-const View = views[place?.dataset.view ?? ""];
-const ofReport = document.getElementById("snapshot")?.textContent;
+const name = place?.dataset.view ?? "";
+const View = views[name];
+const json = document.getElementById("snapshot")?.textContent;
+const first: Snapshot | undefined = json ? JSON.parse(json) : undefined;
 if (place && View) {
   place.replaceChildren();
   render(
-    ofReport ? (
+    name === "report" && first ? (
       <Linked.Provider value={false}>
-        <View snapshot={JSON.parse(ofReport)} />
+        <View snapshot={first} />
       </Linked.Provider>
     ) : (
-      <Live view={View} withStream={["status", "stream"].includes(place.dataset.view ?? "")} />
+      <Live view={View} first={first} withStream={name === "status" || name === "stream"} />
     ),
     place,
   );

@@ -58,7 +58,7 @@ export function Stream({ stream: latest, seconds, maxHeight }: Props): JSX.Eleme
   if (stream.runs.length + stream.running.length === 0) {
     return (
       <Panel id="stream" title="When tasks ran">
-        <p class="dim">No task has run yet.</p>
+        <p class="dim">{stream.total > 0 ? "No runs to show." : "No task has run yet."}</p>
       </Panel>
     );
   }

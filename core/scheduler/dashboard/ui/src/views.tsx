@@ -1,4 +1,4 @@
-// The panels of each page. A new page is a view here, and a line with livePage in routes.go.
+// The panels of each page. A new page is a view here, and a line with live.page in routes.go.
 import type { JSX } from "preact";
 import { Events } from "./events";
 import { Graph } from "./graph";
