@@ -268,9 +268,9 @@ ci: ## everything a change must pass
 	$(MAKE) lint lint-python
 	$(MAKE) generate-check dashboard-check tidy-check
 	$(MAKE) build
-	nice -n 19 $(MAKE) cross >$(BIN)/cross.log 2>&1 & $(MAKE) ci-tests; tests=$$?; wait $$! || { cat $(BIN)/cross.log; exit 1; }; exit $$tests
+	nice -n 19 $(MAKE) $(OLDEST)/.ready cross >$(BIN)/cross.log 2>&1 & $(MAKE) ci-tests; tests=$$?; wait $$! || { cat $(BIN)/cross.log; exit 1; }; exit $$tests
 
-# Tests wait for much of their time, in which cross gets the cores.
+# Tests wait for much of their time, in which cross, and the environment of interop-oldest, get the cores.
 ci-tests:
 	$(MAKE) race
 	$(MAKE) newest-go
