@@ -284,6 +284,11 @@ class ReconnectingClient(distributed.Client):
             with self._without_other_senders():
                 self._sent.answered(received, needed)
 
+    def _handle_cancelled_keys(self, keys: list[Key], reason: str | None = None, msg: str | None = None) -> None:
+        if reason == "unknown":  # the answer to a gather that was under way; a future that is lost has a better reason already
+            keys = [key for key in keys if key in self.futures and self.futures[key].status != "cancelled"]
+        super()._handle_cancelled_keys(keys, reason=reason, msg=msg)
+
     def _handle_scheduler_restarts(self) -> None:
         self._restarted = self._connections
 

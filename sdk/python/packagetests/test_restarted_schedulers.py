@@ -166,6 +166,10 @@ def test_an_actor_does_not_start_anew_without_a_word(client: gdask.Client, sched
     scheduler.start()
     with pytest.raises(FutureCancelledError, match="lost-data"):
         until(lambda: future.result(WAIT) and False, what="the loss of the actor")
+    client._send_to_scheduler({"op": "report-key", "key": future.key})  # as a gather does that has met the new scheduler
+    assert client.submit(abs, -1).result(WAIT) == 1
+    with pytest.raises(FutureCancelledError, match="lost-data"):
+        future.result(WAIT)
 
 
 def test_large_arguments_are_not_kept_for_ever(client: gdask.Client, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
