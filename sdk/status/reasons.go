@@ -11,7 +11,7 @@ type Reason struct {
 	Code  string `json:"code"`
 	Level Level  `json:"level"`
 	Text  string `json:"text"` // a sentence with numbers
-	// Parts is Text in pieces, some of which lead to pages of the dashboard.
+	// Parts is the same sentence, split into plain text and links to pages of the dashboard.
 	Parts  []Part `json:"parts"`
 	Advice string `json:"advice"` // what to do about it; "" if nothing
 }

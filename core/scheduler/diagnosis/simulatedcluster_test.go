@@ -199,7 +199,7 @@ func (c *cluster) reason(code string) (status.Reason, bool) {
 	return status.Reason{}, false
 }
 
-// says checks that there is a reason with these words.
+// says fails the test unless the diagnosis has a reason with this code whose sentence contains all the words.
 func (c *cluster) says(code string, words ...string) status.Reason {
 	c.t.Helper()
 	r, found := c.reason(code)

@@ -226,7 +226,7 @@ func (m *Machine) addStatusEvent(w *worker, next string) {
 	}
 }
 
-// addEndEvent remembers the end of a worker, of which the supervisor may tell more later.
+// addEndEvent records that a worker has left or was lost. correctEndEvent adds the cause once its supervisor reports one.
 func (m *Machine) addEndEvent(w *worker, expected bool) {
 	if expected && !w.death.TakenAway() {
 		m.addWorkerEvent(w, status.WorkerLeft, fmt.Sprintf("worker %s left: %s", w.registration.Name, cmp.Or(w.death.Disconnected, "it has closed")))
@@ -287,8 +287,8 @@ type cancellation struct {
 // cancellationTime is for how long further cancellations of a client join its last event.
 const cancellationTime = 10 * time.Second
 
-// addCancellation remembers that a client has cancelled n unfinished tasks, of which first is one.
-func (m *Machine) addCancellation(c *client, first *task, n int) {
+// addCancellation records that a client has cancelled n unfinished tasks. The event names the kind of example, which is one of them.
+func (m *Machine) addCancellation(c *client, example *task, n int) {
 	if c == nil || n == 0 {
 		return
 	}
@@ -296,7 +296,7 @@ func (m *Machine) addCancellation(c *client, first *task, n int) {
 		c.cancelled = cancellation{event: m.records.history.AddEvent(status.Event{Time: m.event.now, Type: status.Cancelled, By: cmp.Or(c.program, c.id)})}
 	}
 	c.cancelled.tasks += n
-	m.records.history.Correct(c.cancelled.event, status.Cancelled, fmt.Sprintf("cancelled %s, such as of %s", units.Count(c.cancelled.tasks, "task"), first.prefix.name))
+	m.records.history.Correct(c.cancelled.event, status.Cancelled, fmt.Sprintf("cancelled %s, such as of %s", units.Count(c.cancelled.tasks, "task"), example.prefix.name))
 }
 
 // Changed says that somebody has changed the cluster, such as the number of its workers.

@@ -17,15 +17,15 @@ const (
 	Colours = 8
 	// maxKinds is how many kinds have sums of their own. Then the half that has not run for the longest time joins Others.
 	maxKinds = 2000
-	// colourSeconds is after how long the time of a run counts a third for the choice of colours.
+	// colourSeconds is the time in which kinds.used decays to about a third.
 	colourSeconds = 15 * 60
 )
 
 // kinds has the sums since the start, without the open minute.
 type kinds struct {
 	byName map[string]*kind
-	used   [Colours]float64 // how much room each colour takes in charts: seconds of runs, of which old ones count less
-	aged   float64          // the time up to which that has been done
+	used   [Colours]float64 // compute seconds of the kinds with each colour; they decay, so that recent runs count most
+	aged   float64          // when the decay was last applied
 }
 
 type kind struct {
