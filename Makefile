@@ -71,9 +71,10 @@ race: ## run all tests, also those that take long, with the race detector, and t
 compatible: venv ## fail when something that users rely on is gone or means something else than in the last released commit
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -timeout 20m ./core/compatibility
 
-compatible-lists: ## write anew what compatible compares with, from the commit RELEASED
-	@test -n "$(RELEASED)" || { echo "give a released commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }
-	$(GO) test -tags compatible -timeout 20m -run '^TestReleased' ./core/compatibility -released $(RELEASED)
+compatible-lists: venv ## record the commit RELEASED as a release that make compatible checks against
+	@test -n "$(RELEASED)" || { echo "missing commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }
+	cd core/compatibility/testdata && mkdir -p $(RELEASED) && touch $(RELEASED)/exceptions.txt && { grep -qx $(RELEASED) released.txt || echo $(RELEASED) >>released.txt; }
+	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -count=1 -timeout 20m -run '^TestReleased' ./core/compatibility -released $(RELEASED)
 
 manual: build venv ## type what README.md and core/docs say, in empty folders, and compare what is printed
 	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags manual -count=1 -timeout 20m ./core/docs

@@ -22,9 +22,9 @@ const modulePath = "github.com/gdask/gdask"
 
 // goAPI lists what Go programs can use of the public packages in a source tree. Types have the names that they have in
 // released, which differ from those in the tree where a type has moved and left an alias.
-func goAPI(t *testing.T, tree string, released list) list {
+func goAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
-	packages := loadPackages(t, tree)
+	packages, released := loadPackages(t, tree), against.list
 	names := releasedNames(packages, released)
 	for {
 		api := &apiPrinter{names: names, entries: list{}, described: map[*types.TypeName]bool{}}
@@ -45,7 +45,8 @@ type loadedPackages struct {
 // loadPackages reads the types that the compiler exports, so nothing depends on the Go version of an earlier run.
 func loadPackages(t *testing.T, tree string) loadedPackages {
 	t.Helper()
-	out := run(t, tree, nil, "go", append([]string{"list", "-trimpath", "-export", "-deps", "-json=ImportPath,Export,DepOnly"}, publicPatterns(t)...)...)
+	args := []string{"list", "-trimpath", "-export", "-deps", "-json=ImportPath,Export,DepOnly"}
+	out := run(t, tree, nil, "go", append(args, publicPackages(t, tree)...)...)
 	exports, public := map[string]string{}, []string(nil)
 	for dec := json.NewDecoder(bytes.NewReader(out)); ; {
 		var p struct {
@@ -58,7 +59,7 @@ func loadPackages(t *testing.T, tree string) loadedPackages {
 			t.Fatal(err)
 		}
 		exports[p.ImportPath] = p.Export
-		if !p.DepOnly && isPublic(t, shortPath(p.ImportPath)) {
+		if !p.DepOnly {
 			public = append(public, p.ImportPath)
 		}
 	}

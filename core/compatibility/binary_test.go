@@ -90,7 +90,7 @@ func privateEnv(t *testing.T, more ...string) []string {
 	}, more...)
 }
 
-func commands(t *testing.T, tree string, _ list) list {
+func commands(t *testing.T, tree string) list {
 	t.Helper()
 	return parseList(string(run(t, t.TempDir(), privateEnv(t, "COBRA_LIST_COMMANDS=yes"), listingBinary(t, tree))))
 }

@@ -34,13 +34,13 @@ var clusterCases = []clusterCase{
 }
 
 // clusters lists what starts with the files, flags and variables of the released commit.
-func clusters(t *testing.T, tree string, _ list) list {
+func clusters(t *testing.T, tree string, against release) list {
 	t.Helper()
 	l, binary := list{}, listingBinary(t, tree)
 	for _, c := range clusterCases {
 		env, args := privateEnv(t, c.env...), append(slices.Clip(c.args), "--port=0", "--dashboard-address=none")
 		if c.example != "" {
-			args = append(args, "--config="+filepath.Join(releasedTree(t, lastRelease(t)), "examples", c.example))
+			args = append(args, "--config="+filepath.Join(releasedTree(t, against.commit), "examples", c.example))
 		}
 		p := start(t, env, binary, args...)
 		address := p.says(t, "Scheduler at:")

@@ -57,16 +57,21 @@ var (
 )
 
 func TestChangesOfTheGoAPIAreFound(t *testing.T) {
-	released := goAPI(t, writeTree(t, apiBefore), nil)
-	var found []string
-	for _, b := range released.broken(goAPI(t, writeTree(t, apiAfter), released), nil) {
-		text, _, _ := strings.Cut(b, "\n")
-		found = append(found, text)
-	}
+	released := goAPI(t, writeTree(t, apiBefore), release{})
+	found := firstLines(released.broken(goAPI(t, writeTree(t, apiAfter), release{list: released}), nil))
 	want := []string{"core/cluster.Stop has changed", "core/machine.Limit.Share is gone", "sdk.Most is gone", "sdk.Plugin has changed"}
 	if !slices.Equal(found, want) {
 		t.Errorf("found %q, want %q", found, want)
 	}
+}
+
+func firstLines(messages []string) []string {
+	var lines []string
+	for _, m := range messages {
+		line, _, _ := strings.Cut(m, "\n")
+		lines = append(lines, line)
+	}
+	return lines
 }
 
 func writeTree(t *testing.T, files map[string]string) (dir string) {

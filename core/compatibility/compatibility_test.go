@@ -9,6 +9,6 @@ func TestReleasedGoAPI(t *testing.T) {
 	checkList(t, "api", goAPI)
 }
 
-func TestReleasedProtoFiles(t *testing.T) { checkList(t, "proto", protoFiles) }
+func TestReleasedProtoFiles(t *testing.T) { checkList(t, "proto", once(protoFiles)) }
 
-func TestReleasedVariables(t *testing.T) { checkList(t, "variables", variables) }
+func TestReleasedVariables(t *testing.T) { checkList(t, "variables", once(variables)) }

@@ -21,14 +21,14 @@ var endings = []string{
 // Nobody listens on port 1 of this machine.
 var placeholders = strings.NewReplacer("COMMON", "--n-workers=0 --port=0 --dashboard-address=none", "NOBODY", "tcp://127.0.0.1:1")
 
-var documentedCode = regexp.MustCompile(`(?m)^ +(\d+) +(.*)$`)
+var documentedCode = regexp.MustCompile(`(?m)^ +(\d+) +.*$`)
 
 // exitCodes lists the documented codes, and those of commands that end at once.
-func exitCodes(t *testing.T, tree string, _ list) list {
+func exitCodes(t *testing.T, tree string) list {
 	t.Helper()
 	binary, l := listingBinary(t, tree), list{}
 	for _, m := range documentedCode.FindAllSubmatch(run(t, "", privateEnv(t), binary, "help", "exit-codes"), -1) {
-		l["exit code "+string(m[1])] = string(m[2])
+		l["exit code "+string(m[1])] = "is documented"
 	}
 	for _, line := range endings {
 		args := strings.Split(placeholders.Replace(line), " ")

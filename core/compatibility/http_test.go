@@ -28,19 +28,19 @@ var requests = []string{
 }
 
 // jsonCommands print JSON about a running cluster.
-var jsonCommands = []string{"status", "workers", "explain", "programs", "logs", "scale 1", "adapt --off"}
+var jsonCommands = []string{"status", "workers", "explain", "programs", "logs", "scale 1", "adapt --off", "history", "errors"}
 
 // httpAPI lists the pages of a cluster with one worker, the fields of its JSON and the names of its metrics.
-func httpAPI(t *testing.T, tree string, released list) list {
+func httpAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
 	env, file, binary := privateEnv(t), filepath.Join(t.TempDir(), "cluster.yaml"), listingBinary(t, tree)
 	writeFile(t, file, oneWorker)
 	c := start(t, env, binary, "--config", file, "--port=0")
 	address := c.says(t, "Scheduler at:")
-	old := releasedTree(t, lastRelease(t))
+	old := releasedTree(t, against.commit)
 	runProgram(t, env, buildGuests(t, old, old), address) // so that there are programs and groups of tasks
 	dashboard := strings.TrimSuffix(c.says(t, "Dashboard at:"), "/status")
-	l, rounds := list{}, 0
+	l, rounds, exceptions := list{}, 0, readList(t, against.commit, "exceptions")
 	eventually(t, c.ended, func() bool { // some fields come with heartbeats
 		l, rounds = list{}, rounds+1
 		var index struct{ Paths []string }
@@ -68,10 +68,14 @@ func httpAPI(t *testing.T, tree string, released list) list {
 				get(t, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d%s", w.Services["dashboard"], path), "GET of a worker "+path, l)
 			}
 		}
-		return rounds == 20 || released != nil && len(released.broken(l, nil)) == 0
+		return rounds == 20 || against.list != nil && len(against.list.broken(l, exceptions)) == 0
 	})
+	known := commands(t, tree)
 	for _, command := range jsonCommands {
 		name, rest, _ := strings.Cut(command, " ")
+		if known["gdask "+name] == "" { // added after this release
+			continue
+		}
 		args := append([]string{name, address, "--json"}, strings.Fields(rest)...)
 		addJSON(t, run(t, "", env, binary, args...), "gdask "+command+" --json", l)
 	}
@@ -135,6 +139,9 @@ func addFields(v any, path string, l list) {
 		}
 	case []any:
 		l[path] = "array"
+		if strings.HasSuffix(path, ".reasons") {
+			return // the diagnoses depend on timing; the Go API list has their JSON fields
+		}
 		for _, below := range v {
 			addFields(below, path+"[]", l)
 		}

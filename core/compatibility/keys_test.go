@@ -43,7 +43,7 @@ func (s schema) leaves(path string, f func(path string, s schema)) {
 func join(path, name string) string { return strings.TrimPrefix(path+"."+name, ".") }
 
 // configKeys lists keys with their types and defaults, and how each is printed after it got values of many kinds.
-func configKeys(t *testing.T, tree string, _ list) list {
+func configKeys(t *testing.T, tree string) list {
 	t.Helper()
 	binary, l := listingBinary(t, tree), list{}
 	var root schema

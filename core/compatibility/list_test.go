@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-var released = flag.String("released", "", "`commit` from which the lists are written anew")
+var released = flag.String("released", "", "`commit` to write the lists for")
 
 // thisTree is the source that the tests are a part of.
 const thisTree = "../.."
@@ -42,13 +42,9 @@ func parseList(text string) list {
 	return l
 }
 
-func readList(t *testing.T, name string) list {
+func readList(t *testing.T, commit, name string) list {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("testdata", name+".txt"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return parseList(string(text))
+	return parseList(strings.Join(readLines(t, filepath.Join(commit, name+".txt")), "\n"))
 }
 
 // broken says which entries are gone or mean something else. New ones are welcome.
@@ -74,29 +70,44 @@ func acceptsMore(was, is string) bool {
 	return ok && okNow && rest == restNow && !slices.ContainsFunc(strings.Split(strings.TrimPrefix(types, "["), ","), func(t string) bool { return !strings.Contains(typesNow, t) })
 }
 
-// checkList compares the source tree with the released list of a name, or writes that list.
-func checkList(t *testing.T, name string, read func(t *testing.T, tree string, released list) list) {
+// A lister lists one aspect of a source tree, for comparison against a release.
+type lister func(t *testing.T, tree string, against release) list
+
+// once returns a lister that runs read only once, for lists that do not depend on the release.
+func once(read func(t *testing.T, tree string) list) lister {
+	var cached list
+	return func(t *testing.T, tree string, _ release) list {
+		t.Helper()
+		if cached == nil {
+			cached = read(t, tree)
+		}
+		return cached
+	}
+}
+
+// checkList compares this tree with the named list of every release.
+// With -released, it writes that list for the given commit instead.
+func checkList(t *testing.T, name string, read lister) {
 	t.Helper()
 	if *released != "" {
-		text := read(t, releasedTree(t, *released), nil).String()
-		for file, text := range map[string]string{name: text, "released": *released + "\n"} {
-			if err := os.WriteFile(filepath.Join("testdata", file+".txt"), []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
+		l := read(t, releasedTree(t, *released), release{commit: *released})
+		if err := os.WriteFile(filepath.Join("testdata", *released, name+".txt"), []byte(l.String()), 0o600); err != nil {
+			t.Fatal(err)
 		}
 		return
 	}
-	was := readList(t, name)
-	if len(was) < 10 {
-		t.Fatalf("%s.txt has only %d entries", name, len(was))
-	}
-	broken := was.broken(read(t, thisTree, was), readList(t, "exceptions"))
-	for _, b := range broken {
-		t.Error(b)
-	}
-	if len(broken) > 0 {
-		t.Log("Programs, plugins, files or scripts of users rely on these. Keep them, or an alias at the old place. If the released\n" +
-			"behaviour was a mistake, add the name and the reason to core/compatibility/testdata/exceptions.txt.")
+	for _, commit := range releases(t) {
+		t.Run(commit, func(t *testing.T) {
+			was := readList(t, commit, name)
+			if len(was) < 10 {
+				t.Fatalf("%s.txt has only %d entries", name, len(was))
+			}
+			broken := was.broken(read(t, thisTree, release{commit, was}), readList(t, commit, "exceptions"))
+			if len(broken) > 0 {
+				t.Errorf("%s\nUsers rely on these. Restore them, or leave an alias. If the released behavior was wrong,\n"+
+					"add the entry and the reason to core/compatibility/testdata/%s/exceptions.txt.", strings.Join(broken, "\n"), commit)
+			}
+		})
 	}
 }
 

@@ -17,7 +17,7 @@ var (
 )
 
 // protoFiles lists what the .proto files of a source tree say: plugins in all languages are made from them.
-func protoFiles(t *testing.T, tree string, _ list) list {
+func protoFiles(t *testing.T, tree string) list {
 	t.Helper()
 	l := list{}
 	err := fs.WalkDir(os.DirFS(tree+"/sdk/proto"), ".", func(path string, _ fs.DirEntry, err error) error {

@@ -3,53 +3,54 @@ package compatibility_test
 import (
 	"go/token"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// publicPatterns are the arguments of go list for the packages that users import.
-func publicPatterns(t *testing.T) []string {
+// readLines returns the lines of a file in testdata, without comments.
+func readLines(t *testing.T, name string) []string {
 	t.Helper()
-	var patterns []string
-	for _, rule := range publicRules(t) {
-		if !strings.HasPrefix(rule, "-") {
-			patterns = append(patterns, "./"+rule)
-		}
-	}
-	return patterns
-}
-
-func publicRules(t *testing.T) []string {
-	t.Helper()
-	text, err := os.ReadFile("testdata/public.txt")
+	text, err := os.ReadFile(filepath.Join("testdata", name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var rules []string
+	var lines []string
 	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") {
-			rules = append(rules, line)
+		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+			lines = append(lines, line)
 		}
 	}
-	return rules
+	return lines
 }
 
-// isPublic reports whether users may import a package. The last rule that fits counts.
-func isPublic(t *testing.T, dir string) bool {
+// publicPackages returns the public packages that exist in tree, as arguments for go list.
+// Older releases lack some of them.
+func publicPackages(t *testing.T, tree string) []string {
 	t.Helper()
-	public := false
-	for _, rule := range publicRules(t) {
-		pattern, leaveOut := strings.CutPrefix(rule, "-")
-		if below, all := strings.CutSuffix(pattern, "/..."); dir == below || all && strings.HasPrefix(dir, below+"/") {
-			public = !leaveOut
+	var found []string
+	for _, dir := range readLines(t, "public.txt") {
+		if files, _ := filepath.Glob(filepath.Join(tree, dir, "*.go")); len(files) > 0 {
+			found = append(found, "./"+dir)
 		}
 	}
-	return public && !strings.Contains("/"+dir+"/", "/internal/")
+	return found
 }
 
-// nameable reports whether programs of users can write the name of a type, such as sdk/gdask.Client.
+// nameable reports whether user code can refer to a type, such as sdk/gdask.Client, by name.
 func nameable(t *testing.T, name string) bool {
 	t.Helper()
 	dot := strings.LastIndex(name, ".")
-	return token.IsExported(name[dot+1:]) && isPublic(t, name[:dot])
+	return token.IsExported(name[dot+1:]) && slices.Contains(readLines(t, "public.txt"), name[:dot])
+}
+
+// A pattern such as sdk/... would freeze every new package by accident.
+func TestPublicPackagesAreListedOneByOne(t *testing.T) {
+	existing := publicPackages(t, thisTree)
+	for _, dir := range readLines(t, "public.txt") {
+		if !slices.Contains(existing, "./"+dir) || strings.Contains(dir, "*") {
+			t.Errorf("public.txt lists %q, which is not a package directory", dir)
+		}
+	}
 }

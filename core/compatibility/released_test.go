@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -31,12 +30,14 @@ func releasedTree(t *testing.T, commit string) string {
 	return dir
 }
 
-// lastRelease is the commit from which the lists were made.
-func lastRelease(t *testing.T) string {
+// A release is what a tree is compared against.
+type release struct {
+	commit string
+	list   list // nil while the list is being written
+}
+
+// releases returns the released commits, oldest first.
+func releases(t *testing.T) []string {
 	t.Helper()
-	commit, err := os.ReadFile("testdata/released.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.TrimSpace(string(commit))
+	return readLines(t, "released.txt")
 }

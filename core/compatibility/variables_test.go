@@ -9,11 +9,15 @@ import (
 	"testing"
 )
 
-var variableName = regexp.MustCompile(`["'](G?DASK_[A-Z_]+[A-Z])["']`)
+var (
+	variableName = regexp.MustCompile(`["'](G?DASK_[A-Z_]+[A-Z])["']`)
+	// notShipped matches directories of tests, examples and build output.
+	notShipped = regexp.MustCompile(`^(bin|examples|interop|wirecheck|golden|.*tests?|\..+)$`)
+)
 
 // variables lists the environment variables that the code of a source tree names, without tests. Those of configuration keys
 // follow from the keys.
-func variables(t *testing.T, tree string, _ list) list {
+func variables(t *testing.T, tree string) list {
 	t.Helper()
 	l := list{}
 	root := os.DirFS(tree)
@@ -22,7 +26,7 @@ func variables(t *testing.T, tree string, _ list) list {
 			return err
 		}
 		name := d.Name()
-		if d.IsDir() && (name == "bin" || name == "examples" || strings.HasSuffix(name, "test") || strings.HasSuffix(name, "tests") || len(name) > 1 && name[0] == '.') {
+		if d.IsDir() && notShipped.MatchString(name) {
 			return fs.SkipDir
 		}
 		if ext := path.Ext(name); d.IsDir() || ext != ".go" && ext != ".py" || strings.HasSuffix(name, "_test.go") {

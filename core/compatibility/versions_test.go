@@ -23,7 +23,13 @@ as planned
 // TestVersionsWorkTogether runs programs, plugins and workers of the released commit on clusters of this tree, and the other
 // way round. They are written against the API of the released commit.
 func TestVersionsWorkTogether(t *testing.T) {
-	old := releasedTree(t, lastRelease(t))
+	for _, commit := range releases(t) {
+		t.Run(commit, func(t *testing.T) { testVersionsTogether(t, releasedTree(t, commit)) })
+	}
+}
+
+func testVersionsTogether(t *testing.T, old string) {
+	t.Helper()
 	for _, c := range []struct{ name, cluster, guests string }{
 		{"released programs and plugins on a cluster of today", thisTree, old},
 		{"programs and plugins of today on a released cluster", old, thisTree},
@@ -57,18 +63,18 @@ func TestVersionsWorkTogether(t *testing.T) {
 
 // A released scheduler sends the functions, plugins and shuffles of Python only to Dask's own workers.
 func TestPythonWorkersOfTodayServeAReleasedScheduler(t *testing.T) {
-	python := os.Getenv("GDASK_PYTHON")
-	if python == "" {
-		t.Fatal("set GDASK_PYTHON to a Python with Dask, as make compatible does")
-	}
-	env := privateEnv(t, "GDASK_PYTHON="+python)
-	address := startCluster(t, env, listingBinary(t, releasedTree(t, lastRelease(t))), "scheduler")
-	start(t, env, listingBinary(t, thisTree), "worker", address, "--worker-class=python", "--nthreads=1").says(t, "Worker at:")
-	out := run(t, "", env, python, "-c", `import distributed, sys
+	for _, commit := range releases(t) {
+		t.Run(commit, func(t *testing.T) {
+			env := privateEnv(t, "GDASK_PYTHON="+python(t))
+			address := startCluster(t, env, listingBinary(t, releasedTree(t, commit)), "scheduler")
+			start(t, env, listingBinary(t, thisTree), "worker", address, "--worker-class=python", "--nthreads=1").says(t, "Worker at:")
+			out := run(t, "", env, python(t), "-c", `import distributed, sys
 with distributed.Client(sys.argv[1]) as client:
     print(client.submit(abs, -1).result(), *client.run(abs, -2).values())`, address)
-	if string(out) != "1 2\n" {
-		t.Errorf("the client printed %q", out)
+			if string(out) != "1 2\n" {
+				t.Errorf("the client printed %q", out)
+			}
+		})
 	}
 }
 
@@ -85,7 +91,7 @@ func runProgram(t *testing.T, env []string, guests, address string) {
 	}
 }
 
-var guestBinaries = map[string]string{} // by source tree
+var guestBinaries = map[[2]string]string{} // by source tree and release
 
 // buildGuests builds what users of the released commit have written with the sdk of a source tree: a program, the examples, and
 // plugins that begin with what `gdask plugin new` has made.
@@ -95,10 +101,10 @@ func buildGuests(t *testing.T, tree, old string) (binaries string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if guestBinaries[tree] != "" {
-		return guestBinaries[tree]
+	if guestBinaries[[2]string{tree, old}] != "" {
+		return guestBinaries[[2]string{tree, old}]
 	}
-	module := filepath.Join(tree, "bin", "guests")
+	module := filepath.Join(tree, "bin", "guests", filepath.Base(old))
 	if err := os.RemoveAll(module); err != nil {
 		t.Fatal(err)
 	}
@@ -123,8 +129,8 @@ func buildGuests(t *testing.T, tree, old string) (binaries string) {
 	if tree != old { // what was written for the released commit still compiles, also the tests of plugins
 		run(t, module, nil, "go", "vet", "-trimpath", "./...")
 	}
-	binaries = filepath.Join(tree, "bin", "guest-binaries")
-	guestBinaries[tree] = binaries
+	binaries = filepath.Join(tree, "bin", "guest-binaries", filepath.Base(old))
+	guestBinaries[[2]string{tree, old}] = binaries
 	run(t, module, nil, "go", "build", "-trimpath", "-o", binaries+"/", "./program", "./gdask-plugin-worker-mycustom",
 		"./gdask-plugin-worker-mine", "./gdask-plugin-comm-mine", "./gdask-plugin-cluster-mine")
 	return binaries
