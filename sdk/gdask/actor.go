@@ -13,46 +13,46 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Actor refers to an object of type T that lives on one worker and keeps its state
-// between calls. [Call] calls its methods there. They run one at a time, so the object
-// needs no locks. Calls through one Actor run in their order. An Actor can be an
-// argument and a result of tasks and methods.
+// An Actor is a reference to a stateful object of type T that lives on one worker. Use
+// [Call] to invoke its methods. Methods run one at a time, so the object needs no
+// locking, and calls made through the same Actor run in order. An Actor can be passed to
+// and returned from tasks and methods.
 //
-// The object lives until all futures and Actors of it are released or garbage
-// collected. Then its Close method is called, if it has one. When its worker is lost,
-// the state is lost, too: futures and calls fail with an [*ActorLostError].
+// The object lives until every future and Actor that refers to it has been released or
+// garbage collected. Its Close method, if any, is then called. If the worker is lost, so
+// is the object's state: futures and calls fail with an [*ActorLostError].
 type Actor[T any] struct {
 	ref       actor.Ref
 	c         *Client
-	keepAlive *client.Future // keeps the object alive; nil inside of tasks
+	keepAlive *client.Future // keeps the object alive; nil inside tasks
 	order     *callOrder
 }
 
-// ActorFunc registers a function that makes actors, as [Func] registers other
-// functions. T is usually a pointer:
+// ActorFunc is like [Func], but registers an actor's constructor. T is usually a pointer
+// type:
 //
 //	var openCounter = gdask.ActorFunc[*Counter]("counter", newCounter)
 //
 //	counter, err := openCounter.Submit(c, 10).Result(ctx)
 //	n, err := gdask.Call[int](ctx, counter, "Add", 1).Result(ctx)
 func ActorFunc[T any](name string, fn any) *Function[Actor[T]] {
-	made := newFunction[T](name, fn) // the object may have any type, since it stays where it is
+	made := newFunction[T](name, fn) // any type is allowed: the object is never serialized
 	return &Function[Actor[T]]{name: made.name, program: made.program, fn: made.fn, err: made.err, actor: true}
 }
 
-// Key returns the key of the task that has made the actor.
+// Key returns the key of the task that created the actor.
 func (a Actor[T]) Key() string { return a.ref.Key.String() }
 
-// Worker returns the address of the worker where the actor lives.
+// Worker returns the address of the worker that hosts the actor.
 func (a Actor[T]) Worker() string { return a.ref.Address }
 
-// TaskKey returns the encoded key.
+// TaskKey returns the actor's key in its wire encoding.
 func (a Actor[T]) TaskKey() wire.Key { return a.ref.Key }
 
 // TaskType returns the type Actor[T].
 func (a Actor[T]) TaskType() reflect.Type { return reflect.TypeFor[Actor[T]]() }
 
-// String returns, for example, <Actor: *main.Counter, key: counter-5c...>.
+// String returns a description such as <Actor: *main.Counter, key: counter-5c...>.
 func (a Actor[T]) String() string {
 	return fmt.Sprintf("<Actor: %s, key: %s>", a.ref.Type, a.Key())
 }
@@ -60,14 +60,14 @@ func (a Actor[T]) String() string {
 // MarshalBinary implements encoding.BinaryMarshaler.
 func (a Actor[T]) MarshalBinary() ([]byte, error) { return a.ref.MarshalBinary() }
 
-// UnmarshalBinary implements encoding.BinaryUnmarshaler. Inside of tasks the actor can
-// be used at once, elsewhere after [Bind].
+// UnmarshalBinary implements encoding.BinaryUnmarshaler. Inside a task, the decoded actor
+// is ready to use; elsewhere, call [Bind] first.
 func (a *Actor[T]) UnmarshalBinary(b []byte) error {
 	*a = Actor[T]{order: new(callOrder)}
 	return a.ref.UnmarshalBinary(b)
 }
 
-// bind makes an actor that was decoded from data belong to c.
+// bind associates a decoded actor with c.
 func (a *Actor[T]) bind(c *Client) {
 	if a.c == c || a.ref.Key == "" {
 		return
@@ -76,8 +76,9 @@ func (a *Actor[T]) bind(c *Client) {
 	*a = Actor[T]{ref: a.ref, c: c, keepAlive: f.untypedFuture, order: &callOrder{future: f}}
 }
 
-// caller returns what makes the calls: the task that runs with ctx, or the actor's
-// client. It also returns the chain of actors whose methods wait for the call.
+// caller returns the Caller of the task running with ctx or, outside a task, of the
+// actor's client. It also returns the chain of actors whose methods are blocked on this
+// call.
 func (a Actor[T]) caller(ctx context.Context) (*actor.Caller, []wire.Key, error) {
 	if scope := worker.FromContext(ctx); scope != nil {
 		return scope.Actors(), scope.CallChain(), nil
@@ -91,9 +92,9 @@ func (a Actor[T]) caller(ctx context.Context) (*actor.Caller, []wire.Key, error)
 	return a.c.client.Actors(), nil, nil
 }
 
-// runInBackground runs f in a goroutine that the client, or inside of a task the
-// worker, waits for when it closes. It returns false, and does not run f, when that is
-// closed already.
+// runInBackground runs f in a goroutine that the client (or the worker, inside a task)
+// waits for on close. If the client or worker is already closed, it returns false without
+// running f.
 func (a Actor[T]) runInBackground(ctx context.Context, f func()) bool {
 	if scope := worker.FromContext(ctx); scope != nil {
 		return scope.Go(f)
@@ -101,7 +102,7 @@ func (a Actor[T]) runInBackground(ctx context.Context, f func()) bool {
 	return a.c.client.Go(f)
 }
 
-// encode checks and encodes the arguments of a call.
+// encode validates and encodes the arguments of a method call.
 func (a Actor[T]) encode(method string, args []any) (*actor.Call, *task.Function, error) {
 	f, err := task.MethodOf(reflect.TypeFor[T](), method)
 	if err != nil {
@@ -129,16 +130,16 @@ func (a Actor[T]) encode(method string, args []any) (*actor.Call, *task.Function
 
 func (a Actor[T]) actorRef() actor.Ref { return a.ref }
 
-// callOrder makes the calls through one Actor run in their order: each waits until the
-// one before it has finished.
+// callOrder serializes the calls made through one Actor: each call waits for the previous
+// one to finish.
 type callOrder struct {
 	mu     sync.Mutex
 	last   chan struct{} // closed when the latest call has finished
 	future any           // keeps the object alive until this value is garbage collected
 }
 
-// add adds a call. It must wait until previous is closed, unless that is nil, and call
-// finish at its end.
+// add enqueues a call. The caller must wait for previous to be closed, if it is non-nil,
+// and must call finish afterward.
 func (o *callOrder) add() (previous, done chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -147,9 +148,8 @@ func (o *callOrder) add() (previous, done chan struct{}) {
 	return previous, done
 }
 
-// finish lets the next call run. A call that was cancelled while it waited for the
-// previous one still has to wait for it here, or else the next call would run too
-// early.
+// finish unblocks the next call. A call that was cancelled while waiting for its
+// predecessor must still wait for it here, or the next call would run out of order.
 func (o *callOrder) finish(previous, done chan struct{}) {
 	if previous != nil {
 		<-previous
@@ -157,7 +157,7 @@ func (o *callOrder) finish(previous, done chan struct{}) {
 	close(done)
 }
 
-// ActorFuture stands for the result of a call of an actor's method.
+// An ActorFuture represents the result of an actor method call.
 type ActorFuture[R any] struct {
 	done  chan struct{}
 	value R
@@ -174,7 +174,8 @@ func (f *ActorFuture[R]) Done() bool {
 	}
 }
 
-// Result waits for the call and returns its result. The call goes on when ctx ends.
+// Result waits for the call to finish and returns its result. Cancelling ctx stops the
+// wait but not the call.
 func (f *ActorFuture[R]) Result(ctx context.Context) (R, error) {
 	select {
 	case <-f.done:
@@ -185,12 +186,12 @@ func (f *ActorFuture[R]) Result(ctx context.Context) (R, error) {
 	}
 }
 
-// Call calls a method of an actor and returns at once, without waiting. The arguments
-// are values of the parameters' types, also Actors but not futures. The actor gets
-// copies, also in the same process.
+// Call invokes a method on an actor and returns immediately. The arguments must match the
+// method's parameter types; they may include Actors but not futures. The actor always
+// receives copies, even in the same process.
 //
-// When ctx ends before the call has finished, the method may or may not have run.
-// Inside of a task, or of an actor's method, use the context that it was called with.
+// If ctx is done before the call finishes, the method may or may not have run. Inside a
+// task or an actor method, pass the context that it received.
 func Call[R, T any](ctx context.Context, a Actor[T], method string, args ...any) *ActorFuture[R] {
 	call, f, err := a.encode(method, args)
 	if err == nil {
@@ -207,13 +208,14 @@ func Call[R, T any](ctx context.Context, a Actor[T], method string, args ...any)
 	return startCall[R](ctx, a, call)
 }
 
-// Attribute returns the value of an exported field of an actor. It waits for calls
-// before it.
+// Attribute returns the value of an actor's exported field, after any earlier calls have
+// finished.
 func Attribute[R, T any](ctx context.Context, a Actor[T], field string) (R, error) {
 	return startCall[R](ctx, a, &actor.Call{Ref: a.ref, Method: field, Attribute: true}).Result(ctx)
 }
 
-// startCall makes the call in a goroutine, which ends with ctx at the latest.
+// startCall performs the call in a new goroutine, which exits when the call returns or
+// ctx is done.
 func startCall[R, T any](ctx context.Context, a Actor[T], call *actor.Call) *ActorFuture[R] {
 	f := &ActorFuture[R]{done: make(chan struct{})}
 	caller, chain, err := a.caller(ctx)

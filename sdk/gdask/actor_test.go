@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// tally is the actor that the tests use.
+// tally is the actor used by these tests.
 type tally struct {
 	N     int
 	Names []string
@@ -40,7 +40,7 @@ func (t *tally) Panic() int { panic("lost count") }
 
 func (t *tally) Slice() []string { return t.Names }
 
-// Alone fails when two calls run at once.
+// Alone fails if two calls run concurrently.
 func (t *tally) Alone(ctx context.Context) error {
 	if t.busy++; t.busy > 1 {
 		return errors.New("two calls at once")
@@ -56,7 +56,7 @@ func (t *tally) Hang(ctx context.Context) error { <-ctx.Done(); return ctx.Err()
 
 func (t *tally) SetPeer(p gdask.Actor[*tally]) { t.peer = p }
 
-// Relay adds to the peer, which may be the actor that called.
+// Relay calls the peer, which may be the calling actor.
 func (t *tally) Relay(ctx context.Context, method string) (int, error) {
 	if method == "Add" {
 		return gdask.Call[int](ctx, t.peer, "Add", 100).Result(ctx)
@@ -74,7 +74,7 @@ func addToTally(ctx context.Context, a gdask.Actor[*tally], n int) (int, error) 
 	return gdask.Call[int](ctx, a, "Add", n).Result(ctx)
 }
 
-// makeTally makes an actor from inside of a task.
+// makeTally creates an actor from inside a task.
 func makeTally(ctx context.Context, n int) (int, error) {
 	c, err := gdask.TaskClient(ctx)
 	if err != nil {
@@ -118,7 +118,7 @@ func testActorCalls(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for range 20 {
 		calls = append(calls, gdask.Call[int](ctx, a, "Add", 1))
 	}
-	for i, call := range calls { // they run in this order
+	for i, call := range calls { // calls run in submission order
 		if n, err := call.Result(ctx); err != nil || n != 11+i || !call.Done() {
 			t.Errorf("call %d: %d, %v", i, n, err)
 		}
@@ -135,7 +135,7 @@ func testActorCalls(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil || !slices.Equal(names, []string{"x", "y"}) {
 		t.Error(names, err)
 	}
-	names[0] = "mine" // no memory is shared
+	names[0] = "mine" // must not affect the actor's copy
 	if names, _ = gdask.Attribute[[]string](ctx, a, "Names"); names[0] != "x" {
 		t.Error("the caller changed the actor's state")
 	}
@@ -193,7 +193,7 @@ func testActorCallsRunOneByOne(t *testing.T, ctx context.Context, c *gdask.Clien
 	f := newTally.Submit(c, 0)
 	var calls []*gdask.ActorFuture[any]
 	for range 4 {
-		a, err := f.Result(ctx) // calls through different Actors are not in order
+		a, err := f.Result(ctx) // calls through different Actors are unordered
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -214,7 +214,8 @@ func testActorsInTasks(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The argument is a future, an Actor, and a future of a task that returns an Actor.
+	// Pass the actor as a future, as an Actor, and as the future of a task that returns
+	// an Actor.
 	fs := []*gdask.Future[int]{addTo.Submit(c, f, 1), addTo.Submit(c, a, 10), addTo.Submit(c, handOn.Submit(c, f), 100)}
 	fs = append(fs, addTo.With(gdask.Options{Impure: true}).Map(c, a, slices.Repeat([]int{1000}, 20))...)
 	if _, err := gdask.Gather(ctx, fs); err != nil {
@@ -250,7 +251,7 @@ func testActorsCallActors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-// An Actor and a future that come out of a queue belong to the client that gets them.
+// An Actor or future read from a queue is bound to the client that reads it.
 func testActorsAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 	type letter struct {
 		To gdask.Actor[*tally]
@@ -266,7 +267,7 @@ func testActorsAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 		t.Fatal(err)
 	}
 	by := inc.Submit(c, 6)
-	if err := by.Exception(ctx); err != nil { // the scheduler knows it by now
+	if err := by.Exception(ctx); err != nil { // ensures the scheduler knows the task
 		t.Fatal(err)
 	}
 	in, out := gdask.NewQueue[letter](c, "letters", 0), gdask.NewQueue[letter](other, "letters", 0)

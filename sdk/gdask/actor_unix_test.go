@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// When the actor's worker is lost, its future, all calls and the tasks that need it fail.
+// Losing an actor's worker fails its future, all calls to it, and its dependent tasks.
 func TestLostActors(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")

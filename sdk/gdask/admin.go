@@ -9,36 +9,36 @@ import (
 	"github.com/gdask/gdask/sdk/helper/dump"
 )
 
-// Admin is for those who operate a cluster. Its methods show what the cluster does, and
-// change it for all clients. [Client.Admin] returns it.
+// Admin provides administrative access to a cluster. Its methods inspect the cluster and
+// make changes that affect all clients. Obtain one from [Client.Admin].
 type Admin struct{ c *Client }
 
-// Admin returns the handle for operating the client's cluster.
+// Admin returns the administrative handle for the client's cluster.
 func (c *Client) Admin() Admin { return Admin{c} }
 
-// SchedulerInfo returns what Dask calls the scheduler's identity, as nested maps: type,
-// id, address, services, started, workers and totals.
+// SchedulerInfo returns the scheduler's identity, as Dask calls it: nested maps with its
+// type, id, address, services, start time, workers and totals.
 func (a Admin) SchedulerInfo(ctx context.Context) (map[string]any, error) {
 	return a.c.client.SchedulerInfo(ctx)
 }
 
-// WriteSchedulerFile writes a file from which clients and workers, of Go and Python, read
-// the scheduler's address; see ClientOptions.SchedulerFile. A client that has such a file,
-// because it was made from it or has written it, cannot write another one.
+// WriteSchedulerFile writes a file from which Go and Python clients and workers can read
+// the scheduler's address; see ClientOptions.SchedulerFile. It fails if the client was
+// created from a scheduler file or has already written one.
 func (a Admin) WriteSchedulerFile(ctx context.Context, path string) error {
 	return a.c.client.WriteSchedulerFile(ctx, path)
 }
 
-// Versions has the versions of the parts of a cluster. Each is a map with the entries
-// "host" and "packages".
+// Versions holds version information for each component of a cluster. Each component's
+// map has the keys "host" and "packages".
 type Versions struct {
 	Client, Scheduler map[string]any
-	Workers           map[string]map[string]any // by address
+	Workers           map[string]map[string]any // keyed by address
 }
 
-// Versions returns the versions of the client, the scheduler and the workers. Parts that
-// could not work together are never listed, since they refuse to connect. Workers that do
-// not answer are left out.
+// Versions returns the versions of the client, the scheduler and the workers.
+// Incompatible components never appear, because they refuse to connect. Unresponsive
+// workers are omitted.
 func (a Admin) Versions(ctx context.Context) (Versions, error) {
 	v := Versions{Workers: map[string]map[string]any{}, Client: map[string]any{
 		"host":     map[string]any{"OS": runtime.GOOS, "machine": runtime.GOARCH},
@@ -53,18 +53,18 @@ func (a Admin) Versions(ctx context.Context) (Versions, error) {
 	return v, err
 }
 
-// mapOf returns a msgpack map, and nil for any other value.
+// mapOf decodes a msgpack map. It returns nil for any other value.
 func mapOf(raw []byte) map[string]any {
-	v, _ := dump.Decode(raw) // an error gives nil
+	v, _ := dump.Decode(raw) // nil on error
 	m, _ := v.(map[string]any)
 	return m
 }
 
-// modulePath is the path of this module in the information that builds contain.
+// modulePath is this module's path as it appears in build info.
 const modulePath = "github.com/gdask/gdask"
 
-// Version returns the version of gdask in this program, or "devel" when the build does not
-// contain it.
+// Version returns the version of gdask linked into this program, or "devel" if the build
+// info does not record one.
 func Version() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -78,14 +78,14 @@ func Version() string {
 	return "devel"
 }
 
-// Cancel cancels the tasks of futures even when other clients want them: the futures of
-// all clients fail with a [*CancelledError]. The function [Cancel] is for the futures
-// of one client.
+// Cancel cancels the tasks behind fs even if other clients still want their results.
+// Every client's futures for those tasks fail with a [*CancelledError]. To cancel only
+// this client's futures, use the [Cancel] function.
 func (a Admin) Cancel(fs ...AnyFuture) { cancelFutures(fs, true) }
 
-// Shutdown stops the scheduler and all workers, so the futures of all clients fail.
-// Then it closes this client. ctx limits the time for the request to the scheduler; see
-// [Client.Close] for the rest.
+// Shutdown stops the scheduler and all workers, which fails every client's futures, and
+// then closes this client. The context applies only to the request to the scheduler;
+// [Client.Close] has its own timeout.
 func (a Admin) Shutdown(ctx context.Context) error {
 	if a.c.ownCluster != nil {
 		return a.c.Close()

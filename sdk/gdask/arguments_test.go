@@ -35,7 +35,7 @@ var (
 	})
 )
 
-// logged returns a client whose warnings are in the buffer, which its lock guards.
+// logged returns a client and a function that safely reads the warnings it has logged.
 func logged(t *testing.T, ctx context.Context) (*gdask.Client, func() string) {
 	t.Helper()
 	var text bytes.Buffer
@@ -71,7 +71,7 @@ func TestFuturesOfOtherTypesAreRefusedWhenTheCallIsMade(t *testing.T) {
 		"a future that is nil": twice.Submit(c, (*gdask.Future[int])(nil)),
 		"no actor":             addTo.Submit(c, gdask.Actor[*tally]{}, 1),
 	} {
-		if f.Status() != gdask.Erred { // at once, since the tasks that they wait for do not run
+		if f.Status() != gdask.Erred { // fails immediately, without waiting for its dependencies
 			t.Errorf("%s: %v", name, f)
 			continue
 		}
@@ -123,7 +123,7 @@ func TestRefusedCallsAreSaidAloudWhenNobodyAsks(t *testing.T) {
 	gdask.FireAndForget(add.Submit(c, 1))
 	gate.Map(c, []int{1, 2, 3})
 	sum.Delay(inc.Delay("one"), 2).Persist(c)
-	must(t, c.Close()) // earlier than the moment that the program has for asking
+	must(t, c.Close()) // close before the grace period for retrieving the error expires
 	text := log()
 	for _, want := range []string{
 		"function=add calls=1", "takes 2 arguments, got 1", "function=args.gate calls=3", "function=sum calls=1", "function \\\"inc\\\"",
@@ -168,7 +168,7 @@ func TestActorsAreArgumentsOfDelayedCalls(t *testing.T) {
 	}
 }
 
-// A delayed call may be all that a program keeps of a future.
+// A delayed call may hold the program's only reference to a future.
 func TestDelayedCallsKeepTheirFutures(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, clusterKinds["threads"])
@@ -179,7 +179,7 @@ func TestDelayedCallsKeepTheirFutures(t *testing.T) {
 		runtime.AddCleanup(other, func(done chan struct{}) { close(done) }, collected)
 		return inc.Delay(add.Submit(c, 1, 2))
 	}()
-	for waiting := true; waiting; { // until the garbage collector has found what the program has forgotten
+	for waiting := true; waiting; { // wait for the dropped future to be garbage collected
 		runtime.GC()
 		select {
 		case <-collected:

@@ -2,11 +2,14 @@ package gdask
 
 import "github.com/gdask/gdask/sdk/task"
 
-// Array is an array of NumPy: its fields are the Shape, and the Data row after row. Python gets a numpy.ndarray for it, where a slice
-// is a list. As a parameter or the type of a future it takes arrays of Python whose numbers a T can hold exactly, in any layout.
+// An Array is a NumPy array, described by its Shape and its Data in row-major order.
+// Python receives it as a numpy.ndarray, whereas a slice becomes a list. As a parameter
+// or result type, it accepts Python arrays in any memory layout, provided that T can
+// represent their elements exactly.
 type Array[T task.Element] = task.Array[T]
 
-// ArrayOf returns an Array that shares the memory of data. Without a shape it has one dimension.
+// ArrayOf returns an Array backed by data, without copying. If shape is omitted, the
+// array is one-dimensional.
 func ArrayOf[T task.Element](data []T, shape ...int) Array[T] {
 	if len(shape) == 0 {
 		shape = []int{len(data)}
@@ -14,11 +17,14 @@ func ArrayOf[T task.Element](data []T, shape ...int) Array[T] {
 	return Array[T]{Shape: shape, Data: data}
 }
 
-// Table is a table of Apache Arrow, as the bytes of an IPC stream. Python gets a pyarrow.Table for it. As a parameter or the type of a
-// future it takes a pyarrow.Table or RecordBatch, and an Array or ChunkedArray as the column "values".
+// A Table is an Apache Arrow table, encoded as an IPC stream. Python receives it as a
+// pyarrow.Table. As a parameter or result type, it accepts a pyarrow.Table or
+// RecordBatch, or an Array or ChunkedArray, which becomes a column named "values".
 //
-// With the module github.com/apache/arrow-go, ipc.NewWriter writes one into a bytes.Buffer, and ipc.NewReader(bytes.NewReader(table))
-// reads one. That copies each batch. This reader uses the columns where they are, which may be in shared memory:
+// With the github.com/apache/arrow-go module, create a Table by writing to a bytes.Buffer
+// with ipc.NewWriter, and read one with ipc.NewReader(bytes.NewReader(table)). Reading
+// this way copies each batch. The following reader instead uses the columns in place,
+// even if they are in shared memory:
 //
 //	type messages struct{ left []task.TableMessage }
 //

@@ -9,8 +9,7 @@ import (
 	"github.com/gdask/gdask/plugins"
 )
 
-// A program whose main begins with cluster.Main is a worker plugin, too, when somebody names
-// it as one.
+// A program that calls cluster.Main also works as a worker plugin when configured as one.
 func TestAProgramCanBeNamedAsAPlugin(t *testing.T) {
 	self, err := os.Executable()
 	must(t, err)

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// benchClient is a client of the cluster of a benchmark.
+// benchClient starts a cluster for a benchmark and returns its client.
 func benchClient(b *testing.B, o cluster.LocalOptions) (context.Context, *gdask.Client) {
 	b.Helper()
 	o.Scheduler.DashboardAddress = "none"
@@ -21,7 +21,7 @@ func benchClient(b *testing.B, o cluster.LocalOptions) (context.Context, *gdask.
 	return ctx, c
 }
 
-// BenchmarkNoop is the cost of one task of a Map of b.N that do nothing.
+// BenchmarkNoop measures the per-task cost of a Map of b.N no-op tasks.
 func BenchmarkNoop(b *testing.B) {
 	for name, o := range clusterKinds {
 		b.Run(name, func(b *testing.B) {
@@ -42,7 +42,7 @@ func BenchmarkNoop(b *testing.B) {
 	}
 }
 
-// BenchmarkLatency is one task after the other, each awaited.
+// BenchmarkLatency measures the round-trip time of tasks submitted one at a time.
 func BenchmarkLatency(b *testing.B) {
 	for name, o := range clusterKinds {
 		b.Run(name, func(b *testing.B) {
@@ -59,7 +59,7 @@ func BenchmarkLatency(b *testing.B) {
 	}
 }
 
-// BenchmarkDefine is what Map spends on one task before anything is sent.
+// BenchmarkDefine measures Map's per-task cost before anything is sent.
 func BenchmarkDefine(b *testing.B) {
 	_, c := benchClient(b, clusterKinds["threads"])
 	b.ReportAllocs()

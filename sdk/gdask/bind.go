@@ -8,19 +8,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// bindable is a future or an actor. It travels as a key, and only a client can turn
-// that back into a future.
+// bindable is implemented by futures and actors. They are serialized as a key, and a
+// client is needed to turn the key back into a future.
 type bindable interface{ bind(c *Client) }
 
 var bindableType = reflect.TypeFor[bindable]()
 
-// Bind makes the futures and actors inside of *v belong to a client. It is only needed
-// for values that the program has decoded itself, and in tasks whose arguments contain
-// futures: there use the client of [TaskClient]. Results, and the values of queues and
-// variables, are bound already.
+// Bind associates the futures and actors contained in *v with c. It is needed only for
+// values that the program decoded itself, and for task arguments that contain futures; in
+// a task, pass the client from [TaskClient]. Results, queue items and variable values are
+// already bound.
 func Bind[V any](c *Client, v *V) { bindValue(c, reflect.ValueOf(v).Elem(), 64) }
 
-// bindValue binds the futures and actors in a value, at most depth levels down.
+// bindValue binds the futures and actors in v, descending at most depth levels.
 func bindValue(c *Client, v reflect.Value, depth int) {
 	if depth == 0 || !holdsBindable(v.Type()) {
 		return
@@ -56,10 +56,10 @@ func bindValue(c *Client, v reflect.Value, depth int) {
 	}
 }
 
-// bindableTypes remembers the results of holdsBindable by type.
+// bindableTypes caches the result of holdsBindable for each type.
 var bindableTypes sync.Map
 
-// holdsBindable reports whether values of a type may contain futures or actors.
+// holdsBindable reports whether values of type t can contain futures or actors.
 func holdsBindable(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Slice, reflect.Array, reflect.Pointer, reflect.Map, reflect.Struct:
@@ -95,13 +95,13 @@ func searchBindable(t reflect.Type, seen map[reflect.Type]bool) bool {
 	return false
 }
 
-// MarshalBinary implements encoding.BinaryMarshaler. The data is the key of the future
-// and does not keep the result: do not release the future before the receiver has
-// decoded its own.
+// MarshalBinary implements encoding.BinaryMarshaler. The encoding holds only the future's
+// key and does not keep the result alive, so do not release the future until the receiver
+// has decoded its copy.
 func (f *Future[R]) MarshalBinary() ([]byte, error) { return []byte(f.TaskKey()), nil }
 
-// UnmarshalBinary implements encoding.BinaryUnmarshaler. The future can be used after
-// [Bind].
+// UnmarshalBinary implements encoding.BinaryUnmarshaler. Call [Bind] before using the
+// decoded future.
 func (f *Future[R]) UnmarshalBinary(b []byte) error {
 	k, _, err := wire.ParseKey(b)
 	if err == nil {
@@ -110,7 +110,7 @@ func (f *Future[R]) UnmarshalBinary(b []byte) error {
 	return err
 }
 
-// bind makes a future that was decoded from data belong to c.
+// bind associates a decoded future with c.
 func (f *Future[R]) bind(c *Client) {
 	if !f.untypedFuture.HasClient() {
 		original := newFutures[R](c, c.client.FuturesOf([]wire.Key{f.untypedFuture.Key()}))[0]

@@ -11,15 +11,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Call runs the function in this process and returns what it returns. It needs no cluster, and is for tests:
+// Call runs the function in the current process and returns its result. It needs no
+// cluster and is intended for tests:
 //
 //	got, err := square.Call(t.Context(), 3)
 //
-// The arguments and the result are encoded and decoded as on their way to a worker and back. So Call also fails for what a cluster
-// would refuse: a wrong argument, or data that would be lost. There is no task: [CurrentTask], [TaskClient] and their like return
-// errors, and [Options] have no effect. A panic is a [*task.PanicError].
+// The arguments and the result are encoded and decoded as if they were sent to a worker
+// and back, so Call rejects what a cluster would reject, such as an invalid argument or
+// data that would be lost in encoding. The function does not run as a task:
+// [CurrentTask], [TaskClient] and similar functions return errors, and [Options] have no
+// effect. A panic is returned as a [*task.PanicError].
 //
-// Functions of other programs cannot run here, and an actor needs its worker: test its methods directly.
+// Call cannot run functions from other programs or create actors. To test an actor, call
+// its methods directly.
 func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 	var none R
 	if f.err != nil {
@@ -53,7 +57,7 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 	return decodeAs[R](result, func() string { return fmt.Sprintf("the result of %q", f.name) })
 }
 
-// encodedCall returns the call as a client sends it.
+// encodedCall encodes a call the same way a client would.
 func (f *Function[R]) encodedCall(args []any) (wire.Opaque, error) {
 	call, err := f.fn.NewCall(args...)
 	if err != nil {
@@ -62,7 +66,7 @@ func (f *Function[R]) encodedCall(args []any) (wire.Opaque, error) {
 	if deps := call.Dependencies(); len(deps) > 0 {
 		return wire.Opaque{}, fmt.Errorf("gdask: Call of %q got %s, the future of a task; Call needs no cluster, so pass the value itself", f.name, deps[0])
 	}
-	if f.options.Key == "" && !f.options.Impure { // Submit makes the key of the arguments
+	if f.options.Key == "" && !f.options.Impure { // Submit derives the key from the arguments
 		if _, err := call.Hash(""); err != nil {
 			return wire.Opaque{}, fmt.Errorf("gdask: %w; or set Impure", err)
 		}
@@ -70,8 +74,8 @@ func (f *Function[R]) encodedCall(args []any) (wire.Opaque, error) {
 	return call.Encode()
 }
 
-// invokeReceived runs a call that was sent. Large arguments are in memory that processes share, so a function that has changed them
-// fails, as it does on a worker.
+// invokeReceived decodes and runs an encoded call. Workers keep large arguments in shared
+// memory, where a function that modifies them fails, so it fails here too.
 func (f *Function[R]) invokeReceived(ctx context.Context, sent wire.Opaque) (any, error) {
 	frames := slices.Clone(sent.Frames)
 	for i := range frames {
@@ -81,7 +85,7 @@ func (f *Function[R]) invokeReceived(ctx context.Context, sent wire.Opaque) (any
 	if err != nil {
 		return nil, err
 	}
-	args, err := f.fn.Bind(call, nil) // encodedCall has refused futures
+	args, err := f.fn.Bind(call, nil) // encodedCall already rejected futures
 	if err != nil {
 		return nil, err
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// The cluster shrinks while only one worker has some of the results, and closes while
-// tasks run and a client is open.
+// Scale down while some results exist on only one worker, then close the cluster with
+// tasks running and a client open.
 func TestClosingAClusterLogsNoWarnings(t *testing.T) {
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
@@ -46,7 +46,7 @@ func TestClosingAClusterLogsNoWarnings(t *testing.T) {
 			if err := clients[0].Close(); err != nil {
 				t.Error(err)
 			}
-			more := inc.Map(clients[1], sequence(50)) // this client is still open when the cluster closes
+			more := inc.Map(clients[1], sequence(50)) // this client stays open while the cluster closes
 			if _, err := gdask.Gather(ctx, more); err != nil {
 				t.Fatal(err)
 			}
@@ -58,7 +58,7 @@ func TestClosingAClusterLogsNoWarnings(t *testing.T) {
 				t.Error(err)
 			}
 			for line := range strings.Lines(logged) {
-				if !strings.Contains(line, "waiting for workers to end") { // logged when that takes a second
+				if !strings.Contains(line, "waiting for workers to end") { // logged if shutdown takes a second
 					t.Errorf("the log has %s", line)
 				}
 			}

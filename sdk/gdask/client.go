@@ -26,70 +26,77 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// closeTimeout is the time limit of [Client.Close].
+// closeTimeout limits how long [Client.Close] takes.
 const closeTimeout = 30 * time.Second
 
-// ClientOptions are the options of a client. The zero value has the defaults.
+// ClientOptions configures a [Client]. The zero value uses the defaults.
 type ClientOptions struct {
-	// Name becomes part of the client's id; default is the name of this program's file.
+	// Name is included in the client's ID. It defaults to the name of the executable.
 	Name string
-	// NotDefault says that the client does not become the one that [DefaultClient]
-	// returns.
+	// NotDefault prevents [DefaultClient] from returning this client.
 	NotDefault bool
-	// Timeout is the time limit for connecting; default 30 s.
+	// Timeout limits how long NewClient waits to connect. The default is 30 seconds.
 	Timeout time.Duration
-	// ReconnectTimeout is how long the client tries to reconnect when it has lost the
-	// scheduler; default 30 s, and 5 min when the scheduler restarts on purpose. Then its futures fail. A negative time means at once.
+	// ReconnectTimeout is how long the client tries to reconnect to a lost scheduler
+	// before failing its futures. The default is 30 seconds, or 5 minutes during a
+	// planned scheduler restart. If negative, futures fail immediately.
 	ReconnectTimeout time.Duration
-	// SchedulerFile is a file that contains the scheduler's address. Schedulers write
-	// it with --scheduler-file, clients with [Admin.WriteSchedulerFile]. NewClient
-	// waits until the file exists, at most for Timeout. The file has the token and the
-	// certificates for the cluster, too.
+	// SchedulerFile is the path of a file that contains the scheduler's address, along
+	// with the cluster's token and certificates. It is written by a scheduler started
+	// with --scheduler-file, or by [Admin.WriteSchedulerFile]. NewClient waits up to
+	// Timeout for the file to appear.
 	SchedulerFile string
-	// LargeGraphBytes is the size from which the client warns that large arguments
-	// should be scattered instead; default 10,000,000 bytes, a negative size means
-	// never. The number of tasks does not count. There is no warning when client and
-	// workers share a process, since nothing is encoded.
+	// LargeGraphBytes is the size at which the client warns that large arguments should
+	// be scattered instead. The default is 10,000,000 bytes; a negative value disables
+	// the warning. The number of tasks does not count toward the size. No warning is
+	// issued if the client and workers share a process, because nothing is encoded.
 	LargeGraphBytes int64
-	// Executables are files of this program that were built for other operating systems or
-	// architectures. Workers on such machines need them to run the program's functions.
+	// Executables lists builds of this program for other operating systems or
+	// architectures. Workers on those platforms need them to run the program's functions.
 	Executables []string
-	// Security has the certificates and the token for the cluster. What it lacks comes from the cluster
-	// that NewClient got or starts, or from the scheduler file. For clusters of the same user on the same
-	// machine it may be empty, since NewClient finds their certificates and token. Otherwise the default
-	// token is that of GDASK_TOKEN or GDASK_TOKEN_FILE, or that of this user, and the certificates are those of
-	// Dask's variables: DASK_DISTRIBUTED__COMM__TLS__CA_FILE, and CLIENT__CERT and CLIENT__KEY in place of CA_FILE.
+	// Security holds the certificates and token for the cluster. Unset fields are filled
+	// in from the cluster that NewClient was given or started, or from the scheduler
+	// file. It can be left empty for clusters run by the same user on the same machine,
+	// whose credentials NewClient finds automatically.
+	//
+	// Otherwise, the token defaults to GDASK_TOKEN, GDASK_TOKEN_FILE or the current
+	// user's token, and the certificates default to Dask's environment variables:
+	// DASK_DISTRIBUTED__COMM__TLS__CA_FILE, and CLIENT__CERT and CLIENT__KEY with the
+	// same prefix.
 	Security security.Options
-	// Transports are more protocols by which the client may connect, such as comm.NewTransport makes them. They replace
-	// those of the same name. Programs do not need it for protocols that are plugins on this machine.
+	// Transports lists additional comm protocols that the client can use, such as those
+	// created by comm.NewTransport. Each replaces any existing transport of the same
+	// name. Protocols installed as plugins on this machine need not be listed.
 	Transports []comm.Transport
-	// Logger gets warnings, such as that the connection is lost or a graph is large; nil writes them
-	// to stderr.
+	// Logger receives warnings, for example about a lost connection or a large graph. If
+	// nil, warnings are written to stderr.
 	Logger hclog.Logger
-	// Stdout and Stderr get the output of [Print] and [Warn] in tasks; nil means that
-	// of this process, and io.Discard switches it off. Stderr also gets what tasks of this client
-	// print otherwise, such as with fmt.Println, when the cluster runs elsewhere and its workers
-	// are other programs: whole lines, each after the worker's name, up to 1 MiB a second
-	// from each worker.
+	// Stdout and Stderr receive the output of [Print] and [Warn] calls in tasks. If nil,
+	// os.Stdout and os.Stderr are used; use io.Discard to drop the output.
+	//
+	// If the cluster is remote and its workers are other programs, Stderr also receives
+	// anything else this client's tasks print, for example with fmt.Println. That output
+	// is forwarded in whole lines, prefixed with the worker's name, at up to 1 MiB per
+	// second per worker.
 	Stdout, Stderr io.Writer
 }
 
-// Client is a connection to a scheduler, through which a program submits tasks. Any
-// number of goroutines may use it.
+// A Client is a connection to a scheduler, used to submit tasks. It is safe for
+// concurrent use by multiple goroutines.
 type Client struct {
 	client          *client.Client
-	ownCluster      ClosableCluster // the cluster that Close closes, or nil
-	cluster         Cluster         // the cluster that it was made from, or nil
-	parentTask      wire.Key        // the task that has made this client, or ""
-	afterClose      func()          // or nil
-	options         *Options        // of Annotate, or nil
-	printing        *printing       // of what tasks print; nil for clients in tasks
+	ownCluster      ClosableCluster // cluster that Close shuts down, or nil
+	cluster         Cluster         // cluster the client was created from, or nil
+	parentTask      wire.Key        // task that created the client, or ""
+	afterClose      func()          // may be nil
+	options         *Options        // set by Annotate, or nil
+	printing        *printing       // prints task output; nil for clients inside tasks
 	largeGraphBytes int64           // see warnIfLarge
 	logger          hclog.Logger
 	closeOnce       *sync.Once
 }
 
-// newClient returns a client that is not connected yet.
+// newClient returns an unconnected client.
 func newClient(o ClientOptions) *Client {
 	c := &Client{largeGraphBytes: cmp.Or(o.LargeGraphBytes, defaultLargeGraph), logger: o.Logger, closeOnce: new(sync.Once)}
 	if c.logger == nil {
@@ -98,21 +105,23 @@ func newClient(o ClientOptions) *Client {
 	return c
 }
 
-// NewClient connects to a cluster. All arguments are optional, in any order:
+// NewClient connects to a cluster. Its arguments are optional and may appear in any
+// order:
 //
-//   - a string is the scheduler's address, such as "tcp://10.0.0.1:8786"
-//   - a [Cluster], such as a *cluster.LocalCluster, is connected to
-//   - a [ClusterStarter], such as cluster.LocalOptions, starts a cluster that closes together
+//   - a string, the scheduler's address, such as "tcp://10.0.0.1:8786"
+//   - a [Cluster] to connect to, such as a *cluster.LocalCluster
+//   - a [ClusterStarter], such as cluster.LocalOptions, to start a cluster that is closed
 //     with the client
-//   - [ClientOptions] may name a scheduler file in place of an address
+//   - [ClientOptions], which may specify a scheduler file instead of an address
 //
-// Without any of these, the address comes from the environment variable
-// GDASK_SCHEDULER_ADDRESS or DASK_SCHEDULER_ADDRESS, or from the scheduler file that
-// GDASK_SCHEDULER_FILE names. When all are empty, NewClient starts a cluster on this
-// machine, which closes together with the client. Such a program must begin with Main of
-// package core/cluster.
+// If the arguments do not identify a cluster, NewClient takes the address from the
+// GDASK_SCHEDULER_ADDRESS or DASK_SCHEDULER_ADDRESS environment variable, or from the
+// scheduler file named by GDASK_SCHEDULER_FILE. If none of these is set, it starts a
+// local cluster that is closed with the client. This requires that main start by calling
+// Main from package core/cluster.
 //
-// ctx limits the time for starting and connecting. The client lives until Close.
+// The context applies only to starting the cluster and connecting. The client remains
+// open until Close is called.
 func NewClient(ctx context.Context, args ...any) (*Client, error) {
 	if worker.ProgramHostRequested() {
 		return nil, errors.New("gdask: a worker has started this program to run its functions, but it called NewClient before Main; " +
@@ -197,7 +206,8 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 	return nil
 }
 
-// connect finds the scheduler and connects to it. The error is schedulerfile.ErrReplaced when there is a new one meanwhile.
+// connect locates the scheduler and connects to it. It returns schedulerfile.ErrReplaced
+// if a new scheduler takes over in the meantime.
 func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o ClientOptions) error {
 	scheduler, err := c.findScheduler(ctx, address, o)
 	if err != nil {
@@ -228,7 +238,7 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 	return err
 }
 
-// connectionTarget is what NewClient connects to.
+// connectionTarget holds the parsed arguments of NewClient.
 type connectionTarget struct {
 	address string
 	cluster Cluster
@@ -270,11 +280,11 @@ func parseTarget(args []any) (connectionTarget, error) {
 	return t, nil
 }
 
-// Close closes the client, and the cluster when NewClient has started it. Futures
-// without a result fail with [ErrClosed]. Closing the client takes at most 30 s.
-// Closing twice does nothing.
+// Close closes the client, and also the cluster if NewClient started it. Pending futures
+// fail with [ErrClosed]. Closing the client takes at most 30 seconds. Subsequent calls do
+// nothing.
 //
-//nolint:contextcheck,nolintlint // Close has a time limit of its own; the linter looks at the callers
+//nolint:contextcheck,nolintlint // Close has its own timeout; the linter flags it based on its callers
 func (c *Client) Close() error {
 	var err error
 	c.closeOnce.Do(func() {
@@ -293,17 +303,17 @@ func (c *Client) Close() error {
 	return err
 }
 
-// ID returns the id of the client at the scheduler.
+// ID returns the ID that identifies the client to the scheduler.
 func (c *Client) ID() string { return c.client.ID() }
 
 // SchedulerAddress returns the scheduler's address.
 func (c *Client) SchedulerAddress() string { return c.client.Address() }
 
-// Cluster returns the cluster that NewClient got or has started. It is nil for a client
-// that was made from an address.
+// Cluster returns the cluster that NewClient was given or started, or nil if the client
+// was created from an address.
 func (c *Client) Cluster() Cluster { return c.cluster }
 
-// DashboardLink returns the address of the scheduler's web pages, or "" when there are none.
+// DashboardLink returns the URL of the scheduler's dashboard, or "" if it has none.
 func (c *Client) DashboardLink() string {
 	if l, ok := c.cluster.(interface{ DashboardLink() string }); ok {
 		return l.DashboardLink()
@@ -311,21 +321,21 @@ func (c *Client) DashboardLink() string {
 	return c.client.Info().DashboardLink
 }
 
-// Retry runs failed tasks again, together with the tasks that made them fail.
+// Retry reruns failed tasks, along with any dependencies that caused them to fail.
 func (c *Client) Retry(ctx context.Context, fs ...AnyFuture) error {
 	return c.client.Retry(ctx, taskKeys(fs))
 }
 
-// WaitForWorkers waits until at least n workers run.
+// WaitForWorkers blocks until at least n workers are running.
 func (c *Client) WaitForWorkers(ctx context.Context, n int) error {
 	return c.client.WaitForWorkers(ctx, n)
 }
 
-// String returns, for example,
+// String returns a summary such as
 //
 //	<Client: 'tcp://127.0.0.1:41229' processes=4 threads=4, memory=7.76 GiB>
 //
-// with numbers that may be some seconds old.
+// The numbers may be a few seconds out of date.
 func (c *Client) String() string {
 	i := c.client.Info()
 	text := fmt.Sprintf("<Client: '%s' processes=%d threads=%d", c.client.Address(), i.Workers, i.Threads)
@@ -335,7 +345,7 @@ func (c *Client) String() string {
 	return text + ">"
 }
 
-// openClients has the clients that [DefaultClient] may return, oldest first.
+// openClients holds the candidates for [DefaultClient], oldest first.
 var openClients clientList
 
 type clientList struct {
@@ -355,7 +365,8 @@ func (cs *clientList) remove(c *Client) {
 	cs.mu.Unlock()
 }
 
-// reportRefusedCalls is for the end of the program, which may not have closed its clients.
+// reportRefusedCalls logs any unreported rejected calls. It runs at exit, since the
+// program may not have closed its clients.
 func (cs *clientList) reportRefusedCalls() {
 	cs.mu.Lock()
 	clients := slices.Clone(cs.open)
@@ -365,8 +376,8 @@ func (cs *clientList) reportRefusedCalls() {
 	}
 }
 
-// DefaultClient returns the newest open client, except those made with
-// ClientOptions.NotDefault. It is an error when no client is open.
+// DefaultClient returns the most recently created client that is still open, ignoring
+// those with ClientOptions.NotDefault set. It returns an error if there is none.
 func DefaultClient() (*Client, error) {
 	openClients.mu.Lock()
 	defer openClients.mu.Unlock()

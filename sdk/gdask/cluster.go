@@ -13,48 +13,51 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Cluster is a cluster that clients can connect to, such as a LocalCluster of package
+// A Cluster is a cluster that clients can connect to, such as a LocalCluster from package
 // core/cluster.
 type Cluster interface {
-	// SchedulerAddress is the address for clients, or "" when the cluster is not running.
+	// SchedulerAddress returns the address that clients connect to, or "" if the cluster
+	// is not running.
 	SchedulerAddress() string
 }
 
-// SecureCluster is a cluster that tells its clients how to connect.
+// A SecureCluster is a Cluster that supplies credentials to its clients.
 type SecureCluster interface {
 	Cluster
-	// Security has the certificates and the token for clients.
+	// Security returns the certificates and token that clients should use.
 	Security() security.Options
 }
 
-// ClusterWithTransports is a cluster with protocols that other clients of this program may not have, such as those of
-// plugins.
+// A ClusterWithTransports is a Cluster that supplies its own comm protocols, such as
+// those provided by plugins, which may not be available to the program's other clients.
 type ClusterWithTransports interface {
 	Cluster
 	Transports() *comm.Set
 }
 
-// ClusterInProcess is a cluster whose scheduler runs in this process, so that clients need no socket for it.
+// A ClusterInProcess is a Cluster whose scheduler runs in the current process, so clients
+// can reach it without a socket.
 type ClusterInProcess interface {
 	Cluster
-	// InProcessAddress is the address for clients in this process, or "" when they use that of all others.
+	// InProcessAddress returns the address for clients in this process, or "" if they
+	// should use the regular address.
 	InProcessAddress() string
 }
 
-// ClosableCluster is a cluster that [Client.Close] closes.
+// A ClosableCluster is a Cluster that [Client.Close] can shut down.
 type ClosableCluster interface {
 	Cluster
 	Close() error
 }
 
-// ClusterStarter starts a cluster for one client. LocalOptions of package core/cluster
-// is one.
+// A ClusterStarter starts a cluster for a single client. It is implemented by
+// LocalOptions in package core/cluster.
 type ClusterStarter interface {
-	// StartCluster returns when the cluster is ready.
+	// StartCluster starts the cluster and blocks until it is ready.
 	StartCluster(ctx context.Context) (ClosableCluster, error)
 }
 
-// localClusters is what [UseLocalClusters] was called with.
+// localClusters holds the arguments passed to [UseLocalClusters].
 var localClusters localClusterSupport
 
 type localClusterSupport struct {
@@ -63,9 +66,9 @@ type localClusterSupport struct {
 	transports *comm.Set
 }
 
-// UseLocalClusters is for package core/cluster, which calls it in Main. It says how
-// [NewClient] starts a cluster when it gets no address, and with which transports
-// clients connect. Without that call a program contains no scheduler.
+// UseLocalClusters sets the starter that [NewClient] uses when given no address, and the
+// transports that clients connect with. It is called by Main in package core/cluster;
+// without that call, a program does not link in the scheduler.
 func UseLocalClusters(starter ClusterStarter, transports *comm.Set) {
 	localClusters.mu.Lock()
 	defer localClusters.mu.Unlock()
@@ -99,10 +102,11 @@ func (l *localClusterSupport) getTransports() (*comm.Set, error) {
 	return l.transports, nil
 }
 
-// FindScheduler returns the scheduler's address. With file it reads that scheduler file, and
-// waits until the file exists and is complete. Otherwise the address is that of
-// GDASK_SCHEDULER_ADDRESS or DASK_SCHEDULER_ADDRESS, or of the file that GDASK_SCHEDULER_FILE
-// names; getenv looks these up. It returns "" when all are empty.
+// FindScheduler returns the scheduler's address. If file is not empty, FindScheduler
+// waits until that scheduler file exists and is complete, then reads the address from it.
+// Otherwise it uses getenv to look up GDASK_SCHEDULER_ADDRESS, DASK_SCHEDULER_ADDRESS, or
+// the scheduler file named by GDASK_SCHEDULER_FILE, and returns "" if none of them is
+// set.
 func FindScheduler(ctx context.Context, file string, getenv func(name string) string) (string, error) {
 	f, err := schedulerfile.Locate(ctx, "", file, getenv)
 	if err != nil {
@@ -111,7 +115,7 @@ func FindScheduler(ctx context.Context, file string, getenv func(name string) st
 	return f.Address, nil
 }
 
-// findScheduler returns the scheduler's address, with all that the client needs to connect.
+// findScheduler returns the scheduler's address and the credentials needed to connect to it.
 func (c *Client) findScheduler(ctx context.Context, address string, o ClientOptions) (*schedulerfile.File, error) {
 	if secure, ok := c.cluster.(SecureCluster); ok {
 		return &schedulerfile.File{Address: address, Security: o.Security.WithDefaults(secure.Security())}, nil

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Dask's cluster managers keep this key up to date every second. Here it is never old.
+// Dask's cluster managers refresh this key every second; in gdask it is always current.
 func TestMetadataDescribeTheCluster(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, cluster.LocalOptions{Name: "mine", Workers: 2, Threads: 3, WorkerClass: worker.Threadpool})
@@ -30,7 +30,7 @@ func TestMetadataDescribeTheCluster(t *testing.T) {
 	}
 }
 
-// wrongAddress is a cluster whose address for other processes does not work.
+// wrongAddress is a cluster whose external address is unreachable.
 type wrongAddress struct{ *cluster.LocalCluster }
 
 func (wrongAddress) SchedulerAddress() string { return "tcp://127.0.0.1:1" }

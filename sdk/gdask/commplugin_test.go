@@ -21,11 +21,11 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
 )
 
-// countingPlugin is the name of an executable that is a comm plugin. It is a copy of this test binary.
+// countingPlugin is the name of a copy of this test binary that acts as a comm plugin.
 const countingPlugin = "gdask-plugin-comm-counting"
 
-// counting is a protocol of somebody else: TCP that counts the bytes that it receives. At its end it writes their
-// number to a file.
+// counting is a third-party protocol: TCP that counts received bytes and writes the total
+// to a file on close.
 type counting struct {
 	File string `json:"file"`
 
@@ -33,7 +33,7 @@ type counting struct {
 }
 
 func (p *counting) Listen(_ context.Context, address string) (net.Listener, error) {
-	_, _ = fmt.Fprintln(os.Stderr, "counts bytes") // for the terminal of the one who runs the cluster
+	_, _ = fmt.Fprintln(os.Stderr, "counts bytes") // should appear in the cluster's output
 	ln, err := net.Listen("tcp", address)
 	return countingListener{ln, p}, err
 }
@@ -68,19 +68,19 @@ func (c countingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// serveCountingProtocol is the main function of the plugin. It does nothing in other processes.
+// serveCountingProtocol is the plugin's main function. It does nothing in other processes.
 func serveCountingProtocol() {
 	if filepath.Base(os.Args[0]) == countingPlugin {
 		sdk.Serve(comm.New("counting", func(cfg *counting) (comm.Protocol, error) { return cfg, nil }))
 	}
 }
 
-// All parts of the cluster use the protocol: scheduler, workers of somebody else's class, the hosts of this program, and
-// this client.
+// Every component uses the protocol: the scheduler, workers of a third-party class, the
+// program hosts and the client.
 func TestAClusterOverAProtocolOfOthers(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	file := filepath.Join(t.TempDir(), "bytes")
-	var output testoutput.Buffer // workers and the protocol write there
+	var output testoutput.Buffer // output of the workers and the protocol
 	c, err := gdask.NewClient(ctx, cluster.LocalOptions{
 		Workers: 2, Threads: 1, WorkerClass: "strict",
 		Scheduler: scheduler.Options{Listen: []string{"counting://127.0.0.1:0"}, DashboardAddress: "none"},

@@ -14,7 +14,7 @@ type fakeCluster string
 
 func (f fakeCluster) SchedulerAddress() string { return string(f) }
 
-// fakeStarter stands for the options of a cluster.
+// fakeStarter stands in for cluster options.
 type fakeStarter struct{}
 
 func (fakeStarter) StartCluster(context.Context) (ClosableCluster, error) { return nil, nil }
@@ -49,7 +49,7 @@ func TestWhatNewClientConnectsTo(t *testing.T) {
 	}
 }
 
-// A wrong address is noticed long before the client gives up.
+// The client warns about a bad address long before it times out.
 func TestNewClientSaysThatNoSchedulerAnswersYet(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

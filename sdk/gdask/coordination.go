@@ -10,23 +10,23 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 )
 
-// Lock is a lock for all clients and tasks that use the same name, also in Python. They
-// get it in the order in which they asked for it.
+// A Lock is a distributed lock shared by all Go and Python clients and tasks that use the
+// same name. Waiters acquire it in FIFO order.
 //
-// A client that is closed or lost does not hold a lock any more. When the scheduler
-// considers a client lost that is only slow, its Unlock fails with [ErrNotHeld].
+// A client's locks are released when it is closed or lost. If the scheduler mistakes a
+// slow client for a lost one, that client's Unlock fails with [ErrNotHeld].
 type Lock struct{ s *client.Semaphore }
 
-// NewLock returns the lock with that name; "" makes a new name.
+// NewLock returns the lock with the given name. If name is empty, a unique name is generated.
 func NewLock(c *Client, name string) *Lock { return &Lock{c.client.Semaphore(name, 1)} }
 
 // Name returns the name of the lock.
 func (l *Lock) Name() string { return l.s.Name() }
 
-// Lock waits until the lock is free and takes it.
+// Lock acquires the lock, blocking until it is available.
 func (l *Lock) Lock(ctx context.Context) error { return l.s.Acquire(ctx) }
 
-// TryLock takes the lock if it is free. It does not wait.
+// TryLock tries to acquire the lock without waiting and reports whether it succeeded.
 func (l *Lock) TryLock(ctx context.Context) (bool, error) { return l.s.TryAcquire(ctx) }
 
 // Unlock releases the lock.
@@ -38,13 +38,13 @@ func (l *Lock) Locked(ctx context.Context) (bool, error) {
 	return n > 0, err
 }
 
-// Semaphore has a number of leases for all clients and tasks that use the same name,
-// also in Python. They get them in the order in which they asked. Leases of clients
-// that are closed or lost end as with a [Lock].
+// A Semaphore is a fixed number of leases shared by all Go and Python clients and tasks
+// that use the same name. Waiters acquire leases in FIFO order. As with a [Lock], a
+// client's leases are released when it is closed or lost.
 type Semaphore struct{ s *client.Semaphore }
 
-// NewSemaphore returns the semaphore with that name; "" makes a new name. The number of
-// leases must be the same wherever the semaphore is used.
+// NewSemaphore returns the semaphore with the given name. If name is empty, a unique name
+// is generated. All users of a semaphore must specify the same number of leases.
 func NewSemaphore(c *Client, name string, leases int) *Semaphore {
 	return &Semaphore{c.client.Semaphore(name, leases)}
 }
@@ -52,57 +52,58 @@ func NewSemaphore(c *Client, name string, leases int) *Semaphore {
 // Name returns the name of the semaphore.
 func (s *Semaphore) Name() string { return s.s.Name() }
 
-// Acquire waits until a lease is free and takes it.
+// Acquire acquires a lease, blocking until one is available.
 func (s *Semaphore) Acquire(ctx context.Context) error { return s.s.Acquire(ctx) }
 
-// TryAcquire takes a lease if one is free. It does not wait.
+// TryAcquire tries to acquire a lease without waiting and reports whether it succeeded.
 func (s *Semaphore) TryAcquire(ctx context.Context) (bool, error) { return s.s.TryAcquire(ctx) }
 
 // Release releases the oldest lease that was acquired through s.
 func (s *Semaphore) Release(ctx context.Context) error { return s.s.Release(ctx) }
 
-// Value returns how many leases are taken, by all clients together.
+// Value returns the number of leases currently held across all clients.
 func (s *Semaphore) Value(ctx context.Context) (int, error) { return s.s.Value(ctx) }
 
-// Close deletes the semaphore for all clients, even if leases are taken.
+// Close deletes the semaphore for all clients, even if leases are still held.
 func (s *Semaphore) Close(ctx context.Context) error { return s.s.Close(ctx) }
 
-// MultiLock takes several locks together, so that clients cannot block each other. The
-// names are those of other MultiLocks, also in Python, but not those of a [Lock].
+// A MultiLock acquires several named locks atomically, so that clients cannot deadlock.
+// The names are shared with other MultiLocks in Go and Python, but are separate from
+// [Lock] names.
 type MultiLock struct{ m *client.MultiLock }
 
-// NewMultiLock returns a lock of all these names.
+// NewMultiLock returns a MultiLock for the given names.
 func NewMultiLock(c *Client, names ...string) *MultiLock {
 	return &MultiLock{c.client.MultiLock(names...)}
 }
 
-// Lock waits until all the locks are free and takes them.
+// Lock acquires all of the locks, blocking until they are available.
 func (m *MultiLock) Lock(ctx context.Context) error { return m.m.Lock(ctx, 0) }
 
-// LockAny waits until n of the locks are free and takes these.
+// LockAny acquires any n of the locks, blocking until that many are available.
 func (m *MultiLock) LockAny(ctx context.Context, n int) error { return m.m.Lock(ctx, n) }
 
-// TryLock takes all the locks if they are free. It does not wait.
+// TryLock tries to acquire all of the locks without waiting and reports whether it succeeded.
 func (m *MultiLock) TryLock(ctx context.Context) (bool, error) { return m.m.TryLock(ctx, 0) }
 
-// Unlock releases the locks that Lock, LockAny or TryLock has taken.
+// Unlock releases the locks acquired by Lock, LockAny or TryLock.
 func (m *MultiLock) Unlock(ctx context.Context) error { return m.m.Unlock(ctx) }
 
-// Queue is a first-in first-out queue for all clients and tasks that use the same name,
-// also in Python. Its items are values, or futures when T is a *Future. A task makes the
-// queue with the client of [TaskClient].
+// A Queue is a FIFO queue shared by all Go and Python clients and tasks that use the same
+// name. It holds values, or futures if T is a *Future. Inside a task, create the queue
+// with the client from [TaskClient].
 //
-// The scheduler stores the items, so they should be small. Scatter large values and put
-// their futures into the queue; the cluster keeps the results of these. A value must
-// not be changed after Put.
+// Items are stored on the scheduler, so they should be small. For large values, scatter
+// them and enqueue the futures; the cluster keeps the results of queued futures alive. A
+// value must not be modified after it is passed to Put.
 type Queue[T any] struct {
 	c *Client
 	q *client.Queue
 }
 
-// NewQueue returns the queue with that name; "" makes a new name. When maxsize is above
-// 0, the queue holds at most that many items. The maxsize of the client that uses a
-// queue first counts.
+// NewQueue returns the queue with the given name. If name is empty, a unique name is
+// generated. If maxsize is positive, the queue holds at most that many items. The first
+// client to use a queue determines its maxsize.
 func NewQueue[T any](c *Client, name string, maxsize int) *Queue[T] {
 	return &Queue[T]{c, c.client.Queue(name, maxsize)}
 }
@@ -110,7 +111,7 @@ func NewQueue[T any](c *Client, name string, maxsize int) *Queue[T] {
 // Name returns the name of the queue.
 func (q *Queue[T]) Name() string { return q.q.Name() }
 
-// Put appends an item. It waits until there is room.
+// Put appends an item to the queue, blocking until there is room.
 func (q *Queue[T]) Put(ctx context.Context, v T) error {
 	e, err := encodeEntry(v)
 	if err == nil {
@@ -122,7 +123,8 @@ func (q *Queue[T]) Put(ctx context.Context, v T) error {
 	return nil
 }
 
-// PutFuture appends the result of a future. Get waits until the future is done.
+// PutFuture appends the result of f to the queue. The Get that receives it waits for f to
+// complete.
 func (q *Queue[T]) PutFuture(ctx context.Context, f *Future[T]) error {
 	if err := q.q.Put(ctx, client.Entry{Future: f.untypedFuture}); err != nil {
 		return fmt.Errorf("gdask: put %s into queue %s: %w", f.Key(), q.Name(), err)
@@ -130,8 +132,9 @@ func (q *Queue[T]) PutFuture(ctx context.Context, f *Future[T]) error {
 	return nil
 }
 
-// Get removes and returns the first item. It waits until there is one. When the connection
-// breaks at the moment in which the client confirms an item, that item may come once more.
+// Get removes and returns the first item, blocking until one is available. If the
+// connection breaks just as the client acknowledges an item, that item may be delivered
+// again.
 func (q *Queue[T]) Get(ctx context.Context) (T, error) {
 	e, err := q.q.Get(ctx)
 	if err != nil {
@@ -141,8 +144,8 @@ func (q *Queue[T]) Get(ctx context.Context) (T, error) {
 	return decodeEntry[T](ctx, q.c, e, "item of queue "+q.Name())
 }
 
-// GetBatch removes and returns n items, and waits until there are as many. With n = 0
-// it returns all that are there, without waiting.
+// GetBatch removes and returns n items, blocking until that many are available. If n is
+// 0, it returns all queued items without waiting.
 func (q *Queue[T]) GetBatch(ctx context.Context, n int) ([]T, error) {
 	es, err := q.q.GetBatch(ctx, n)
 	if err != nil {
@@ -157,46 +160,48 @@ func (q *Queue[T]) GetBatch(ctx context.Context, n int) ([]T, error) {
 	return vs, nil
 }
 
-// Len returns the number of items.
+// Len returns the number of items in the queue.
 func (q *Queue[T]) Len(ctx context.Context) (int, error) { return q.q.Len(ctx) }
 
-// Close says that this client does not use the queue any more. When all clients that use
-// the queue have called Close, the scheduler deletes it with its items. So a task that only
-// puts items should not call Close, or they are lost when nobody has begun to read them. The
-// queue stays when a client ends without Close. Closing twice does nothing.
+// Close releases this client's use of the queue. Once every client that uses the queue
+// has called Close, the scheduler deletes it and its items. A task that only produces
+// items should therefore not call Close: the items would be lost if no consumer had
+// started reading. If a client exits without calling Close, the queue remains. Subsequent
+// calls do nothing.
 func (q *Queue[T]) Close() error { return q.q.Close() }
 
-// Event is a flag for all clients and tasks that use the same name, also in Python. It
-// stays set until Clear, also when all clients are closed.
+// An Event is a flag shared by all Go and Python clients and tasks that use the same
+// name. Once set, it stays set until Clear is called, even after all clients have closed.
 type Event struct{ e *client.Event }
 
-// NewEvent returns the flag with that name; "" makes a new name.
+// NewEvent returns the event with the given name. If name is empty, a unique name is generated.
 func NewEvent(c *Client, name string) *Event { return &Event{c.client.Event(name)} }
 
-// Name returns the name of the flag.
+// Name returns the name of the event.
 func (e *Event) Name() string { return e.e.Name() }
 
-// Set sets the flag. That ends all calls of Wait.
+// Set sets the event, unblocking all calls to Wait.
 func (e *Event) Set(ctx context.Context) error { return e.e.Set(ctx) }
 
-// Clear unsets the flag.
+// Clear resets the event.
 func (e *Event) Clear(ctx context.Context) error { return e.e.Clear(ctx) }
 
-// IsSet reports whether the flag is set.
+// IsSet reports whether the event is set.
 func (e *Event) IsSet(ctx context.Context) (bool, error) { return e.e.IsSet(ctx) }
 
-// Wait waits until the flag is set.
+// Wait blocks until the event is set.
 func (e *Event) Wait(ctx context.Context) error { return e.e.Wait(ctx) }
 
-// Variable is a value for all clients and tasks that use the same name, also in Python.
-// It may be a future when T is a *Future. It stays until Delete, also when all clients
-// are closed.
+// A Variable is a value shared by all Go and Python clients and tasks that use the same
+// name. It holds a future if T is a *Future. It persists until Delete is called, even
+// after all clients have closed.
 type Variable[T any] struct {
 	c *Client
 	v *client.Variable
 }
 
-// NewVariable returns the variable with that name; "" makes a new name.
+// NewVariable returns the variable with the given name. If name is empty, a unique name
+// is generated.
 func NewVariable[T any](c *Client, name string) *Variable[T] {
 	return &Variable[T]{c, c.client.Variable(name)}
 }
@@ -204,7 +209,7 @@ func NewVariable[T any](c *Client, name string) *Variable[T] {
 // Name returns the name of the variable.
 func (v *Variable[T]) Name() string { return v.v.Name() }
 
-// Set sets the variable. The program must not change the value afterwards.
+// Set stores value in the variable. The caller must not modify value afterward.
 func (v *Variable[T]) Set(ctx context.Context, value T) error {
 	e, err := encodeEntry(value)
 	if err == nil {
@@ -216,8 +221,7 @@ func (v *Variable[T]) Set(ctx context.Context, value T) error {
 	return nil
 }
 
-// SetFuture sets the variable to the result of a future. Get waits until the future is
-// done.
+// SetFuture stores the result of f in the variable. Get waits for f to complete.
 func (v *Variable[T]) SetFuture(ctx context.Context, f *Future[T]) error {
 	if err := v.v.Set(ctx, client.Entry{Future: f.untypedFuture}); err != nil {
 		return fmt.Errorf("gdask: set variable %s to %s: %w", v.Name(), f.Key(), err)
@@ -225,7 +229,7 @@ func (v *Variable[T]) SetFuture(ctx context.Context, f *Future[T]) error {
 	return nil
 }
 
-// Get returns the value. It waits until the variable is set.
+// Get returns the variable's value, blocking until it is set.
 func (v *Variable[T]) Get(ctx context.Context) (T, error) {
 	e, err := v.v.Get(ctx)
 	if err != nil {
@@ -238,7 +242,8 @@ func (v *Variable[T]) Get(ctx context.Context) (T, error) {
 // Delete deletes the variable for all clients.
 func (v *Variable[T]) Delete() error { return v.v.Delete() }
 
-// anyTypedFuture is a *Future of any type. newFuture returns another one of the same type.
+// anyTypedFuture is implemented by every *Future[R]. Its newFuture method returns a new
+// future of the same type.
 type anyTypedFuture interface {
 	newFuture(c *Client, f *client.Future) any
 }
@@ -249,8 +254,7 @@ func (*Future[R]) newFuture(c *Client, f *client.Future) any {
 	return out
 }
 
-// encodeEntry returns an item of a queue, or the value of a variable, for a value or a
-// future.
+// encodeEntry encodes a value or a future for storage in a queue or variable.
 func encodeEntry[T any](v T) (client.Entry, error) {
 	if f, ok := any(v).(AnyFuture); ok {
 		if rv := reflect.ValueOf(v); rv.Kind() == reflect.Pointer && rv.IsNil() {
@@ -265,8 +269,8 @@ func encodeEntry[T any](v T) (client.Entry, error) {
 	return client.Entry{Value: o}, err
 }
 
-// decodeEntry returns the T of an entry. When the entry is a future and T is not, it
-// waits for the result.
+// decodeEntry decodes an entry as a T. If the entry is a future and T is not a future
+// type, it waits for the result.
 func decodeEntry[T any](ctx context.Context, c *Client, e client.Entry, what string) (T, error) {
 	var zero T
 	b, wantsFuture := any(zero).(anyTypedFuture)

@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// Functions that use locks, queues and events inside of tasks.
+// Functions that use locks, queues and events inside tasks.
 var (
 	countUnder = gdask.Func[int]("countUnder", func(ctx context.Context, lock, path string) (int, error) {
 		c, err := gdask.TaskClient(ctx)
@@ -280,8 +280,8 @@ func testMultiLock(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-// Each Get is cancelled at about the time when its item arrives. An item that such a
-// Get does not return must stay in the queue.
+// Each Get is cancelled at about the time its item arrives. If Get does not return the
+// item, it must stay in the queue.
 func TestCancelledGetLosesNoItem(t *testing.T) {
 	const n = 300
 	ctx := testContext(t, 60*time.Second)

@@ -17,9 +17,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// TaskClient returns a client for a task that submits tasks. ctx is the context that
-// the task's function was called with. Until the client is closed, other tasks can run
-// on the worker in the place of this one, so that it may wait for them.
+// TaskClient returns a client that a task can use to submit other tasks. ctx must be the
+// context passed to the task's function. The task gives up its slot on the worker until
+// the client is closed, so it can safely wait for the tasks it submits.
 //
 //	func count(ctx context.Context, dir string) (int, error) {
 //		c, err := gdask.TaskClient(ctx)
@@ -28,8 +28,8 @@ import (
 //		}
 //		defer c.Close()
 //
-// A function that submits calls of itself is registered in func init, since Go refuses a
-// package variable whose declaration needs the variable itself:
+// Register a function that submits itself recursively in an init function, to avoid an
+// initialization cycle:
 //
 //	var walk *gdask.Function[int]
 //
@@ -52,38 +52,36 @@ func TaskClient(ctx context.Context) (*Client, error) {
 	return c, nil
 }
 
-// Worker describes the worker to code that runs in it: tasks, methods of actors and
-// plugins.
+// Worker gives tasks, actor methods and plugins access to the worker they run on.
 type Worker = hook.Worker
 
-// Nanny describes the nanny of a worker to code that runs in it: plugins, and functions
-// of [Run].
+// Nanny gives plugins and functions called by [Run] access to the nanny they run in.
 type Nanny = hook.Nanny
 
-// Scheduler describes the scheduler to code that runs in it: plugins, and functions of
-// [RunOnScheduler].
+// Scheduler gives plugins and functions called by [RunOnScheduler] access to the
+// scheduler they run in.
 type Scheduler = hook.Scheduler
 
-// CurrentWorker returns the worker that a task, a method of an actor, or a function of
-// [Run] runs on. ctx is the context that the function was called with.
+// CurrentWorker returns the worker on which a task, an actor method, or a function called
+// by [Run] is running. ctx must be the context passed to that function.
 func CurrentWorker(ctx context.Context) (Worker, error) {
 	return hostFrom[Worker](ctx, "CurrentWorker", "a task was called with, or Run's function")
 }
 
-// CurrentNanny returns the nanny that a function of [Run] runs in, with
-// RunOptions.Nanny. ctx is the context that the function was called with.
+// CurrentNanny returns the nanny in which a function called by [Run] with
+// RunOptions.Nanny is running. ctx must be the context passed to that function.
 func CurrentNanny(ctx context.Context) (Nanny, error) {
 	return hostFrom[Nanny](ctx, "CurrentNanny", "Run's function was called with in a nanny (RunOptions.Nanny)")
 }
 
-// CurrentScheduler returns the scheduler that a function of [RunOnScheduler] runs in.
-// ctx is the context that the function was called with.
+// CurrentScheduler returns the scheduler in which a function called by [RunOnScheduler]
+// is running. ctx must be the context passed to that function.
 func CurrentScheduler(ctx context.Context) (Scheduler, error) {
 	return hostFrom[Scheduler](ctx, "CurrentScheduler", "RunOnScheduler's function was called with")
 }
 
-// hostFrom returns what the function that was called with ctx runs in. The error says
-// that function needs the context that source gave.
+// hostFrom returns the host stored in ctx. If there is none, the error reports that
+// function requires the context passed to source.
 func hostFrom[H hook.Host](ctx context.Context, function, source string) (H, error) {
 	h := hook.HostFrom[H](ctx)
 	if any(h) == nil {
@@ -92,25 +90,25 @@ func hostFrom[H hook.Host](ctx context.Context, function, source string) (H, err
 	return h, nil
 }
 
-// ErrReschedule is an error that a task's function returns, also wrapped, to run again,
-// perhaps on another worker.
+// ErrReschedule can be returned by a task's function, directly or wrapped, to make the
+// task run again, possibly on another worker.
 var ErrReschedule = task.ErrReschedule
 
-// TaskInfo describes the task that runs.
+// TaskInfo describes a running task.
 type TaskInfo struct {
 	Key string
-	// Priority is compared number by number, from the first on. The task with the smaller
-	// number runs first.
+	// Priority is the task's scheduling priority. Priorities are compared
+	// lexicographically, and lower values run first.
 	Priority []float64
-	// Annotations are those of [Options], decoded.
+	// Annotations holds the decoded annotations from [Options].
 	Annotations map[string]any
-	// Assigned is what the worker class has for this run of the task alone, such as the number of the
-	// GPU that the function is to use. The class chooses the names. Most classes assign nothing.
+	// Assigned holds what the worker class reserved for this run of the task, such as the
+	// index of the GPU to use. The class defines the keys. Most classes assign nothing.
 	Assigned map[string]string
 }
 
-// currentScope returns the task or method of an actor that runs with ctx. function is
-// for the error.
+// currentScope returns the scope of the task or actor method running with ctx. The
+// function name is used in the error.
 func currentScope(ctx context.Context, function string) (*worker.Scope, error) {
 	if scope := worker.FromContext(ctx); scope != nil {
 		return scope, nil
@@ -118,8 +116,8 @@ func currentScope(ctx context.Context, function string) (*worker.Scope, error) {
 	return nil, fmt.Errorf("gdask: %s needs the context that a task was called with", function)
 }
 
-// CurrentTask returns the key, priority and annotations of the task that runs, and what its worker
-// class has assigned to it. ctx is the context that the task's function was called with.
+// CurrentTask returns the running task's key, priority and annotations, and anything its
+// worker class assigned to it. ctx must be the context passed to the task's function.
 func CurrentTask(ctx context.Context) (TaskInfo, error) {
 	s, err := currentScope(ctx, "CurrentTask")
 	if err != nil {
@@ -134,9 +132,9 @@ func CurrentTask(ctx context.Context) (TaskInfo, error) {
 	return info, nil
 }
 
-// Secede lets another task run on the worker in the place of this one, which goes on.
-// Use it before waiting for something outside of the cluster. ctx is the context that
-// the task's function was called with.
+// Secede gives up the task's slot on the worker, so that another task can start while
+// this one continues. Call it before blocking on something outside the cluster. ctx must
+// be the context passed to the task's function.
 func Secede(ctx context.Context) error {
 	s, err := currentScope(ctx, "Secede")
 	if err == nil {
@@ -145,7 +143,7 @@ func Secede(ctx context.Context) error {
 	return err
 }
 
-// Rejoin undoes [Secede]. It waits until fewer tasks run on the worker.
+// Rejoin undoes [Secede], blocking until the worker has a free slot.
 func Rejoin(ctx context.Context) error {
 	s, err := currentScope(ctx, "Rejoin")
 	if err != nil {
@@ -154,26 +152,29 @@ func Rejoin(ctx context.Context) error {
 	return s.Rejoin(ctx)
 }
 
-// Number is a type of numbers, as large arrays have them.
+// Number is the constraint for the element types supported by [MakeSlice].
 type Number interface {
 	~int | ~int8 | ~int16 | ~int32 | ~int64 | ~uint | ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~float32 | ~float64
 }
 
-// minSharedSlice is the size in bytes from which on other processes map a value and do not get a copy.
+// minSharedSlice is the smallest size, in bytes, at which other processes map a value
+// instead of receiving a copy.
 const minSharedSlice = 256 << 10
 
-// MakeSlice returns a slice of n zeros for the result of a task. ctx is the context that the task's function was called with.
+// MakeSlice returns a zeroed slice of length n for use as a task's result. ctx must be
+// the context passed to the task's function.
 //
-// Other workers and clients of the same machine need the result of a task in memory that all of them can read. A large result that
-// was made with the builtin make is copied there when one of them first asks for it. One that was made with MakeSlice is there
-// already. The task returns the slice itself or a part of it, not a struct that has it in a field. Nobody can change the numbers after
-// that: see [Func].
+// Workers and clients on the same machine read large results from shared memory. A slice
+// allocated with make is copied there when first requested; MakeSlice allocates it there
+// directly and avoids the copy. The task must return the slice itself or a subslice, not
+// a struct that contains it. Once returned, the slice is read-only; see [Func].
 //
-// Small slices, slices outside of tasks, and those on systems without such memory are made with make. The memory is cleared,
-// although that takes some time, because otherwise functions that count or add up in it would begin with the numbers of earlier tasks.
+// MakeSlice falls back to make for small slices, outside tasks, and on systems without
+// shared memory. Zeroing the memory takes some time, but without it a function that
+// accumulates into the slice would start from data left by earlier tasks.
 func MakeSlice[T Number](ctx context.Context, n int) []T {
 	size := int(unsafe.Sizeof(T(0)))
-	if n < minSharedSlice/size || n > math.MaxInt/size || worker.FromContext(ctx) == nil { // make says what is wrong with an n that is too large
+	if n < minSharedSlice/size || n > math.MaxInt/size || worker.FromContext(ctx) == nil { // let make report an n that is too large
 		return make([]T, n)
 	}
 	memory, err := sharedmemory.Allocate(n * size)
@@ -181,7 +182,7 @@ func MakeSlice[T Number](ctx context.Context, n int) []T {
 		return make([]T, n)
 	}
 	numbers := unsafe.Slice((*T)(unsafe.Pointer(unsafe.SliceData(memory))), n)
-	for part := range slices.Chunk(numbers, 1<<13) { // Go cannot interrupt clear, and new memory takes long to fill
+	for part := range slices.Chunk(numbers, 1<<13) { // clear is not preemptible, and touching new memory is slow
 		clear(part)
 	}
 	return numbers

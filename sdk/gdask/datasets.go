@@ -10,15 +10,16 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// PublishOption is an option of [Publish].
+// A PublishOption modifies the behavior of [Publish].
 type PublishOption int
 
-// Override replaces the dataset when there is one with the same name.
+// Override replaces any existing dataset with the same name.
 const Override PublishOption = 1
 
-// Publish keeps the results of futures in the cluster, so that all clients can get them
-// with [Dataset]. They stay until [Client.Unpublish], also when this client is closed.
-// When there is a dataset with that name the error is [ErrExists]; see [Override].
+// Publish stores the results of fs in the cluster as a named dataset, which any client
+// can retrieve with [Dataset]. The dataset persists until [Client.Unpublish] is called,
+// even after this client closes. If the name is already in use, Publish returns
+// [ErrExists] unless [Override] is given.
 func Publish[F AnyFuture](ctx context.Context, c *Client, name string, fs []F, options ...PublishOption) error {
 	d := client.Dataset{Keys: make([]wire.Key, len(fs))}
 	texts := make([]string, len(fs))
@@ -38,16 +39,16 @@ func Publish[F AnyFuture](ctx context.Context, c *Client, name string, fs []F, o
 	return nil
 }
 
-// Unpublish removes a dataset. It does nothing when there is no dataset with that name.
+// Unpublish removes the named dataset. It does nothing if the dataset does not exist.
 func (c *Client) Unpublish(ctx context.Context, name string) error {
 	return c.client.Unpublish(ctx, name)
 }
 
-// Datasets returns the names of all datasets, sorted.
+// Datasets returns the sorted names of all published datasets.
 func (c *Client) Datasets(ctx context.Context) ([]string, error) { return c.client.Datasets(ctx) }
 
-// Dataset returns the futures of a dataset that a Go or Python client has published.
-// When there is none with that name the error is [ErrNotFound].
+// Dataset returns the futures of a dataset published by a Go or Python client. It returns
+// [ErrNotFound] if the dataset does not exist.
 func Dataset[T any](ctx context.Context, c *Client, name string) ([]*Future[T], error) {
 	d, err := c.client.Dataset(ctx, name)
 	if err != nil {
@@ -56,8 +57,8 @@ func Dataset[T any](ctx context.Context, c *Client, name string) ([]*Future[T], 
 	return newFutures[T](c, c.client.FuturesOf(d.Keys)), nil
 }
 
-// SetMetadata sets a value in the tree of metadata that the scheduler keeps for all
-// clients. path leads to its place. A map becomes a part of the tree.
+// SetMetadata stores value at path in the scheduler's metadata tree, which is shared by
+// all clients. A map value becomes a subtree.
 func (c *Client) SetMetadata(ctx context.Context, value any, path ...string) error {
 	o, err := task.EncodeValue(value)
 	if err == nil {
@@ -69,8 +70,8 @@ func (c *Client) SetMetadata(ctx context.Context, value any, path ...string) err
 	return nil
 }
 
-// Metadata returns the value at a path in the tree of metadata. A path that ends inside
-// the tree gives a map. When there is nothing at the path the error is [ErrNotFound].
+// Metadata returns the value at path in the scheduler's metadata tree. A subtree is
+// returned as a map. If the path does not exist, Metadata returns [ErrNotFound].
 func Metadata[T any](ctx context.Context, c *Client, path ...string) (T, error) {
 	o, err := c.client.Metadata(ctx, path...)
 	if err != nil {

@@ -129,7 +129,7 @@ func testPrint(t *testing.T, ctx context.Context, c *gdask.Client) {
 	out, errs := newLineBuffer(), newLineBuffer()
 	other, err := gdask.NewClient(ctx, c.SchedulerAddress(), gdask.ClientOptions{NotDefault: true, Stdout: out, Stderr: errs})
 	must(t, err)
-	must(t, other.LogEvent("typed by hand", "print")) // once this is printed, the client has subscribed
+	must(t, other.LogEvent("typed by hand", "print")) // seeing this proves the client has subscribed
 	out.wait(t, ctx, "typed by hand\n")
 	if _, err := talk.With(gdask.Options{Impure: true}).Submit(c, "").Result(ctx); err != nil {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func testForwardLogging(t *testing.T, ctx context.Context, c *gdask.Client) {
 	_, err = logs.Submit(c, "seen here").Result(ctx)
 	must(t, err)
 	out.wait(t, ctx, "[WARN]  seen here answer=42: logger=")
-	must(t, c.Cluster().(*cluster.LocalCluster).Scale(3)) // a worker that joins later must forward its log, too
+	must(t, c.Cluster().(*cluster.LocalCluster).Scale(3)) // late joiners must forward their logs too
 	must(t, c.WaitForWorkers(ctx, 3))
 	info, err := c.Admin().SchedulerInfo(ctx)
 	must(t, err)

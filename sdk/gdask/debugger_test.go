@@ -19,8 +19,8 @@ import (
 
 var printedCommand = regexp.MustCompile(` --plugin-dir=(\S+) --worker-class=strict\n$`)
 
-// startForDebugger starts the plugin strict as a debugger would, and returns its process and the directory
-// that it prints.
+// startForDebugger starts the strict plugin the way a debugger would, and returns its
+// process and the directory it prints.
 func startForDebugger(t *testing.T) (process *os.Process, directory string) {
 	t.Helper()
 	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), copyOfThisProgram(t, strictPlugin), "debug")
@@ -54,7 +54,7 @@ func TestAPluginThatRunsInADebuggerIsUsed(t *testing.T) {
 	if info, err := os.Stat(directory); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("others can enter its directory: %v, %v", info.Mode(), err)
 	}
-	for range 2 { // it stays for the next cluster
+	for range 2 { // the plugin outlives the first cluster
 		ctx := testContext(t, 90*time.Second)
 		c, err := gdask.NewClient(ctx, cluster.LocalOptions{Workers: 2, Threads: 1, WorkerClass: "strict", Plugins: plugins.Settings{Dirs: []string{directory}}})
 		must(t, err)

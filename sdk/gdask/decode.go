@@ -14,14 +14,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// decode decodes the result of a task. Futures and actors in it belong to c afterwards.
+// decode decodes a task's result and binds any futures and actors in it to c.
 func decode[R any](c *Client, k wire.Key, o wire.Opaque) (R, error) {
 	return decodeBound[R](c, o, func() string { return "result of " + k.String() })
 }
 
-// decodeBound is decodeAs for values that may contain futures and actors, which belong to c
-// afterwards. A value that was passed on inside this process is copied first, since another
-// client may use the original.
+// decodeBound is like decodeAs, but also binds any futures and actors in the value to c.
+// A value passed by reference within this process is copied first, because another client
+// may be using the original.
 func decodeBound[T any](c *Client, o wire.Opaque, what func() string) (T, error) {
 	if c == nil || !holdsBindable(reflect.TypeFor[T]()) {
 		return decodeAs[T](o, what)
@@ -40,7 +40,7 @@ func decodeBound[T any](c *Client, o wire.Opaque, what func() string) (T, error)
 	return v, err
 }
 
-// decodeAs decodes a value to a T. what describes the value in errors.
+// decodeAs decodes o as a T. The what function describes the value for error messages.
 func decodeAs[T any](o wire.Opaque, what func() string) (T, error) {
 	var zero T
 	if v, ok := o.Ref.(T); ok {
@@ -57,7 +57,7 @@ func decodeAs[T any](o wire.Opaque, what func() string) (T, error) {
 	return t, nil
 }
 
-// callForBody makes a request to the scheduler and decodes the answer into a message.
+// callForBody sends a request to the scheduler and decodes the response as a message.
 func (c *Client) callForBody(ctx context.Context, into wire.Body, op string, fields ...any) error {
 	answer, err := c.client.Call(ctx, op, fields...)
 	if err != nil {
@@ -69,7 +69,7 @@ func (c *Client) callForBody(ctx context.Context, into wire.Body, op string, fie
 	return nil
 }
 
-// callForJSON makes a request to the scheduler whose answer is JSON.
+// callForJSON sends a request to the scheduler and decodes the response as JSON.
 func (c *Client) callForJSON(ctx context.Context, op string, into any, fields ...any) error {
 	answer, err := c.client.Call(ctx, op, fields...)
 	if err != nil {
@@ -81,8 +81,8 @@ func (c *Client) callForJSON(ctx context.Context, op string, into any, fields ..
 	return nil
 }
 
-// callForMap makes a request to the scheduler whose answer is a map, and calls f for each
-// entry. The keys are addresses, names or keys of tasks; the values are msgpack.
+// callForMap sends a request to the scheduler and calls f for each entry of the map it
+// returns. Keys are addresses, names or task keys; values are raw msgpack.
 func (c *Client) callForMap(ctx context.Context, op string, fields []any, f func(key wire.Key, value []byte)) error {
 	answer, err := c.client.Call(ctx, op, fields...)
 	if err != nil {
@@ -94,8 +94,8 @@ func (c *Client) callForMap(ctx context.Context, op string, fields []any, f func
 	return nil
 }
 
-// callWorkers makes a request to all workers and calls f for each answer. Workers that do
-// not answer are left out.
+// callWorkers broadcasts a request to all workers and calls f for each response.
+// Unresponsive workers are skipped.
 func (c *Client) callWorkers(ctx context.Context, op string, fields []any, f func(worker string, answer []byte)) error {
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
@@ -105,7 +105,7 @@ func (c *Client) callWorkers(ctx context.Context, op string, fields []any, f fun
 		func(worker wire.Key, answer []byte) { f(worker.String(), answer) })
 }
 
-// optionalField returns the field of a request for a list. A nil list needs no field.
+// optionalField returns the request field for list, or no field if list is nil.
 func optionalField[T any](name string, list []T) []any {
 	if list == nil {
 		return nil
@@ -113,7 +113,7 @@ func optionalField[T any](name string, list []T) []any {
 	return []any{name, list}
 }
 
-// eachEntry calls f for each entry of a msgpack map. Nil counts as an empty map.
+// eachEntry calls f for each entry of a msgpack map. It treats nil as an empty map.
 func eachEntry(raw []byte, f func(key wire.Key, value []byte)) error {
 	if msgp.IsNil(raw) {
 		return nil
@@ -134,7 +134,7 @@ func eachEntry(raw []byte, f func(key wire.Key, value []byte)) error {
 	return err
 }
 
-// items returns the elements of a msgpack array, and nil for any other value.
+// items returns the elements of a msgpack array, or nil for any other value.
 func items(raw []byte) (list [][]byte) {
 	if msgp.NextType(raw) != msgp.ArrayType {
 		return nil
@@ -150,10 +150,10 @@ func items(raw []byte) (list [][]byte) {
 	return list
 }
 
-// textOf returns a msgpack string, and "" for any other value.
+// textOf decodes a msgpack string. It returns "" for any other value.
 func textOf(raw []byte) string { return wire.Opaque{Raw: raw}.Text() }
 
-// textsOf returns the strings of a msgpack array.
+// textsOf decodes a msgpack array of strings.
 func textsOf(raw []byte) []string {
 	list := items(raw)
 	texts := make([]string, len(list))
@@ -163,7 +163,7 @@ func textsOf(raw []byte) []string {
 	return texts
 }
 
-// numberOf returns a msgpack number, and 0 for any other value.
+// numberOf decodes a msgpack number. It returns 0 for any other value.
 func numberOf(raw []byte) float64 {
 	var n wire.Number
 	if _, err := n.UnmarshalMsg(raw); err != nil {
@@ -172,7 +172,7 @@ func numberOf(raw []byte) float64 {
 	return float64(n)
 }
 
-// timeOf returns the time of Unix seconds, and the zero time for 0.
+// timeOf decodes a Unix timestamp in seconds. It returns the zero time for 0.
 func timeOf(raw []byte) time.Time {
 	seconds := numberOf(raw)
 	if !(math.Abs(seconds) < 1e11) || seconds == 0 {

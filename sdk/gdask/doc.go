@@ -1,9 +1,9 @@
-// Package gdask runs functions of a program on a cluster: on many worker processes, on this
-// machine or on many machines, under a scheduler that speaks the protocol of Dask.
+// Package gdask runs a program's functions on a cluster: a set of worker processes, on
+// one machine or many, coordinated by a scheduler that speaks the Dask protocol.
 //
-// A program registers a function under a name and submits calls of it through a client.
-// Futures stand for the results. They can be arguments of further calls, so that the data
-// stays on the workers.
+// A program registers a function under a name and submits calls to it through a client.
+// Each call returns a future that represents its result. Futures can be passed as
+// arguments to other calls, so intermediate data stays on the workers.
 //
 //	var square = gdask.Func[int]("square", func(x int) int { return x * x })
 //
@@ -19,133 +19,146 @@
 //		...
 //	}
 //
-// The manual in core/docs has whole programs; first-program.md is the page to begin with.
+// The manual in core/docs contains complete programs; start with first-program.md.
 //
-// # Programs travel to the workers
+// # How code reaches the workers
 //
-// Workers are processes of this program, or run its functions in one. So main begins with Main of package core/cluster, and functions are
-// registered in declarations of package variables (first-program.md). A program that only connects to clusters elsewhere calls [Main] of
-// this package and contains no scheduler.
+// A worker is either another instance of the same executable, or runs that executable as
+// a subprocess to call its functions. For this to work, main must start by calling Main
+// from package core/cluster, and functions must be registered in package-level variable
+// declarations (see first-program.md). A program that only connects to existing clusters
+// can call this package's [Main] instead, which does not link in the scheduler.
 //
-// [FuncOf] calls functions of other programs, such as a file in Python ([PythonProgram]), another executable ([ProgramFile]), or
-// the workers' own class ([WorkerProgram]).
+// Use [FuncOf] to call functions in other programs, such as a Python file
+// ([PythonProgram]), another executable ([ProgramFile]), or the worker class itself
+// ([WorkerProgram]).
 //
 // # Clients
 //
-// [NewClient] connects to a scheduler, or starts a cluster on this machine when it gets no address. LocalOptions of package core/cluster
-// say what that is like (clusters.md).
+// [NewClient] connects to a scheduler or, if no address is given, starts a local cluster.
+// Configure the local cluster with LocalOptions from package core/cluster (see
+// clusters.md).
 //
 // # Tasks
 //
 // See tasks.md for examples.
 //
-//   - [Function.Submit] runs a function once, [Function.Map] once for each element of a slice.
-//   - [Options] say how tasks run: with which priority, how often after errors, how long,
-//     and on which workers. Give them with [Function.With] or [Client.Annotate].
-//   - [Future.Result] returns one result, [Gather] returns many.
-//   - [Wait] waits for all futures, [AsCompleted] returns each one when it is done, and
-//     [Progress] shows how many are.
-//   - [Cancel], [Release] and [Client.Retry] act on many futures. [FireAndForget] is for tasks
-//     whose results nobody needs.
+//   - [Function.Submit] runs a function once; [Function.Map] runs it for each element of
+//     a slice.
+//   - [Options] control a task's priority, retries, timeout and placement. Set them with
+//     [Function.With] or [Client.Annotate].
+//   - [Future.Result] returns one result; [Gather] returns many.
+//   - [Wait] waits for a set of futures, [AsCompleted] yields each one as it completes,
+//     and [Progress] displays their progress.
+//   - [Cancel], [Release] and [Client.Retry] operate on many futures at a time.
+//     [FireAndForget] runs tasks whose results are not needed.
 //
-// Arguments and results can have any type that can be encoded, such as structs with exported fields (data.md). The documentation of
-// package task has the whole rule. Do not change an argument or a result: inside one process values are not copied.
+// Arguments and results can be of any encodable type, such as a struct with exported
+// fields. See data.md for an overview and package task for the full rules. Do not modify
+// an argument or a result: values are not copied within a process.
 //
-// A call with wrong arguments never reaches the cluster: its future has failed. A future is a wrong argument if no result of its type
-// becomes one of the parameter's. If some do, as 9.0 becomes an int and 2.5 does not, the client warns once and the task may fail.
-// Since nobody may ask for the futures of refused calls, the client logs these as errors, with the reason, unless the program has fetched
-// it within a second, for instance with Result. It logs many such calls of a function together.
+// A call with invalid arguments never reaches the cluster; it returns a future that has
+// already failed. A future is an invalid argument if no value of its type converts to the
+// parameter's type. If only some values convert (9.0 converts to an int, but 2.5 does
+// not), the client warns once and the task may fail. Because a program might never check
+// the future of a rejected call, the client logs the reason as an error unless the
+// program retrieves it within a second, for example with Result. Repeated rejections for
+// the same function are logged together.
 //
-// gdask-vet finds most wrong calls before a program runs:
+// The gdask-vet command finds most invalid calls before the program runs:
 //
 //	go run github.com/gdask/gdask/cmd/gdask-vet ./...
 //
 // # Graphs
 //
-// [Function.Delay] makes a call that is not submitted yet, and that can be an argument of
-// others. [Delayed.Compute] and [Delayed.Persist], or [Compute] and [Persist] for several
-// results, submit the whole graph, in an order that needs little memory. In a [Graph] tasks
-// refer to each other by key.
+// [Function.Delay] describes a call without submitting it. Delayed calls can be passed as
+// arguments to other calls to build a graph. [Delayed.Compute] and [Delayed.Persist], or
+// [Compute] and [Persist] for several results, submit the whole graph in an order that
+// keeps memory use low. In a [Graph], tasks refer to each other by key instead.
 //
 // # Data
 //
-// [Scatter] sends values to workers. [Publish] keeps results for all clients under a name,
-// by which [Dataset] returns them.
+// [Scatter] sends values to workers. [Publish] stores results under a name, and any
+// client can retrieve them with [Dataset].
 //
 // # Actors
 //
-// [ActorFunc] registers functions that make objects which live on one worker and keep their
-// state. [Call] calls their methods, [Attribute] reads their fields.
+// An actor is a stateful object that lives on one worker. [ActorFunc] registers an
+// actor's constructor, [Call] invokes its methods, and [Attribute] reads its fields.
 //
 // # Coordination
 //
-// Clients and tasks, in Go and Python, share these by name: [Queue], [Variable], [Lock],
-// [MultiLock], [Semaphore] and [Event]; metadata with [Client.SetMetadata] and [Metadata]; and
-// topics with [Client.LogEvent], [Client.Subscribe] and [Client.TopicEvents].
+// Go and Python clients and tasks can coordinate through named primitives: [Queue],
+// [Variable], [Lock], [MultiLock], [Semaphore] and [Event]. They can also share metadata
+// with [Client.SetMetadata] and [Metadata], and exchange events on topics with
+// [Client.LogEvent], [Client.Subscribe] and [Client.TopicEvents].
 //
-// # Inside of tasks
+// # Inside a task
 //
-// A function whose first parameter is a context can ask for its task and its worker with
-// [CurrentTask] and [CurrentWorker]. It submits tasks through a [TaskClient]. While it waits
-// for something else, [Secede] and [Rejoin] let other tasks run. It can write to all clients
-// with [Print] and [Warn], to the worker's log with [Logger], and publish events with
-// [LogEvent]. It can return [ErrReschedule] to run again elsewhere.
+// A function that takes a context as its first parameter can look up its task and worker
+// with [CurrentTask] and [CurrentWorker], and submit more tasks through a [TaskClient].
+// [Secede] and [Rejoin] let other tasks run while it blocks. It can send output to all
+// clients with [Print] and [Warn], write to the worker's log with [Logger], and publish
+// events with [LogEvent]. Returning [ErrReschedule] makes the task run again elsewhere.
 //
-// # Tests
+// # Testing
 //
-// [Function.Call] runs a function in the test's own process. Tests that start a cluster need a TestMain (testing.md):
+// [Function.Call] runs a function directly in the test process. Tests that start a
+// cluster need a TestMain (see testing.md):
 //
 //	func TestMain(m *testing.M) { cluster.RunTests(m) }
 //
 // # Operating a cluster
 //
-// [Client.Admin] returns a handle for operators:
+// [Client.Admin] returns a handle for administrative operations:
 //
-//   - why a task does not run, and what it does: [Admin.Explain], [Admin.Story],
-//     [Admin.CallStack], [Admin.Profile]
-//   - what the cluster does: [Admin.Status], [Admin.History], [Admin.Errors], [Admin.SchedulerInfo],
-//     [Admin.SchedulerLogs], [Admin.WorkerLogs], [Admin.ForwardLogging], [Admin.StartTaskStream], [Admin.PerformanceReport],
-//     [Admin.DumpClusterState], [Admin.Versions]
-//   - where results are, and how many copies there are: [Admin.WhoHas], [Admin.HasWhat],
-//     [Admin.NBytes], [Admin.Replicate], [Admin.Rebalance], [Admin.MemoryManager]
-//   - how many workers there are: [Admin.Pools], [Admin.Scale], [Admin.Adapt], and [Admin.JobLogs]
-//     and [Admin.ClusterLogs] when they do not start
-//   - workers: [Admin.Restart], [Admin.RestartWorkers], [Admin.RetireWorkers],
+//   - Debugging tasks: [Admin.Explain], [Admin.Story], [Admin.CallStack], [Admin.Profile]
+//   - Monitoring: [Admin.Status], [Admin.History], [Admin.Errors], [Admin.SchedulerInfo],
+//     [Admin.SchedulerLogs], [Admin.WorkerLogs], [Admin.ForwardLogging],
+//     [Admin.StartTaskStream], [Admin.PerformanceReport], [Admin.DumpClusterState],
+//     [Admin.Versions]
+//   - Data placement and replication: [Admin.WhoHas], [Admin.HasWhat], [Admin.NBytes],
+//     [Admin.Replicate], [Admin.Rebalance], [Admin.MemoryManager]
+//   - Scaling: [Admin.Pools], [Admin.Scale], [Admin.Adapt]; if workers fail to start,
+//     [Admin.JobLogs] and [Admin.ClusterLogs]
+//   - Worker lifecycle: [Admin.Restart], [Admin.RestartWorkers], [Admin.RetireWorkers],
 //     [Admin.Shutdown]
-//   - code, files and variables in workers: [Admin.RegisterWorkerPlugin],
+//   - Code, files and environment variables on workers: [Admin.RegisterWorkerPlugin],
 //     [Admin.RegisterNannyPlugin], [Admin.RegisterSchedulerPlugin], [Admin.UploadFile],
 //     [Admin.SetEnviron], [Admin.ForwardOutput]
 //
-// [Run] and [RunOnScheduler] call functions in workers, nannies and the scheduler, at once and
-// not as tasks. [MetricFunc] and [InfoFunc] add figures to the description of workers. A failed
-// task can run again in this process, for instance under a debugger, with [Future.Recreate] and
-// [Future.RecreateError].
+// [Run] and [RunOnScheduler] call a function directly on workers, nannies or the
+// scheduler, bypassing task scheduling. [MetricFunc] and [InfoFunc] add custom metrics
+// and information to each worker's description. [Future.Recreate] and
+// [Future.RecreateError] rerun a failed task in the local process, for example under a
+// debugger.
 //
 // # Errors
 //
-// Use errors.As and errors.Is; failures.md says when which error comes, and what to do. Futures fail with
+// Inspect errors with errors.As and errors.Is. See failures.md for when each error occurs
+// and how to handle it. A future can fail with:
 //
-//   - a [*TaskError], when the task's function returned an error or panicked
-//   - a [*KilledWorkerError], when the task's workers died again and again; workers that die
-//     for other reasons are no error, since their tasks run again elsewhere
-//   - a [*CancelledError], when a client has cancelled the task
-//   - a [*ConnectionError], when the scheduler is lost for longer than
+//   - a [*TaskError], if the task's function returned an error or panicked
+//   - a [*KilledWorkerError], if workers repeatedly died while running the task;
+//     otherwise a lost worker is not an error, because its tasks are rerun elsewhere
+//   - a [*CancelledError], if a client cancelled the task
+//   - a [*ConnectionError], if the scheduler was unreachable for longer than
 //     ClientOptions.ReconnectTimeout
-//   - [ErrClosed] or [ErrReleased], when this program has closed the client or released the
+//   - [ErrClosed] or [ErrReleased], if the program closed the client or released the
 //     future
 //
-// Actors fail with an [*ActorLostError] or an [*ActorCallError], [Run] with [*RunErrors], and
-// copying results with a [*CopiesError]. Inside of all these, errors.Is and errors.As also find
-// what the function has returned: the errors of contexts and files, and those that the program has
-// registered with [RegisterError] and [RegisterErrorType]. [ErrNotFound], [ErrExists] and [ErrNotHeld] are errors
-// of what clients share by name. When a context ends, the error is context.Canceled or
-// context.DeadlineExceeded.
+// Actors fail with an [*ActorLostError] or an [*ActorCallError], [Run] with [*RunErrors],
+// and replication with a [*CopiesError]. In each case, errors.Is and errors.As also match
+// the error that the function returned, provided it is a context or file error or was
+// registered with [RegisterError] or [RegisterErrorType]. Operations on named, shared
+// objects return [ErrNotFound], [ErrExists] and [ErrNotHeld]. When a context is done, the
+// error is context.Canceled or context.DeadlineExceeded.
 //
 // # Coming from Dask
 //
-// The names are those of Dask, in the spelling of Go. These differ:
+// Most names match Dask's, adapted to Go conventions. The exceptions are:
 //
-//   - compute, persist: [Compute] and [Persist], for calls that [Function.Delay] makes
+//   - compute, persist: [Compute] and [Persist], for calls created by [Function.Delay]
 //   - as_completed: [AsCompleted]; wait(return_when="FIRST_COMPLETED"): [Completed.Next]
 //   - gather(errors="skip"): [Gather] with [SkipErrors]
 //   - cancel(force=True): [Admin.Cancel]
@@ -155,5 +168,6 @@
 //   - publish_dataset, get_dataset: [Publish], [Dataset]
 //   - get_events, subscribe_topic: [Client.TopicEvents], [Client.Subscribe]
 //   - upload_file, client.amm: [Admin.UploadFile], [Admin.MemoryManager]
-//   - recreate_task_locally, recreate_error_locally: [Future.Recreate], [Future.RecreateError]
+//   - recreate_task_locally, recreate_error_locally: [Future.Recreate],
+//     [Future.RecreateError]
 package gdask

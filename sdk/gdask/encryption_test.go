@@ -25,7 +25,7 @@ func temporarySecurity(t *testing.T) security.Options {
 	return o
 }
 
-// Worker processes, program hosts and the clients of tasks must all get their certificates.
+// Worker processes, program hosts and task clients must all receive their certificates.
 func TestEncryptedClusters(t *testing.T) {
 	for _, kind := range []string{"processes", "other program"} {
 		t.Run(kind, func(t *testing.T) {
@@ -45,7 +45,7 @@ func TestEncryptedClusters(t *testing.T) {
 	}
 }
 
-// recorder has the bytes of all connections that go through its proxies.
+// recorder captures all traffic that passes through its proxies.
 type recorder struct {
 	mu    sync.Mutex
 	bytes bytes.Buffer
@@ -57,7 +57,7 @@ func (r *recorder) Write(b []byte) (int, error) {
 	return r.bytes.Write(b)
 }
 
-// listen starts a proxy before an address, and returns the proxy's own.
+// listen starts a proxy in front of target and returns the proxy's address.
 func (r *recorder) listen(t *testing.T, target string) (string, error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -95,7 +95,7 @@ func (r *recorder) forward(near net.Conn, target string) {
 	wg.Wait()
 }
 
-// recorded is a transport whose listeners can only be reached through a recorder.
+// recorded is a transport whose listeners are reachable only through a recorder.
 type recorded struct {
 	comm.Transport
 	t        *testing.T

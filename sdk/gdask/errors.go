@@ -11,116 +11,122 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// TaskError is the error that a task's function returned, or its panic. Its fields are
+// A TaskError reports that a task's function returned an error or panicked. Its fields
+// are:
 //
-//	Key       wire.Key    // of the task that failed; Key.String() is the text that Dask shows
-//	Message   string      // the text of the error
-//	Stack     string      // of the panic, or Python's traceback; "" when there is none
-//	Exception wire.Opaque // the encoded error; a pickle from Python workers
+//	Key       wire.Key    // task that failed; Key.String() formats it as Dask does
+//	Message   string      // error message
+//	Stack     string      // panic stack trace or Python traceback, if any
+//	Exception wire.Opaque // encoded error; a pickle if it came from a Python worker
 type TaskError = client.TaskError
 
-// KilledWorkerError is the error of a task whose workers died again and again, more often
-// than the scheduler's option allowed-failures permits. Its fields are
+// A KilledWorkerError reports that workers died while running a task more times than the
+// scheduler's allowed-failures option permits. Its fields are:
 //
 //	Task     *TaskError
-//	Attempts []WorkerDeath // how each of these workers ended; nil from Dask's scheduler
+//	Attempts []WorkerDeath // how each worker died; nil with a Dask scheduler
 type KilledWorkerError = client.KilledWorkerError
 
-// WorkerDeath says how a worker, or the process that ran functions for it, ended while it
-// ran a task. Its fields are
+// WorkerDeath describes how a worker, or one of its program hosts, died while running a
+// task. Its fields are:
 //
 //	Name        string
 //	Address     string
 //	Host        string
-//	Reported    bool     // false when only the end of the connection is known, and none of these:
+//	Reported    bool     // if false, only the disconnect is known and the fields below are unset
 //	ExitCode    int
-//	Signal      string   // such as "killed"; "" when the worker exited by itself
-//	OutOfMemory bool     // it was killed because of its memory
-//	LastLog     []string // its last lines, oldest first
-//	ProgramName string   // of the program whose process ended; "" for the worker itself
-//	Cause       string   // why the worker has ended that process; "" when it did not
+//	Signal      string   // such as "killed"; "" if the worker exited on its own
+//	OutOfMemory bool     // whether it was killed for using too much memory
+//	LastLog     []string // last lines of output, oldest first
+//	ProgramName string   // program whose process died; "" for the worker itself
+//	Cause       string   // why the worker killed that process; "" if it did not
 type WorkerDeath = client.WorkerDeath
 
-// CancelledError is the error of a future that was cancelled, by this client or another one.
-// Its fields are
+// A CancelledError reports that a future was cancelled, by this client or another. Its
+// fields are:
 //
 //	Key    wire.Key
 //	Reason string // such as "user" or "lost dependencies"
-//	Msg    string // more about the reason, or ""
+//	Msg    string // additional detail, if any
 type CancelledError = client.CancelledError
 
-// FuturesCancelledError is the error of [Wait] when futures were cancelled. errors.As finds
-// the [*CancelledError] of the first one. Its field is
+// A FuturesCancelledError is returned by [Wait] if any futures were cancelled. Use
+// errors.As to get the [*CancelledError] of the first one. Its only field is:
 //
 //	ByReason map[string][]wire.Key
 type FuturesCancelledError = client.FuturesCancelledError
 
-// ConnectionError is the error of futures whose client has lost the scheduler and could
-// not reconnect in time. Its fields are
+// A ConnectionError reports that a future's client lost its connection to the scheduler
+// and could not reconnect in time. Its fields are:
 //
-//	Address string // of the scheduler
-//	Err     error  // why the connection broke, and why the last attempt to reconnect failed
+//	Address string // scheduler address
+//	Err     error  // why the connection broke and why the last reconnect attempt failed
 type ConnectionError = client.ConnectionError
 
-// ActorLostError is the error of an actor whose worker was lost. Its fields are
+// An ActorLostError reports that an actor's worker was lost. Its fields are:
 //
 //	Key     wire.Key
-//	Address string // of the worker; "" when it is not known
-//	Err     error  // what the caller has seen of the loss; may be nil
+//	Address string // worker address, if known
+//	Err     error  // error observed by the caller; may be nil
 type ActorLostError = actor.LostError
 
-// ActorCallError is the error that an actor's method returned, or its panic. Its fields are
+// An ActorCallError reports that an actor's method returned an error or panicked. Its
+// fields are:
 //
-//	Key       wire.Key    // of the actor
+//	Key       wire.Key    // actor's key
 //	Method    string
-//	Message   string      // the text of the error
-//	Stack     string      // of the panic; "" when there is none
-//	Exception wire.Opaque // the encoded error; a pickle from Python workers
+//	Message   string      // error message
+//	Stack     string      // panic stack trace, if any
+//	Exception wire.Opaque // encoded error; a pickle if it came from a Python worker
 type ActorCallError = actor.CallError
 
-// CopiesError is the error of [Admin.Replicate], [Admin.Rebalance] and [Scatter] for results
-// that could not be copied: they are not in memory, or no worker could take them. Its fields
-// are
+// A CopiesError is returned by [Admin.Replicate], [Admin.Rebalance] and [Scatter] when
+// results cannot be copied, because they are not in memory or no worker can accept them.
+// Its fields are:
 //
 //	Op   string // "replicate" or "rebalance"
 //	Keys []wire.Key
 type CopiesError = client.CopiesError
 
-// Errors of datasets, metadata, queues and locks.
+// Errors returned by operations on datasets, metadata, queues and locks.
 var (
-	ErrNotFound = client.ErrNotFound // there is no queue, dataset or metadata with that name
-	ErrExists   = client.ErrExists   // there is a dataset with that name
-	ErrNotHeld  = client.ErrNotHeld  // the lock or lease was released already, or the scheduler took it away
+	ErrNotFound = client.ErrNotFound // no such queue, dataset or metadata
+	ErrExists   = client.ErrExists   // dataset already exists
+	ErrNotHeld  = client.ErrNotHeld  // lock or lease already released, or revoked by the scheduler
 )
 
-// Errors of futures.
+// Errors returned by operations on futures.
 var (
 	ErrClosed   = client.ErrClosed   // the client was closed
 	ErrReleased = client.ErrReleased // the future was released
-	// ErrNoneLeft is the error of [Completed.Next] when all futures were returned.
+	// ErrNoneLeft is returned by [Completed.Next] once every future has been returned.
 	ErrNoneLeft = errors.New("gdask: no future is left")
 )
 
-// RegisterError makes errors.Is find an error that a function has returned in another process:
+// RegisterError registers a sentinel error so that errors.Is matches it even when it was
+// returned in another process:
 //
 //	var ErrEmpty = gdask.RegisterError("empty", errors.New("the file is empty"))
 //
 //	_, err := count.Submit(c, name).Result(ctx)
 //	if errors.Is(err, ErrEmpty) { ... }
 //
-// It returns err. Call it in the declaration of a package variable, as [Func]. When the name is in use, or the
-// program runs already, [Main] and [NewClient] report that error.
+// It returns err. Like [Func], it must be called in a package-level variable declaration.
+// If the name is already in use or Main has already started, [Main] and [NewClient]
+// report an error.
 //
-// The errors of contexts, io.EOF, io.ErrUnexpectedEOF, fs.ErrExist, fs.ErrNotExist, fs.ErrPermission and
-// those of this package need no registration. All others arrive as their text.
+// Context errors, io.EOF, io.ErrUnexpectedEOF, fs.ErrExist, fs.ErrNotExist,
+// fs.ErrPermission and this package's errors are already registered. For unregistered
+// errors, only the message is preserved.
 func RegisterError(name string, err error) error {
 	registrationErrors.add(registrationError(name, knownerrors.Register(name, err)))
 	return err
 }
 
-// RegisterErrorType makes errors.As find errors of the type E that a function has returned in
-// another process. Their fields must be able to travel, as those of a result, and have up to
-// 64 KiB; larger errors arrive as their text. Call it in an init function:
+// RegisterErrorType registers the error type E so that errors.As matches it even when the
+// error was returned in another process. Its fields must be serializable, like those of a
+// result. For errors larger than 64 KiB, only the message is preserved. Call it from an
+// init function:
 //
 //	func init() { gdask.RegisterErrorType[*SyntaxError]("syntax") }
 func RegisterErrorType[E error](name string) {
@@ -134,27 +140,27 @@ func registrationError(name string, err error) error {
 	return checkNotRunning(fmt.Sprintf("error %q", name))
 }
 
-// failedTask has the fields of a TaskError that travel.
+// failedTask is the serialized form of a TaskError.
 type failedTask struct {
 	Key            wire.Key
 	Message, Stack string
 }
 
-// killedWorker has the fields of a KilledWorkerError that travel.
+// killedWorker is the serialized form of a KilledWorkerError.
 type killedWorker struct {
 	Key            wire.Key
 	Message, Stack string
 	Attempts       []WorkerDeath
 }
 
-// actorCall has the fields of an ActorCallError that travel.
+// actorCall is the serialized form of an ActorCallError.
 type actorCall struct {
 	Key                    wire.Key
 	Method, Message, Stack string
 }
 
-// registerOwnErrors registers the errors that functions may return because they use a client or
-// an actor.
+// registerOwnErrors registers this package's errors, which a function may return if it
+// uses a client or an actor.
 func registerOwnErrors() error {
 	return errors.Join(
 		knownerrors.Register("gdask.ErrNotFound", ErrNotFound), knownerrors.Register("gdask.ErrExists", ErrExists),

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// go doc shows an alias without the fields of its type, so the comments list them.
+// go doc does not show the fields of an aliased type, so the doc comments must list them.
 func TestCommentsListTheFieldsOfAliases(t *testing.T) {
 	var source string
 	for _, file := range []string{"errors.go", "topics.go"} {

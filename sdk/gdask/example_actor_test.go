@@ -7,14 +7,14 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// account is an object that lives on one worker.
+// account is a stateful object that lives on one worker.
 type account struct{ Balance int }
 
 func (a *account) Deposit(n int) int { a.Balance += n; return a.Balance }
 
 var openAccount = gdask.ActorFunc[*account]("example.account", func(n int) *account { return &account{n} })
 
-// An actor keeps its state between calls, which run one at a time.
+// An actor keeps its state between method calls, which run one at a time.
 func ExampleActor() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// A graph is built on the client and submitted as a whole.
+// This example builds a graph on the client and submits it as a whole.
 func ExampleDelayed() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -23,7 +23,7 @@ func ExampleDelayed() {
 	// Output: A+B <nil>
 }
 
-// The tasks of a graph refer to each other by key.
+// Tasks in a Graph refer to each other by key.
 func ExampleGraph() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -41,7 +41,7 @@ func ExampleGraph() {
 	// Output: [HELLO WORLD] <nil>
 }
 
-// Futures can be added while the loop runs.
+// Futures can be added during iteration.
 func ExampleCompleted() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)

@@ -8,7 +8,7 @@ import (
 )
 
 var sumOfSquares = gdask.Func[int]("example.sum-of-squares", func(ctx context.Context, n int) (int, error) {
-	c, err := gdask.TaskClient(ctx) // other tasks can run on the worker now
+	c, err := gdask.TaskClient(ctx) // frees this task's slot on the worker
 	if err != nil {
 		return 0, err
 	}
@@ -25,7 +25,7 @@ var sumOfSquares = gdask.Func[int]("example.sum-of-squares", func(ctx context.Co
 	return sum, err
 })
 
-// A task submits tasks and waits for them.
+// This example shows a task that submits other tasks and waits for them.
 func ExampleTaskClient() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -47,7 +47,7 @@ var whoAmI = gdask.Func[string]("example.who-am-i", func(ctx context.Context) (s
 	return "worker " + w.Name(), nil
 })
 
-// Run calls a function in workers, at once and not as a task.
+// Run calls a function directly on the workers, bypassing task scheduling.
 func ExampleRun() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -64,7 +64,7 @@ func ExampleRun() {
 	// Output: worker 0 <nil>
 }
 
-// cache is a plugin that starts before the worker's tasks.
+// cache is a plugin that is set up before the worker runs any tasks.
 type cache struct{ size int }
 
 func (p *cache) Setup(_ context.Context, w gdask.Worker) error {
@@ -76,7 +76,7 @@ func (p *cache) Teardown(context.Context, gdask.Worker) error { return nil }
 
 var newCache = gdask.Func[gdask.WorkerPlugin]("example.cache", func(size int) gdask.WorkerPlugin { return &cache{size} })
 
-// Each worker makes its plugin by calling a registered function.
+// Each worker creates its own plugin instance by calling a registered function.
 func ExampleAdmin_RegisterWorkerPlugin() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -101,7 +101,7 @@ var multiples = gdask.Func[[]float64]("example.multiples", func(ctx context.Cont
 	return xs
 })
 
-// Other processes of the machine read the result where the function has written it.
+// Other processes on the same machine can read the result without copying it.
 func ExampleMakeSlice() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// The worker's nanny starts it again. Its tasks run elsewhere.
+// The nanny restarts the worker, and the worker's tasks are rescheduled.
 func ExampleAdmin_RestartWorkers() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -25,7 +25,7 @@ func ExampleAdmin_RestartWorkers() {
 	// Output: map[0:OK] <nil>
 }
 
-// The results of a worker that retires are copied to others first.
+// A retiring worker's results are first copied to other workers.
 func ExampleAdmin_RetireWorkers() {
 	ctx := context.Background()
 	o := inProcess
@@ -48,7 +48,7 @@ func ExampleAdmin_RetireWorkers() {
 	// 49 <nil>
 }
 
-// Story returns what has happened to a task.
+// Story returns a task's state transitions.
 func ExampleAdmin_Story() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -58,7 +58,7 @@ func ExampleAdmin_Story() {
 	}
 	defer func() { _ = c.Close() }()
 
-	_ = c.WaitForWorkers(ctx, 1) // or else the task may have to wait for a worker first
+	_ = c.WaitForWorkers(ctx, 1) // otherwise the task might first wait for a worker
 	f := square.Submit(c, 8)
 	_ = gdask.Wait(ctx, f)
 	rows, err := c.Admin().Story(ctx, f)
@@ -77,7 +77,7 @@ func ExampleAdmin_Story() {
 	// processing > memory
 }
 
-// Explain says why a task has no result.
+// Explain describes why a task has no result.
 func ExampleAdmin_Explain() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)

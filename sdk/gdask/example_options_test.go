@@ -29,7 +29,7 @@ var (
 	})
 )
 
-// Options say how often a task is tried and how long it may take.
+// This example sets a task's retries and timeout.
 func ExampleFunction_With() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -49,7 +49,7 @@ func ExampleFunction_With() {
 	// true timeout of 0.01 s passed
 }
 
-// Annotate returns a client that gives options to all its tasks.
+// Annotate returns a client that applies default options to every task it submits.
 func ExampleClient_Annotate() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// Clients and tasks, in Go and Python, use the same queue by its name.
+// Go and Python clients and tasks can share a queue by name.
 func ExampleQueue() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -60,7 +60,7 @@ var awaitStart = gdask.Func[string]("example.await-start", func(ctx context.Cont
 	return "started", gdask.NewEvent(c, "start").Wait(ctx)
 })
 
-// A task waits until a client sets a flag.
+// This example shows a task that blocks until a client sets an event.
 func ExampleNewEvent() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -78,7 +78,7 @@ func ExampleNewEvent() {
 	// Output: started <nil>
 }
 
-// Published results stay when the client is closed.
+// Published results outlive the client that published them.
 func ExamplePublish() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -92,7 +92,7 @@ func ExamplePublish() {
 		fmt.Println(err)
 		return
 	}
-	fs, err := gdask.Dataset[int](ctx, c, "squares") // here or in another program
+	fs, err := gdask.Dataset[int](ctx, c, "squares") // also works from another program
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -105,7 +105,7 @@ var registerTelemetry = gdask.Func[int]("example.tell", func(ctx context.Context
 	return len(text), gdask.LogEvent(ctx, text, "news")
 })
 
-// Tasks publish events while they run.
+// Tasks can publish events while they run.
 func ExampleClient_Subscribe() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)

@@ -24,10 +24,10 @@ var (
 	})
 )
 
-// inProcess are the options of a small cluster whose workers run in this process.
+// inProcess configures a small cluster whose workers run in this process.
 var inProcess = cluster.LocalOptions{WorkerClass: worker.Threadpool}
 
-// Functions run in worker processes, which are this same program.
+// Functions run in worker processes, which are instances of the same executable.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -43,7 +43,7 @@ func Example() {
 	// Output: [1 4 9] <nil>
 }
 
-// Call needs no cluster. It finds what a cluster would refuse.
+// Call needs no cluster, but rejects the same calls that a cluster would.
 func ExampleFunction_Call() {
 	ctx := context.Background()
 	fmt.Println(square.Call(ctx, 3))
@@ -53,7 +53,7 @@ func ExampleFunction_Call() {
 	// 0 task: argument 1 of "example.square", func(int) int: has the type string, wants int
 }
 
-// Futures can be arguments before they are done, also inside slices.
+// Pending futures can be passed as arguments, even inside slices.
 func ExampleFunction_Submit() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -68,7 +68,7 @@ func ExampleFunction_Submit() {
 	// Output: A-B-C <nil>
 }
 
-// The error of a task has its key and its text.
+// A TaskError carries the failed task's key and error message.
 func ExampleTaskError() {
 	ctx := context.Background()
 	c, err := gdask.NewClient(ctx, inProcess)
@@ -101,7 +101,7 @@ func ExampleAsCompleted() {
 		}
 		x, _ := f.Result(ctx)
 		total += x
-		f.Release() // the cluster can delete the result
+		f.Release() // lets the cluster delete the result
 	}
 	fmt.Println(total)
 	// Output: 30

@@ -12,13 +12,14 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// inspectingProgram is a plugin with a worker class that looks at what its tasks get and return.
+// inspectingProgram is a plugin whose worker class inspects the arguments and results of
+// its tasks.
 const inspectingProgram = "gdask-plugin-worker-inspecting"
 
 var pluginDirectory string
 
-// inspector returns a description of a task in place of its result, if its function is inspected. It forgets the results of
-// functions whose names begin with "forgotten".
+// inspector replaces the result of an inspected function with a description of its task.
+// It drops the results of functions whose names start with "forgotten".
 type inspector struct{}
 
 // Execute implements worker.Executor.

@@ -11,19 +11,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// StoryRow is one event in the life of a task.
+// A StoryRow is one event in a task's history.
 type StoryRow struct {
-	// Where is "scheduler" or the address of a worker. Each has its own clock.
+	// Where is "scheduler" or a worker's address. Each records times with its own clock.
 	Where string
 	Key   string
-	// From and To are Dask's names of the task's states. Python workers also report events
-	// that do not change the state; these have Event instead.
+	// From and To are task states, using Dask's names. Python workers also report events
+	// that are not state transitions; those set Event instead.
 	From, To, Event string
-	Stimulus        string // id of what caused the event
+	Stimulus        string // ID of the stimulus that caused the event
 	Time            time.Time
 }
 
-// String returns, for example,
+// String formats the row, for example:
 //
 //	15:04:05.000 scheduler add-5c…: waiting > processing (update-graph)
 func (r StoryRow) String() string {
@@ -34,9 +34,9 @@ func (r StoryRow) String() string {
 	return fmt.Sprintf("%s %s %s: %s (%s)", r.Time.Format("15:04:05.000"), r.Where, r.Key, what, r.Stimulus)
 }
 
-// Story returns what the scheduler and the workers remember of tasks, in the order of
-// time. The arguments are futures, keys, or ids of stimuli. Workers that do not answer are
-// left out.
+// Story returns the events that the scheduler and workers have recorded for the given
+// tasks, in chronological order. Each argument is a future, a key or a stimulus ID.
+// Unresponsive workers are omitted.
 func (a Admin) Story(ctx context.Context, tasks ...any) ([]StoryRow, error) {
 	keys, err := parseKeys("Story", tasks)
 	if err != nil {
@@ -58,8 +58,8 @@ func (a Admin) Story(ctx context.Context, tasks ...any) ([]StoryRow, error) {
 	return rows, err
 }
 
-// storyRows decodes the rows of the scheduler, which have six columns, or of a worker,
-// which have seven. Python workers also have other rows.
+// storyRows decodes story rows. Transitions have six columns on the scheduler and seven
+// on a worker; Python workers also report rows of other shapes.
 func storyRows(where string, raw []byte) (rows []StoryRow) {
 	for _, item := range items(raw) {
 		columns := items(item)
@@ -67,7 +67,7 @@ func storyRows(where string, raw []byte) (rows []StoryRow) {
 			continue
 		}
 		r := StoryRow{Where: where, Time: timeOf(columns[len(columns)-1]), Stimulus: textOf(columns[len(columns)-2])}
-		if k, _, err := wire.ParseKey(columns[0]); err == nil { // there are rows without a key
+		if k, _, err := wire.ParseKey(columns[0]); err == nil { // some rows have no key
 			r.Key = k.String()
 		}
 		switch len(columns) {
@@ -83,18 +83,19 @@ func storyRows(where string, raw []byte) (rows []StoryRow) {
 	return rows
 }
 
-// CallStack says where a running task is.
+// CallStack holds the current stack traces of a running task.
 type CallStack struct {
 	Key    string
-	Worker string // address
-	// Stack has the stacks of the task's goroutines, its own first. From a Python
-	// worker it has the frames of the task's thread, the innermost last.
+	Worker string // worker address
+	// Stack holds the stack traces of the task's goroutines, starting with its main
+	// goroutine. For a Python worker, it holds the frames of the task's thread, innermost
+	// last.
 	Stack []string
 }
 
-// CallStack returns the stacks of running tasks: of those given by future or key, and
-// of those that these wait for. Without arguments it returns the stacks of all running
-// tasks.
+// CallStack returns stack traces for the given tasks and the tasks they are waiting for,
+// if they are running. Each argument is a future or a key. With no arguments, it covers
+// all running tasks.
 func (a Admin) CallStack(ctx context.Context, tasks ...any) ([]CallStack, error) {
 	keys, err := parseKeys("CallStack", tasks)
 	if err != nil {
@@ -110,29 +111,31 @@ func (a Admin) CallStack(ctx context.Context, tasks ...any) ([]CallStack, error)
 	return stacks, errors.Join(err, broken)
 }
 
-// ProfileOptions select what [Admin.Profile] returns. The zero value stands for all tasks.
+// ProfileOptions filters the samples returned by [Admin.Profile]. The zero value selects
+// all tasks.
 type ProfileOptions struct {
-	Task        string    // name of the tasks that are meant: that of their function, or the beginning of the keys that you gave them
-	Workers     []string  // names or addresses of the workers that are meant
-	Start, Stop time.Time // between which the tasks ran; a zero time is no limit
+	Task        string    // task prefix: the function name, or the prefix of custom keys
+	Workers     []string  // worker names or addresses
+	Start, Stop time.Time // time range; a zero time means unbounded
 }
 
-// Profile says in which functions tasks have spent their time.
+// A Profile summarizes which functions tasks spent their time in.
 type Profile struct {
-	Samples int64 // how often a task was looked at
-	// Functions are those in which tasks were found, first the ones that took the most time themselves.
+	Samples int64 // number of samples taken
+	// Functions lists the sampled functions, in decreasing order of self time.
 	Functions []ProfiledFunction
 }
 
-// ProfiledFunction is a function in a [Profile].
+// A ProfiledFunction holds the sample counts of one function in a [Profile].
 type ProfiledFunction struct {
 	Name, File string
-	Own        int64 // samples that have found the function itself
-	Total      int64 // samples that have found it, or what it had called
+	Own        int64 // samples in the function itself
+	Total      int64 // samples in the function or its callees
 }
 
-// Profile returns in which functions the tasks of the last minutes have spent their time, in Go and in Python. The page /profile of the dashboard
-// shows also which function has called which. Time in which a function waits counts, too.
+// Profile returns a profile of the Go and Python tasks that ran in the last few minutes.
+// It measures wall time, so time spent blocked is included. The dashboard's /profile page
+// also shows the call tree.
 func (a Admin) Profile(ctx context.Context, o ProfileOptions) (*Profile, error) {
 	fields := append([]any{"server", false}, optionalField("workers", o.Workers)...)
 	if o.Task != "" {
@@ -158,8 +161,8 @@ func (a Admin) Profile(ctx context.Context, o ProfileOptions) (*Profile, error) 
 	return p, nil
 }
 
-// Explain returns sentences that say why tasks do not run, or what has happened to
-// them, by key. The arguments are at most 100 futures or keys.
+// Explain returns, for each task key, a human-readable explanation of why the task is not
+// running or what happened to it. It accepts up to 100 futures or keys.
 func (a Admin) Explain(ctx context.Context, tasks ...any) (map[string][]string, error) {
 	keys, err := parseKeys("Explain", tasks)
 	if err != nil {
@@ -170,7 +173,7 @@ func (a Admin) Explain(ctx context.Context, tasks ...any) (map[string][]string, 
 	return sentences, err
 }
 
-// parseKeys returns the keys of the arguments of a method, which are futures or keys.
+// parseKeys converts the arguments of the named method, which are futures or keys, to keys.
 func parseKeys(method string, tasks []any) (keys []wire.Key, err error) {
 	for _, t := range tasks {
 		switch t := t.(type) {

@@ -15,10 +15,11 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// stands waits in the function standsHere, which its stack shows, until it is cancelled.
+// stands blocks in standsHere until cancelled, so that function appears in its stack.
 var stands = gdask.Func[string]("standsHere", func(ctx context.Context, mark string) (string, error) { return "", standsHere(ctx, mark) })
 
-// standsHere writes the file mark itself: when the file is there, this function is in the stack.
+// standsHere writes the marker file itself, so once the file exists it is guaranteed to
+// be on the stack.
 func standsHere(ctx context.Context, mark string) error {
 	if err := os.WriteFile(mark, nil, 0o600); err != nil {
 		return err
@@ -260,7 +261,7 @@ func TestMissingSchedulerFileIsAnError(t *testing.T) {
 	}
 }
 
-// The file of a scheduler that was killed or is frozen stays until the next one has started.
+// A killed or frozen scheduler leaves its file in place until the next scheduler starts.
 func TestClientsConnectToTheNextSchedulerThatWritesTheFile(t *testing.T) {
 	s, _ := startScheduler(t, t.Context())
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")

@@ -7,33 +7,32 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Names for tests in package gdask_test.
+// Exports for tests in package gdask_test.
 
-// ActorClient returns the client of an actor.
+// ActorClient returns the actor's client.
 func ActorClient[T any](a Actor[T]) *Client { return a.c }
 
 // ReleaseActor releases the future that keeps the actor alive.
 func ReleaseActor[T any](a Actor[T]) { a.keepAlive.Release() }
 
-// DefineTask does what Map does for one task before it sends anything.
+// DefineTask performs Map's per-task work without sending anything.
 func DefineTask[R any](f *Function[R], c *Client, args ...any) error {
 	_, err := f.taskDef(c, args, nil)
 	return err
 }
 
-// RebalanceKeys rebalances results with any keys, also unknown ones.
+// RebalanceKeys rebalances arbitrary keys, including unknown ones.
 func RebalanceKeys(ctx context.Context, c *Client, keys ...wire.Key) error {
 	return c.client.Rebalance(ctx, keys, nil)
 }
 
-// DeclarationError returns the error of a function that [Func] refuses, and that [Main] would
-// report.
+// DeclarationError returns the error that [Main] would report for a function rejected by [Func].
 func DeclarationError[R any](name string, fn any) error {
 	return RegistrationError(func() { Func[R](name, fn) })
 }
 
-// RegistrationError returns what [Main] would report about something that is registered in the
-// declaration of a package variable.
+// RegistrationError returns the error that [Main] would report if register ran during
+// package initialization.
 func RegistrationError(register func()) error {
 	before := registrationErrors.errs
 	defer func() {
@@ -46,8 +45,8 @@ func RegistrationError(register func()) error {
 	return CheckFunctions()
 }
 
-// RegisterNow registers something while the program runs already. It returns the error that the
-// next client reports, and forgets it.
+// RegisterNow calls register after the program has started. It returns and clears the
+// error that the next client would report.
 func RegisterNow(register func()) error {
 	before := registrationErrors.errs
 	defer func() { registrationErrors.errs = before }()
@@ -56,5 +55,5 @@ func RegisterNow(register func()) error {
 	return err
 }
 
-// ForgetWarnings has clients warn again of futures that may not fit.
+// ForgetWarnings makes clients warn about mismatched future types again.
 func ForgetWarnings() { warnedMismatches.Clear() }

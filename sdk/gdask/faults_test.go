@@ -81,7 +81,7 @@ func TestClusterWithFrozenWorkerCloses(t *testing.T) {
 	}
 }
 
-// The frozen worker cannot say that it stops on purpose, and has to be killed.
+// A frozen worker cannot announce a deliberate shutdown and has to be killed.
 func TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -184,8 +184,7 @@ func TestScalingKeepsResults(t *testing.T) {
 	}
 }
 
-// A worker that stops cancels its tasks. That is no error of the tasks: they run on the
-// next worker.
+// A stopping worker cancels its tasks. This does not fail them: they rerun on the next worker.
 func TestTasksOfAStoppedWorkerRunAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -246,7 +245,7 @@ func TestLockOfAKilledWorkerIsReleased(t *testing.T) {
 	must(t, gdask.NewEvent(c, "held is held").Wait(ctx))
 	l := gdask.NewLock(c, "held")
 	mustTimeOut(t, ctx, l.Lock)
-	f.Cancel() // or else it would run on the next worker
+	f.Cancel() // otherwise it would rerun on the next worker
 	p, err := os.FindProcess(c.Cluster().(*cluster.LocalCluster).Workers()[0].Pid)
 	must(t, err)
 	must(t, p.Kill())

@@ -13,30 +13,31 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 )
 
-// Function is a function that workers can run. Its result has the type R. [Func]
-// returns it. Any number of goroutines may use it.
+// A Function is a function that workers can run, with result type R. Create one with
+// [Func]. It is safe for concurrent use by multiple goroutines.
 type Function[R any] struct {
 	name    string
-	program *Program // that has the function
+	program *Program // program that defines the function
 	fn      *task.Function
 	err     error
 	options Options
-	actor   bool // the result is an actor, which stays on its worker
+	actor   bool // whether the result is an actor, which stays on its worker
 }
 
-// Func registers a function under a name, so that workers can run it. Worker processes
-// are this same program: call Func in the declaration of a package variable, so that
-// they register the function, too.
+// Func registers fn under the given name so that workers can run it. Call Func in a
+// package-level variable declaration: worker processes run the same executable and must
+// register the function too.
 //
 //	var add = gdask.Func[int]("add", func(a, b int) int { return a + b })
 //
-// The function may have a context.Context as its first parameter, and returns an R, an
-// error, or both. When the name is in use, the result is not an R, a type cannot travel
-// between processes, or the program runs already, [Main] and all futures of the function
-// report that error.
+// The function may take a context.Context as its first parameter, and returns an R, an
+// error, or both. Registration fails if the name is already in use, the result type is
+// not R, a parameter or result type is not serializable, or Main has already started. The
+// error is reported by [Main] and by every future of the function.
 //
-// A function must not change its arguments. Processes of one machine read large ones at the same memory, where a write is the
-// error of the task. In a goroutine that the function has started, it ends the process.
+// The function must not modify its arguments. Large arguments are mapped from memory
+// shared by the processes on a machine, and writing to them fails the task. If the write
+// happens in a goroutine that the function started, it crashes the process.
 func Func[R any](name string, fn any) *Function[R] {
 	f := newFunction[R](name, fn)
 	if f.err == nil {
@@ -46,7 +47,7 @@ func Func[R any](name string, fn any) *Function[R] {
 	return f
 }
 
-// checkTypes returns an error if a parameter, or the result that was declared as a type, cannot travel to other processes.
+// checkTypes returns an error if a parameter or the result of f is not serializable.
 func checkTypes(f *task.Function, declared reflect.Type) error {
 	for i := range f.NumIn() {
 		if err := task.CheckType(f.In(i)); err != nil {
@@ -64,7 +65,8 @@ func checkTypes(f *task.Function, declared reflect.Type) error {
 	return nil
 }
 
-// staysInProcess says that results of the type are plugins, which stay where they are made.
+// staysInProcess reports whether t is a plugin type. Plugins never leave the process that
+// creates them.
 func staysInProcess(t reflect.Type) bool {
 	switch t {
 	case reflect.TypeFor[WorkerPlugin](), reflect.TypeFor[NannyPlugin](), reflect.TypeFor[SchedulerPlugin]():
@@ -73,7 +75,7 @@ func staysInProcess(t reflect.Type) bool {
 	return false
 }
 
-// newFunction is Func without the check of types.
+// newFunction is like Func but does not check that the types are serializable.
 func newFunction[R any](name string, fn any) *Function[R] {
 	f := &Function[R]{name: name, program: thisProgram}
 	f.fn, f.err = addFunction(name, fn)
@@ -89,41 +91,41 @@ func newFunction[R any](name string, fn any) *Function[R] {
 	return f
 }
 
-// Name returns the name of the function.
+// Name returns the name the function was registered under.
 func (f *Function[R]) Name() string { return f.name }
 
-// With returns the same function with other options.
+// With returns a copy of f that uses the given options.
 func (f *Function[R]) With(o Options) *Function[R] {
 	g := *f
 	g.options = o
 	return &g
 }
 
-// runtimeGo is the runtime of tasks that are calls of Go functions.
+// runtimeGo is the runtime name for tasks that call Go functions.
 const runtimeGo = "go"
 
-// The functions that this program has registered, and the errors of registering them and others.
+// The functions registered by this program, and all registration errors so far.
 var (
 	functions          = task.NewRegistry()
 	registrationErrors = errorList{errs: []error{registerOwnErrors()}}
 )
 
-// mainBegan says that the declarations of package variables are done.
+// mainBegan is set once Main starts, when package initialization is complete.
 var mainBegan atomic.Bool
 
-// MainCalled is for package core/cluster, which calls it in Main. It says that workers can
-// start this program to run its functions.
+// MainCalled records that Main was called, so workers can start this program to run its
+// functions. It is intended for Main in package core/cluster.
 func MainCalled() { mainBegan.Store(true) }
 
-// Functions returns the functions that this program has registered with [Func]. It is for
-// programs that start workers themselves.
+// Functions returns the registry of functions registered with [Func]. It is intended for
+// programs that start their own workers.
 func Functions() *task.Registry { return functions }
 
-// CheckFunctions returns the errors of all functions and errors that were registered wrongly, joined. [Main]
-// and [NewClient] call it.
+// CheckFunctions returns the joined errors from all failed registrations of functions and
+// errors. It is called by [Main] and [NewClient].
 func CheckFunctions() error { return registrationErrors.err() }
 
-// addFunction adds a function to those that workers can run.
+// addFunction adds fn to the registry of functions that workers can run.
 func addFunction(name string, fn any) (*task.Function, error) {
 	if err := checkNotRunning(fmt.Sprintf("function %q", name)); err != nil {
 		return nil, err
@@ -131,8 +133,8 @@ func addFunction(name string, fn any) (*task.Function, error) {
 	return functions.Add(name, fn)
 }
 
-// checkNotRunning returns an error if Main has begun. Worker processes run nothing of what Main
-// calls, so they would not know what is registered there.
+// checkNotRunning returns an error if Main has started. Worker processes never call the
+// function passed to Main, so they would miss anything registered there.
 func checkNotRunning(what string) error {
 	if !mainBegan.Load() {
 		return nil
@@ -141,7 +143,7 @@ func checkNotRunning(what string) error {
 		"register it in the declaration of a package variable or in an init function", what, callerOfThisPackage())
 }
 
-// callerOfThisPackage returns the file and line that has called a function of this package.
+// callerOfThisPackage returns the file and line of the nearest caller outside this package.
 func callerOfThisPackage() string {
 	callers := make([]uintptr, 16)
 	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers)])
@@ -153,7 +155,7 @@ func callerOfThisPackage() string {
 	}
 }
 
-// errorList collects errors of calls in declarations of variables.
+// errorList collects errors that occur during package initialization.
 type errorList struct {
 	mu   sync.Mutex
 	errs []error

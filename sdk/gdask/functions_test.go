@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// The functions that the tests run on workers.
+// Functions that the tests run on workers.
 var (
 	inc            = gdask.Func[int]("inc", func(x int) int { return x + 1 })
 	add            = gdask.Func[int]("add", func(a, b int) int { return a + b })
@@ -52,7 +52,7 @@ func deep(n int) int {
 	return deep(n-1) + 1
 }
 
-// sleepOrCancel takes ms milliseconds, or less when its task is cancelled.
+// sleepOrCancel sleeps for ms milliseconds or until its task is cancelled.
 func sleepOrCancel(ctx context.Context, ms, result int) (int, error) {
 	select {
 	case <-time.After(time.Duration(ms) * time.Millisecond):
@@ -70,7 +70,7 @@ func wordLengths(text string) map[string]int {
 	return m
 }
 
-// awaitEvent returns the result when a client has set the event.
+// awaitEvent waits for the event to be set and returns result.
 func awaitEvent(ctx context.Context, event string, result int) (int, error) {
 	c, err := gdask.TaskClient(ctx)
 	if err != nil {
@@ -95,8 +95,7 @@ func submitMore(ctx context.Context, n int) (int, error) {
 	return addUp(rs...), err
 }
 
-// useMemory allocates n bytes and keeps them until its context ends, or for ever when
-// polite is false.
+// useMemory allocates n bytes and holds them until ctx is done, or forever if polite is false.
 func useMemory(ctx context.Context, n int, polite bool) (int, error) {
 	const step = 16 << 20
 	var blocks [][]byte
@@ -110,10 +109,10 @@ func useMemory(ctx context.Context, n int, polite bool) (int, error) {
 	return len(blocks), ctx.Err()
 }
 
-// untilCancelledRuns gets a value when a task of untilCancelled starts in this process.
+// untilCancelledRuns receives a value whenever an untilCancelled task starts in this process.
 var untilCancelledRuns = make(chan struct{}, 100)
 
-// wait returns when its task is cancelled.
+// wait blocks until its task is cancelled.
 func wait(ctx context.Context, _ int) (int, error) {
 	untilCancelledRuns <- struct{}{}
 	<-ctx.Done()

@@ -12,37 +12,38 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Future stands for the result of a task, which has the type R. It can be an argument
-// of other tasks before it is done.
+// A Future represents the eventual result of a task, of type R. It can be passed as an
+// argument to other tasks before it is done.
 //
-// The cluster keeps the result until all futures of it are released. Call Release, or
-// let the garbage collector do it. It collects a future as soon as the program does not
-// use it any more: call runtime.KeepAlive(f) at the end of a function that needs the
-// result in the cluster for longer than it uses f. The futures of one call of Map are
-// collected in groups.
+// The cluster keeps the result until every future for it is released, either by Release
+// or by the garbage collector. A future can be collected as soon as the program stops
+// using it, so if the result must stay in the cluster beyond the last use of f, call
+// runtime.KeepAlive(f) at the end of the function. Futures returned by a single Map call
+// are collected in groups.
 type Future[R any] struct {
 	c             *Client
 	untypedFuture *client.Future
-	original      *Future[R] // the future that this one is a copy of; kept so that it is not collected
+	original      *Future[R] // future this one was copied from, kept to prevent its collection
 }
 
-// AnyFuture is a future with a result of any type.
+// AnyFuture is implemented by every [Future], regardless of its result type.
 type AnyFuture interface {
 	task.Reference
 	// Key returns the key of the task.
 	Key() string
 	// Status returns the state of the task.
 	Status() Status
-	// Done reports whether the task finished, failed or was cancelled.
+	// Done reports whether the task has finished, failed or been cancelled.
 	Done() bool
-	// Exception waits for the task and returns its error.
+	// Exception waits for the task to complete and returns its error, if any.
 	Exception(ctx context.Context) error
-	// Release says that the result is not needed any more.
+	// Release signals that the result is no longer needed.
 	Release()
 	untyped() *client.Future
 }
 
-// AnyFutures converts futures of one type, for methods that take futures of any type:
+// AnyFutures converts a slice of typed futures for use with methods that accept any
+// future:
 //
 //	err := c.Retry(ctx, gdask.AnyFutures(squares)...)
 func AnyFutures[F AnyFuture](fs []F) []AnyFuture {
@@ -64,8 +65,8 @@ func taskKeys(fs []AnyFuture) []wire.Key {
 // Status is the state of a task.
 type Status = client.Status
 
-// The states. Lost means that the result was in memory, was lost with its worker, and
-// is being computed again.
+// Task states. Lost means that the result was lost along with its worker and is being
+// recomputed.
 const (
 	Pending   = client.Pending
 	Finished  = client.Finished
@@ -74,8 +75,7 @@ const (
 	Lost      = client.Lost
 )
 
-// newFutures returns futures with a type. They are released when they are garbage
-// collected.
+// newFutures wraps untyped futures in typed ones, which are released when garbage collected.
 func newFutures[R any](c *Client, untyped []client.Future) []*Future[R] {
 	slab := make([]Future[R], len(untyped))
 	out := make([]*Future[R], len(untyped))
@@ -89,25 +89,26 @@ func newFutures[R any](c *Client, untyped []client.Future) []*Future[R] {
 	return out
 }
 
-// Key returns the key of the task, as Dask writes it.
+// Key returns the task's key, formatted as in Dask.
 func (f *Future[R]) Key() string { return f.untypedFuture.Key().String() }
 
-// TaskKey returns the encoded key.
+// TaskKey returns the task's key in its wire encoding.
 func (f *Future[R]) TaskKey() wire.Key { return f.untypedFuture.Key() }
 
 // TaskType returns the type R.
 func (f *Future[R]) TaskType() reflect.Type { return reflect.TypeFor[R]() }
 
-// Status returns the last state that the scheduler reported. It does not wait.
+// Status returns the state most recently reported by the scheduler, without blocking.
 func (f *Future[R]) Status() Status { return f.untypedFuture.Status() }
 
-// Done reports whether the task finished, failed or was cancelled.
+// Done reports whether the task has finished, failed or been cancelled.
 func (f *Future[R]) Done() bool { return f.untypedFuture.Done() }
 
-// Result waits for the task and fetches its result. The errors are those of Exception.
+// Result waits for the task to complete and fetches its result. It returns the same
+// errors as [Future.Exception].
 //
-// When the workers run in this process, the result is the value that the function
-// returned, and not a copy: do not change what it points to.
+// If the workers run in this process, the result is not copied, so the caller must not
+// modify any data it refers to.
 func (f *Future[R]) Result(ctx context.Context) (R, error) {
 	o, err := f.untypedFuture.Result(ctx)
 	runtime.KeepAlive(f)
@@ -118,26 +119,26 @@ func (f *Future[R]) Result(ctx context.Context) (R, error) {
 	return decode[R](f.c, f.untypedFuture.Key(), o)
 }
 
-// Exception waits for the task and returns why it has no result: a [*TaskError], a
-// [*KilledWorkerError], a [*CancelledError], a [*ConnectionError], or the end of ctx.
-// It returns nil when there is a result.
+// Exception waits for the task to complete and returns nil if it produced a result.
+// Otherwise it returns a [*TaskError], [*KilledWorkerError], [*CancelledError] or
+// [*ConnectionError], or the context's error if ctx is done first.
 func (f *Future[R]) Exception(ctx context.Context) error {
 	defer runtime.KeepAlive(f)
 	return f.untypedFuture.Exception(ctx)
 }
 
-// Cancelled reports whether the future was cancelled, by this client or another one.
+// Cancelled reports whether the future was cancelled, by this client or another.
 func (f *Future[R]) Cancelled() bool { return f.Status() == Cancelled }
 
-// Type returns the name of the result's type, or "" before the task has finished.
+// Type returns the name of the result's type, or "" if the task has not finished.
 func (f *Future[R]) Type() string { return f.untypedFuture.Typename() }
 
-// Client returns the client of the future. It is nil for a future that was decoded from
-// data; see [Bind].
+// Client returns the client that the future belongs to, or nil for a decoded future that
+// has not been bound; see [Bind].
 func (f *Future[R]) Client() *Client { return f.c }
 
-// Traceback waits for the task and returns the stack of its panic, or Python's
-// traceback. It returns "" when there is none. The error is the end of ctx.
+// Traceback waits for the task to complete and returns its panic stack trace or Python
+// traceback, or "" if there is none. It returns an error only if ctx is done.
 func (f *Future[R]) Traceback(ctx context.Context) (string, error) {
 	err := f.Exception(ctx)
 	if te, ok := errors.AsType[*TaskError](err); ok {
@@ -149,28 +150,28 @@ func (f *Future[R]) Traceback(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-// Retry runs a failed task again, together with the tasks that made it fail.
+// Retry reruns a failed task, along with any dependencies that caused it to fail.
 func (f *Future[R]) Retry(ctx context.Context) error {
 	return f.untypedFuture.Client().Retry(ctx, []wire.Key{f.TaskKey()})
 }
 
-// Cancel cancels the future. When no other client wants the result, the task is
-// cancelled, too: it does not start, or its context ends. The same happens to all tasks
-// that depend on it.
+// Cancel cancels the future. Unless another client wants the result, it also cancels the
+// task and all of its dependents: pending tasks never start, and running tasks have their
+// context cancelled.
 func (f *Future[R]) Cancel() { Cancel(f) }
 
-// Release says that the result is not needed any more, so that the cluster can delete it.
-// Releasing twice does nothing.
+// Release signals that the result is no longer needed, allowing the cluster to delete it.
+// Subsequent calls do nothing.
 func (f *Future[R]) Release() { f.untypedFuture.Release() }
 
-// AddDoneCallback calls a function when the future is done, whether or not it has a
-// result. All such functions of one client run one after the other, so they should not
-// wait for long.
+// AddDoneCallback arranges for call to run when the future is done, whether or not it
+// succeeded. A client runs its callbacks one at a time, so they should not block for
+// long.
 func (f *Future[R]) AddDoneCallback(call func(*Future[R])) {
 	f.untypedFuture.AddDoneCallback(func() { call(f) })
 }
 
-// String returns, for example, <Future: finished, type: int, key: add-5c...>.
+// String returns a description such as <Future: finished, type: int, key: add-5c...>.
 func (f *Future[R]) String() string {
 	typ := f.untypedFuture.Typename()
 	if typ != "" {

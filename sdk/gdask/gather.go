@@ -12,14 +12,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// GatherOption is an option of [Gather].
+// A GatherOption modifies the behavior of [Gather].
 type GatherOption int
 
-// SkipErrors leaves out futures that have no result, instead of returning their error.
+// SkipErrors omits futures that have no result instead of returning their error.
 const SkipErrors GatherOption = 1
 
-// Gather waits for futures and fetches their results, in the order of the futures. It
-// returns the first error of a future without waiting for the others; see [SkipErrors].
+// Gather waits for fs to complete and returns their results in the same order. If a
+// future fails, Gather returns its error without waiting for the rest, unless
+// [SkipErrors] is given.
 func Gather[R any](ctx context.Context, fs []*Future[R], options ...GatherOption) ([]R, error) {
 	c, all, err := untypedFutures(fs)
 	if err != nil {
@@ -47,7 +48,7 @@ func Gather[R any](ctx context.Context, fs []*Future[R], options ...GatherOption
 	return rs, nil
 }
 
-// gatherAndRelease returns the results of futures, or the first error, and releases them.
+// gatherAndRelease returns the futures' results or the first error, and releases the futures.
 func (c *Client) gatherAndRelease(ctx context.Context, futures []client.Future) ([]client.Outcome, error) {
 	defer client.ReleaseAll(futures)
 	all := make([]*client.Future, len(futures))
@@ -57,23 +58,24 @@ func (c *Client) gatherAndRelease(ctx context.Context, futures []client.Future) 
 	return c.client.Gather(ctx, all, true)
 }
 
-// ScatterOptions say which workers get the values of [Scatter].
+// ScatterOptions controls how [Scatter] distributes values.
 type ScatterOptions struct {
-	// Workers are the addresses of workers to choose from; nil means all.
+	// Workers lists the addresses of the workers that may receive values. If nil, all
+	// workers are eligible.
 	Workers []string
-	// Copies is the number of workers that get each value; 0 means one. The copies stay as
-	// long as the future.
+	// Copies is the number of workers that receive each value. Zero means one. The
+	// replicas are kept for the lifetime of the future.
 	Copies int
-	// Broadcast sends each value to all workers.
+	// Broadcast sends each value to every worker.
 	Broadcast bool
-	// NoHash gives each value its own key. Without it equal values have the same key,
-	// which is made from a hash of the value.
+	// NoHash gives each value a unique key. By default the key is derived from a hash of
+	// the value, so equal values share a key.
 	NoHash bool
 }
 
-// Scatter sends values to workers and returns their futures. The workers get them in turn.
-// Without any running worker Scatter waits for one. A value is lost with the last worker
-// that has it, since no task can compute it again.
+// Scatter distributes values round-robin to workers and returns a future for each. If no
+// worker is running, Scatter waits for one. Scattered values cannot be recomputed, so a
+// value is lost if every worker that holds it is lost.
 func Scatter[T any](ctx context.Context, c *Client, values []T, o ScatterOptions) ([]*Future[T], error) {
 	items := make([]client.Item, len(values))
 	for i := range values {

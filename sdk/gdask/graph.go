@@ -17,12 +17,12 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// graphFifoTimeout is a time in seconds. Graphs that are computed within this time
-// after another one get the same priority, as in Dask.
+// graphFifoTimeout is the interval, in seconds, within which successive graphs get the
+// same priority, as in Dask.
 const graphFifoTimeout = 60
 
-// Delayed is a call that is not submitted yet. Its arguments may be other delayed
-// calls, and futures: so a program builds a graph of tasks and then submits it as a
+// A Delayed is a call that has not been submitted yet. Its arguments can include futures
+// and other delayed calls, which lets a program build a task graph and submit it as a
 // whole.
 //
 //	parts := make([]any, len(files))
@@ -32,13 +32,13 @@ const graphFifoTimeout = 60
 //	total, err := Sum.Delay(parts...).Compute(ctx, c)
 type Delayed[R any] struct{ task *graphTask }
 
-// AnyDelayed is a delayed call with a result of any type.
+// AnyDelayed is implemented by every [Delayed], regardless of its result type.
 type AnyDelayed interface {
 	task.Reference
 	graphTask() *graphTask
 }
 
-// graphTask is one task of a graph that is not submitted yet.
+// graphTask is a task in a graph that has not been submitted yet.
 type graphTask struct {
 	key      wire.Key
 	call     *task.Call
@@ -47,7 +47,8 @@ type graphTask struct {
 	options  Options
 	actor    bool
 	inputs   []*graphTask
-	// futures and actors are arguments. Their results are in the cluster as long as they are not garbage collected.
+	// Futures and actors among the arguments. Referencing them here keeps their results
+	// alive in the cluster.
 	futures    []AnyFuture
 	actors     []actorArgument
 	mismatches []task.Mismatch
@@ -60,8 +61,9 @@ type actorArgument interface {
 	actorRef() actor.Ref
 }
 
-// Delay returns a delayed call. The arguments are those of [Function.Submit], or other
-// delayed calls. When they are wrong, submitting the graph fails.
+// Delay returns a delayed call to f. It accepts the same arguments as [Function.Submit],
+// as well as other delayed calls. Invalid arguments are reported when the graph is
+// submitted.
 func (f *Function[R]) Delay(args ...any) *Delayed[R] {
 	t := &graphTask{key: wire.StrKey(f.name), function: f.fn, program: f.program, options: f.options, actor: f.actor, err: f.err}
 	for _, a := range args {
@@ -91,7 +93,7 @@ func (t *graphTask) addReference(r task.Reference) {
 // Key returns the key of the task.
 func (d *Delayed[R]) Key() string { return d.task.key.String() }
 
-// TaskKey returns the encoded key.
+// TaskKey returns the task's key in its wire encoding.
 func (d *Delayed[R]) TaskKey() wire.Key { return d.task.key }
 
 // TaskType returns the type R.
@@ -99,7 +101,7 @@ func (d *Delayed[R]) TaskType() reflect.Type { return reflect.TypeFor[R]() }
 
 func (d *Delayed[R]) graphTask() *graphTask { return d.task }
 
-// Compute runs the call and all calls that it needs, and returns its result.
+// Compute runs the call and its dependencies and returns the result.
 func (d *Delayed[R]) Compute(ctx context.Context, c *Client) (R, error) {
 	rs, err := Compute(ctx, c, d)
 	if err != nil {
@@ -109,12 +111,13 @@ func (d *Delayed[R]) Compute(ctx context.Context, c *Client) (R, error) {
 	return rs[0], nil
 }
 
-// Persist submits the call and all calls that it needs. It returns a future of the
-// result, which stays in the cluster.
+// Persist submits the call and its dependencies and returns a future for the result,
+// which stays in the cluster.
 func (d *Delayed[R]) Persist(c *Client) *Future[R] { return Persist(c, d)[0] }
 
-// Compute runs delayed calls as one graph and returns their results, or the first
-// error. Inside of a task, other tasks can run on the worker while it waits.
+// Compute runs the delayed calls as a single graph and returns their results, or the
+// first error. When called from a task, it gives up the task's slot on the worker while
+// waiting.
 func Compute[R any](ctx context.Context, c *Client, ds ...*Delayed[R]) ([]R, error) {
 	defer releaseSlot(ctx, c)()
 	fs := Persist(c, ds...)
@@ -122,19 +125,19 @@ func Compute[R any](ctx context.Context, c *Client, ds ...*Delayed[R]) ([]R, err
 	return Gather(ctx, fs)
 }
 
-// releaseSlot lets other tasks run while the task of ctx waits, until rejoin is called.
-// It does nothing outside of tasks, and when c is the client of [TaskClient], which has
-// done the same.
+// releaseSlot gives up the slot of the task running with ctx until rejoin is called. It
+// does nothing outside a task, or if c came from [TaskClient], which has already given up
+// the slot.
 func releaseSlot(ctx context.Context, c *Client) (rejoin func()) {
 	scope := worker.FromContext(ctx)
 	if scope == nil || c.parentTask != "" {
 		return func() {}
 	}
 	scope.Secede()
-	return func() { _ = scope.Rejoin(ctx) } // fails only when ctx ends, which the task will notice
+	return func() { _ = scope.Rejoin(ctx) } // fails only if ctx is done, which the task will notice
 }
 
-// Persist submits delayed calls as one graph and returns futures of their results.
+// Persist submits the delayed calls as a single graph and returns futures for their results.
 func Persist[R any](c *Client, ds ...*Delayed[R]) []*Future[R] {
 	tasks, keys := make([]*graphTask, len(ds)), make([]wire.Key, len(ds))
 	for i, d := range ds {
@@ -147,10 +150,11 @@ func Persist[R any](c *Client, ds ...*Delayed[R]) []*Future[R] {
 	return newFutures[R](c, c.client.RefuseCalls(keys[0].Prefix(), err, keys...))
 }
 
-// persist submits the tasks that the wanted keys need and returns the futures of these keys.
-// tasks must contain the wanted ones, but not the tasks that they refer to.
+// persist submits the tasks needed to compute the wanted keys and returns futures for
+// those keys. The tasks slice must include the wanted tasks, but need not include their
+// inputs.
 func (c *Client) persist(tasks []*graphTask, wanted []wire.Key) ([]client.Future, error) {
-	defer runtime.KeepAlive(tasks) // and with them the futures among their arguments
+	defer runtime.KeepAlive(tasks) // keeps the futures in their arguments alive
 	defs, known, err := c.taskDefs(tasks)
 	if err != nil {
 		return nil, err
@@ -162,8 +166,8 @@ func (c *Client) persist(tasks []*graphTask, wanted []wire.Key) ([]client.Future
 	return c.submitGraph(client.Graph{Tasks: defs, Wanted: wanted, FifoTimeout: graphFifoTimeout}), nil
 }
 
-// taskDefs returns the definitions of tasks and of all tasks that they need. known has
-// the keys of futures and actors among their arguments.
+// taskDefs returns the definitions of roots and their transitive dependencies, and the
+// keys of the futures and actors among their arguments.
 func (c *Client) taskDefs(roots []*graphTask) (defs []wire.TaskDef, known map[wire.Key]bool, err error) {
 	all, known, err := c.graphTasks(roots)
 	if err != nil {
@@ -179,8 +183,8 @@ func (c *Client) taskDefs(roots []*graphTask) (defs []wire.TaskDef, known map[wi
 	return defs, known, nil
 }
 
-// graphTasks returns tasks and all tasks that they need, one for each key. known has
-// the keys of futures and actors among their arguments.
+// graphTasks returns roots and their transitive dependencies, deduplicated by key, and
+// the keys of the futures and actors among their arguments.
 func (c *Client) graphTasks(roots []*graphTask) (all []*graphTask, known map[wire.Key]bool, err error) {
 	seen, known := map[wire.Key]bool{}, map[wire.Key]bool{}
 	for todo := slices.Clone(roots); len(todo) > 0; {
@@ -208,7 +212,7 @@ func (c *Client) graphTasks(roots []*graphTask) (all []*graphTask, known map[wir
 	return all, known, nil
 }
 
-// taskDef returns the definition of the task for the scheduler.
+// taskDef returns the task definition to send to the scheduler.
 func (t *graphTask) taskDef(c *Client) (wire.TaskDef, error) {
 	opt := t.options
 	if c.options != nil {
@@ -225,8 +229,8 @@ func (t *graphTask) taskDef(c *Client) (wire.TaskDef, error) {
 	return c.addCall(def, &opt, t.call)
 }
 
-// Graph is a graph whose tasks refer to each other by key. A task may refer to one that
-// is set later:
+// A Graph is a set of tasks that refer to each other by key. Tasks can be added in any
+// order:
 //
 //	g := gdask.NewGraph()
 //	g.Set("y", Inc.Delay(gdask.KeyOf[int]("x")))
@@ -237,23 +241,24 @@ type Graph struct {
 	err   error
 }
 
-// NewGraph returns a graph without tasks.
+// NewGraph returns an empty graph.
 func NewGraph() *Graph { return &Graph{tasks: map[wire.Key]*graphTask{}} }
 
-// KeyRef stands for the result of another task of the same [Graph].
+// A KeyRef refers to the result of another task in the same [Graph].
 type KeyRef[R any] struct{ key wire.Key }
 
-// KeyOf returns an argument that stands for the result, of type R, of the task with
-// that key.
+// KeyOf returns an argument that refers to the result of the task with the given key. R
+// is the task's result type.
 func KeyOf[R any](key string) KeyRef[R] { return KeyRef[R]{wire.StrKey(key)} }
 
-// TaskKey returns the encoded key.
+// TaskKey returns the key in its wire encoding.
 func (k KeyRef[R]) TaskKey() wire.Key { return k.key }
 
 // TaskType returns the type R.
 func (k KeyRef[R]) TaskType() reflect.Type { return reflect.TypeFor[R]() }
 
-// Set adds a task with a key. When the key is in use already, Get and Persist fail.
+// Set adds a task under the given key. If the key is already in use, later calls to Get
+// and Persist fail.
 func (g *Graph) Set(key string, d AnyDelayed) {
 	k := wire.StrKey(key)
 	if g.tasks[k] != nil && g.err == nil {
@@ -264,12 +269,12 @@ func (g *Graph) Set(key string, d AnyDelayed) {
 	g.tasks[k] = &t
 }
 
-// Len returns the number of tasks.
+// Len returns the number of tasks in the graph.
 func (g *Graph) Len() int { return len(g.tasks) }
 
-// Persist submits the tasks with the given keys, and all tasks that they need, and
-// returns their futures. It fails when the graph has a cycle or refers to a key that
-// does not exist.
+// Persist submits the tasks with the given keys, along with their dependencies, and
+// returns a future for each key. It fails if the graph contains a cycle or refers to a
+// missing key.
 func (g *Graph) Persist(c *Client, keys ...string) ([]*Future[any], error) {
 	futures, _, err := g.persist(c, keys)
 	if err != nil {
@@ -290,8 +295,8 @@ func (g *Graph) persist(c *Client, keys []string) ([]client.Future, []wire.Key, 
 	return futures, wanted, err
 }
 
-// Get runs the tasks with the given keys, and all tasks that they need, and returns
-// their results. Each has the type that its function returns.
+// Get runs the tasks with the given keys, along with their dependencies, and returns
+// their results. Each result has the return type of its task's function.
 func (g *Graph) Get(ctx context.Context, c *Client, keys ...string) ([]any, error) {
 	defer releaseSlot(ctx, c)()
 	futures, wanted, err := g.persist(c, keys)
@@ -312,14 +317,14 @@ func (g *Graph) Get(ctx context.Context, c *Client, keys ...string) ([]any, erro
 }
 
 const (
-	// defaultLargeGraph is the default of ClientOptions.LargeGraphBytes. It is that of Dask's
-	// option distributed.admin.large-graph-warning-threshold.
+	// defaultLargeGraph is the default for ClientOptions.LargeGraphBytes. It matches
+	// Dask's distributed.admin.large-graph-warning-threshold.
 	defaultLargeGraph = 10_000_000
-	// smallTaskBytes is more than a task with small arguments takes.
+	// smallTaskBytes is an upper bound on the size of a task with small arguments.
 	smallTaskBytes = 1000
 )
 
-// graphSize is the size of a graph, and its largest task.
+// graphSize tracks a graph's total size and its largest task.
 type graphSize struct {
 	tasks               int64
 	bytes, largestBytes int64
@@ -336,12 +341,13 @@ func (s *graphSize) add(defs []wire.TaskDef) {
 	}
 }
 
-// hasLargeArguments reports whether the graph has at least so many bytes because of its arguments. Many small tasks are fine.
+// hasLargeArguments reports whether the graph reaches threshold bytes because of large
+// arguments, as opposed to many small tasks.
 func (s *graphSize) hasLargeArguments(threshold int64) bool {
 	return s.bytes >= threshold && (s.largestBytes >= threshold/100 || s.bytes > smallTaskBytes*s.tasks)
 }
 
-// warnIfLarge logs a warning when a graph has large arguments. It names the largest one.
+// warnIfLarge logs a warning, naming the largest argument, if a graph has large arguments.
 func (c *Client) warnIfLarge(s *graphSize) {
 	if c.largeGraphBytes < 0 || !s.hasLargeArguments(c.largeGraphBytes) {
 		return

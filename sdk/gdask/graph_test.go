@@ -13,13 +13,13 @@ import (
 
 var order = gdask.Func[string]("order", noteOrder)
 
-// noteOrder returns the priority of its task.
+// noteOrder returns its task's priority.
 func noteOrder(ctx context.Context, _ ...string) (string, error) {
 	info, err := gdask.CurrentTask(ctx)
 	return fmt.Sprint(info.Priority), err
 }
 
-// computeInside computes a graph inside of a task, with a client that NewClient made.
+// computeInside computes a graph from inside a task, using a client created by NewClient.
 func computeInside(ctx context.Context, depth int) (int, error) {
 	if depth == 0 {
 		return 1, nil
@@ -136,7 +136,7 @@ func testWrongGraphs(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-// The third number of the priority is the task's place in the order of the graph.
+// The third element of the priority is the task's position in the graph order.
 func testGraphOrder(t *testing.T, ctx context.Context, c *gdask.Client) {
 	leaf := func(name string) *gdask.Delayed[string] { return order.With(gdask.Options{Key: name}).Delay() }
 	a, b := order.With(gdask.Options{Key: "oa"}).Delay(leaf("oa1")), order.With(gdask.Options{Key: "ob"}).Delay(leaf("ob1"))
@@ -146,7 +146,7 @@ func testGraphOrder(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-// The worker has one thread, and the tasks wait for tasks that wait for others.
+// Nested tasks wait for each other on a single-threaded worker.
 func testGraphInsideATask(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if got, err := computed.Submit(c, 5).Result(ctx); err != nil || got != 1+2+3+4+5+6 {
 		t.Errorf("%d, %v", got, err)

@@ -16,14 +16,14 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// clusterKinds are the kinds of local cluster: workers in this process, and workers with
-// processes of their own. TestMain adds workers that are another program.
+// clusterKinds lists the local cluster configurations: in-process workers and worker
+// processes. TestMain adds one whose workers are a different program.
 var clusterKinds = map[string]cluster.LocalOptions{
 	"threads":   {WorkerClass: worker.Threadpool, Workers: 2, Threads: 1},
 	"processes": {Workers: 2, Threads: 1},
 }
 
-// testContext returns a context that ends with the test, at the latest after d.
+// testContext returns a context that is cancelled after d or when the test finishes.
 func testContext(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -31,7 +31,7 @@ func testContext(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-// shortContext returns a context that ends after 50 ms.
+// shortContext returns a context that expires after 50 ms.
 func shortContext(t *testing.T, ctx context.Context) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
@@ -55,20 +55,19 @@ func newClient(t *testing.T, ctx context.Context, o cluster.LocalOptions) *gdask
 	return c
 }
 
-// twoWorkerProcesses returns the client of a cluster with two worker processes.
+// twoWorkerProcesses starts a cluster with two worker processes and returns its client.
 func twoWorkerProcesses(t *testing.T) (context.Context, *gdask.Client) {
 	t.Helper()
 	ctx := testContext(t, 90*time.Second)
 	return ctx, newClient(t, ctx, clusterKinds["processes"])
 }
 
-// oneWorkerProcess returns the options of a cluster with one worker process.
+// oneWorkerProcess returns options for a cluster with one worker process.
 func oneWorkerProcess() cluster.LocalOptions {
 	return cluster.LocalOptions{Workers: 1, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}}
 }
 
-// startWorker starts another worker process, which is not part of a cluster. It ends
-// with the test.
+// startWorker starts a standalone worker process that is stopped when the test finishes.
 func startWorker(t *testing.T, ctx context.Context, life plugins.Lifetime, o worker.StartOptions) {
 	t.Helper()
 	host, err := cluster.NewHost(plugins.Settings{Lifetime: life})
@@ -90,11 +89,10 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// errorOf returns the error of a call with two results.
+// errorOf returns the error from a two-valued call.
 func errorOf[V any](_ V, err error) error { return err }
 
-// mustTimeOut checks that a function that waits returns the errors of its context, and
-// does not succeed.
+// mustTimeOut checks that wait blocks until its context expires and returns the context's error.
 func mustTimeOut(t *testing.T, ctx context.Context, wait func(ctx context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
@@ -109,8 +107,8 @@ func mustTimeOut(t *testing.T, ctx context.Context, wait func(ctx context.Contex
 	}
 }
 
-// waitUntil calls ok every 20 ms until it returns true. It is for changes in other
-// processes, which send no event.
+// waitUntil polls ok every 20 ms until it returns true. Use it for changes in other
+// processes that send no event.
 func waitUntil(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -147,7 +145,7 @@ func fileAppears(ctx context.Context, path string) error {
 	}
 }
 
-// sequence returns the numbers from 0 to n-1.
+// sequence returns the integers 0 through n-1.
 func sequence(n int) []int {
 	xs := make([]int, n)
 	for i := range xs {
@@ -156,7 +154,7 @@ func sequence(n int) []int {
 	return xs
 }
 
-// repeat returns n times x.
+// repeat returns a slice of n copies of x.
 func repeat(x, n int) []int {
 	xs := make([]int, n)
 	for i := range xs {
@@ -165,7 +163,7 @@ func repeat(x, n int) []int {
 	return xs
 }
 
-// checkSequence checks that the results are the numbers from 0 on.
+// checkSequence checks that got holds consecutive integers starting at 0.
 func checkSequence(t *testing.T, got []int, err error) {
 	t.Helper()
 	if err != nil {
@@ -178,7 +176,7 @@ func checkSequence(t *testing.T, got []int, err error) {
 	}
 }
 
-// toAny returns futures as arguments of a function.
+// toAny converts futures to function arguments.
 func toAny(fs []*gdask.Future[int]) []any {
 	out := make([]any, len(fs))
 	for i, f := range fs {
@@ -187,7 +185,7 @@ func toAny(fs []*gdask.Future[int]) []any {
 	return out
 }
 
-// countCopies returns how many workers have the result of a future.
+// countCopies returns the number of workers that hold f's result.
 func countCopies(t *testing.T, ctx context.Context, c *gdask.Client, f gdask.AnyFuture) int {
 	t.Helper()
 	held, err := c.Admin().WhoHas(ctx, f)
@@ -210,7 +208,7 @@ func scatterAny(t *testing.T, ctx context.Context, c *gdask.Client, v any) *gdas
 	return fs[0]
 }
 
-// lineBuffer is a writer whose text tests can wait for.
+// lineBuffer is a writer that lets tests wait for specific output.
 type lineBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -247,8 +245,7 @@ func (l *lineBuffer) wait(t *testing.T, ctx context.Context, want string) {
 	}
 }
 
-// submitSleepingTasks submits n tasks that take 10 ms each and return the numbers from
-// 0 on.
+// submitSleepingTasks submits n tasks that each sleep for 10 ms and return their index.
 func submitSleepingTasks(c *gdask.Client, n int) []*gdask.Future[int] {
 	results := make([]int, n)
 	for i := range results {

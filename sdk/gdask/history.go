@@ -7,15 +7,17 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// History returns what the cluster has done in the last time: runs of each kind of task by minute and by worker, workers that came
-// and went, and who has changed what. With 0 it returns all since the start of the scheduler.
+// History returns the cluster's activity over the given period: task runs per task
+// prefix, by minute and by worker; workers that joined and left; and changes to the
+// cluster, with who made them. If last is 0, it covers the scheduler's entire uptime.
 func (a Admin) History(ctx context.Context, last time.Duration) (*status.History, error) {
 	h := new(status.History)
 	return h, a.c.callForJSON(ctx, "history", h, "last", last.Seconds())
 }
 
-// Errors returns the failures of tasks, grouped by their cause, also those after which a task ran again or its program has ended. Unless
-// last is 0, it returns only groups with a failure in that time.
+// Errors returns task failures grouped by cause, including those of tasks that were later
+// retried or whose program has exited. If last is nonzero, only groups with a failure in
+// that period are returned.
 func (a Admin) Errors(ctx context.Context, last time.Duration) (*status.Errors, error) {
 	e := new(status.Errors)
 	return e, a.c.callForJSON(ctx, "errors", e, "last", last.Seconds())

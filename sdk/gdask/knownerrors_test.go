@@ -83,7 +83,7 @@ func TestErrorsOfTasksAreFoundByErrorsIs(t *testing.T) {
 	}
 }
 
-// A task that uses a client or an actor may return what these have failed with.
+// A task that uses a client or an actor may return their errors.
 func TestErrorsOfThisPackageTravel(t *testing.T) {
 	k := wire.StrKey("x-1")
 	for _, err := range []error{
@@ -101,7 +101,7 @@ func TestErrorsOfThisPackageTravel(t *testing.T) {
 	}
 }
 
-// askAnother returns the error of another task as it is.
+// askAnother returns another task's error unchanged.
 func askAnother(ctx context.Context, which string) (int, error) {
 	c, err := gdask.TaskClient(ctx)
 	if err != nil {
@@ -111,7 +111,7 @@ func askAnother(ctx context.Context, which string) (int, error) {
 	return failWith.With(gdask.Options{Key: "nested culprit"}).Submit(c, which).Result(ctx)
 }
 
-// Each error names the task whose function has failed, and once.
+// Each error names the failed task exactly once.
 func TestErrorsNameTheTaskThatFailed(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, clusterKinds["threads"])

@@ -33,7 +33,7 @@ var (
 	longError    = gdask.Func[int]("large.error", func(n int) (int, error) { return 0, errors.New(strings.Repeat("e", n)) })
 )
 
-// checkPassedOn has a value go from the client to one worker, from there to the other, and back.
+// checkPassedOn sends a value from the client to one worker, on to the other, and back.
 func checkPassedOn[T any](ctx context.Context, t *testing.T, c *gdask.Client, f *gdask.Function[T], v T) {
 	t.Helper()
 	workers := []string{"0", "1"}
@@ -51,8 +51,8 @@ func checkPassedOn[T any](ctx context.Context, t *testing.T, c *gdask.Client, f 
 	}
 }
 
-// The scheduler takes messages whose msgpack has up to 1 MiB, in place of 1 GiB. Values of all
-// shapes are larger.
+// Lower the scheduler's msgpack size limit from 1 GiB to 1 MiB, and send larger values of
+// every shape.
 func TestValuesAreLargerThanMessages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -85,7 +85,7 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 	checkPassedOn(ctx, t, c, samePairs, pairs)
 }
 
-// An error has a text of any length, and the worker goes on.
+// An arbitrarily long error message must not take down the worker.
 func TestLongErrorCostsNoWorker(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

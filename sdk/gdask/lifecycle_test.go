@@ -57,7 +57,7 @@ func refuseOn(ctx context.Context, name string) error {
 	return err
 }
 
-var note atomic.Value // text of the worker plugin in this process
+var note atomic.Value // set by the worker plugin in this process
 
 type notePlugin struct{ text string }
 
@@ -74,7 +74,7 @@ func (p *notePlugin) Teardown(context.Context, hook.Worker) error {
 	return nil
 }
 
-// envPlugin sets an environment variable of worker processes, which restart for that.
+// envPlugin sets an environment variable in worker processes, which requires a restart.
 type envPlugin struct{ name, value string }
 
 func (p *envPlugin) Setup(_ context.Context, n hook.Nanny) error {
@@ -89,7 +89,7 @@ func (p *envPlugin) Teardown(_ context.Context, n hook.Nanny) error {
 
 func (p *envPlugin) Restart() bool { return true }
 
-// pluginCalls counts the calls of the scheduler plugin in this process.
+// pluginCalls counts calls to the scheduler plugin in this process.
 var pluginCalls struct{ transitions, workers, restarts, closed atomic.Int64 }
 
 type counter struct{ start string }
@@ -274,7 +274,7 @@ func TestWorkerPlugins(t *testing.T) {
 	if err := c.WaitForWorkers(ctx, 3); err != nil {
 		t.Fatal(err)
 	}
-	check("three", 3) // also in the worker that joined later
+	check("three", 3) // includes the worker that joined later
 	if err := c.Admin().UnregisterWorkerPlugin(ctx, "note-plugin"); err != nil {
 		t.Fatal(err)
 	}
@@ -330,7 +330,7 @@ func TestSchedulerPlugins(t *testing.T) {
 	if err := c.Admin().Restart(ctx, gdask.RestartOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Admin().UnregisterSchedulerPlugin(ctx, "count-plugin"); err != nil { // its calls are complete then
+	if err := c.Admin().UnregisterSchedulerPlugin(ctx, "count-plugin"); err != nil { // waits for pending plugin calls
 		t.Fatal(err)
 	}
 	if n := pluginCalls.transitions.Load(); n != 3 {
@@ -345,7 +345,7 @@ func TestSchedulerPlugins(t *testing.T) {
 	}
 }
 
-// Only workers that are the program have its metrics.
+// Only workers that run this executable report its metrics.
 func TestMetricsOfTheProgramAreInTheSchedulersInfo(t *testing.T) {
 	for _, name := range []string{"threads", "processes"} {
 		t.Run(name, func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 )
 
-// secretive would arrive in another process without its field.
+// secretive would lose its unexported field if sent to another process.
 type secretive struct{ age int }
 
 var (
@@ -20,7 +20,7 @@ var (
 	openSafe   = gdask.ActorFunc[*safe]("opensafe", func() *safe { return &safe{} })
 )
 
-// safe is an actor. It stays where it is, so its fields need not be exported.
+// safe is an actor. It is never serialized, so its fields need not be exported.
 type safe struct{ content int }
 
 func (s *safe) Look() any { return secretive{s.content} }
@@ -73,7 +73,7 @@ func TestFunctionsWhoseTypesCannotTravelAreRefusedAtTheStart(t *testing.T) {
 
 type errorer interface{ Err() error }
 
-// Workers start this program again, but nothing that Main calls there.
+// Workers run this executable, but never the function passed to Main.
 func TestFunctionsRegisteredWhileTheProgramRunsAreRefused(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, clusterKinds["threads"])

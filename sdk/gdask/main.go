@@ -17,37 +17,41 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Main runs a program that connects to clusters elsewhere. Programs that start a
-// cluster call Main of package core/cluster instead.
+// Main is the entry point for a program that only connects to existing clusters. Programs
+// that start a cluster use Main from package core/cluster instead.
 //
 //	func main() { gdask.Main(run) }
 //
-// The first interrupt or SIGTERM ends the context of the program, and Main says so on standard error.
-// A second one, at least a second later, ends the process at once with exit status 130. A hang-up (SIGHUP), which comes when
-// the terminal or SSH session closes, ends the context, too, unless nohup has started the program.
-// The process then has a minute to end. When the program returns an error, or a [Func] was
-// registered wrongly, Main prints the error and exits with status 1.
+// If run returns an error, or a [Func] registration failed, Main prints the error and
+// exits with code 1.
 //
-// Workers start the program, too, when its tasks are to run there. Main then runs the
-// functions of these tasks until the worker needs no more of them, and ends the process
-// without calling run.
+// On the first interrupt or SIGTERM, Main cancels the context passed to run and prints a
+// message to stderr. A second signal, at least a second later, terminates the process
+// immediately with exit code 130. SIGHUP, which is sent when the terminal or SSH session
+// closes, also cancels the context unless the program was started with nohup; the process
+// then has one minute to exit.
 //
-// In process 1 of a container, Main starts the program once more, as a child, and collects processes whose parents have ended, as an
-// init does. So what main does before Main is done twice there. A program that has opened a port by then stays alone; give its container
-// an init, as docker run --init does.
+// Workers also start the program in order to run its tasks. In that case Main does not
+// call run. It runs the tasks' functions until the worker no longer needs them, and then
+// exits.
+//
+// When running as PID 1 in a container, Main re-executes the program as a child process
+// and reaps orphaned processes, as init would. Any code in main before the call to Main
+// therefore runs twice. A program that has already opened a port is not re-executed; run
+// its container with an init process, for example with docker run --init.
 func Main(run func(ctx context.Context) error) {
 	process.LeaveFirstProcess()
 	MainCalled()
 	err := CheckFunctions()
-	// core/cluster/roles.go lists what else a program can be that begins with cluster.Main.
+	// See core/cluster/roles.go for the other roles of a program that uses cluster.Main.
 	_, isPlugin := pluginhandshake.Requested()
 	switch {
 	case err != nil:
 	case worker.ProgramHostRequested():
 		err = serveFunctions()
-		process.KillDaemons() // the worker would do it, but may have been killed
+		process.KillDaemons() // normally the worker's job, but it may have been killed
 		if err == nil {
-			os.Exit(0) //nolint:forbidigo // what follows Main is for the program that the user has started
+			os.Exit(0) //nolint:forbidigo // code after Main must only run in the process the user started
 		}
 	case isPlugin:
 		err = errors.New("gdask: this program is named as a plugin, but its main begins with gdask.Main; " +
@@ -61,12 +65,12 @@ func Main(run func(ctx context.Context) error) {
 	}
 	if err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, err)
-		os.Exit(1) //nolint:forbidigo // Main stands for the program's main function
+		os.Exit(1) //nolint:forbidigo // Main acts as the program's main function
 	}
 }
 
-// serveFunctions runs functions for the worker that has started this process. An interrupt or a
-// hang-up is for the worker, which stops this process when it ends.
+// serveFunctions runs functions for the worker that started this process. Interrupts and
+// SIGHUP are left to the worker, which stops this process when it exits.
 func serveFunctions() error {
 	transports, err := localClusters.getTransports()
 	if err != nil {
@@ -80,32 +84,34 @@ func serveFunctions() error {
 }
 
 const (
-	// secondInterrupt is how long after the first signal another one counts as a second.
-	// Tools such as timeout signal a process and then its group, which is meant once.
+	// secondInterrupt is the minimum delay before another signal counts as a second
+	// interrupt. Tools such as timeout signal a process and then its process group, which
+	// should count only once.
 	secondInterrupt = time.Second
-	// hangUpTimeout is how long a program may take to end after a hang-up. Nobody is left who could
-	// interrupt it a second time.
+	// hangUpTimeout is how long a program has to exit after SIGHUP. With the terminal
+	// gone, the user cannot send a second interrupt.
 	hangUpTimeout = time.Minute
-	// exitInterrupted is the exit status of shells for programs that an interrupt ended.
+	// exitInterrupted is the exit code that shells use for a program killed by SIGINT.
 	exitInterrupted = 130
-	// exitHungUp is that for programs that a hang-up ended.
+	// exitHungUp is the exit code that shells use for a program killed by SIGHUP.
 	exitHungUp = 129
 )
 
-// interruptible returns a context that the first of the signals that end a process cancels. A
-// second interrupt ends the process at once; worker processes notice that and end, too.
+// interruptible returns a context that is cancelled by the first termination signal. A
+// second interrupt exits the process immediately; worker processes detect this and exit
+// too.
 func interruptible() (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, process.EndSignals()...)
-	go func() { // ends when signals is closed
+	go func() { // exits when signals is closed
 		message, status := awaitSecondInterrupt(signals, func() {
 			cancel()
 			announceClosing()
 		})
 		if status != 0 {
 			_, _ = fmt.Fprintln(os.Stderr, "gdask: "+message)
-			os.Exit(status) //nolint:forbidigo // Main stands for the program's main function
+			os.Exit(status) //nolint:forbidigo // Main acts as the program's main function
 		}
 	}()
 	return ctx, func() {
@@ -117,22 +123,25 @@ func interruptible() (ctx context.Context, stop func()) {
 
 var interruptsAreSilent atomic.Bool
 
-// SilenceInterrupts is for the gdask command, which says itself what it does after an interrupt, and for workers that a cluster ends.
+// SilenceInterrupts suppresses the message that [Main] prints on an interrupt. It is
+// intended for the gdask command, which prints its own, and for workers that are stopped
+// by their cluster.
 func SilenceInterrupts() { interruptsAreSilent.Store(true) }
 
-// announceClosing says that the signal has arrived. Some programs go on for long, as if it had not.
+// announceClosing acknowledges the signal, since some programs take a long time to react to it.
 func announceClosing() {
 	if interruptsAreSilent.Load() {
 		return
 	}
-	defer lifeline.IgnoreBrokenPipes()() // the interrupt may have ended the reader of the output, too, as in a pipe
+	defer lifeline.IgnoreBrokenPipes()() // in a pipeline, the interrupt may also have killed the reader
 	_, _ = fmt.Fprintln(os.Stderr, "gdask: closing; interrupt again to kill")
 }
 
-// awaitSecondInterrupt cancels at the first signal. It returns why the process is to end at once,
-// and with which exit status: after an interrupt that comes secondInterrupt after the first signal,
-// or hangUpTimeout after a hang-up. The status is 0 when the channel is closed. A second hang-up
-// does not count, because shells and terminals both send one.
+// awaitSecondInterrupt calls cancel on the first signal. It returns a message and exit
+// code when the process must exit immediately: on an interrupt at least secondInterrupt
+// after the first signal, or hangUpTimeout after SIGHUP. It returns code 0 if the channel
+// is closed. A repeated SIGHUP is ignored, because the shell and the terminal each send
+// one.
 func awaitSecondInterrupt(signals <-chan os.Signal, cancel func()) (message string, status int) {
 	var first time.Time
 	var hungUp <-chan time.Time

@@ -17,11 +17,11 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// otherProgram is a plugin with a worker class that is another program than this test binary,
-// although it is nearly the same file. Its workers have only the function inc.
+// otherProgram is a worker plugin that counts as a different program, although it is
+// nearly identical to this test binary. Its workers provide only the inc function.
 const otherProgram = "gdask-plugin-worker-other"
 
-// TestMain calls cluster.Main, since this test binary also runs as the worker processes.
+// TestMain calls cluster.Main because worker processes also run this test binary.
 func TestMain(m *testing.M) {
 	removeDirs := testdirs.Use()
 	if filepath.Base(os.Args[0]) == otherProgram {
@@ -56,7 +56,7 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// addOtherProgram makes the plugin and adds clusters with it to clusterKinds.
+// addOtherProgram creates the plugin and adds a configuration that uses it to clusterKinds.
 func addOtherProgram() (remove func(), err error) {
 	dir, err := os.MkdirTemp("", "gdask-test")
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// smallMemoryLimit returns the options of a cluster with one worker process. 512 MiB
-// are enough for the race detector. A task may lose one worker before it fails.
+// smallMemoryLimit returns options for a cluster with one worker process, limited to 512
+// MiB, which is enough for the race detector. A task survives one worker death.
 func smallMemoryLimit() cluster.LocalOptions {
 	o := clusterKinds["processes"]
 	o.Workers, o.Threads, o.MemoryLimit = 1, 1, "512MiB"
@@ -54,7 +54,7 @@ func TestWorkerOverItsMemoryLimitIsReplaced(t *testing.T) {
 	}
 }
 
-// The policy ends a worker that uses a quarter of its limit.
+// The policy terminates a worker at 25% of its memory limit.
 func TestMemoryPolicy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")

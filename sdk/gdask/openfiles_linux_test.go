@@ -10,14 +10,14 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// openedFiles are those that a function has opened and not closed.
+// openedFiles holds the file descriptors that test functions have left open.
 var openedFiles struct {
 	sync.Mutex
 	files []int
 }
 
 var (
-	// openAllFiles opens as many files as the process may have, and returns its id.
+	// openAllFiles exhausts the process's file descriptors and returns its PID.
 	openAllFiles = gdask.Func[int]("openAllFiles", func(limit int) (int, error) {
 		openedFiles.Lock()
 		defer openedFiles.Unlock()
@@ -33,7 +33,7 @@ var (
 		}
 		return syscall.Getpid(), err
 	})
-	// keepAllFilesOpen also opens those that other parts of the process close, until that ends.
+	// keepAllFilesOpen keeps taking any descriptors that are freed, until the process exits.
 	keepAllFilesOpen = gdask.Func[int]("keepAllFilesOpen", func() int {
 		go func() {
 			for range time.Tick(time.Millisecond) {
@@ -44,7 +44,7 @@ var (
 	})
 	countBytes = gdask.Func[int]("countBytes", func(b []byte) int { return len(b) })
 	makeBytes  = gdask.Func[[]byte]("makeBytes", func(n int) []byte { return make([]byte, n) })
-	// processAfter returns the id of the process after that time.
+	// processAfter sleeps for the given time and returns the PID.
 	processAfter = gdask.Func[int]("processAfter", func(ctx context.Context, milliseconds int) int {
 		select {
 		case <-time.After(time.Duration(milliseconds) * time.Millisecond):
@@ -54,7 +54,7 @@ var (
 	})
 )
 
-// Nobody can connect to such a worker, so others would wait for its results.
+// Such a worker cannot accept connections, so its peers would wait forever for its results.
 func TestAWorkerProcessWithoutFreeFilesIsReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -64,7 +64,7 @@ func TestAWorkerProcessWithoutFreeFilesIsReplaced(t *testing.T) {
 	opened := openAllFiles.Submit(c, 100)
 	before, err := opened.Result(ctx)
 	must(t, err)
-	opened.Release() // else the next process would open as many
+	opened.Release() // otherwise the next process would exhaust its descriptors too
 	keeping := keepAllFilesOpen.Submit(c)
 	_, err = keeping.Result(ctx)
 	must(t, err)
@@ -73,13 +73,14 @@ func TestAWorkerProcessWithoutFreeFilesIsReplaced(t *testing.T) {
 	if b, err := kept.Result(ctx); len(b) != 100_000 || err != nil {
 		t.Errorf("got %d bytes, %v", len(b), err)
 	}
-	for after, n := before, 100; after == before; n++ { // until ctx ends
+	for after, n := before, 100; after == before; n++ { // until ctx expires
 		after, err = processAfter.Submit(c, n).Result(ctx)
 		must(t, err)
 	}
 }
 
-// A function that opens too many files must not end the program with the results and functions in it.
+// A function that opens too many files must not kill the program host, along with its
+// results and running functions.
 func TestAProgramWithoutFreeFilesGoesOn(t *testing.T) {
 	const size = 4 << 20
 	ctx := testContext(t, 60*time.Second)
@@ -96,7 +97,7 @@ func TestAProgramWithoutFreeFilesGoesOn(t *testing.T) {
 			t.Errorf("a function gets %d bytes, %v; want %d", n, err, size)
 		}
 	}
-	busy := processAfter.Submit(c, 300) // has the only connection, so the process needs another one to send the result
+	busy := processAfter.Submit(c, 300) // occupies the only connection, so sending the result needs a new one
 	if b, err := kept.Result(ctx); len(b) != size || err != nil {
 		t.Errorf("the client gets %d bytes, %v; want %d", len(b), err, size)
 	}

@@ -12,54 +12,60 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Options say how tasks run. The zero value has Dask's defaults. Give them to calls of one
-// function with [Function.With], and to all calls through a client with [Client.Annotate].
+// Options controls how tasks run. The zero value uses Dask's defaults. Apply options to
+// one function with [Function.With], or to every call made through a client with
+// [Client.Annotate].
 type Options struct {
-	// Key is the key of the task. "" means the function's name with a hash of the
-	// arguments. For Map it is the beginning of the keys, which are "key-0", "key-1"
-	// and so on.
+	// Key is the task's key. If empty, the key is the function's name followed by a hash
+	// of the arguments. For Map, Key is a prefix: the keys are "key-0", "key-1", and so
+	// on.
 	Key string
-	// Keys are the keys of the calls of a Map, one for each.
+	// Keys specifies one key for each call in a Map.
 	Keys []string
-	// BatchSize is how many calls of a Map are sent together; default 64 at first, and then more and more, up to 1024. The scheduler
-	// starts to run them while the next ones are prepared.
+	// BatchSize is the number of calls that Map sends at a time. The scheduler starts
+	// running each batch while the next is being prepared. By default, batches start at
+	// 64 calls and grow to 1024.
 	BatchSize int
-	// Impure gives each call its own key, so that it runs in any case. Without it,
-	// calls with equal arguments are one task, which runs once as long as there is a
-	// future of it.
+	// Impure gives each call a unique key, so that it always runs. By default, calls with
+	// equal arguments share one task, which runs only once while any future for it
+	// exists.
 	Impure bool
-	// Priority is a number. Tasks with a higher one run first; default 0.
+	// Priority orders tasks: those with a higher priority run first. The default is 0.
 	Priority float64
-	// Retries is how often a task that fails runs again.
+	// Retries is the number of times a failed task is retried.
 	Retries int
-	// Workers are addresses, names or hosts of the workers that may run the task; nil
-	// means all.
+	// Workers restricts the task to workers with the given addresses, names or hosts. If
+	// nil, any worker may run it.
 	Workers []string
-	// AllowOtherWorkers also permits other workers when none of Workers is running.
+	// AllowOtherWorkers lets the task run elsewhere if none of Workers is running.
 	AllowOtherWorkers bool
-	// Resources are amounts, by name, that the task needs of its worker while it runs.
+	// Resources lists the amount of each named resource that the task holds on its worker
+	// while running.
 	Resources map[string]float64
-	// Timeout is the time limit of one run of the task; 0 means none. Each of the Retries has the whole
-	// time again. Waiting for a worker and for inputs does not count, and waiting after [Secede] does.
+	// Timeout limits how long each attempt of the task may run; every retry gets the full
+	// duration. Zero means no limit. Time spent waiting for a worker or for inputs is not
+	// counted, but time after [Secede] is.
 	//
-	// When the time has passed, the context of the function ends, and the task fails with an error that
-	// is context.DeadlineExceeded, even if the function returns a result after that.
+	// When the timeout expires, the function's context is cancelled and the task fails
+	// with an error that matches context.DeadlineExceeded, even if the function later
+	// returns a result.
 	//
-	// Go cannot stop a function that ignores its context. The task fails all the same, a moment later,
-	// but the function goes on and keeps its thread and its Resources on the worker. It keeps them for as
-	// long again as the timeout, at least for a second and at most for a minute. Then other tasks get
-	// them, although the function may still run. `gdask status` names such functions.
+	// Go cannot stop a function that ignores its context. The task still fails shortly
+	// afterward, but the function keeps running and holds its thread and Resources for a
+	// grace period equal to the timeout, clamped to between one second and one minute.
+	// They are then given to other tasks, even if the function is still running. "gdask
+	// status" lists such functions.
 	Timeout time.Duration
-	// Annotations are values by name that the task can read with [CurrentTask], and
-	// that the scheduler shows. A value of type func(key string) any is called for each
-	// task.
+	// Annotations holds named values that the task can read with [CurrentTask] and that
+	// the scheduler displays. A value of type func(key string) any is called once per
+	// task to compute the annotation.
 	Annotations map[string]any
 }
 
-// Annotate returns a client with default options for all tasks that are submitted
-// through it. Options of [Function.With] take precedence, and so do those of a later
-// Annotate; only Annotations are merged. Key, Keys and BatchSize are ignored. Both
-// clients share one connection: close only the original one.
+// Annotate returns a client that applies o as the default options for every task
+// submitted through it. Options set with [Function.With] or a later Annotate take
+// precedence, except that Annotations are merged. Key, Keys and BatchSize are ignored.
+// The returned client shares c's connection; close only the original.
 //
 //	urgent := c.Annotate(gdask.Options{Priority: 10})
 //	f := Work.Submit(urgent, 1)
@@ -74,7 +80,7 @@ func (c *Client) Annotate(o Options) *Client {
 	return &view
 }
 
-// merge returns the options o with those fields replaced that inner sets.
+// merge returns o overridden by the fields that are set in inner.
 func (o Options) merge(inner Options) Options {
 	o.Key, o.Keys, o.BatchSize = inner.Key, inner.Keys, inner.BatchSize
 	o.Impure = o.Impure || inner.Impure
@@ -116,7 +122,7 @@ func (o *Options) check() error {
 	return nil
 }
 
-// annotations returns the encoded annotations of one task.
+// annotations returns the encoded annotations for the task with the given key.
 func (o *Options) annotations(key string) (wire.Opaque, error) {
 	if len(o.Annotations) == 0 {
 		return wire.Opaque{}, nil

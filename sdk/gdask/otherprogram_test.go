@@ -19,11 +19,11 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// strictPlugin is the name of an executable that is a worker plugin. It is a copy of this test
-// binary.
+// strictPlugin is the name of a copy of this test binary that acts as a worker plugin.
 const strictPlugin = "gdask-plugin-worker-strict"
 
-// strict is a worker class of somebody else: it has no functions, and wraps those of others.
+// strict is a third-party worker class. It defines no functions and wraps those of other
+// programs.
 type strict struct{}
 
 func (strict) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
@@ -33,20 +33,20 @@ func (strict) Execute(ctx context.Context, t worker.Task) (worker.Result, error)
 	return t.RunWith(ctx, map[string]string{"for": t.String()})
 }
 
-// assigned returns what the worker class has for the task, after what another task has returned.
+// assigned appends the worker class's assignment for this task to another task's result.
 var assigned = gdask.Func[[]string]("assigned", func(ctx context.Context, before []string) ([]string, error) {
 	t, err := gdask.CurrentTask(ctx)
 	return append(before, t.Assigned["for"]), err
 })
 
-// serveStrictClass is the main function of the plugin. It does nothing in other processes.
+// serveStrictClass is the plugin's main function. It does nothing in other processes.
 func serveStrictClass() {
 	if filepath.Base(os.Args[0]) == strictPlugin && !worker.ProgramHostRequested() {
 		sdk.Serve(worker.New("strict", func(*struct{}) (worker.Executor, error) { return strict{}, nil }))
 	}
 }
 
-// copyOfThisProgram makes another build of this test binary.
+// copyOfThisProgram creates a copy of this test binary that counts as a different build.
 func copyOfThisProgram(t *testing.T, name string) string {
 	t.Helper()
 	self, err := os.Executable()
@@ -64,7 +64,7 @@ func TestFunctionsRunUnderAClassOfOthers(t *testing.T) {
 	})
 	squares := make([]*gdask.Future[int], 100)
 	for i := range squares {
-		squares[i] = inc.Submit(c, inc.Submit(c, i)) // the result of another task is an argument
+		squares[i] = inc.Submit(c, inc.Submit(c, i)) // depends on another task's result
 	}
 	got, err := gdask.Gather(ctx, squares)
 	must(t, err)
@@ -92,7 +92,7 @@ func TestFunctionsGetWhatTheirWorkerClassHasForThem(t *testing.T) {
 		Workers: 1, Threads: 2, WorkerClass: "strict",
 		Plugins: plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
 	})
-	futures := make([]*gdask.Future[[]string], 100) // in chains of two
+	futures := make([]*gdask.Future[[]string], 100) // chains of two tasks
 	var keys []string
 	for i := range futures {
 		var before any = []string(nil)
@@ -111,7 +111,7 @@ func TestFunctionsGetWhatTheirWorkerClassHasForThem(t *testing.T) {
 	}
 }
 
-// After a rebuild the same call is another task, and runs in the new program.
+// After a rebuild, the same call is a different task and runs in the new program.
 func TestFunctionsOfARebuiltProgram(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	rebuilt := gdask.FuncOf[int](gdask.ProgramFile(copyOfThisProgram(t, "rebuilt")), "own-pid")
@@ -128,7 +128,7 @@ func TestFunctionsOfARebuiltProgram(t *testing.T) {
 	if old.Key() == changed.Key() {
 		t.Errorf("both are task %s", old.Key())
 	}
-	// With this variable, a process that a function starts would close one of its own files.
+	// A subprocess that inherited this environment variable would close one of its own files.
 	variable, err := gdask.FuncOf[string](gdask.ProgramFile(copyOfThisProgram(t, "rebuilt")), "getenv").Submit(c, process.ExecFDEnv).Result(ctx)
 	if err != nil || variable != "" {
 		t.Errorf("functions see %s=%q, %v", process.ExecFDEnv, variable, err)

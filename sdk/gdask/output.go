@@ -19,18 +19,19 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// The topics of Print and Warn, as in Dask.
+// Topics used by Print and Warn, the same as in Dask.
 const (
 	topicPrint = "print"
 	topicWarn  = "warn"
 )
 
-// Print prints a line, formatted like that of fmt.Println, at all clients. ctx is the
-// context that the task's function was called with. Outside of tasks Print writes to
+// Print formats its arguments like fmt.Println and prints the line on every client. ctx
+// is the context passed to the task's function. Outside a task, Print writes to
 // os.Stdout.
 //
-// What tasks print with package fmt itself appears on the stderr of the program or command that
-// runs the workers, and at the task's own client when that is elsewhere; see ClientOptions.Stderr.
+// By contrast, output that a task prints directly with package fmt goes to the stderr of
+// the program or command that runs the workers, and to the task's own client if that is a
+// different process; see ClientOptions.Stderr.
 func Print(ctx context.Context, args ...any) error {
 	line := strings.TrimSuffix(fmt.Sprintln(args...), "\n")
 	if worker.FromContext(ctx) == nil {
@@ -40,8 +41,8 @@ func Print(ctx context.Context, args ...any) error {
 	return LogEvent(ctx, map[string]any{"args": []string{line}, "sep": " ", "end": "\n", "flush": true}, topicPrint)
 }
 
-// Warn is like [Print], but for warnings: Go clients write the line to their stderr,
-// Python clients issue a warning. Outside of tasks Warn writes to os.Stderr.
+// Warn is like [Print], but for warnings: Go clients write the line to stderr, and Python
+// clients issue a warning. Outside a task, Warn writes to os.Stderr.
 func Warn(ctx context.Context, args ...any) error {
 	line := strings.TrimSuffix(fmt.Sprintln(args...), "\n")
 	if worker.FromContext(ctx) == nil {
@@ -51,24 +52,25 @@ func Warn(ctx context.Context, args ...any) error {
 	return LogEvent(ctx, line, topicWarn)
 }
 
-// printing writes what tasks print, until its client is closed.
+// printing prints task output until its client is closed.
 type printing struct {
 	client *client.Client
-	ctx    context.Context // has no end
-	// stderr gets what functions print with package fmt and the like. It is nil when the cluster
-	// itself shows that in this process.
+	ctx    context.Context // never cancelled
+	// stderr receives output that functions print directly, as with package fmt. It is
+	// nil if the cluster already shows that output in this process.
 	stderr   io.Writer
-	programs sync.Map   // whose functions' output is written; the keys are their IDs
-	writing  sync.Mutex // held while a text is written
+	programs sync.Map   // IDs of the programs whose output is shown
+	writing  sync.Mutex // serializes writes
 
-	mu sync.Mutex     // held while a topic is added
-	wg sync.WaitGroup // one goroutine for each topic
+	mu sync.Mutex     // held while adding a topic
+	wg sync.WaitGroup // one goroutine per topic
 }
 
-// startPrinting writes the output of Print and Warn in tasks, until the client is closed.
+// startPrinting prints the output of Print and Warn calls in tasks until the client is closed.
 func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) error {
 	c.printing = &printing{client: c.client, ctx: context.WithoutCancel(ctx)}
-	// In a process of a worker, the output of tasks would become that of this task, and so on.
+	// In a worker process, printing other tasks' output would turn it into this task's
+	// output and create a feedback loop.
 	inWorker := worker.IsProgramHost() || os.Getenv(pluginhandshake.CookieEnv) != ""
 	switch {
 	case c.cluster != nil || inWorker:
@@ -95,7 +97,7 @@ func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) er
 	return nil
 }
 
-// show writes the events of a topic.
+// show subscribes to a topic and prints its events.
 func (p *printing) show(topic string, format func(client.TopicEvent) (to io.Writer, text string)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,34 +113,35 @@ func (p *printing) show(topic string, format func(client.TopicEvent) (to io.Writ
 			}
 			to, text := format(e)
 			p.writing.Lock()
-			_, _ = io.WriteString(stdstreams.Original(to), text) // like fmt.Print, it has nowhere to report an error
+			_, _ = io.WriteString(stdstreams.Original(to), text) // like fmt.Print, there is nowhere to report an error
 			p.writing.Unlock()
 		}
 	})
 	return nil
 }
 
-// showOutput writes what functions of a program print from now on. Only workers that are
-// another program send it.
+// showOutput starts printing the output of a program's functions. Workers forward that
+// output only if they are a different program.
 func (p *printing) showOutput(program string) {
 	if p == nil || p.stderr == nil || program == "" {
 		return
 	}
 	if _, known := p.programs.LoadOrStore(program, true); !known {
-		_ = p.show(wire.OutputTopic(program), func(e client.TopicEvent) (io.Writer, string) { // fails when the client is closed
+		_ = p.show(wire.OutputTopic(program), func(e client.TopicEvent) (io.Writer, string) { // fails if the client is closed
 			return p.stderr, formatOutput(e)
 		})
 	}
 }
 
-// isShown reports whether the event is output that ForwardOutput has sent once more.
+// isShown reports whether e is a duplicate, sent by ForwardOutput, of output that is
+// already shown.
 func (p *printing) isShown(e client.TopicEvent) bool {
 	program, _ := e.Msg.Field(forwardedProgram)
 	_, known := p.programs.Load(program.Text())
 	return known
 }
 
-// wait returns when everything is written. The client must be closed.
+// wait blocks until all output has been written. The client must already be closed.
 func (p *printing) wait() {
 	if p == nil {
 		return
@@ -148,7 +151,7 @@ func (p *printing) wait() {
 	p.wg.Wait()
 }
 
-// formatOutput returns the lines of an event with the name of the worker before each.
+// formatOutput returns the event's lines, each prefixed with the worker's name.
 func formatOutput(e client.TopicEvent) string {
 	v, err := task.DecodeValue(e.Msg, nil)
 	if err != nil {
@@ -163,8 +166,7 @@ func formatOutput(e client.TopicEvent) string {
 	return b.String()
 }
 
-// formatPrinted returns the text of an event. forStderr is true for text that was
-// printed to stderr.
+// formatPrinted returns the text of a print or warn event and whether it was printed to stderr.
 func formatPrinted(e client.TopicEvent) (forStderr bool, text string) {
 	v, err := task.DecodeValue(e.Msg, nil)
 	if err != nil {
@@ -189,7 +191,7 @@ func formatPrinted(e client.TopicEvent) (forStderr bool, text string) {
 	return m["file"] == 2, strings.Join(words, stringOr(m["sep"], " ")) + stringOr(m["end"], "\n")
 }
 
-// stringOr returns v when it is a string, else absent.
+// stringOr returns v if it is a string, and absent otherwise.
 func stringOr(v any, absent string) string {
 	if s, ok := v.(string); ok {
 		return s
@@ -197,9 +199,9 @@ func stringOr(v any, absent string) string {
 	return absent
 }
 
-// Logger returns the log of the worker that runs the task. ctx is the context that the
-// task's function was called with. [Admin.ForwardLogging] shows the lines of all
-// workers. Outside of tasks Logger discards them.
+// Logger returns the logger of the worker that is running the task. ctx is the context
+// passed to the task's function. Outside a task, the returned logger discards its output.
+// Use [Admin.ForwardLogging] to see the logs of all workers.
 func Logger(ctx context.Context) hclog.Logger {
 	if scope := worker.FromContext(ctx); scope != nil {
 		return scope.Logger()
@@ -207,10 +209,10 @@ func Logger(ctx context.Context) hclog.Logger {
 	return hclog.NewNullLogger()
 }
 
-// LogLine is one line of a log.
+// A LogLine is a single log entry.
 type LogLine struct{ Level, Text string }
 
-// logLines decodes pairs of level and text.
+// logLines decodes a list of (level, message) pairs.
 func logLines(raw []byte) []LogLine {
 	rows := items(raw)
 	lines := make([]LogLine, 0, len(rows))
@@ -222,36 +224,38 @@ func logLines(raw []byte) []LogLine {
 	return lines
 }
 
-// SchedulerLogs returns the last n lines of the scheduler's log, newest first. 0 means all
-// that it remembers.
+// SchedulerLogs returns the last n lines of the scheduler's log, newest first. If n is 0,
+// it returns all retained lines.
 func (a Admin) SchedulerLogs(ctx context.Context, n int) ([]LogLine, error) {
 	answer, err := a.c.client.Call(ctx, "get_logs", "n", n)
 	return logLines(answer.Raw), err
 }
 
-// JobLogs returns the last n lines that the process of a worker has printed, oldest first; 0 means all that is kept. It needs
-// the worker's name in its pool, and works also for workers that never joined the scheduler.
+// JobLogs returns the last n lines of output from a worker's process, oldest first. If n
+// is 0, it returns all retained lines. The worker is identified by its name in its pool,
+// so JobLogs works even if it never joined the scheduler.
 func (a Admin) JobLogs(ctx context.Context, worker string, n int) ([]string, error) {
 	answer, err := a.c.client.Call(ctx, "job_logs", "worker", worker, "n", n)
 	return textsOf(answer.Raw), err
 }
 
-// ClusterLogs returns the last n lines that the cluster itself has logged, such as why workers were started, oldest first; 0 means all
-// that it remembers. There are none when the scheduler was started alone.
+// ClusterLogs returns the last n lines of the cluster's own log, which records events
+// such as why workers were started, oldest first. If n is 0, it returns all retained
+// lines. A standalone scheduler has no cluster log.
 func (a Admin) ClusterLogs(ctx context.Context, n int) ([]string, error) {
 	answer, err := a.c.client.Call(ctx, "cluster_logs", "n", n)
 	return textsOf(answer.Raw), err
 }
 
-// LogQuery selects the lines that [Admin.WorkerLogs] returns.
+// LogQuery selects the lines returned by [Admin.WorkerLogs].
 type LogQuery struct {
-	N       int      // lines of each worker; 0 means all that it remembers
-	Workers []string // addresses or names; nil means all
-	Nanny   bool     // read the logs of the workers' nannies instead
+	N       int      // lines per worker; 0 means all retained lines
+	Workers []string // worker addresses or names; nil means all
+	Nanny   bool     // read the nannies' logs instead
 }
 
-// WorkerLogs returns the last lines of the workers' logs, newest first, by address.
-// Workers that do not answer are left out.
+// WorkerLogs returns each worker's most recent log lines, newest first, keyed by worker
+// address. Unresponsive workers are omitted.
 func (a Admin) WorkerLogs(ctx context.Context, q LogQuery) (map[string][]LogLine, error) {
 	logs := map[string][]LogLine{}
 	fields := append([]any{"n", q.N, "nanny", q.Nanny}, optionalField("workers", q.Workers)...)
@@ -259,19 +263,18 @@ func (a Admin) WorkerLogs(ctx context.Context, q LogQuery) (map[string][]LogLine
 	return logs, err
 }
 
-// pythonLevels has the numbers of the levels in Python's logging module.
+// pythonLevels maps log levels to their values in Python's logging module.
 var pythonLevels = map[hclog.Level]int{hclog.Trace: 0, hclog.Debug: 10, hclog.Info: 20, hclog.Warn: 30, hclog.Error: 40}
 
-// logPlugin is the worker plugin that publishes log lines, and logTopic their topic. Both
-// are named as in Python's client.
+// logPlugin is the worker plugin that publishes log records, and logTopic is the topic it
+// publishes to. Both names match the Python client's.
 const (
 	logPlugin = "forward-logging-<root>"
 	logTopic  = "forwarded-log-record-" + logPlugin
 )
 
-// ForwardLogging writes the log lines of all workers, also of those that join later, to a
-// logger of this program. The logger's level decides which lines appear. The returned
-// function stops forwarding, for all clients.
+// ForwardLogging forwards the logs of all current and future workers to the given logger,
+// filtered by the logger's level. The returned function stops forwarding for all clients.
 func (a Admin) ForwardLogging(ctx context.Context, to hclog.Logger) (stop func(ctx context.Context) error, err error) {
 	s, err := a.c.client.Subscribe(logTopic)
 	if err != nil {
@@ -305,7 +308,7 @@ func (a Admin) ForwardLogging(ctx context.Context, to hclog.Logger) (stop func(c
 	}, nil
 }
 
-// forwardRecord writes one log record of a worker.
+// forwardRecord logs one record received from a worker.
 func forwardRecord(to hclog.Logger, e client.TopicEvent) {
 	v, err := task.DecodeValue(e.Msg, nil)
 	record, ok := v.(map[string]any)

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/internal/stdstreams"
 )
 
-// fakeWorker records the lines that are forwarded.
+// fakeWorker records forwarded lines.
 type fakeWorker struct {
 	hook.Worker
 	events chan any
@@ -16,8 +16,8 @@ type fakeWorker struct {
 
 func (w fakeWorker) LogEvent(_ string, msg any) error { w.events <- msg; return nil }
 
-// A client inside of a worker prints the output of tasks. If that were forwarded, too,
-// it would be printed again without end.
+// A client inside a worker prints task output. Forwarding that output again would cause
+// an infinite loop.
 func TestWhatClientsPrintIsNotForwarded(t *testing.T) {
 	out, in, err := os.Pipe()
 	if err != nil {

@@ -19,47 +19,48 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// WorkerPlugin is code that runs in every worker beside its tasks. Package hook has
-// more methods that it may implement. Each worker makes its plugin by calling a
-// registered function:
+// A WorkerPlugin is code that runs on every worker alongside its tasks. See package hook
+// for optional methods it can implement. Each worker creates its own instance by calling
+// a registered function:
 //
 //	var newCache = gdask.Func[gdask.WorkerPlugin]("cache", func(size int) gdask.WorkerPlugin { return &cache{size} })
 //
 //	err := c.Admin().RegisterWorkerPlugin(ctx, newCache, gdask.PluginOptions{}, 100)
 type WorkerPlugin = hook.WorkerPlugin
 
-// NannyPlugin is code that runs in every nanny, the process that starts and supervises
-// a worker. Package hook has more methods that it may implement. It is made like a
-// [WorkerPlugin].
+// A NannyPlugin is code that runs in every nanny, the process that starts and supervises
+// a worker. See package hook for optional methods it can implement. It is created the
+// same way as a [WorkerPlugin].
 type NannyPlugin = hook.NannyPlugin
 
-// SchedulerPlugin is code that runs in the scheduler. Package hook has more methods
-// that it may implement, which the scheduler calls when tasks, workers or clients
-// change. It is made like a [WorkerPlugin].
+// A SchedulerPlugin is code that runs in the scheduler. See package hook for optional
+// methods, which the scheduler calls when tasks, workers or clients change. It is created
+// the same way as a [WorkerPlugin].
 type SchedulerPlugin = hook.SchedulerPlugin
 
-// PluginOptions are the options for registering a plugin.
+// PluginOptions controls how a plugin is registered.
 type PluginOptions struct {
-	// Name is the name of the plugin; "" means that of its function. A plugin replaces
-	// an earlier one with the same name.
+	// Name is the plugin's name. It defaults to the name of the function that creates the
+	// plugin. A plugin replaces any existing plugin with the same name.
 	Name string
-	// Idempotent does nothing when there is a plugin with that name.
+	// Idempotent makes registration a no-op if a plugin with the same name exists.
 	Idempotent bool
 }
 
-// RegisterWorkerPlugin starts a plugin in all workers, also in those that join later.
-// args are the arguments of f. The error joins the errors of all workers.
+// RegisterWorkerPlugin starts a plugin on all current and future workers. Each worker
+// creates the plugin by calling f with args. The returned error joins the errors from all
+// workers.
 func (a Admin) RegisterWorkerPlugin(ctx context.Context, f *Function[WorkerPlugin], o PluginOptions, args ...any) error {
 	return register(ctx, a.c, "worker", f, o, args)
 }
 
-// RegisterNannyPlugin starts a plugin in all nannies, also in those that join later.
+// RegisterNannyPlugin starts a plugin in all current and future nannies.
 func (a Admin) RegisterNannyPlugin(ctx context.Context, f *Function[NannyPlugin], o PluginOptions, args ...any) error {
 	return register(ctx, a.c, "nanny", f, o, args)
 }
 
-// RegisterSchedulerPlugin starts a plugin in the scheduler. The scheduler must run in a
-// process of this same program.
+// RegisterSchedulerPlugin starts a plugin in the scheduler, which must be running the
+// same executable as the caller.
 func (a Admin) RegisterSchedulerPlugin(ctx context.Context, f *Function[SchedulerPlugin], o PluginOptions, args ...any) error {
 	return register(ctx, a.c, "scheduler", f, o, args)
 }
@@ -90,8 +91,8 @@ func (a Admin) unregister(ctx context.Context, kind, name string) error {
 	return runErrorsOf(answer)
 }
 
-// runErrorsOf joins the errors in the answers of workers or nannies, given by address. The
-// scheduler's own answer is not a map.
+// runErrorsOf joins the errors in a map of worker or nanny responses keyed by address. It
+// returns nil for the scheduler's own response, which is not a map.
 func runErrorsOf(answers wire.Opaque) error {
 	if msgp.NextType(answers.Raw) != msgp.MapType {
 		return nil
@@ -101,36 +102,37 @@ func runErrorsOf(answers wire.Opaque) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// UnregisterWorkerPlugin stops a plugin in all workers. It fails when there is no such
-// plugin.
+// UnregisterWorkerPlugin stops the named plugin on all workers. It fails if there is no
+// such plugin.
 func (a Admin) UnregisterWorkerPlugin(ctx context.Context, name string) error {
 	return a.unregister(ctx, "worker", name)
 }
 
-// UnregisterNannyPlugin stops a plugin in all nannies. It fails when there is no such
-// plugin.
+// UnregisterNannyPlugin stops the named plugin in all nannies. It fails if there is no
+// such plugin.
 func (a Admin) UnregisterNannyPlugin(ctx context.Context, name string) error {
 	return a.unregister(ctx, "nanny", name)
 }
 
-// UnregisterSchedulerPlugin stops a plugin in the scheduler. It fails when there is no
-// such plugin.
+// UnregisterSchedulerPlugin stops the named plugin in the scheduler. It fails if there is
+// no such plugin.
 func (a Admin) UnregisterSchedulerPlugin(ctx context.Context, name string) error {
 	return a.unregister(ctx, "scheduler", name)
 }
 
-// MetricFunc registers a function whose result becomes part of a worker's metrics.
-// Workers call it before each heartbeat. The function has no parameters, or only a
-// context, and returns a value, or a value and an error. Only workers that are this program
-// have it, not those that start it to run its tasks.
+// MetricFunc registers a custom worker metric. Workers call fn before each heartbeat. It
+// must take no parameters other than an optional context, and return a value and
+// optionally an error. The metric is reported only by workers that run this executable
+// themselves, not by those that start it as a program host.
 //
-// [Admin.SchedulerInfo] has the results. The pages /metrics of the worker and the scheduler have those that
-// are numbers, with _ in place of what Prometheus does not allow in names.
+// The values are available from [Admin.SchedulerInfo]. Numeric values are also exported
+// at the worker's and the scheduler's /metrics endpoints, with characters that are
+// invalid in Prometheus names replaced by underscores.
 func MetricFunc(name string, fn any) { registerTelemetry(hook.MetricPrefix, name, fn) }
 
-// InfoFunc registers a function whose result becomes part of a worker's description in
-// [Admin.SchedulerInfo]. Workers call it once, when they start. It is like that of
-// [MetricFunc].
+// InfoFunc registers a function whose result is added to each worker's description in
+// [Admin.SchedulerInfo]. Workers call it once, at startup. The requirements for fn are
+// the same as for [MetricFunc].
 func InfoFunc(name string, fn any) { registerTelemetry(hook.StartupPrefix, name, fn) }
 
 func registerTelemetry(prefix, name string, fn any) {
@@ -143,35 +145,35 @@ func registerTelemetry(prefix, name string, fn any) {
 	}
 }
 
-// The plugins that every program with this package has.
+// Built-in plugins, registered in every program that imports this package.
 var (
 	environPlugin = Func[NannyPlugin]("gdask.environ", func(env map[string]string) NannyPlugin { return &environ{env} })
 	outputPlugin  = Func[WorkerPlugin]("gdask.forward-output", func() WorkerPlugin { return &outputForwarder{} })
 )
 
-// The names of the plugins that [Admin.SetEnviron] and [Admin.ForwardOutput] register.
-// Unregister them to undo these calls.
+// Names of the plugins registered by [Admin.SetEnviron] and [Admin.ForwardOutput].
+// Unregister a plugin to undo the corresponding call.
 const (
 	EnvironPlugin       = "environ"
 	ForwardOutputPlugin = "forward-output"
 )
 
-// SetEnviron sets environment variables of all worker processes, also of those that
-// start later. It restarts the workers, which copy their results to others first. A
-// later call replaces the variables of an earlier one.
+// SetEnviron sets environment variables in all current and future worker processes. It
+// restarts the workers, which first copy their results to other workers. Each call
+// replaces the variables set by the previous one.
 func (a Admin) SetEnviron(ctx context.Context, env map[string]string) error {
 	return a.RegisterNannyPlugin(ctx, environPlugin, PluginOptions{Name: EnvironPlugin}, env)
 }
 
-// ForwardOutput makes all clients print what functions in worker processes write to
-// os.Stdout and os.Stderr. Without it only the program or command that runs the workers shows
-// that, and it still does. ForwardOutput fails when workers share their process with other parts
-// of the program.
+// ForwardOutput makes all clients print whatever functions in worker processes write to
+// os.Stdout and os.Stderr. The program or command that runs the workers shows that output
+// either way. ForwardOutput fails if the workers share a process with other parts of the
+// program.
 func (a Admin) ForwardOutput(ctx context.Context) error {
 	return a.RegisterWorkerPlugin(ctx, outputPlugin, PluginOptions{Name: ForwardOutputPlugin, Idempotent: true})
 }
 
-// environ is the plugin of SetEnviron.
+// environ is the plugin behind SetEnviron.
 type environ struct{ env map[string]string }
 
 var _ hook.NannyRestart = (*environ)(nil)
@@ -191,19 +193,19 @@ func (e *environ) Teardown(_ context.Context, n hook.Nanny) error {
 	return nil
 }
 
-// Restart returns true, since only a new process has the variables.
+// Restart returns true because the variables only take effect in a new process.
 func (e *environ) Restart() bool { return true }
 
-// maxUpload is the largest file that UploadFile sends, in bytes.
+// maxUpload is the maximum file size for UploadFile, in bytes.
 const maxUpload = 256 << 20
 
-// uploadPlugin writes a file into the local directory of its worker.
+// uploadPlugin writes a file to the worker's local directory.
 var uploadPlugin = Func[WorkerPlugin]("gdask.upload-file", func(name string, data []byte) WorkerPlugin { return &uploadedFile{name, data} })
 
-// UploadFile sends a file to all workers, also to those that join later. They store it
-// under its name in their local directory, which [CurrentWorker] tells to a task,
-// before they run another task. A file with the same name is replaced. The file may
-// have at most 256 MiB. Only workers written in Go take it.
+// UploadFile sends a file of up to 256 MiB to all current and future workers. Before
+// running another task, each worker stores it under its base name in the worker's local
+// directory, replacing any existing file. Tasks can find that directory through
+// [CurrentWorker]. Only Go workers accept uploads.
 func (a Admin) UploadFile(ctx context.Context, path string) error {
 	info, err := os.Stat(path)
 	if err == nil && info.Size() > maxUpload {
@@ -220,13 +222,13 @@ func (a Admin) UploadFile(ctx context.Context, path string) error {
 	return a.RegisterWorkerPlugin(ctx, uploadPlugin, PluginOptions{Name: "upload-file-" + name}, name, data)
 }
 
-// uploadedFile is the plugin of UploadFile for one file.
+// uploadedFile is the plugin that UploadFile registers for each file.
 type uploadedFile struct {
 	name string
 	data []byte
 }
 
-// Setup writes the file, completely or not at all.
+// Setup writes the file atomically.
 func (f *uploadedFile) Setup(_ context.Context, w hook.Worker) error {
 	if f.name != filepath.Base(f.name) || !filepath.IsLocal(f.name) || f.name == "." {
 		return fmt.Errorf("%q is not the name of a file in the worker's directory", f.name)
@@ -238,21 +240,22 @@ func (f *uploadedFile) Setup(_ context.Context, w hook.Worker) error {
 	if err := os.Rename(path+".new", path); err != nil {
 		return errors.Join(err, os.Remove(path+".new"))
 	}
-	f.data = nil // to free the memory
+	f.data = nil // free the memory
 	return nil
 }
 
-// Teardown does not delete the file, since tasks may be reading it. The worker deletes
-// its whole directory when it ends.
+// Teardown leaves the file in place, since tasks may still be reading it. The worker
+// removes its whole directory on exit.
 func (f *uploadedFile) Teardown(context.Context, hook.Worker) error { return nil }
 
-// outputForwarder is the plugin of ForwardOutput.
+// outputForwarder is the plugin behind ForwardOutput.
 type outputForwarder struct {
 	streams [2]*stdstreams.Redirection
 }
 
 func (f *outputForwarder) Setup(ctx context.Context, w hook.Worker) error {
-	// A process of a worker or of a scheduler is nobody's program.
+	// Only redirect output in dedicated worker or scheduler processes, never in the
+	// user's own program.
 	if os.Getenv(pluginhandshake.CookieEnv) == "" && !worker.IsProgramHost() {
 		return errors.New("the worker shares its process with other parts of the program, whose output must not be forwarded; use worker processes")
 	}
@@ -266,19 +269,19 @@ func (f *outputForwarder) Setup(ctx context.Context, w hook.Worker) error {
 	return nil
 }
 
-// forwardedProgram is the field of a forwarded line with the program that has printed it. Clients
-// that show the output of that program anyway leave the line out.
+// forwardedProgram is the event field that identifies the program that printed a
+// forwarded line. Clients that already show that program's output skip the line.
 const forwardedProgram = "gdask_program"
 
-// forwardStream publishes each line that is written to a stream. number is 1 for stdout and 2 for
-// stderr.
+// forwardStream publishes each line written to stream. The number is 1 for stdout and 2
+// for stderr.
 func forwardStream(w hook.Worker, stream **os.File, number int) (*stdstreams.Redirection, error) {
 	id := ""
 	if worker.IsProgramHost() {
-		id, _ = program.Self() // without it, clients may show a line twice
+		id, _ = program.Self() // on error, clients may show lines twice
 	}
 	return stdstreams.Redirect(stream, func(line string) {
-		_ = w.LogEvent(topicPrint, map[string]any{ // without a scheduler the line only appears here
+		_ = w.LogEvent(topicPrint, map[string]any{ // without a scheduler, the line is only printed locally
 			"args": []any{line}, "sep": " ", "end": "", "file": number, "flush": true, forwardedProgram: id,
 		})
 	})

@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The next worker process starts without the plugin's variable.
+// The next worker process starts without the plugin's environment variable.
 func TestUnregisteringANannyPluginUndoesIt(t *testing.T) {
 	const name = "GDASK_TEST_SHADE"
 	ctx := testContext(t, 90*time.Second)
@@ -58,12 +58,12 @@ func TestUnregisteringANannyPluginUndoesIt(t *testing.T) {
 
 // eventRecorder is a scheduler plugin that records its calls.
 type eventRecorder struct {
-	mu    sync.Mutex // guards the rest
+	mu    sync.Mutex // guards the fields below
 	notes []string
 	keep  string // address of a worker that must not be closed
 }
 
-// currentRecorder is the plugin of the test that runs.
+// currentRecorder is the running test's plugin.
 var currentRecorder *eventRecorder
 
 var recorderPlugin = gdask.Func[gdask.SchedulerPlugin]("witness-plugin", func() gdask.SchedulerPlugin { return currentRecorder })
@@ -99,7 +99,7 @@ func (w *eventRecorder) ValidWorkersDownscaling(workers []string) []string {
 	return slices.DeleteFunc(slices.Clone(workers), func(a string) bool { return a == w.keep })
 }
 
-// The events are those for which Dask calls its scheduler plugins.
+// The events match those that Dask delivers to its scheduler plugins.
 func TestSchedulerPluginsAreCalledForEveryEvent(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	currentRecorder = &eventRecorder{}
@@ -138,7 +138,7 @@ func TestSchedulerPluginsAreCalledForEveryEvent(t *testing.T) {
 	if err := lc.Settled(ctx); err != nil {
 		t.Fatal(err)
 	}
-	first, third := lc.Workers()[0].Address, lc.Workers()[2].Address // retired ones leave the list
+	first, third := lc.Workers()[0].Address, lc.Workers()[2].Address // retired workers are removed from the list
 	expect("worker %s", third)
 	w.mu.Lock()
 	w.keep = third
@@ -163,7 +163,7 @@ func TestSchedulerPluginsAreCalledForEveryEvent(t *testing.T) {
 	}
 }
 
-// The scheduler starts to run the first calls of a Map while the client prepares the others.
+// The scheduler starts the first calls of a Map while the client is preparing the rest.
 func TestMapSendsMoreAndMoreCallsTogether(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	currentRecorder = &eventRecorder{}
@@ -234,7 +234,7 @@ func TestWhatTasksPrintIsShownWhereTheClusterRuns(t *testing.T) {
 	}
 }
 
-// The workers are another program than the client, which does not run them.
+// The workers are a different program and were not started by the client.
 func TestClientsOfAClusterElsewhereShowTheOutputOfTheirTasks(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	var atCluster, atClient, atOther testoutput.Buffer
@@ -249,7 +249,7 @@ func TestClientsOfAClusterElsewhereShowTheOutputOfTheirTasks(t *testing.T) {
 		_, err = printOut.Submit(c, text).Result(ctx)
 		must(t, err)
 		must(t, c.Close())
-		must(t, owner.Admin().ForwardOutput(ctx)) // the next lines come twice and are shown once
+		must(t, owner.Admin().ForwardOutput(ctx)) // later lines arrive twice but are shown once
 	}
 	must(t, other.Close())
 	t.Setenv(wire.OutputShownEnv, owner.SchedulerAddress()) // as gdask run does
@@ -278,7 +278,7 @@ func TestForwardOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	for range 2 { // the second time changes nothing
+	for range 2 { // the second call is a no-op
 		if err := c.Admin().ForwardOutput(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -313,7 +313,7 @@ func TestForwardOutputNeedsProcesses(t *testing.T) {
 	}
 }
 
-// readUpload reads a file in the local directory of its worker.
+// readUpload reads a file from the worker's local directory.
 var readUpload = gdask.Func[string]("readUpload", func(ctx context.Context, name string) (string, error) {
 	w, err := gdask.CurrentWorker(ctx)
 	if err != nil {

@@ -14,12 +14,12 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// draw returns another number each time it runs.
+// draw returns a different number on each run.
 var draw = gdask.Func[int]("draw", func(int) int { return rand.Int() })
 
 var total = gdask.Func[int]("total", func(xs []int) (sum int) {
 	for _, x := range xs {
-		sum += x >> 8 // so that it does not overflow
+		sum += x >> 8 // avoid overflow
 	}
 	return sum
 })
@@ -109,7 +109,7 @@ func TestPoolsDiffer(t *testing.T) {
 	}
 }
 
-// The cluster neither replaces a worker that a client has retired, nor counts it any more.
+// The cluster neither replaces nor counts a worker that a client has retired.
 func TestClustersAndSchedulersAgreeAboutRetiredWorkers(t *testing.T) {
 	for _, manager := range managers {
 		for _, closing := range []bool{true, false} {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// works is busy in the function worksHere until it is cancelled.
+// works spins in worksHere until cancelled.
 var works = gdask.Func[int]("works", func(ctx context.Context) int { return 1 + worksHere(ctx) })
 
 func worksHere(ctx context.Context) (n int) {
@@ -44,7 +44,7 @@ func TestProfileNamesTheFunctionsOfTasks(t *testing.T) {
 
 type busy struct{}
 
-// Work is busy until it is cancelled.
+// Work spins until cancelled.
 func (busy) Work(ctx context.Context) int { return worksHere(ctx) }
 
 var newBusy = gdask.ActorFunc[busy]("busy", func() busy { return busy{} })

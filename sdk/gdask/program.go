@@ -18,34 +18,35 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Program is an executable with functions that tasks can call; see [FuncOf]. Workers that are
-// another program get a copy and run the functions in a child process.
+// A Program is an executable whose functions can be called as tasks; see [FuncOf]. A
+// worker that is not itself that program receives a copy and runs its functions in a
+// subprocess.
 type Program struct{ id func() (string, error) }
 
-// ProgramFile returns the program in an executable file, such as another Go program that
-// begins with [Main]. The file is read when the first of its functions is submitted, and must
-// not change afterwards.
+// ProgramFile returns the Program for the executable at path, such as another Go program
+// that calls [Main]. The file is read when one of its functions is first submitted and
+// must not change afterward.
 func ProgramFile(path string) *Program {
 	return &Program{sync.OnceValues(func() (string, error) { return program.ProvideFile(path) })}
 }
 
-// WorkerProgram stands for the program that the workers themselves are, and so for the functions
-// that their class brings.
+// WorkerProgram refers to the workers' own executable, and thus to the functions built
+// into their worker class.
 var WorkerProgram = &Program{func() (string, error) { return "", nil }}
 
-// ID returns the SHA-256 of the executable, in hexadecimal digits.
+// ID returns the hex-encoded SHA-256 checksum of the executable.
 func (p *Program) ID() (string, error) { return p.id() }
 
-// FuncOf returns a function that another program has under this name: one in Python, see
-// [PythonProgram], one that another Go program has registered with [Func], or one of the workers' own
-// class:
+// FuncOf returns the function with the given name in another program. It can be a Python
+// function (see [PythonProgram]), a function that another Go program registered with
+// [Func], or one built into the worker class:
 //
 //	var render = gdask.FuncOf[[]byte](gdask.ProgramFile("bin/renderer"), "render")
 //	var devices = gdask.FuncOf[[]string](gdask.WorkerProgram, "devices")
 //
-// Its result is decoded as an R. The arguments may be of any types, and the program says what is
-// wrong with them: then the task fails. [Function.Map] takes one element of every slice for each
-// call, since it does not know the parameters.
+// The result is decoded as an R. The client accepts arguments of any type; the other
+// program validates them and fails the task if they are invalid. Because the parameter
+// types are unknown, [Function.Map] iterates over every slice argument.
 func FuncOf[R any](p *Program, name string) *Function[R] {
 	f := &Function[R]{name: name, program: p}
 	if f.fn, f.err = task.DeclareName(name, reflect.TypeFor[R]()); f.err != nil {
@@ -54,8 +55,9 @@ func FuncOf[R any](p *Program, name string) *Function[R] {
 	return f
 }
 
-// thisProgram is the program of all functions of [Func]. Without Main, no other process
-// can run them: then the ID is empty, so that only workers in this process can.
+// thisProgram is the Program for functions registered with [Func]. If Main was not
+// called, no other process can run them, so the ID is empty and only in-process workers
+// can.
 var thisProgram = &Program{func() (string, error) {
 	if !mainBegan.Load() {
 		return "", nil
@@ -63,8 +65,8 @@ var thisProgram = &Program{func() (string, error) {
 	return program.Self()
 }}
 
-// commonProgram returns the program that all tasks name and removes it from them, so that
-// the message has it once. It returns "" when they name different ones.
+// commonProgram returns the program shared by all tasks and clears it from each, so that
+// the message carries it only once. It returns "" if the tasks use different programs.
 func commonProgram(tasks []wire.TaskDef) string {
 	if len(tasks) == 0 {
 		return ""
@@ -81,22 +83,25 @@ func commonProgram(tasks []wire.TaskDef) string {
 	return common
 }
 
-// PythonOptions are for [PythonProgram]. The zero value is useful.
+// PythonOptions configures [PythonProgram]. The zero value uses the defaults.
 type PythonOptions struct {
-	// Files is where the files are, such as an embed.FS; default is the current directory.
+	// Files is the file system to read the program from, such as an embed.FS. It defaults
+	// to the current directory.
 	Files fs.FS
-	// Include names what else the program needs of Files: modules that it imports, data, and
-	// directories with all that is in them. The program is one file on the workers, where it reads
-	// data with pkgutil.get_data(__name__, "rates.csv").
+	// Include lists other paths in Files that the program needs: imported modules, data
+	// files, and directories, which are included recursively. Workers receive the program
+	// as a single file, so it must read data with a call such as
+	// pkgutil.get_data(__name__, "rates.csv").
 	Include []string
-	// Interpreter is the Python that workers run the program with, by its path there. Default
-	// is what their variable GDASK_PYTHON names, or else python3 on their PATH.
+	// Interpreter is the path of the Python interpreter on the workers. It defaults to
+	// the worker's GDASK_PYTHON environment variable, or to python3 on the worker's PATH.
 	Interpreter string
 }
 
-// PythonProgram returns a program of a file in Python, whose functions [FuncOf] makes
-// callable. The file needs nothing of gdask, and this process needs no Python. Workers need one with
-// the libraries that the file imports.
+// PythonProgram returns the Program for a Python source file, whose functions can then be
+// called with [FuncOf]. The file need not import gdask, and the calling process does not
+// need Python. Workers need a Python installation with the libraries that the file
+// imports.
 //
 //	//go:embed analysis.py
 //	var files embed.FS
@@ -104,25 +109,28 @@ type PythonOptions struct {
 //	var analysis = gdask.PythonProgram("analysis.py", gdask.PythonOptions{Files: files})
 //	var median = gdask.FuncOf[float64](analysis, "median")
 //
-// Slices of numbers arrive as a numpy.ndarray if the parameter is annotated so, else as a list,
-// and slices of structs can be a pandas.DataFrame. Structs and maps are a dict. Functions can return
-// numbers, texts, bytes, times, arrays, and lists and dicts of these. Objects of other types can only be
-// passed on to further functions in Python.
+// A numeric slice is passed as a list, or as a numpy.ndarray if the parameter has that
+// annotation; likewise, a slice of structs can be passed as a pandas.DataFrame. Structs
+// and maps are passed as dicts. Functions can return numbers, strings, bytes, times,
+// arrays, and lists and dicts of these. Objects of other types can only be passed to
+// other Python functions.
 //
-// All functions of the file can be called, except those whose names begin with an underscore. A
-// file that wants to choose them, or have its task run again elsewhere, can import the module gdask_program,
-// which is always there: it has the decorator function, the exception Reschedule, and current_task, which is [CurrentTask].
+// By default, every function whose name does not start with an underscore can be called.
+// To export functions explicitly or to reschedule a task, import the gdask_program
+// module, which is always available. It provides the function decorator, the Reschedule
+// exception, and current_task, the equivalent of [CurrentTask].
 //
-// An exception is a [*TaskError] with the traceback. errors.Is and errors.As also find what is
-// registered ([RegisterError], [RegisterErrorType]) under the name of its class or of a class above that, such as
+// An exception is returned as a [*TaskError] that includes the traceback. errors.Is and
+// errors.As also match errors registered with [RegisterError] or [RegisterErrorType]
+// under the name of the exception's class or one of its base classes, such as
 // "ValueError" or "analysis.NoData".
 //
-// A worker starts one process for each of its threads, so that all cores work. Cancelling a
-// task, and its timeout, raise an exception in the function. It is raised late when the function is
-// inside of a library that does not return to Python for long. If no other thread of Python can run
-// meanwhile, the worker takes the process for frozen and kills it: after five minutes, or after about 20 seconds if it uses no
-// processor time. Most libraries let others run. Functions in Python cannot be actors, and have no client
-// for tasks of their own.
+// A worker starts one Python process per thread, so that all cores are used. Cancellation
+// and timeouts raise an exception in the function, which is delayed while the function is
+// in a long-running library call. If that call also holds the GIL, the worker considers
+// the process frozen and kills it after five minutes, or after about 20 seconds if it
+// uses no CPU time. Most libraries release the GIL. Python functions cannot be actors and
+// cannot submit tasks.
 func PythonProgram(file string, o PythonOptions) *Program {
 	return &Program{sync.OnceValues(func() (string, error) {
 		content, err := o.executable(file)
@@ -133,7 +141,7 @@ func PythonProgram(file string, o PythonOptions) *Program {
 	})}
 }
 
-// executable returns the one file that workers start.
+// executable bundles the program into the single file that workers run.
 func (o *PythonOptions) executable(file string) ([]byte, error) {
 	from := o.Files
 	if from == nil {
@@ -163,20 +171,20 @@ func (o *PythonOptions) executable(file string) ([]byte, error) {
 	return gdaskprogram.Executable(o.Interpreter, name, files)
 }
 
-// ProgramInfo describes a program whose functions workers run in processes of its own.
+// ProgramInfo describes a program whose functions workers run in separate processes.
 type ProgramInfo struct {
-	ID        string    `json:"id"` // SHA-256 of the executable, in hexadecimal digits
+	ID        string    `json:"id"` // hex-encoded SHA-256 of the executable
 	Name      string    `json:"name"`
 	Platforms []string  `json:"platforms"` // such as "linux/amd64"; "any" for scripts
-	Size      int64     `json:"size"`      // bytes of all its executables
-	Stored    bool      `json:"stored"`    // the scheduler has an executable, and not only a client
-	Since     time.Time `json:"since"`     // when the scheduler has accepted it
-	Clients   []string  `json:"clients"`   // IDs of connected clients that have it
-	Workers   []string  `json:"workers"`   // addresses of connected workers that have got it
+	Size      int64     `json:"size"`      // total size of its executables, in bytes
+	Stored    bool      `json:"stored"`    // whether the scheduler has its own copy
+	Since     time.Time `json:"since"`     // when the scheduler accepted it
+	Clients   []string  `json:"clients"`   // IDs of connected clients that provide it
+	Workers   []string  `json:"workers"`   // addresses of connected workers that received it
 }
 
-// Programs returns the programs of clients that workers have needed, the newest first. Programs that all
-// workers are themselves are not among them.
+// Programs returns the client programs that workers have requested, newest first. A
+// program is not listed if every worker already runs it as its own executable.
 func (a Admin) Programs(ctx context.Context) ([]ProgramInfo, error) {
 	var answer delivery.InfoList
 	if err := a.c.callForBody(ctx, &answer, "programs"); err != nil {
@@ -189,9 +197,9 @@ func (a Admin) Programs(ctx context.Context) ([]ProgramInfo, error) {
 	return list, nil
 }
 
-// RemoveProgram removes a program from the scheduler, which is named by its ID, the beginning of that or its
-// name. Workers that run it already go on. The scheduler accepts it again from a client that may send
-// programs.
+// RemoveProgram removes a program from the scheduler. The program is identified by its
+// ID, a prefix of its ID, or its name. Workers that are already running it are
+// unaffected, and any client that is allowed to send programs can send it again.
 func (a Admin) RemoveProgram(ctx context.Context, name string) (ProgramInfo, error) {
 	var answer delivery.Info
 	err := a.c.callForBody(ctx, &answer, "program_remove", "program", name)

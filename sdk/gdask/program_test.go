@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-// programsOf returns the programs of all tasks that the scheduler knows, by key.
+// programsOf returns the program of every task known to the scheduler, by task key.
 func programsOf(t *testing.T, ctx context.Context, c *gdask.Client) map[string]string {
 	t.Helper()
 	file, err := c.Admin().DumpClusterState(ctx, filepath.Join(t.TempDir(), "dump.json"), gdask.DumpOptions{})
@@ -34,7 +34,7 @@ func programsOf(t *testing.T, ctx context.Context, c *gdask.Client) map[string]s
 	return programs
 }
 
-// Tasks name this program, however they are submitted.
+// Tasks refer to this program regardless of how they are submitted.
 func TestTasksNameTheirProgram(t *testing.T) {
 	id, err := program.Self()
 	must(t, err)

@@ -26,7 +26,7 @@ var (
 	environment = gdask.Func[[]string]("environment", os.Environ)
 )
 
-// Else each function that makes a client could start a cluster, whose functions do the same.
+// Otherwise any function that creates a client could start clusters recursively.
 func TestFunctionsInAProgramHostStartNoClusters(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	c := newClient(t, ctx, clusterKinds["other program"])
@@ -45,8 +45,8 @@ func TestFunctionsInAProgramHostStartNoClusters(t *testing.T) {
 	}
 }
 
-// A program whose main does not begin with Main would run as a whole in each program host, and
-// submit its tasks again.
+// A program that does not call Main first would run in full in every program host and
+// resubmit its tasks.
 func TestAMarkedProcessMakesNoClientsBeforeMain(t *testing.T) {
 	t.Setenv(programhost.SocketEnv, "/some/socket")
 	_, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1")

@@ -19,7 +19,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// runs counts how often countRun was called with each argument.
+// runs counts the calls to countRun for each argument.
 var runs sync.Map
 
 var countRun = gdask.Func[int]("test.countRun", func(x int) int {
@@ -28,8 +28,7 @@ var countRun = gdask.Func[int]("test.countRun", func(x int) int {
 	return x
 })
 
-// The connection breaks while messages are on their way. No task is lost, and none runs
-// twice.
+// The connection breaks with messages in flight. No task may be lost or run twice.
 func TestClientResumesAfterALostConnection(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["threads"]
@@ -50,7 +49,7 @@ func TestClientResumesAfterALostConnection(t *testing.T) {
 	var fs []*gdask.Future[int]
 	for round := range rounds {
 		if round == rounds/2 {
-			p.dropRequests() // the scheduler gets nothing from here on
+			p.dropRequests() // nothing reaches the scheduler from now on
 		}
 		xs := make([]int, n)
 		for i := range xs {
@@ -108,8 +107,8 @@ func TestFuturesFailWhenTheClientCannotReconnect(t *testing.T) {
 
 var nonce = gdask.Func[string]("test.nonce", func(int) string { return rand.Text() })
 
-// The connection between the worker and the scheduler breaks three times. The results
-// are not computed again.
+// The worker's connection to the scheduler breaks three times, but its results are not
+// recomputed.
 func TestWorkerRejoinsWithItsResults(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["processes"]
@@ -124,7 +123,7 @@ func TestWorkerRejoinsWithItsResults(t *testing.T) {
 	}
 	for range 3 {
 		p.cut()
-		if _, err := inc.With(gdask.Options{Impure: true}).Submit(c, 1).Result(ctx); err != nil { // the worker has joined again
+		if _, err := inc.With(gdask.Options{Impure: true}).Submit(c, 1).Result(ctx); err != nil { // wait for the worker to rejoin
 			t.Fatal(err)
 		}
 	}
@@ -134,15 +133,15 @@ func TestWorkerRejoinsWithItsResults(t *testing.T) {
 	}
 }
 
-// lossProxy forwards connections to a scheduler. It can lose data and break the
-// connections.
+// lossProxy forwards connections to a scheduler, and can drop data or break the
+// connections on demand.
 type lossProxy struct {
 	l      net.Listener
 	target string
 	wg     sync.WaitGroup
 	mu     sync.Mutex
 	conns  []net.Conn
-	drop   bool // drop what clients and workers send
+	drop   bool // whether to drop data sent by clients and workers
 }
 
 func newLossProxy(t *testing.T, scheduler string) *lossProxy {
@@ -202,18 +201,18 @@ func (p *lossProxy) forward(to, from net.Conn, toScheduler bool) {
 	_, _ = to.Close(), from.Close()
 }
 
-// dropRequests drops all data for the scheduler, until cut is called.
+// dropRequests drops all data sent to the scheduler until cut is called.
 func (p *lossProxy) dropRequests() {
 	p.mu.Lock()
 	p.drop = true
 	p.mu.Unlock()
 }
 
-// cut closes all connections. New ones work normally.
+// cut closes all existing connections. New connections work normally.
 func (p *lossProxy) cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, c := range p.conns { // first, or what they still forward would no longer be dropped
+	for _, c := range p.conns { // close first, so that data still in flight is dropped
 		_ = c.Close()
 	}
 	p.conns, p.drop = nil, false

@@ -9,9 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Recreate runs the task of the future again in this process, for instance under a
-// debugger. It fetches the task's inputs from the cluster, and returns what the
-// function returns.
+// Recreate reruns the future's task in the current process, for example under a debugger.
+// It fetches the task's inputs from the cluster and returns the function's result.
 func (f *Future[R]) Recreate(ctx context.Context) (R, error) {
 	var zero R
 	v, err := f.c.recreate(ctx, f.TaskKey())
@@ -25,9 +24,9 @@ func (f *Future[R]) Recreate(ctx context.Context) (R, error) {
 	return r, nil
 }
 
-// RecreateError runs the task that made the future fail again in this process. That is
-// the future's own task, or the one of its inputs that failed first. It returns the key
-// of that task and its error, which is nil when it does not fail this time.
+// RecreateError reruns, in the current process, the task that caused the future to fail:
+// either the future's own task or the dependency that failed first. It returns that
+// task's key and its error, which is nil if the task succeeds this time.
 func (f *Future[R]) RecreateError(ctx context.Context) (key string, err error) {
 	if f.Exception(ctx) == nil {
 		return "", fmt.Errorf("gdask: %s has not failed; there is no error to recreate", f.Key())
@@ -50,7 +49,7 @@ func (f *Future[R]) RecreateError(ctx context.Context) (key string, err error) {
 	return k.String(), err
 }
 
-// recreate runs a task in this process.
+// recreate runs the task with key k in the current process.
 func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
 	m, err := wire.NewRequest("get_runspec", "key", k)
 	if err != nil {
@@ -82,7 +81,7 @@ func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
 	return f.Invoke(ctx, args)
 }
 
-// inputs fetches the results that a call needs. Those that were lost are computed again.
+// inputs fetches the results that call depends on. Lost results are recomputed.
 func (c *Client) inputs(ctx context.Context, call *task.Call) (map[wire.Key]wire.Opaque, error) {
 	keys := call.Dependencies()
 	out, err := c.gatherAndRelease(ctx, c.client.FuturesOf(keys))

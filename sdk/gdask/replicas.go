@@ -10,19 +10,21 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ReplicateOptions say how many copies [Admin.Replicate] makes, and where.
+// ReplicateOptions controls how many replicas [Admin.Replicate] creates, and where.
 type ReplicateOptions struct {
-	// N is the number of copies; 0 means one on every worker.
+	// N is the number of replicas. Zero means one on every worker.
 	N int
-	// Workers are addresses, names or hosts of workers to choose from; nil means all.
+	// Workers lists the addresses, names or hosts of the eligible workers. If nil, all
+	// workers are eligible.
 	Workers []string
-	// BranchingFactor is how many copies are made of one copy at the same time; 0 means 2.
+	// BranchingFactor is the number of replicas that are copied concurrently from each
+	// existing one. Zero means 2.
 	BranchingFactor int
 }
 
-// Replicate waits for futures and then copies their results, or deletes copies, until
-// there are as many of each as o says. The scheduler keeps that number until the
-// futures are released or Replicate is called again.
+// Replicate waits for fs to complete and then creates or deletes replicas until each
+// result has the requested number. The scheduler maintains that number until the futures
+// are released or Replicate is called again.
 func (a Admin) Replicate(ctx context.Context, o ReplicateOptions, fs ...AnyFuture) error {
 	keys, err := a.c.waitForKeys(ctx, fs)
 	if err != nil {
@@ -31,15 +33,15 @@ func (a Admin) Replicate(ctx context.Context, o ReplicateOptions, fs ...AnyFutur
 	return a.c.client.Replicate(ctx, keys, client.Replication{N: o.N, Workers: o.Workers, BranchingFactor: o.BranchingFactor})
 }
 
-// RebalanceOptions are the options of [Admin.Rebalance].
+// RebalanceOptions configures [Admin.Rebalance].
 type RebalanceOptions struct {
-	// Workers are addresses or names of workers. Results are moved only between these; nil
-	// means all workers.
+	// Workers restricts rebalancing to the workers with the given addresses or names. If
+	// nil, all workers take part.
 	Workers []string
 }
 
-// Rebalance moves results from workers that use much memory to workers that use little.
-// With futures it waits for them and moves only their results.
+// Rebalance moves results from workers with high memory use to workers with low memory
+// use. If futures are given, it waits for them and moves only their results.
 func (a Admin) Rebalance(ctx context.Context, o RebalanceOptions, fs ...AnyFuture) error {
 	if o.Workers != nil && len(o.Workers) == 0 {
 		return errors.New("gdask: Rebalance got an empty list of workers; name some, or leave it nil for all")
@@ -54,7 +56,7 @@ func (a Admin) Rebalance(ctx context.Context, o RebalanceOptions, fs ...AnyFutur
 	return a.c.client.Rebalance(ctx, keys, o.Workers)
 }
 
-// waitForKeys waits for futures, which must be of this client, and returns their keys.
+// waitForKeys waits for fs, which must belong to c, and returns their keys.
 func (c *Client) waitForKeys(ctx context.Context, fs []AnyFuture) ([]wire.Key, error) {
 	if len(fs) == 0 {
 		return nil, errors.New("gdask: no futures given")
@@ -70,24 +72,25 @@ func (c *Client) waitForKeys(ctx context.Context, fs []AnyFuture) ([]wire.Key, e
 	return taskKeys(fs), nil
 }
 
-// MemoryManager controls the scheduler's active memory manager. It deletes copies of
-// results that are not needed; those made by [Admin.Replicate] and [Scatter] stay.
+// MemoryManager controls the scheduler's active memory manager, which drops unneeded
+// replicas. Replicas created by [Admin.Replicate] and [Scatter] are kept.
 type MemoryManager struct{ c *Client }
 
-// MemoryManager returns the active memory manager of the scheduler. It runs every few
-// seconds unless the scheduler's option active-memory-manager.start is false.
+// MemoryManager returns a handle for the scheduler's active memory manager. The manager
+// runs every few seconds unless the scheduler option active-memory-manager.start is
+// false.
 func (a Admin) MemoryManager() MemoryManager { return MemoryManager(a) }
 
-// Start makes the memory manager run every few seconds.
+// Start starts running the memory manager every few seconds.
 func (m MemoryManager) Start(ctx context.Context) error { return m.call(ctx, "start") }
 
-// Stop ends what Start does.
+// Stop stops the memory manager's periodic runs.
 func (m MemoryManager) Stop(ctx context.Context) error { return m.call(ctx, "stop") }
 
-// RunOnce runs the memory manager once, now.
+// RunOnce runs the memory manager once, immediately.
 func (m MemoryManager) RunOnce(ctx context.Context) error { return m.call(ctx, "run_once") }
 
-// Running reports whether the memory manager runs every few seconds.
+// Running reports whether the memory manager is running periodically.
 func (m MemoryManager) Running(ctx context.Context) (bool, error) {
 	answer, err := m.c.client.Call(ctx, "amm_handler", "method", "running")
 	if err != nil {
@@ -102,7 +105,8 @@ func (m MemoryManager) call(ctx context.Context, method string) error {
 	return err
 }
 
-// WhoHas returns the addresses of the workers that have the results of futures, by key.
+// WhoHas returns a map from each future's key to the addresses of the workers that hold
+// its result.
 func (a Admin) WhoHas(ctx context.Context, fs ...AnyFuture) (map[string][]string, error) {
 	holders, err := a.c.client.WhoHas(ctx, taskKeys(fs))
 	if err != nil {
@@ -115,19 +119,19 @@ func (a Admin) WhoHas(ctx context.Context, fs ...AnyFuture) (map[string][]string
 	return m, nil
 }
 
-// HasWhat returns the keys of the results that workers have in memory, by the worker's
-// address. Without arguments it returns those of all workers.
+// HasWhat returns a map from each worker's address to the keys of the results it holds in
+// memory. If no workers are given, it covers all workers.
 func (a Admin) HasWhat(ctx context.Context, workers ...string) (map[string][]string, error) {
 	return a.c.keysByWorker(ctx, "has_what", workers)
 }
 
-// Processing returns the keys of the tasks that workers run or will run next, by the
-// worker's address. Without arguments it returns those of all workers.
+// Processing returns a map from each worker's address to the keys of the tasks it is
+// running or about to run. If no workers are given, it covers all workers.
 func (a Admin) Processing(ctx context.Context, workers ...string) (map[string][]string, error) {
 	return a.c.keysByWorker(ctx, "processing", workers)
 }
 
-// keysByWorker makes a request whose answer has a list of keys for each worker.
+// keysByWorker sends a request whose response lists keys for each worker.
 func (c *Client) keysByWorker(ctx context.Context, op string, workers []string) (map[string][]string, error) {
 	keys := map[string][]string{}
 	err := c.callForMap(ctx, op, optionalField("workers", workers), func(worker wire.Key, raw []byte) {
@@ -141,8 +145,8 @@ func (c *Client) keysByWorker(ctx context.Context, op string, workers []string) 
 	return keys, err
 }
 
-// NThreads returns how many tasks workers run at the same time, by address. Without
-// arguments it returns that of all workers.
+// NThreads returns a map from each worker's address to the number of tasks it can run
+// concurrently. If no workers are given, it covers all workers.
 func (a Admin) NThreads(ctx context.Context, workers ...string) (map[string]int, error) {
 	threads := map[string]int{}
 	err := a.c.callForMap(ctx, "ncores", optionalField("workers", workers), func(worker wire.Key, n []byte) {
@@ -151,8 +155,8 @@ func (a Admin) NThreads(ctx context.Context, workers ...string) (map[string]int,
 	return threads, err
 }
 
-// NBytes returns the sizes of the futures' results in bytes, by key. Results that are
-// not in memory are left out.
+// NBytes returns a map from each future's key to the size of its result in bytes. Results
+// that are not in memory are omitted.
 func (a Admin) NBytes(ctx context.Context, fs ...AnyFuture) (map[string]int64, error) {
 	if len(fs) == 0 {
 		return nil, errors.New("gdask: NBytes got no futures; use NBytesByPrefix for all results")
@@ -160,8 +164,8 @@ func (a Admin) NBytes(ctx context.Context, fs ...AnyFuture) (map[string]int64, e
 	return a.c.sizes(ctx, "keys", taskKeys(fs), "summary", false)
 }
 
-// NBytesByPrefix returns the total size in bytes of all results in memory, by the name of
-// their function.
+// NBytesByPrefix returns the total size in bytes of all in-memory results, grouped by
+// task prefix (the function name).
 func (a Admin) NBytesByPrefix(ctx context.Context) (map[string]int64, error) {
 	return a.c.sizes(ctx, "summary", true)
 }

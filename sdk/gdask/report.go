@@ -14,39 +14,38 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// TaskRun is one finished run of a task.
+// A TaskRun describes one completed execution of a task.
 type TaskRun struct {
 	Key    string
-	Worker string // address
+	Worker string // worker address
 	Erred  bool
-	Nbytes int64  // size of the result in bytes
-	Type   string // of the result
+	Nbytes int64  // result size in bytes
+	Type   string // result type
 	Phases []TaskPhase
 }
 
-// TaskPhase is one part of a run. The times are those of the worker's clock.
+// A TaskPhase is one phase of a [TaskRun]. Its times come from the worker's clock.
 type TaskPhase struct {
-	// Action is "compute", "transfer" when the worker fetched an input from the worker
-	// Source, or another one that the worker reports.
+	// Action is "compute", "transfer", or another action reported by the worker. For a
+	// transfer, Source is the worker from which an input was fetched.
 	Action, Source string
 	Start, Stop    time.Time
 }
 
-// TaskStream returns the runs of tasks since it was started.
+// A TaskStream provides the task runs recorded since it was started.
 type TaskStream struct {
 	c     *Client
 	first int64
 }
 
-// StartTaskStream starts to record the runs of all tasks of the cluster. The scheduler
-// keeps only the latest ones; the option TaskStreamLength of the scheduler says how
-// many.
+// StartTaskStream starts recording all task runs in the cluster. The scheduler keeps only
+// the most recent runs, up to its TaskStreamLength option.
 func (a Admin) StartTaskStream(ctx context.Context) (*TaskStream, error) {
 	first, err := a.c.client.Call(ctx, "get_task_stream_index")
 	return &TaskStream{a.c, int64(numberOf(first.Raw))}, err
 }
 
-// Runs returns all runs that have finished since the start, oldest first.
+// Runs returns the runs that have finished since the stream was started, oldest first.
 func (s *TaskStream) Runs(ctx context.Context) ([]TaskRun, error) {
 	answer, err := s.c.client.Call(ctx, "get_task_stream", "start_index", s.first)
 	if err != nil {
@@ -78,10 +77,10 @@ func decodeRun(raw []byte) (TaskRun, error) {
 	return r, err
 }
 
-// PerformanceReport calls do and writes an HTML page about what the cluster did in that
-// time: why it was not faster, where and when each task ran, the time spent for each function, workers,
-// transfers and the scheduler's log. When do returns an error, the page is written all
-// the same, and PerformanceReport returns that error.
+// PerformanceReport calls do and writes an HTML report of the cluster's activity during
+// the call to the named file. The report covers bottlenecks, where and when each task
+// ran, time per function, workers, transfers and the scheduler's log. If do returns an
+// error, PerformanceReport still writes the report and returns that error.
 func (a Admin) PerformanceReport(ctx context.Context, file string, do func(ctx context.Context) error) error {
 	code := "?"
 	if _, path, line, ok := runtime.Caller(1); ok {
@@ -102,18 +101,20 @@ func (a Admin) PerformanceReport(ctx context.Context, file string, do func(ctx c
 	return errors.Join(failed, err)
 }
 
-// PerformancePage returns the HTML page of [Admin.PerformanceReport] about what the cluster has done since a time. Its task stream has
-// the latest 5,000 runs, or 20,000 if somebody had called [Admin.StartTaskStream]. code is a text about what ran.
+// PerformancePage returns the same HTML report as [Admin.PerformanceReport], covering
+// activity since the given time. The report's task stream holds the last 5,000 runs, or
+// 20,000 if any client has called [Admin.StartTaskStream]. The code argument describes
+// what was run.
 func (a Admin) PerformancePage(ctx context.Context, since time.Time, code string) (string, error) {
 	page, err := a.c.client.Call(ctx, "performance_report", "start", float64(since.UnixNano())/1e9, "last_count", 0, "code", code)
 	return page.Text(), err
 }
 
-// maxCodeLines is how many lines of the program a report shows.
+// maxCodeLines is the maximum number of source lines shown in a report.
 const maxCodeLines = 20
 
-// callingCode returns the place in the program that asked for a report, and the lines
-// there when the source file exists.
+// callingCode returns the location of the call that requested a report, followed by the
+// source at that location if the file is available.
 func callingCode(path string, line int) string {
 	code := fmt.Sprintf("%s:%d", path, line)
 	source, err := os.ReadFile(path)
@@ -127,21 +128,21 @@ func callingCode(path string, line int) string {
 	return code + "\n\n" + strings.Join(lines[line-1:min(len(lines), line-1+maxCodeLines)], "\n")
 }
 
-// DumpOptions are the options of [Admin.DumpClusterState].
+// DumpOptions configures [Admin.DumpClusterState].
 type DumpOptions struct {
-	// Format is "msgpack", "yaml" or "json". "" means the one that the file's name ends
-	// with, else msgpack.
+	// Format is "msgpack", "yaml" or "json". If empty, it is inferred from the file
+	// extension and defaults to msgpack.
 	Format string
-	// Exclude are names of fields to leave out; nil means "run_spec".
+	// Exclude lists the fields to omit. If nil, "run_spec" is omitted.
 	Exclude []string
-	// OnScheduler makes the scheduler write the file, in the directory that its option
-	// dump-directory names.
+	// OnScheduler makes the scheduler write the file, in the directory given by its
+	// dump-directory option.
 	OnScheduler bool
 }
 
-// DumpClusterState writes the state of the scheduler and of all workers to a file that
-// Dask's tools can read. It returns the file's name, to which it may add a suffix.
-// Passwords and tokens in the workers' configuration are left out.
+// DumpClusterState writes the state of the scheduler and all workers to a file that
+// Dask's tools can read. It returns the name of the file, which may have an extension
+// appended. Passwords and tokens in the workers' configuration are omitted.
 func (a Admin) DumpClusterState(ctx context.Context, path string, o DumpOptions) (string, error) {
 	name, format, err := dump.FileName(path, o.Format)
 	if err != nil {

@@ -12,36 +12,37 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// RunOptions say where [Run] runs a function. The zero value means all workers.
+// RunOptions controls where [Run] calls a function. The zero value selects all workers.
 type RunOptions struct {
-	// Workers are addresses or names; nil means all.
+	// Workers lists worker addresses or names. If nil, the function runs on all workers.
 	Workers []string
 	// Nanny runs the function in the workers' nannies instead.
 	Nanny bool
-	// NoWait returns when the function has started, without results.
+	// NoWait makes Run return as soon as the function has started, without its results.
 	NoWait bool
 }
 
-// RunError is the error of a function of [Run] or [RunOnScheduler], or of a plugin.
+// A RunError reports the failure of a plugin, or of a function called by [Run] or
+// [RunOnScheduler].
 type RunError struct {
-	Where string // address of the worker or scheduler
+	Where string // worker or scheduler address
 	Text  string
-	Stack string // of a panic, else ""
+	Stack string // panic stack trace, if any
 
 	known []error
 }
 
-// Unwrap returns those errors that errors.Is and errors.As can find; see [RegisterError].
+// Unwrap returns the registered errors that the original error matched; see [RegisterError].
 func (e *RunError) Unwrap() []error { return e.known }
 
-// Error is the text after the address.
+// Error returns the error message, prefixed with the address.
 func (e *RunError) Error() string { return e.Where + ": " + e.Text }
 
-// RunErrors has the errors of [Run] by the worker's address. An error of the function
-// itself is a [*RunError].
+// RunErrors holds the errors from a call to [Run], keyed by worker address. Errors from
+// the function itself have type [*RunError].
 type RunErrors struct{ Errors map[string]error }
 
-// Error lists the errors in the order of the addresses.
+// Error lists the errors, sorted by address.
 func (e *RunErrors) Error() string {
 	var texts []string
 	for _, a := range slices.Sorted(maps.Keys(e.Errors)) {
@@ -50,15 +51,15 @@ func (e *RunErrors) Error() string {
 	return fmt.Sprintf("gdask: run failed on %d: %s", len(texts), strings.Join(texts, "; "))
 }
 
-// Unwrap returns all errors.
+// Unwrap returns the individual errors.
 func (e *RunErrors) Unwrap() []error { return slices.Collect(maps.Values(e.Errors)) }
 
-// Run calls a function in every worker, at once and not as a task, and returns the
-// results by the worker's address. The function can use [CurrentWorker], or in a nanny
-// [CurrentNanny].
+// Run calls f directly on every worker, bypassing task scheduling, and returns the
+// results keyed by worker address. The function can use [CurrentWorker], or
+// [CurrentNanny] if it runs in a nanny.
 //
-// When the function fails on some workers, Run returns the results of the others
-// together with a [*RunErrors].
+// If f fails on some workers, Run returns the results from the others along with a
+// [*RunErrors].
 func Run[R any](ctx context.Context, c *Client, f *Function[R], o RunOptions, args ...any) (map[string]R, error) {
 	fields, err := f.runRequest(o, args)
 	if err != nil {
@@ -93,7 +94,7 @@ func Run[R any](ctx context.Context, c *Client, f *Function[R], o RunOptions, ar
 	return results, err
 }
 
-// runRequest returns the fields of the request that makes all workers call the function.
+// runRequest returns the fields of the broadcast request that calls f on the workers.
 func (f *Function[R]) runRequest(o RunOptions, args []any) ([]any, error) {
 	fields, err := f.encodeCall(hook.CallField, args)
 	if err != nil {
@@ -103,9 +104,9 @@ func (f *Function[R]) runRequest(o RunOptions, args []any) ([]any, error) {
 	return []any{"msg", m.Map, "nanny", o.Nanny, "on_error", "return_text"}, err
 }
 
-// RunOnScheduler calls a function in the scheduler's process. That must be this same
-// program, as it is for clusters that the program has started. The function can use
-// [CurrentScheduler].
+// RunOnScheduler calls f in the scheduler's process. The scheduler must be running the
+// same executable as the caller, which is the case for clusters that the program started
+// itself. The function can use [CurrentScheduler].
 func RunOnScheduler[R any](ctx context.Context, c *Client, f *Function[R], args ...any) (R, error) {
 	var none R
 	fields, err := f.encodeCall(hook.CallField, args)
@@ -122,15 +123,13 @@ func RunOnScheduler[R any](ctx context.Context, c *Client, f *Function[R], args 
 	return runResult[R](c.SchedulerAddress(), answer)
 }
 
-// runResult returns the result in the answer of a worker, nanny or scheduler that has called
-// a function.
+// runResult extracts the function's result from a worker, nanny or scheduler response.
 func runResult[R any](address string, answer wire.Opaque) (R, error) {
 	result, _ := answer.Field("result")
 	return decodeAs[R](result, func() string { return "result of " + address })
 }
 
-// runError returns the error in the answer of a worker, nanny or scheduler that has called
-// a function, and nil when there is none.
+// runError extracts the function's error, if any, from a worker, nanny or scheduler response.
 func runError(address string, answer wire.Opaque) error {
 	if status, _ := answer.Field("status"); status.Text() == "OK" {
 		return nil
@@ -141,8 +140,8 @@ func runError(address string, answer wire.Opaque) error {
 		known: wire.KnownErrors(answer)}
 }
 
-// encodeCall returns the fields of a request that calls the function. The one with the
-// call is named field.
+// encodeCall returns the fields of a request to call f. The call itself is stored under
+// the given field name.
 func (f *Function[R]) encodeCall(field string, args []any) ([]any, error) {
 	if f.err != nil {
 		return nil, f.err
@@ -166,8 +165,8 @@ func (f *Function[R]) encodeCall(field string, args []any) ([]any, error) {
 	return fields, err
 }
 
-// programID returns the ID of the function's program, "" when it has none.
+// programID returns the ID of the function's program, or "" if it has none.
 func (f *Function[R]) programID() string {
-	id, _ := f.program.ID() // the error is that of encodeCall, too
+	id, _ := f.program.ID() // encodeCall reports the same error
 	return id
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// recordedPools has the state of a cluster's pools and records what clients ask for.
+// recordedPools holds fake pool state and records client requests.
 type recordedPools struct {
 	pools []scaling.Pool
 	calls []string
@@ -54,7 +54,7 @@ func (r *recordedPools) WorkersRetired(names []string) {
 	r.calls = append(r.calls, fmt.Sprintf("retired %q", names))
 }
 
-// startScheduler starts a scheduler alone, and a client that only knows its address.
+// startScheduler starts a standalone scheduler and a client that connects by address.
 func startScheduler(t *testing.T, ctx context.Context) (*scheduler.Scheduler, *gdask.Client) {
 	t.Helper()
 	s, err := cluster.NewScheduler(scheduler.Options{DashboardAddress: "127.0.0.1:0"})
@@ -122,7 +122,8 @@ func TestASchedulerAloneSaysWhoStartsWorkers(t *testing.T) {
 	}
 }
 
-// A client that got only an address shows what the scheduler says of its cluster, also after changes.
+// A client created from an address describes its cluster from the scheduler's reports,
+// and keeps up with changes.
 func TestClientsDescribeTheirCluster(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	s, c := startScheduler(t, ctx)

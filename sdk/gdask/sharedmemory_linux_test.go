@@ -25,7 +25,7 @@ var (
 		}
 		return xs
 	})
-	// pagesOf returns which shared memory has the numbers, and their sum.
+	// pagesOf returns the shared memory file that backs xs, and the sum of xs.
 	pagesOf = gdask.Func[string]("pagesof", func(xs []float64) (string, error) {
 		sum := 0.0
 		for _, x := range xs {
@@ -36,7 +36,7 @@ var (
 	})
 )
 
-// fileAt returns the inode of the file that is mapped at an address; "0" for ordinary memory.
+// fileAt returns the inode of the file mapped at address, or "0" for anonymous memory.
 func fileAt(address uintptr) (string, error) {
 	maps, err := os.ReadFile("/proc/self/maps")
 	for line := range strings.Lines(string(maps)) {
@@ -52,7 +52,7 @@ func fileAt(address uintptr) (string, error) {
 	return "", err
 }
 
-// The worker that has made them reads them there too, so that they take memory once.
+// The producing worker also reads from shared memory, so the data is stored only once.
 func TestWorkersOfOneMachineReadNumbersAtTheSamePages(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	c := newClient(t, ctx, cluster.LocalOptions{Workers: 3, Threads: 1})
@@ -72,7 +72,7 @@ func TestWorkersOfOneMachineReadNumbersAtTheSamePages(t *testing.T) {
 }
 
 var (
-	// halve changes its argument.
+	// halve modifies its argument.
 	halve = gdask.Func[float64]("halve", func(xs []float64) float64 {
 		for i := range xs {
 			xs[i] /= 2
@@ -115,14 +115,15 @@ func TestAWriteIntoASharedArgumentIsAnErrorOfTheTask(t *testing.T) {
 }
 
 var (
-	// ownPages returns a slice whose first number says in which shared memory the function has made it.
+	// ownPages returns a slice whose first element identifies the shared memory it was
+	// allocated in.
 	ownPages = gdask.Func[[]uint64]("ownpages", func(ctx context.Context, n int) ([]uint64, error) {
 		xs := gdask.MakeSlice[uint64](ctx, n)
 		if i := slices.IndexFunc(xs, func(x uint64) bool { return x != 0 }); i >= 0 {
 			return nil, fmt.Errorf("number %d is %d", i, xs[i])
 		}
 		for i := range xs {
-			xs[i] = 1 // which another task may find there
+			xs[i] = 1 // dirty the memory for later tasks
 		}
 		file, err := fileAt(uintptr(unsafe.Pointer(unsafe.SliceData(xs))))
 		if err == nil {

@@ -33,8 +33,8 @@ func TestSignalsThatArriveTogetherAreOne(t *testing.T) {
 	})
 }
 
-// The shell and the terminal both send one, at different times. Afterwards nobody can interrupt a
-// program that does not end.
+// The shell and the terminal each send SIGHUP, at different times. After that, the user
+// can no longer interrupt a program that fails to exit.
 func TestAHangUpGivesTheProgramTimeToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Workers write results that do not fit into their memory to disk.
+// Workers spill results that do not fit in memory to disk.
 func TestMoreDataThanMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")

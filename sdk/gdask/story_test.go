@@ -7,7 +7,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Python workers also have rows that are not transitions.
+// Python workers also report rows that are not transitions.
 func TestStoryRowsOfSchedulersAndWorkers(t *testing.T) {
 	row := func(b []byte, columns ...any) []byte {
 		b = msgp.AppendArrayHeader(b, uint32(len(columns)))

@@ -16,17 +16,20 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Map sends many tasks in several messages, since the scheduler starts to run the first ones while the next ones are prepared. The
-// first message has firstBatchSize tasks, and each other one twice as many as the one before, up to defaultBatchSize.
+// Map sends tasks in batches so that the scheduler can start the first ones while the
+// rest are being prepared. The first batch has firstBatchSize tasks, and the size doubles
+// with each batch up to defaultBatchSize.
 const (
 	firstBatchSize   = 64
 	defaultBatchSize = 1024
 )
 
-// Submit runs the function on a worker. It returns a future at once, without waiting. The
-// arguments are values of the parameters' types, or futures of such values, also inside
-// slices, maps and fields with an interface type. When the arguments are wrong, the future
-// has failed; the client logs that if the program does not ask for the error.
+// Submit schedules a call to f on a worker and immediately returns a future for its
+// result. Each argument is a value of the parameter's type or a future for one. Futures
+// can also be nested in slices, maps and interface-typed fields.
+//
+// If the arguments are invalid, Submit returns a future that has already failed. The
+// client logs the error if the program does not retrieve it.
 func (f *Function[R]) Submit(c *Client, args ...any) *Future[R] {
 	def, err := f.taskDef(c, args, nil)
 	runtime.KeepAlive(args)
@@ -36,13 +39,13 @@ func (f *Function[R]) Submit(c *Client, args ...any) *Future[R] {
 	return newFutures[R](c, c.submitGraph(client.Graph{Tasks: []wire.TaskDef{def}}))[0]
 }
 
-// Map runs the function once for each element of a slice:
+// Map submits one call to f for each element of a slice:
 //
 //	squares := square.Map(c, []int{1, 2, 3})
 //
-// A function with several parameters takes several slices; the shortest one says how
-// many calls there are. An argument that is not a slice, or whose parameter has the
-// type of that slice, is the same for all calls.
+// If f has several parameters, pass one slice for each; the shortest determines the
+// number of calls. An argument that is not a slice, or a slice whose type matches the
+// parameter's, is passed unchanged to every call.
 func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 	cols, n, err := f.columns(slices)
 	if err != nil {
@@ -87,19 +90,19 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 	return futures
 }
 
-// refused returns the future of a call that cannot be submitted.
+// refused returns a failed future for a call that cannot be submitted.
 func (f *Function[R]) refused(c *Client, k wire.Key, err error) *Future[R] {
 	return newFutures[R](c, c.client.RefuseCalls(f.name, err, k))[0]
 }
 
-// logRefusedCalls says that calls of a function do not run. Nobody may ask for their futures, and other parts of the program may
-// wait for what the calls should do.
+// logRefusedCalls logs that calls to a function were rejected. Their futures might never
+// be checked, while other parts of the program wait for the calls' side effects.
 func (c *Client) logRefusedCalls(function string, calls int, reason error) {
 	c.logger.Error("calls were refused and do not run", "function", function, "calls", calls, "reason", reason)
 }
 
-// mapKeys returns a function that returns the key of the next of n calls. It returns
-// nil when the keys are hashes of the arguments.
+// mapKeys returns a function that yields the keys of n calls in order, or nil if keys are
+// derived from the arguments.
 func (f *Function[R]) mapKeys(n int) (func() wire.Key, error) {
 	if f.options.BatchSize < 0 {
 		return nil, fmt.Errorf("gdask: BatchSize is %d; give 1 or more, or 0 for %d", f.options.BatchSize, defaultBatchSize)
@@ -121,7 +124,7 @@ func (f *Function[R]) mapKeys(n int) (func() wire.Key, error) {
 	return func() wire.Key { i++; return wire.StrKey(f.options.Keys[i]) }, nil
 }
 
-// countedKeys is mapKeys for keys that end with the number of the call.
+// countedKeys is like mapKeys, for keys that end in the index of the call.
 func (f *Function[R]) countedKeys() func() wire.Key {
 	prefix := f.options.Key
 	if prefix == "" {
@@ -140,8 +143,8 @@ func (f *Function[R]) countedKeys() func() wire.Key {
 
 func randomText() string { return strings.ToLower(rand.Text()) }
 
-// taskDef returns the task of one call. nextKey returns its key; nil means that the key
-// is made of the arguments.
+// taskDef returns the task definition for one call. The key comes from nextKey or, if
+// nextKey is nil, from the arguments.
 func (f *Function[R]) taskDef(c *Client, args []any, nextKey func() wire.Key) (wire.TaskDef, error) {
 	f = f.withClientOptions(c)
 	def := f.options.taskDef("", f.actor)
@@ -164,13 +167,13 @@ func (f *Function[R]) taskDef(c *Client, args []any, nextKey func() wire.Key) (w
 	return c.addCall(def, &f.options, call)
 }
 
-// taskDef returns a task with these options and no call yet.
+// taskDef returns a task definition with these options, to which the call has yet to be added.
 func (o *Options) taskDef(k wire.Key, actor bool) wire.TaskDef {
 	return wire.TaskDef{Key: k, Runtime: runtimeGo, Priority: o.Priority, Retries: o.Retries, Workers: o.Workers,
 		AllowOther: o.AllowOtherWorkers, Resources: o.Resources, Timeout: o.Timeout.Seconds(), Actor: actor}
 }
 
-// addCall adds the call, and the annotations, to a task that has a key.
+// addCall adds the call and annotations to def, whose key must already be set.
 func (c *Client) addCall(def wire.TaskDef, o *Options, call *task.Call) (_ wire.TaskDef, err error) {
 	if len(o.Annotations) > 0 {
 		if def.Annotations, err = o.annotations(def.Key.String()); err != nil {
@@ -186,7 +189,7 @@ func (c *Client) addCall(def wire.TaskDef, o *Options, call *task.Call) (_ wire.
 	return def, err
 }
 
-// withClientOptions adds the options of [Client.Annotate] to those of the function.
+// withClientOptions returns f with the defaults from [Client.Annotate] applied.
 func (f *Function[R]) withClientOptions(c *Client) *Function[R] {
 	if c.options == nil {
 		return f
@@ -194,7 +197,7 @@ func (f *Function[R]) withClientOptions(c *Client) *Function[R] {
 	return f.With(c.options.merge(f.options))
 }
 
-// call checks the arguments and returns the call.
+// call validates args and builds the call.
 func (f *Function[R]) call(c *Client, args []any) (*task.Call, error) {
 	if f.err != nil {
 		return nil, f.err
@@ -212,13 +215,14 @@ func (f *Function[R]) call(c *Client, args []any) (*task.Call, error) {
 	return call, err
 }
 
-// warnedMismatches has the functions and parameters that warnOfMismatches has named.
+// warnedMismatches records the function parameters that warnOfMismatches has already reported.
 var warnedMismatches sync.Map
 
-// warnOfMismatches warns once of each parameter that gets futures whose results may not fit.
+// warnOfMismatches warns, once per parameter, about futures whose results may not convert
+// to the parameter's type.
 func (c *Client) warnOfMismatches(f *task.Function, found []task.Mismatch) {
 	for _, m := range found {
-		parameter := min(m.Argument, f.NumIn()-1) // of a variadic function the last one
+		parameter := min(m.Argument, f.NumIn()-1) // variadic arguments share the last parameter
 		if _, known := warnedMismatches.LoadOrStore(fmt.Sprint(parameter, f.Name()), true); !known {
 			c.logger.Warn("a future has another type than the parameter: the task fails if the result does not fit exactly",
 				"function", f.Name(), "parameter", parameter+1, "type", m.Want, "future", m.Have)
@@ -249,8 +253,8 @@ func (f *Function[R]) key(call *task.Call) (wire.Key, error) {
 	return wire.StrKeyBytes(text), nil
 }
 
-// columns returns for each argument of Map a function from the number of the call to the
-// argument's value, and the number of calls.
+// columns returns an accessor for each argument of Map, which returns the argument's
+// value for the i'th call. It also returns the number of calls.
 func (f *Function[R]) columns(slices []any) ([]func(int) any, int, error) {
 	if f.err != nil {
 		return nil, 0, f.err
@@ -288,7 +292,7 @@ func column(s any, rv reflect.Value) func(int) any {
 	return func(i int) any { return rv.Index(i).Interface() }
 }
 
-// submitGraph submits a whole graph and warns when it is too large.
+// submitGraph submits a complete graph, warning if it is too large.
 func (c *Client) submitGraph(g client.Graph) []client.Future {
 	var size graphSize
 	size.add(g.Tasks)
@@ -296,7 +300,7 @@ func (c *Client) submitGraph(g client.Graph) []client.Future {
 	return c.submitPart(g)
 }
 
-// submitPart submits a graph, or one part of it, without looking at its size.
+// submitPart submits all or part of a graph without checking its size.
 func (c *Client) submitPart(g client.Graph) []client.Future {
 	g.SubmittingTask = c.parentTask
 	g.Program = commonProgram(g.Tasks)
@@ -310,14 +314,15 @@ func (c *Client) submitPart(g client.Graph) []client.Future {
 	return c.client.Submit(g)
 }
 
-// copyLargeArguments lets the program change its memory when it has submitted tasks, which are sent later. Small arguments are
-// copied by their encoding. An argument of several tasks is copied once.
+// copyLargeArguments copies large arguments so that the caller can reuse its memory after
+// submitting, even though the tasks are sent later. Small arguments were already copied
+// by encoding. An argument shared by several tasks is copied only once.
 func copyLargeArguments(tasks []wire.TaskDef) {
 	var copies map[*byte][]byte
 	for i := range tasks {
 		frames := tasks[i].RunSpec.Frames
 		for j, f := range frames {
-			if len(f) < task.FrameSize { // the header of the next frame
+			if len(f) < task.FrameSize { // header for the next frame
 				continue
 			}
 			same := copies[&f[0]]
@@ -333,13 +338,13 @@ func copyLargeArguments(tasks []wire.TaskDef) {
 	}
 }
 
-// checkArgs returns an error when an argument contains a future of another client, or one
-// whose task was never submitted.
+// checkArgs returns an error if an argument contains a future that belongs to another
+// client or whose task was never submitted.
 func (c *Client) checkArgs(args []any) error {
 	for _, a := range args {
 		var err error
 		switch a := a.(type) {
-		case nil, bool, int, float64, string, []byte, []int, []float64: // the usual types need no search for futures
+		case nil, bool, int, float64, string, []byte, []int, []float64: // common types that cannot contain futures
 		case AnyFuture:
 			err = c.checkFuture(a.untyped())
 		default:

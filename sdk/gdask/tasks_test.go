@@ -28,8 +28,8 @@ var (
 	returnNoFuture   = gdask.Func[*gdask.Future[int]]("returnNoFuture", func(ctx context.Context) (*gdask.Future[int], error) { return nil, ctx.Err() })
 )
 
-// These functions submit themselves, so they cannot be registered in their own
-// declarations.
+// These functions submit themselves, so registering them in their declarations would be
+// an initialization cycle.
 var deepNest, computed *gdask.Function[int]
 
 func init() {
@@ -37,7 +37,7 @@ func init() {
 	computed = gdask.Func[int]("computed", computeInside)
 }
 
-// lookInside returns what a task can ask about itself and its worker.
+// lookInside returns the information available to a task about itself and its worker.
 func lookInside(ctx context.Context) (map[string]any, error) {
 	w, err := gdask.CurrentWorker(ctx)
 	if err != nil {
@@ -50,8 +50,8 @@ func lookInside(ctx context.Context) (map[string]any, error) {
 	}, err
 }
 
-// nestDeeply submits itself. The second number of the priority gets smaller with each
-// level.
+// nestDeeply submits itself recursively. The second element of the priority decreases at
+// each level.
 func nestDeeply(ctx context.Context, depth int) (int, error) {
 	info, err := gdask.CurrentTask(ctx)
 	if err != nil || depth == 0 {
@@ -73,7 +73,7 @@ func nestDeeply(ctx context.Context, depth int) (int, error) {
 	return n + 1, err
 }
 
-// runAgain asks to run again the first time, when its file does not exist yet.
+// runAgain asks to be rescheduled on its first run, when its file does not exist yet.
 func runAgain(ctx context.Context, path string) (string, error) {
 	if _, err := os.Stat(path); err == nil {
 		w, err := gdask.CurrentWorker(ctx)
@@ -88,7 +88,7 @@ func runAgain(ctx context.Context, path string) (string, error) {
 	return "", fmt.Errorf("not here: %w", gdask.ErrReschedule)
 }
 
-// stepAsideAndBack needs another task to run on the same worker, which writes the file.
+// stepAsideAndBack secedes and waits for another task on the same worker to write the file.
 func stepAsideAndBack(ctx context.Context, path string) (int, error) {
 	if err := gdask.Secede(ctx); err != nil {
 		return 0, err
@@ -102,7 +102,7 @@ func stepAsideAndBack(ctx context.Context, path string) (int, error) {
 func touch(path string) (int, error) { return 0, os.WriteFile(path, nil, 0o600) }
 
 func failTwice(path string) (int, error) {
-	b, _ := os.ReadFile(path) // the file does not exist at first
+	b, _ := os.ReadFile(path) // the file does not exist on the first run
 	if len(b) < 2 {
 		return 0, errors.Join(errors.New("not yet"), os.WriteFile(path, append(b, 'x'), 0o600))
 	}
@@ -173,7 +173,7 @@ func testWrongOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-// The worker has one thread, and eight levels of tasks wait for each other.
+// Eight levels of nested tasks wait for each other on a single-threaded worker.
 func testNestedTasks(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if got, err := deepNest.Submit(c, 8).Result(ctx); err != nil || got != 8 {
 		t.Errorf("%d, %v", got, err)
@@ -314,8 +314,7 @@ type parcel struct {
 	Others map[string]*gdask.Future[string]
 }
 
-// Futures in results, scattered values and decoded data belong to the client that gets
-// them.
+// Futures in results, scattered values and decoded data are bound to the receiving client.
 func testFuturesAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 	other, err := gdask.NewClient(ctx, c.SchedulerAddress(), gdask.ClientOptions{NotDefault: true})
 	if err != nil {
@@ -364,7 +363,7 @@ func testFuturesAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-// here counts the calls of visit in this process.
+// here counts calls to visit in this process.
 var here atomic.Int32
 
 var visit = gdask.Func[int]("visit", func(x int) (int, error) {
@@ -464,7 +463,7 @@ func TestLargeGraphsCauseAWarning(t *testing.T) {
 
 var weigh = gdask.Func[int]("weigh", func(n int, b []byte) int { return n * len(b) })
 
-// Workers get arguments as they were when the task was submitted, however late it begins.
+// Workers receive arguments as they were at submission, no matter how late the task starts.
 func TestProgramsMayChangeTheirMemoryAfterSubmit(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	first := waitForEvent.Submit(c, "changed", 1)

@@ -13,10 +13,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testgate"
 )
 
-// deaf ignores its context, and returns when the gate opens.
+// deaf ignores its context and returns when the gate opens.
 var deaf = gdask.Func[int]("deaf", func(gate string) (int, error) { return 1, testgate.Wait(context.Background(), gate) })
 
-// The functions run in threads, in processes of the same program, and under a class of somebody else.
+// This covers in-process workers, worker processes and a third-party worker class.
 func TestATimeoutEndsTasksWhoseFunctionsIgnoreIt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -30,14 +30,14 @@ func TestATimeoutEndsTasksWhoseFunctionsIgnoreIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 90*time.Second)
 			c := newClient(t, ctx, o)
-			_, err := inc.Submit(c, 1).Result(ctx) // the program host has started
+			_, err := inc.Submit(c, 1).Result(ctx) // wait for the program host to start
 			must(t, err)
 			gate := testgate.New(t)
 			limited := deaf.With(gdask.Options{Timeout: 100 * time.Millisecond, Retries: 2})
 			if got, err := limited.Submit(c, gate.Address()).Result(ctx); got != 0 || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("got %d, %v", got, err)
 			}
-			for range 3 { // each retry has called the function
+			for range 3 { // every attempt calls the function
 				gate.Await(t)
 			}
 			gate.Open()

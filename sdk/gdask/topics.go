@@ -10,20 +10,20 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// TopicEvent is one event of a topic. Its fields are
+// A TopicEvent is an event published to a topic. Its fields are:
 //
 //	Topic string
 //	Time  time.Time   // when it was published
-//	Msg   wire.Opaque // the encoded message; TopicMsg decodes it
+//	Msg   wire.Opaque // encoded message; decode it with TopicMsg
 type TopicEvent = client.TopicEvent
 
-// TopicMsg decodes the message of an event to a T. The type any fits all messages.
+// TopicMsg decodes an event's message as a T. Use any for T to accept every message.
 func TopicMsg[T any](e TopicEvent) (T, error) {
 	return decodeAs[T](e.Msg, func() string { return "event of topic " + e.Topic })
 }
 
-// LogEvent publishes a message under topics. All clients that have subscribed to one of
-// them get it, and the scheduler remembers the latest ones for [Client.TopicEvents].
+// LogEvent publishes msg to the given topics. Every client subscribed to one of them
+// receives it, and the scheduler retains recent events for [Client.TopicEvents].
 func (c *Client) LogEvent(msg any, topics ...string) error {
 	o, err := task.EncodeValue(msg)
 	if err == nil {
@@ -35,7 +35,7 @@ func (c *Client) LogEvent(msg any, topics ...string) error {
 	return nil
 }
 
-// LogEvent publishes a message under topics from inside of a task; see [Client.LogEvent].
+// LogEvent publishes msg to the given topics from inside a task; see [Client.LogEvent].
 func LogEvent(ctx context.Context, msg any, topics ...string) error {
 	scope := worker.FromContext(ctx)
 	if scope == nil {
@@ -51,18 +51,18 @@ func LogEvent(ctx context.Context, msg any, topics ...string) error {
 	return nil
 }
 
-// TopicEvents returns the events of a topic that the scheduler remembers, oldest first.
-// The scheduler itself publishes events under the address of each worker, the id of
-// each client, and the topic "all".
+// TopicEvents returns the events that the scheduler has retained for a topic, oldest
+// first. The scheduler publishes its own events to a topic for each worker address and
+// each client ID, and to the topic "all".
 func (c *Client) TopicEvents(ctx context.Context, topic string) ([]TopicEvent, error) {
 	return c.client.Events(ctx, topic)
 }
 
-// Subscription receives the events of one topic until it is closed.
+// A Subscription receives the events of one topic until it is closed.
 type Subscription struct{ s *client.Subscription }
 
-// Subscribe starts to receive the events of a topic. It goes on after the client has
-// reconnected to the scheduler; events that were published in the meantime are only in
+// Subscribe subscribes to a topic. The subscription survives reconnecting to the
+// scheduler, but events published while disconnected are available only from
 // [Client.TopicEvents].
 func (c *Client) Subscribe(topic string) (*Subscription, error) {
 	s, err := c.client.Subscribe(topic)
@@ -72,11 +72,12 @@ func (c *Client) Subscribe(topic string) (*Subscription, error) {
 	return &Subscription{s}, nil
 }
 
-// Next waits for the next event. It fails when ctx ends, or the client or the
-// subscription is closed.
+// Next blocks until the next event arrives. It returns an error if ctx is done or the
+// client or subscription is closed.
 func (s *Subscription) Next(ctx context.Context) (TopicEvent, error) { return s.s.Next(ctx) }
 
-// All yields each event when it arrives. At last it yields the error of Next, and stops.
+// All returns an iterator over events as they arrive. When Next fails, the iterator
+// yields the error and stops.
 func (s *Subscription) All(ctx context.Context) iter.Seq2[TopicEvent, error] {
 	return func(yield func(TopicEvent, error) bool) {
 		for {
@@ -88,9 +89,9 @@ func (s *Subscription) All(ctx context.Context) iter.Seq2[TopicEvent, error] {
 	}
 }
 
-// Dropped returns how many events were dropped because the program was too slow to read
-// them. A subscription keeps 10,000 events.
+// Dropped returns the number of events that were dropped because the program read them
+// too slowly. A subscription buffers up to 10,000 events.
 func (s *Subscription) Dropped() int { return s.s.Dropped() }
 
-// Close ends the subscription. Closing twice does nothing.
+// Close cancels the subscription. Subsequent calls do nothing.
 func (s *Subscription) Close() { s.s.Close() }

@@ -24,7 +24,7 @@ import (
 
 var randomCount = flag.Uint64("random", 150, "number of random types whose values go through a worker process")
 
-// meeting is a value with times, and with interfaces whose values have types.
+// meeting contains times and interface fields that hold typed values.
 type meeting struct {
 	At     time.Time
 	ByTime map[time.Time]string
@@ -34,7 +34,7 @@ type meeting struct {
 	Data   []byte
 }
 
-// scan is a value that can go to disk.
+// scan is a value that can be spilled to disk.
 type scan struct {
 	At   time.Time
 	Data []byte
@@ -47,7 +47,7 @@ var (
 	recode      = gdask.Func[[]byte]("values.recode", decodeAndEncode)
 	calendar    = gdask.Func[[]string]("values.calendar", calendarOf)
 	inspect     = gdask.Func[string]("values.error", func(err error, others []error) string {
-		return fmt.Sprint(err, err == io.EOF, len(others), errors.Is(others[0], fs.ErrNotExist), others[1] == nil) //nolint:errorlint // it is the same one
+		return fmt.Sprint(err, err == io.EOF, len(others), errors.Is(others[0], fs.ErrNotExist), others[1] == nil) //nolint:errorlint // checks identity on purpose
 	})
 	encodeBadly = gdask.Func[any]("values.bad", func() any { return secretive{7} })
 	openMirror  = gdask.ActorFunc[*mirror]("values.mirror", func() *mirror { return &mirror{} })
@@ -57,7 +57,8 @@ type mirror struct{ last any }
 
 func (m *mirror) Show(v any) any { m.last = v; return m.last }
 
-// decodeAndEncode has a value of the type with a seed, which this process cannot get by its name, pass through.
+// decodeAndEncode round-trips a value of the random type generated from seed. This
+// process cannot look that type up by name.
 func decodeAndEncode(seed uint64, data []byte) ([]byte, error) {
 	v, err := task.DecodeValue(wire.Opaque{Raw: data}, randomvalues.New(seed).Type)
 	if err != nil {
@@ -70,7 +71,7 @@ func decodeAndEncode(seed uint64, data []byte) ([]byte, error) {
 	return o.Msgpack()
 }
 
-// calendarOf says what programs find out about times.
+// calendarOf returns the properties of each time that a program can observe.
 func calendarOf(times []time.Time) []string {
 	var out []string
 	for _, t := range times {
@@ -81,12 +82,13 @@ func calendarOf(times []time.Time) []string {
 	return out
 }
 
-// inOtherZones runs a test in another process, whose time zone differs from that of its workers. It returns false there.
+// inOtherZones reruns the test in a subprocess whose time zone differs from its workers'.
+// It returns true in the parent and false in the subprocess.
 func inOtherZones(t *testing.T) bool {
 	t.Helper()
 	const zone = "America/New_York"
 	if os.Getenv("TZ") == zone {
-		if name := time.Now().Location().String(); name != zone { // which reads the variable
+		if name := time.Now().Location().String(); name != zone { // forces TZ to be read
 			t.Fatalf("the local time zone is %s", name)
 		}
 		t.Setenv("TZ", "Asia/Tokyo")
@@ -156,7 +158,8 @@ func TestRandomValuesPassThroughAWorkerProcess(t *testing.T) {
 	}
 }
 
-// TestAllWaysKeepTypesAndZones: arguments and results, also of actors, and what clients share.
+// Types and time zones are preserved in task and actor arguments and results, and in
+// values shared between clients.
 func TestAllWaysKeepTypesAndZones(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -201,7 +204,7 @@ func testAllWays(t *testing.T, o cluster.LocalOptions) {
 	}
 }
 
-// tallyCount is a type that no function names.
+// tallyCount is a type that appears in no function signature.
 type tallyCount uint16
 
 func throughDataset(ctx context.Context, c *gdask.Client, v any) (any, error) {

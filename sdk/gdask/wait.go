@@ -17,8 +17,7 @@ import (
 
 var errDifferentClients = errors.New("gdask: futures of different clients in one call; make one call for each client")
 
-// untypedFutures returns the futures of package client, and the client that they all
-// belong to.
+// untypedFutures returns the underlying untyped futures and the client that they all belong to.
 func untypedFutures[F AnyFuture](fs []F) (*client.Client, []*client.Future, error) {
 	var c *client.Client
 	out := make([]*client.Future, len(fs))
@@ -33,9 +32,9 @@ func untypedFutures[F AnyFuture](fs []F) (*client.Client, []*client.Future, erro
 	return c, out, nil
 }
 
-// Wait waits until all futures are done, that is finished, failed or cancelled. It returns
-// an error when ctx ends, when futures were cancelled, or when the scheduler is lost. The
-// errors of tasks are not errors of Wait; see [Future.Exception].
+// Wait blocks until every future is done: finished, failed or cancelled. It returns an
+// error if ctx is done, a future was cancelled, or the connection to the scheduler is
+// lost. Wait does not report task failures; use [Future.Exception] for those.
 func Wait[F AnyFuture](ctx context.Context, fs ...F) error {
 	c, all, err := untypedFutures(fs)
 	if err != nil || len(all) == 0 {
@@ -48,17 +47,18 @@ func Wait[F AnyFuture](ctx context.Context, fs ...F) error {
 	return c.CancelledOrLost(all)
 }
 
-// Completed returns futures in the order in which they are done. Make it with
-// [AsCompleted]. Any number of goroutines may use it.
+// Completed yields futures in the order in which they complete. Create one with
+// [AsCompleted]. It is safe for concurrent use by multiple goroutines.
 type Completed[F AnyFuture] struct {
 	mu      sync.Mutex
-	untyped *client.Completed // nil before the first future
+	untyped *client.Completed // nil until the first future is added
 	client  *client.Client
-	err     error // of AsCompleted
+	err     error // error from AsCompleted
 }
 
-// AsCompleted returns futures in the order in which they are done. All must belong to one
-// client. More can be added at any time, also while the loop runs:
+// AsCompleted returns a [Completed] that yields fs in the order in which they complete.
+// The futures must all belong to the same client. More can be added at any time, even
+// during iteration:
 //
 //	done := gdask.AsCompleted(futures...)
 //	for f, err := range done.All(ctx) {
@@ -71,7 +71,7 @@ func AsCompleted[F AnyFuture](fs ...F) *Completed[F] {
 	return d
 }
 
-// Add adds futures. The error says that they belong to another client.
+// Add adds futures to d. It returns an error if they belong to a different client.
 func (d *Completed[F]) Add(fs ...F) error {
 	c, all, err := untypedFutures(fs)
 	if err != nil || len(all) == 0 {
@@ -89,7 +89,7 @@ func (d *Completed[F]) Add(fs ...F) error {
 	return nil
 }
 
-// Len returns how many futures were added and not returned yet.
+// Len returns the number of futures that have been added but not yet returned.
 func (d *Completed[F]) Len() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,7 +99,7 @@ func (d *Completed[F]) Len() int {
 	return d.untyped.Count()
 }
 
-// Clear removes all futures.
+// Clear removes all futures from d.
 func (d *Completed[F]) Clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -108,9 +108,9 @@ func (d *Completed[F]) Clear() {
 	}
 }
 
-// Next waits for the next future that is done. The error is [ErrNoneLeft] when there
-// are no futures any more, or the end of ctx. A future that is done already is returned
-// even when ctx has ended.
+// Next waits for a future to complete and returns it. It returns [ErrNoneLeft] if no
+// futures remain, or the context's error if ctx is done first. A future that has already
+// completed is returned even if ctx is done.
 func (d *Completed[F]) Next(ctx context.Context) (F, error) {
 	fs, err := d.next(ctx, 1)
 	if err == nil && len(fs) == 0 {
@@ -123,8 +123,8 @@ func (d *Completed[F]) Next(ctx context.Context) (F, error) {
 	return fs[0], nil
 }
 
-// All yields each future when it is done, until none is left. When ctx ends first, it
-// yields that error, without a future, and stops.
+// All returns an iterator that yields each future as it completes, until none remain. If
+// ctx is done first, the iterator yields the error with a zero future and stops.
 func (d *Completed[F]) All(ctx context.Context) iter.Seq2[F, error] {
 	return func(yield func(F, error) bool) {
 		for {
@@ -136,7 +136,8 @@ func (d *Completed[F]) All(ctx context.Context) iter.Seq2[F, error] {
 	}
 }
 
-// Batches is like All, but yields all futures together that are done at the same time.
+// Batches is like All, but each iteration yields all futures that have completed since
+// the previous one.
 func (d *Completed[F]) Batches(ctx context.Context) iter.Seq2[[]F, error] {
 	return func(yield func([]F, error) bool) {
 		for {
@@ -148,8 +149,8 @@ func (d *Completed[F]) Batches(ctx context.Context) iter.Seq2[[]F, error] {
 	}
 }
 
-// next waits until a future is done and returns at most limit of those that are; 0 means
-// all. It returns nothing when no future is left.
+// next waits for at least one future to complete and returns up to limit completed
+// futures, or all of them if limit is 0. It returns nil if no futures remain.
 func (d *Completed[F]) next(ctx context.Context, limit int) ([]F, error) {
 	d.mu.Lock()
 	completed, err := d.untyped, d.err
@@ -166,7 +167,7 @@ func (d *Completed[F]) next(ctx context.Context, limit int) ([]F, error) {
 			return nil, nil
 		}
 		taken := completed.Take(limit)
-		if len(taken) == 0 { // another goroutine was faster
+		if len(taken) == 0 { // another goroutine took them first
 			continue
 		}
 		fs := make([]F, len(taken))
@@ -178,7 +179,7 @@ func (d *Completed[F]) next(ctx context.Context, limit int) ([]F, error) {
 	}
 }
 
-// Cancel cancels many futures; see [Future.Cancel].
+// Cancel cancels each of the futures; see [Future.Cancel].
 func Cancel[F AnyFuture](fs ...F) { cancelFutures(fs, false) }
 
 func cancelFutures[F AnyFuture](fs []F, force bool) {
@@ -191,28 +192,28 @@ func cancelFutures[F AnyFuture](fs []F, force bool) {
 	}
 }
 
-// Release releases many futures; see [Future.Release].
+// Release releases each of the futures; see [Future.Release].
 func Release[F AnyFuture](fs ...F) {
 	for _, f := range fs {
 		f.Release()
 	}
 }
 
-// FireAndForget makes the cluster run the tasks of futures to their end, even when the
-// futures are released before. Nobody can read the results then.
+// FireAndForget makes the cluster run the futures' tasks to completion even if the
+// futures are released first, in which case the results are discarded.
 func FireAndForget[F AnyFuture](fs ...F) {
 	for _, f := range fs {
 		f.untyped().Client().FireAndForget(f.untyped())
 	}
 }
 
-// progressInterval is how often Progress looks at the time when no future gets done.
+// progressInterval is how often Progress refreshes while no future completes.
 const progressInterval = 100 * time.Millisecond
 
-// Progress waits until all futures are done and shows on w how many of them are, for each kind of task: those whose keys begin with the
-// same name, which is that of their function. On a terminal it draws a bar for each kind, and changes it in place. Elsewhere it
-// writes a line every few seconds, and one at the end. Futures that fail are counted, and are no
-// error.
+// Progress waits for all futures to complete and writes their progress to w, grouped by
+// task prefix (normally the function name). On a terminal, it draws one bar per prefix
+// and updates it in place. Otherwise it writes a line every few seconds and a final line
+// at the end. Failed futures are counted but do not cause an error.
 func Progress[F AnyFuture](ctx context.Context, w io.Writer, fs ...F) error {
 	done := AsCompleted(fs...)
 	display, kinds := progress.New(w, time.Now()), newFutureKinds(fs)
@@ -231,7 +232,7 @@ func Progress[F AnyFuture](ctx context.Context, w io.Writer, fs ...F) error {
 	return done.err
 }
 
-// progressBatch waits until futures are done, but not longer than progressInterval.
+// progressBatch waits up to progressInterval for futures to complete.
 func progressBatch[F AnyFuture](ctx context.Context, done *Completed[F]) ([]F, error) {
 	tick, cancel := context.WithTimeout(ctx, progressInterval)
 	defer cancel()
@@ -242,7 +243,7 @@ func progressBatch[F AnyFuture](ctx context.Context, done *Completed[F]) ([]F, e
 	return batch, err
 }
 
-// futureKinds counts futures by the names in their keys, in the order of the first ones.
+// futureKinds counts futures by task prefix, in order of first appearance.
 type futureKinds struct {
 	kinds  []progress.Kind
 	byName map[string]int
@@ -262,7 +263,7 @@ func newFutureKinds[F AnyFuture](fs []F) *futureKinds {
 	return k
 }
 
-// add counts a future that is done.
+// add counts a completed future.
 func (k *futureKinds) add(f AnyFuture) {
 	kind := &k.kinds[k.byName[f.TaskKey().Prefix()]]
 	kind.Done++

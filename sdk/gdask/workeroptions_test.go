@@ -33,7 +33,7 @@ func TestLifetimeRestartsAWorker(t *testing.T) {
 	seen := map[int]bool{}
 	waitUntil(t, "a second process", func() bool {
 		pids, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
-		if err != nil && !errors.As(err, new(*gdask.RunErrors)) { // a worker may stop at this moment
+		if err != nil && !errors.As(err, new(*gdask.RunErrors)) { // a worker may be stopping
 			t.Fatal(err)
 		}
 		for _, p := range pids {
@@ -46,12 +46,11 @@ func TestLifetimeRestartsAWorker(t *testing.T) {
 	}
 }
 
-// The result is the id of the worker's process. If it were computed again, it would be
-// another one.
+// The result is the worker's PID, so it would change if it were recomputed.
 func TestWorkerKeepsResultsAtTheEndOfItsLifetime(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	o := oneWorkerProcess()
-	c := newClient(t, ctx, o) // this cluster's worker has no lifetime and takes the result
+	c := newClient(t, ctx, o) // this worker has no lifetime limit and takes over the result
 	must(t, c.WaitForWorkers(ctx, 1))
 	startWorker(t, ctx, plugins.Lifetime{Duration: 500 * time.Millisecond, Restart: true}, worker.StartOptions{Scheduler: c.SchedulerAddress(), Name: "aging"})
 	f := pid.With(gdask.Options{Workers: []string{"aging"}, Impure: true}).Submit(c, 1)
@@ -94,8 +93,8 @@ func TestRestartingAWorkerKeepsItsResults(t *testing.T) {
 	}
 }
 
-// Variables of the options take precedence over those of this process, and these over
-// the configuration.
+// Environment variables from the options take precedence over this process's environment,
+// which takes precedence over the configuration.
 func TestNannyEnvironment(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	for _, n := range []string{"GDASK_TEST_A", "GDASK_TEST_B"} {
@@ -183,10 +182,10 @@ func TestWorkerRestartsAfterExitCodeZero(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _ = gdask.Run(ctx, c, exitZero, gdask.RunOptions{}) // the process ends before it can answer
+	_, _ = gdask.Run(ctx, c, exitZero, gdask.RunOptions{}) // the process exits before it can reply
 	waitUntil(t, "another process", func() bool {
 		after, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
-		if err != nil && !errors.As(err, new(*gdask.RunErrors)) { // a worker may stop at this moment
+		if err != nil && !errors.As(err, new(*gdask.RunErrors)) { // a worker may be stopping
 			t.Fatal(err)
 		}
 		for address, p := range after {
@@ -196,7 +195,8 @@ func TestWorkerRestartsAfterExitCodeZero(t *testing.T) {
 	})
 }
 
-// The options limit what workers remember, whether or not they have their own process.
+// The options limit how much history workers retain, whether or not they run in separate
+// processes.
 func TestTuningReachesWorkers(t *testing.T) {
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {

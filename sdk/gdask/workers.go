@@ -13,28 +13,31 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Status returns what the cluster does at the moment: its tasks by state, its workers, and how busy the scheduler is.
+// Status returns a snapshot of the cluster: its tasks by state, its workers, and the
+// scheduler's load.
 func (a Admin) Status(ctx context.Context) (*status.Cluster, error) {
 	s := new(status.Cluster)
 	return s, a.c.callForJSON(ctx, "status", s)
 }
 
-// Pools returns the workers that the cluster itself starts and ends, in groups that are scaled together, with the latest
-// decisions about their number. It returns none when the scheduler was started alone; see [Admin.SchedulerInfo] for all workers.
+// Pools returns the cluster's worker pools and their recent scaling decisions. A pool is
+// a group of workers that the cluster starts, stops and scales together. A standalone
+// scheduler has no pools; use [Admin.SchedulerInfo] to list all workers.
 func (a Admin) Pools(ctx context.Context) (pools []scaling.Pool, err error) {
 	err = a.c.callForJSON(ctx, "pools", &pools)
 	return pools, err
 }
 
-// Scale sets how many workers a pool of the cluster should have, and ends automatic scaling. It returns at once, while
-// workers start or hand their results to others; [Admin.Pools] shows how far that is. The pool may be "" when there is only
-// one.
+// Scale sets the target size of a pool and disables adaptive scaling. It returns without
+// waiting for workers to start or retire; use [Admin.Pools] to track progress. The pool
+// name may be empty if there is only one pool.
 func (a Admin) Scale(ctx context.Context, pool string, target scaling.Target) error {
 	return a.changePool(ctx, "scale", pool, target)
 }
 
-// Adapt has the number of a pool's workers follow the work, within the limits that the options set. With nil it ends that, and
-// the workers stay as they are. The pool may be "" when there is only one.
+// Adapt enables adaptive scaling, which resizes a pool to match the workload within the
+// limits set by o. If o is nil, Adapt disables adaptive scaling and leaves the current
+// workers running. The pool name may be empty if there is only one pool.
 func (a Admin) Adapt(ctx context.Context, pool string, o *scaling.Adaptive) error {
 	return a.changePool(ctx, "adapt", pool, o)
 }
@@ -47,20 +50,21 @@ func (a Admin) changePool(ctx context.Context, op, pool string, o any) error {
 	return err
 }
 
-// defaultRestartTimeout is four times the timeout of connections, as in Dask.
+// defaultRestartTimeout is four times the connect timeout, as in Dask.
 const defaultRestartTimeout = 2 * time.Minute
 
-// RestartOptions are the options of [Admin.Restart].
+// RestartOptions configures [Admin.Restart].
 type RestartOptions struct {
-	// Timeout is how long workers may take to stop and join again; 0 means two minutes.
+	// Timeout limits how long workers may take to stop and rejoin. Zero means two minutes.
 	Timeout time.Duration
-	// NoWait returns when the old workers have stopped, without waiting for the new ones.
+	// NoWait makes Restart return once the old workers have stopped, without waiting for
+	// their replacements.
 	NoWait bool
 }
 
-// Restart cancels all tasks and all futures, of all clients, and has the nannies restart
-// all workers. Workers without a nanny are closed. The error names workers that did not
-// join again in time.
+// Restart cancels every client's tasks and futures and restarts all workers through their
+// nannies. Workers without a nanny are shut down. If any workers do not rejoin in time,
+// the error lists them.
 func (a Admin) Restart(ctx context.Context, o RestartOptions) error {
 	if o.Timeout <= 0 {
 		o.Timeout = defaultRestartTimeout
@@ -73,17 +77,17 @@ func (a Admin) Restart(ctx context.Context, o RestartOptions) error {
 // RestartOutcome is the result of restarting one worker.
 type RestartOutcome string
 
-// The outcomes, in Dask's words.
+// Restart outcomes. The values match Dask's.
 const (
 	RestartOK       RestartOutcome = "OK"
-	RestartRemoved  RestartOutcome = "removed"   // the worker has no nanny and was closed
-	RestartTimedOut RestartOutcome = "timed out" // the worker did not stop or join again in time
+	RestartRemoved  RestartOutcome = "removed"   // the worker has no nanny and was shut down
+	RestartTimedOut RestartOutcome = "timed out" // the worker did not stop or rejoin in time
 )
 
-// RestartWorkers has the nannies of some workers, given by address or name, restart
-// them. Their results are copied to other workers first, and their tasks run elsewhere.
-// A timeout of 0 means two minutes. The outcomes are by the names that were given; they
-// are complete also when the error says that workers timed out.
+// RestartWorkers restarts the given workers, identified by address or name, through their
+// nannies. Their results are first copied to other workers, and their tasks are
+// rescheduled. A zero timeout means two minutes. The returned map is keyed by the strings
+// in workers, and is complete even if the error reports a timeout.
 func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout time.Duration) (map[string]RestartOutcome, error) {
 	if timeout <= 0 {
 		timeout = defaultRestartTimeout
@@ -112,7 +116,7 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 	return out, err
 }
 
-// addressesOf returns the addresses of workers that are given by address or name.
+// addressesOf resolves worker names or addresses to addresses.
 func (c *Client) addressesOf(ctx context.Context, workers []string) ([]string, error) {
 	info, err := c.client.SchedulerInfo(ctx)
 	if err != nil {
@@ -133,29 +137,31 @@ func (c *Client) addressesOf(ctx context.Context, workers []string) ([]string, e
 	return addresses, nil
 }
 
-// RetireOptions say which workers [Admin.RetireWorkers] removes. Give either Workers or N.
+// RetireOptions selects the workers that [Admin.RetireWorkers] retires. Set either Workers or N.
 type RetireOptions struct {
-	// Workers are addresses or names.
+	// Workers lists the addresses or names of the workers to retire.
 	Workers []string
-	// N is a number of workers. The scheduler prefers idle ones with little data.
+	// N is the number of workers to retire. The scheduler prefers idle workers that hold
+	// little data.
 	N int
-	// Close also ends the workers' processes. Without it they only leave the scheduler.
+	// Close also stops the worker processes. Otherwise they only leave the scheduler.
 	Close bool
-	// Timeout is how long copying data and finishing tasks may take; 0 means a minute.
+	// Timeout limits the time spent copying data and finishing tasks. Zero means one minute.
 	Timeout time.Duration
 }
 
 // RetireReport is the result of [Admin.RetireWorkers].
 type RetireReport struct {
-	// Retired are the addresses of the workers that have left.
+	// Retired lists the addresses of the workers that were retired.
 	Retired []string
-	// Kept says by address why workers have to stay.
+	// Kept maps the address of each worker that could not be retired to the reason.
 	Kept map[string]string
 }
 
-// RetireWorkers removes workers without losing data: they get no new tasks, finish those
-// that they run, and their results are copied to other workers. A worker whose results no
-// other worker can take stays. That is no error; RetireReport.Kept says why.
+// RetireWorkers gracefully removes workers without losing data: they receive no new
+// tasks, finish their running tasks, and have their results copied to other workers. A
+// worker is kept if no other worker can take its results. This is not an error; the
+// reason is reported in RetireReport.Kept.
 func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport, error) {
 	if o.Workers == nil && o.N < 1 || o.Workers != nil && o.N != 0 {
 		return RetireReport{}, fmt.Errorf("gdask: RetireWorkers got %d workers and N=%d; give either names of workers or a number", len(o.Workers), o.N)
