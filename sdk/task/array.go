@@ -8,10 +8,10 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// maxDimensions is that of NumPy.
+// maxDimensions is NumPy's limit on array dimensions.
 const maxDimensions = 64
 
-// readShape reads the lengths of an array's dimensions.
+// readShape reads an array's shape.
 func readShape(b []byte) ([]int, []byte, error) {
 	n, b, err := msgp.ReadArrayHeaderBytes(b)
 	if err == nil && n > maxDimensions {
@@ -28,8 +28,9 @@ func readShape(b []byte) ([]int, []byte, error) {
 	return shape, b, err
 }
 
-// decodeArray returns the numbers of a frame as a t: a slice, or slices of slices for an array
-// with several dimensions. They share memory with the frame if t has numbers of the same kind.
+// decodeArray decodes the numbers in a frame as type t, which is a slice or, for a
+// multidimensional array, nested slices. The result aliases the frame if the element
+// kinds match.
 func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
 	if h.typ == tableFrame {
 		if _, err := Table(data).Messages(); err != nil {
@@ -73,7 +74,7 @@ func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
 	return asType(rows.Interface(), t)
 }
 
-// sameMemory reports whether slices of the two kinds of numbers look alike in memory.
+// sameMemory reports whether two numeric kinds have the same memory layout.
 func sameMemory(a, b reflect.Kind) bool {
 	word := func(k reflect.Kind) reflect.Kind {
 		switch k {
@@ -95,7 +96,7 @@ func asBools(data []byte) []bool {
 	return out
 }
 
-// convertNumbers copies numbers to a slice of another type, which must be able to hold them.
+// convertNumbers copies numbers to a slice of another type. It fails if a number does not fit.
 func convertNumbers(from reflect.Value, t reflect.Type) (reflect.Value, error) {
 	out := reflect.MakeSlice(t, from.Len(), from.Len())
 	for i := range from.Len() {
@@ -108,8 +109,7 @@ func convertNumbers(from reflect.Value, t reflect.Type) (reflect.Value, error) {
 	return out, nil
 }
 
-// splitRows returns an array as slices of slices, one level for each dimension. They share the
-// memory of the numbers.
+// splitRows returns an array as nested slices, one level per dimension. The rows alias numbers.
 func splitRows(numbers reflect.Value, shape []int) (reflect.Value, error) {
 	left := numbers.Len()
 	for _, length := range shape {
@@ -123,7 +123,7 @@ func splitRows(numbers reflect.Value, shape []int) (reflect.Value, error) {
 		return numbers, fmt.Errorf("task: an array of the shape %v cannot have %d numbers", shape, numbers.Len())
 	}
 	for i := len(shape) - 1; i > 0; i-- {
-		rows := 0 // an empty array has none, whatever its shape is
+		rows := 0 // an empty array has no rows, regardless of its shape
 		if numbers.Len() > 0 {
 			rows = numbers.Len() / shape[i]
 		}

@@ -32,7 +32,7 @@ func TestArraysOfNumPyAreSlices(t *testing.T) {
 		shape []int
 		data  []byte
 		want  any
-		any   bool // decode without a type
+		any   bool // decode without a target type
 	}{
 		{"[]int64", []int{3}, bytes(1, 2, 3), []int64{1, 2, 3}, true},
 		{"[]int64", []int{3}, bytes(1, 2, 3), []int{1, 2, 3}, false},

@@ -10,8 +10,8 @@ import (
 // Fetch returns the result of a task as a value of type t.
 type Fetch func(key wire.Key, t reflect.Type) (any, error)
 
-// Bind makes the arguments of a call ready for [Function.Invoke]: literals
-// decoded, results of other tasks filled in. With no arguments it returns nil.
+// Bind prepares a call's arguments for [Function.Invoke] by decoding literals and
+// fetching the results of dependencies. It returns nil if there are no arguments.
 func (f *Function) Bind(c *Call, fetch Fetch) ([]any, error) {
 	if err := f.checkCount(len(c.Args)); err != nil {
 		return nil, err
@@ -30,9 +30,9 @@ func (f *Function) Bind(c *Call, fetch Fetch) ([]any, error) {
 	return args, nil
 }
 
-// Values returns the arguments without knowing their types, for code that does not have the
-// function: lists are []any, maps with texts as keys and structs are map[string]any, and
-// results of other tasks have the type that fetch returns.
+// Values returns the arguments without reference to the parameter types, for code that
+// does not have the function. Lists are returned as []any, and structs and string-keyed
+// maps as map[string]any. The results of other tasks have whatever type fetch returns.
 func (c *Call) Values(fetch Fetch) ([]any, error) {
 	if len(c.Args) == 0 {
 		return nil, nil
@@ -48,10 +48,10 @@ func (c *Call) Values(fetch Fetch) ([]any, error) {
 	return args, nil
 }
 
-// source is where arguments come from.
+// source supplies the values of arguments.
 type source struct {
 	fetch Fetch
-	plain bool // the types of values in interfaces do not count
+	plain bool // ignore the recorded types of interface values
 }
 
 func bindArg(a *Arg, t reflect.Type, from source) (any, error) {
@@ -88,7 +88,7 @@ func bindNest(n *Nest, t reflect.Type, from source) (any, error) {
 		if v, err := bindNest(n, reflect.TypeFor[map[string]any](), from); err == nil {
 			return v, nil
 		}
-		return bindNest(n, reflect.TypeFor[map[any]any](), from) // not all keys are texts
+		return bindNest(n, reflect.TypeFor[map[any]any](), from) // some keys are not strings
 	case n.Kind == NestStruct && t.Kind() == reflect.Struct:
 		return bindStruct(n, t, from)
 	case n.Kind == NestStruct && t == anyType:
@@ -114,8 +114,8 @@ func bindElems(items []Arg, into reflect.Value, from source) error {
 	return nil
 }
 
-// bindInts is bindElems for []int. Most reductions have such an argument, and reflection
-// would be slow.
+// bindInts is a fast path of bindElems for []int, the argument type of most reductions.
+// It avoids reflection.
 func bindInts(items []Arg, into []int, elem reflect.Type, from source) error {
 	for i := range items {
 		v, err := bindArg(&items[i], elem, from)
@@ -174,7 +174,7 @@ func bindStruct(n *Nest, t reflect.Type, from source) (any, error) {
 	return s.Interface(), nil
 }
 
-// encodedField returns the exported field with that name in encoded structs.
+// encodedField returns the exported field with the given encoded name.
 func encodedField(t reflect.Type, name string) (reflect.StructField, bool) {
 	for f := range t.Fields() {
 		if f.IsExported() && encodedName(f) == name {
@@ -184,7 +184,7 @@ func encodedField(t reflect.Type, name string) (reflect.StructField, bool) {
 	return reflect.StructField{}, false
 }
 
-// bindFields makes a map of a struct whose type is not known here.
+// bindFields converts a struct of unknown type to a map.
 func bindFields(n *Nest, from source) (any, error) {
 	base, err := bindArg(&Arg{Value: n.Base}, anyType, from)
 	if err != nil {

@@ -11,49 +11,49 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Reference is a value that stands for the result of another task: a future.
-// It may be an argument or, at any depth, an element of a slice, an array or a
-// map, or a field of interface type in a struct.
+// Reference is a future: a placeholder for the result of another task. It may be passed
+// as an argument or nested at any depth, as an element of a slice, array or map, or as an
+// interface-typed struct field.
 type Reference interface {
-	// TaskKey is the key of the task.
+	// TaskKey returns the task's key.
 	TaskKey() wire.Key
-	// TaskType is the type of its result; nil when unknown.
+	// TaskType returns the type of the task's result, or nil if it is unknown.
 	TaskType() reflect.Type
 }
 
-// Call is the run spec of the runtime "go": a function and its arguments. It is
-// immutable once made; in one process it is passed by reference.
+// Call is the run spec of the "go" runtime: a function and its arguments. It is
+// immutable, and is passed by reference within a process.
 type Call struct {
 	Name string // the function's registered name
-	Sig  uint64 // the function's signature hash at the caller
-	Args []Arg  // one for each argument, without the context
+	Sig  uint64 // the caller's signature hash for the function
+	Args []Arg  // the arguments, excluding the context
 
-	fn *Function // where the call was made from, to skip the look-up
+	fn *Function // the function that created the call; avoids a lookup
 }
 
-// Arg is one argument: a key when Key is set, nested arguments when Nest is
-// set, else the literal Value.
+// Arg is one argument of a call. It is a task key if Key is set, a container if Nest is
+// set, and otherwise the literal Value.
 type Arg struct {
-	// Value is the literal. After [DecodeCall] it is still encoded; only
-	// [Function.Bind] knows the type to decode it to.
+	// Value is the literal. [DecodeCall] leaves it encoded, because only [Function.Bind]
+	// knows the target type.
 	Value any
-	// Key is the task whose result is the argument.
+	// Key identifies the task whose result is the argument.
 	Key wire.Key
-	// Nest is a container that has keys somewhere inside.
+	// Nest is a container that holds task keys at some depth.
 	Nest *Nest
 }
 
-// NestKind is the kind of container of a Nest.
+// NestKind identifies the kind of container that a Nest represents.
 type NestKind uint8
 
-// Kinds of containers; the numbers are part of the run spec.
+// Container kinds. The numeric values are part of the run spec format.
 const (
 	NestList   NestKind = 2 // Items are the elements of a slice or array
-	NestMap    NestKind = 3 // Items alternate keys and values
-	NestStruct NestKind = 4 // Items are the fields named Names; Base has the others
+	NestMap    NestKind = 3 // Items are alternating keys and values
+	NestStruct NestKind = 4 // Items are the fields listed in Names; Base holds the rest
 )
 
-// Nest is a container argument with keys inside.
+// Nest is a container argument that holds task keys.
 type Nest struct {
 	Kind  NestKind
 	Items []Arg
@@ -61,8 +61,8 @@ type Nest struct {
 	Base  any
 }
 
-// Tags of encoded arguments that are not plain scalars; the kinds of Nest
-// continue the numbering.
+// Tags for encoded arguments other than plain scalars. The NestKind values continue the
+// sequence.
 const (
 	tagLiteral = 0
 	tagKey     = 1
@@ -71,7 +71,8 @@ const (
 // literal is a literal argument that has not been decoded yet.
 type literal struct{ o wire.Opaque }
 
-// Dependencies returns the keys that the call needs, in the order of their use. A key that is used several times can come several times.
+// Dependencies returns the keys that the call depends on, in order of use. The result may
+// contain duplicates.
 func (c *Call) Dependencies() []wire.Key { return appendKeys(nil, c.Args) }
 
 func appendKeys(keys []wire.Key, args []Arg) []wire.Key {
@@ -86,9 +87,9 @@ func appendKeys(keys []wire.Key, args []Arg) []wire.Key {
 	return keys
 }
 
-// LargestArgument returns the argument of a decoded call that takes most bytes: its
-// index from 0 (-1 without arguments), its kind if known, such as " (a []float64)", and
-// its size.
+// LargestArgument describes the largest argument of a decoded call. It returns the
+// zero-based index (-1 if there are no arguments), the kind if known, such as " (a
+// []float64)", and the size in bytes.
 func (c *Call) LargestArgument() (index int, kind string, bytes int64) {
 	index = -1
 	for i := range c.Args {
@@ -128,7 +129,7 @@ func (l literal) encodedSize() (n int64, kind string) {
 		return n, ""
 	}
 	_, isFrame := readPlaceholder(l.o.Raw)
-	_ = checkDepth(l.o.Raw, func(_ []byte, frame int) { // its error is for those who decode the value
+	_ = checkDepth(l.o.Raw, func(_ []byte, frame int) { // errors are reported when the value is decoded
 		h, data, err := fieldInFrame(l.o.Frames, frame)
 		if n += int64(len(data)); isFrame && err == nil {
 			kind = h.typ
@@ -137,7 +138,7 @@ func (l literal) encodedSize() (n int64, kind string) {
 	return n, kind
 }
 
-// Pack encodes the call as one slice of bytes: an array of the run spec and its frames.
+// Pack encodes the call into a single byte slice, as an array of the run spec and its frames.
 func (c *Call) Pack() ([]byte, error) {
 	o, err := c.Encode()
 	if err == nil {
@@ -154,7 +155,7 @@ func (c *Call) Pack() ([]byte, error) {
 	return b, nil
 }
 
-// Unpack reads what [Call.Pack] made.
+// Unpack decodes the output of [Call.Pack].
 func Unpack(b []byte) (*Call, error) {
 	n, b, err := msgp.ReadArrayHeaderBytes(b)
 	if err != nil || n == 0 {
@@ -175,7 +176,7 @@ func Unpack(b []byte) (*Call, error) {
 	return DecodeCall(o)
 }
 
-// Call runs a registered function on a call without references to other tasks.
+// Call runs the registered function for c, which must not reference other tasks.
 func (r *Registry) Call(ctx context.Context, c *Call) (any, error) {
 	f, err := r.Resolve(c)
 	if err != nil {

@@ -12,17 +12,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// codec writes and reads the values of one type. What depends on the type alone is found out once.
+// codec encodes and decodes the values of one type. Type analysis is done once and cached.
 type codec struct {
 	typ    reflect.Type
-	once   sync.Once // builds the functions at their first use, since a type may contain itself
+	once   sync.Once // builds the functions lazily, to allow recursive types
 	encode func(e *encoder, v reflect.Value) error
-	decode func(d *decoder, v reflect.Value) error // v can be set; the value is not nil
+	decode func(d *decoder, v reflect.Value) error // v is settable; the input is not nil
 
-	methods *methods // those of the type that decode; nil for most types
+	methods *methods // custom decoding methods; nil for most types
 }
 
-var codecs sync.Map // of reflect.Type to *codec
+var codecs sync.Map // map[reflect.Type]*codec
 
 func codecOf(t reflect.Type) *codec {
 	c, ok := codecs.Load(t)
@@ -32,7 +32,7 @@ func codecOf(t reflect.Type) *codec {
 	return c.(*codec)
 }
 
-// write encodes a value of the type.
+// write encodes v.
 func (c *codec) write(e *encoder, v reflect.Value) error {
 	c.once.Do(c.build)
 	return c.encode(e, v)
@@ -172,7 +172,7 @@ func encodeFloat(e *encoder, v reflect.Value) error {
 	return nil
 }
 
-// decodeFloat also takes whole numbers, as Python programs send them.
+// decodeFloat also accepts integers, which Python programs may send.
 func decodeFloat(d *decoder, v reflect.Value) error {
 	f, rest, err := readFloat(d.b)
 	if err != nil {
@@ -211,10 +211,11 @@ func decodeString(d *decoder, v reflect.Value) error {
 	return err
 }
 
-// pointer is the codec of pointers to values of one type.
+// pointer is the codec for a pointer type.
 type pointer struct{ elem *codec }
 
-// pointerNote tells a pointer to nil from nil, one for each pointer.
+// pointerNote distinguishes a pointer to nil from a nil pointer. There is one note per
+// level of indirection.
 const pointerNote = "pointer"
 
 func isPointerNote(b []byte) (value []byte, ok bool) {

@@ -26,7 +26,7 @@ type (
 	names   map[string]string
 )
 
-// packed has MarshalBinary with a value and UnmarshalBinary with a pointer receiver.
+// packed has a value receiver for MarshalBinary and a pointer receiver for UnmarshalBinary.
 type packed struct{ data []byte }
 
 func (p packed) MarshalBinary() ([]byte, error) {
@@ -44,7 +44,7 @@ func (p *packed) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-// byPointer has both with a pointer receiver, as url.URL.
+// byPointer has pointer receivers for both methods, like url.URL.
 type byPointer struct{ n byte }
 
 func (p *byPointer) MarshalBinary() ([]byte, error) { return []byte{p.n}, nil }
@@ -56,7 +56,7 @@ func (p *byPointer) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-// custom has a codec of the msgpack package.
+// custom implements the msgpack package's custom codec interfaces.
 type custom struct{ a, b int }
 
 func (c *custom) EncodeMsgpack(e *msgpack.Encoder) error { return e.Encode([]int{c.a, c.b}) }
@@ -70,7 +70,7 @@ func (c *custom) DecodeMsgpack(d *msgpack.Decoder) error {
 	return err
 }
 
-// tooMuch has a codec that would spoil what comes behind its value.
+// tooMuch has an encoder that writes two values, which would corrupt the enclosing message.
 type tooMuch struct{}
 
 func (tooMuch) EncodeMsgpack(e *msgpack.Encoder) error { return e.EncodeMulti(1, 2) }
@@ -87,7 +87,7 @@ type nested struct {
 	Short  int `msgpack:"s"`
 }
 
-// TestValuesAreUnchangedByEncodingAndDecoding encodes values and decodes them to their own type.
+// TestValuesAreUnchangedByEncodingAndDecoding round-trips values through their own type.
 func TestValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 	u, err := url.Parse("http://user@host:1/p?q=1#f")
 	if err != nil {
@@ -131,7 +131,7 @@ func TestValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 	}
 }
 
-// equal is reflect.DeepEqual that knows times and takes empty for nil.
+// equal is like reflect.DeepEqual, but understands times and treats empty and nil as equal.
 func equal(a, b any) bool {
 	if reflect.DeepEqual(a, b) {
 		return true
@@ -174,8 +174,8 @@ func TestNumbersAreNotCopied(t *testing.T) {
 	}
 }
 
-// TestAllBytesOfAValueAreRead: slices of ever new lengths come and go; a type for
-// each would stay for ever.
+// TestAllBytesOfAValueAreRead uses slices of many different lengths. Creating a type for
+// each length would leak memory.
 func TestAllBytesOfAValueAreRead(t *testing.T) {
 	const lengths = 5000
 	data := make([]byte, FrameSize+8*lengths)
@@ -281,8 +281,8 @@ func TestValuesOfPythonGetDynamicTypes(t *testing.T) {
 	}
 }
 
-// TestNumbersInInterfacesKeepTheUsualTypes: an any inside of another type gets the same int and float64 as one that is a value by itself,
-// whatever their size is.
+// TestNumbersInInterfacesKeepTheUsualTypes checks that numbers in a nested any decode to
+// int and float64 regardless of magnitude, like top-level values.
 func TestNumbersInInterfacesKeepTheUsualTypes(t *testing.T) {
 	type inner struct{ Deep any }
 	type holder struct {

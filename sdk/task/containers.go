@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// encodeBytes writes slices and arrays of bytes.
+// encodeBytes encodes byte slices and byte arrays.
 func encodeBytes(e *encoder, v reflect.Value) error {
 	if v.Kind() == reflect.Slice {
 		return e.bytes("bytes", v.Bytes())
@@ -25,7 +25,7 @@ func encodeBytes(e *encoder, v reflect.Value) error {
 }
 
 func decodeBytes(d *decoder, v reflect.Value) error {
-	if msgp.NextType(d.b) == msgp.ArrayType { // of numbers, as Python programs send them
+	if msgp.NextType(d.b) == msgp.ArrayType { // Python programs may send a list of numbers
 		l := list{v.Type(), codecOf(v.Type().Elem())}
 		return l.decode(d, v)
 	}
@@ -44,7 +44,7 @@ func decodeBytes(d *decoder, v reflect.Value) error {
 	return nil
 }
 
-// list is the codec of slices and arrays of one type.
+// list is the codec for a slice or array type.
 type list struct {
 	typ  reflect.Type
 	elem *codec
@@ -73,7 +73,8 @@ func (l *list) encode(e *encoder, v reflect.Value) error {
 	return nil
 }
 
-// maxAllocated is how many elements get memory before they are read: a few bytes may announce many.
+// maxAllocated limits how many elements are preallocated, since a few bytes of input can
+// declare a huge length.
 const maxAllocated = 1 << 10
 
 func (l *list) decode(d *decoder, v reflect.Value) error {
@@ -102,7 +103,7 @@ func (l *list) decode(d *decoder, v reflect.Value) error {
 	return nil
 }
 
-// mapping is the codec of maps of one type.
+// mapping is the codec for a map type.
 type mapping struct {
 	typ       reflect.Type
 	key, elem *codec
@@ -128,7 +129,7 @@ func (m *mapping) encode(e *encoder, v reflect.Value) error {
 	return nil
 }
 
-// encodeSorted writes the entries in the order of their texts, so that equal maps are equal bytes.
+// encodeSorted writes the entries sorted by key, so that equal maps have equal encodings.
 func (m *mapping) encodeSorted(e *encoder, v reflect.Value) error {
 	keys := v.MapKeys()
 	if len(keys) == 1 && wire.IsReserved(keys[0].String()) {
@@ -176,7 +177,7 @@ func (m *mapping) decode(d *decoder, v reflect.Value) error {
 	return nil
 }
 
-// partError is the error of a part of a value, whose place it names.
+// partError is an error annotated with its location within a value.
 type partError struct {
 	path string // such as "field Lines of main.Order, element 3"
 	err  error
@@ -185,23 +186,23 @@ type partError struct {
 func (e *partError) Error() string { return e.path + ": " + e.err.Error() }
 func (e *partError) Unwrap() error { return e.err }
 
-// inPart says in which part of a value an error is.
+// inPart prepends part to the location of err.
 func inPart(part string, err error) error {
-	if inner, ok := err.(*partError); ok { //nolint:errorlint // only if nothing wraps it
+	if inner, ok := err.(*partError); ok { //nolint:errorlint // must not match wrapped errors
 		return &partError{part + ", " + inner.path, inner.err}
 	}
 	return &partError{part, err}
 }
 
-// decoder reads msgpack and the frames beside it.
+// decoder reads msgpack and its out-of-band frames.
 type decoder struct {
-	b      []byte // what is left
+	b      []byte // remaining input
 	frames [][]byte
-	plain  bool // types in notes do not count
+	plain  bool // ignore type notes
 }
 
-// length reads how many elements follow. It refuses numbers for which there are not enough bytes, when each element has at least
-// that many.
+// length reads a container's length. It rejects a length that the remaining input cannot
+// hold at least bytes per element.
 func (d *decoder) length(read func([]byte) (uint32, []byte, error), least int) (int, error) {
 	n, rest, err := read(d.b)
 	if err == nil && int(n)*least > len(rest) {
@@ -213,7 +214,7 @@ func (d *decoder) length(read func([]byte) (uint32, []byte, error), least int) (
 	return int(n), err
 }
 
-// content returns the bytes of a text or of bytes, which share memory with the message.
+// content returns the contents of a str or bin. The result aliases the message.
 func (d *decoder) content() ([]byte, error) {
 	read := msgp.ReadStringZC
 	if msgp.NextType(d.b) == msgp.BinType {
@@ -226,7 +227,7 @@ func (d *decoder) content() ([]byte, error) {
 	return b, err
 }
 
-// next returns the msgpack of the next value, without frames.
+// next returns the next value as msgpack, with any frames inlined.
 func (d *decoder) next() ([]byte, error) {
 	rest, err := msgp.Skip(d.b)
 	if err != nil {

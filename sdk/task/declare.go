@@ -2,17 +2,17 @@ package task
 
 import "reflect"
 
-// Declare returns a function that another process has, by its name and type, for callers. The
-// function makes calls and cannot be invoked.
+// Declare returns a stub, with the given name and type, for a function that is registered
+// in another process. The stub can create calls but cannot be invoked.
 func Declare(name string, t reflect.Type) (*Function, error) {
 	return newFunction(name, reflect.MakeFunc(t, nil).Interface())
 }
 
-// AnySignature is the signature in calls of functions that [DeclareName] has returned.
+// AnySignature is the signature of calls created by a function from [DeclareName].
 const AnySignature = 0
 
-// DeclareName is [Declare] for callers that know only the name and the type of the result.
-// Any arguments make a call, and the process that runs the function checks them.
+// DeclareName is like [Declare], for callers that only know the function's name and
+// result type. It accepts any arguments; the process that runs the function checks them.
 func DeclareName(name string, result reflect.Type) (*Function, error) {
 	f, err := Declare(name, reflect.FuncOf([]reflect.Type{reflect.TypeFor[[]any]()}, []reflect.Type{result}, true))
 	if err != nil {
@@ -22,8 +22,8 @@ func DeclareName(name string, result reflect.Type) (*Function, error) {
 	return f, nil
 }
 
-// likelyParameter returns the type that a parameter probably has if it takes arguments of type t:
-// that type, but any for containers of futures, whose results have other types.
+// likelyParameter guesses the parameter type for an argument of type t. It returns t
+// itself, or any for a container of futures, since their results have a different type.
 func likelyParameter(t reflect.Type) reflect.Type {
 	inner := t
 	for inner.Kind() == reflect.Slice || inner.Kind() == reflect.Array || inner.Kind() == reflect.Map {

@@ -13,7 +13,7 @@ type order struct {
 	Parts any `msgpack:"parts"`
 }
 
-// A caller that knows only the name can call functions of any type.
+// A caller that only knows a function's name can call it regardless of its signature.
 func TestCallsByNameOnly(t *testing.T) {
 	reg := NewRegistry()
 	for name, fn := range map[string]any{
@@ -35,12 +35,12 @@ func TestCallsByNameOnly(t *testing.T) {
 		args []any
 		want any
 	}{
-		{"scale", []any{[]float64{1.5}, 2}, 3.0}, // an int for a float64, as in a call of Func's function
+		{"scale", []any{[]float64{1.5}, 2}, 3.0}, // int for a float64 parameter, as a typed call allows
 		{"scale", []any{[]float64{1.5}, two}, 3.0},
 		{"order", []any{order{"a", two}}, []any{"a", 2}},
 		{"join", []any{[]string{"a", "b"}, "-"}, "a-b"},
 		{"longest", []any{[][]*ref{{two}, {two, two}}}, 2},
-		{"half", []any{4.0}, 2}, // a float64 for an int
+		{"half", []any{4.0}, 2}, // float64 for an int parameter
 		{"half", []any{4.5}, "4.5, which int cannot hold"},
 		{"join", []any{1, "-"}, "argument 1"},
 		{"join", []any{[]string{"a"}}, "takes 2 arguments, got 1"},
@@ -85,8 +85,8 @@ func TestCallsByNameOnly(t *testing.T) {
 	}
 }
 
-// Functions that do not know a struct, such as those in Python, get a map with the names that its
-// fields have when they are encoded.
+// Functions that do not know a struct type, such as Python functions, receive a map keyed
+// by the encoded field names.
 func TestFieldsWithFuturesHaveTheirEncodedNames(t *testing.T) {
 	f := mustAdd(t, "f", func(any) {})
 	named, err := DeclareName("f", reflect.TypeFor[any]())

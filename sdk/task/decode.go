@@ -12,16 +12,20 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// DecodeValue decodes what [EncodeValue] and [EncodeLarge] made, or a plain msgpack value of a
-// Python worker, to a value of type t. With t nil or an interface type the
-// value has the type that it had when EncodeLarge got it if this process knows that type.
-// Otherwise it has the type of the data: nil, bool, int, float64, string, []byte, []any,
-// map[string]any or a slice of numbers. Large bytes and numbers share memory
-// with o's frames. An array of NumPy with two dimensions is a slice of rows, or all rows one
-// after the other if t is a slice of numbers; an [Array] has its shape, too. Arrow data is a [Table].
+// DecodeValue decodes the output of [EncodeValue] or [EncodeLarge], or a plain msgpack
+// value from a Python worker, as type t.
+//
+// If t is nil or an interface type, a value from EncodeLarge regains its original type,
+// provided that this process knows the type. Otherwise the type follows the data: nil,
+// bool, int, float64, string, []byte, []any, map[string]any or a numeric slice. Large
+// byte and numeric slices alias o's frames.
+//
+// A two-dimensional NumPy array is decoded as a slice of rows, or flattened in row-major
+// order if t is a numeric slice. Decode to an [Array] to keep the shape. Arrow data is
+// decoded as a [Table].
 func DecodeValue(o wire.Opaque, t reflect.Type) (any, error) { return decodeValue(o, t, false) }
 
-// decodeValue is DecodeValue. With plain the types in notes do not count.
+// decodeValue implements DecodeValue. If plain is set, type notes are ignored.
 func decodeValue(o wire.Opaque, t reflect.Type, plain bool) (any, error) {
 	if t == nil {
 		t = anyType
@@ -50,7 +54,7 @@ func decodeValue(o wire.Opaque, t reflect.Type, plain bool) (any, error) {
 	return v, err
 }
 
-// decodeNumber decodes a number of any type, which may be an array of NumPy without dimensions.
+// decodeNumber decodes a number of any type, including a zero-dimensional NumPy array.
 func decodeNumber(o wire.Opaque, t reflect.Type) (any, error) {
 	v, err := decodeConverted(o, t)
 	if err != nil && len(o.Frames) > 0 {
@@ -68,7 +72,7 @@ func zero(t reflect.Type) any {
 	return reflect.Zero(t).Interface()
 }
 
-// asType converts a value that was not encoded to type t.
+// asType converts an unencoded value to type t.
 func asType(v any, t reflect.Type) (any, error) {
 	if v == nil {
 		return zero(t), nil
@@ -83,7 +87,7 @@ func asType(v any, t reflect.Type) (any, error) {
 	return out, nil
 }
 
-// decodeScalar is the fast path for the types of most arguments.
+// decodeScalar is the fast path for the most common argument types.
 func decodeScalar(b []byte, t reflect.Type) (any, bool) {
 	if t.PkgPath() != "" {
 		return nil, false
@@ -97,7 +101,7 @@ func decodeScalar(b []byte, t reflect.Type) (any, bool) {
 		return v, err == nil && len(rest) == 0
 	case reflect.String:
 		v, rest, err := msgp.ReadStringZC(b)
-		if len(v) >= FrameSize { // nobody changes the msgpack of a value
+		if len(v) >= FrameSize { // safe to alias, since encoded values are immutable
 			return unsafe.String(unsafe.SliceData(v), len(v)), err == nil && len(rest) == 0
 		}
 		return string(v), err == nil && len(rest) == 0
@@ -108,9 +112,9 @@ func decodeScalar(b []byte, t reflect.Type) (any, bool) {
 	return nil, false
 }
 
-// decodeMsgpack leaves the value to the codec of its type.
+// decodeMsgpack decodes o with the codec for t.
 func decodeMsgpack(o wire.Opaque, t reflect.Type, plain bool) (v any, err error) {
-	defer func() { // user types' own decoders may do anything
+	defer func() { // custom decoders may panic
 		if r := recover(); r != nil {
 			v, err = nil, fmt.Errorf("task: decoding %s: panic: %v", withArticle(t), r)
 		}
@@ -129,14 +133,14 @@ func decodeMsgpack(o wire.Opaque, t reflect.Type, plain bool) (v any, err error)
 	return into.Interface(), nil
 }
 
-// maxDepth bounds the nesting of values: decoding recurses.
+// maxDepth limits the nesting of values, because decoding is recursive.
 const maxDepth = 512
 
-// checkDepth refuses values that nest deeper than maxDepth or are cut off. It calls inFrame, unless
-// that is nil, for each part of the value that is in a frame, with the bytes from its placeholder
-// on.
+// checkDepth rejects values that are truncated or nested deeper than maxDepth. If inFrame
+// is not nil, it is called for each part of the value that is stored in a frame, with the
+// bytes starting at the placeholder.
 func checkDepth(b []byte, inFrame func(b []byte, frame int)) error {
-	open := make([]uint64, 1, 16) // values left in each open container
+	open := make([]uint64, 1, 16) // values remaining in each open container
 	open[0] = 1
 	for len(open) > 0 {
 		if open[len(open)-1] == 0 {
@@ -199,7 +203,7 @@ func (c *codec) readFrame(d *decoder, i int, v reflect.Value) error {
 	return c.setFrame(h, data, v)
 }
 
-// setFrame sets v to the content of a frame, whose memory it shares if that can be.
+// setFrame sets v to the contents of a frame, aliasing its memory if possible.
 func (c *codec) setFrame(h header, data []byte, v reflect.Value) error {
 	isContent := h.typ == "binary" || h.typ == "bytes" || h.typ == "string"
 	isBytes := c.typ.Kind() == reflect.Slice && c.typ.Elem().Kind() == reflect.Uint8
@@ -219,7 +223,7 @@ func (c *codec) setFrame(h header, data []byte, v reflect.Value) error {
 		v.SetString(asText(h, data))
 		return nil
 	case isContent && isBytes && h.typ == "string":
-		v.SetBytes(bytes.Clone(data)) // texts of this process may be in memory that cannot be written to
+		v.SetBytes(bytes.Clone(data)) // a string from this process may be in read-only memory
 		return nil
 	case isContent && isBytes:
 		v.SetBytes(slices.Clip(data))
@@ -234,7 +238,7 @@ func (c *codec) setFrame(h header, data []byte, v reflect.Value) error {
 	return err
 }
 
-// setCopy is setFrame for types that need msgpack.
+// setCopy implements setFrame for types that can only be decoded from msgpack.
 func (c *codec) setCopy(h header, data []byte, v reflect.Value) error {
 	e := encoder{}
 	var content any = data
@@ -260,7 +264,8 @@ func (c *codec) setCopy(h header, data []byte, v reflect.Value) error {
 	return nil
 }
 
-// decodeFrames decodes the value whose header is frames[i] to a type that is not known.
+// decodeFrames decodes the value whose header is frames[i] when its type is not known in
+// advance.
 func decodeFrames(frames [][]byte, i int, t reflect.Type) (any, error) {
 	if o, is, err := fromPython(frames, i); is {
 		if err != nil {
@@ -281,7 +286,7 @@ func decodeFrames(frames [][]byte, i int, t reflect.Type) (any, error) {
 	return decodeArray(h, data, t)
 }
 
-// fieldInFrame returns a field whose header is frames[i].
+// fieldInFrame returns the header and data of the field whose header is frames[i].
 func fieldInFrame(frames [][]byte, i int) (h header, data []byte, err error) {
 	if i >= len(frames) {
 		return h, nil, fmt.Errorf("task: value points to frame %d of %d", i, len(frames))
@@ -299,9 +304,10 @@ func fieldInFrame(frames [][]byte, i int) (h header, data []byte, err error) {
 	return h, frames[i+1], nil
 }
 
-// asText returns a text that shares the memory of a frame, which nobody changes.
+// asText returns a frame's data as a string. String frames are immutable, so they are not
+// copied.
 func asText(h header, data []byte) string {
-	if h.typ != "string" { // bytes of this process, which a program could change by mistake
+	if h.typ != "string" { // may alias a byte slice that the program could still modify
 		return string(data)
 	}
 	return unsafe.String(unsafe.SliceData(data), len(data))

@@ -9,8 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// DecodeCall reads what [Call.Encode] made; in one process it returns the call
-// itself. Literals stay encoded until [Function.Bind].
+// DecodeCall decodes the output of [Call.Encode]. A call passed by reference is returned
+// as is. Literals remain encoded until [Function.Bind].
 func DecodeCall(o wire.Opaque) (*Call, error) {
 	if c, ok := o.Ref.(*Call); ok {
 		return c, nil
@@ -60,8 +60,8 @@ func (d *callDecoder) call() (*Call, error) {
 	return c, nil
 }
 
-// array reads an array's length; it cannot exceed the bytes that are left, so
-// that a few bytes cannot ask for much memory.
+// array reads an array's length. The length may not exceed the remaining input, so that a
+// small message cannot force a large allocation.
 func (d *callDecoder) array() (int, error) {
 	n, b, err := msgp.ReadArrayHeaderBytes(d.b)
 	if err != nil {
@@ -101,7 +101,7 @@ func (d *callDecoder) arg(depth int) (Arg, error) {
 		return d.literal()
 	case tag == tagKey && n == 2:
 		raw, err := d.raw()
-		return Arg{Key: wire.Key(unsafe.String(unsafe.SliceData(raw), len(raw)))}, err // an Opaque's Raw is never written to
+		return Arg{Key: wire.Key(unsafe.String(unsafe.SliceData(raw), len(raw)))}, err // Opaque.Raw is never modified
 	case tag == int(NestList):
 		return d.nest(NestList, n-1, depth)
 	case tag == int(NestMap) && n%2 == 1:
@@ -140,7 +140,7 @@ func (d *callDecoder) nest(kind NestKind, items, depth int) (Arg, error) {
 	return Arg{Nest: n}, nil
 }
 
-// literal keeps one value encoded.
+// literal consumes one value without decoding it.
 func (d *callDecoder) literal() (Arg, error) {
 	raw, err := d.raw()
 	if err != nil {
@@ -152,7 +152,7 @@ func (d *callDecoder) literal() (Arg, error) {
 	return Arg{Value: literal{wire.Opaque{Raw: raw, Frames: d.frames}}}, nil
 }
 
-// raw cuts one msgpack value off.
+// raw consumes one msgpack value and returns its bytes.
 func (d *callDecoder) raw() ([]byte, error) {
 	rest, err := msgp.Skip(d.b)
 	if err != nil {

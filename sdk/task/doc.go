@@ -1,56 +1,57 @@
-// Package task has the functions that Go workers run: their registry by stable
-// name and signature, the run spec of a call, and the codecs of values.
+// Package task implements the functions that Go workers run: a registry keyed by stable
+// name and signature, the run spec of a call, and value encoding.
 //
 // # Aliasing
 //
-// A result stays the Go value that the function returned for as long as it is
-// used inside the worker that made it: every task that depends on it, and in
-// one process also the client, gets that very value, not a copy. Slices, maps
-// and pointers in it are therefore shared. A function must not change its
-// arguments, nor a value after it returned it; make a copy first. Values that
-// travel to another process are encoded, so a program that breaks the rule
-// works on some days only.
+// Within the worker that computed it, a result remains the Go value that the function
+// returned. Every dependent task, and an in-process client, receives that same value, not
+// a copy, so its slices, maps and pointers are shared. A function must not modify its
+// arguments, or a value that it has returned; make a copy first. Values sent to another
+// process are encoded, so a program that breaks this rule fails only intermittently.
 //
 // # Lost data
 //
-// Values travel as msgpack, and structs by the names of their fields. What another process
-// would get without a part of its data is refused with a [*LostDataError] that names the
-// part, wherever the value comes from: arguments, results, scattered values, queues,
-// variables and so on. The rule is the same when all workers are in one process, where
-// values are passed on as they are, so that a program works on every cluster or on none.
-// This is refused:
+// Values are encoded as msgpack, and struct fields are matched by name. A value that
+// would lose data on its way to another process is rejected with a [*LostDataError] that
+// identifies the affected part. This applies to arguments, results, scattered values,
+// queues, variables and so on. It also applies when all workers share one process and
+// values are passed by reference, so that a program behaves the same on every cluster.
+// The following are rejected:
 //
-//   - structs with unexported fields. These count as having no data: fields of size zero;
-//     sync.Mutex, RWMutex, Once, WaitGroup and Pool; fields named _; and fields with the tag
-//     msgpack:"-", which leaves a field out on purpose. An embedded struct may be unexported
-//     if its own fields are not.
-//   - structs that get their encoding from an embedded field, as struct{ time.Time; Name string }
-//     does, which leaves out the other fields
-//   - structs in which two fields have the same name in their tags
-//   - channels, functions, complex numbers, and values that contain themselves
-//   - an [Array] whose shape does not fit its numbers, and a [Table] that is no stream of Arrow
-//   - maps whose keys have pointers, which are others in another process
-//   - interfaces with methods, except error, since the receiver cannot know the type. An error
-//     arrives as its text, with those errors in it that both processes know.
+//   - structs with unexported fields. Zero-size fields, fields of type sync.Mutex,
+//     RWMutex, Once, WaitGroup or Pool, fields named _, and fields explicitly omitted
+//     with the tag msgpack:"-" are exempt. An embedded struct may be unexported if its
+//     fields are exported.
+//   - structs that inherit their encoding from an embedded field, such as struct{
+//     time.Time; Name string }, because the other fields would be dropped
+//   - structs in which two fields have the same tag name
+//   - channels, functions, complex numbers and cyclic values
+//   - an [Array] whose shape does not match its data, and a [Table] that is not an Arrow
+//     stream
+//   - maps whose keys contain pointers, which lose their identity in another process
+//   - interfaces with methods, other than error, because the receiver cannot determine
+//     the concrete type. An error is sent as its message, along with any wrapped errors
+//     that both processes know.
 //
-// A value in an any arrives with its type. The receiver finds that by its name, so types that
-// functions declare inside of them may be refused there. Other programs, which do not have
-// the type, get plain values: a struct is a map[string]any.
+// A value stored in an any keeps its type. The receiver looks the type up by name, so
+// types declared inside functions may be rejected. Programs that do not have the type
+// receive plain values; for example, a struct becomes a map[string]any.
 //
-// A type with MarshalBinary, MarshalText, EncodeMsgpack or MarshalMsgpack and their opposites
-// decides for itself. Objects that have to stay
-// where they are, such as a connection to a database, belong into actors.
+// A type that implements MarshalBinary, MarshalText, EncodeMsgpack or MarshalMsgpack,
+// along with the matching decoding method, controls its own encoding. Keep objects that
+// cannot be serialized, such as database connections, in an actor.
 //
 // # Times
 //
-// A time arrives in its time zone, without its monotonic reading. One of time.Local is local again
-// in the process that it came from, and has the zone of that process in others. Where this cannot be, since
-// a machine has other rules for a zone, decoding fails with an error that says so. Times of Python
-// programs without a zone, and of releases of gdask that did not send it, are local ones.
+// A time keeps its time zone but loses its monotonic clock reading. A time in time.Local
+// is decoded as local in the process that sent it, and in the sender's zone elsewhere. If
+// the zone cannot be reproduced because the machines have different rules for it,
+// decoding returns an error. Naive Python datetimes, and times from gdask releases that
+// did not send the zone, are decoded as local.
 //
 // # Disk
 //
-// A worker whose memory fills writes results to disk and reads them back when
-// they are used: as new values, equal to the old ones. [CheckRoundTrip] says which
-// values can be; others stay in memory.
+// A worker that runs low on memory spills results to disk and reads them back on demand,
+// as new values equal to the originals. [CheckRoundTrip] reports whether a value can be
+// spilled; other values stay in memory.
 package task

@@ -13,12 +13,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A value in an interface has a note with its type, unless msgpack says it: nil, bool, int, float64, string,
-// []byte, []any and map[string]any do not need one.
+// A value stored in an interface carries a note with its type, unless msgpack implies the
+// type, as it does for nil, bool, int, float64, string, []byte, []any and map[string]any.
 
 const (
-	typeNote  = "type:"  // the name of a type follows, see typeText
-	errorNote = "error:" // what knownerrors.Encode returns follows
+	typeNote  = "type:"  // followed by the type name; see typeText
+	errorNote = "error:" // followed by the output of knownerrors.Encode
 )
 
 func encodeInterface(e *encoder, v reflect.Value) error {
@@ -33,7 +33,7 @@ func encodeInterface(e *encoder, v reflect.Value) error {
 	return e.withType(v.Elem())
 }
 
-// withType writes a value whose type the receiver cannot know.
+// withType encodes a value whose type the receiver cannot infer.
 func (e *encoder) withType(v reflect.Value) error {
 	if e.notes && e.types && needsTypeNote(v) {
 		if name, ok := nameForReceiver(v.Type()); ok {
@@ -43,7 +43,7 @@ func (e *encoder) withType(v reflect.Value) error {
 	return codecOf(v.Type()).write(e, v)
 }
 
-// needsTypeNote reports whether a value would have another type if it were decoded without a note.
+// needsTypeNote reports whether v would decode to a different type without a note.
 func needsTypeNote(v reflect.Value) bool {
 	switch v.Type() {
 	case reflect.TypeFor[bool](), reflect.TypeFor[int](), reflect.TypeFor[float64](), reflect.TypeFor[string](), timeType:
@@ -54,9 +54,10 @@ func needsTypeNote(v reflect.Value) bool {
 	return true
 }
 
-// error writes the text of an error, with a note that has the errors in it that other processes know.
+// error encodes an error's message, with a note listing the wrapped errors that other
+// processes may know.
 func (e *encoder) error(v error) (err error) {
-	defer func() { // code of users may do anything
+	defer func() { // user code may panic
 		if r := recover(); r != nil {
 			err = fmt.Errorf("the error, %s: panic: %v", withArticle(reflect.TypeOf(v)), r)
 		}
@@ -68,7 +69,8 @@ func (e *encoder) error(v error) (err error) {
 	return e.text(text)
 }
 
-// receivedError is an error with others in it that errors.Is and errors.As find.
+// receivedError is an error from another process that wraps known errors, for errors.Is
+// and errors.As.
 type receivedError struct {
 	text  string
 	known []error
@@ -119,8 +121,9 @@ func (d *decoder) error(v reflect.Value) error {
 	return nil
 }
 
-// skipTypeNote skips the type of a value that is decoded to a type which the receiver knows. The note before a pointer
-// to an interface may be that of the value in the interface.
+// skipTypeNote skips the type note of a value whose target type is already known. If the
+// target is a pointer to an interface, the note may instead belong to the value in the
+// interface.
 func (d *decoder) skipTypeNote(t reflect.Type) bool {
 	note, value, _ := wire.ReadNote(d.b)
 	name, ok := strings.CutPrefix(string(note), typeNote)
@@ -135,8 +138,8 @@ func (d *decoder) skipTypeNote(t reflect.Type) bool {
 	return true
 }
 
-// decodeDynamic decodes a msgpack value whose type is not known beforehand. The nesting
-// was checked before. Large texts and bytes share memory with the frames.
+// decodeDynamic decodes a msgpack value whose type is not known in advance. The caller
+// must have checked its depth. Large strings and byte slices alias the frames.
 func decodeDynamic(b []byte, frames [][]byte) (any, error) {
 	d := decoder{b: b, frames: frames}
 	v, err := d.any()
@@ -149,7 +152,8 @@ func decodeDynamic(b []byte, frames [][]byte) (any, error) {
 	return v, nil
 }
 
-// any reads a value of the type that its note says, or which msgpack has for it.
+// any decodes a value to the type in its note, or else to the default type for its
+// msgpack format.
 func (d *decoder) any() (v any, err error) {
 	switch msgp.NextType(d.b) {
 	case msgp.NilType:
@@ -169,7 +173,7 @@ func (d *decoder) any() (v any, err error) {
 	case msgp.StrType:
 		v, d.b, err = asAny(msgp.ReadStringBytes(d.b))
 	case msgp.BinType:
-		v, d.b, err = asAny(msgp.ReadBytesBytes(d.b, []byte{})) // empty bytes are not nil
+		v, d.b, err = asAny(msgp.ReadBytesBytes(d.b, []byte{})) // keep an empty slice non-nil
 	case msgp.ArrayType:
 		return d.anyList()
 	case msgp.MapType:
@@ -191,7 +195,7 @@ func (d *decoder) any() (v any, err error) {
 
 func asAny[T any](v T, rest []byte, err error) (any, []byte, error) { return v, rest, err }
 
-// noted reads a value that has a note.
+// noted decodes a value that has a note.
 func (d *decoder) noted(note string, value []byte) (any, error) {
 	name, hasType := strings.CutPrefix(note, typeNote)
 	switch {
@@ -209,8 +213,8 @@ func (d *decoder) noted(note string, value []byte) (any, error) {
 	return d.any()
 }
 
-// anyInFrame returns the part of a value whose header is frame i. Numbers are a list there, as in msgpack,
-// unless a note has said their type.
+// anyInFrame decodes the part of a value whose header is frame i. Without a type note, a
+// numeric slice is decoded as a list, as it would be from msgpack.
 func (d *decoder) anyInFrame(i int) (any, error) {
 	v, err := decodeFrames(d.frames, i, anyType)
 	switch v.(type) {

@@ -13,24 +13,25 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// FrameSize is the size in bytes from which a []byte, a slice of numbers or the
-// output of an encoding.BinaryMarshaler travels as a frame of its own, without
-// being copied.
+// FrameSize is the size in bytes at which a []byte, a numeric slice or the output of an
+// encoding.BinaryMarshaler is sent in a separate frame, without being copied.
 const FrameSize = 64 << 10
 
-// EncodeValue encodes a value for readers that need no types of Go, such as metadata and events. Numbers,
-// strings, bytes and their slices and maps are plain msgpack, which Python reads too; structs are
-// msgpack maps by field name (tag msgpack:"..."). Large []byte and slices of
-// numbers are not copied: they must not change while the Opaque is in use. A value that
-// would lose data is refused, see [CheckValue].
+// EncodeValue encodes a value whose readers do not need Go type information, such as
+// metadata or an event. Numbers, strings, bytes, and slices and maps of these become
+// plain msgpack, which Python can read. Structs become maps keyed by field name, which
+// the tag msgpack:"..." overrides. Large byte and numeric slices are not copied and must
+// not be modified while the Opaque is in use. A value that would lose data is rejected;
+// see [CheckValue].
 func EncodeValue(v any) (wire.Opaque, error) {
 	return encodeValue(v, encoder{notes: true, wholeFrame: true})
 }
 
-// EncodeLarge is EncodeValue for arguments and results, which also have their types when they are decoded to
-// an interface. Large texts are frames, too, and so are
-// large texts, bytes and slices of numbers in structs, lists, maps and interfaces. None of them are
-// copied, so they must not change while the Opaque is in use.
+// EncodeLarge is like EncodeValue, for arguments and results. It records types so that
+// values keep them when decoded into an interface. It also uses frames for large strings,
+// and for large strings, byte slices and numeric slices nested in structs, lists, maps
+// and interfaces. These are not copied and must not be modified while the Opaque is in
+// use.
 func EncodeLarge(v any) (wire.Opaque, error) {
 	return encodeValue(v, encoder{largeFields: true, notes: true, types: true})
 }
@@ -48,8 +49,8 @@ func encodeValue(v any, e encoder) (wire.Opaque, error) {
 	return wire.Opaque{Raw: e.b, Frames: e.frames}, nil
 }
 
-// Encode encodes the call for another process: the msgpack array [name,
-// signature, arguments...], with large literals as frames.
+// Encode encodes the call for another process as the msgpack array [name, signature,
+// arguments...]. Large literals are stored in frames.
 func (c *Call) Encode() (wire.Opaque, error) {
 	e := encoder{largeFields: true, notes: true, types: c.Sig != AnySignature, b: make([]byte, 0, 32+len(c.Name)+16*len(c.Args))}
 	e.b = msgp.AppendArrayHeader(e.b, uint32(2+len(c.Args)))
@@ -67,23 +68,23 @@ func (c *Call) Encode() (wire.Opaque, error) {
 	return wire.Opaque{Raw: e.b, Frames: e.frames}, nil
 }
 
-// encoder writes msgpack and collects the frames beside it.
+// encoder writes msgpack and collects its out-of-band frames.
 type encoder struct {
 	b           []byte
 	frames      [][]byte
 	largeFields bool // see EncodeLarge
-	notes       bool // what msgpack does not say is in notes, see package wire
-	types       bool // also the types of values in interfaces
-	wholeFrame  bool // a whole value may be a frame, also without largeFields
+	notes       bool // write notes for what msgpack cannot express; see package wire
+	types       bool // also write notes for the types of interface values
+	wholeFrame  bool // allow a top-level value in a frame even without largeFields
 }
 
-// arg writes an argument for a parameter of type t, which is nil if it is not known.
+// arg encodes an argument for a parameter of type t, which is nil if unknown.
 func (e *encoder) arg(a *Arg, t reflect.Type) error {
 	switch {
 	case a.Key != "":
 		e.b = msgp.AppendArrayHeader(e.b, 2)
 		e.b = msgp.AppendInt(e.b, tagKey)
-		e.b = append(e.b, a.Key...) // a key is msgpack already
+		e.b = append(e.b, a.Key...) // keys are already msgpack
 		return nil
 	case a.Nest != nil:
 		return e.nest(a.Nest, t)
@@ -91,8 +92,8 @@ func (e *encoder) arg(a *Arg, t reflect.Type) error {
 	return e.literal(a.Value, t)
 }
 
-// literal writes scalars as they are. Arrays and maps are wrapped, since they would look
-// like a tagged argument.
+// literal encodes a literal argument. Scalars are written as is, but arrays and maps are
+// wrapped so that they are not mistaken for a tagged argument.
 func (e *encoder) literal(v any, t reflect.Type) error {
 	start := len(e.b)
 	if err := e.valueAs(v, t); err != nil {
@@ -133,10 +134,11 @@ func (e *encoder) nest(n *Nest, t reflect.Type) error {
 	return nil
 }
 
-// value writes any value.
+// value encodes a value of any type.
 func (e *encoder) value(v any) error { return e.valueAs(v, nil) }
 
-// valueAs writes a value that the receiver decodes to type t, or to a type that is not known here if t is nil.
+// valueAs encodes a value that the receiver will decode as type t. A nil t means that the
+// target type is unknown.
 func (e *encoder) valueAs(v any, t reflect.Type) error {
 	switch v := v.(type) {
 	case nil:
@@ -171,7 +173,7 @@ func (e *encoder) valueAs(v any, t reflect.Type) error {
 	return nil
 }
 
-// usesFrames says that what comes next may be a frame if it is large.
+// usesFrames reports whether the next value may be stored in a frame if it is large.
 func (e *encoder) usesFrames() bool { return e.largeFields || e.wholeFrame && len(e.b) == 0 }
 
 func (e *encoder) text(s string) error {
@@ -183,7 +185,7 @@ func (e *encoder) text(s string) error {
 	return checkLength(len(s))
 }
 
-// checkLength refuses what msgpack cannot hold.
+// checkLength rejects lengths that msgpack cannot represent.
 func checkLength(n int) error {
 	if n > math.MaxUint32 {
 		return fmt.Errorf("a text or slice of %s has no place inside of another value, at most 4 GiB have; divide it into smaller ones",

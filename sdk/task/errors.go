@@ -10,19 +10,20 @@ import (
 	"github.com/gdask/gdask/sdk/helper/suggest"
 )
 
-// ErrReschedule is returned by a function, also wrapped, to send its task back to the
-// scheduler, which may run it on another worker.
+// ErrReschedule can be returned by a function, directly or wrapped, to return its task to
+// the scheduler, which may run it on another worker.
 var ErrReschedule = errors.New("task: reschedule")
 
-// PanicError is the error of a task whose function panicked.
+// PanicError is the error for a task whose function panicked.
 type PanicError struct {
-	// Value is what was passed to panic, as text.
+	// Value is the value passed to panic, formatted as a string.
 	Value string
-	// Stack is the stack of the goroutine at the panic.
+	// Stack is the goroutine's stack trace at the time of the panic.
 	Stack string
-	// SharedMemory says that the function has written into a value that other processes read at the same memory.
+	// SharedMemory reports whether the function wrote to memory that is shared with other
+	// processes.
 	SharedMemory bool
-	// ReadError says why a part of an argument could not be read from the disk, where the worker has it; nil for all other panics.
+	// ReadError is set if the panic was caused by a failure to read a disk-backed argument.
 	ReadError error
 }
 
@@ -41,17 +42,17 @@ func (e *PanicError) Error() string {
 // Unwrap returns ReadError.
 func (e *PanicError) Unwrap() error { return e.ReadError }
 
-// UnknownFunctionError is the error of a call that this program cannot run: it has no function
-// of that name, or one with other types.
+// UnknownFunctionError is returned for a call that this program cannot run, because the
+// function is not registered or has a different signature.
 type UnknownFunctionError struct {
-	Name string    // the function that the caller named
-	Want uint64    // the caller's signature
-	Have *Function // this program's function of that name; nil when there is none
-	// Known are the names of all functions of this program, when it has none of that name.
+	Name string    // name of the requested function
+	Want uint64    // the caller's signature hash
+	Have *Function // the function registered under that name, or nil
+	// Known lists all of this program's functions. It is only set if Have is nil.
 	Known []string
 }
 
-// Error says which program lacks the function, and what to do.
+// Error returns a message that identifies the program and suggests a fix.
 func (e *UnknownFunctionError) Error() string {
 	if e.Have != nil {
 		return fmt.Sprintf("task: function %q is %s in the program %s, and has other parameters or another result at the caller; "+
@@ -65,7 +66,7 @@ func (e *UnknownFunctionError) Error() string {
 		"then workers of every kind run the functions of your program", executable(), e.Name)
 }
 
-// executable describes this program and the version that it was built from.
+// executable returns this program's path and build version.
 func executable() string {
 	path, err := os.Executable()
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// call runs a function on an argument.
+// call invokes f with arg.
 func call(t *testing.T, f func([]byte) int, arg []byte) error {
 	t.Helper()
 	r := NewRegistry()
@@ -50,7 +50,7 @@ func TestAWriteIntoSharedMemoryIsAnError(t *testing.T) {
 	}
 }
 
-// A program that uses memory that is not there cannot go on.
+// Accessing unmapped memory must crash the process.
 func TestOtherFaultsEndTheProcess(t *testing.T) {
 	if os.Getenv("TASK_FAULT") != "" {
 		gone, err := unix.Mmap(-1, 0, 1<<16, unix.PROT_NONE, unix.MAP_ANON|unix.MAP_PRIVATE)
@@ -67,7 +67,7 @@ func TestOtherFaultsEndTheProcess(t *testing.T) {
 	}
 }
 
-// The disk of a value fails while a function reads it.
+// A disk error occurs while a function is reading a disk-backed value.
 func TestAReadErrorIsAnError(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(path, make([]byte, 1<<20), 0o400); err != nil {

@@ -11,13 +11,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// serializer is the name in the header of frames that Go workers make.
+// serializer is the serializer name in the headers of frames created by Go workers.
 const serializer = "gdask"
 
-// placeholder is the key of the one-entry map that points to a header frame.
+// placeholder is the key of the single-entry map that refers to a header frame.
 const placeholder = "__Serialized__"
 
-// bytes writes a byte string inline or, when large, as a frame.
+// bytes writes data inline, or as a frame if it is large.
 func (e *encoder) bytes(typ string, data []byte) error {
 	switch {
 	case len(data) >= FrameSize && e.usesFrames():
@@ -31,7 +31,7 @@ func (e *encoder) bytes(typ string, data []byte) error {
 	return checkLength(len(data))
 }
 
-// frame writes a placeholder and appends header and data to the frames.
+// frame writes a placeholder and appends a header and data to the frames.
 func (e *encoder) frame(typ string, data []byte) {
 	e.placeholder(len(e.frames))
 	h := msgp.AppendMapHeader(nil, 7)
@@ -58,7 +58,7 @@ func appendPlaceholder(b []byte, i int) []byte {
 	return msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(b, 1), placeholder), i)
 }
 
-// splice writes a literal that was encoded before.
+// splice writes an already encoded literal.
 func (e *encoder) splice(o wire.Opaque) error {
 	if len(o.Frames) == 0 {
 		e.b = append(e.b, o.Raw...)
@@ -67,12 +67,12 @@ func (e *encoder) splice(o wire.Opaque) error {
 	left := o.Raw
 	err := checkDepth(o.Raw, func(b []byte, frame int) {
 		if frame+1 >= len(o.Frames) {
-			return // decoding it will fail and say why
+			return // the decoder will report the error
 		}
 		e.b = append(e.b, left[:len(left)-len(b)]...)
 		e.placeholder(len(e.frames))
 		e.frames = append(e.frames, o.Frames[frame], o.Frames[frame+1])
-		left, _ = msgp.Skip(b) // it was read before
+		left, _ = msgp.Skip(b) // already validated
 	})
 	e.b = append(e.b, left...)
 	return err
@@ -88,11 +88,11 @@ func readPlaceholder(b []byte) (int, bool) {
 	return i, err == nil && i >= 0
 }
 
-// header is what a header frame says of its sub-frames.
+// header is a parsed header frame, which describes its sub-frames.
 type header struct {
 	serializer, typ string
 	frames          int
-	shape           []int // of an array of NumPy, nil for others; empty for a single number
+	shape           []int // NumPy array shape; empty for a scalar, nil for other types
 }
 
 func readHeader(b []byte) (h header, err error) {
@@ -125,7 +125,7 @@ func readHeader(b []byte) (h header, err error) {
 	return h, nil
 }
 
-// sliceFrameType is the frame type of a slice of numbers, "" for all other types.
+// sliceFrameType returns the frame type for a numeric slice type, or "" for any other type.
 func sliceFrameType(t reflect.Type) string {
 	if t.Kind() != reflect.Slice || !isNumber(t.Elem().Kind()) || !littleEndian() {
 		return ""
@@ -137,14 +137,13 @@ func littleEndian() bool {
 	return binary.NativeEndian.Uint16([]byte{1, 0}) == 1
 }
 
-// sliceBytes is the memory of a slice of numbers.
+// sliceBytes returns the raw memory of a numeric slice.
 func sliceBytes(v reflect.Value) []byte {
 	n := v.Len() * int(v.Type().Elem().Size())
 	return unsafe.Slice((*byte)(v.UnsafePointer()), n)
 }
 
-// sliceFrom is a slice of type t over data, or over a copy when data does not
-// start where such numbers may start.
+// sliceFrom returns a slice of type t backed by data, or by a copy if data is misaligned.
 func sliceFrom(data []byte, t reflect.Type) (reflect.Value, error) {
 	size := int(t.Elem().Size())
 	if len(data)%size != 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// checkFuture returns an error if no result of a future's type becomes an argument of type t.
+// checkFuture returns an error if the future's result can never be converted to type t.
 func checkFuture(r Reference, t reflect.Type) error {
 	if v := reflect.ValueOf(r); v.Kind() == reflect.Pointer && v.IsNil() {
 		return errors.New("is a future that is nil")
@@ -20,7 +20,7 @@ func checkFuture(r Reference, t reflect.Type) error {
 	return checkFutureType(r.TaskType(), t)
 }
 
-// checkFutureType is checkFuture for a result of this type, which is nil when unknown.
+// checkFutureType is like checkFuture but takes the result type, which is nil if unknown.
 func checkFutureType(result, t reflect.Type) error {
 	if result == nil || result == t || conversion.Between(result, t) != conversion.None {
 		return nil
@@ -28,7 +28,8 @@ func checkFutureType(result, t reflect.Type) error {
 	return fmt.Errorf("is a future of %s, wants %s", result, t)
 }
 
-// checkIfEmpty is checkFuture for the elements that a container might have. So a call is right or wrong whether or not there are any.
+// checkIfEmpty applies checkFuture to the element type of an empty container, so that a
+// call's validity does not depend on whether it has elements.
 func checkIfEmpty(container reflect.Value, t reflect.Type) error {
 	elem := container.Type().Elem()
 	if container.Len() > 0 || elem.Kind() == reflect.Interface || !elem.Implements(refType) {
@@ -38,14 +39,15 @@ func checkIfEmpty(container reflect.Value, t reflect.Type) error {
 	return checkFutureType(r.TaskType(), t)
 }
 
-// Mismatch is a future whose result becomes an argument for some values only: a float64 becomes an int if it is 9.0, but not if it
-// is 2.5.
+// Mismatch describes a future whose result converts to the parameter type only for some
+// values. For example, the float64 9.0 converts to an int, but 2.5 does not.
 type Mismatch struct {
-	Argument   int // from 0
+	Argument   int // zero-based index
 	Have, Want reflect.Type
 }
 
-// Mismatches returns the first mismatch of each argument. The arguments have made a call already.
+// Mismatches returns the first mismatch in each argument. The arguments must already have
+// been accepted by NewCall.
 func (f *Function) Mismatches(args []any) (found []Mismatch) {
 	if f.byName {
 		return nil
@@ -58,7 +60,7 @@ func (f *Function) Mismatches(args []any) (found []Mismatch) {
 	return found
 }
 
-// mismatch looks for a future in an argument of type t whose result may not fit.
+// mismatch searches an argument of type t for a future whose result may not convert.
 func mismatch(v any, t reflect.Type) (have, want reflect.Type) {
 	if t.Kind() == reflect.Interface {
 		return nil, nil
@@ -82,7 +84,8 @@ func mismatch(v any, t reflect.Type) (have, want reflect.Type) {
 	return mismatchInside(rv, t.Elem())
 }
 
-// mismatchInside is mismatch for the elements of a container. Futures of one type need only one look.
+// mismatchInside applies mismatch to the elements of a container. If all futures have the
+// same type, it only checks the first.
 func mismatchInside(rv reflect.Value, t reflect.Type) (have, want reflect.Type) {
 	sameType := rv.Type().Elem().Kind() != reflect.Interface && rv.Type().Elem().Implements(refType)
 	if rv.Kind() == reflect.Map {
@@ -101,8 +104,9 @@ func mismatchInside(rv reflect.Value, t reflect.Type) (have, want reflect.Type) 
 	return nil, nil
 }
 
-// mayNotFit also says so for a type with an encoding of its own, such as a slog.Level for an int: between processes the result is
-// something else, there a text.
+// mayNotFit reports whether some values of type have do not convert to want. This
+// includes types with a custom encoding: a slog.Level passed for an int, for example,
+// arrives from another process as a string.
 func mayNotFit(have, want reflect.Type) bool {
 	if have == want || have.Kind() == reflect.Interface {
 		return false
@@ -110,8 +114,9 @@ func mayNotFit(have, want reflect.Type) bool {
 	return conversion.Between(have, want) == conversion.Some || encodesItself(have) != encodesItself(want)
 }
 
-// decodeConverted decodes a value as a t by the rule for values of the same process: numbers of all types are accepted that a t can
-// hold exactly. The general decoder would cut them off, or refuse them.
+// decodeConverted decodes a value as type t using the in-process conversion rules, which
+// accept any number that t can represent exactly. The general decoder would truncate or
+// reject such numbers.
 func decodeConverted(o wire.Opaque, t reflect.Type) (any, error) {
 	if err := checkDepth(o.Raw, nil); err != nil {
 		return nil, err
@@ -123,7 +128,7 @@ func decodeConverted(o wire.Opaque, t reflect.Type) (any, error) {
 	return asType(v, t)
 }
 
-// holdsFutures reports whether values of a type are futures, or lists and maps of them.
+// holdsFutures reports whether t is a future type, or a list or map of futures.
 func holdsFutures(t reflect.Type) bool {
 	for t.Kind() == reflect.Slice || t.Kind() == reflect.Array || t.Kind() == reflect.Map {
 		t = t.Elem()

@@ -26,7 +26,8 @@ type (
 func (c counts) String() string { return fmt.Sprint([]int(c)) }
 func (c count) String() string  { return fmt.Sprint(int(c)) }
 
-// samples has values of many types. Those of numbers show what other numbers cannot hold.
+// samples returns values of many types. The numbers are chosen not to fit in other
+// numeric types.
 func samples() []any {
 	nine := 9
 	list := []any{
@@ -50,7 +51,8 @@ func samples() []any {
 	return list
 }
 
-// arrives returns the error of a result that another task gets as a t: in the process where it is, or in another one.
+// arrives passes the result v to a task that expects typ, either in-process or encoded,
+// and returns the error.
 func arrives(t *testing.T, v any, typ reflect.Type, encoded bool) error {
 	t.Helper()
 	o := wire.Opaque{Ref: v}
@@ -98,7 +100,7 @@ func TestFuturesAreRefusedIfNoResultWouldArrive(t *testing.T) {
 				t.Errorf("a future of %s for %s is refused: %v; but %d values arrive and %d do not", p.have, p.want, refused, arrived[p], failed[p])
 			}
 			if p.have.Kind() == reflect.Slice && p.have.Elem().Kind() == reflect.Interface {
-				continue // nothing is known of the elements
+				continue // the element types are unknown
 			}
 			if doubtful := arrived[p] > 0 && mayNotFit(p.have, p.want); doubtful != (arrived[p] > 0 && failed[p] > 0) {
 				t.Errorf("a future of %s may not fit %s: %v; but %d values arrive and %d do not", p.have, p.want, doubtful, arrived[p], failed[p])
@@ -116,8 +118,8 @@ func TestFuturesOfInterfacesAreAcceptedIfAValueInThemWouldArrive(t *testing.T) {
 		{reflect.TypeFor[any](), reflect.TypeFor[*place](), false},
 		{reflect.TypeFor[int](), reflect.TypeFor[any](), false},
 		{reflect.TypeFor[fmt.Stringer](), reflect.TypeFor[count](), false},
-		{reflect.TypeFor[fmt.Stringer](), reflect.TypeFor[int](), false},   // a count
-		{reflect.TypeFor[fmt.Stringer](), reflect.TypeFor[[]int](), false}, // counts
+		{reflect.TypeFor[fmt.Stringer](), reflect.TypeFor[int](), false},   // may hold a count
+		{reflect.TypeFor[fmt.Stringer](), reflect.TypeFor[[]int](), false}, // may hold counts
 		{reflect.TypeFor[fmt.Stringer](), reflect.TypeFor[any](), false},
 		{reflect.TypeFor[fmt.Stringer](), reflect.TypeFor[error](), false},
 		{reflect.TypeFor[fmt.Stringer](), reflect.TypeFor[place](), true},
@@ -126,7 +128,7 @@ func TestFuturesOfInterfacesAreAcceptedIfAValueInThemWouldArrive(t *testing.T) {
 		{reflect.TypeFor[error](), reflect.TypeFor[bool](), true},
 		{reflect.TypeFor[[]error](), reflect.TypeFor[[]string](), true},
 		{reflect.TypeFor[[]fmt.Stringer](), reflect.TypeFor[[]int](), false},
-		{nil, reflect.TypeFor[int](), false}, // of a program in another language
+		{nil, reflect.TypeFor[int](), false}, // result of a program in another language
 	} {
 		if err := checkFutureType(c.have, c.want); (err != nil) != c.refused {
 			t.Errorf("a future of %v for %v: %v", c.have, c.want, err)
@@ -140,7 +142,7 @@ func TestFuturesInsideOfArgumentsAreChecked(t *testing.T) {
 	for _, c := range []struct {
 		fn   any
 		args []any
-		want string // "" if the call is right
+		want string // "" if the call is valid
 	}{
 		{func(...int) {}, []any{1, text}, "argument 2 of \"f\", func(...int): is a future of string"},
 		{func(...int) {}, []any{refTo[[]int]("l")}, "is a future of []int, wants int"},
@@ -164,7 +166,7 @@ func TestFuturesInsideOfArgumentsAreChecked(t *testing.T) {
 	}
 }
 
-// typed is a future whose type says what its result is, as those of users do.
+// typed is a future with a static result type, like the futures in the public API.
 type typed[R any] struct{}
 
 func (typed[R]) TaskKey() wire.Key      { return "\xa1t" }
@@ -183,7 +185,7 @@ func TestMismatchesAreFuturesThatMayNotFit(t *testing.T) {
 	for _, c := range []struct {
 		fn   any
 		arg  any
-		want Mismatch // none if it is zero
+		want Mismatch // zero for no mismatch
 	}{
 		{func(int) {}, refTo[int]("a"), Mismatch{}},
 		{func(int) {}, refTo[any]("a"), Mismatch{}},
@@ -211,7 +213,7 @@ func TestMismatchesAreFuturesThatMayNotFit(t *testing.T) {
 func TestNumbersOfOtherProcessesAreNotCutOff(t *testing.T) {
 	for _, c := range []struct {
 		v    any
-		want any // nil if the type cannot hold it
+		want any // nil if the value does not fit
 		typ  reflect.Type
 	}{
 		{9.0, 9, reflect.TypeFor[int]()},

@@ -50,7 +50,7 @@ func FuzzDecodeValue(f *testing.F) {
 	array := numpyArray("[]float64", []int{2, 3}, make([]byte, 48))
 	f.Add([]byte("\x91\x81\xae__Serialized__\x00"), array[0], array[1])
 	f.Add([]byte("\x81\xae__Serialized__\x00"), array[0], array[1])
-	text := numpyArray("string", nil, []byte("text")) // of any size
+	text := numpyArray("string", nil, []byte("text")) // string frames can have any size
 	for _, raw := range []string{"\x81\xae__Serialized__\x00", "\x81\xa4Text\x81\xae__Serialized__\x00", "\x91\x81\xae__Serialized__\x00"} {
 		f.Add([]byte(raw), text[0], text[1])
 	}

@@ -16,21 +16,21 @@ import (
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 )
 
-// Hash returns 32 hexadecimal digits that depend only on the program, on the function's
-// name and signature, and on the arguments. They are the same in every process, so equal
-// calls of a pure function get equal keys. program is the ID of the program that has the
-// function, since a function may return something else after a rebuild; "" is the worker's
-// own process. Arguments without a stable content (functions, channels, cycles) are an
-// error: give such a call a key of its own.
+// Hash returns 32 hexadecimal digits derived from the program, the function's name and
+// signature, and the arguments. The hash is the same in every process, so equal calls to
+// a pure function get equal keys. program is the ID of the program that contains the
+// function, or "" for the worker's own process; it is included because a rebuilt function
+// may return different results. Hash returns an error for arguments without stable
+// contents (functions, channels, cycles); such calls need an explicit key.
 func (c *Call) Hash(program string) (string, error) {
 	text, err := c.AppendHash(nil, program)
 	return string(text), err
 }
 
-// hashers are reused, since each has a buffer.
+// hashers pools hashers to reuse their buffers.
 var hashers = sync.Pool{New: func() any { return &hasher{buf: make([]byte, 0, 512)} }}
 
-// AppendHash appends Hash's digits to dst.
+// AppendHash appends the result of Hash to dst.
 func (c *Call) AppendHash(dst []byte, program string) ([]byte, error) {
 	h, _ := hashers.Get().(*hasher)
 	defer hashers.Put(h)
@@ -53,7 +53,7 @@ func (c *Call) AppendHash(dst []byte, program string) ([]byte, error) {
 	return hex.AppendEncode(dst, sum[:16]), nil
 }
 
-// hasher feeds a hash. Small inputs stay in its buffer until the end.
+// hasher writes values to a hash. Small inputs are buffered until sum is called.
 type hasher struct {
 	buf []byte
 	h   hash.Hash
@@ -100,7 +100,7 @@ func (h *hasher) bytes(b []byte) {
 		h.h = sha256.New()
 	}
 	_, _ = h.h.Write(h.buf)
-	_, _ = h.h.Write(b) // in place: may be many megabytes
+	_, _ = h.h.Write(b) // avoid copying what may be many megabytes
 	h.buf = h.buf[:0]
 }
 
@@ -151,7 +151,7 @@ func (h *hasher) nest(n *Nest) error {
 	return nil
 }
 
-// entries hashes n entries independently of their order.
+// entries hashes n entries regardless of their order.
 func (h *hasher) entries(n int, entry func(h *hasher, i int) error) error {
 	sums := make([][sha256.Size]byte, n)
 	for i := range sums {
@@ -230,7 +230,8 @@ func (h *hasher) reflectValue(v reflect.Value, depth int) error {
 	return nil
 }
 
-// time hashes a moment and its zone. Times in UTC have had this form since the first release.
+// time hashes an instant and its zone. The format for UTC times has not changed since the
+// first release.
 func (h *hasher) time(t time.Time) {
 	data, err := t.MarshalBinary()
 	if zone := zoneOf(t); err != nil || zone != "UTC" {
@@ -239,14 +240,14 @@ func (h *hasher) time(t time.Time) {
 	h.bytes(data)
 }
 
-// error hashes what another process gets of an error.
+// error hashes the parts of an error that are sent to other processes.
 func (h *hasher) error(err error) {
 	h.buf = append(h.buf, 'e')
 	h.text(err.Error())
 	h.bytes(knownerrors.Encode(err))
 }
 
-// marshalBinary calls users' code, which may do anything.
+// marshalBinary calls m.MarshalBinary and converts a panic to an error.
 func marshalBinary(m encoding.BinaryMarshaler) (data []byte, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -299,7 +300,7 @@ func (h *hasher) composite(v reflect.Value, depth int) error {
 	return fmt.Errorf("task: a %s has no hash; give the task a key", v.Type())
 }
 
-// length hashes the length of a list or map. That of an empty one differs from nil.
+// length hashes the length of a list or map, distinguishing empty from nil.
 func (h *hasher) length(v reflect.Value) {
 	h.number(uint64(v.Len()))
 	if v.Len() == 0 && v.Kind() != reflect.Array && !v.IsNil() {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// kinds is a struct whose fields have all kinds that a hash knows.
+// kinds has a field of every hashable kind.
 type kinds struct {
 	B  bool
 	I  int16
@@ -42,9 +42,9 @@ func hashOf(t *testing.T, f *Function, args ...any) string {
 	return h
 }
 
-// TestHashesAreTheSameInEveryVersion: keys of pure calls must be the same in every build of every
-// release, or what was computed is computed again and two programs that share a
-// scheduler disagree. These values were made by the first one.
+// TestHashesAreTheSameInEveryVersion pins the hashes from the first release. The keys of
+// pure calls must never change, or results would be recomputed and programs that share a
+// scheduler would disagree.
 func TestHashesAreTheSameInEveryVersion(t *testing.T) {
 	whole := kinds{true, -3, 1 << 63, 1.5, complex(1, -2), "s", []byte("y"), [2]int8{1, -1}, []string{"a", ""},
 		map[string]int{"a": 1, "b": 2}, &point{1, 2, "p"}, 3.5, time.Date(2020, 1, 2, 3, 4, 5, 6, time.UTC), netip.MustParseAddr("10.0.0.1"), 9}
@@ -71,7 +71,8 @@ func TestHashesAreTheSameInEveryVersion(t *testing.T) {
 	}
 }
 
-// TestSignaturesAreTheSameInEveryVersion for the same reason: workers refuse a call of another one.
+// TestSignaturesAreTheSameInEveryVersion pins the signature hashes, since workers reject
+// calls with a different one.
 func TestSignaturesAreTheSameInEveryVersion(t *testing.T) {
 	for _, k := range []struct {
 		fn   any
@@ -90,7 +91,7 @@ func TestSignaturesAreTheSameInEveryVersion(t *testing.T) {
 	}
 }
 
-// TestHashDependsOnEveryField: each change of an argument is another key.
+// TestHashDependsOnEveryField checks that any change to an argument changes the key.
 func TestHashDependsOnEveryField(t *testing.T) {
 	f := mustAdd(t, "f", func(kinds) {})
 	seen := map[string]string{hashOf(t, f, kinds{}): "nothing"}

@@ -12,12 +12,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// invoker runs a function on arguments of exactly its parameter types.
+// invoker calls a function with arguments that exactly match its parameter types.
 type invoker func(ctx context.Context, args []any) (any, error)
 
-// Invoke runs the function. args are without the context and have the
-// parameter types, as [Function.Bind] makes them. A panic is a *PanicError.
-// Functions without a result return nil.
+// Invoke runs the function. args excludes the context and must match the parameter types,
+// as returned by [Function.Bind]. A panic is returned as a *PanicError. If the function
+// has no result, v is nil.
 func (f *Function) Invoke(ctx context.Context, args []any) (v any, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // see NewPanicError
 	defer func() {
@@ -31,8 +31,8 @@ func (f *Function) Invoke(ctx context.Context, args []any) (v any, err error) {
 	return f.invoke(ctx, args)
 }
 
-// CheckResult returns an error that wraps a [*LostDataError] if another process would get
-// the function's result without a part of its data, see [CheckValue].
+// CheckResult returns an error wrapping a [*LostDataError] if the result v would lose
+// data when sent to another process. See [CheckValue].
 func (f *Function) CheckResult(v any) error {
 	if !f.resultMayLoseData {
 		return nil
@@ -43,9 +43,10 @@ func (f *Function) CheckResult(v any) error {
 	return nil
 }
 
-// NewPanicError returns the error of a recovered panic. Call it in the function that
-// called recover. After debug.SetPanicOnFault(true) it tells writes into shared memory, and errors of a disk, from other
-// faults, which end the process as they do without that.
+// NewPanicError returns the error for a recovered panic. It must be called from the
+// function that called recover. With debug.SetPanicOnFault(true), it recognizes faults
+// caused by writes to shared memory and by disk errors. Any other fault crashes the
+// process, as it normally would.
 func NewPanicError(r any) *PanicError {
 	e := &PanicError{Value: fmt.Sprint(r)}
 	if fault, ok := r.(interface{ Addr() uintptr }); ok {
@@ -56,7 +57,7 @@ func NewPanicError(r any) *PanicError {
 		e.SharedMemory = e.ReadError == nil
 	}
 	stack := string(debug.Stack())
-	// What lies above the panic is our own recovery.
+	// Drop the frames of our own recovery code.
 	if i := strings.Index(stack, "\npanic("); i >= 0 {
 		stack = stack[i+1:]
 	}
@@ -64,15 +65,15 @@ func NewPanicError(r any) *PanicError {
 	return e
 }
 
-// repeatFault ends the process with the stack of a fault that is being recovered: memory that is
-// not there was used, so nothing here can be trusted any more.
+// repeatFault crashes the process with the stack of the fault being recovered. After an
+// access to unmapped memory, the process state cannot be trusted.
 func repeatFault(address uintptr) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(false))
 	address &^= 3
-	atomic.AddUint32(*(**uint32)(unsafe.Pointer(&address)), 0) // reads and writes
+	atomic.AddUint32(*(**uint32)(unsafe.Pointer(&address)), 0) // both reads and writes
 }
 
-// checkCount returns an error if the function does not take n arguments.
+// checkCount returns an error if the function does not accept n arguments.
 func (f *Function) checkCount(n int) error {
 	want := len(f.params)
 	switch {
@@ -91,8 +92,8 @@ func countArguments(n int) string {
 	return fmt.Sprintf("%d arguments", n)
 }
 
-// invoker returns a direct call for the most common signatures. For a short task,
-// reflection would take longer than everything else in the worker.
+// invoker returns an invoker for fn, using a direct call for the most common signatures.
+// For a short task, reflection would cost more than all of the worker's other overhead.
 func (f *Function) invoker(fn any) invoker {
 	switch fn := fn.(type) {
 	case func():
@@ -171,7 +172,7 @@ func (f *Function) callByReflection(ctx context.Context, args []any) (any, error
 		in = append(in, reflect.ValueOf(&ctx).Elem())
 	}
 	for i, a := range args {
-		if a == nil { // reflect has no value for a nil interface
+		if a == nil { // reflect.ValueOf(nil) is not a valid argument
 			in = append(in, reflect.Zero(f.Accepts(i)))
 			continue
 		}

@@ -8,16 +8,16 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// RegisterErrorType makes errors.As find errors of the type E that come from other processes
-// which have registered it, too. Their fields travel like those of any value, in up to 64 KiB;
-// larger errors travel as text.
+// RegisterErrorType lets errors.As match errors of type E that come from other processes,
+// provided that they also registered E. The error's fields are encoded like any other
+// value, up to 64 KiB. For larger errors, only the message is sent.
 func RegisterErrorType[E error](name string) error {
 	same := func(e E) E { return e }
 	return RegisterErrorFields(name, same, same)
 }
 
-// RegisterErrorFields is RegisterErrorType for errors that cannot travel as they are. fields
-// returns the part that travels, and build makes an error of it again.
+// RegisterErrorFields is like RegisterErrorType, for errors that cannot be serialized
+// directly. fields extracts the data to send, and build reconstructs the error from it.
 func RegisterErrorFields[E error, F any](name string, fields func(E) F, build func(F) E) error {
 	t := reflect.TypeFor[F]()
 	if err := CheckType(t); err != nil {

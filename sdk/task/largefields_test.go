@@ -30,7 +30,7 @@ type photo struct {
 	Error error
 }
 
-// reusing writes all its fields from one buffer.
+// reusing encodes all of its fields from a single reused buffer.
 type reusing struct{ Parts [][]byte }
 
 func (r *reusing) EncodeMsgpack(e *msgpack.Encoder) error {
@@ -57,7 +57,7 @@ func (r *reusing) DecodeMsgpack(d *msgpack.Decoder) error {
 	return err
 }
 
-// many returns values of all shapes whose fields have n bytes.
+// many returns values of various shapes whose fields are n bytes long.
 func many(n int) []any {
 	data, text := bytes.Repeat([]byte{7}, n), strings.Repeat("t", n)
 	numbers := slices.Repeat([]float64{1, -2.5}, n/16)
@@ -90,7 +90,7 @@ func TestLargeFieldsArriveAsTheyWere(t *testing.T) {
 					}
 					return o, err
 				},
-				"again": func() (wire.Opaque, error) { // as an argument that was received and is passed on
+				"again": func() (wire.Opaque, error) { // like an argument that is received and forwarded
 					o, err := EncodeLarge(v)
 					if err != nil {
 						return o, err
@@ -109,7 +109,7 @@ func TestLargeFieldsArriveAsTheyWere(t *testing.T) {
 					t.Errorf("%T of %d bytes, %s: got another value, %v", v, n, name, err)
 				}
 				asAny := v
-				if _, ok := nameForReceiver(reflect.TypeOf(v)); !ok { // a struct without a name
+				if _, ok := nameForReceiver(reflect.TypeOf(v)); !ok { // anonymous struct
 					asAny, _ = DecodeValue(small, nil)
 				}
 				if got, err := DecodeValue(o, nil); err != nil || !reflect.DeepEqual(got, asAny) {
@@ -140,7 +140,7 @@ func TestLargeFieldsAreNotCopied(t *testing.T) {
 	}
 }
 
-// Small values cost no more than without large fields.
+// Enabling large fields adds no overhead for small values.
 func TestSmallFieldsStayInMsgpack(t *testing.T) {
 	for _, v := range many(100)[:len(many(100))-1] {
 		small, err := EncodeValue(v)

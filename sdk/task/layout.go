@@ -10,27 +10,28 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// layout says how structs of one type are maps in msgpack: by the names of their fields or those in their
-// tags, with the fields of embedded structs among them. The rules are those of github.com/vmihailenco/msgpack.
+// layout describes how a struct type is encoded as a msgpack map. Keys are field or tag
+// names, and the fields of embedded structs are flattened. The rules follow
+// github.com/vmihailenco/msgpack.
 type layout struct {
 	typ     reflect.Type
 	fields  []structField
-	byName  map[string]int // positions in fields, also by aliases
+	byName  map[string]int // index in fields, by name or alias
 	asArray bool
-	simple  bool   // each field is always written, and none is embedded
-	clash   string // why the type cannot be used: two fields have one name
+	simple  bool   // no field is omitted or embedded
+	clash   string // error message if two fields have the same name
 }
 
 type structField struct {
 	name     string
-	head     []byte // the name in msgpack
+	head     []byte // msgpack-encoded name
 	index    []int
-	embedded bool // below an embedded pointer, which is nil if none of its fields is there
+	embedded bool // behind an embedded pointer, which stays nil if all its fields are absent
 	omitZero bool
 	codec    *codec
 }
 
-var layouts sync.Map // of reflect.Type to *layout
+var layouts sync.Map // map[reflect.Type]*layout
 
 func layoutOf(t reflect.Type) *layout {
 	if l, ok := layouts.Load(t); ok {
@@ -41,7 +42,7 @@ func layoutOf(t reflect.Type) *layout {
 	return l
 }
 
-// newLayout returns the layout of a type. outer are the types in which it is embedded.
+// newLayout returns the layout of t. outer lists the types that embed t.
 func newLayout(t reflect.Type, outer []reflect.Type) *layout {
 	l := &layout{typ: t, byName: map[string]int{}, simple: true}
 	l.add(append(slices.Clip(outer), t))
@@ -51,16 +52,16 @@ func newLayout(t reflect.Type, outer []reflect.Type) *layout {
 	return l
 }
 
-// tagOf returns the name in a field's tag, and its options.
+// tagOf returns the name and options in a field's msgpack tag.
 func tagOf(f *reflect.StructField) (name string, options []string) {
 	parts := strings.Split(f.Tag.Get("msgpack"), ",")
 	return parts[0], parts[1:]
 }
 
-// add adds the fields of the last type.
+// add adds the fields of the last type in types.
 func (l *layout) add(types []reflect.Type) {
 	t := l.typ
-	own := map[string]bool{} // fields that are not embedded, whose names come first
+	own := map[string]bool{} // names of non-embedded fields, which take precedence
 	omitAll := false
 	for f := range t.Fields() {
 		_, options := tagOf(&f)
@@ -101,8 +102,9 @@ func (l *layout) addField(f structField) {
 	l.fields = append(l.fields, f)
 }
 
-// inline adds the fields of an embedded struct. It returns false, and adds none, if the struct encodes itself,
-// has no fields, or one of them has a name that is taken: then it is a field like others.
+// inline adds the fields of an embedded struct. It adds nothing and returns false if the
+// struct has a custom encoding, has no fields, or has a conflicting field name. The
+// struct is then treated as a regular field.
 func (l *layout) inline(f *reflect.StructField, own map[string]bool, outer []reflect.Type) bool {
 	t, isPointer := f.Type, f.Type.Kind() == reflect.Pointer
 	if isPointer {
@@ -125,7 +127,7 @@ func (l *layout) inline(f *reflect.StructField, own map[string]bool, outer []ref
 	return true
 }
 
-// value returns the field of a struct that is encoded; false: it is left out.
+// value returns the field's value in strct, or false if the field is omitted.
 func (f *structField) value(strct reflect.Value) (reflect.Value, bool) {
 	if len(f.index) == 1 && !f.omitZero {
 		return strct.Field(f.index[0]), true
@@ -184,7 +186,7 @@ func (l *layout) decode(d *decoder, v reflect.Value) error {
 	if err != nil {
 		return err
 	}
-	next := 0 // fields mostly come in their order
+	next := 0 // fields usually arrive in order
 	for range n {
 		name, err := d.content()
 		if err != nil {
@@ -194,7 +196,7 @@ func (l *layout) decode(d *decoder, v reflect.Value) error {
 		if !ok {
 			i, ok = l.byName[string(name)]
 		}
-		if !ok { // of another version of the type
+		if !ok { // field from another version of the type
 			if d.b, err = msgp.Skip(d.b); err != nil {
 				return err
 			}

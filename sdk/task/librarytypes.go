@@ -14,13 +14,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Some types of Go's library lose something by their own methods: a big.Float its precision, a net.IP its
-// length, and a url.URL what its text does not say. The text is for other programs, and a note has the rest.
+// The marshaling methods of some standard library types are lossy: big.Float loses its
+// precision, net.IP its length, and url.URL anything that its string form cannot express.
+// These types are encoded in their usual form, for other programs, plus a note that
+// preserves the exact value.
 
-// exactNote begins a note that has all of the value.
+// exactNote is the prefix of a note that holds the exact value.
 const exactNote = "exact:"
 
-// specialCodec returns the codec of a type whose own methods do not suffice.
+// specialCodec returns the codec for a type whose own methods are insufficient.
 func specialCodec(t reflect.Type) (encode func(*encoder, reflect.Value) error, decode func(*decoder, reflect.Value) error) {
 	if isArray(t) {
 		return encodeArray, decodeSmallArray
@@ -47,8 +49,8 @@ func specialCodec(t reflect.Type) (encode func(*encoder, reflect.Value) error, d
 	return nil, nil
 }
 
-// withExact returns a codec that uses the methods of a type, and beside them a note with what exact returns,
-// unless that is nothing. restore makes the value of it.
+// withExact returns a codec that uses T's methods and adds a note with the result of
+// exact, unless that is empty. restore rebuilds the value from the note.
 func withExact[T any](exact func(*T) ([]byte, error), restore func(*T, []byte) error) (encode func(*encoder, reflect.Value) error, decode func(*decoder, reflect.Value) error) {
 	m := methodsOf(reflect.TypeFor[T]())
 	encode = func(e *encoder, v reflect.Value) error {
@@ -81,14 +83,15 @@ func withExact[T any](exact func(*T) ([]byte, error), restore func(*T, []byte) e
 	return encode, decode
 }
 
-// urlFields are those of a url.URL.
+// urlFields mirrors the fields of url.URL.
 type urlFields struct {
 	Scheme, Opaque, Host, Path, RawPath, RawQuery, Fragment, RawFragment string
 	OmitHost, ForceQuery, HasUser, HasPassword                           bool
 	User, Password                                                       string
 }
 
-// encodeURL returns nothing for a URL that its text says completely, as all do that were parsed.
+// encodeURL returns nil if u survives a round trip through its string form, as all parsed
+// URLs do.
 func encodeURL(u *url.URL) ([]byte, error) {
 	if again, err := url.Parse(u.String()); err == nil && reflect.DeepEqual(again, u) {
 		return nil, nil

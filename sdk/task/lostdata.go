@@ -10,11 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// LostDataError is the error of a value that another process would get without a part of
-// its data.
+// LostDataError is returned for a value that would lose data when sent to another process.
 type LostDataError struct {
-	Type string // of the value, such as "main.Line"
-	Why  string // which part, such as "field x of main.Point is not exported", and what to do
+	Type string // the value's type, such as "main.Line"
+	Why  string // the problem and its fix, such as "field x of main.Point is not exported"
 }
 
 // Error implements error.
@@ -22,24 +21,26 @@ func (e *LostDataError) Error() string {
 	return fmt.Sprintf("%s%s would not reach another process as it is: %s", articleFor(e.Type), e.Type, e.Why)
 }
 
-// CheckValue returns a *LostDataError if another process would get v without a part of its
-// data. The rules are in the documentation of the package. Types are checked once, and
-// values only where they hold interfaces or types that contain themselves.
+// CheckValue returns a *LostDataError if v would lose data when sent to another process.
+// See the package documentation for the rules. The check is cached per type; values are
+// only inspected if they contain interfaces or recursive types.
 func CheckValue(v any) error { return checkValue(v, nil, true) }
 
-// CheckValueAs is [CheckValue] for a value whose receiver knows only that it is a t, such as any.
+// CheckValueAs is like [CheckValue], for a value that the receiver only knows as type t,
+// such as any.
 func CheckValueAs(v any, t reflect.Type) error { return checkValue(v, t, true) }
 
-// checkValue is CheckValueAs. Without types the receiver needs none of Go.
+// checkValue implements CheckValueAs. If types is false, the receiver does not need Go
+// type information.
 func checkValue(v any, t reflect.Type, types bool) error {
 	switch v.(type) {
 	case nil, bool, int, float64, string, []byte, []int, []float64, []string:
 		return nil
-	case literal, wire.Opaque, *wire.Opaque: // encoded already, or refused by the encoder
+	case literal, wire.Opaque, *wire.Opaque: // already encoded, or rejected by the encoder
 		return nil
 	}
 	if t == errType {
-		return nil // errors travel as their text
+		return nil // errors are sent as their message
 	}
 	rv := reflect.ValueOf(v)
 	why := ""
@@ -55,8 +56,8 @@ func checkValue(v any, t reflect.Type, types bool) error {
 	return nil
 }
 
-// CheckType returns a *LostDataError if no value of the type could reach another process
-// as it is.
+// CheckType returns a *LostDataError if no value of type t can be sent to another process
+// intact.
 func CheckType(t reflect.Type) error {
 	why := lossesOf(t).why
 	if t.Kind() == reflect.Interface && t.NumMethod() > 0 && t != errType && !t.Implements(refType) {
@@ -68,21 +69,21 @@ func CheckType(t reflect.Type) error {
 	return nil
 }
 
-// losses is what is known about the values of one type.
+// losses is the result of analyzing a type for data loss.
 type losses struct {
-	why string // what each value would lose; "" for nothing
-	// byValue says that the type has interfaces, tables or arrays inside, or contains itself. Then each value
-	// has to be looked at.
+	why string // what every value would lose; "" if nothing
+	// byValue is set if the type is recursive or contains interfaces, tables or arrays,
+	// so each value must be inspected.
 	byValue bool
 }
 
-// mayLoseData says that values of the type need CheckValue.
+// mayLoseData reports whether values of type t must be checked with CheckValue.
 func mayLoseData(t reflect.Type) bool {
 	l := lossesOf(t)
 	return l.byValue || l.why != ""
 }
 
-var lossesByType sync.Map // of reflect.Type to losses
+var lossesByType sync.Map // map[reflect.Type]losses
 
 func lossesOf(t reflect.Type) losses {
 	if known, ok := lossesByType.Load(t); ok {
@@ -94,7 +95,7 @@ func lossesOf(t reflect.Type) losses {
 	return l
 }
 
-// findLosses looks at a type and its parts. open has the types that t is a part of.
+// findLosses analyzes t recursively. open holds the enclosing types.
 func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
 	if why := leftOutByEmbedded(t); why != "" || encodesItself(t) {
 		return losses{why: why}
@@ -106,7 +107,7 @@ func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
 	defer delete(open, t)
 	switch t.Kind() {
 	case reflect.Interface:
-		return losses{byValue: t != errType} // errors travel as their text
+		return losses{byValue: t != errType} // errors are sent as their message
 	case reflect.Slice, reflect.Array, reflect.Pointer:
 		return findLosses(t.Elem(), open)
 	case reflect.Map:
@@ -127,7 +128,7 @@ func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
 	return losses{}
 }
 
-// hasNoEncoding says that values of the kind are refused when they are encoded.
+// hasNoEncoding reports whether values of kind k cannot be encoded.
 func hasNoEncoding(k reflect.Kind) bool {
 	switch k {
 	case reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr, reflect.Complex64, reflect.Complex128:
@@ -160,7 +161,7 @@ func findLostFields(t reflect.Type, open map[reflect.Type]bool) losses {
 	return all
 }
 
-// holdsPointer reports whether values of a type that can be a key have pointers inside.
+// holdsPointer reports whether the map key type t contains pointers.
 func holdsPointer(t reflect.Type) bool {
 	switch {
 	case encodesItself(t):
@@ -177,7 +178,7 @@ func holdsPointer(t reflect.Type) bool {
 	return t.Kind() == reflect.Pointer
 }
 
-// leftOutOnPurpose says that a field has no data, or that its tag leaves it out.
+// leftOutOnPurpose reports whether a field holds no data or is omitted by its tag.
 func leftOutOnPurpose(f *reflect.StructField) bool {
 	if name, _ := tagOf(f); f.Name == "_" || name == "-" {
 		return true
@@ -190,11 +191,11 @@ func leftOutOnPurpose(f *reflect.StructField) bool {
 	return !f.IsExported() && f.Type.Size() == 0
 }
 
-// encodesItself says that values of a type have methods for that.
+// encodesItself reports whether t has custom encoding methods.
 func encodesItself(t reflect.Type) bool { return methodsOf(t) != nil }
 
-// leftOutByEmbedded finds structs that have their encoding only from an embedded field, as
-// struct{ time.Time; Name string } has: it would leave out all other fields.
+// leftOutByEmbedded detects structs that inherit their encoding from an embedded field,
+// such as struct{ time.Time; Name string }. That encoding would drop all other fields.
 func leftOutByEmbedded(t reflect.Type) string {
 	m := findMethods(t)
 	if m == nil || t.Kind() != reflect.Struct || declares(t, m.encoderName) {
@@ -220,8 +221,8 @@ func leftOutByEmbedded(t reflect.Type) string {
 		"or give %s a %s of its own", t, m.encoderName, from, other, from, t, m.encoderName)
 }
 
-// declares says that the method was written for the type itself. The compiler generates
-// those that come from embedded fields, and they have no file.
+// declares reports whether t declares the method itself. Promoted methods are generated
+// by the compiler and have no source file.
 func declares(t reflect.Type, method string) bool {
 	m, ok := t.MethodByName(method)
 	if !ok {
@@ -238,13 +239,12 @@ func declares(t reflect.Type, method string) bool {
 	return file != "<autogenerated>"
 }
 
-// lossFinder looks for what values would lose.
+// lossFinder inspects values for data loss.
 type lossFinder struct {
-	types bool // the receiver needs the types of values in interfaces
+	types bool // the receiver needs the types of interface values
 }
 
-// inValue says what a value would lose, or returns "". It looks at most depth levels
-// deep.
+// inValue describes what v would lose, or returns "". It descends at most depth levels.
 func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 	known := lossesOf(v.Type())
 	if known.why != "" || !known.byValue {
@@ -287,7 +287,7 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 				continue
 			}
 			if why := l.inValue(field, depth-1); why != "" {
-				if !strings.HasPrefix(why, "field ") { // the innermost one is named
+				if !strings.HasPrefix(why, "field ") { // only name the innermost field
 					why = fmt.Sprintf("field %s of %s: %s", f.Name, v.Type(), why)
 				}
 				return why
@@ -297,8 +297,8 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 	return ""
 }
 
-// inInterface looks at the value in an interface. Only any and error can be decoded:
-// nothing tells the receiver which type another interface had.
+// inInterface inspects the value in an interface. Only any and error can be decoded; for
+// other interfaces, the receiver cannot determine the concrete type.
 func (l *lossFinder) inInterface(v reflect.Value, depth int) string {
 	if v.IsNil() {
 		return ""
@@ -314,7 +314,7 @@ func (l *lossFinder) inInterface(v reflect.Value, depth int) string {
 	return unknownType(t)
 }
 
-// unknownType says why a receiver that sees a value as an any could not make the type, or returns "".
+// unknownType describes why a receiver could not reconstruct type t from an any, or returns "".
 func unknownType(t reflect.Type) string {
 	if _, ok := nameForReceiver(t); ok || t.Implements(refType) {
 		return ""

@@ -24,7 +24,7 @@ type (
 	}
 	base    struct{ A int }
 	derived struct {
-		base // its fields travel as those of derived
+		base // its fields are flattened into derived
 		B    int
 	}
 	guarded struct {
@@ -69,7 +69,7 @@ func (o ownOverride) MarshalBinary() ([]byte, error)  { return []byte(o.Label), 
 func (o *ownOverride) UnmarshalBinary(b []byte) error { o.Label = string(b); return nil }
 func (c circle) Area() float64                        { return c.R }
 
-// TestValuesThatArriveWhole: what CheckValue accepts arrives with all its data.
+// TestValuesThatArriveWhole checks that values accepted by CheckValue arrive intact.
 func TestValuesThatArriveWhole(t *testing.T) {
 	link := url.URL{Scheme: "http", Host: "x"}
 	used := &guarded{}
@@ -128,7 +128,8 @@ func TestValuesThatWouldLoseDataAreRefused(t *testing.T) {
 	}
 }
 
-// TestArgumentsAndResultsThatWouldLoseDataAreRefused also where the type says only any.
+// TestArgumentsAndResultsThatWouldLoseDataAreRefused also covers parameters and results
+// of type any.
 func TestArgumentsAndResultsThatWouldLoseDataAreRefused(t *testing.T) {
 	f := mustAdd(t, "f", func(int, secretive, ...any) any { return nil })
 	for _, args := range [][]any{{1, secretive{}}, {1, refTo[secretive]("a"), 1, secretive{}}, {1, refTo[secretive]("a"), []any{refTo[int]("b"), secretive{}}}} {

@@ -20,7 +20,7 @@ func (m *meter) Add(_ context.Context, xs ...int) (int, error) {
 
 func (m *meter) Bad() chan int { return nil }
 
-// adder has one of the methods.
+// adder declares one of the methods.
 type adder interface {
 	Add(ctx context.Context, xs ...int) (int, error)
 }

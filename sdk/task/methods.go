@@ -10,15 +10,15 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// methods are a pair of methods by which types encode and decode themselves.
+// methods describes a pair of custom encoding and decoding methods.
 type methods struct {
-	encoder, decoder         reflect.Type // interfaces
+	encoder, decoder         reflect.Type // interface types
 	encoderName, decoderName string
 	write                    func(e *encoder, v any) error
-	read                     func(b []byte, v any) error // b is the next value of a message
+	read                     func(b []byte, v any) error // b is the next value in the message
 }
 
-// allMethods returns the pairs, in the order in which they are asked.
+// allMethods returns the supported pairs in order of precedence.
 func allMethods() []*methods {
 	return []*methods{
 		{reflect.TypeFor[msgpack.CustomEncoder](), reflect.TypeFor[msgpack.CustomDecoder](), "EncodeMsgpack", "DecodeMsgpack",
@@ -36,8 +36,8 @@ func allMethods() []*methods {
 	}
 }
 
-// methodsOf returns the methods by which values of a type encode and decode themselves, or nil. Pointers
-// and interfaces leave that to what they hold, and structs that have the methods of an embedded field to that.
+// methodsOf returns t's custom encoding methods, or nil. Pointers and interfaces defer to
+// the value they hold, and structs with promoted methods defer to the embedded field.
 func methodsOf(t reflect.Type) *methods {
 	m := findMethods(t)
 	if m == nil || t.Kind() == reflect.Struct && !declares(t, m.encoderName) {
@@ -46,21 +46,21 @@ func methodsOf(t reflect.Type) *methods {
 	return m
 }
 
-// findMethods is methodsOf, also for methods of embedded fields.
+// findMethods is like methodsOf but includes promoted methods.
 func findMethods(t reflect.Type) *methods {
 	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface || t.Name() == "" && t.Kind() != reflect.Struct {
 		return nil
 	}
 	p := reflect.PointerTo(t)
 	for i, m := range allMethods() {
-		if p.Implements(m.encoder) && (p.Implements(m.decoder) || i < 2 || hidesFields(t)) { // a type may write only for other programs
+		if p.Implements(m.encoder) && (p.Implements(m.decoder) || i < 2 || hidesFields(t)) { // a type may be encode-only, for other programs
 			return m
 		}
 	}
 	return nil
 }
 
-// hidesFields says that values of a type cannot be sent without methods of their own.
+// hidesFields reports whether values of type t cannot be sent without custom methods.
 func hidesFields(t reflect.Type) bool {
 	if t.Kind() != reflect.Struct {
 		return hasNoEncoding(t.Kind())
@@ -73,7 +73,7 @@ func hidesFields(t reflect.Type) bool {
 	return false
 }
 
-// isNilable says that values of a kind can be nil.
+// isNilable reports whether values of kind k can be nil.
 func isNilable(k reflect.Kind) bool {
 	switch k {
 	case reflect.Slice, reflect.Map, reflect.Func, reflect.Chan:
@@ -87,7 +87,7 @@ func (m *methods) encode(e *encoder, v reflect.Value) (err error) {
 		e.b = msgp.AppendNil(e.b)
 		return nil
 	}
-	defer func() { // code of users may do anything
+	defer func() { // user code may panic
 		if r := recover(); r != nil {
 			err = fmt.Errorf("panic: %v", r)
 		}
@@ -100,7 +100,7 @@ func (m *methods) encode(e *encoder, v reflect.Value) (err error) {
 	}
 	start := len(e.b)
 	if err = m.write(e, v.Addr().Interface()); err == nil && bytes.Equal(e.b[start:], []byte{0xc4, 0}) && v.IsZero() {
-		e.b = msgp.AppendNil(e.b[:start]) // not all types decode nothing
+		e.b = msgp.AppendNil(e.b[:start]) // some types cannot decode empty input
 	}
 	return err
 }
@@ -117,7 +117,8 @@ func (m *methods) decode(d *decoder, v reflect.Value) error {
 	return m.decodeFrom(b, v)
 }
 
-// takesContent says that the decoder gets the content of a text or bytes, and not msgpack.
+// takesContent reports whether the decoder takes the contents of a str or bin instead of
+// msgpack.
 func (m *methods) takesContent() bool {
 	return m.decoderName == "UnmarshalBinary" || m.decoderName == "UnmarshalText"
 }
@@ -134,7 +135,7 @@ func (m *methods) decodeFrom(b []byte, v reflect.Value) (err error) {
 	return m.read(b, v.Addr().Interface())
 }
 
-// addressable returns a copy of a value whose address can be taken.
+// addressable returns an addressable copy of v.
 func addressable(v reflect.Value) reflect.Value {
 	p := reflect.New(v.Type()).Elem()
 	p.Set(v)
@@ -152,7 +153,7 @@ func (e *encoder) marshaled(data []byte, err error) error {
 	return e.bytes("binary", data)
 }
 
-// msgpack has a type write its own msgpack.
+// msgpack encodes v using its custom msgpack encoder.
 func (e *encoder) msgpack(v any) error {
 	var out bytes.Buffer
 	enc := msgpack.NewEncoder(&out)
@@ -161,7 +162,7 @@ func (e *encoder) msgpack(v any) error {
 	if err := enc.Encode(v); err != nil {
 		return err
 	}
-	// More or less than one value would spoil the whole message around it.
+	// Anything but exactly one value would corrupt the enclosing message.
 	if rest, err := msgp.Skip(out.Bytes()); err != nil || len(rest) > 0 {
 		return fmt.Errorf("its encoder must write exactly one msgpack value")
 	}
@@ -169,8 +170,8 @@ func (e *encoder) msgpack(v any) error {
 	return nil
 }
 
-// newMsgpackDecoder returns a decoder for the methods of types. It makes the values of interfaces as
-// decodeDynamic does.
+// newMsgpackDecoder returns a decoder for custom decoding methods. It decodes interface
+// values the same way as decodeDynamic.
 func newMsgpackDecoder(b []byte) *msgpack.Decoder {
 	d := msgpack.NewDecoder(bytes.NewReader(b))
 	d.SetMapDecoder(func(d *msgpack.Decoder) (any, error) {

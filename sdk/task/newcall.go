@@ -6,10 +6,11 @@ import (
 	"strings"
 )
 
-// NewCall returns the call of f with args. These are values of the parameters' types, or
-// References to tasks with such results. Any number is accepted that the parameter's
-// type can represent exactly. An argument that would lose data on its way to another
-// process is refused with a [*LostDataError], see [CheckValue].
+// NewCall returns a call to f with the given arguments. Each argument is either a value
+// of the parameter's type or a Reference to a task with that result type. Any number that
+// the parameter's type can represent exactly is accepted. An argument that would lose
+// data when sent to another process is rejected with a [*LostDataError]; see
+// [CheckValue].
 func (f *Function) NewCall(args ...any) (*Call, error) {
 	c, err := f.newCall(args)
 	if err != nil {
@@ -27,7 +28,8 @@ func (f *Function) NewCall(args ...any) (*Call, error) {
 	return c, nil
 }
 
-// checkLiterals calls [CheckValue] for the values in an argument for a parameter of type t. Without types the function needs none of Go.
+// checkLiterals applies [CheckValue] to the literals in an argument for a parameter of
+// type t. If types is false, the function does not need Go type information.
 func (a *Arg) checkLiterals(t reflect.Type, types bool) error {
 	if a.Nest == nil {
 		return checkValue(a.Value, t, types)
@@ -40,7 +42,7 @@ func (a *Arg) checkLiterals(t reflect.Type, types bool) error {
 	return checkValue(a.Nest.Base, nil, types)
 }
 
-// partType returns the type of item i in a container of type t, or nil if it is not known.
+// partType returns the type of item i in a container of type t, or nil if it is unknown.
 func (n *Nest) partType(t reflect.Type, i int) reflect.Type {
 	switch {
 	case t == nil || t.Kind() == reflect.Interface:
@@ -54,7 +56,7 @@ func (n *Nest) partType(t reflect.Type, i int) reflect.Type {
 	return t.Elem()
 }
 
-// newCall is NewCall without the check for lost data.
+// newCall is like NewCall but does not check for lost data.
 func (f *Function) newCall(args []any) (*Call, error) {
 	if err := f.checkCount(len(args)); err != nil {
 		return nil, err
@@ -82,7 +84,7 @@ func (f *Function) newCall(args []any) (*Call, error) {
 	return c, nil
 }
 
-// param returns the parameter that takes argument i. Variadic arguments count one by one.
+// param returns the parameter for argument i. Variadic arguments are counted individually.
 func (f *Function) param(i int) param {
 	if last := len(f.params) - 1; f.variadic && i >= last {
 		p := f.params[last]
@@ -92,7 +94,7 @@ func (f *Function) param(i int) param {
 	return f.params[i]
 }
 
-// buildArg turns a value with references inside into an argument for type t.
+// buildArg converts a value that may contain references to an argument of type t.
 func buildArg(v any, t reflect.Type) (Arg, error) {
 	if r, ok := v.(Reference); ok && r != nil {
 		return buildKey(r, t)
@@ -186,8 +188,8 @@ func buildMap(rv reflect.Value, t reflect.Type) (Arg, error) {
 	return Arg{Nest: n}, nil
 }
 
-// buildStruct encodes a struct as a base, in which the fields with references are
-// cleared, and the references by field name.
+// buildStruct splits a struct into a base value, in which the fields that hold references
+// are zeroed, and those fields by name.
 func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 	if t.Kind() != reflect.Interface && rv.Type() != t {
 		return Arg{}, fmt.Errorf("has the type %s, wants %s", rv.Type(), t)
@@ -218,7 +220,7 @@ func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 	return Arg{Nest: n}, nil
 }
 
-// encodedName returns the name that a field has when its struct is encoded as a map.
+// encodedName returns a field's key in the encoded struct.
 func encodedName(f reflect.StructField) string {
 	name, _, _ := strings.Cut(f.Tag.Get("msgpack"), ",")
 	if name == "" || name == "-" {

@@ -13,20 +13,20 @@ import (
 	"github.com/gdask/gdask/sdk/helper/pickle"
 )
 
-// Arrays of NumPy, as Dask's serializer and pickle describe them.
+// This file handles NumPy arrays as encoded by Dask's serializer and by pickle.
 
 const numPyArray = "numpy.ndarray"
 
-// numPyTypes are the types of frames by those of NumPy.
+// numPyTypes maps NumPy dtypes to frame types.
 var numPyTypes = map[string]string{
 	"b1": "[]bool", "i1": "[]int8", "i2": "[]int16", "i4": "[]int32", "i8": "[]int64",
 	"u1": "[]uint8", "u2": "[]uint16", "u4": "[]uint32", "u8": "[]uint64", "f4": "[]float32", "f8": "[]float64",
 }
 
-// toNumPy writes numbers or bools that are row after row.
+// toNumPy encodes row-major numbers or bools as a NumPy array.
 func (e *encoder) toNumPy(shape []int, data reflect.Value) {
 	elem := data.Type().Elem()
-	kind, order, size := elem.Kind().String()[:1], "<", int(elem.Size()) // both languages begin the names with b, i, u and f
+	kind, order, size := elem.Kind().String()[:1], "<", int(elem.Size()) // Go and NumPy names both start with b, i, u or f
 	if !littleEndian() {
 		order = ">"
 	}
@@ -46,8 +46,8 @@ func appendInts(b []byte, ns []int) []byte {
 	return b
 }
 
-// stepsOf returns the distance of neighbours in bytes, for each dimension of an array without gaps. The last dimension in order
-// changes fastest; nil stands for their own order.
+// stepsOf returns the strides in bytes of a contiguous array. The last dimension in order
+// varies fastest; a nil order means row-major.
 func stepsOf(shape, order []int, size int) []int {
 	steps := make([]int, len(shape))
 	for i := range slices.Backward(shape) {
@@ -60,7 +60,7 @@ func stepsOf(shape, order []int, size int) []int {
 	return steps
 }
 
-// fromNumPy writes an array of Dask's serializer.
+// fromNumPy re-encodes an array from Dask's serializer.
 func (e *encoder) fromNumPy(header any, data []byte) error {
 	h, _ := header.(map[string]any)
 	dtype := asList(h["dtype"])
@@ -69,7 +69,7 @@ func (e *encoder) fromNumPy(header any, data []byte) error {
 	}
 	name, isName := dtype[1].(string)
 	if !isName {
-		name = "|V" // records have a pickle or a list there
+		name = "|V" // structured dtypes are described by a pickle or a list
 	}
 	shape, ok := integers(h["shape"])
 	steps, ok2 := integers(h["strides"])
@@ -82,13 +82,14 @@ func (e *encoder) fromNumPy(header any, data []byte) error {
 	return e.numbers(name, shape, steps, data)
 }
 
-// fromPickledArray writes an array of a pickle.
+// fromPickledArray re-encodes an array from a pickle.
 func (e *encoder) fromPickledArray(a *pickle.Array) error {
 	_, size := numPyType(a.Type)
 	return e.numbers(a.Type, a.Shape, stepsOf(a.Shape, a.Order, size), a.Data)
 }
 
-// numPyType returns the type of a frame for one of NumPy, and the size of a number; 0 if Go does not have such numbers.
+// numPyType returns the frame type and element size for a NumPy dtype. The size is 0 if
+// Go has no matching type.
 func numPyType(name string) (typ string, size int) {
 	if typ = numPyTypes[strings.TrimLeft(name, "<>|")]; typ != "" {
 		size = int(name[len(name)-1] - '0')
@@ -96,7 +97,7 @@ func numPyType(name string) (typ string, size int) {
 	return typ, size
 }
 
-// numbers writes an array row after row, with the lowest byte of each number first.
+// numbers writes an array in row-major, little-endian order.
 func (e *encoder) numbers(name string, shape, steps []int, data []byte) error {
 	typ, size := numPyType(name)
 	if size == 0 {
@@ -119,10 +120,11 @@ func (e *encoder) numbers(name string, shape, steps []int, data []byte) error {
 	return nil
 }
 
-// maxRepeated is how many bytes an array may have that names the same numbers again and again.
+// maxRepeated limits the expanded size in bytes of a broadcast array.
 const maxRepeated = 1 << 32
 
-// inRows returns the numbers of an array one row after the other. steps has the distance of neighbours in bytes, for each dimension.
+// inRows returns an array's data in row-major order. steps holds the stride of each
+// dimension in bytes.
 func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 	if slices.Contains(shape, 0) {
 		return nil, nil
@@ -130,7 +132,7 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 	total, last, inOrder := size, 0, true
 	for i, length := range slices.Backward(shape) {
 		switch {
-		case length == 1: // its step may be anything
+		case length == 1: // the stride is irrelevant
 			continue
 		case length < 0 || steps[i] < 0 || steps[i] > len(data)/(length-1):
 			return nil, errPythonHeader
@@ -149,7 +151,7 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 	rows, at := make([]byte, 0, total), make([]int, len(shape))
 	for from := 0; len(rows) < total; {
 		rows = append(rows, data[from:from+size]...)
-		for i := len(shape) - 1; i >= 0; i-- { // the next number
+		for i := len(shape) - 1; i >= 0; i-- { // advance to the next element
 			if at[i]++; at[i] < shape[i] {
 				from += steps[i]
 				break

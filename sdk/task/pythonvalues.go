@@ -12,16 +12,18 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Dask's workers and clients pickle even plain values, and send arrays of NumPy and bytes in frames of their own. fromPython encodes
-// such values as Go does, so that tasks and clients of Go can use the results of Python tasks.
+// Dask workers and clients pickle even plain values, and send NumPy arrays and bytes in
+// separate frames. fromPython converts these values to the Go encoding, so that Go tasks
+// and clients can use the results of Python tasks.
 
-// fromPython encodes the value whose header is frames[i]. ok is false if that is a value of Go.
+// fromPython re-encodes the value whose header is frames[i]. ok is false if it is already
+// a Go value.
 func fromPython(frames [][]byte, i int) (o wire.Opaque, ok bool, err error) {
 	if i >= len(frames) {
 		return o, false, nil
 	}
 	if h, err := readHeader(frames[i]); err != nil || h.serializer == serializer {
-		return o, false, nil //nolint:nilerr // the reader of the value reports it
+		return o, false, nil //nolint:nilerr // reported when the value is decoded
 	}
 	decoded, _, err := msgp.ReadIntfBytes(frames[i])
 	h, _ := decoded.(map[string]any)
@@ -39,7 +41,7 @@ func fromPython(frames [][]byte, i int) (o wire.Opaque, ok bool, err error) {
 	return wire.Opaque{Raw: e.b, Frames: e.frames}, true, nil
 }
 
-// adviceFor says what a Python task can return in place of what an error names.
+// adviceFor suggests what a Python task could return instead of the type named in err.
 func adviceFor(err error) string {
 	switch text := err.Error(); {
 	case strings.Contains(text, " pandas."):
@@ -57,7 +59,7 @@ func adviceFor(err error) string {
 
 var errPythonHeader = errors.New("it does not say how the value is encoded")
 
-// joinParts returns the parts of a value. Dask splits large ones.
+// joinParts returns the parts of a value, rejoining the large parts that Dask splits.
 func joinParts(h map[string]any, frames [][]byte) (parts [][]byte, err error) {
 	n, ok := integer(h["num-sub-frames"])
 	if !ok || n < 0 || n > len(frames) {
@@ -88,7 +90,7 @@ func joinParts(h map[string]any, frames [][]byte) (parts [][]byte, err error) {
 	return parts, nil
 }
 
-// fromPython writes a value, or an element of a list.
+// fromPython re-encodes a value or a list element.
 func (e *encoder) fromPython(h map[string]any, parts [][]byte, depth int) (err error) {
 	if depth == 0 {
 		return errors.New("it nests too deeply")
@@ -119,7 +121,7 @@ func (e *encoder) fromPython(h map[string]any, parts [][]byte, depth int) (err e
 	}
 }
 
-// fromPickle appends an array or a table of a pickle to b.
+// fromPickle appends an array or table from a pickle to b.
 func (e *encoder) fromPickle(b []byte, v any) (_ []byte, err error) {
 	e.b = b
 	switch v := v.(type) {
@@ -131,7 +133,8 @@ func (e *encoder) fromPickle(b []byte, v any) (_ []byte, err error) {
 	return e.b, err
 }
 
-// fromCollection writes a list, tuple or dict. Dask sends the elements one after the other, each as if it were a value by itself.
+// fromCollection re-encodes a list, tuple or dict. Dask serializes each element
+// separately, in order.
 func (e *encoder) fromCollection(h map[string]any, parts [][]byte, depth int) error {
 	headers, lengths, kind := asList(h["sub-headers"]), asList(h["frame-lengths"]), h["type-serialized"]
 	if len(headers) != len(lengths) {
@@ -165,7 +168,7 @@ func (e *encoder) fromCollection(h map[string]any, parts [][]byte, depth int) er
 	return nil
 }
 
-// pythonFrame writes a placeholder, and appends a header and data to the frames.
+// pythonFrame writes a placeholder and appends a header and data to the frames.
 func (e *encoder) pythonFrame(typ string, shape []int, data []byte) {
 	e.placeholder(len(e.frames))
 	h := msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(nil, 4), "serializer"), serializer)
@@ -175,8 +178,9 @@ func (e *encoder) pythonFrame(typ string, shape []int, data []byte) {
 	e.frames = append(e.frames, h, data)
 }
 
-// daskFrame writes a value as Dask's own serializer for a class does, so that Dask's workers and clients need nothing of gdask
-// to read it. more is a map in msgpack, with what that serializer wants to know.
+// daskFrame writes a value in the format of Dask's serializer for class, so that Dask
+// workers and clients can read it without gdask. more is the serializer's sub-header, a
+// msgpack map.
 func (e *encoder) daskFrame(class string, more, data []byte) {
 	e.placeholder(len(e.frames))
 	dot := strings.LastIndexByte(class, '.')

@@ -11,7 +11,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// readPythonValues reads values as distributed.protocol.core.dumps has written them with to_serialize.
+// readPythonValues loads values that were written by distributed.protocol.core.dumps with
+// to_serialize.
 func readPythonValues(t *testing.T) map[string]wire.Opaque {
 	t.Helper()
 	b, err := os.ReadFile("testdata/pythonvalues.json")
@@ -25,7 +26,7 @@ func readPythonValues(t *testing.T) map[string]wire.Opaque {
 	values := map[string]wire.Opaque{}
 	for name, f := range frames {
 		raw := append([]byte{}, f[0]...)
-		if raw[len(raw)-1]--; len(f) < 2 { // Dask counts from the message itself
+		if raw[len(raw)-1]--; len(f) < 2 { // Dask's frame indexes include frame 0
 			t.Fatalf("%s has no frames", name)
 		}
 		values[name] = wire.Opaque{Raw: raw, Frames: f[1:]}
@@ -79,7 +80,7 @@ func TestDamagedPythonValuesAreRefused(t *testing.T) {
 				frames := append([][]byte{}, v.Frames...)
 				frames[f] = append([]byte{}, v.Frames[f]...)
 				frames[f][i] ^= 0x55
-				_, _ = DecodeValue(wire.Opaque{Raw: v.Raw, Frames: frames}, nil) // it must not panic
+				_, _ = DecodeValue(wire.Opaque{Raw: v.Raw, Frames: frames}, nil) // must not panic
 				frames[f] = v.Frames[f][:i]
 				if _, err := DecodeValue(wire.Opaque{Raw: v.Raw, Frames: frames}, nil); err == nil && !strings.Contains(name, "bytes") {
 					t.Errorf("%s with %d of %d bytes of frame %d is read", name, i, len(v.Frames[f]), f)

@@ -15,7 +15,7 @@ var (
 	randomFirst = flag.Uint64("seed", 1, "seed of the first one")
 )
 
-// TestRandomValuesComeBackOrAreRefused with their types, and also where the receiver knows only an any.
+// TestRandomValuesComeBackOrAreRefused decodes random values both as their own type and as any.
 func TestRandomValuesComeBackOrAreRefused(t *testing.T) {
 	for seed := *randomFirst; seed < *randomFirst+*randomCount; seed++ {
 		if !t.Run("", func(t *testing.T) { checkRandom(t, seed) }) {
@@ -44,7 +44,7 @@ func checkRandom(t *testing.T, seed uint64) {
 	}
 }
 
-// encodeExact is EncodeValue with the types of values in interfaces.
+// encodeExact is like EncodeValue but records the types of interface values.
 func encodeExact(v any) (wire.Opaque, error) {
 	return encodeValue(v, encoder{notes: true, types: true, wholeFrame: true})
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/gdask/gdask/sdk/task/conversion"
 )
 
-// maxReferenceDepth ends the search for references in values that contain themselves.
+// maxReferenceDepth stops the search for references in cyclic values.
 const maxReferenceDepth = 64
 
-// EachReference calls f for the references in a value, at any depth.
+// EachReference calls f for each reference in v, at any depth.
 func EachReference(v any, f func(Reference)) {
 	switch v.(type) {
 	case nil, bool, int, float64, string, []byte, []int, []float64:
 		return
 	}
 	findReference(reflect.ValueOf(v), maxReferenceDepth, func(v reflect.Value) bool {
-		if v.CanInterface() { // not in an unexported field
+		if v.CanInterface() { // skip unexported fields
 			if r, ok := reflect.TypeAssert[Reference](v); ok {
 				f(r)
 			}
@@ -28,8 +28,8 @@ func EachReference(v any, f func(Reference)) {
 	})
 }
 
-// findReference calls f for the references in a value until it returns true, and reports
-// whether it did. It looks at most depth levels deep.
+// findReference calls f for each reference in v until f returns true, and reports whether
+// it did. It descends at most depth levels.
 func findReference(v reflect.Value, depth int, f func(reflect.Value) bool) bool {
 	if depth == 0 || !v.IsValid() || !mayHoldReference(v.Type(), nil) {
 		return false
@@ -41,7 +41,7 @@ func findReference(v reflect.Value, depth int, f func(reflect.Value) bool) bool 
 	case reflect.Interface, reflect.Pointer:
 		return findReference(v.Elem(), depth-1, f)
 	case reflect.Slice, reflect.Array:
-		if v.Type().Elem().Implements(refType) { // asking that for each of many futures takes longer than all the rest
+		if v.Type().Elem().Implements(refType) { // Implements is too slow to call for each element
 			for i := range v.Len() {
 				if e := v.Index(i); isNotNil(e) && f(e) {
 					return true
@@ -115,8 +115,8 @@ func holdsReference(v reflect.Value) bool {
 	return findReference(v, maxReferenceDepth, func(reflect.Value) bool { return true })
 }
 
-// convert returns v as a t. It accepts assignable values, numbers that t can represent
-// exactly, and slices of any whose elements can be converted.
+// convert converts v to type t. It accepts assignable values, numbers that t can
+// represent exactly, and []any slices whose elements are convertible.
 func convert(v reflect.Value, t reflect.Type) (any, error) {
 	if v.Type() == t {
 		return v.Interface(), nil
@@ -158,12 +158,12 @@ func convertSlice(v reflect.Value, t reflect.Type) (any, error) {
 	return out.Interface(), nil
 }
 
-// bothNumbers reports whether both types are numbers.
+// bothNumbers reports whether both types are numeric.
 func bothNumbers(a, b reflect.Type) bool { return isNumber(a.Kind()) && isNumber(b.Kind()) }
 
 func isNumber(k reflect.Kind) bool { return conversion.IsNumber(k) }
 
-// sameNumber reports whether b is exactly the number a.
+// sameNumber reports whether a and b are exactly the same number.
 func sameNumber(a, b reflect.Value) bool {
 	if b.CanFloat() && a.CanFloat() {
 		return a.Float() == b.Float() || math.IsNaN(a.Float())

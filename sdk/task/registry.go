@@ -12,7 +12,7 @@ import (
 )
 
 // Registry holds the functions that a process can run, by name. Create one with
-// [NewRegistry]. All methods may be called concurrently.
+// [NewRegistry]. It is safe for concurrent use.
 type Registry struct {
 	mu    sync.RWMutex
 	funcs map[string]*Function
@@ -23,16 +23,16 @@ func NewRegistry() *Registry {
 	return &Registry{funcs: make(map[string]*Function)}
 }
 
-// Register adds fn under name. fn is a func([ctx,] args...) ([result][, error]);
-// anything else, an empty name and a name that is taken are errors. Workers find
-// functions by name, so that the order of registration never matters; client and
-// worker must register the same name with the same types.
+// Register adds fn under name. fn must have the form func([ctx,] args...) ([result][,
+// error]), and name must be non-empty and unique. Workers look up functions by name, so
+// registration order does not matter, but the client and the worker must register the
+// same name with the same types.
 func (r *Registry) Register(name string, fn any) error {
 	_, err := r.Add(name, fn)
 	return err
 }
 
-// Add is [Registry.Register] that also returns the function.
+// Add is like [Registry.Register] but also returns the function.
 func (r *Registry) Add(name string, fn any) (*Function, error) {
 	f, err := newFunction(name, fn)
 	if err != nil {
@@ -48,14 +48,14 @@ func (r *Registry) Add(name string, fn any) (*Function, error) {
 	return f, nil
 }
 
-// Lookup returns the function of that name, or nil.
+// Lookup returns the named function, or nil if it is not registered.
 func (r *Registry) Lookup(name string) *Function {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.funcs[name]
 }
 
-// Functions returns all functions in the order of their names.
+// Functions returns all registered functions, sorted by name.
 func (r *Registry) Functions() []*Function {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -67,8 +67,8 @@ func (r *Registry) Functions() []*Function {
 	return all
 }
 
-// Resolve returns the function of a call. If the name is unknown, or the caller has
-// another signature, it returns an *UnknownFunctionError.
+// Resolve returns the function that c calls. It returns an *UnknownFunctionError if the
+// name is unknown or the signature does not match.
 func (r *Registry) Resolve(c *Call) (*Function, error) {
 	if f := c.fn; f != nil {
 		if r.Lookup(c.Name) == f {
@@ -88,12 +88,12 @@ func (r *Registry) Resolve(c *Call) (*Function, error) {
 	return nil, unknown
 }
 
-// Function is one registered function. It is immutable.
+// Function is a registered function. It is immutable.
 type Function struct {
 	name     string
 	sig      uint64
 	fn       reflect.Value
-	params   []param // without the context
+	params   []param // excluding the context
 	result   reflect.Type
 	variadic bool
 	hasCtx   bool
@@ -101,40 +101,40 @@ type Function struct {
 	invoke   invoker
 	byName   bool // see DeclareName
 
-	resultMayLoseData bool // results need CheckValue
+	resultMayLoseData bool // results must be checked with CheckValue
 }
 
-// param is one parameter of a function.
+// param describes a function parameter.
 type param struct {
 	typ              reflect.Type
-	mayHoldReference bool // a value of this type may hold references to other tasks
-	mayLoseData      bool // values of this type need CheckValue
+	mayHoldReference bool // values may contain references to other tasks
+	mayLoseData      bool // values must be checked with CheckValue
 }
 
 // Name returns the name under which the function was registered.
 func (f *Function) Name() string { return f.name }
 
-// Sig returns a hash of the argument and result types that is the same in every build.
+// Sig returns a hash of the parameter and result types that is stable across builds.
 func (f *Function) Sig() uint64 { return f.sig }
 
-// Signature returns the type of the function as text.
+// Signature returns the function's type as a string.
 func (f *Function) Signature() string { return signatureText(f.fn.Type()) }
 
-// NumIn returns the number of parameters without the context.
+// NumIn returns the number of parameters, excluding the context.
 func (f *Function) NumIn() int { return len(f.params) }
 
 // In returns the type of parameter i, not counting the context. For the last parameter
 // of a variadic function it is a slice type.
 func (f *Function) In(i int) reflect.Type { return f.params[i].typ }
 
-// Variadic reports whether the last parameter takes any number of arguments.
+// Variadic reports whether the function is variadic.
 func (f *Function) Variadic() bool { return f.variadic }
 
-// Result returns the type of the result, or nil if there is none besides an error.
+// Result returns the result type, or nil if the function returns nothing or only an error.
 func (f *Function) Result() reflect.Type { return f.result }
 
 // Accepts returns the type of argument i, or nil if there is no such argument. Variadic
-// arguments count one by one.
+// arguments are counted individually.
 func (f *Function) Accepts(i int) reflect.Type {
 	if !f.variadic && i >= len(f.params) {
 		return nil
@@ -201,7 +201,7 @@ func (f *Function) setResults(t reflect.Type) error {
 	return nil
 }
 
-// unusableReason says why a type can be neither an argument nor a result, or returns "".
+// unusableReason describes why t cannot be used as an argument or result, or returns "".
 func unusableReason(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Chan:
@@ -214,7 +214,7 @@ func unusableReason(t reflect.Type) string {
 	return ""
 }
 
-// Method returns an exported method of a value as a function.
+// Method returns the named exported method of v as a function.
 func Method(v any, name string) (*Function, error) {
 	m := reflect.ValueOf(v).MethodByName(name)
 	if !m.IsValid() {
@@ -223,14 +223,14 @@ func Method(v any, name string) (*Function, error) {
 	return newFunction(name, m.Interface())
 }
 
-// MethodOf returns a method of a type, for callers. The function makes calls and cannot
+// MethodOf returns a stub for the named method of t. The stub can create calls but cannot
 // be invoked.
 func MethodOf(t reflect.Type, name string) (*Function, error) {
 	m, ok := t.MethodByName(name)
 	if !ok {
 		return nil, noMethod(t, name)
 	}
-	first := 1 // after the receiver
+	first := 1 // skip the receiver
 	if t.Kind() == reflect.Interface {
 		first = 0
 	}

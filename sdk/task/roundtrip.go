@@ -8,10 +8,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// CodecError says why a value would change when it is encoded and decoded.
+// CodecError describes why a value would not survive encoding and decoding.
 type CodecError struct {
-	Type string // of the value
-	Why  string // what in it has no codec
+	Type string // the value's type
+	Why  string // the part that cannot be encoded
 }
 
 // Error implements error.
@@ -20,10 +20,9 @@ func (e *CodecError) Error() string {
 		articleFor(e.Type), e.Type, e.Why)
 }
 
-// CheckRoundTrip returns nil if v is unchanged after it was encoded with [EncodeValue]
-// and decoded to its [RoundTripType], and otherwise a *CodecError. A type with a codec
-// of its own is trusted. Encoding for another process is less strict: it leaves out what
-// has no codec.
+// CheckRoundTrip returns a *CodecError if v would change when encoded with [EncodeValue]
+// and decoded as its [RoundTripType]. Types with a custom encoding are trusted. Encoding
+// for another process is less strict, and omits fields that have no encoding.
 func CheckRoundTrip(v any) error {
 	switch v := v.(type) {
 	case nil, wire.Opaque:
@@ -41,16 +40,16 @@ func CheckRoundTrip(v any) error {
 	return nil
 }
 
-// RoundTripType returns the type to decode the encoded v to.
+// RoundTripType returns the type that the encoded v should be decoded as.
 func RoundTripType(v any) reflect.Type {
 	switch v.(type) {
 	case nil, []any, map[string]any:
-		return anyType // their elements have the types of the data
+		return anyType // element types are inferred from the data
 	}
 	return reflect.TypeOf(v)
 }
 
-// dynamicProblem says why a value would have another type after decoding, or returns "".
+// dynamicProblem describes why v would have a different type after decoding, or returns "".
 func dynamicProblem(v any, depth int) string {
 	if depth >= maxDepth {
 		return "it nests too deep"
@@ -76,8 +75,8 @@ func dynamicProblem(v any, depth int) string {
 	return fmt.Sprintf("it holds %s where its type says any", withArticle(reflect.TypeOf(v)))
 }
 
-// roundTripProblem says which part of a type cannot be encoded, or returns "". open has
-// the types that t is part of.
+// roundTripProblem describes the part of t that cannot be encoded, or returns "". open
+// holds the enclosing types.
 func roundTripProblem(t reflect.Type, open []reflect.Type) string {
 	if encodesItself(t) {
 		return ""
@@ -104,8 +103,8 @@ func roundTripProblem(t reflect.Type, open []reflect.Type) string {
 	return ""
 }
 
-// pointerProblem refuses pointers to types that have a nil of their own: after decoding,
-// the two could not be told apart.
+// pointerProblem rejects pointers to nilable types, because a nil pointer and a pointer
+// to nil would be indistinguishable after decoding.
 func pointerProblem(t reflect.Type, open []reflect.Type) string {
 	switch t.Elem().Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:

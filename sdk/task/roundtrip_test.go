@@ -30,7 +30,8 @@ type (
 	}
 )
 
-// TestCheckedValuesAreUnchangedByEncodingAndDecoding tests what CheckRoundTrip accepts.
+// TestCheckedValuesAreUnchangedByEncodingAndDecoding round-trips values that
+// CheckRoundTrip accepts.
 func TestCheckedValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 	seven := 7
 	link := url.URL{Scheme: "http", Host: "x"}
@@ -60,7 +61,7 @@ func TestCheckedValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 	}
 }
 
-// Named is a number with a name.
+// Named is a named integer type.
 type Named int
 
 func TestCheckRoundTripExplainsWhatWouldBeLost(t *testing.T) {

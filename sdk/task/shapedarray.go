@@ -11,30 +11,31 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Element is a type that the elements of an [Array] can have.
+// Element is the constraint for the element type of an [Array].
 type Element interface {
 	~bool | ~int | ~int8 | ~int16 | ~int32 | ~int64 | ~uint | ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~float32 | ~float64
 }
 
-// Array is an array of NumPy. Python gets a numpy.ndarray for it, and None for the zero Array.
+// Array is a NumPy array. Python receives it as a numpy.ndarray, or None for the zero Array.
 type Array[T Element] struct {
-	Shape []int // the length of each dimension; none for a single number
-	Data  []T   // row after row: the last dimension changes fastest
+	Shape []int // length of each dimension; empty for a scalar
+	Data  []T   // elements in row-major order
 }
 
-// isArray reports whether a type is an Array. A method would not tell it from structs that embed one.
+// isArray reports whether t is an Array. A marker method would also match structs that
+// embed one.
 func isArray(t reflect.Type) bool {
 	return t.Kind() == reflect.Struct && t.PkgPath() == tableType.PkgPath() && strings.HasPrefix(t.Name(), "Array[")
 }
 
 func partsOfArray(v reflect.Value) (shape []int, data reflect.Value) {
-	for i := range v.Field(0).Len() { // by reflection, since v may be an embedded field
+	for i := range v.Field(0).Len() { // use reflection, since v may be an embedded field
 		shape = append(shape, int(v.Field(0).Index(i).Int()))
 	}
 	return shape, v.Field(1)
 }
 
-// shapeProblem says why some numbers cannot have a shape, or returns "".
+// shapeProblem describes why shape does not match data, or returns "".
 func shapeProblem(shape []int, data reflect.Value) string {
 	if len(shape) > maxDimensions {
 		return fmt.Sprintf("the array has %d dimensions, and NumPy allows %d; join some of them", len(shape), maxDimensions)
@@ -63,13 +64,13 @@ func encodeArray(e *encoder, v reflect.Value) error {
 		e.b = msgp.AppendNil(e.b)
 	case e.usesFrames():
 		e.toNumPy(shape, data)
-	default: // in events and metadata
+	default: // events and metadata
 		return layoutOf(v.Type()).encode(e, v)
 	}
 	return nil
 }
 
-// decodeSmallArray reads an Array that is not in a frame: its fields, or a list of numbers.
+// decodeSmallArray decodes an inline Array, encoded either as a struct or as a list of numbers.
 func decodeSmallArray(d *decoder, v reflect.Value) error {
 	if msgp.NextType(d.b) != msgp.MapType {
 		err := codecOf(v.Field(1).Type()).read(d, v.Field(1))
@@ -85,13 +86,13 @@ func decodeSmallArray(d *decoder, v reflect.Value) error {
 	return nil
 }
 
-// setArray sets an Array to the numbers of a frame, whose memory it shares if they have its type.
+// setArray sets an Array from a frame, aliasing its memory if the element types match.
 func setArray(h header, data []byte, v reflect.Value) error {
 	if !strings.HasPrefix(h.typ, "[]") && h.typ != "bytes" {
 		return fmt.Errorf("the value has the type %s, wants %s", h.typ, v.Type())
 	}
 	t := v.Field(1).Type()
-	if h.typ == "[]bool" && t.Elem().Kind() == reflect.Bool { // which may be a type with a name
+	if h.typ == "[]bool" && t.Elem().Kind() == reflect.Bool { // the element may be a named bool type
 		bools := reflect.MakeSlice(t, len(data), len(data))
 		for i, b := range data {
 			bools.Index(i).SetBool(b != 0)

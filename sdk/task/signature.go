@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// signature is a 64-bit hash of the argument and result types, the same in every
-// process and build: it depends on the types' names and package paths only.
+// signature returns a 64-bit hash of a function's parameter and result types. It depends
+// only on type names and package paths, so it is stable across processes and builds.
 func signature(t reflect.Type) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(funcText(t, typeText)))
@@ -40,8 +40,8 @@ func funcText(t reflect.Type, name func(reflect.Type) string) string {
 	return b.String()
 }
 
-// typeText returns a type with full package paths. Fields of named types do not count,
-// so that such a type can grow without replacing all workers at once.
+// typeText formats a type with full package paths. The fields of named types are omitted,
+// so that a type can gain fields without all workers being upgraded together.
 func typeText(t reflect.Type) string {
 	if t.Name() != "" {
 		if t.PkgPath() == "" {

@@ -2,18 +2,18 @@ package task
 
 import "reflect"
 
-// Sizer is a value that knows how many bytes it occupies, for values whose size
-// reflection would misjudge (memory outside Go, shared buffers).
+// Sizer is implemented by values that report their own size in bytes. Use it where
+// reflection would misjudge the size, such as for non-Go memory or shared buffers.
 type Sizer interface{ SizeBytes() int64 }
 
-// The limits keep the time of Sizeof to about a microsecond.
+// These limits keep Sizeof to about a microsecond.
 const (
-	sizeDepth  = 6  // levels of nesting that it looks at
-	sizeSample = 16 // elements of a container that it looks at
+	sizeDepth  = 6  // levels of nesting inspected
+	sizeSample = 16 // elements sampled per container
 )
 
-// Sizeof estimates the memory that v occupies, in bytes. It looks at a sample of the
-// elements of large containers, and counts shared parts every time.
+// Sizeof estimates the memory that v occupies, in bytes. It samples the elements of large
+// containers, and counts shared data once per reference.
 func Sizeof(v any) int64 {
 	switch v := v.(type) {
 	case nil:
@@ -97,8 +97,7 @@ func indirectMapSize(v reflect.Value, depth int) int64 {
 	return own + sum*n/seen
 }
 
-// isSelfContained reports whether values of a type have no memory beyond their own
-// words.
+// isSelfContained reports whether values of type t refer to no other memory.
 func isSelfContained(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Array:

@@ -10,29 +10,31 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Table is a table of Apache Arrow, as the bytes of an IPC stream. Python gets a pyarrow.Table for it, and None for a nil Table.
+// Table is an Apache Arrow table, stored as an IPC stream. Python receives it as a
+// pyarrow.Table, or None for a nil Table.
 type Table []byte
 
-// TableMessage is a part of a [Table]: its schema, a dictionary or a batch of rows.
+// TableMessage is one message in a [Table]: the schema, a dictionary or a record batch.
 type TableMessage struct {
-	Metadata []byte // a Message of Arrow's format, in FlatBuffers
-	Body     []byte // the buffers of the columns
+	Metadata []byte // an Arrow Message, encoded with FlatBuffers
+	Body     []byte // the column buffers
 }
 
 var tableType = reflect.TypeFor[Table]()
 
 const (
 	arrowTable = "pyarrow.lib.Table"
-	tableFrame = "table" // the type of a frame with a Table, in what fromPython returns
+	tableFrame = "table" // frame type for a Table in the output of fromPython
 
-	continuation = 0xffffffff // begins each message of a stream
+	continuation = 0xffffffff // marks the start of each stream message
 )
 
-// Messages divides the stream. The messages share its memory, so that a library for Arrow can use them without a copy.
+// Messages splits the stream into messages. They alias t, so an Arrow library can use
+// them without copying.
 func (t Table) Messages() ([]TableMessage, error) {
 	var messages []TableMessage
 	for b := []byte(t); ; {
-		if len(b) == 0 { // Arrow allows that, but rows may be missing
+		if len(b) == 0 { // valid in Arrow, but rows may be missing
 			return nil, fmt.Errorf("the Arrow IPC stream of %d bytes has no mark at its end", len(t))
 		}
 		if len(b) < 8 || binary.LittleEndian.Uint32(b) != continuation {
@@ -55,10 +57,11 @@ func (t Table) Messages() ([]TableMessage, error) {
 	return messages, nil
 }
 
-// bodyLength reads the field bodyLength of a Message. In FlatBuffers an object begins with its distance from a list, which has its own
-// size, that of the object, and where each field is. Fields that are 0 may be missing.
+// bodyLength reads the bodyLength field of a Message. A FlatBuffers table starts with the
+// offset to its vtable, which holds the vtable's size, the table's size and the offset of
+// each field. Fields that are 0 may be omitted.
 func bodyLength(metadata []byte) (n uint64, ok bool) {
-	const entry = 4 + 2*3 // of the fourth field
+	const entry = 4 + 2*3 // vtable offset of the fourth field
 	ok = true
 	read := func(at int64, size int) uint64 {
 		var number [8]byte
@@ -77,7 +80,8 @@ func bodyLength(metadata []byte) (n uint64, ok bool) {
 	return n, ok
 }
 
-// tableProblem says why Python could not open a table, or returns "". What is inside of the messages is for Arrow to check.
+// tableProblem describes why Python could not open a table, or returns "". Validating the
+// message contents is left to Arrow.
 func tableProblem(t Table) string {
 	if t == nil {
 		return ""
@@ -99,7 +103,7 @@ func encodeTable(e *encoder, v reflect.Value) error {
 	return nil
 }
 
-// decodeTable reads a table that is not in a frame.
+// decodeTable decodes an inline table.
 func decodeTable(d *decoder, v reflect.Value) error {
 	if found := msgp.NextType(d.b); found != msgp.BinType {
 		return errNoTable(found.String())
@@ -111,7 +115,7 @@ func decodeTable(d *decoder, v reflect.Value) error {
 	return setTable(header{typ: "bytes"}, slices.Clone(b), v)
 }
 
-// setTable sets v to a frame, if the one or the other is a table.
+// setTable sets v from a frame when either of them is a table.
 func setTable(h header, data []byte, v reflect.Value) error {
 	switch {
 	case !tableType.AssignableTo(v.Type()):

@@ -23,7 +23,7 @@ type holder struct {
 	B int
 }
 
-// ref is a future of a test.
+// ref is a fake future.
 type ref struct {
 	key wire.Key
 	typ reflect.Type
@@ -73,7 +73,7 @@ func TestRegisterRefusesWhatCannotRun(t *testing.T) {
 	}
 }
 
-// run sends a call over the wire form when encode is set and runs it.
+// run creates and invokes a call. If encode is set, the call is first encoded and decoded.
 func run(t *testing.T, f *Function, encode bool, deps map[wire.Key]any, args ...any) (any, error) {
 	t.Helper()
 	c, err := f.NewCall(args...)

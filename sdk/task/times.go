@@ -12,13 +12,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Times are timestamps of msgpack, which have no zone. It is in a note. A timestamp without one, as Python
-// programs and older releases send, is a time of the local zone.
+// Times are encoded as msgpack timestamps, with the zone in a note. Timestamps without a
+// note, which Python programs and older releases send, are decoded as local time.
 
-// timeNote begins the note of a time. The description of its zone follows, see zoneOf.
+// timeNote is the prefix of a time's note. It is followed by the zone description; see zoneOf.
 const timeNote = "time:"
 
-// encodeTime writes a time without its monotonic reading.
+// encodeTime encodes a time without its monotonic clock reading.
 func encodeTime(e *encoder, v reflect.Value) error {
 	t, _ := reflect.TypeAssert[time.Time](v)
 	if e.notes {
@@ -42,7 +42,7 @@ func decodeTime(d *decoder, v reflect.Value) error {
 	return err
 }
 
-// time reads a time.
+// time decodes a time.
 func (d *decoder) time() (time.Time, error) {
 	note, b, _ := wire.ReadNote(d.b)
 	if msgp.NextType(b) == msgp.StrType {
@@ -67,7 +67,7 @@ func (d *decoder) time() (time.Time, error) {
 	return t, nil
 }
 
-// readTimestamp reads one of the three forms that msgpack has for them.
+// readTimestamp reads any of the three msgpack timestamp formats.
 func readTimestamp(b []byte) (time.Time, []byte, error) {
 	rest, err := msgp.Skip(b)
 	if err != nil {
@@ -86,7 +86,7 @@ func readTimestamp(b []byte) (time.Time, []byte, error) {
 	return time.Time{}, b, fmt.Errorf("%s is not a valid time", describe(b))
 }
 
-// describe says what the next value of a message is.
+// describe names the msgpack type of the next value, for error messages.
 func describe(b []byte) string {
 	if len(b) == 0 || msgp.NextType(b) == msgp.InvalidType {
 		return "what is there"

@@ -9,12 +9,15 @@ import (
 	"unsafe"
 )
 
-// Messages have the names of types. The receiver looks them up in its own program, which is mostly the same one. A name such as []main.Order@main has the path of the package at its end.
+// Messages identify types by name. The receiver looks each name up in its own executable,
+// which is usually the same as the sender's. A name ends with the package path, as in
+// []main.Order@main.
 
-// typeNames remembers the results of nameForReceiver.
-var typeNames sync.Map // of reflect.Type to string
+// typeNames caches the results of nameForReceiver.
+var typeNames sync.Map // map[reflect.Type]string
 
-// nameForReceiver returns the name by which the receiver finds a type; false: it would not find it.
+// nameForReceiver returns the name by which the receiver can look up t, or false if the
+// lookup would fail.
 func nameForReceiver(t reflect.Type) (string, bool) {
 	if name, ok := typeNames.Load(t); ok {
 		return name.(string), name != ""
@@ -47,10 +50,11 @@ func nameOf(t reflect.Type) string {
 	return t.String()
 }
 
-// maxArraySize bounds the arrays whose types come in messages, since a few bytes can name a huge one.
+// maxArraySize limits the size of array types named in messages, since a short name can
+// describe a huge array.
 const maxArraySize = 1 << 20
 
-// typeNamed returns the type that nameOf gives this name.
+// typeNamed is the inverse of nameOf.
 func typeNamed(name string) (reflect.Type, bool) {
 	if t, ok := predeclared[name]; ok {
 		return t, true
@@ -81,7 +85,7 @@ func typeNamed(name string) (reflect.Type, bool) {
 	return nil, false
 }
 
-// mapNamed returns the type of a map whose name is map[ and text.
+// mapNamed returns the map type whose name is "map[" followed by text.
 func mapNamed(text string) (reflect.Type, bool) {
 	open := 1
 	for i, c := range text {
@@ -116,17 +120,19 @@ var predeclared = func() map[string]reflect.Type {
 	return types
 }()
 
-// typelinks returns where the descriptions of this program's types are, in the order of their texts. Package
-// reflect finds types with it, too. Go keeps it for programs that look types up by name, see go.dev/issue/67401.
+// typelinks returns the locations of this program's type descriptors, sorted by type
+// string. Package reflect uses it for the same purpose, and Go keeps it available to
+// programs that look up types by name; see go.dev/issue/67401.
 //
 //go:linkname typelinks reflect.typelinks
 func typelinks() (sections []unsafe.Pointer, offsets [][]int32)
 
-// declaredTypes remembers what declaredType has found.
-var declaredTypes sync.Map // of string to reflect.Type
+// declaredTypes caches the results of declaredType.
+var declaredTypes sync.Map // map[string]reflect.Type
 
-// declaredType returns the type of this program with a name and package. It returns false if there is none,
-// or several, as functions can declare them.
+// declaredType looks up a type in this program by name and package. It returns false if
+// there is no match, or more than one, which can happen with types declared inside
+// functions.
 func declaredType(name string) (reflect.Type, bool) {
 	if t, ok := declaredTypes.Load(name); ok {
 		return t.(reflect.Type), true
@@ -136,7 +142,7 @@ func declaredType(name string) (reflect.Type, bool) {
 	sections, offsets := typelinks()
 	for i, section := range sections {
 		at := func(n int) reflect.Type { return typeAt(unsafe.Add(section, offsets[i][n])) }
-		// Each type with a name has a pointer to it there.
+		// Named types are listed through their pointer types.
 		first := sort.Search(len(offsets[i]), func(n int) bool { return at(n).String() >= "*"+text })
 		for n := first; n < len(offsets[i]) && at(n).String() == "*"+text; n++ {
 			if t := at(n); t.Kind() == reflect.Pointer && t.Elem().PkgPath() == path {
@@ -151,14 +157,14 @@ func declaredType(name string) (reflect.Type, bool) {
 	return found[0], true
 }
 
-// typeAt returns the type with a description.
+// typeAt returns the type for a runtime type descriptor.
 func typeAt(description unsafe.Pointer) reflect.Type {
 	var v any
 	*(*unsafe.Pointer)(unsafe.Pointer(&v)) = description // the first word of an any is its type
 	return reflect.TypeOf(v)
 }
 
-// withArticle returns the name of a type behind its article, such as "an int".
+// withArticle returns a type's name with its indefinite article, such as "an int".
 func withArticle(t reflect.Type) string {
 	if t == nil {
 		return "nil"
@@ -166,7 +172,7 @@ func withArticle(t reflect.Type) string {
 	return articleFor(t.String()) + t.String()
 }
 
-// articleFor returns "an " for names that begin with the sound of a vowel, and "a " for all others.
+// articleFor returns "an " for names that start with a vowel sound, and "a " otherwise.
 func articleFor(name string) string {
 	for _, start := range []string{"a", "e", "i", "o"} {
 		if strings.HasPrefix(strings.ToLower(name), start) {

@@ -8,8 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Code without the function, such as a third party's worker class, sees arguments without their
-// types.
+// Code that does not have the function, such as a third-party worker class, sees untyped
+// arguments.
 func TestValuesOfACall(t *testing.T) {
 	type box struct {
 		Name string

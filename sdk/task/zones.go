@@ -13,36 +13,38 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-	_ "time/tzdata" // for workers on machines without zone data, such as most containers
+	_ "time/tzdata" // for hosts without zone data, such as most containers
 )
 
-// The zone of a time travels as a text. The other process makes a time.Location with the same rules from it:
+// A time's zone is encoded as a string, from which the receiver builds a time.Location
+// with the same rules:
 //
 //	UTC
-//	-18000 EST                      an offset in seconds and its name, as time.FixedZone takes them
-//	America/New_York 5d1fa0c3       a name of the IANA database, and a hash of the rules
-//	=Mars/Base 3a1b77f0 TZif...     other rules, as LoadLocationFromTZData takes them
+//	-18000 EST                      an offset in seconds and a name, for time.FixedZone
+//	America/New_York 5d1fa0c3       an IANA zone name and a hash of its rules
+//	=Mars/Base 3a1b77f0 TZif...     custom rules, for LoadLocationFromTZData
 //
-// The local zone of the process is described as any other, behind "local ". It is time.Local again in each
-// process with the same local zone, and elsewhere a location with the same rules.
+// The process's local zone uses the same format with the prefix "local ". It is decoded
+// as time.Local in any process with the same local zone, and otherwise as a location with
+// the same rules.
 
 const (
 	localZone = "local "
 	ownRules  = "="
 )
 
-// zones are the locations that this process knows by their descriptions, and the other way round. Times that
-// come back have the same location as before, so that == finds them equal, too.
+// zones maps between locations and their descriptions. A time that returns to this
+// process gets its original location, so that it also compares equal with ==.
 var zones struct {
-	byText sync.Map // of string to *time.Location
-	texts  sync.Map // of *time.Location to string
+	byText sync.Map // map[string]*time.Location
+	texts  sync.Map // map[*time.Location]string
 	count  atomic.Int64
 }
 
-// maxZones bounds what a program costs that makes ever new locations.
+// maxZones limits the cache for programs that keep creating new locations.
 const maxZones = 10_000
 
-// rememberZone returns the location that times of a zone get.
+// rememberZone caches l and returns the canonical location for the description.
 func rememberZone(text string, l *time.Location) *time.Location {
 	first, known := zones.byText.LoadOrStore(text, l)
 	if !known && zones.count.Add(1) > maxZones {
@@ -53,10 +55,10 @@ func rememberZone(text string, l *time.Location) *time.Location {
 	return first.(*time.Location)
 }
 
-// zoneOf describes the zone of a time.
+// zoneOf returns the description of t's zone.
 func zoneOf(t time.Time) string {
 	l := t.Location()
-	if l == time.UTC && (time.Local != time.UTC || t == t.UTC()) { //nolint:staticcheck // a program may have set time.Local to UTC, which only == tells apart
+	if l == time.UTC && (time.Local != time.UTC || t == t.UTC()) { //nolint:staticcheck // only == detects a time.Local that was set to UTC
 		return "UTC"
 	}
 	if text, ok := zones.texts.Load(l); ok {
@@ -73,7 +75,7 @@ func zoneOf(t time.Time) string {
 	return text
 }
 
-// changes reports whether the zone of a time has other offsets at other times.
+// changes reports whether the offset of t's zone varies over time.
 func changes(t time.Time) bool {
 	start, end := t.ZoneBounds()
 	return !start.IsZero() || !end.IsZero()
@@ -91,10 +93,10 @@ func describeLocation(l *time.Location) string {
 	return fmt.Sprintf("%s%s%s %08x %s", prefix, ownRules, url.PathEscape(l.String()), hash, zoneData(l))
 }
 
-// localName returns the name of the local zone in the IANA database, or "" if the system does not say it.
+// localName returns the IANA name of the local zone, or "" if it cannot be determined.
 func localName() string {
 	if name := time.Local.String(); name != "Local" && !filepath.IsAbs(name) {
-		return name // from the variable TZ
+		return name // from the TZ environment variable
 	}
 	path := strings.TrimPrefix(os.Getenv("TZ"), ":")
 	if path == "" {
@@ -106,15 +108,15 @@ func localName() string {
 	if _, name, ok := strings.Cut(path, "/zoneinfo/"); ok {
 		return name
 	}
-	name, _ := os.ReadFile("/etc/timezone") // of Debian, where the zone itself may be a copy
+	name, _ := os.ReadFile("/etc/timezone") // Debian, where /etc/localtime may be a copy
 	return strings.TrimSpace(string(name))
 }
 
-// The rules of a location are compared from 1970 on, since systems do not agree about the time before, until
-// they repeat.
+// Zone rules are compared from 1970, since systems disagree about earlier dates, up to
+// the point where they repeat.
 var rulesBegin, rulesEnd = time.Unix(0, 0), time.Date(2050, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// hashRules returns the same number for locations with the same rules.
+// hashRules returns a hash of a location's rules.
 func hashRules(l *time.Location) uint32 {
 	h := fnv.New32a()
 	for t := rulesBegin.In(l); !t.IsZero(); t = nextChange(t, rulesEnd) {
@@ -124,8 +126,8 @@ func hashRules(l *time.Location) uint32 {
 	return h.Sum32()
 }
 
-// nextChange returns when the name or the offset of a time's zone changes next, and the zero time if that is
-// after the end.
+// nextChange returns the next time that the name or offset of t's zone changes, or the
+// zero time if that is after end.
 func nextChange(t, end time.Time) time.Time {
 	name, offset := t.Zone()
 	for t.Before(end) {
@@ -133,7 +135,7 @@ func nextChange(t, end time.Time) time.Time {
 		if next.IsZero() {
 			return next
 		}
-		if !next.After(t) { // the bounds of the last zone in a leap year are a day too early
+		if !next.After(t) { // in a leap year, the last zone's bounds are a day early
 			next = t.AddDate(0, 0, 1)
 		}
 		t = next
@@ -144,7 +146,7 @@ func nextChange(t, end time.Time) time.Time {
 	return time.Time{}
 }
 
-// inZone returns a local time as one of the zone with a description.
+// inZone converts a local time to the zone with the given description.
 func inZone(t time.Time, text string) (time.Time, error) {
 	if text == "UTC" {
 		return t.UTC(), nil
@@ -188,7 +190,7 @@ func makeLocation(text string) (*time.Location, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the zone of a time is not known here: %w; install the zone data of the system (tzdata)", err)
 	}
-	if rest != "" && rest != fmt.Sprintf("%08x", hashRules(l)) { // Python programs send no hash
+	if rest != "" && rest != fmt.Sprintf("%08x", hashRules(l)) { // Python programs do not send a hash
 		return nil, fmt.Errorf("the zone of a time, %s, has other rules here than where the time comes from; "+
 			"install the same release of the zone data (tzdata) on both machines, or send the time in UTC", first)
 	}
@@ -198,12 +200,12 @@ func makeLocation(text string) (*time.Location, error) {
 	return l, nil
 }
 
-// zoneData returns the rules of a location in the format of the IANA database, version 2.
+// zoneData returns a location's rules in TZif version 2 format.
 func zoneData(l *time.Location) []byte {
 	var times, indexes, kinds, names []byte
 	known := map[string]byte{}
 	count := uint32(0)
-	later := reflect.ValueOf(l).Elem().FieldByName("extend") // the rule for later times has no other way out of a location
+	later := reflect.ValueOf(l).Elem().FieldByName("extend") // Location has no accessor for its rule for future times
 	end := rulesEnd
 	if later.Kind() != reflect.String || later.Len() == 0 {
 		end = end.AddDate(100, 0, 0)
@@ -211,7 +213,7 @@ func zoneData(l *time.Location) []byte {
 	first := true
 	for t := time.Unix(-1<<40, 0).In(l); !t.IsZero(); t = nextChange(t, end) {
 		name, offset := t.Zone()
-		kind := fmt.Sprintln(name, offset, t.IsDST(), first) // the first one is that of all times before
+		kind := fmt.Sprintln(name, offset, t.IsDST(), first) // the first type applies to all earlier times
 		index, ok := known[kind]
 		if !ok {
 			index = byte(len(known))

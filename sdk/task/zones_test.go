@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// afterTrip returns a time that was encoded and decoded, as if by another process: without the locations that this one remembers.
+// afterTrip encodes and decodes a time with the zone cache cleared, simulating another process.
 func afterTrip(t *testing.T, at time.Time) (time.Time, error) {
 	t.Helper()
 	o, err := EncodeValue(at)
@@ -66,7 +66,7 @@ func TestTimesWhoseZoneIsNotTheSameHereAreRefused(t *testing.T) {
 	}
 }
 
-// Older releases and Python programs send no zone.
+// Older releases and Python programs do not send a zone.
 func TestTimesWithoutAZoneAreLocal(t *testing.T) {
 	for _, raw := range []string{"\xd6\xff\x00\x00\x00\x05", "\xd7\xff\x00\x00\x00\x00\x00\x00\x00\x05", "\xc7\x0c\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x05"} {
 		for _, typ := range []reflect.Type{timeType, anyType} {
@@ -77,7 +77,8 @@ func TestTimesWithoutAZoneAreLocal(t *testing.T) {
 	}
 }
 
-// TestTheLocalZoneIsFoundInEachSystem: by the variable TZ, whatever it says, and by the system's file.
+// TestTheLocalZoneIsFoundInEachSystem covers each form of the TZ environment variable,
+// and the system's zone file.
 func TestTheLocalZoneIsFoundInEachSystem(t *testing.T) {
 	const marker = "TASK_PRINT_ZONE"
 	if os.Getenv(marker) != "" {

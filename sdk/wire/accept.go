@@ -14,11 +14,12 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// firstRequestTimeout is the time that a peer has for beginning its first request after the handshake.
+// firstRequestTimeout is how long a peer has to start its first request after the handshake.
 const firstRequestTimeout = 30 * time.Second
 
-// AcceptConn is NewConn for the side that has accepted the connection. It returns an *UnauthenticatedError for a
-// peer that may not use the server, and has told the peer why. Read requests with [Conn.WaitForRequest].
+// AcceptConn is the server-side counterpart of NewConn. If the peer fails to
+// authenticate, AcceptConn sends it the reason and returns an *UnauthenticatedError. Read
+// requests with [Conn.WaitForRequest].
 func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	if _, byReference := nc.(ValueConn); byReference {
 		return NewConn(ctx, nc, s)
@@ -39,9 +40,9 @@ func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	return c, nc.SetReadDeadline(time.Now().Add(firstRequestTimeout))
 }
 
-// accept does the handshake of a server, and finds out whether the peer may use it.
+// accept performs the server side of the handshake and authenticates the peer.
 func (c *Conn) accept(ctx context.Context, access *security.Access) error {
-	if t, ok := c.nc.(interface{ HandshakeContext(context.Context) error }); ok { // of TLS
+	if t, ok := c.nc.(interface{ HandshakeContext(context.Context) error }); ok { // TLS
 		if err := t.HandshakeContext(ctx); err != nil {
 			return err
 		}
@@ -78,16 +79,20 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 	return errors.Join(err, c.SendValue(map[string]any{verdictField: verdict, macField: confirmation}))
 }
 
-// Fields of the messages between a server that does not know its peer, and a gdask peer.
+// Message fields used for token authentication between a server and a gdask peer.
 const (
-	challengeField    = "gdask-challenge"   // in the server's handshake
-	asksForProofField = "gdask-wants-token" // in the server's handshake: unknown peers must prove that they know the token. Python workers ask for that, too, if their scheduler does
-	randomField       = "gdask-random"      // in the proof
-	macField          = "gdask-proof"       // also in the answer, where it proves that the server knows the token, too
-	verdictField      = "gdask-verdict"     // in the answer; "" when the proof is right
+	challengeField = "gdask-challenge" // server handshake
+	// asksForProofField, in the server's handshake, indicates that unknown peers must
+	// prove that they know the token. Python workers require the same if their scheduler
+	// does.
+	asksForProofField = "gdask-wants-token"
+	randomField       = "gdask-random"  // proof
+	macField          = "gdask-proof"   // proof, and the reply, where it authenticates the server
+	verdictField      = "gdask-verdict" // reply; "" if the proof is valid
 )
 
-// prove answers the challenge of a server, and waits for its verdict. confirmed says that the server knows the token, too.
+// prove responds to a server's challenge and waits for the verdict. The confirmed result
+// reports whether the server proved that it also knows the token.
 func (c *Conn) prove(access *security.Access, challenge []byte) (confirmed bool, err error) {
 	proof, err := access.Prove(c.nc, challenge)
 	if err != nil {
@@ -112,7 +117,7 @@ func (c *Conn) prove(access *security.Access, challenge []byte) (confirmed bool,
 	return err == nil && access.IsConfirmed(challenge, proof, confirmation), nil
 }
 
-// parseProof returns the proof in the first message of a peer. Dask's peers send a request instead.
+// parseProof extracts the proof from a peer's first message. Dask peers send a request instead.
 func parseProof(b []byte) (p security.Proof, ok bool) {
 	if msgp.NextType(b) != msgp.MapType {
 		return p, false
@@ -123,7 +128,7 @@ func parseProof(b []byte) (p security.Proof, ok bool) {
 	return p, err1 == nil && err2 == nil
 }
 
-// UnauthenticatedError is the error of a server for a peer that may not use it.
+// UnauthenticatedError is returned on the server side when a peer fails to authenticate.
 type UnauthenticatedError struct{ Reason error }
 
 // Error implements error.
@@ -132,17 +137,17 @@ func (e *UnauthenticatedError) Error() string {
 		security.WhyOwnUserIsUnknown()
 }
 
-// Unwrap returns the reason.
+// Unwrap returns e.Reason.
 func (e *UnauthenticatedError) Unwrap() error { return e.Reason }
 
-// daskRefusal is what users of Dask's clients and workers read.
+// daskRefusal returns the message shown to users of rejected Dask clients and workers.
 func daskRefusal() string {
 	return "this cluster of gdask accepts only its own user on its machine, certificates, and programs that know its token: set GDASK_TOKEN to the token that the " +
 		"cluster has printed, and install the Python package gdask, without which Dask cannot show it (in Python: import gdask; for nannies: --preload-nanny gdask_token)" +
 		security.WhyOwnUserIsUnknown()
 }
 
-// refusalError is the refusal as an exception of Python.
+// refusalError presents daskRefusal as a Python exception.
 type refusalError struct{}
 
 func (refusalError) Error() string  { return daskRefusal() }
@@ -150,7 +155,8 @@ func (refusalError) Pickle() []byte { return pickle.Error("PermissionError", das
 
 var errNoProof = errors.New("it has sent a request in place of a proof, as Dask's clients and workers do")
 
-// refuseRequest answers the first request of an unauthenticated peer in the form that Dask shows to its user.
+// refuseRequest rejects an unauthenticated peer's first request in a form that Dask
+// displays to the user.
 func (c *Conn) refuseRequest(b []byte) error {
 	refused := &UnauthenticatedError{Reason: errNoProof}
 	in, err := c.decoder.incoming(b)
@@ -158,7 +164,9 @@ func (c *Conn) refuseRequest(b []byte) error {
 		return refused
 	}
 	m := in.Msgs[0]
-	if m.Op() == "register_nanny" { // Dask's nanny shows no error here, but that of the worker which it starts next
+	// Dask's nanny does not display errors from this call, but it does display the error
+	// of the worker that it starts next.
+	if m.Op() == "register_nanny" {
 		return errors.Join(refused, c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}}))
 	}
 	switch m.(type) {
@@ -174,8 +182,9 @@ func (c *Conn) refuseRequest(b []byte) error {
 	return errors.Join(refused, err)
 }
 
-// WaitForRequest calls receive, which waits for the next request on an accepted connection. Until that begins, the connection counts as
-// idle, and is closed if too many others are; see [Connections].
+// WaitForRequest calls receive, which should wait for the next request on an accepted
+// connection. Until the request starts to arrive, the connection counts as idle and may
+// be closed if there are too many idle connections; see [Connections].
 func (c *Conn) WaitForRequest(receive func() (Incoming, error)) (Incoming, error) {
 	if c.connections == nil {
 		return receive()
@@ -185,12 +194,13 @@ func (c *Conn) WaitForRequest(receive func() (Incoming, error)) (Incoming, error
 	return receive()
 }
 
-// requestBegins is called when the first bytes of a message are there. A large value may take much longer than a peer may wait.
+// requestBegins is called when the first bytes of a message arrive. It lifts the idle
+// limits, since reading a large value can take much longer than they allow.
 func (c *Conn) requestBegins() {
 	c.endWaiting()
 	if c.awaitsFirst {
 		c.awaitsFirst = false
-		_ = c.nc.SetReadDeadline(time.Time{}) // reading goes on, and fails if the connection is closed
+		_ = c.nc.SetReadDeadline(time.Time{}) // the read reports a closed connection
 	}
 }
 
@@ -200,8 +210,8 @@ func (c *Conn) endWaiting() {
 	}
 }
 
-// LogRefusal tells operators about a connection that AcceptConn has not accepted. Strangers cannot fill the log by
-// that.
+// LogRefusal logs a connection that AcceptConn rejected. Warnings are rate limited so
+// that unauthenticated peers cannot flood the log.
 func LogRefusal(l hclog.Logger, access *security.Access, peer net.Addr, err error) {
 	var refused *UnauthenticatedError
 	if errors.As(err, &refused) && access != nil && access.ShouldReport() {

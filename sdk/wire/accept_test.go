@@ -16,12 +16,12 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// farConn is a connection whose peer is on another machine, as far as the kernel knows.
+// farConn is a connection whose peer appears to be on another host.
 type farConn struct{ net.Conn }
 
 func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7} }
 
-// certifiedConn is one whose transport knows its peer.
+// certifiedConn is a connection whose transport authenticates the peer.
 type certifiedConn struct {
 	net.Conn
 	authenticated bool
@@ -29,7 +29,7 @@ type certifiedConn struct {
 
 func (c certifiedConn) PeerAuthenticated() bool { return c.authenticated }
 
-// recordingConn keeps what was written.
+// recordingConn records everything written to it.
 type recordingConn struct {
 	net.Conn
 	mu      sync.Mutex
@@ -43,7 +43,8 @@ func (c *recordingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// accept connects to a server, whose end wrap may change, and makes a request.
+// accept connects to a server and makes a request. wrap is applied to the server's end of
+// the connection.
 func accept(t *testing.T, wrap func(net.Conn) net.Conn, client net.Conn, server net.Conn, ofServer, ofClient security.Options) (serverErr, clientErr error) {
 	t.Helper()
 	var served sync.WaitGroup
@@ -91,7 +92,7 @@ func TestWhoMayConnect(t *testing.T) {
 	for name, k := range map[string]struct {
 		wrap             func(net.Conn) net.Conn
 		ofServer, client security.Options
-		refused          string // part of the client's error; "" when it is accepted
+		refused          string // substring of the client's error; "" if accepted
 	}{
 		"same user on this machine":            {near, token, none, ""},
 		"far with the token":                   {far, token, token, ""},
@@ -117,12 +118,12 @@ func TestWhoMayConnect(t *testing.T) {
 	}
 }
 
-// unknownServer is a connection to a server whose user the kernel does not know.
+// unknownServer is a connection to a server whose user the kernel cannot identify.
 type unknownServer struct{ net.Conn }
 
 func (unknownServer) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
-// Somebody else may listen where this user's scheduler was.
+// Another user may be listening on the address where this user's scheduler used to be.
 func TestServersOfOthersAreNotUsed(t *testing.T) {
 	far := func(c net.Conn) net.Conn { return farConn{c} }
 	near := func(c net.Conn) net.Conn { return c }
@@ -164,7 +165,7 @@ func TestServersOfOthersAreNotUsed(t *testing.T) {
 	})
 }
 
-// Each kind of peer must get the reason where Dask shows it to the user.
+// Each kind of peer must receive the reason in a field that Dask displays to the user.
 func TestDaskPeersAreToldWhyTheyAreRefused(t *testing.T) {
 	for name, k := range map[string]struct {
 		request Msg
@@ -205,7 +206,8 @@ func TestDaskPeersAreToldWhyTheyAreRefused(t *testing.T) {
 	}
 }
 
-// Workers in Python ask strangers for a proof if their scheduler does, which a worker on its machine would not notice.
+// Python workers challenge unknown peers if their scheduler does. A worker on the
+// scheduler's host is never challenged itself, so it needs the handshake to find out.
 func TestAServerTellsPeersThatItKnowsWhetherItAsksOthers(t *testing.T) {
 	for _, everybody := range []bool{false, true} {
 		client, server := connectTCP(t)
@@ -221,7 +223,7 @@ func TestAServerTellsPeersThatItKnowsWhetherItAsksOthers(t *testing.T) {
 	}
 }
 
-// Whoever has recorded a connection cannot use it again, and has not learned the token.
+// A recorded connection cannot be replayed and does not reveal the token.
 func TestReplayedBytesAreRefused(t *testing.T) {
 	token := security.Options{Token: strings.Repeat("a", 20)}
 	far := func(c net.Conn) net.Conn { return farConn{c} }
@@ -271,7 +273,7 @@ func TestTheLongestIdleConnectionIsClosed(t *testing.T) {
 		pools[i] = NewPool(dial, Settings{}, 0)
 		defer pools[i].Close()
 	}
-	for round := range 3 { // each pool uses its connection again, or opens another
+	for round := range 3 { // each pool reuses its connection or opens a new one
 		for i, p := range pools {
 			if _, err := p.CallRaw(t.Context(), l.Addr().String(), &UnknownMsg{Name: "ping"}); err != nil {
 				t.Fatalf("round %d, pool %d: %v", round, i, err)
@@ -283,7 +285,7 @@ func TestTheLongestIdleConnectionIsClosed(t *testing.T) {
 	}
 }
 
-// deadlineConn reports when reading is no longer bounded.
+// deadlineConn signals when the read deadline is cleared.
 type deadlineConn struct {
 	net.Conn
 	unbounded chan struct{}
@@ -296,7 +298,7 @@ func (c *deadlineConn) SetReadDeadline(t time.Time) error {
 	return c.Conn.SetReadDeadline(t)
 }
 
-// A large value can take longer than the time in which the first request has to begin.
+// Reading a large value may take longer than the timeout for starting the first request.
 func TestTheFirstRequestMayTakeLong(t *testing.T) {
 	near, far := net.Pipe()
 	server := &deadlineConn{far, make(chan struct{}, 1)}

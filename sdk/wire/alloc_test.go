@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The encoders of hot messages work in the connection's own buffers.
+// Hot messages are encoded directly into the connection's buffers.
 func TestHotMessagesAreEncodedWithoutAllocation(t *testing.T) {
 	for _, k := range benchMsgs {
 		ms := []Msg{k.make(), k.make()}
@@ -23,7 +23,8 @@ func TestHotMessagesAreEncodedWithoutAllocation(t *testing.T) {
 	}
 }
 
-// Decoding allocates what the message keeps; these bars catch a new allocation per field.
+// Decoding only allocates what the message retains. These limits catch any new per-field
+// allocation.
 func TestHotMessagesAreDecodedWithFewAllocations(t *testing.T) {
 	for _, k := range benchMsgs {
 		limit := map[string]float64{"ComputeTask": 24, "TaskFinished": 11, "KeyInMemory": 9}[k.name]
@@ -40,7 +41,7 @@ func TestHotMessagesAreDecodedWithFewAllocations(t *testing.T) {
 	}
 }
 
-// frameHeader is the start of a message that announces frames of these lengths.
+// frameHeader returns the header of a message with frames of the given lengths.
 func frameHeader(lengths ...uint64) []byte {
 	total := uint64(8 + 8*len(lengths))
 	for _, n := range lengths {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// discard is a connection that takes everything.
+// discard is a connection that discards all writes.
 type discard struct{ memConn }
 
 func (*discard) Write(p []byte) (int, error) { return len(p), nil }
@@ -90,8 +90,8 @@ func BenchmarkDecode(b *testing.B) {
 	}
 }
 
-// BenchmarkForward passes 64 MiB from one connection on to another, as the
-// scheduler does in gather, over loopback TCP.
+// BenchmarkForward forwards 64 MiB from one loopback TCP connection to another, as the
+// scheduler does in gather.
 func BenchmarkForward(b *testing.B) {
 	const size = 64 << 20
 	source, relayIn := benchPair(b)
@@ -118,8 +118,8 @@ func BenchmarkForward(b *testing.B) {
 	}
 }
 
-// BenchmarkRawTCP is the bar for BenchmarkForward: the same bytes over one hop
-// without a protocol.
+// BenchmarkRawTCP is the baseline for BenchmarkForward. It sends the same bytes over a
+// single hop with no protocol.
 func BenchmarkRawTCP(b *testing.B) {
 	const size = 64 << 20
 	source, sink := benchPair(b)

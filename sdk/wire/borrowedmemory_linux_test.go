@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// hasSegments reports whether a process has shared memory of gdask.
+// hasSegments reports whether a process has gdask shared memory mapped.
 func hasSegments(t *testing.T, pid int) bool {
 	t.Helper()
 	maps, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/maps")
@@ -25,7 +25,8 @@ func hasSegments(t *testing.T, pid int) bool {
 	return bytes.Contains(maps, []byte("/memfd:gdask"))
 }
 
-// readValues is what the processes of the next test do: they read values, and keep each until the next one comes.
+// readValues runs in the subprocesses of the next test. It reads values, holding each
+// until the next arrives.
 func readValues(t *testing.T, socket string) {
 	nc, err := new(net.Dialer).DialContext(t.Context(), "unix", socket)
 	if err != nil {
@@ -45,8 +46,8 @@ func readValues(t *testing.T, socket string) {
 	}
 }
 
-// After a burst of large values no process has their memory any more, although nobody asks for a garbage collection. One reader
-// is killed in the middle.
+// After a burst of large values, every process releases the memory without an explicit
+// garbage collection. One reader is killed partway through.
 func TestBorrowedMemoryGoesBack(t *testing.T) {
 	if socket := os.Getenv("WIRE_READ_VALUES"); socket != "" {
 		readValues(t, socket)

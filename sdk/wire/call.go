@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 )
 
-// RemoteError is a failure that the peer reports for a request.
+// RemoteError is a request failure reported by the peer.
 type RemoteError struct {
 	Op, Address              string
 	ExceptionText, Traceback string
@@ -27,21 +27,21 @@ func (e *RemoteError) Error() string {
 	return fmt.Sprintf("%s on %s: %s", e.Op, e.Address, text)
 }
 
-// Unwrap returns the errors that errors.Is and errors.As can find.
+// Unwrap returns the known errors, for use with errors.Is and errors.As.
 func (e *RemoteError) Unwrap() []error { return knownerrors.Decode(e.KnownErrors) }
 
-// Call sends one request on a connection of the caller's and decodes the answer.
+// Call sends a request on c and decodes the response into reply.
 func (c *Conn) Call(req Msg, reply Body) error {
 	return call(c, c.nc.RemoteAddr().String(), req, reply)
 }
 
-// CallRaw is Call with the answer unread.
+// CallRaw is like Call but returns the reply without decoding it.
 func (c *Conn) CallRaw(req Msg) (Opaque, error) {
 	return callRaw(c, c.nc.RemoteAddr().String(), req)
 }
 
-// Answer is SendValue for the answer to a request. A peer for which it is too large gets a failure
-// that says so, and tooLarge is true.
+// Answer sends v as the reply to a request, like SendValue. If v exceeds the peer's
+// limits, Answer sends a failure instead and sets tooLarge.
 func (c *Conn) Answer(v any) (tooLarge bool, err error) {
 	err = c.SendValue(v)
 	if _, tooLarge = errors.AsType[*TooLargeError](err); tooLarge {
@@ -61,8 +61,8 @@ func call(c *Conn, address string, req Msg, into Body) error {
 	return nil
 }
 
-// DecodeBody reads a reply or a message that came as an Opaque, encoded or by
-// reference, into a struct.
+// DecodeBody decodes a reply or message into a struct. The Opaque may be encoded or
+// passed by reference.
 func DecodeBody(o Opaque, into Body) error {
 	if o.Ref != nil && len(o.Raw) == 0 {
 		return assign(into, o.Ref)
@@ -76,7 +76,7 @@ func DecodeBody(o Opaque, into Body) error {
 	return err
 }
 
-// assign copies an answer that came by reference.
+// assign copies a reply that was passed by reference.
 func assign(into Body, got any) error {
 	dst, src := reflect.ValueOf(into), reflect.ValueOf(got)
 	if dst.Type() == src.Type() {
@@ -127,7 +127,7 @@ func callRaw(c *Conn, address string, req Msg) (Opaque, error) {
 	return in.Raw, err
 }
 
-// isFailure recognises {"status": "uncaught-error", ...}.
+// isFailure reports whether b has the form {"status": "uncaught-error", ...}.
 func isFailure(b []byte) bool {
 	status, _, err := msgp.ReadStringZC(fieldOf(b, "status"))
 	return err == nil && string(status) == "uncaught-error"

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestTheAnswerIsConfirmed to the peer, unless the caller has left before.
+// TestTheAnswerIsConfirmed checks that the response is acknowledged unless the caller has
+// already given up.
 func TestTheAnswerIsConfirmed(t *testing.T) {
 	for name, leaves := range map[string]bool{"all is well": false, "the caller left": true} {
 		t.Run(name, func(t *testing.T) {

@@ -2,7 +2,8 @@ package wire
 
 import "testing"
 
-// The peer has got the request on a kept connection, and hangs up. Only requests that may run twice are sent again.
+// The peer receives the request on a pooled connection and hangs up. Only requests that
+// are safe to repeat are retried.
 func TestCallOnceIsNotRepeated(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		for name, c := range map[string]struct {

@@ -17,56 +17,59 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// Settings of a connection. The zero value is useful.
+// Settings configures a connection. The zero value uses the defaults.
 type Settings struct {
 	Limits Limits
-	// HandshakeTimeout bounds the handshake; default 10 s. (Dask's has none.)
+	// HandshakeTimeout limits the duration of the handshake. The default is 10 seconds.
+	// (Dask has no such timeout.)
 	HandshakeTimeout time.Duration
-	// WriteTimeout bounds one write to a peer that does not read; default 5 min.
+	// WriteTimeout limits how long a single write may block on a peer that is not
+	// reading. The default is 5 minutes.
 	WriteTimeout time.Duration
-	// Access says who may connect to a server, and has the token for other servers; nil means that a
-	// server accepts everybody.
+	// Access controls who may connect to a server, and holds the token for connecting to
+	// other servers. If nil, a server accepts all peers.
 	Access *security.Access
-	// Connections bounds the unused connections to a server; nil means those of all servers of the
-	// process together.
+	// Connections limits the idle connections to a server. If nil, a limit shared by all
+	// servers in the process applies.
 	Connections *Connections
 }
 
-// Conn is one connection after the handshake. One goroutine may read while
-// others write: writes take a lock.
+// Conn is a connection that has completed its handshake. One goroutine may read while
+// others write; writes are serialized by a lock.
 type Conn struct {
 	nc           net.Conn
-	values       ValueConn // non-nil: messages by reference
+	values       ValueConn // non-nil if messages are passed by reference
 	peer         Peer
-	challenge    []byte // of a server that wants a proof of the token; else nil
-	asksForProof bool   // this side is a server that wants a proof of the token from peers that it does not know
+	challenge    []byte // the server's token challenge, or nil
+	asksForProof bool   // this is a server that challenges unknown peers
 	writeTimeout time.Duration
 	reader       *frameReader
 	decoder      *decoder
-	connections  *Connections                 // of a server; else nil
-	awaitsFirst  bool                         // a server has got no request yet
-	waiting      atomic.Pointer[list.Element] // place among the idle connections; nil when it is not idle
-	files        *fileSocket                  // the same connection if it can carry files; else nil
-	ahead        chan received                // the next request, while EndWithPeer reads it during the present one; else nil
+	connections  *Connections                 // server-side idle limits; nil on a client
+	awaitsFirst  bool                         // the server has not received a request yet
+	waiting      atomic.Pointer[list.Element] // entry in the idle list; nil if not idle
+	files        *fileSocket                  // nc, if it can pass file descriptors; otherwise nil
+	ahead        chan received                // next request, if EndWithPeer is reading ahead; otherwise nil
 
 	closeOnce sync.Once
 	closeErr  error
 
 	mu     sync.Mutex // guards the fields below
 	writer *frameWriter
-	broken error // of a write that may have left half a message behind
+	broken error // set by a write that may have sent a partial message
 }
 
-// ValueConn is what the net.Conn of an in-process transport also implements:
-// it passes Go values by reference instead of bytes.
+// ValueConn is implemented by the net.Conn of an in-process transport, which passes Go
+// values by reference instead of encoding them.
 type ValueConn interface {
 	SendValue(v any) error
 	RecvValue() (any, error)
 }
 
-// NewConn performs the handshake on nc, which this side has dialled, and returns the connection. When nc
-// hands over Go values by reference (see [ValueConn]), messages are passed without encoding. On error nc
-// is closed. A *security.TokenError, *security.OtherUserError or *VersionError would be the same at the next attempt; see [IsFinal].
+// NewConn performs the client side of the handshake on nc and returns the connection. If
+// nc implements [ValueConn], messages are passed without encoding. On error, nc is
+// closed. Retrying does not help after a *security.TokenError, *security.OtherUserError
+// or *VersionError; see [IsFinal].
 func NewConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	if v, ok := nc.(ValueConn); ok {
 		return &Conn{nc: nc, values: v, peer: Peer{GDask: protocolVersion}}, nil
@@ -86,14 +89,14 @@ func NewConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.peer.GDask > 0 { // schedulers and workers pass values on, also those of releases that do not read notes
+	if c.peer.GDask > 0 { // even releases that cannot read notes forward values unchanged
 		c.ReadNotes()
 	}
 	return c, nil
 }
 
-// NewPlainConn returns a connection without Dask's handshake, for protocols that use the
-// same messages and have a handshake of their own.
+// NewPlainConn returns a connection that skips Dask's handshake, for protocols that use
+// the same message format but their own handshake.
 func NewPlainConn(nc net.Conn, s Settings) *Conn {
 	c := &Conn{
 		nc: nc, writeTimeout: orDefault(s.WriteTimeout, 5*time.Minute), files: newFileSocket(nc),
@@ -107,28 +110,31 @@ func NewPlainConn(nc net.Conn, s Settings) *Conn {
 	return c
 }
 
-// ByReference reports whether messages stay in this process and are not encoded.
+// ByReference reports whether messages are passed in-process, without encoding.
 func (c *Conn) ByReference() bool { return c.values != nil }
 
-// Peer is the other side's handshake.
+// Peer returns the information from the peer's handshake.
 func (c *Conn) Peer() Peer { return c.peer }
 
-// SetWriteTimeout replaces the WriteTimeout of the settings, before others use the connection.
+// SetWriteTimeout overrides Settings.WriteTimeout. It must be called before other
+// goroutines use the connection.
 func (c *Conn) SetWriteTimeout(d time.Duration) { c.writeTimeout = d }
 
-// NetConn is the connection below.
+// NetConn returns the underlying connection.
 func (c *Conn) NetConn() net.Conn { return c.nc }
 
-// CanShareMemory reports whether this side can read shared memory that the peer sends. It is for connections without Dask's handshake.
+// CanShareMemory reports whether this side can read shared memory sent by the peer. It is
+// intended for connections that skip Dask's handshake.
 func (c *Conn) CanShareMemory() bool { return c.files != nil }
 
-// ShareMemory says that the peer can read shared memory, so that large frames need not be sent. [NewConn] and [AcceptConn] find out
-// by themselves. Nobody may read or write meanwhile.
+// ShareMemory declares that the peer can read shared memory, so large frames need not be
+// copied through the socket. [NewConn] and [AcceptConn] negotiate this automatically. It
+// must not be called concurrently with reads or writes.
 func (c *Conn) ShareMemory() {
 	c.writer.shared.socket, c.reader.shared.socket = c.files, c.files
 }
 
-// Close closes the connection; safe to call twice and from any goroutine.
+// Close closes the connection. It is safe to call more than once and from any goroutine.
 func (c *Conn) Close() error {
 	c.closeOnce.Do(func() {
 		c.closeErr = c.nc.Close()
@@ -139,7 +145,7 @@ func (c *Conn) Close() error {
 	return c.closeErr
 }
 
-// Send writes one message as a map: a request or the opening of a stream.
+// Send writes a single message as a map, the format used for requests and for opening a stream.
 func (c *Conn) Send(m Msg) error {
 	if c.values != nil {
 		return c.values.SendValue(m)
@@ -152,8 +158,9 @@ func (c *Conn) Send(m Msg) error {
 	return c.finish(b, err)
 }
 
-// SendBatch writes messages as a list, the form of streams. The slice is the
-// connection's until it returns, and the receiver's afterwards when ByReference.
+// SendBatch writes messages as a list, the format used by streams. The caller must not
+// touch ms until SendBatch returns. If ByReference is true, ownership of ms passes to the
+// receiver.
 func (c *Conn) SendBatch(ms []Msg) error {
 	if c.values != nil {
 		return c.values.SendValue(ms)
@@ -199,7 +206,7 @@ func (c *Conn) SendValue(v any) error {
 	return c.finish(b, err)
 }
 
-// reply marks an answer on a connection that passes Go values.
+// reply wraps a response on a connection that passes Go values.
 type reply struct{ value any }
 
 type opaqueReply struct{ o Opaque }
@@ -207,8 +214,8 @@ type opaqueReply struct{ o Opaque }
 func (o *opaqueReply) EachOpaque(f func(*Opaque))          { f(&o.o) }
 func (o *opaqueReply) MarshalMsg(b []byte) ([]byte, error) { return o.o.MarshalMsg(b) }
 
-// finish sends the message whose frame 0 is at the end of b. When it could not be
-// encoded nothing is sent, and the connection stays usable.
+// finish sends the message whose frame 0 is at the end of b. If encoding failed, nothing
+// is sent and the connection remains usable.
 func (c *Conn) finish(b []byte, err error) error {
 	defer c.writer.reset()
 	if err == nil {
@@ -217,7 +224,7 @@ func (c *Conn) finish(b []byte, err error) error {
 	if err != nil {
 		return err
 	}
-	if c.broken != nil { // the peer would read the next message as the rest of this one
+	if c.broken != nil { // the peer would mistake this message for the rest of the partial one
 		return c.broken
 	}
 	c.writer.end(b)
@@ -227,16 +234,17 @@ func (c *Conn) finish(b []byte, err error) error {
 	return c.broken
 }
 
-// WriteError is the error of a message that could not be written, or only a part of it. The connection cannot send any more.
+// WriteError is returned when a message could not be written in full. No further messages
+// can be sent on the connection.
 type WriteError struct {
-	Addr net.Addr // of the peer
+	Addr net.Addr // peer address
 	Err  error
 }
 
 func (e *WriteError) Error() string { return fmt.Sprintf("wire: write to %s: %v", e.Addr, e.Err) }
 func (e *WriteError) Unwrap() error { return e.Err }
 
-// asEOF returns io.EOF for the other errors of a closed connection.
+// asEOF maps the errors of a closed connection to io.EOF.
 func asEOF(err error) error {
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) {
 		return io.EOF
@@ -244,7 +252,7 @@ func asEOF(err error) error {
 	return err
 }
 
-// ignoreClosed returns nil for the error of a second Close.
+// ignoreClosed returns nil if err comes from closing a connection twice.
 func ignoreClosed(err error) error {
 	if errors.Is(err, net.ErrClosed) {
 		return nil
@@ -252,8 +260,7 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-// isConnectionLost reports whether err means that the peer closed a connection that was
-// idle.
+// isConnectionLost reports whether err indicates that the peer closed an idle connection.
 func isConnectionLost(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
 		errors.Is(err, io.ErrClosedPipe) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)

@@ -82,7 +82,7 @@ func TestBatchTravelsWithPayloadFramesUntouched(t *testing.T) {
 	}
 }
 
-// plainAnswer hides the type of an answer, so that it is encoded like all others.
+// plainAnswer hides a response's type so that it takes the generic encoding path.
 type plainAnswer struct{ *GetDataReply }
 
 func TestValuesAreSentWithoutBeingCopied(t *testing.T) {
@@ -138,7 +138,7 @@ func TestPlaceholdersOfSeveralMessagesAreRebased(t *testing.T) {
 
 func TestLimitsNameTheValueAndTheLimit(t *testing.T) {
 	a, b := tcpPair(t, Settings{Limits: Limits{MaxHeaderBytes: 100}})
-	a.writer.limits = Limits{}.withDefaults() // it does not know the limits of b
+	a.writer.limits = Limits{}.withDefaults() // a does not know b's limits
 	go func() { _ = a.SendValue(string(make([]byte, 1000))) }()
 	_, err := b.Recv()
 	var limit *LimitError

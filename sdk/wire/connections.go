@@ -7,50 +7,53 @@ import (
 	"time"
 )
 
-// Connections bounds how many connections to the servers of a process are open without being used. If there are too
-// many, the one is closed that has waited for the longest time. Pools open it again when they need it. Those on which
-// a request runs, and the streams of workers and clients, do not count.
+// Connections limits the number of idle connections to the servers in a process. When the
+// limit is exceeded, the connection that has been idle longest is closed; pools reconnect
+// on demand. Connections with a request in progress, and worker and client streams, do
+// not count toward the limit.
 type Connections struct {
 	handshakes, idle waitingConns
 }
 
-// NewConnections returns bounds for connections that have not finished their handshake, and for those that wait for
-// a request.
+// NewConnections returns a Connections with separate limits for connections that are
+// still in the handshake and connections that are waiting for a request.
 func NewConnections(handshakes, idle int) *Connections {
 	return &Connections{handshakes: waitingConns{limit: handshakes}, idle: waitingConns{limit: idle}}
 }
 
-// connectionsOfProcess are the bounds for all servers of this process, since all need file descriptors.
+// connectionsOfProcess returns the limits shared by all servers in this process, which
+// compete for the same file descriptors.
 var connectionsOfProcess = sync.OnceValue(func() *Connections {
 	files := maxOpenFiles()
 	return NewConnections(min(max(files/8, 16), 1024), min(max(files/4, 32), 8192))
 })
 
-// waitingConns are connections that wait for their peers.
+// waitingConns is a bounded queue of connections that are waiting for their peers.
 type waitingConns struct {
 	limit int
 	mu    sync.Mutex
-	queue list.List // of net.Conn, the longest waiting first
+	queue list.List // net.Conn values, oldest first
 }
 
-// enter adds a connection. If there are too many, reading from the first one fails, so that its server closes it.
+// enter adds a connection. If the queue is full, it interrupts the oldest connection's
+// read, which makes the server close it.
 func (w *waitingConns) enter(c net.Conn) *list.Element {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.queue.Len() >= w.limit {
 		first, _ := w.queue.Remove(w.queue.Front()).(net.Conn)
-		_ = first.SetReadDeadline(past) // it may be closed already
+		_ = first.SetReadDeadline(past) // may already be closed
 	}
 	return w.queue.PushBack(c)
 }
 
-// leave removes a connection for which something has arrived.
+// leave removes a connection that has received data.
 func (w *waitingConns) leave(e *list.Element) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	before := w.queue.Len()
 	c, _ := w.queue.Remove(e).(net.Conn)
-	if w.queue.Len() == before { // it was to be closed, but the request came first
+	if w.queue.Len() == before { // already evicted, but the request arrived in time
 		_ = c.SetReadDeadline(time.Time{})
 	}
 }

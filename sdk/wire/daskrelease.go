@@ -7,24 +7,25 @@ import (
 	"strings"
 )
 
-// OldestDask is the oldest release of the Python package distributed whose clients, workers and
-// graphs gdask understands. Newer ones than those that it was tested with are accepted.
+// OldestDask is the oldest release of the distributed Python package whose clients,
+// workers and graphs gdask supports. Releases newer than the tested ones are accepted.
 const OldestDask = "2025.4.0"
 
-// DaskReleaseError says that a release of the Python package distributed is older than OldestDask.
+// DaskReleaseError reports a release of the distributed Python package that is older than
+// OldestDask.
 type DaskReleaseError struct {
-	Who     string // what has that release, such as "client"
+	Who     string // the component running that release, such as "client"
 	Release string
 }
 
-// Error names both releases and says what to do.
+// Error returns a message with both versions and upgrade instructions.
 func (e *DaskReleaseError) Error() string {
 	return fmt.Sprintf("this %s has distributed %s, but this gdask cluster needs %s or newer: "+
 		"install a newer release there, such as with `pip install --upgrade dask distributed`", e.Who, e.Release, OldestDask)
 }
 
-// CheckDaskRelease returns a *DaskReleaseError if a release of distributed is too old. One that is
-// unknown ("") or no number is accepted.
+// CheckDaskRelease returns a *DaskReleaseError if the given release of distributed is too
+// old. Empty and non-numeric releases are accepted.
 func CheckDaskRelease(who, release string) error {
 	if numbers := releaseNumbers(release); len(numbers) > 0 && slices.Compare(numbers, releaseNumbers(OldestDask)) < 0 {
 		return &DaskReleaseError{who, release}
@@ -32,7 +33,8 @@ func CheckDaskRelease(who, release string) error {
 	return nil
 }
 
-// releaseNumbers returns the numbers of a release such as "2026.7.1+3.gabc": year, month and patch.
+// releaseNumbers parses the year, month and patch number from a release such as
+// "2026.7.1+3.gabc".
 func releaseNumbers(release string) (numbers []int) {
 	release, _, _ = strings.Cut(release, "+")
 	for _, part := range strings.SplitN(release, ".", 4) {
@@ -45,8 +47,9 @@ func releaseNumbers(release string) (numbers []int) {
 	return numbers
 }
 
-// PackageVersions returns the versions of Python packages by name, from the field versions with which
-// Dask's clients and workers register. A package that is not installed has the version "".
+// PackageVersions returns Python package versions by name, given the "versions" field
+// that Dask clients and workers send when they register. Packages that are not installed
+// map to "".
 func PackageVersions(versions Opaque) map[string]string {
 	packages, _ := versions.Field("packages")
 	found := map[string]string{}

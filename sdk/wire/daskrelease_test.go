@@ -27,7 +27,7 @@ func TestOldReleasesOfDaskAreRefused(t *testing.T) {
 	}
 }
 
-// What is called the oldest release is the one that the suite runs with.
+// OldestDask must match the oldest release that the test suite runs against.
 func TestTheOldestReleaseIsTested(t *testing.T) {
 	b, err := os.ReadFile("../python/requirements-oldest.txt")
 	if err != nil || !strings.Contains(string(b), "\ndistributed=="+OldestDask+"\n") {

@@ -9,16 +9,16 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// decoder gives the Opaque fields of a message their bytes and frames.
+// decoder attaches bytes and frames to the Opaque fields of a message.
 type decoder struct {
 	frames              [][]byte // out-of-band frames
-	first               int      // the index that placeholders give to frames[0]
-	reused              bool     // the next message overwrites frame 0: copy what is kept
-	mayHavePlaceholders bool     // there may be placeholders
-	framesUsed          int      // frames that placeholders have used so far
-	inFrame             bool     // the value itself came in a frame
+	first               int      // placeholder index of frames[0]
+	reused              bool     // the next message overwrites frame 0, so retained data must be copied
+	mayHavePlaceholders bool
+	framesUsed          int  // number of frames claimed by placeholders so far
+	inFrame             bool // the value itself arrived in a frame
 	err                 error
-	detachFunc          func(*Opaque) // the method detach; stored to save an allocation
+	detachFunc          func(*Opaque) // d.detach, cached to avoid an allocation
 }
 
 func newDecoder() *decoder {
@@ -27,14 +27,14 @@ func newDecoder() *decoder {
 	return d
 }
 
-// startMessage prepares for a message that was just received.
+// startMessage resets d for a newly received message.
 func (d *decoder) startMessage(frames [][]byte, reused bool) {
 	d.frames, d.first, d.reused = frames[1:], 1, reused
 	d.mayHavePlaceholders = len(frames) > 1 || hasPlaceholder(frames[0])
 	d.framesUsed, d.err = 0, nil
 }
 
-// startValue prepares for a value that is a part of a message, or all of it.
+// startValue resets d for a value, which may be all or part of a message.
 func (d *decoder) startValue(o Opaque) {
 	d.frames, d.first, d.reused = o.Frames, 0, false
 	d.mayHavePlaceholders, d.framesUsed, d.err = len(o.Frames) > 0, 0, nil
@@ -73,15 +73,15 @@ func (d *decoder) detach(o *Opaque) {
 	}
 }
 
-// attachFrames gives o the frames that its placeholders point to. It reports whether
-// there are any.
+// attachFrames attaches the frames that o's placeholders refer to and reports whether
+// there were any.
 func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 	if i, mark, ok := onlyPlaceholder(o.Raw); ok {
 		group, err := d.framesOfPlaceholder(i)
 		if err != nil {
 			return false, err
 		}
-		if isFramed(group) && group[1] != nil { // nil is one whose file was lost
+		if isFramed(group) && group[1] != nil { // a nil frame means that its file was lost
 			return true, d.attachFramed(o, group)
 		}
 		o.Frames = append(make([][]byte, 0, len(group)), group...)
@@ -109,15 +109,15 @@ func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 	return true, nil
 }
 
-// framesOfPlaceholder returns the header frame of a placeholder with its sub-frames, and
-// refuses frames that several placeholders use.
+// framesOfPlaceholder returns a placeholder's header frame and sub-frames. It rejects
+// frames that are shared between placeholders.
 func (d *decoder) framesOfPlaceholder(i int) ([][]byte, error) {
 	group, err := placeholderFrames(d.frames, i-d.first)
 	if err != nil {
 		return nil, err
 	}
-	// Each frame belongs to one placeholder; more would let a small message
-	// grow without bound when it is passed on.
+	// Each frame must belong to a single placeholder. Otherwise a small message could
+	// grow without bound when it is forwarded.
 	if d.framesUsed += len(group); d.framesUsed > len(d.frames) {
 		return nil, fmt.Errorf("wire: placeholders use %d of %d frames", d.framesUsed, len(d.frames))
 	}
@@ -129,11 +129,11 @@ const (
 	pickledFirst    = "\x81\xab" + pickledMark + "\x00"
 )
 
-// placeholders is the Raw of most values that are in frames. All share it, so it must
-// not change.
+// placeholders backs the Raw field of most values that are stored in frames. It is shared
+// and must not be modified.
 var placeholders = []byte(serializedFirst + pickledFirst)
 
-// onlyPlaceholder reports whether b is a single placeholder, which is the usual form.
+// onlyPlaceholder reports whether b is a single placeholder, which is the common case.
 func onlyPlaceholder(b []byte) (i int, mark string, ok bool) {
 	const s, p = len(serializedFirst) - 1, len(pickledFirst) - 1
 	switch {
@@ -148,7 +148,7 @@ func onlyPlaceholder(b []byte) (i int, mark string, ok bool) {
 	return i, mark, err == nil && len(rest) == 0
 }
 
-// placeholderFrames returns the header frame at i with its sub-frames.
+// placeholderFrames returns the header frame at index i and its sub-frames.
 func placeholderFrames(frames [][]byte, i int) ([][]byte, error) {
 	if i < 0 || i >= len(frames) {
 		return nil, fmt.Errorf("wire: placeholder points to out-of-band frame %d of %d", i, len(frames))
@@ -166,19 +166,19 @@ func placeholderFrames(frames [][]byte, i int) ([][]byte, error) {
 	return frames[i : i+1+int(n)], nil
 }
 
-// copyBytes copies b. Frequent values share one copy.
+// copyBytes returns a copy of b. Common values share a single copy.
 func copyBytes(b []byte) []byte {
 	switch {
 	case len(b) == 1: // nil, {}, small numbers
 		return singleByteValues[b[0] : int(b[0])+1 : int(b[0])+1]
 	case len(b) <= internBytes && b[0] == 0xc4: // the pickled class of a result
 		s := intern(b)
-		return unsafe.Slice(unsafe.StringData(s), len(s)) // an Opaque's Raw is never written to
+		return unsafe.Slice(unsafe.StringData(s), len(s)) // Opaque.Raw is never modified
 	}
 	return append(make([]byte, 0, len(b)), b...)
 }
 
-// singleByteValues has all values of one byte.
+// singleByteValues holds every one-byte value.
 var singleByteValues = func() []byte {
 	b := make([]byte, 256)
 	for i := range b {
@@ -187,14 +187,13 @@ var singleByteValues = func() []byte {
 	return b
 }()
 
-// internBytes is the size up to which texts are interned.
+// internBytes is the maximum length of an interned string.
 const internBytes = 64
 
-// intern returns b as a string that equal calls share, without a copy when it
-// is known already.
+// intern returns the canonical string for b. It copies b only the first time it sees the value.
 func intern(b []byte) string {
 	if len(b) == 0 {
 		return ""
 	}
-	return unique.Make(unsafe.String(&b[0], len(b))).Value() // Make copies what it keeps
+	return unique.Make(unsafe.String(&b[0], len(b))).Value() // Make clones the strings it retains
 }

@@ -1,15 +1,18 @@
-// Package wire speaks the comm protocol of dask.distributed: length-framed
-// msgpack messages with out-of-band payload frames, a handshake, batched
-// message streams and request/reply calls, over any net.Conn.
+// Package wire implements the comm protocol of dask.distributed over any net.Conn:
+// length-prefixed msgpack messages with out-of-band payload frames, a handshake, batched
+// message streams, and request/reply calls.
 //
-// A server that does not know its peer has 32 random bytes as gdask-challenge in its handshake. A gdask peer
-// answers with a map of gdask-random, 32 random bytes of its own, and gdask-proof, the HMAC-SHA256 with the
-// cluster's token as key of the text "gdask: connect to a server\n", the challenge and its own random
-// bytes. The server answers with a map of gdask-verdict, which is "" if the proof is right and else says what is
-// wrong. Then the connection is as any other. Python's clients and workers do the same if they have the package
-// gdask_token. gdask-wants-token in the handshake of a scheduler says that others would have been asked.
+// A server that cannot otherwise authenticate its peer includes 32 random bytes in its
+// handshake as gdask-challenge. A gdask peer replies with a map of two fields:
+// gdask-random, another 32 random bytes, and gdask-proof, the HMAC-SHA256, keyed with the
+// cluster token, of the string "gdask: connect to a server\n", the challenge and the
+// peer's random bytes. The server replies with a map whose gdask-verdict is "" if the
+// proof is valid and an error message otherwise. The connection then proceeds normally.
+// Python clients and workers authenticate the same way if the gdask_token package is
+// installed. A scheduler sets gdask-wants-token in its handshake to indicate that it
+// challenges unknown peers.
 //
-// Messages are typed structs with generated msgp code. What the protocol
-// leaves to the two ends (run specs, results, exceptions) travels as [Opaque]:
-// its frames are neither copied nor decoded on the way through.
+// Messages are typed structs with generated msgp code. Payloads that only the endpoints
+// interpret (run specs, results, exceptions) are carried as [Opaque] values, whose frames
+// are forwarded without being copied or decoded.
 package wire

@@ -12,7 +12,7 @@ func TestTextsAmongTheFiguresOfAWorkerArrive(t *testing.T) {
 	if _, err := received.UnmarshalMsg(b); err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range []*Metrics{&sent, &received} { // within one process, and over a connection
+	for _, m := range []*Metrics{&sent, &received} { // in-process, and over a connection
 		if a, b, c := m.ExtraText(DiskProblem), m.ExtraText("number"), m.ExtraText("missing"); a != "it is full" || b != "" || c != "" {
 			t.Errorf("%q, %q, %q", a, b, c)
 		}

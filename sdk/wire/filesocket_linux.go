@@ -16,37 +16,39 @@ import (
 )
 
 const (
-	// maxFiles is how many files one message can carry, which is a limit of the kernel.
+	// maxFiles is the kernel's limit on the number of file descriptors in one message.
 	maxFiles = 253
-	// maxWaitingFiles is how many files can wait for their messages: those of one, and of the next, whose beginning was read
-	// with the end of the first.
+	// maxWaitingFiles limits the descriptors waiting to be claimed. It allows for two
+	// messages, since one read can return the end of a message and the start of the next.
 	maxWaitingFiles = 2 * maxFiles
 )
 
-// fileSocket is a unix socket over which processes of one user also send open files.
+// fileSocket is a Unix socket that can also pass file descriptors between processes of
+// the same user.
 type fileSocket struct {
 	socket  *net.UnixConn
-	control []byte // room for the files of one read
+	control []byte // buffer for the descriptors of one read
 	reading rawRead
 	writing rawWrite
 
 	mu       sync.Mutex
-	received []int // in the order in which they were sent, with lostFile in the place of those that are lost at the end of a message
+	received []int // descriptors in send order; lostFile marks a truncated message
 	closed   bool
-	failed   error // why there are no more files; the bytes that came with them may still be read
+	failed   error // why descriptors are no longer accepted; data can still be read
 }
 
 const lostFile = -1
 
-// newFileSocket returns nil for connections that cannot carry files, and for those of other users: these could use up the files that
-// a process may open. So it does where no memory can be shared, since files are for that alone.
+// newFileSocket returns nil if nc cannot pass file descriptors, or if the peer belongs to
+// another user, who could exhaust this process's descriptors. It also returns nil if
+// shared memory is unavailable, since descriptors are used for nothing else.
 func newFileSocket(nc net.Conn) *fileSocket {
 	socket, ok := nc.(*net.UnixConn)
 	if !ok || !sharedmemory.CanShare() || !security.IsSameUser(nc) {
 		return nil
 	}
 	raw, err := socket.SyscallConn()
-	if err != nil { // it is closed
+	if err != nil { // already closed
 		return nil
 	}
 	s := &fileSocket{socket: socket, control: make([]byte, unix.CmsgSpace(4*maxFiles))}
@@ -55,7 +57,7 @@ func newFileSocket(nc net.Conn) *fileSocket {
 	return s
 }
 
-// Read implements io.Reader, and keeps the files that arrive with the bytes.
+// Read implements io.Reader. It retains any descriptors that arrive with the data.
 func (s *fileSocket) Read(b []byte) (int, error) {
 	var n, controlBytes, flags int
 	var err error
@@ -69,12 +71,12 @@ func (s *fileSocket) Read(b []byte) (int, error) {
 		err = errors.Join(err, s.keep(s.control[:controlBytes], flags&unix.MSG_CTRUNC != 0))
 	}
 	if errors.Is(err, io.EOF) {
-		err = io.EOF // which the readers of other connections return
+		err = io.EOF // unwrapped, as other connections return it
 	}
 	return max(n, 0), err
 }
 
-// Write implements io.Writer. One goroutine may write at a time.
+// Write implements io.Writer. It is not safe for concurrent use.
 func (s *fileSocket) Write(b []byte) (int, error) {
 	if len(b) > maxRawCall {
 		return s.socket.Write(b)
@@ -82,7 +84,7 @@ func (s *fileSocket) Write(b []byte) (int, error) {
 	return s.writing.run(b)
 }
 
-// keep keeps the files in a control message. incomplete says that some of them were lost.
+// keep retains the descriptors in a control message. If incomplete is set, some were lost.
 func (s *fileSocket) keep(control []byte, incomplete bool) error {
 	messages, err := unix.ParseSocketControlMessage(control)
 	if err != nil {
@@ -110,7 +112,8 @@ func (s *fileSocket) keep(control []byte, incomplete bool) error {
 	return s.failed
 }
 
-// take returns the n files of the next message, which the caller closes. With ErrFilesLost, some of them are lost.
+// take returns the n descriptors of the next message. The caller must close them. It
+// returns ErrFilesLost if any were lost.
 func (s *fileSocket) take(n int) ([]int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,13 +133,14 @@ func (s *fileSocket) take(n int) ([]int, error) {
 	return files, nil
 }
 
-// write writes the beginning of b, and files with its first byte. It returns how much it has written.
+// write writes a prefix of b, attaching files to the first byte. It returns the number of
+// bytes written.
 func (s *fileSocket) write(b []byte, files []int) (int, error) {
 	n, _, err := s.socket.WriteMsgUnix(b, unix.UnixRights(files...), nil)
 	return max(n, 0), err
 }
 
-// close closes the files that nobody has taken.
+// close closes any unclaimed descriptors.
 func (s *fileSocket) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +156,7 @@ func (s *fileSocket) closeFilesLocked() {
 func closeFiles(files []int) {
 	for _, f := range files {
 		if f != lostFile {
-			_ = syscall.Close(f) // it was not written to
+			_ = syscall.Close(f) // never written to
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"net"
 )
 
-// fileSocket carries open files, which only Linux needs: see package sharedmemory.
+// fileSocket is a stub. Descriptors are only passed on Linux; see package sharedmemory.
 type fileSocket struct{}
 
 const maxFiles = 0

@@ -8,8 +8,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// FuzzRecv reads whatever a peer may send. What is understood must be sendable
-// again and then say the same.
+// FuzzRecv feeds arbitrary input to Recv. Any message that decodes must survive a round trip.
 func FuzzRecv(f *testing.F) {
 	for _, name := range goldenNames(f) {
 		f.Add(golden(f, name))
@@ -46,7 +45,7 @@ func FuzzRecv(f *testing.F) {
 	})
 }
 
-// FuzzKey: a canonical key is its own canonical form.
+// FuzzKey checks that canonicalizing a key is idempotent.
 func FuzzKey(f *testing.F) {
 	for _, k := range []Key{StrKey("x"), BytesKey([]byte{1}), IntKey(-200), FloatKey(2.5), TupleKey(StrKey("x"), TupleKey(IntKey(1<<40)))} {
 		f.Add([]byte(k))
@@ -67,7 +66,7 @@ func FuzzKey(f *testing.F) {
 	})
 }
 
-// FuzzHandshake reads what a peer says first.
+// FuzzHandshake feeds arbitrary input to the handshake.
 func FuzzHandshake(f *testing.F) {
 	f.Add(golden(f, "handshake"))
 	f.Add([]byte("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"))
@@ -79,8 +78,7 @@ func FuzzHandshake(f *testing.F) {
 	})
 }
 
-// FuzzPart cuts values with frames apart: whatever comes out must point into
-// its own frames only.
+// FuzzPart splits values that have frames. Each part must refer only to its own frames.
 func FuzzPart(f *testing.F) {
 	header := append([]byte("\x81\xae"), "num-sub-frames\x01"...)
 	f.Add([]byte(serializedFirst), header, []byte("x"))
@@ -110,7 +108,7 @@ func FuzzPart(f *testing.F) {
 	})
 }
 
-// FuzzSkip compares the walk over untrusted values with msgp's own.
+// FuzzSkip compares skip with msgp's implementation on untrusted input.
 func FuzzSkip(f *testing.F) {
 	f.Add([]byte{0x93, 1, 0xa1, 'x', 0xc0})
 	f.Fuzz(func(t *testing.T, data []byte) {

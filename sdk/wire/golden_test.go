@@ -14,7 +14,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// memConn is a connection whose peer's bytes are in and that keeps what is written.
+// memConn is a connection that reads from in and records writes in out.
 type memConn struct {
 	in  *bytes.Reader
 	out bytes.Buffer
@@ -34,7 +34,7 @@ func (c *memConn) SetDeadline(time.Time) error      { return nil }
 func (c *memConn) SetReadDeadline(time.Time) error  { return nil }
 func (c *memConn) SetWriteDeadline(time.Time) error { return nil }
 
-// newMemoryConn returns a connection after its handshake, whose peer sent data.
+// newMemoryConn returns an established connection whose peer has sent data.
 func newMemoryConn(data []byte) (*Conn, *memConn) {
 	m := &memConn{in: bytes.NewReader(data)}
 	return NewPlainConn(m, Settings{}), m
@@ -49,7 +49,7 @@ func golden(t testing.TB, name string) []byte {
 	return b
 }
 
-// goldenNames are all vectors but the handshake, which is no message.
+// goldenNames returns all golden vectors except the handshake, which is not a message.
 func goldenNames(t testing.TB) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join("testdata", "golden", "*.bin"))
@@ -75,7 +75,7 @@ func goldenIncoming(t testing.TB, name string) Incoming {
 	return in
 }
 
-// resend writes what came in the way it came.
+// resend writes a received message in its original form.
 func resend(c *Conn, in Incoming) error {
 	switch {
 	case in.Batch:
@@ -87,9 +87,9 @@ func resend(c *Conn, in Incoming) error {
 	}
 }
 
-// TestGoldenMessagesAreReencodedUnchanged decodes each vector, writes it again and decodes that: the
-// two must say the same. With GDASK_GOLDEN_OUT the bytes are kept for
-// make_golden.py --check, which lets Python judge them.
+// TestGoldenMessagesAreReencodedUnchanged checks that each vector survives a decode,
+// encode and decode. If GDASK_GOLDEN_OUT is set, the bytes are saved so that
+// make_golden.py --check can verify them in Python.
 func TestGoldenMessagesAreReencodedUnchanged(t *testing.T) {
 	keep := os.Getenv("GDASK_GOLDEN_OUT")
 	for _, name := range goldenNames(t) {
@@ -106,7 +106,7 @@ func TestGoldenMessagesAreReencodedUnchanged(t *testing.T) {
 			}
 			want, got := goldenIncoming(t, name), second
 			if len(want.Msgs) == 1 && !want.Batch {
-				got.Reply, got.Close = want.Reply, want.Close // the sender of a request chooses these
+				got.Reply, got.Close = want.Reply, want.Close // chosen by the sender of a request
 			}
 			clearBases(&want)
 			clearBases(&got)

@@ -14,29 +14,30 @@ import (
 )
 
 const (
-	// protocolVersion is the version of gdask's extensions of the protocol.
+	// protocolVersion is the version of gdask's protocol extensions.
 	protocolVersion = 1
 	// oldestVersion is the oldest version that this side still supports.
 	oldestVersion = 1
-	// pickleProtocol is the version of pickle that Python peers may use.
+	// pickleProtocol is the pickle protocol version that Python peers may use.
 	pickleProtocol = 5
 )
 
-// sharesMemoryField says in a handshake that this side can read shared memory.
+// sharesMemoryField is the handshake field that advertises support for reading shared memory.
 const sharesMemoryField = "gdask-shares-memory"
 
-// takesTasksField says in a handshake that a scheduler takes tasks which a Python client has pickled
-// itself, and the operation send-small-results.
+// takesTasksField is the handshake field that advertises that a scheduler accepts tasks
+// pickled by the Python client, and the send-small-results operation.
 const takesTasksField = "gdask-takes-tasks"
 
-// Peer is what the handshake says about the other side.
+// Peer describes the other side of a connection, as reported in its handshake.
 type Peer struct {
-	GDask        int  // version of gdask's extensions of the protocol; 0 for a Dask peer
-	SharesMemory bool // it can read shared memory that this process sends
+	GDask        int  // version of gdask's protocol extensions; 0 for a Dask peer
+	SharesMemory bool // whether the peer can read shared memory from this process
 }
 
-// establish makes the connection usable by exchange, which may read little, since nobody is trusted yet, and
-// has 10 s if timeout is 0. On error the connection is closed.
+// establish runs exchange to set up the connection. Strict size limits apply, since the
+// peer is not yet trusted. A timeout of 0 means 10 seconds. On error, the connection is
+// closed.
 func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, orDefault(timeout, 10*time.Second))
 	defer cancel()
@@ -57,9 +58,9 @@ func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange fu
 	return nil
 }
 
-// HandshakeError is the error of a connection whose two sides did not agree to talk.
+// HandshakeError is returned when a connection's handshake fails.
 type HandshakeError struct {
-	Peer string // the address of the other side
+	Peer string // peer address
 	Err  error
 }
 
@@ -68,34 +69,35 @@ func (e *HandshakeError) Error() string {
 	return fmt.Sprintf("wire: handshake with %s: %v", e.Peer, e.Err)
 }
 
-// Unwrap returns the cause.
+// Unwrap returns the underlying error.
 func (e *HandshakeError) Unwrap() error { return e.Err }
 
-// past is a deadline that ends reads and writes at once.
+// past is an expired deadline, used to interrupt reads and writes.
 var past = time.Unix(1, 0)
 
-// IsFinal reports whether an error of a transport or of NewConn would be the same at the next attempt.
+// IsFinal reports whether an error from a transport or NewConn is permanent, so that
+// retrying is pointless.
 func IsFinal(err error) bool {
 	var fatal *comm.FatalError
 	var token *security.TokenError
 	var user *security.OtherUserError
 	var version *VersionError
 	var address *comm.AddressError
-	if errors.As(err, &address) && address.Err == nil { // a cause, such as a plugin that does not answer, may pass
+	if errors.As(err, &address) && address.Err == nil { // a cause, such as an unresponsive plugin, may be temporary
 		return true
 	}
 	return errors.As(err, &fatal) || errors.As(err, &token) || errors.As(err, &user) || errors.As(err, &version)
 }
 
-// exchangeHandshakes tells the peer which versions this side speaks, and reads the same of the
-// peer. challenge is that of a server that wants a proof, or nil.
+// exchangeHandshakes sends this side's supported versions and reads the peer's. The
+// challenge is non-nil only on a server that requires a token proof.
 func (c *Conn) exchangeHandshakes(challenge []byte) error {
-	// Both sides send first: on a transport without buffers each must read while it writes.
+	// Both sides send first, so on an unbuffered transport each must read while it writes.
 	written := make(chan error, 1)
 	go func() { written <- c.writeHandshake(challenge) }()
 	readError := c.readHandshake()
 	if readError != nil {
-		_ = c.nc.SetDeadline(past) // ends the write
+		_ = c.nc.SetDeadline(past) // interrupt the write
 	}
 	writeError := <-written
 	return cmp.Or(readError, writeError)
@@ -121,13 +123,14 @@ func (c *Conn) readHandshake() error {
 			c.ShareMemory()
 		}
 		c.writer.peer, c.writer.notes = readerFor(&c.peer, b), fieldOf(b, notesField) != nil
-		c.challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil) // only servers that do not know this side send one
+		// A server only sends a challenge if it cannot otherwise authenticate this side.
+		c.challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil)
 	}
 	return err
 }
 
-// appendHandshake appends this side's handshake. It offers no compression, and names a
-// version of Python since Python peers require one.
+// appendHandshake appends this side's handshake. It offers no compression, and includes a
+// Python version because Python peers require one.
 func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	fields := uint32(8)
 	sharesMemory := c.files != nil && canReceiveFiles()
@@ -162,9 +165,9 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	return b
 }
 
-// VersionError is the error of two versions of gdask that cannot work together.
+// VersionError is returned when two gdask versions have no protocol version in common.
 type VersionError struct {
-	Theirs, TheirOldest int // versions of the protocol that the peer speaks
+	Theirs, TheirOldest int // range of protocol versions that the peer supports
 	Ours, OurOldest     int
 }
 
@@ -178,8 +181,8 @@ func (e *VersionError) Error() string {
 		e.TheirOldest, e.Theirs, e.OurOldest, e.Ours, which)
 }
 
-// negotiateVersion returns the older of two versions of the protocol, or a *VersionError
-// if the newer side no longer supports it.
+// negotiateVersion returns the older of two protocol versions, or a *VersionError if the
+// newer side no longer supports it.
 func negotiateVersion(theirs, theirOldest, ours, ourOldest int) (int, error) {
 	if theirs < ourOldest || theirOldest > ours {
 		return 0, &VersionError{theirs, theirOldest, ours, ourOldest}
@@ -202,7 +205,7 @@ func parseHandshake(b []byte) (Peer, error) {
 		}
 		f, _, err := readNumber(v)
 		if err != nil {
-			return 0 // a field of another type is ignored
+			return 0 // ignore fields of an unexpected type
 		}
 		return int(f)
 	}

@@ -27,7 +27,7 @@ func TestVersionsAgreeOrRefuse(t *testing.T) {
 	}
 }
 
-// handshakeWith sends a handshake of a gdask peer with these versions to a new connection.
+// handshakeWith sends a gdask handshake with the given versions to a new connection.
 func handshakeWith(t *testing.T, version, oldest int) (*Conn, error) {
 	t.Helper()
 	near, far := net.Pipe()

@@ -9,36 +9,36 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Key names a task. Its bytes are the canonical msgpack form of a Dask key (a
-// str, bytes, int, float or nested tuple of these, shortest integer and length
-// forms), so keys compare, hash and travel without being parsed.
+// Key identifies a task. It holds the canonical msgpack encoding of a Dask key (a str,
+// bytes, int, float or nested tuple of these, using the shortest integer and length
+// forms), so keys can be compared, hashed and sent without parsing.
 type Key string
 
-// maxKeyDepth bounds the nesting of tuple keys.
+// maxKeyDepth limits the nesting of tuple keys.
 const maxKeyDepth = 32
 
-// StrKey is the key of a Python str, the usual form.
+// StrKey returns the key for a Python str, the most common form.
 func StrKey(s string) Key {
-	var space [96]byte // on the stack: the key is the only allocation
+	var space [96]byte // stack buffer, so the key is the only allocation
 	return Key(msgp.AppendString(space[:0], s))
 }
 
-// StrKeyBytes is StrKey of a text that was put together in bytes.
+// StrKeyBytes is like StrKey but takes a byte slice.
 func StrKeyBytes(s []byte) Key {
 	var space [96]byte
 	return Key(msgp.AppendStringFromBytes(space[:0], s))
 }
 
-// BytesKey is the key of a Python bytes.
+// BytesKey returns the key for a Python bytes object.
 func BytesKey(b []byte) Key { return Key(msgp.AppendBytes(make([]byte, 0, len(b)+5), b)) }
 
-// IntKey is the key of a Python int.
+// IntKey returns the key for a Python int.
 func IntKey(i int64) Key { return Key(msgp.AppendInt64(nil, i)) }
 
-// FloatKey is the key of a Python float.
+// FloatKey returns the key for a Python float.
 func FloatKey(f float64) Key { return Key(msgp.AppendFloat64(nil, f)) }
 
-// TupleKey is the key of a Python tuple of keys.
+// TupleKey returns the key for a Python tuple of keys.
 func TupleKey(parts ...Key) Key {
 	b := msgp.AppendArrayHeader(nil, uint32(len(parts)))
 	for _, p := range parts {
@@ -47,7 +47,7 @@ func TupleKey(parts ...Key) Key {
 	return Key(b)
 }
 
-// KeyError says why bytes are not a key.
+// KeyError describes why a value is not a valid key.
 type KeyError struct{ Problem string }
 
 // Error implements error.
@@ -55,7 +55,8 @@ func (e *KeyError) Error() string {
 	return "wire: not a task key: " + e.Problem + "; keys are str, bytes, int, float or nested tuples of these"
 }
 
-// ParseKey returns the canonical key of one msgpack value and the bytes after it.
+// ParseKey parses the first msgpack value in raw and returns its canonical key and the
+// remaining bytes.
 func ParseKey(raw []byte) (Key, []byte, error) {
 	if n, ok := plainStr(raw); ok {
 		return Key(raw[:n]), raw[n:], nil
@@ -67,7 +68,7 @@ func ParseKey(raw []byte) (Key, []byte, error) {
 	return Key(out), rest, nil
 }
 
-// plainStr recognises the common case: a complete str in its shortest form.
+// plainStr detects the common case of a complete str in its shortest form.
 func plainStr(b []byte) (int, bool) {
 	if len(b) > 0 && b[0]&0xe0 == 0xa0 {
 		n := 1 + int(b[0]&0x1f)
@@ -128,7 +129,7 @@ func appendTupleKey(out, raw []byte, depth int) ([]byte, []byte, error) {
 	return out, rest, nil
 }
 
-// String returns the key as Python prints it, a str without quotes.
+// String formats the key as Python would print it. A str key is not quoted.
 func (k Key) String() string {
 	if k == "" {
 		return "<no key>"
@@ -143,7 +144,7 @@ func (k Key) String() string {
 	return b.String()
 }
 
-// Str returns the text of a str key.
+// Str returns the value of a str key and reports whether k is one.
 func (k Key) Str() (string, bool) {
 	switch {
 	case len(k) > 0 && k[0]&0xe0 == 0xa0:
@@ -197,7 +198,7 @@ func (k Key) printTuple(b *strings.Builder, raw []byte) ([]byte, error) {
 	return rest, err
 }
 
-// pythonQuote is the literal of a str, near enough to Python's for people.
+// pythonQuote quotes s for display, approximating Python's repr.
 func pythonQuote(s string) string {
 	q := strconv.Quote(s)
 	return "'" + strings.ReplaceAll(strings.ReplaceAll(q[1:len(q)-1], `\"`, `"`), "'", `\'`) + "'"
@@ -211,7 +212,7 @@ func pythonFloat(f float64) string {
 	return s
 }
 
-// MarshalMsg implements msgp.Marshaler; the empty key is nil.
+// MarshalMsg implements msgp.Marshaler. The empty key is encoded as nil.
 func (k Key) MarshalMsg(b []byte) ([]byte, error) {
 	if k == "" {
 		return msgp.AppendNil(b), nil

@@ -8,8 +8,8 @@ import (
 // Dask groups tasks by their keys: "inc-5c3f" belongs to the group and prefix "inc",
 // ("sum-1a2b", 0) to the group "sum-1a2b" and the prefix "sum".
 
-// Group returns the name of the key's task group, as in Dask: the name of a tuple with
-// its token, or the name of a str without.
+// Group returns the name of the key's task group. As in Dask, the name includes the token
+// for a tuple key but not for a str key.
 func (k Key) Group() string {
 	s := k.firstText()
 	if len(k) > 0 && (k[0]&0xf0 == 0x90 || k[0] == 0xdc) && s != "" {
@@ -18,12 +18,10 @@ func (k Key) Group() string {
 	return PrefixOfGroup(s)
 }
 
-// Prefix returns the name that the task shares with others, such as "inc" for
-// "inc-5c3f".
+// Prefix returns the task prefix, such as "inc" for "inc-5c3f".
 func (k Key) Prefix() string { return PrefixOfGroup(k.Group()) }
 
-// PrefixOfGroup returns the part of a group's name before its token, as Dask's key_split
-// does.
+// PrefixOfGroup returns the part of a group name that precedes the token, like Dask's key_split.
 func PrefixOfGroup(s string) string {
 	if s == "" {
 		return "Other"
@@ -91,7 +89,7 @@ func allHex(s string) bool {
 	return true
 }
 
-// firstText returns the text that names a key: a str, or the first part of a tuple.
+// firstText returns the name in a key: the str itself, or the first element of a tuple.
 func (k Key) firstText() string {
 	for len(k) > 0 {
 		if s, ok := k.Str(); ok {
@@ -111,7 +109,8 @@ func (k Key) firstText() string {
 	return ""
 }
 
-// firstPart cuts a str off the rest of a tuple. Other parts are left as they are.
+// firstPart trims the remaining tuple elements from a leading str. If the first element
+// is not a str, it returns k unchanged.
 func firstPart(k Key) Key {
 	if len(k) == 0 {
 		return k

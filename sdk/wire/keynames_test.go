@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The names are those of dask.utils.key_split and of distributed's groups.
+// The expected names match dask.utils.key_split and distributed's task groups.
 func TestNamesOfKeys(t *testing.T) {
 	long := strings.Repeat("n", 300)
 	for _, c := range []struct {

@@ -12,27 +12,29 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Large parts of a value are in frames beside its msgpack. Not every peer can read all of them, so
-// a connection writes for its peer: what that would not understand becomes msgpack again.
+// Large parts of a value are stored in out-of-band frames next to its msgpack encoding.
+// Not every peer can read every kind of frame, so a connection converts the frames that
+// its peer does not support back to plain msgpack.
 
-// largeValuesField says in a handshake that this side reads texts in frames, and values whose
-// msgpack itself is in a frame.
+// largeValuesField is the handshake field that advertises support for strings in frames,
+// and for values whose msgpack encoding is itself in a frame.
 const largeValuesField = "gdask-large-values"
 
-// reader is what a peer can read.
+// reader describes which frames a peer can read.
 type reader uint8
 
 const (
-	readsMsgpack reader = iota // Dask's: frames of gdask mean nothing to it
-	readsNumbers               // bytes and numbers in frames, as every peer of gdask
-	readsAll                   // texts and msgpack in frames, too
+	readsMsgpack reader = iota // Dask peers: no gdask frames
+	readsNumbers               // all gdask peers: bytes and numbers in frames
+	readsAll                   // also strings and msgpack in frames
 )
 
-// ReadLargeValues says that the peer can read texts and msgpack in frames. [NewConn] and
-// [AcceptConn] find out by themselves. Nobody may write meanwhile.
+// ReadLargeValues declares that the peer can read strings and msgpack in frames.
+// [NewConn] and [AcceptConn] negotiate this automatically. It must not be called
+// concurrently with writes.
 func (c *Conn) ReadLargeValues() { c.writer.peer = readsAll }
 
-// readerFor returns what a peer has said in its handshake.
+// readerFor returns the capabilities that a peer advertised in its handshake.
 func readerFor(p *Peer, handshake []byte) reader {
 	switch {
 	case p.GDask == 0:
@@ -44,21 +46,22 @@ func readerFor(p *Peer, handshake []byte) reader {
 }
 
 const (
-	// minFramed is the size in bytes from which on the msgpack of a value is a frame. Frame 0 then
-	// stays small, whose size is limited, and shared memory takes the place of large ones.
+	// minFramed is the size in bytes at which a value's msgpack encoding moves to its own
+	// frame. This keeps frame 0, which has a size limit, small, and lets large values use
+	// shared memory.
 	minFramed = MinShared
-	// maxSmall is the size in bytes of all other values of a message, from which on also those of
-	// minSmallFramed are frames.
+	// maxSmall limits the total bytes of the values that stay in frame 0. Beyond it,
+	// values of at least minSmallFramed bytes also move to frames.
 	maxSmall       = 64 << 20
 	minSmallFramed = 4 << 10
 )
 
-// framedHeader begins the header of a frame that has the msgpack of a value. The number of frames
-// follows, which are the msgpack and the frames that belong to it.
+// framedHeader starts the header of a frame that holds a value's msgpack encoding. It is
+// followed by the frame count, which covers the msgpack frame and the value's own frames.
 const framedHeader = "\x83\xaaserializer\xa5gdask\xa4type\xa7msgpack\xaenum-sub-frames"
 
-// addValue takes the frames of a value that is about to be encoded, in the form that the peer can
-// read.
+// addValue collects the frames of a value that is about to be encoded, in a form that the
+// peer can read.
 func (w *frameWriter) addValue(o *Opaque) {
 	if w.peer != readsAll {
 		w.addWhole(o)
@@ -81,7 +84,7 @@ func (w *frameWriter) addValue(o *Opaque) {
 	}
 }
 
-// addWhole is addValue for a value that is a whole message, which stays in frame 0.
+// addWhole is like addValue for a value that makes up a whole message, which stays in frame 0.
 func (w *frameWriter) addWhole(o *Opaque) {
 	if w.makeReadable(o) && len(o.Frames) > 0 {
 		o.base = 1 + len(w.frames)
@@ -89,9 +92,10 @@ func (w *frameWriter) addWhole(o *Opaque) {
 	}
 }
 
-// makeReadable replaces what means nothing to the peer. It returns false if the value would be too large then.
+// makeReadable converts the parts of o that the peer cannot read. It returns false if the
+// result would be too large.
 func (w *frameWriter) makeReadable(o *Opaque) bool {
-	if o.base != 0 { // small values may be in messages to several peers, so nothing is written to them
+	if o.base != 0 { // avoid a write: small values may be shared by messages to several peers
 		o.base = 0
 	}
 	inFrames := w.peer != readsAll && needsPlain(o.Frames, w.peer)
@@ -107,25 +111,26 @@ func (w *frameWriter) makeReadable(o *Opaque) bool {
 		w.err = err
 		return false
 	}
-	if err == nil { // what is wrong with a value is for those who decode it
+	if err == nil { // a malformed value is reported when it is decoded
 		*o = plain
 	}
 	return true
 }
 
-// unframe makes a message that was sent fit for other connections.
+// unframe resets a sent value so that it can be sent on another connection.
 func unframe(o *Opaque) {
 	if o.base < 0 {
 		o.base = 0
 	}
 }
 
-// isFramed reports whether a group of frames has the msgpack of a value.
+// isFramed reports whether a group of frames holds a value's msgpack encoding.
 func isFramed(group [][]byte) bool {
 	return len(group) > 1 && bytes.HasPrefix(group[0], []byte(framedHeader))
 }
 
-// attachFramed gives o its msgpack, which came in a frame, with the frames that belong to it.
+// attachFramed attaches to o a msgpack encoding that arrived in a frame, along with the
+// value's own frames.
 func (d *decoder) attachFramed(o *Opaque, group [][]byte) error {
 	if d.inFrame {
 		return errors.New("wire: the msgpack in a frame is once more in a frame")
@@ -139,12 +144,12 @@ func (d *decoder) attachFramed(o *Opaque, group [][]byte) error {
 	return inner.err
 }
 
-// needsPlain reports whether some frames of a value mean nothing to a peer.
+// needsPlain reports whether a value has frames that the peer cannot read.
 func needsPlain(frames [][]byte, peer reader) bool {
 	for i := 0; i < len(frames); {
 		group, err := placeholderFrames(frames, i)
 		if err != nil {
-			return false // it is no header
+			return false // not a header
 		}
 		if isPlainFor(frameKind(group), peer) {
 			return true
@@ -154,8 +159,8 @@ func needsPlain(frames [][]byte, peer reader) bool {
 	return false
 }
 
-// frameKind returns the type of a value in frames of gdask, such as string, and "" for those of
-// others.
+// frameKind returns the type of a value stored in gdask frames, such as "string". It
+// returns "" for frames from other serializers.
 func frameKind(group [][]byte) string {
 	if len(group) < 2 || !bytes.Contains(group[0], []byte("\xa5gdask")) {
 		return ""
@@ -163,21 +168,22 @@ func frameKind(group [][]byte) string {
 	if name, _, err := msgp.ReadStringZC(fieldOf(group[0], "serializer")); err != nil || string(name) != "gdask" {
 		return ""
 	}
-	if fieldOf(group[0], "shape") != nil { // of NumPy
+	if fieldOf(group[0], "shape") != nil { // NumPy array
 		return ""
 	}
-	kind, _, _ := msgp.ReadStringZC(fieldOf(group[0], "type")) // without a type it is none of ours
+	kind, _, _ := msgp.ReadStringZC(fieldOf(group[0], "type")) // gdask frames always have a type
 	return string(kind)
 }
 
-// isPlainFor reports whether a peer needs a frame of that kind as msgpack.
+// isPlainFor reports whether a frame of the given kind must be converted to msgpack for
+// the peer.
 func isPlainFor(kind string, peer reader) bool {
 	return peer != readsAll && (kind == "string" || kind == "msgpack") || kind != "" && peer == readsMsgpack
 }
 
-// Plain returns the value with its texts, and msgpack in frames, as the plain msgpack that all
-// peers of gdask read. It is for those who carry values by other means than a Conn. The error is a
-// [*TooLargeError].
+// Plain returns the value with string and msgpack frames inlined as plain msgpack, which
+// all gdask peers can read. It is intended for callers that send values by other means
+// than a Conn. The error, if any, is a [*TooLargeError].
 func (o Opaque) Plain() (Opaque, error) {
 	if !needsPlain(o.Frames, readsNumbers) {
 		return o, nil
@@ -185,7 +191,8 @@ func (o Opaque) Plain() (Opaque, error) {
 	return o.plain(readsNumbers, true, math.MaxInt64)
 }
 
-// Msgpack returns the value as msgpack alone, with what is in frames. The error is that of a frame that msgpack cannot hold.
+// Msgpack returns the value as pure msgpack, with its frames inlined. It returns an error
+// if a frame cannot be represented in msgpack.
 func (o Opaque) Msgpack() ([]byte, error) {
 	plain, err := o.plain(readsMsgpack, true, math.MaxInt64)
 	if err == nil && len(plain.Frames) > 0 {
@@ -194,9 +201,11 @@ func (o Opaque) Msgpack() ([]byte, error) {
 	return plain.Raw, err
 }
 
-// plain returns the value for a peer, with notes only if that reads them.
+// plain converts the value for a peer. Notes are dropped unless notes is set.
 func (o Opaque) plain(peer reader, notes bool, limit int64) (Opaque, error) {
-	if n := o.Nbytes(); n > limit { // frames that stay are rare, and a value with texts and numbers of such sizes even more
+	// This overestimates if some frames remain, but that is rare, especially in a value
+	// that mixes strings and numbers of this size.
+	if n := o.Nbytes(); n > limit {
 		return o, &TooLargeError{What: "a value", Size: n, Limit: limit, Old: true}
 	}
 	size := int64(len(o.Raw))
@@ -211,15 +220,15 @@ func (o Opaque) plain(peer reader, notes bool, limit int64) (Opaque, error) {
 	return Opaque{Raw: p.out, Frames: p.frames}, err
 }
 
-// plainWriter copies a value, and writes what a peer cannot read in frames as msgpack.
+// plainWriter copies a value, inlining the frames that a peer cannot read as msgpack.
 type plainWriter struct {
 	peer   reader
-	notes  bool // the peer reads them
+	notes  bool // whether the peer reads notes
 	out    []byte
-	frames [][]byte // those that stay
+	frames [][]byte // frames that are not inlined
 }
 
-// value copies the first value of b and returns what is behind it.
+// value copies the first value in b and returns the remaining bytes.
 func (p *plainWriter) value(b []byte, frames [][]byte, depth int) (rest []byte, err error) {
 	if depth > defaultMaxDepth {
 		return b, fmt.Errorf("wire: value nested deeper than %d", defaultMaxDepth)
@@ -250,8 +259,8 @@ func (p *plainWriter) value(b []byte, frames [][]byte, depth int) (rest []byte, 
 	return b, nil
 }
 
-// placeholder writes the value in frame i, or the placeholder itself if the peer can read the
-// frame.
+// placeholder inlines the value in frame i, or keeps the placeholder if the peer can read
+// the frame.
 func (p *plainWriter) placeholder(mark []byte, i int, frames [][]byte, depth int) error {
 	group, err := placeholderFrames(frames, i)
 	if err != nil {
@@ -280,7 +289,8 @@ func (p *plainWriter) placeholder(mark []byte, i int, frames [][]byte, depth int
 	return err
 }
 
-// appendNumbers writes the memory of a slice of numbers as a list. kind is its type in Go.
+// appendNumbers appends the raw memory of a numeric slice as a msgpack array. kind is the
+// slice's Go type.
 func appendNumbers(b []byte, kind string, data []byte) ([]byte, error) {
 	size, number := numberOf(kind)
 	if size == 0 || len(data)%size != 0 {
@@ -293,7 +303,8 @@ func appendNumbers(b []byte, kind string, data []byte) ([]byte, error) {
 	return b, nil
 }
 
-// numberOf returns the size of a number in a slice, and what appends the first one.
+// numberOf returns the element size of a numeric slice type and a function that appends
+// the first element of data.
 func numberOf(kind string) (size int, appendFirst func(b, data []byte) []byte) {
 	le := binary.LittleEndian
 	switch kind {
@@ -323,12 +334,12 @@ func numberOf(kind string) (size int, appendFirst func(b, data []byte) []byte) {
 	return 0, nil
 }
 
-// TooLargeError is the error of a message that the peer would refuse. Nothing of it was sent, and
-// the connection can still be used.
+// TooLargeError is returned for a message that exceeds the peer's limits. Nothing was
+// sent, and the connection remains usable.
 type TooLargeError struct {
-	What        string // such as "a value", or "frames" of a message
-	Size, Limit int64  // in bytes, or in frames
-	Old         bool   // a peer of this release would take it
+	What        string // what is too large, such as "a value" or "frames"
+	Size, Limit int64  // in bytes or frames
+	Old         bool   // whether a peer of the current release would accept it
 }
 
 // Error implements error.
@@ -345,8 +356,8 @@ func (e *TooLargeError) Error() string {
 
 const whatFrames = "frames"
 
-// check returns a *TooLargeError for a message that the peer would refuse. Its frame 0 is at the
-// end of b.
+// check returns a *TooLargeError if the message exceeds the peer's limits. Frame 0 is at
+// the end of b.
 func (w *frameWriter) check(b []byte) error {
 	if w.err != nil {
 		return w.err

@@ -17,7 +17,7 @@ func textFrame(kind, data string) [][]byte {
 	return [][]byte{msgp.AppendInt(msgp.AppendString(h, "num-sub-frames"), 1), []byte(data)}
 }
 
-// listWithText is the list [title, text, numbers], whose last two parts are in frames.
+// listWithText returns the list [title, text, numbers], with the last two elements in frames.
 func listWithText(title, text string) Opaque {
 	o := Opaque{Raw: msgp.AppendString(msgp.AppendArrayHeader(nil, 3), title)}
 	for _, group := range [][][]byte{textFrame("string", text), textFrame("[]int16", "\x01\x00\xff\xff")} {
@@ -40,7 +40,7 @@ func roundTrip(t *testing.T, a, b *Conn, o Opaque) Opaque {
 	return first.RunSpec
 }
 
-// A value arrives as it was, whatever its size is, and older peers get what they can read.
+// Values of any size arrive intact, and older peers receive a form that they can read.
 func TestPeersGetLargeValuesInAFormThatTheyRead(t *testing.T) {
 	const text = "a text in a frame"
 	for name, title := range map[string]string{"small": "title", "large": strings.Repeat("t", minFramed)} {
@@ -63,8 +63,8 @@ func TestPeersGetLargeValuesInAFormThatTheyRead(t *testing.T) {
 	}
 }
 
-// A message that was sent to a peer that reads everything can be sent to an older one, as after a
-// reconnect.
+// A message that was sent to a current peer can be resent to an older one, as happens
+// after a reconnect.
 func TestMessageIsSentAgainToAnOlderPeer(t *testing.T) {
 	m := &ComputeTask{Key: StrKey("a"), RunSpec: StringOpaque(strings.Repeat("x", minFramed))}
 	for _, peer := range []reader{readsAll, readsNumbers} {
@@ -81,8 +81,8 @@ func TestMessageIsSentAgainToAnOlderPeer(t *testing.T) {
 	}
 }
 
-// The writer knows what the reader would refuse. Nothing is sent then, and the next message
-// arrives.
+// The writer detects messages that the reader would reject. It sends nothing, and the
+// next message still arrives.
 func TestTooLargeMessageIsNotSent(t *testing.T) {
 	limits := Limits{MaxHeaderBytes: 100 << 10, MaxFrameBytes: 1 << 20, MaxBytes: 3 << 20, MaxFrames: 100}
 	text := func(n int) Opaque { return StringOpaque(strings.Repeat("x", n)) }
@@ -131,7 +131,7 @@ func TestBadFrameWithMsgpackIsRefused(t *testing.T) {
 	}
 }
 
-// A golden vector: peers of later releases read this.
+// This is a golden vector: future releases must be able to read it.
 func TestFormOfMsgpackInFrames(t *testing.T) {
 	c, sent := newMemoryConn(nil)
 	c.ReadLargeValues()
@@ -149,7 +149,7 @@ func TestFormOfMsgpackInFrames(t *testing.T) {
 	}
 }
 
-// A value that nests as deep as package task allows arrives in every message.
+// A value at the maximum depth that package task allows fits in every message.
 func TestDeeplyNestedValueArrives(t *testing.T) {
 	a, b := tcpPair(t, Settings{})
 	raw := append(bytes.Repeat([]byte{0x91}, 512), 1)

@@ -5,18 +5,19 @@ import (
 	"time"
 )
 
-// defaultMaxDepth bounds the nesting of msgpack values. Package task allows 512 levels, and
-// messages add some.
+// defaultMaxDepth limits the nesting of msgpack values. Package task allows 512 levels,
+// and the enclosing message adds a few more.
 const defaultMaxDepth = 512 + 32
 
-// Limits bound what a peer may make this process read. Zero fields take the defaults.
+// Limits restricts the size of messages read from a peer. Zero fields use the defaults.
 type Limits struct {
-	MaxFrames     int   // frames of one message; default 1<<20
-	MaxFrameBytes int64 // bytes of one frame; default 16 GiB
-	MaxBytes      int64 // bytes of one message; default 64 GiB
-	// MaxHeaderBytes bounds frame 0, which is decoded; default 1 GiB.
+	MaxFrames     int   // frames per message; default 1<<20
+	MaxFrameBytes int64 // bytes per frame; default 16 GiB
+	MaxBytes      int64 // bytes per message; default 64 GiB
+	// MaxHeaderBytes limits the size of frame 0, the frame that is decoded. The default
+	// is 1 GiB.
 	MaxHeaderBytes int64
-	MaxDepth       int // nesting of a msgpack value; default and highest 544
+	MaxDepth       int // msgpack nesting depth; default and maximum 544
 }
 
 func (l Limits) withDefaults() Limits {
@@ -35,7 +36,7 @@ func orDefault[T int | int64 | time.Duration](v, d T) T {
 	return v
 }
 
-// LimitError says which limit a peer's message exceeds.
+// LimitError is returned when a peer's message exceeds one of the Limits.
 type LimitError struct {
 	What         string // such as "frames" or "bytes in frame 3"
 	Value, Limit uint64

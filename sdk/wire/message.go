@@ -7,33 +7,33 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Msg is one message of a stream or one request: a msgpack map with the field
-// "op". The op is not a field of the Go struct; the codec writes and reads it.
+// Msg is a stream message or a request, encoded as a msgpack map with an "op" field. The
+// op is not a field of the Go struct; the codec reads and writes it.
 //
-// A Msg belongs to the connection it was sent on: the sender must not change it
-// afterwards and must not send it on a second connection.
+// Sending a Msg transfers ownership to the connection: the sender must not modify it
+// afterwards or send it on another connection.
 type Msg interface {
 	msgp.Marshaler
 	msgp.Unmarshaler
 	msgp.Sizer
-	// Op is the operation's name on the wire, such as "compute-task".
+	// Op returns the operation's name on the wire, such as "compute-task".
 	Op() string
 }
 
-// Carrier is a message or reply with Opaque fields. EachOpaque calls f for each
-// of them in the order in which they are marshalled.
+// Carrier is a message or reply with Opaque fields. EachOpaque calls f for each field in
+// marshaling order.
 type Carrier interface {
 	EachOpaque(f func(*Opaque))
 }
 
-// Body is a msgpack value without an op: a reply.
+// Body is a msgpack value without an op, such as a reply.
 type Body interface {
 	msgp.Marshaler
 	msgp.Unmarshaler
 	msgp.Sizer
 }
 
-// newMsg returns an empty message of the op, or nil for one without a Go struct.
+// newMsg returns an empty message for op, or nil if op has no Go struct.
 func newMsg(op []byte) Msg {
 	f := ops[string(op)]
 	if f == nil {
@@ -42,7 +42,7 @@ func newMsg(op []byte) Msg {
 	return f()
 }
 
-// appendMsg writes m as a map with its op in front of the generated fields.
+// appendMsg appends m as a map, with the op before the generated fields.
 func appendMsg(b []byte, m Msg) ([]byte, error) {
 	start := len(b)
 	if u, ok := m.(*UnknownMsg); ok {
@@ -69,9 +69,9 @@ func appendOp(b []byte, op string) []byte {
 	return msgp.AppendString(append(b, 0xa2, 'o', 'p'), op)
 }
 
-// spliceOp makes one map of b[start:fields], which is the op's entry, and the
-// map at b[fields:]: the entry moves behind the map's header, which counts one
-// more. The fields stay where they are unless the header grows.
+// spliceOp merges the op entry at b[start:fields] into the map at b[fields:]. It moves
+// the entry after the map header and increments the header's count. The other fields only
+// move if the header grows.
 func spliceOp(b []byte, start, fields int) ([]byte, error) {
 	n, rest, err := msgp.ReadMapHeaderBytes(b[fields:])
 	if err != nil {
@@ -91,13 +91,13 @@ func spliceOp(b []byte, start, fields int) ([]byte, error) {
 	return b, nil
 }
 
-// head is what every request may say beside its own fields.
+// head holds the fields common to all requests.
 type head struct {
 	op           []byte
 	reply, close bool
 }
 
-// opOf returns the op of a message in a batch, or nil for a value without one.
+// opOf returns the op of a message in a batch, or nil if it has none.
 func opOf(b []byte) []byte {
 	op, _, err := msgp.ReadStringZC(fieldOf(b, "op"))
 	if err != nil {
@@ -106,7 +106,7 @@ func opOf(b []byte) []byte {
 	return op
 }
 
-// readHead finds op, reply and close in a map, at any place.
+// readHead extracts op, reply and close from anywhere in a map.
 func readHead(b []byte) (head, error) {
 	h := head{reply: true}
 	n, rest, err := msgp.ReadMapHeaderBytes(b)
@@ -145,7 +145,7 @@ func (h *head) field(k, v []byte) ([]byte, error) {
 	}
 }
 
-// decodeMsg reads one map with an op.
+// decodeMsg decodes a map that has an op.
 func (d *decoder) decodeMsg(b, op []byte) (Msg, []byte, error) {
 	m := newMsg(op)
 	if m == nil {
@@ -158,9 +158,9 @@ func (d *decoder) decodeMsg(b, op []byte) (Msg, []byte, error) {
 	return m, rest, nil
 }
 
-// NewRequest returns a message for an operation without a Go struct. The fields
-// are pairs of name and value; see [AppendValue] for the types of values. One of them may
-// be an [Opaque] with frames.
+// NewRequest returns a message for an operation that has no Go struct. The fields are
+// alternating names and values; see [AppendValue] for the supported types. At most one
+// value may be an [Opaque] with frames.
 func NewRequest(op string, fields ...any) (*UnknownMsg, error) {
 	m := &UnknownMsg{Name: op}
 	b := appendOp(msgp.AppendMapHeader(nil, uint32(1+len(fields)/2)), op)
@@ -181,7 +181,7 @@ func NewRequest(op string, fields ...any) (*UnknownMsg, error) {
 	return m, nil
 }
 
-// MapOf returns the fields of a message as a map, whether its op has a Go struct or not.
+// MapOf returns the fields of a message as a map, whether or not its op has a Go struct.
 func MapOf(m Msg) (Opaque, error) {
 	if u, ok := m.(*UnknownMsg); ok {
 		return u.Map, nil
@@ -193,7 +193,7 @@ func MapOf(m Msg) (Opaque, error) {
 	return Opaque{Raw: raw}, nil
 }
 
-// UnknownMsg is a message whose op has no Go struct: the whole map, unread.
+// UnknownMsg is a message whose op has no Go struct. It holds the whole map, undecoded.
 type UnknownMsg struct {
 	Name string
 	Map  Opaque

@@ -8,8 +8,8 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// MarshalMsg implements msgp.Marshaler: the map that Dask's scheduler and
-// dashboard read, or Raw when it is set.
+// MarshalMsg implements msgp.Marshaler. It writes Raw if set, and otherwise the map that
+// Dask's scheduler and dashboard expect.
 func (z Metrics) MarshalMsg(b []byte) ([]byte, error) {
 	if len(z.Raw) > 0 {
 		return append(b, z.Raw...), nil
@@ -66,29 +66,32 @@ func (t *Transfer) append(b []byte) []byte {
 	return msgp.AppendInt64(msgp.AppendString(b, "outgoing_count_total"), t.OutCountTotal)
 }
 
-// DiskProblem is the name of the figure that says why a worker cannot write values to disk. It is
-// there only while that is so.
+// DiskProblem names the metric that reports why a worker cannot write values to disk. It
+// is only present while the problem lasts.
 const DiskProblem = "gdask_disk_problem"
 
-// OverdueFunctions is the name of the figure that lists the tasks whose functions still run although
-// their timeout has passed. It is there only while there are some.
+// OverdueFunctions names the metric that lists the tasks whose functions are still
+// running past their timeout. It is only present while there are such tasks.
 const OverdueFunctions = "gdask_overdue_functions"
 
-// SilentPython is the name of the figure that says for how long the Python process of a worker in Go has not
-// answered. It is there only while that is so, as when a task holds the interpreter lock.
+// SilentPython names the metric that reports how long a Go worker's Python process has
+// been unresponsive, for example because a task holds the GIL. It is only present while
+// the process is unresponsive.
 const SilentPython = "gdask_silent_python"
 
-// WorkerClass and WorkerClassVersion are names in the field "extra" of a worker's registration: of its class, and the version of that. In Python
-// they are startup_information of distributed.Worker.
+// WorkerClass and WorkerClassVersion are the keys for the worker's class and class
+// version in the "extra" field of its registration. In Python, they are set through the
+// startup_information of distributed.Worker.
 const (
 	WorkerClass        = "gdask_class"
 	WorkerClassVersion = "gdask_class_version"
 )
 
-// WorkerPage is the operation that asks a worker for the page of its class, and the name in "extra" that says that it has one.
+// WorkerPage is the operation that requests the page of a worker's class. It is also the
+// key in "extra" that advertises such a page.
 const WorkerPage = "gdask_page"
 
-// ExtraText returns a text among the figures beside Dask's, "" if there is none.
+// ExtraText returns the custom string metric with the given name, or "" if there is none.
 func (z *Metrics) ExtraText(name string) string {
 	if text, ok := z.Extra[name].(string); ok {
 		return text
@@ -98,14 +101,15 @@ func (z *Metrics) ExtraText(name string) string {
 	return text
 }
 
-// ownMetrics are the names of Dask's figures.
+// ownMetrics lists the names of Dask's built-in metrics.
 var ownMetrics = []string{
 	"cpu", "memory", "managed_bytes", "spilled_bytes", "task_counts", "transfer", "bandwidth", "digests_total_since_heartbeat",
 	"event_loop_interval", "num_fds", "time", "host_net_io", "host_disk_io",
 }
 
-// extra are the encoded entries of Extra, in the order of their names. A value that
-// is not simple is its text. Like Dask, it leaves out those that have the name of one of Dask's.
+// extra returns the encoded entries of Extra, sorted by name. Values of unsupported types
+// are formatted as strings. Like Dask, it omits entries that collide with a built-in
+// metric.
 func (z *Metrics) extra() [][]byte {
 	var entries [][]byte
 	for _, name := range slices.Sorted(maps.Keys(z.Extra)) {
@@ -121,7 +125,7 @@ func (z *Metrics) extra() [][]byte {
 	return entries
 }
 
-// UnmarshalMsg implements msgp.Unmarshaler; fields of other types are passed over.
+// UnmarshalMsg implements msgp.Unmarshaler. Fields of an unexpected type are ignored.
 func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 	rest, err := skip(b)
 	if err != nil {
@@ -141,7 +145,7 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 		}
 		f, _, err := readNumber(m)
 		if err != nil {
-			return 0 // it is not shown then
+			return 0 // the metric is simply not displayed
 		}
 		return f
 	}

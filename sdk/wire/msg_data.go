@@ -1,8 +1,8 @@
 package wire
 
-// UpdateData (RPC "update_data") is two requests of one name. Sent to a worker it stores
-// the values in Data. Sent to the scheduler by a client it reports which workers have
-// the values: the other fields.
+// UpdateData (RPC "update_data") represents two requests that share an op. Sent to a
+// worker, it stores the values in Data. Sent by a client to the scheduler, it uses the
+// other fields to report which workers hold the values.
 type UpdateData struct {
 	Data   DataMap      `msg:"data"`
 	Report bool         `msg:"report,omitempty"`
@@ -11,7 +11,8 @@ type UpdateData struct {
 	Client string       `msg:"client,omitempty"`
 }
 
-// UpdateDataReply answers it with the sizes of the values as the worker sees them.
+// UpdateDataReply is the response to UpdateData. It holds the sizes of the values as
+// measured by the worker.
 type UpdateDataReply struct {
 	Status string   `msg:"status"`
 	Nbytes KeySizes `msg:"nbytes"`

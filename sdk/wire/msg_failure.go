@@ -6,15 +6,15 @@ import (
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 )
 
-// Failure is the answer to a request that failed.
+// Failure is the response to a failed request.
 type Failure struct {
 	Status        string `msg:"status"` // "uncaught-error"
 	Exception     Opaque `msg:"exception"`
 	Traceback     Opaque `msg:"traceback"`
 	ExceptionText string `msg:"exception_text"`
 	TracebackText string `msg:"traceback_text"`
-	// KnownErrors is what errors.Is and errors.As find in the error, encoded by package
-	// knownerrors. gdask only.
+	// KnownErrors holds the wrapped errors that errors.Is and errors.As can match,
+	// encoded by package knownerrors. gdask only.
 	KnownErrors []byte `msg:"gdask_errors,omitempty"`
 }
 
@@ -28,8 +28,8 @@ func (z *Failure) remote(op, address string) *RemoteError {
 	return &RemoteError{Op: op, Address: address, ExceptionText: z.ExceptionText, Traceback: z.TracebackText, Exception: z.Exception, KnownErrors: z.KnownErrors}
 }
 
-// FailureOf returns the answer that reports err. Python gets the exception that err
-// pickles if it is a [Pickler], and otherwise an Exception with its text.
+// FailureOf returns the response that reports err. If err is a [Pickler], Python receives
+// its pickled exception; otherwise it receives an Exception with the error message.
 func FailureOf(err error) *Failure {
 	f := &Failure{Status: "uncaught-error", ExceptionText: err.Error(), Exception: StringOpaque(err.Error()), KnownErrors: knownerrors.Encode(err)}
 	if p, ok := err.(Pickler); ok {
@@ -38,19 +38,19 @@ func FailureOf(err error) *Failure {
 	return f
 }
 
-// KnownErrorsField is the field of answers with Failure.KnownErrors.
+// KnownErrorsField is the name of Failure.KnownErrors on the wire.
 const KnownErrorsField = "gdask_errors"
 
-// KnownErrors returns the errors that errors.Is and errors.As can find in an answer that
-// reports a failure.
+// KnownErrors returns the wrapped errors in a failure response, for use with errors.Is
+// and errors.As.
 func KnownErrors(answer Opaque) []error {
 	field, _ := answer.Field(KnownErrorsField)
 	b, _, err := msgp.ReadBytesZC(field.Raw)
 	if err != nil {
-		return nil // there are none
+		return nil // no known errors
 	}
 	return knownerrors.Decode(b)
 }
 
-// Pickler is an error that has an exception of its own in Python.
+// Pickler is an error that maps to a specific Python exception.
 type Pickler interface{ Pickle() []byte }

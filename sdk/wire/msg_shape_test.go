@@ -7,7 +7,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// fieldNames are the fields of m as sent, without its op.
+// fieldNames returns the names of m's encoded fields, excluding the op.
 func fieldNames(t *testing.T, m Msg) []string {
 	t.Helper()
 	frames, err := EncodeFrames(m)
@@ -34,8 +34,8 @@ func fieldNames(t *testing.T, m Msg) []string {
 	return names
 }
 
-// Python hands a message's fields to a function as keyword arguments, so that
-// one field too many is a failure there.
+// Python passes a message's fields to a function as keyword arguments, so any extra field
+// is an error.
 func TestMessagesToPythonHaveOnlyTheFieldsItKnows(t *testing.T) {
 	k := StrKey("k")
 	for _, c := range []struct {

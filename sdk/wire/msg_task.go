@@ -1,6 +1,6 @@
 package wire
 
-// This file has the messages of the worker stream that carry tasks.
+// This file defines the task-related messages of the worker stream.
 
 // ComputeTask (scheduler to worker, "compute-task") assigns a task.
 type ComputeTask struct {
@@ -8,27 +8,27 @@ type ComputeTask struct {
 	RunID                int64        `msg:"run_id"`
 	Priority             Priority     `msg:"priority"`
 	StimulusID           string       `msg:"stimulus_id"`
-	WhoHas               KeyAddresses `msg:"who_has"` // without addresses: the worker itself, if Runtime is not empty
+	WhoHas               KeyAddresses `msg:"who_has"` // if Runtime is set, no addresses means this worker
 	Nbytes               KeySizes     `msg:"nbytes"`
 	RunSpec              Opaque       `msg:"run_spec"`
 	ResourceRestrictions Resources    `msg:"resource_restrictions"`
 	Actor                bool         `msg:"actor"`
 	Annotations          Opaque       `msg:"annotations"`
 	SpanID               Opaque       `msg:"span_id"`
-	// Runtime names what understands RunSpec ("go", "python", ...). gdask only;
-	// empty means "python".
+	// Runtime names the runtime that executes RunSpec, such as "go" or "python". Empty
+	// means "python". gdask only.
 	Runtime string `msg:"runtime,omitempty"`
-	// Program is the SHA-256 of the executable that has the function, in hexadecimal
-	// digits; empty means that the worker's own process has it. gdask only.
+	// Program is the hex-encoded SHA-256 of the executable that contains the function.
+	// Empty means the worker's own process. gdask only.
 	Program string `msg:"program,omitempty"`
-	// Timeout bounds one run of the task in seconds; 0 means none. gdask only.
+	// Timeout limits each run of the task, in seconds. Zero means no timeout. gdask only.
 	Timeout float64 `msg:"timeout,omitempty"`
-	// InputSizes are the sizes in bytes of the entries of WhoHas. They take the place of Nbytes, which has all keys once more, if
-	// Runtime is not empty. gdask only.
+	// InputSizes holds the size in bytes of each entry in WhoHas. If Runtime is set, it
+	// replaces Nbytes, which would repeat every key. gdask only.
 	InputSizes []int64 `msg:"input_sizes,omitempty,allownil"`
 }
 
-// StartStop is one timed phase of a task; times are Unix seconds of the worker's clock.
+// StartStop is one timed phase of a task. Times are Unix seconds on the worker's clock.
 type StartStop struct {
 	Action string  `msg:"action"`
 	Start  float64 `msg:"start"`
@@ -48,11 +48,12 @@ type TaskFinished struct {
 	StartStops []StartStop `msg:"startstops,allownil"`
 	Status     string      `msg:"status"` // "OK"
 	StimulusID string      `msg:"stimulus_id"`
-	// Value is the result itself if it is small, so that clients need not fetch it. gdask only.
+	// Value holds the result if it is small, which saves clients a fetch. gdask only.
 	Value *Opaque `msg:"gdask_value,omitempty"`
 }
 
-// TaskErred (worker to scheduler and scheduler to client, "task-erred").
+// TaskErred (worker to scheduler and scheduler to client, "task-erred") reports that a
+// task failed.
 type TaskErred struct {
 	Key           Key         `msg:"key"`
 	RunID         int64       `msg:"run_id,omitempty"`
@@ -64,32 +65,33 @@ type TaskErred struct {
 	StartStops    []StartStop `msg:"startstops,omitempty,allownil"`
 	Status        string      `msg:"status,omitempty"` // "error" from workers
 	StimulusID    string      `msg:"stimulus_id,omitempty"`
-	// Deaths are those that the task is blamed for. gdask only.
+	// Deaths lists the worker deaths attributed to the task. gdask only.
 	Deaths []WorkerDeath `msg:"gdask_deaths,omitempty,allownil"`
-	// FailedTask is the key of the task that failed, when that is not Key but a task that Key
-	// depends on. Only schedulers of gdask send it.
+	// FailedTask is the key of the task that originally failed, if that was a dependency
+	// of Key. Only gdask schedulers send it.
 	FailedTask Key `msg:"gdask_failed_task,omitzero"`
-	// KnownErrors is what errors.Is and errors.As find in the error, encoded by package
-	// knownerrors. gdask only.
+	// KnownErrors holds the wrapped errors that errors.Is and errors.As can match,
+	// encoded by package knownerrors. gdask only.
 	KnownErrors []byte `msg:"gdask_errors,omitempty"`
 }
 
-// WorkerDeath is how one worker ended while it had a task, or the process of a program there.
+// WorkerDeath describes how a worker, or one of its program hosts, died while processing a task.
 type WorkerDeath struct {
 	Name    string `msg:"name"`
 	Address string `msg:"address"`
 	Host    string `msg:"host"`
-	// Reported is true if the worker's supervisor reported how it ended. Otherwise
-	// only the end of its connection is known, and the fields below are empty.
+	// Reported is true if the worker's supervisor reported how it exited. Otherwise, all
+	// that is known is that its connection closed, and the fields below are empty.
 	Reported bool   `msg:"reported"`
 	ExitCode int    `msg:"exit_code"`
-	Signal   string `msg:"signal"` // such as "killed"; "" when it exited by itself
-	// OutOfMemory is true if the system or the supervisor killed it for its memory.
+	Signal   string `msg:"signal"` // such as "killed"; "" if it exited on its own
+	// OutOfMemory is true if the OS or the supervisor killed the process for using too
+	// much memory.
 	OutOfMemory bool     `msg:"oom"`
-	LastLog     []string `msg:"last_log,allownil"` // its last lines, oldest first
-	// ProgramName is that of the program whose process ended; "" when it was the worker itself.
+	LastLog     []string `msg:"last_log,allownil"` // last log lines, oldest first
+	// ProgramName names the program whose process died. It is "" if the worker itself died.
 	ProgramName string `msg:"program_name,omitempty"`
-	Cause       string `msg:"cause,omitempty"` // why the worker has killed the program; "" when it did not
+	Cause       string `msg:"cause,omitempty"` // why the worker killed the program, if it did
 }
 
 // FreeKeys (scheduler to worker, "free-keys") releases or cancels tasks.
@@ -98,7 +100,8 @@ type FreeKeys struct {
 	StimulusID string `msg:"stimulus_id"`
 }
 
-// ReleaseWorkerData (worker to scheduler, "release-worker-data") answers free-keys and remove-replicas.
+// ReleaseWorkerData (worker to scheduler, "release-worker-data") is the response to
+// free-keys and remove-replicas.
 type ReleaseWorkerData struct {
 	Key        Key    `msg:"key"`
 	StimulusID string `msg:"stimulus_id"`
@@ -110,7 +113,7 @@ type AddKeys struct {
 	StimulusID string `msg:"stimulus_id"`
 }
 
-// LongRunning (worker to scheduler, "long-running") says that a task seceded.
+// LongRunning (worker to scheduler, "long-running") reports that a task seceded.
 type LongRunning struct {
 	Key             Key     `msg:"key"`
 	RunID           int64   `msg:"run_id"`
@@ -118,47 +121,48 @@ type LongRunning struct {
 	StimulusID      string  `msg:"stimulus_id"`
 }
 
-// Reschedule (worker to scheduler, "reschedule") sends a task back.
+// Reschedule (worker to scheduler, "reschedule") returns a task to the scheduler.
 type Reschedule struct {
 	Key        Key    `msg:"key"`
 	StimulusID string `msg:"stimulus_id"`
-	// Death is set if the process that ran the task has died, and the worker has not. gdask only.
+	// Death is set if the process running the task died but the worker survived. gdask only.
 	Death *WorkerDeath `msg:"gdask_death,omitempty"`
 }
 
-// RequestRefreshWhoHas (worker to scheduler) asks where keys are now.
+// RequestRefreshWhoHas (worker to scheduler) requests the current locations of keys.
 type RequestRefreshWhoHas struct {
 	Keys       []Key  `msg:"keys"`
 	StimulusID string `msg:"stimulus_id"`
 }
 
-// RefreshWhoHas (scheduler to worker) answers it.
+// RefreshWhoHas (scheduler to worker) is the response to RequestRefreshWhoHas.
 type RefreshWhoHas struct {
 	WhoHas     KeyAddresses `msg:"who_has"`
 	StimulusID string       `msg:"stimulus_id"`
 }
 
-// StealRequest (scheduler to worker) asks for a task back; StealResponse answers with its worker state.
+// StealRequest (scheduler to worker) asks the worker to give up a task.
 type StealRequest struct {
 	Key        Key    `msg:"key"`
 	StimulusID string `msg:"stimulus_id"`
 }
 
-// StealResponse (worker to scheduler, "steal-response").
+// StealResponse (worker to scheduler, "steal-response") is the response to StealRequest.
+// It reports the task's state on the worker.
 type StealResponse struct {
 	Key        Key    `msg:"key"`
 	State      string `msg:"state"`
 	StimulusID string `msg:"stimulus_id"`
 }
 
-// AcquireReplicas (scheduler to worker) asks the worker to fetch copies.
+// AcquireReplicas (scheduler to worker) asks the worker to fetch replicas.
 type AcquireReplicas struct {
 	WhoHas     KeyAddresses `msg:"who_has"`
 	Nbytes     KeySizes     `msg:"nbytes"`
 	StimulusID string       `msg:"stimulus_id"`
 }
 
-// RemoveReplicas (scheduler to worker) asks the worker to drop copies.
+// RemoveReplicas (scheduler to worker) asks the worker to drop replicas.
 type RemoveReplicas struct {
 	Keys       []Key  `msg:"keys"`
 	StimulusID string `msg:"stimulus_id"`

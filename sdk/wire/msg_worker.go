@@ -1,6 +1,6 @@
 package wire
 
-// This file has registration, heartbeat and lifecycle messages of workers.
+// This file defines the worker registration, heartbeat and lifecycle messages.
 
 // RegisterWorker (worker to scheduler, "register-worker") opens the worker stream.
 type RegisterWorker struct {
@@ -10,7 +10,7 @@ type RegisterWorker struct {
 	Name           Opaque    `msg:"name"` // str or int
 	Now            float64   `msg:"now"`
 	Resources      Resources `msg:"resources,allownil"`
-	MemoryLimit    Number    `msg:"memory_limit"` // bytes; 0 or nil none
+	MemoryLimit    Number    `msg:"memory_limit"` // bytes; 0 or nil means no limit
 	LocalDirectory string    `msg:"local_directory"`
 	Services       Opaque    `msg:"services"`
 	Nanny          Opaque    `msg:"nanny"` // str or nil
@@ -21,21 +21,22 @@ type RegisterWorker struct {
 	ServerID       string    `msg:"server_id"`
 	StimulusID     string    `msg:"stimulus_id"`
 	Reply          bool      `msg:"reply"`
-	// Runtimes are the run-spec runtimes that the worker serves. gdask only;
-	// absent means ["python"].
+	// Runtimes lists the run spec runtimes that the worker supports. If absent, it
+	// defaults to ["python"]. gdask only.
 	Runtimes []string `msg:"runtimes,omitempty,allownil"`
-	// Held are the keys of results that a reconnecting worker still has. gdask only.
+	// Held lists the results that a reconnecting worker still holds. gdask only.
 	Held KeySizes `msg:"held,omitzero"`
-	// Program is the SHA-256 of the worker's own executable, if the worker knows it. gdask only.
+	// Program is the SHA-256 of the worker's executable, if known. gdask only.
 	Program string `msg:"program,omitempty"`
 	// Platform is the worker's operating system and architecture, such as "linux/amd64". gdask only.
 	Platform string `msg:"platform,omitempty"`
-	// Python says that the worker answers what Dask's clients and schedulers ask of their workers, such as to run a function, and
-	// takes plugins of Python beside those of Go. gdask only: Dask's own workers do so without a word.
+	// Python reports whether the worker handles the requests that Dask clients and
+	// schedulers send to Dask workers, such as running a function, and accepts Python
+	// plugins in addition to Go plugins. gdask only; Dask workers do both implicitly.
 	Python bool `msg:"gdask_python,omitempty"`
 }
 
-// RegisterWorkerReply answers it as a plain map.
+// RegisterWorkerReply is the response to RegisterWorker, sent as a plain map.
 type RegisterWorkerReply struct {
 	Status            string  `msg:"status"`
 	Time              float64 `msg:"time"`
@@ -44,73 +45,77 @@ type RegisterWorkerReply struct {
 	Message           string  `msg:"message,omitempty"`
 	Warning           string  `msg:"warning,omitempty"`
 	Error             string  `msg:"error,omitempty"`
-	// PluginPrograms are the programs of plugins, by name. Those that are not here are in
-	// the worker's own process. gdask only.
+	// PluginPrograms maps plugin names to their programs. Plugins that are not listed run
+	// in the worker's own process. gdask only.
 	PluginPrograms map[string]string `msg:"gdask_plugin_programs,omitempty"`
-	// PythonPlugins are the pickled plugins of Python, by name, as WorkerPlugins has them for workers of Dask. gdask only, for workers
-	// whose registration says Python.
+	// PythonPlugins maps names to pickled Python plugins, as WorkerPlugins does for Dask
+	// workers. It is only sent to workers that registered with Python set. gdask only.
 	PythonPlugins Opaque `msg:"gdask_python,omitzero"`
 }
 
-// WorkerStatusChange (both ways, "worker-status-change").
+// WorkerStatusChange (both directions, "worker-status-change") reports or requests a new
+// worker status.
 type WorkerStatusChange struct {
 	Status     string `msg:"status"`
 	StimulusID string `msg:"stimulus_id"`
 }
 
-// CloseWorker (scheduler to worker, "close").
+// CloseWorker (scheduler to worker, "close") asks the worker to shut down.
 type CloseWorker struct {
 	Reason string `msg:"reason,omitempty"`
 }
 
-// KeepAlive (worker to scheduler, "keep-alive", every 60 s).
+// KeepAlive (worker to scheduler, "keep-alive") is sent every 60 seconds.
 type KeepAlive struct{}
 
-// RemoveWorker (scheduler to worker, "remove-worker"): a peer left.
+// RemoveWorker (scheduler to worker, "remove-worker") reports that a peer left the cluster.
 type RemoveWorker struct {
 	Worker     string `msg:"worker"`
 	StimulusID string `msg:"stimulus_id"`
 }
 
-// ShuffleFail (scheduler to worker, "shuffle-fail"): a P2P shuffle has ended, and the worker
-// drops its data.
+// ShuffleFail (scheduler to worker, "shuffle-fail") reports that a P2P shuffle is over,
+// so the worker should drop its data.
 type ShuffleFail struct {
 	ShuffleID string `msg:"shuffle_id"`
 	RunID     int64  `msg:"run_id"`
 	Message   string `msg:"message"`
 }
 
-// LogEvent (worker to scheduler, "log-event").
+// LogEvent (worker to scheduler, "log-event") records an event under a topic.
 type LogEvent struct {
 	Topic Opaque `msg:"topic"`
 	Msg   Opaque `msg:"msg"`
 }
 
-// HeartbeatWorker (worker to scheduler, RPC "heartbeat_worker").
+// HeartbeatWorker (worker to scheduler, RPC "heartbeat_worker") reports that the worker
+// is alive, along with its metrics.
 type HeartbeatWorker struct {
 	Address    string  `msg:"address"`
 	Now        float64 `msg:"now"`
 	Metrics    Metrics `msg:"metrics"`
-	Executing  Opaque  `msg:"executing"` // key to seconds
+	Executing  Opaque  `msg:"executing"` // seconds by key
 	Extensions Opaque  `msg:"extensions"`
 }
 
-// HeartbeatReply answers it; Status is "OK" or "missing".
+// HeartbeatReply is the response to HeartbeatWorker. Status is "OK" or "missing".
 type HeartbeatReply struct {
 	Status            string  `msg:"status"`
 	Time              float64 `msg:"time"`
 	HeartbeatInterval float64 `msg:"heartbeat-interval"`
 }
 
-// GetData (any to worker, RPC "get_data"): after an OK the asker sends the bare string "OK".
+// GetData (any peer to worker, RPC "get_data") fetches values. The requester acknowledges
+// a successful response with the bare string "OK".
 type GetData struct {
 	Keys KeySet `msg:"keys"`
 	Who  string `msg:"who"`
-	// Serializers are the only ones that the asker reads, such as "dask" and "msgpack"; none means all. Python workers use them.
+	// Serializers lists the serializers that the requester supports, such as "dask" and
+	// "msgpack". Empty means all. Python workers honor it.
 	Serializers []string `msg:"serializers,omitempty"`
 }
 
-// GetDataReply answers it; Status is "OK" or "busy".
+// GetDataReply is the response to GetData. Status is "OK" or "busy".
 type GetDataReply struct {
 	Status string  `msg:"status"`
 	Data   DataMap `msg:"data"`

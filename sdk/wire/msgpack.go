@@ -11,10 +11,11 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// The generated code reads fields by readText, readNumber and the like. They also accept
-// what Python sends for such fields: None if one is not set, ints for floats, bytes for text.
+// The generated code reads fields with readText, readNumber and similar functions. They
+// are lenient about what Python sends: None for an unset field, ints for floats, and
+// bytes for strings.
 
-// readText reads a str, or the text of any other value: worker names may be ints.
+// readText reads a str, or formats any other value as a string, since worker names may be ints.
 func readText(b []byte) (string, []byte, error) {
 	switch msgp.NextType(b) {
 	case msgp.StrType:
@@ -31,8 +32,8 @@ func readText(b []byte) (string, []byte, error) {
 	}
 }
 
-// readSharedText is readText for texts that many messages repeat: equal ones share their
-// memory.
+// readSharedText is like readText but interns the result. It is used for strings that
+// recur in many messages.
 func readSharedText(b []byte) (string, []byte, error) {
 	if msgp.NextType(b) != msgp.StrType {
 		return readText(b)
@@ -80,7 +81,7 @@ func readBool(b []byte) (bool, []byte, error) {
 	return f != 0, rest, err
 }
 
-// readInt64 reads any whole number; nil is 0.
+// readInt64 reads any integral number. It reads nil as 0.
 func readInt64(b []byte) (int64, []byte, error) {
 	if i, rest, err := msgp.ReadInt64Bytes(b); err == nil {
 		return i, rest, nil
@@ -92,13 +93,13 @@ func readInt64(b []byte) (int64, []byte, error) {
 	return int64(f), rest, err
 }
 
-// readInt is readInt64 as an int.
+// readInt is like readInt64 but returns an int.
 func readInt(b []byte) (int, []byte, error) {
 	i, rest, err := readInt64(b)
 	return int(i), rest, err
 }
 
-// readBytes is msgp.ReadBytesBytes, and returns nil for nil.
+// readBytes is like msgp.ReadBytesBytes but also accepts nil.
 func readBytes(b, into []byte) (v, rest []byte, err error) {
 	if msgp.IsNil(b) {
 		return nil, b[1:], nil
@@ -106,8 +107,8 @@ func readBytes(b, into []byte) (v, rest []byte, err error) {
 	return msgp.ReadBytesBytes(b, into)
 }
 
-// readListHeader returns the length of an array or a set, 0 for nil, and the bytes from
-// the first item on. A set is a map whose last value is the list of its items.
+// readListHeader returns the length of an array or set (0 for nil) and the bytes starting
+// at the first item. A set is encoded as a map whose last value lists the items.
 func readListHeader(b []byte) (uint32, []byte, error) {
 	switch msgp.NextType(b) {
 	case msgp.ArrayType:
@@ -127,7 +128,7 @@ func readListHeader(b []byte) (uint32, []byte, error) {
 	return n, rest, err
 }
 
-// readStrings reads a list or set of texts; nil is empty.
+// readStrings reads a list or set of strings. It reads nil as empty.
 func readStrings(b []byte) ([]string, []byte, error) {
 	n, rest, err := readListHeader(b)
 	if err != nil {
@@ -144,7 +145,8 @@ func readStrings(b []byte) ([]string, []byte, error) {
 	return out, rest, nil
 }
 
-// entries returns the number of entries of a map, or 0 if b is none. It is never more than can be in b.
+// entries returns the number of entries in a map, capped at what could fit in b, or 0 if
+// b is not a map.
 func entries(b []byte) int {
 	n, rest, err := msgp.ReadMapHeaderBytes(b)
 	if err != nil {
@@ -153,8 +155,9 @@ func entries(b []byte) int {
 	return min(int(n), len(rest)/2)
 }
 
-// eachEntry calls f for each key of a map by task keys with the bytes from its value on. f
-// returns the bytes after the value. nil is an empty map.
+// eachEntry calls f for each entry of a map keyed by task keys, passing the key and the
+// bytes starting at the value. f returns the bytes after the value. A nil is treated as
+// an empty map.
 func eachEntry(b []byte, f func(Key, []byte) ([]byte, error)) ([]byte, error) {
 	if msgp.IsNil(b) {
 		return msgp.ReadNilBytes(b)
@@ -175,7 +178,8 @@ func eachEntry(b []byte, f func(Key, []byte) ([]byte, error)) ([]byte, error) {
 	return rest, nil
 }
 
-// fieldOf returns the bytes of map b from the value of a str key on, or nil.
+// fieldOf looks up a str key in the map b and returns the bytes starting at its value, or
+// nil if it is absent.
 func fieldOf(b []byte, name string) []byte {
 	n, rest, err := msgp.ReadMapHeaderBytes(b)
 	for i := uint32(0); i < n && err == nil; i++ {
@@ -202,7 +206,7 @@ func appendStrings(b []byte, ss []string) []byte {
 	return b
 }
 
-// appendNumber writes f as an int where it is whole, as Python would.
+// appendNumber appends f, encoding whole numbers as ints, as Python would.
 func appendNumber(b []byte, f float64) []byte {
 	if i := int64(f); float64(i) == f && i < 1<<53 && i > -(1<<53) {
 		return msgp.AppendInt64(b, i)
@@ -210,13 +214,13 @@ func appendNumber(b []byte, f float64) []byte {
 	return msgp.AppendFloat64(b, f)
 }
 
-// errTruncated is the error of a value that ends too early.
+// errTruncated is returned for an incomplete value.
 var errTruncated = errors.New("wire: msgpack value is cut off")
 
-// skip returns what follows the first msgpack value of b.
+// skip returns the bytes after the first msgpack value in b.
 func skip(b []byte) ([]byte, error) { return skipDepth(b, defaultMaxDepth) }
 
-// skipDepth is skip for a value with at most depth levels of nesting.
+// skipDepth is like skip but allows at most depth levels of nesting.
 func skipDepth(b []byte, depth int) ([]byte, error) {
 	size, items, err := valueHead(b)
 	if err != nil {
@@ -229,11 +233,11 @@ func skipDepth(b []byte, depth int) ([]byte, error) {
 	if depth <= 0 {
 		return b, &LimitError{What: "or more levels of nesting", Value: defaultMaxDepth + 1, Limit: defaultMaxDepth}
 	}
-	if items > uint64(len(b)) { // every item has at least one byte
+	if items > uint64(len(b)) { // each item takes at least one byte
 		return b, errTruncated
 	}
 	for range items {
-		// Most items are short texts and small numbers: no call for these.
+		// Fast path: most items are short strings or small numbers.
 		if len(b) > 0 {
 			if c := b[0]; c < 0x80 || c >= 0xe0 || c == 0xc0 {
 				b = b[1:]
@@ -252,8 +256,8 @@ func skipDepth(b []byte, depth int) ([]byte, error) {
 	return b, nil
 }
 
-// valueHead is the size of a scalar, or of a container's header together with
-// the number of values inside (two for each entry of a map).
+// valueHead returns the size of a scalar, or the size of a container's header and the
+// number of values it contains (two per map entry).
 func valueHead(b []byte) (size int, items uint64, err error) {
 	if len(b) == 0 {
 		return 0, 0, errTruncated
@@ -277,7 +281,7 @@ func valueHead(b []byte) (size int, items uint64, err error) {
 	return size, 0, nil
 }
 
-// longHead is valueHead for the forms that start with a byte of their own.
+// longHead implements valueHead for the formats that start with a dedicated type byte.
 func longHead(b []byte, c byte) (size int, items uint64, err error) {
 	fixed, width := form(c)
 	if fixed == 0 {
@@ -301,7 +305,7 @@ func longHead(b []byte, c byte) (size int, items uint64, err error) {
 	return fixed + int(n), 0, nil
 }
 
-// form is the size of a value's fixed part and the width of the length in it.
+// form returns the size of a value's fixed part and the width of the length field within it.
 func form(c byte) (fixed, width int) {
 	switch c {
 	case 0xc0, 0xc2, 0xc3:
@@ -343,8 +347,8 @@ func length(b []byte) uint64 {
 	}
 }
 
-// checkValue makes sure that the whole of b is one value of bounded nesting, so
-// that what decodes it may trust the counts in it.
+// checkValue verifies that b is exactly one value with bounded nesting, so that decoders
+// can trust the counts in it.
 func checkValue(b []byte, depth int) error {
 	rest, err := skipDepth(b, depth)
 	if limit := (*LimitError)(nil); errors.As(err, &limit) {

@@ -8,20 +8,21 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Msgpack does not say all that a value of Go says, such as the zone of a time. A note says the rest: it
-// is a map with one entry, whose value is the value, and whose key is notePrefix and a text for those who
-// read notes. All others get the value without it.
+// notePrefix marks a note, which carries information about a Go value that msgpack cannot
+// express, such as a time's zone. A note is a single-entry map whose key is notePrefix
+// followed by the note's text, and whose value is the annotated value. Peers that do not
+// read notes receive the bare value.
 
 const notePrefix = "__Go__"
 
-// notesField says in a handshake that this side reads notes.
+// notesField is the handshake field that advertises support for notes.
 const notesField = "gdask-notes"
 
-// AppendNote begins a value that has a note. The value must follow.
+// AppendNote appends a note to b. The caller must append the annotated value next.
 func AppendNote(b []byte, note string) []byte {
 	b = msgp.AppendMapHeader(b, 1)
 	n := len(notePrefix) + len(note)
-	switch { // as msgp.AppendString does, without joining the two
+	switch { // like msgp.AppendString, but without concatenating
 	case n < 32:
 		b = append(b, 0xa0|byte(n))
 	case n < 1<<8:
@@ -34,8 +35,8 @@ func AppendNote(b []byte, note string) []byte {
 	return append(append(b, notePrefix...), note...)
 }
 
-// ReadNote returns the note of the value that b begins with, and the value with all that follows. It
-// returns false if the value has none.
+// ReadNote returns the note on the first value in b, and the bytes starting at the
+// annotated value. It returns false if the value has no note.
 func ReadNote(b []byte) (note, value []byte, ok bool) {
 	if len(b) < 2+len(notePrefix) || b[0] != 0x81 || b[1] < 0xa0 || b[1] > 0xbf && b[1] < 0xd9 || b[1] > 0xdb {
 		return nil, b, false
@@ -47,31 +48,32 @@ func ReadNote(b []byte) (note, value []byte, ok bool) {
 	return key[len(notePrefix):], value, true
 }
 
-// IsReserved reports whether a map with this key alone means something else than a map: that its value is
-// in a frame, or has a note.
+// IsReserved reports whether a map with key as its only key has a special meaning, as a
+// frame placeholder or a note.
 func IsReserved(key string) bool {
 	return strings.HasPrefix(key, "__") && (key == serializedMark || key == pickledMark || strings.HasPrefix(key, notePrefix))
 }
 
-// hasNotes reports whether msgpack may have notes inside.
+// hasNotes reports whether raw may contain notes.
 func hasNotes(raw []byte) bool { return bytes.Contains(raw, []byte(notePrefix)) }
 
-// WithoutNotes returns the value for readers that know no notes.
+// WithoutNotes returns the value with its notes removed, for readers that do not support them.
 func (o Opaque) WithoutNotes() Opaque {
 	if !hasNotes(o.Raw) {
 		return o
 	}
 	plain, err := o.plain(readsAll, false, math.MaxInt64)
-	if err != nil { // what is wrong with a value is for those who decode it
+	if err != nil { // a malformed value is reported when it is decoded
 		return o
 	}
 	return plain
 }
 
-// ReadNotes says that the peer can read notes, or passes values on to those who can. [NewConn] and
-// [AcceptConn] find out by themselves. Nobody may write meanwhile.
+// ReadNotes declares that the peer can read notes, or forwards values to peers that can.
+// [NewConn] and [AcceptConn] negotiate this automatically. It must not be called
+// concurrently with writes.
 func (c *Conn) ReadNotes() {
-	if c.writer != nil { // not in one process
+	if c.writer != nil { // in-process connections have no writer
 		c.writer.notes = true
 	}
 }

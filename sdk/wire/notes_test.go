@@ -8,7 +8,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// withNotes is the list [5, {"a": 6}], whose numbers have notes.
+// withNotes returns the list [5, {"a": 6}] with a note on each number.
 func withNotes(note string) []byte {
 	b := msgp.AppendInt(AppendNote(msgp.AppendArrayHeader(nil, 2), note), 5)
 	b = msgp.AppendString(msgp.AppendMapHeader(b, 1), "a")
@@ -42,7 +42,8 @@ func TestPeersThatKnowNoNotesGetTheValuesAlone(t *testing.T) {
 	}
 }
 
-// A golden vector: peers of later releases, and programs in other languages, read this.
+// This is a golden vector: future releases and programs in other languages must be able
+// to read it.
 func TestFormOfNotes(t *testing.T) {
 	if got, want := string(withNotes("x")), "\x92\x81\xa7__Go__x\x05\x81\xa1a\x81\xa7__Go__x\x06"; got != want {
 		t.Errorf("got %q, want %q", got, want)

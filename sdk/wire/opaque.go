@@ -7,24 +7,25 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Opaque is a value that the receiver of a message can pass on without decoding it: raw
-// msgpack with its out-of-band frames or, on connections inside of one process, a Go
-// value by reference.
+// Opaque is a value that a receiver can forward without decoding it. It holds either raw
+// msgpack with its out-of-band frames or, on in-process connections, a reference to a Go
+// value.
 //
-// The zero Opaque is encoded as nil. Raw and Frames are shared and never modified: a
-// copy of an Opaque is a cheap view of the same bytes.
+// The zero Opaque is encoded as nil. Raw and Frames are shared and never modified, so
+// copying an Opaque is cheap.
 type Opaque struct {
-	// Raw is one msgpack value. Placeholder indexes in it count from the start
-	// of Frames.
+	// Raw is a single msgpack value. Its placeholder indexes are relative to the start of
+	// Frames.
 	Raw []byte
-	// Frames are the out-of-band frames: for each placeholder a header frame
-	// followed by its sub-frames.
+	// Frames holds the out-of-band frames: for each placeholder, a header frame followed
+	// by its sub-frames.
 	Frames [][]byte
-	// Ref is the value itself. Only connections whose ByReference is true carry it; others encode a []byte, and refuse the rest.
+	// Ref is the Go value itself. Only connections whose ByReference is true can carry
+	// it; other connections encode a []byte and reject any other type.
 	Ref any
 
-	// base is the index of Frames[0] in the message that is being written. If it is negative, the
-	// msgpack is a frame, too, whose header has the index -base.
+	// base is the index of Frames[0] in the message being written. If it is negative, the
+	// msgpack encoding is also in a frame, whose header is at index -base.
 	base int
 }
 
@@ -33,11 +34,10 @@ const (
 	pickledMark    = "__Pickled__"
 )
 
-// errByReference is the error of a Go value by reference on a connection to another
-// process.
+// errByReference is returned when a Go reference is sent on a connection to another process.
 var errByReference = errors.New("wire: a Go value by reference cannot leave the process; encode it first")
 
-// MarshalMsg implements msgp.Marshaler: Raw with its placeholders re-based to
+// MarshalMsg implements msgp.Marshaler. It appends Raw with its placeholders rebased to
 // the message being written.
 func (o Opaque) MarshalMsg(b []byte) ([]byte, error) {
 	if o.base < 0 {
@@ -65,8 +65,8 @@ func (o Opaque) MarshalMsg(b []byte) ([]byte, error) {
 	return b, err
 }
 
-// UnmarshalMsg implements msgp.Unmarshaler: a view of the value's bytes. Its
-// frames are attached once the whole message is there.
+// UnmarshalMsg implements msgp.Unmarshaler. The result aliases b. Its frames are attached
+// after the whole message has been decoded.
 func (o *Opaque) UnmarshalMsg(b []byte) ([]byte, error) {
 	*o = Opaque{}
 	if msgp.IsNil(b) {
@@ -89,11 +89,11 @@ func (o Opaque) IsNil() bool {
 	return o.Ref == nil && (len(o.Raw) == 0 || len(o.Raw) == 1 && o.Raw[0] == 0xc0)
 }
 
-// IsZero reports whether there is no value at all, not even nil. The generated code omits
-// such fields if they are optional.
+// IsZero reports whether o holds no value at all, not even nil. The generated code omits
+// optional fields that are zero.
 func (o Opaque) IsZero() bool { return len(o.Raw) == 0 && o.Ref == nil }
 
-// Nbytes is the size of the encoded value in bytes, with its frames.
+// Nbytes returns the size of the encoded value in bytes, including its frames.
 func (o Opaque) Nbytes() int64 {
 	n := int64(len(o.Raw))
 	for _, f := range o.Frames {
@@ -102,8 +102,7 @@ func (o Opaque) Nbytes() int64 {
 	return n
 }
 
-// rebase copies one msgpack value from src to dst with each placeholder's index
-// replaced by what f makes of it.
+// rebase copies one msgpack value from src to dst, mapping each placeholder index through f.
 func rebase(dst, src []byte, f func(int) (int, error), depth int) (out, rest []byte, err error) {
 	if depth > defaultMaxDepth {
 		return dst, src, fmt.Errorf("wire: value nested deeper than %d", defaultMaxDepth)
@@ -159,25 +158,25 @@ func rebaseMap(dst, src []byte, f func(int) (int, error), depth int) (out, rest 
 
 func isMark(k []byte) bool { return string(k) == serializedMark || string(k) == pickledMark }
 
-// StringOpaque is a msgpack str.
+// StringOpaque returns s encoded as a msgpack str.
 func StringOpaque(s string) Opaque { return Opaque{Raw: msgp.AppendString(nil, s)} }
 
-// BytesOpaque is a msgpack bin, the form of a pickle in an exception field.
+// BytesOpaque returns b encoded as a msgpack bin, the format of a pickle in an exception field.
 func BytesOpaque(b []byte) Opaque { return Opaque{Raw: msgp.AppendBytes(nil, b)} }
 
-// OpaqueOf encodes a value; see [AppendValue] for the types that it may have.
+// OpaqueOf encodes v. See [AppendValue] for the supported types.
 func OpaqueOf(v any) (Opaque, error) {
 	b, err := AppendValue(nil, v)
 	return Opaque{Raw: b}, err
 }
 
-// BodyOpaque encodes a message without its op, or a reply, with its frames. m
-// must not be in use elsewhere.
+// BodyOpaque encodes a reply, or a message without its op, along with its frames. m must
+// not be in use elsewhere.
 func BodyOpaque(m msgp.Marshaler) (Opaque, error) {
 	var o Opaque
 	if c, ok := m.(Carrier); ok {
 		c.EachOpaque(func(part *Opaque) {
-			// The first one keeps its indexes, which is what base 0 means.
+			// The first part gets base 0, which leaves its indexes unchanged.
 			part.base = len(o.Frames)
 			o.Frames = append(o.Frames, part.Frames...)
 		})
@@ -187,7 +186,7 @@ func BodyOpaque(m msgp.Marshaler) (Opaque, error) {
 	return o, err
 }
 
-// AsString returns the text of a str or bin.
+// AsString returns the contents of a str or bin, and reports whether the value is one.
 func (o Opaque) AsString() (string, bool) {
 	if s, ok := o.Ref.(string); ok && len(o.Raw) == 0 {
 		return s, true
@@ -201,7 +200,7 @@ func (o Opaque) AsString() (string, bool) {
 	}
 }
 
-// Text returns the value as text, whatever its type is. The text of nil is "".
+// Text formats a value of any type as a string. It returns "" for nil.
 func (o Opaque) Text() string {
 	if len(o.Raw) == 0 {
 		return ""
@@ -213,7 +212,7 @@ func (o Opaque) Text() string {
 	return s
 }
 
-// Field returns the value of a str key when the value is a map.
+// Field looks up a str key in a map value and reports whether it was found.
 func (o Opaque) Field(name string) (Opaque, bool) {
 	v := fieldOf(o.Raw, name)
 	if v == nil {
@@ -226,7 +225,7 @@ func (o Opaque) Field(name string) (Opaque, bool) {
 	return Opaque{Raw: v[:len(v)-len(rest)], Frames: o.Frames}.narrow(), true
 }
 
-// Each calls f for the entries of a map with text keys, in their order.
+// Each calls f for each entry of a string-keyed map, in order.
 func (o Opaque) Each(f func(key string, v Opaque)) error {
 	n, b, err := msgp.ReadMapHeaderBytes(o.Raw)
 	for i := uint32(0); i < n && err == nil; i++ {
@@ -244,7 +243,7 @@ func (o Opaque) Each(f func(key string, v Opaque)) error {
 	return err
 }
 
-// narrow drops the frames that the value does not use.
+// narrow drops the frames that the value does not refer to.
 func (o Opaque) narrow() Opaque {
 	if len(o.Frames) == 0 {
 		return o
@@ -256,8 +255,8 @@ func (o Opaque) narrow() Opaque {
 	return n
 }
 
-// AppendValue appends v as msgpack. It takes nil, bools, numbers, texts, []byte, []Key and
-// everything that is a msgp.Marshaler, and slices and string-keyed maps of these.
+// AppendValue appends v as msgpack. It supports nil, bools, numbers, strings, []byte,
+// []Key, any msgp.Marshaler, and slices and string-keyed maps of these.
 func AppendValue(b []byte, v any) ([]byte, error) {
 	switch v := v.(type) {
 	case msgp.Marshaler:

@@ -4,5 +4,5 @@ package wire
 
 import "math"
 
-// maxOpenFiles returns the largest number: this system has no limit of its own.
+// maxOpenFiles returns math.MaxInt32, since this platform has no descriptor limit.
 func maxOpenFiles() int { return math.MaxInt32 }

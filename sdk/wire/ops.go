@@ -2,9 +2,9 @@ package wire
 
 import "strings"
 
-// This file has the op names and the opaque fields of the messages.
+// This file defines the op name and the opaque fields of each message.
 
-// ops has a function for each operation that returns an empty message.
+// ops maps each operation to a function that returns an empty message.
 var ops = map[string]func() Msg{
 	"update_data":               func() Msg { return new(UpdateData) },
 	"compute-task":              func() Msg { return new(ComputeTask) },
@@ -262,15 +262,17 @@ func (z *LogEvent) EachOpaque(f func(*Opaque)) {
 
 const outputTopic = "gdask-output:"
 
-// OutputTopic is the topic of what functions of a program print where the worker is another
-// program. Clients subscribe to those of their tasks. Schedulers do not record the events.
+// OutputTopic returns the topic that carries the output of a program's functions on
+// workers that run a different executable. Clients subscribe to the topics for their
+// tasks. The scheduler does not store these events.
 func OutputTopic(program string) string { return outputTopic + program }
 
-// OutputShownEnv has the address of a scheduler whose cluster shows this output on the terminal of the program that has the variable. So its
-// clients do not show the same lines again.
+// OutputShownEnv is the environment variable that holds the address of a scheduler whose
+// cluster already prints task output to this program's terminal. The program's clients
+// use it to avoid printing the same lines twice.
 const OutputShownEnv = "GDASK_OUTPUT_SHOWN"
 
-// IsOutputTopic reports whether OutputTopic has made the topic.
+// IsOutputTopic reports whether topic was created by OutputTopic.
 func IsOutputTopic(topic string) bool { return strings.HasPrefix(topic, outputTopic) }
 
 // Op implements Msg.
@@ -306,6 +308,7 @@ func (*ConfirmMessages) Op() string { return "confirm-messages" }
 // Op implements Msg.
 func (*MessagesConfirmed) Op() string { return "messages-confirmed" }
 
-// RestartsOp is the message by which a scheduler tells gdask clients that it ends, and that the next one goes on with
-// their tasks. What it has not answered, it has not handled.
+// RestartsOp is the message that a scheduler sends to gdask clients when it shuts down
+// and its successor will resume their tasks. Requests that have not received a response
+// were not handled.
 const RestartsOp = "scheduler-restarts"

@@ -14,10 +14,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// gate is a connection whose writes wait to be let through.
+// gate is a connection whose writes block until released.
 type gate struct {
 	memConn
-	writing chan int // the size of each write
+	writing chan int // receives the size of each write
 	pass    chan struct{}
 }
 
@@ -27,8 +27,8 @@ func (g *gate) Write(p []byte) (int, error) {
 	return g.memConn.Write(p)
 }
 
-// A message that meets an idle connection goes out alone and at once; what
-// piles up behind it goes out together.
+// On an idle connection, a message is sent immediately and alone. Messages that queue up
+// behind it are sent as one batch.
 func TestStreamCoalescesWhatPilesUpWhileItWrites(t *testing.T) {
 	g := &gate{writing: make(chan int), pass: make(chan struct{})}
 	g.in = nil
@@ -61,13 +61,13 @@ func TestStreamToFrozenReaderEndsWithTheWriteTimeout(t *testing.T) {
 	if err := s.Err(); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("got %v, want the write timeout", err)
 	}
-	s.Send(&KeepAlive{}) // dropped, not blocked
+	s.Send(&KeepAlive{}) // dropped without blocking
 	if err := s.Close(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// server answers requests of a pool over TCP.
+// server serves a pool's requests over TCP.
 type server struct {
 	address string
 	mu      sync.Mutex

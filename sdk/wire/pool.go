@@ -11,32 +11,32 @@ import (
 // DialFunc connects to a Dask address such as "tcp://127.0.0.1:8786".
 type DialFunc func(ctx context.Context, address string) (net.Conn, error)
 
-// ErrPoolClosed is what calls on a closed Pool return.
+// ErrPoolClosed is returned by calls on a closed Pool.
 var ErrPoolClosed = errors.New("wire: connection pool closed")
 
-// Pool makes requests over kept connections, one per address and request in
-// flight, as Dask's ConnectionPool does.
+// Pool sends requests over reusable connections. Like Dask's ConnectionPool, it uses one
+// connection per request in flight.
 type Pool struct {
 	dial     DialFunc
 	settings Settings
-	slots    chan struct{} // one per connection in use
+	slots    chan struct{} // semaphore for connections in use
 
-	ctx   context.Context // ends with Close
+	ctx   context.Context // cancelled by Close
 	close context.CancelCauseFunc
 
 	mu        sync.Mutex
 	idle      map[string][]*Conn
-	idleCount int // connections in idle
+	idleCount int // total connections in idle
 	inUse     map[*Conn]struct{}
 	closed    bool
 	calls     sync.WaitGroup
 }
 
-// idlePerAddress bounds the kept connections to one address; all together they
-// are at most as many as may be in use.
+// idlePerAddress limits the idle connections to a single address. The total across
+// addresses has the same limit as the connections in use.
 const idlePerAddress = 8
 
-// NewPool returns a pool of at most limit connections in use (0: 512).
+// NewPool returns a pool that uses at most limit connections at a time. A limit of 0 means 512.
 func NewPool(dial DialFunc, s Settings, limit int) *Pool {
 	p := &Pool{
 		dial: dial, settings: s, slots: make(chan struct{}, orDefault(limit, 512)),
@@ -46,14 +46,15 @@ func NewPool(dial DialFunc, s Settings, limit int) *Pool {
 	return p
 }
 
-// Call sends req to address and decodes the answer into reply (nil: ignored).
-// An answer with status "uncaught-error" becomes a *RemoteError. ctx bounds the
-// whole call; when it ends first the connection is closed, not pooled.
+// Call sends req to address and decodes the response into reply, or discards it if reply
+// is nil. A response with status "uncaught-error" is returned as a *RemoteError. If ctx
+// is done before the call completes, the connection is closed instead of being returned
+// to the pool.
 func (p *Pool) Call(ctx context.Context, address string, req Msg, reply Body) error {
 	return p.withConn(ctx, address, req.Op(), func(c *Conn) error { return call(c, address, req, reply) })
 }
 
-// CallRaw is Call with the answer unread.
+// CallRaw is like Call but returns the reply without decoding it.
 func (p *Pool) CallRaw(ctx context.Context, address string, req Msg) (Opaque, error) {
 	var o Opaque
 	err := p.withConn(ctx, address, req.Op(), func(c *Conn) (err error) {
@@ -63,8 +64,9 @@ func (p *Pool) CallRaw(ctx context.Context, address string, req Msg) (Opaque, er
 	return o, err
 }
 
-// CallOnce is CallRaw for requests that must not run twice. If a kept connection turns
-// out to be lost the call fails, because the request may have arrived.
+// CallOnce is like CallRaw, for requests that must not run twice. If a pooled connection
+// turns out to be broken, the call fails instead of retrying, because the request may
+// have been delivered.
 func (p *Pool) CallOnce(ctx context.Context, address string, req Msg) (Opaque, error) {
 	var o Opaque
 	err := p.tryWithConn(ctx, address, req.Op(), true, func(c *Conn) (err error) {
@@ -74,9 +76,9 @@ func (p *Pool) CallOnce(ctx context.Context, address string, req Msg) (Opaque, e
 	return o, err
 }
 
-// CallConfirmed is CallRaw for requests that remove something at the peer. The peer is
-// told that the answer arrived. If the call ends earlier, the peer puts back what it
-// removed.
+// CallConfirmed is like CallRaw, for requests that remove something from the peer. It
+// acknowledges the response. If the call is interrupted before that, the peer restores
+// what it removed.
 func (p *Pool) CallConfirmed(ctx context.Context, address string, req Msg) (Opaque, error) {
 	var o Opaque
 	err := p.withConn(ctx, address, req.Op(), func(c *Conn) (err error) {
@@ -84,15 +86,15 @@ func (p *Pool) CallConfirmed(ctx context.Context, address string, req Msg) (Opaq
 			return err
 		}
 		if ctx.Err() != nil {
-			return context.Cause(ctx) // the caller is gone: closing the connection tells the peer
+			return context.Cause(ctx) // the caller gave up; closing the connection notifies the peer
 		}
 		return c.SendValue("OK")
 	})
 	return o, err
 }
 
-// GetData is Call for get_data with its trailing "OK". Busy answers are the
-// caller's to retry.
+// GetData calls get_data and sends the trailing "OK". The caller is responsible for
+// retrying if the peer is busy.
 func (p *Pool) GetData(ctx context.Context, address string, req *GetData) (*GetDataReply, error) {
 	out := new(GetDataReply)
 	err := p.withConn(ctx, address, req.Op(), func(c *Conn) error {
@@ -107,9 +109,10 @@ func (p *Pool) GetData(ctx context.Context, address string, req *GetData) (*GetD
 	return out, nil
 }
 
-// withConn calls f with a connection. The connection is kept when f succeeded or the
-// peer reported a failure. If a kept connection turns out to be lost, f is called again
-// with a new one, and also if shared memory did not arrive: then the peer sends the answer.
+// withConn calls f with a connection, and returns the connection to the pool if f
+// succeeded or the peer reported a failure. It retries f on a new connection if a pooled
+// connection turns out to be broken, or if shared memory descriptors were lost, in which
+// case the peer resends the response over the socket.
 func (p *Pool) withConn(ctx context.Context, address, op string, f func(*Conn) error) error {
 	return p.tryWithConn(ctx, address, op, false, f)
 }
@@ -176,7 +179,7 @@ func (p *Pool) connect(ctx context.Context, address string) (*Conn, error) {
 	defer cancel(nil)
 	connected := make(chan struct{})
 	defer close(connected)
-	go func() { // ends with this function
+	go func() { // exits when connect returns
 		select {
 		case <-p.ctx.Done():
 			cancel(ErrPoolClosed)
@@ -200,8 +203,8 @@ func (p *Pool) connect(ctx context.Context, address string) (*Conn, error) {
 	return c, nil
 }
 
-// orClosed returns ErrPoolClosed if the pool is closed, since that is the likely cause
-// of err.
+// orClosed returns ErrPoolClosed if the pool is closed, since that is the likely cause of
+// err. Otherwise it returns err.
 func (p *Pool) orClosed(err error) error {
 	if p.isClosed() {
 		return ErrPoolClosed
@@ -225,14 +228,14 @@ func (p *Pool) release(address string, c *Conn, healthy bool) {
 	}
 	p.mu.Unlock()
 	if drop != nil {
-		_ = drop.Close() // the call's own error says what went wrong
+		_ = drop.Close() // the call reports its own error
 	}
 	<-p.slots
 	p.calls.Done()
 }
 
-// makeRoomLocked removes and returns an idle connection if there are too many. Otherwise
-// connections to addresses that are no longer used would stay for ever.
+// makeRoomLocked removes and returns an idle connection if there are too many. Without
+// it, connections to addresses that are no longer used would stay open forever.
 func (p *Pool) makeRoomLocked() *Conn {
 	if p.idleCount < cap(p.slots) {
 		return nil
@@ -244,7 +247,7 @@ func (p *Pool) makeRoomLocked() *Conn {
 	return nil
 }
 
-// setIdleLocked replaces the kept connections to an address.
+// setIdleLocked replaces the idle connections to an address.
 func (p *Pool) setIdleLocked(address string, cs []*Conn) {
 	p.idleCount += len(cs) - len(p.idle[address])
 	if len(cs) == 0 {
@@ -261,12 +264,13 @@ func (p *Pool) Forget(address string) {
 	p.setIdleLocked(address, nil)
 	p.mu.Unlock()
 	for _, c := range cs {
-		_ = c.Close() // it is idle
+		_ = c.Close()
 	}
 }
 
-// Close closes all connections, which ends the calls in flight, and waits for
-// them. Calls that are waiting to begin fail with ErrPoolClosed. Safe twice.
+// Close closes all connections, which aborts the calls in flight, and waits for those
+// calls to return. Calls that are waiting for a connection fail with ErrPoolClosed. It is
+// safe to call Close more than once.
 func (p *Pool) Close() error {
 	p.mu.Lock()
 	p.closed = true

@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// network connects pools to answers by address, without sockets.
+// network is a fake network that routes a pool's requests to a handler by address.
 type network struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	answer func(address string, c *Conn, m Msg) bool // false: hang up
+	answer func(address string, c *Conn, m Msg) bool // returns false to hang up
 
 	mu     sync.Mutex
 	dialed []string
@@ -33,7 +33,8 @@ func newNetwork(t *testing.T, answer func(string, *Conn, Msg) bool) *network {
 	return n
 }
 
-// dial implements DialFunc. Nobody answers at "nowhere", and "frozen" takes calls only.
+// dial implements DialFunc. Nothing listens at "nowhere", and "frozen" accepts
+// connections but never responds.
 func (n *network) dial(ctx context.Context, address string) (net.Conn, error) {
 	n.mu.Lock()
 	n.dialed = append(n.dialed, address)
@@ -76,7 +77,7 @@ func (n *network) serve(address string, nc net.Conn) {
 	}
 }
 
-// disconnect ends all connections to an address, as a peer that restarts.
+// disconnect closes all connections to an address, simulating a peer restart.
 func (n *network) disconnect(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -87,7 +88,7 @@ func (n *network) disconnect(address string) {
 	}
 }
 
-// connections counts those that are open.
+// connections returns the number of open connections.
 func (n *network) connections() int {
 	synctest.Wait()
 	n.mu.Lock()
@@ -125,7 +126,7 @@ func TestPoolReplacesConnectionsThatDied(t *testing.T) {
 		n := newNetwork(t, echo)
 		p := n.pool(t, 0)
 		var wg sync.WaitGroup
-		for range 3 { // three at once leave up to three kept
+		for range 3 { // three concurrent calls leave up to three idle connections
 			wg.Go(func() {
 				if err := ping(t.Context(), p, "a"); err != nil {
 					t.Error(err)
@@ -143,8 +144,8 @@ func TestPoolReplacesConnectionsThatDied(t *testing.T) {
 	})
 }
 
-// TestPoolDoesNotRepeatOnAFreshConnection: a peer that hangs up on a request would
-// get it for ever.
+// Retrying on a new connection would loop forever against a peer that always hangs up on
+// the request.
 func TestPoolDoesNotRepeatOnAFreshConnection(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		asked := 0
@@ -182,7 +183,7 @@ func TestPoolLimitsConnectionsInUse(t *testing.T) {
 	})
 }
 
-// TestPoolBoundsKeptConnections: peers come and go, descriptors must not add up.
+// Descriptors must not accumulate as peers come and go.
 func TestPoolBoundsKeptConnections(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		n := newNetwork(t, echo)
@@ -234,8 +235,7 @@ func TestPoolGivesSlotsBackAfterFailures(t *testing.T) {
 	})
 }
 
-// TestPoolCloseEndsAllThatWaits: for a slot, for a connection, for a handshake,
-// for an answer.
+// Close interrupts calls that are waiting for a slot, a connection, a handshake or a response.
 func TestPoolCloseEndsAllThatWaits(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		n := newNetwork(t, func(string, *Conn, Msg) bool { return true })
@@ -278,8 +278,8 @@ func TestHandshakeWithAFrozenPeerIsBounded(t *testing.T) {
 	})
 }
 
-// TestConnectionIsUnusableAfterAPartialWrite: what is sent after a write that failed would be
-// read as the rest of it.
+// After a partial write, the peer would mistake the next message for the rest of the
+// previous one.
 func TestConnectionIsUnusableAfterAPartialWrite(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		near, far := net.Pipe()

@@ -17,7 +17,7 @@ func TestTheNamesOfAProgramShareTheirMemory(t *testing.T) {
 		if err != nil || got[i].Program != id {
 			t.Fatalf("got %q, %v", got[i].Program, err)
 		}
-		clear(b) // a connection reads the next message into the same memory
+		clear(b) // a connection reuses this memory for the next message
 	}
 	if got[0].Program != id || unsafe.StringData(got[0].Program) != unsafe.StringData(got[1].Program) {
 		t.Errorf("got %q and %q, in different memory", got[0].Program, got[1].Program)

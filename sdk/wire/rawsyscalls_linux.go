@@ -9,17 +9,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The system calls here do not tell the Go runtime that a call begins, which is allowed for those that never wait. In a process that was
-// idle, that would wake a thread of the runtime for each message (sysmon), and this costs more than the message. The runtime
-// still waits until the socket is ready, so deadlines and Close work as usual.
+// This file uses raw system calls, which bypass the Go scheduler and are safe for calls
+// that never block. In an otherwise idle process, a regular system call wakes the
+// runtime's sysmon thread for every message, which costs more than the message itself.
+// The runtime's poller still waits for the socket to become ready, so deadlines and Close
+// work as usual.
 
-// maxRawCall is the number of bytes up to which a call is short. A garbage collection cannot begin meanwhile.
+// maxRawCall limits the bytes in a raw call. The call must be short, because it blocks
+// garbage collection from starting.
 const maxRawCall = 64 << 10
 
-// rawRead reads from a socket, with the control messages. It belongs to the goroutine that reads.
+// rawRead reads data and control messages from a socket. It is owned by the reading goroutine.
 type rawRead struct {
 	raw syscall.RawConn
-	try func(fd uintptr) bool // the method receive; stored to save an allocation
+	try func(fd uintptr) bool // r.receive, cached to avoid an allocation
 
 	b, control             []byte
 	n, controlBytes, flags int
@@ -41,7 +44,7 @@ func (r *rawRead) run(b, control []byte) (n, controlBytes, flags int, err error)
 	return r.n, r.controlBytes, r.flags, nil
 }
 
-// receive returns false if nothing has arrived yet.
+// receive returns false if no data is available yet.
 func (r *rawRead) receive(fd uintptr) bool {
 	part := unix.Iovec{Base: &r.b[0]}
 	part.SetLen(len(r.b))
@@ -57,10 +60,10 @@ func (r *rawRead) receive(fd uintptr) bool {
 	}
 }
 
-// rawWrite writes to a socket. It belongs to the goroutine that writes.
+// rawWrite writes to a socket. It is owned by the writing goroutine.
 type rawWrite struct {
 	raw syscall.RawConn
-	try func(fd uintptr) bool // the method send; stored to save an allocation
+	try func(fd uintptr) bool // w.send, cached to avoid an allocation
 
 	b       []byte
 	written int
@@ -77,7 +80,7 @@ func (w *rawWrite) run(b []byte) (int, error) {
 	return w.written, err
 }
 
-// send returns false if the socket has no room for the rest.
+// send returns false if the socket buffer is full.
 func (w *rawWrite) send(fd uintptr) bool {
 	for w.written < len(w.b) {
 		rest := w.b[w.written:]

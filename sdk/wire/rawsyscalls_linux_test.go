@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// socketPair returns two sockets that are connected, with little room for what was not read yet.
+// socketPair returns two connected sockets with small buffers.
 func socketPair(t *testing.T) (a, b *fileSocket) {
 	t.Helper()
 	client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
@@ -50,7 +50,7 @@ func TestSmallReadsAndWritesEndAtDeadlinesAndClose(t *testing.T) {
 	a, b := socketPair(t)
 	ended := make(chan error, 1)
 	go func() {
-		_, err := b.Read(make([]byte, 1)) // the write has begun
+		_, err := b.Read(make([]byte, 1)) // wait for the write to start
 		ended <- errors.Join(err, a.socket.SetDeadline(time.Now()))
 	}()
 	if n, err := a.Write(make([]byte, maxRawCall)); !errors.Is(err, os.ErrDeadlineExceeded) || n == 0 || n == maxRawCall {

@@ -13,48 +13,51 @@ import (
 )
 
 const (
-	// firstBuffer and maxBuffer bound the read buffer: it grows once a peer fills it.
+	// firstBuffer and maxBuffer are the initial and maximum sizes of the read buffer,
+	// which grows whenever a read fills it.
 	firstBuffer = 4 << 10
 	maxBuffer   = 64 << 10
-	// Frames below slabFrame bytes are stored together in slabs of up to slabBytes.
+	// Frames smaller than slabFrame bytes are packed into slabs of up to slabBytes.
 	slabFrame = 4 << 10
 	slabBytes = 32 << 10
-	// readStep is how much memory is allocated for a frame before its bytes arrive.
-	// Growing it later means to copy, which costs a frame of 100 MB a third of its speed. A
-	// peer that announces more than it sends does little harm: unused memory is not mapped.
+	// readStep limits how much memory is allocated for a frame before its bytes arrive.
+	// Growing the frame later requires a copy, which reduces throughput by a third for a
+	// 100 MB frame. A peer that declares more than it sends does little harm, since
+	// untouched memory is never mapped.
 	readStep = 256 << 20
 )
 
-// frameReader splits the bytes of a connection into the frames of messages. Many small
-// messages are read at once; large frames are read directly into their own memory.
+// frameReader splits a connection's byte stream into messages and frames. Small messages
+// are read in bulk through a buffer; large frames are read directly into their own
+// memory.
 //
-// A message begins with numbers of 8 bytes, the lowest byte first: the size of its leading
-// region, the number of frames, and the length of each frame. The frames follow. The
-// leading region begins after its size and ends with one of the frames: Python reads it
-// into one buffer, and each frame behind it into a buffer of its own.
+// A message starts with 8-byte little-endian integers: the size of its leading region,
+// the number of frames, and the length of each frame. The frames follow. The leading
+// region starts after its size and ends on a frame boundary. Python reads the region into
+// one buffer, and each later frame into a separate buffer.
 type frameReader struct {
 	src     io.Reader
 	limits  Limits
-	buf     []byte // buf[r:w] was received and not used yet
+	buf     []byte // buf[r:w] is received but not yet consumed
 	r, w    int
-	first   []byte // frame 0 of a message with more frames
+	first   []byte // frame 0 of a multi-frame message
 	lengths []uint64
-	bytes   int // sum of the lengths
+	bytes   int // sum of lengths
 	frames  [][]byte
 	shared  sharedReader
-	begun   func() // called at the beginning of each message; nil if nobody needs that
+	begun   func() // if non-nil, called at the start of each message
 }
 
-// next reads one message. The slice is valid until the next call, frame 0 too
-// when reused is true; the other frames are the caller's. With ErrFilesLost, there are no
-// large frames.
+// next reads one message. The returned slice is only valid until the next call, as is
+// frame 0 if reused is true; the caller owns the other frames. If the error is
+// ErrFilesLost, the large frames are missing.
 func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 	if fr.r == fr.w {
 		fr.r, fr.w = 0, 0
 	}
 	if err := fr.fill(16); err != nil {
 		if fr.r == fr.w {
-			return nil, false, err // between messages: possibly a clean end
+			return nil, false, err // between messages, so this may be a clean close
 		}
 		if speaksTLS(fr.buf[fr.r:fr.w]) {
 			return nil, false, errSpeaksTLS
@@ -92,19 +95,19 @@ func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 var errSpeaksHTTP = errors.New("wire: the peer speaks HTTP; the address of a scheduler is the one that it prints as " +
 	`"Scheduler at", not that of its dashboard`)
 
-// speaksHTTP says that a message begins like an answer or a request of HTTP.
+// speaksHTTP reports whether b looks like the start of an HTTP request or response.
 func speaksHTTP(b []byte) bool {
 	return bytes.HasPrefix(b, []byte("HTTP/1.")) || bytes.HasPrefix(b, []byte("GET /"))
 }
 
 var errSpeaksTLS = &comm.FatalError{Err: errors.New("wire: the other side speaks TLS; write tls:// in place of tcp:// in its address")}
 
-// speaksTLS says that a message begins like an alert or a handshake of TLS 1.0 to 1.3.
+// speaksTLS reports whether b looks like the start of a TLS 1.0 to 1.3 alert or handshake.
 func speaksTLS(b []byte) bool {
 	return len(b) >= 3 && (b[0] == 21 || b[0] == 22) && b[1] == 3 && b[2] <= 4
 }
 
-// release drops the references to the frames of the last message.
+// release drops the references to the last message's frames.
 func (fr *frameReader) release() {
 	clear(fr.frames)
 	fr.frames = fr.frames[:0]
@@ -113,7 +116,7 @@ func (fr *frameReader) release() {
 	}
 }
 
-// readLengths reads the lengths of n frames. Memory for them is allocated as they arrive.
+// readLengths reads the lengths of n frames, allocating only as they arrive.
 func (fr *frameReader) readLengths(n uint64) error {
 	if n == 0 {
 		return errors.New("wire: message without frames")
@@ -160,7 +163,7 @@ func (fr *frameReader) checkLength(v uint64, sum *uint64) error {
 	return nil
 }
 
-// readFirst reads frame 0. A small one is read into memory that is reused.
+// readFirst reads frame 0, into a reused buffer if it is small.
 func (fr *frameReader) readFirst() (reused bool, err error) {
 	n := fr.lengths[0]
 	if n > maxBuffer {
@@ -173,7 +176,7 @@ func (fr *frameReader) readFirst() (reused bool, err error) {
 	}
 	b := fr.buf[fr.r : fr.r+int(n)]
 	fr.r += int(n)
-	if len(fr.lengths) > 1 { // reading the others moves the buffer
+	if len(fr.lengths) > 1 { // reading the other frames overwrites the buffer
 		fr.first = append(fr.first[:0], b...)
 		b = fr.first
 	}
@@ -211,7 +214,7 @@ func (fr *frameReader) readRest() error {
 	return nil
 }
 
-// readFrame reads n bytes to memory of their own.
+// readFrame reads n bytes into a new allocation.
 func (fr *frameReader) readFrame(n uint64) ([]byte, error) {
 	buf, err := frameMemory(int(min(n, readStep)), fr.bytes)
 	if err == nil {
@@ -230,7 +233,7 @@ func (fr *frameReader) readFrame(n uint64) ([]byte, error) {
 	return whole, err
 }
 
-// readTo fills dst with the next bytes, a large one past the buffer.
+// readTo fills dst with the next bytes. Large reads bypass the buffer.
 func (fr *frameReader) readTo(dst []byte) error {
 	n := copy(dst, fr.buf[fr.r:fr.w])
 	fr.r += n
@@ -245,7 +248,7 @@ func (fr *frameReader) readTo(dst []byte) error {
 	return nil
 }
 
-// fill makes at least n bytes, n <= maxBuffer, available in the buffer.
+// fill ensures that at least n bytes are buffered. n must not exceed maxBuffer.
 func (fr *frameReader) fill(n int) error {
 	if fr.w-fr.r >= n {
 		return nil
@@ -297,8 +300,7 @@ func checkRegion(total uint64, lengths []uint64) error {
 		"the peer does not speak Dask's protocol, or uses another one on this port", total)
 }
 
-// asUnexpectedEOF returns io.ErrUnexpectedEOF for io.EOF, since the end is inside of a
-// message.
+// asUnexpectedEOF converts io.EOF to io.ErrUnexpectedEOF, for use in the middle of a message.
 func asUnexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
@@ -306,13 +308,14 @@ func asUnexpectedEOF(err error) error {
 	return err
 }
 
-// minRecycled is the size in bytes from which on a frame is read into memory that was in use before. Smaller ones fit into
-// the processor's cache, and clearing them costs little.
+// minRecycled is the minimum size in bytes of a frame that is read into recycled memory.
+// Smaller frames fit in the CPU cache and are cheap to zero.
 const minRecycled = 1 << 20
 
-// frameMemory returns n bytes of undefined content, for callers that overwrite them all. Large frames get shared memory. That is used
-// again without being cleared, and can be passed on to other processes of the machine without a copy. What a worker has no room for is on
-// its disk. whole is the size of the message.
+// frameMemory returns n uninitialized bytes, which the caller must overwrite. Large
+// frames use shared memory, which is reused without being zeroed and can be passed to
+// other local processes without a copy. If a worker is out of room, the memory is backed
+// by its disk. whole is the size of the entire message.
 func frameMemory(n, whole int) ([]byte, error) {
 	if n >= minRecycled {
 		return sharedmemory.AllocatePart(n, whole)

@@ -16,7 +16,7 @@ func TestTheAddressOfADashboardIsRecognised(t *testing.T) {
 	}
 }
 
-// TestMemoryOfFramesIsTheirOwn: every byte can be written, and neither another frame nor what appends to it sees that.
+// Every byte of a frame is writable, and neither writing nor appending affects another frame.
 func TestMemoryOfFramesIsTheirOwn(t *testing.T) {
 	for _, n := range []int{0, 1, minRecycled - 1, minRecycled, minRecycled + 1, 3 << 20} {
 		a, b := memoryFor(t, n), memoryFor(t, n)
@@ -35,7 +35,7 @@ func TestMemoryOfFramesIsTheirOwn(t *testing.T) {
 	}
 }
 
-// numbered is an endless file. Each block of 4 KiB begins with the lowest byte of its number.
+// numbered is an infinite reader. Each 4 KiB block starts with the low byte of its index.
 type numbered struct{ at int }
 
 func (r *numbered) Read(p []byte) (int, error) {
@@ -70,8 +70,8 @@ func memoryFor(tb testing.TB, n int) []byte {
 	return b
 }
 
-// BenchmarkFrameMemory compares memory that is used again with that of make, for frames that are dropped at once and for the
-// last 8 frames kept.
+// BenchmarkFrameMemory compares recycled memory with make, both when frames are dropped
+// immediately and when the last 8 are retained.
 func BenchmarkFrameMemory(b *testing.B) {
 	for _, size := range []int{1e6 + 1<<16, 10e6, 100e6} {
 		from := make([]byte, size)

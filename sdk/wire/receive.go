@@ -7,18 +7,18 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Incoming is what one Recv returns: exactly one of Msgs (one request, or the
-// batch of a stream), or Raw (a reply or a bare value such as "OK").
+// Incoming is the result of one Recv. Exactly one of Msgs (a request or a stream batch)
+// and Raw (a reply or a bare value such as "OK") is set.
 type Incoming struct {
 	Msgs  []Msg  // decoded messages; an unknown op is an *UnknownMsg
-	Batch bool   // Msgs came as a list
-	Raw   Opaque // a value that is no message: a map without op, a string, ...
-	// Request fields of Msgs[0] when it is not a batch:
-	Reply bool // the peer waits for an answer (default true)
-	Close bool // the peer wants the connection closed after the answer
+	Batch bool   // whether Msgs arrived as a list
+	Raw   Opaque // a non-message value, such as a string or a map without an op
+	// Request fields of Msgs[0], if it is not part of a batch:
+	Reply bool // the peer expects a response (default true)
+	Close bool // close the connection after responding
 }
 
-// Recv reads one message or batch. io.EOF is the clean end.
+// Recv reads one message or batch. It returns io.EOF if the connection was closed cleanly.
 func (c *Conn) Recv() (Incoming, error) {
 	if c.values != nil {
 		v, err := c.values.RecvValue()
@@ -35,7 +35,8 @@ func (c *Conn) Recv() (Incoming, error) {
 	return c.decoder.incoming(b)
 }
 
-// next reads one message and checks that it is one value. With ErrFilesLost, its large frames are missing.
+// next reads one message and checks that it is a single value. If the error is
+// ErrFilesLost, the large frames are missing.
 func (c *Conn) next() ([]byte, error) {
 	frames, reused, err := c.reader.next()
 	if err != nil && !errors.Is(err, ErrFilesLost) {
@@ -64,7 +65,7 @@ func incomingValue(v any) Incoming {
 	}
 }
 
-// decodeKnown converts an UnknownMsg to the Go struct of its operation, if it has one.
+// decodeKnown converts an UnknownMsg to its operation's Go struct, if there is one.
 func decodeKnown(m Msg) Msg {
 	u, ok := m.(*UnknownMsg)
 	if !ok {
@@ -77,7 +78,7 @@ func decodeKnown(m Msg) Msg {
 	return t
 }
 
-// wantsReply says whether the sender of a request waits for an answer.
+// wantsReply reports whether the sender of a request expects a response.
 func wantsReply(m Msg) bool {
 	switch m := m.(type) {
 	case *RegisterClient:
@@ -127,8 +128,8 @@ func (d *decoder) single(b []byte) (Incoming, error) {
 	return Incoming{Msgs: []Msg{m}, Reply: h.reply, Close: h.close}, nil
 }
 
-// batch reads the list of a stream. Bare values between the messages (Dask
-// sends "OK") are passed over; a list without a single message is a value.
+// batch decodes a stream's list of messages. Bare values between the messages (Dask sends
+// "OK") are skipped. A list with no messages is returned as a raw value.
 func (d *decoder) batch(b []byte) (Incoming, error) {
 	n, rest, err := msgp.ReadArrayHeaderBytes(b)
 	if err != nil {
@@ -155,9 +156,10 @@ func (d *decoder) batch(b []byte) (Incoming, error) {
 	return in, nil
 }
 
-// RecvValue reads one message into v. It is for protocols whose messages all have the same
-// type, and so need no op. io.EOF is the clean end. With [ErrFilesLost], v has everything except the
-// large values, and the connection can still be used.
+// RecvValue reads one message into v. It is intended for protocols with a single message
+// type, which need no op. It returns io.EOF if the connection was closed cleanly. If the
+// error is [ErrFilesLost], v is complete except for its large values, and the connection
+// remains usable.
 func (c *Conn) RecvValue(v Body) error {
 	b, missing := c.next()
 	if missing != nil && !errors.Is(missing, ErrFilesLost) {
@@ -170,9 +172,9 @@ func (c *Conn) RecvValue(v Body) error {
 	return missing
 }
 
-// DecodeFrames reads a message or value from the frames of the comm protocol, which came
-// by other means than a Conn. It is the opposite of [EncodeFrames] and [EncodeAnswer]. The
-// result shares the memory of the frames.
+// DecodeFrames decodes a message or value from comm protocol frames that were received by
+// other means than a Conn. It is the inverse of [EncodeFrames] and [EncodeAnswer]. The
+// result aliases the frames.
 func DecodeFrames(frames [][]byte) (Opaque, error) {
 	d, err := decoderOf(frames)
 	if err != nil {
@@ -182,8 +184,8 @@ func DecodeFrames(frames [][]byte) (Opaque, error) {
 	return in.Raw, err
 }
 
-// DecodeAnswer is like DecodeFrames, for the answer to a request. An answer that reports a
-// failure is returned as a *RemoteError; op and address are for its text.
+// DecodeAnswer is like DecodeFrames, for the response to a request. A failure response is
+// returned as a *RemoteError, with op and address used in its message.
 func DecodeAnswer(frames [][]byte, op, address string) (Opaque, error) {
 	d, err := decoderOf(frames)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// filler gives fields values that are not the zero value and differ from each other.
+// filler fills fields with distinct non-zero values.
 type filler struct{ n int }
 
 func (f *filler) opaque() Opaque {
@@ -39,7 +39,7 @@ func (f *filler) fill(t *testing.T, v reflect.Value) {
 		f.n++
 		*p = TupleKey(StrKey("key"), IntKey(int64(f.n)))
 		return
-	case *Metrics: // Raw is for the reader
+	case *Metrics: // Raw is only set by the decoder
 		*p = Metrics{
 			CPU: 1.5, Memory: 2, Managed: 3, SpilledMem: 4, SpilledDisk: 5, Executing: 6, Ready: 7, InMemory: 8, Bandwidth: 9,
 			LongRunning: 10, Fetching: 11, Missing: 12, Tick: 0.5, FDs: 13,
@@ -87,8 +87,8 @@ func (f *filler) fill(t *testing.T, v reflect.Value) {
 	}
 }
 
-// sameValue compares what was sent with what came: nil and empty are one, and where a
-// frame stood in the message is nobody's business.
+// sameValue compares a sent value with the received one. It treats nil and empty as equal
+// and ignores frame positions.
 func sameValue(a, b reflect.Value) bool {
 	if o, ok := reflect.TypeAssert[Opaque](a); ok {
 		p, _ := reflect.TypeAssert[Opaque](b)
@@ -133,7 +133,8 @@ func sameValue(a, b reflect.Value) bool {
 	return reflect.DeepEqual(a.Interface(), b.Interface())
 }
 
-// variants are m empty, m full, and m with each field alone.
+// variants returns a message with no fields set, with all fields set, and with each field
+// set alone.
 func variants(t *testing.T, empty func() any) map[string]any {
 	t.Helper()
 	full := empty()
@@ -148,8 +149,8 @@ func variants(t *testing.T, empty func() any) map[string]any {
 	return out
 }
 
-// TestMessagesAreUnchangedByEncodingAndDecoding sends each message of the protocol, with all
-// combinations of one or all of its fields, alone and in a batch.
+// TestMessagesAreUnchangedByEncodingAndDecoding round-trips every variant of every
+// message, both alone and in a batch.
 func TestMessagesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 	for _, op := range slices.Sorted(maps.Keys(ops)) {
 		for name, v := range variants(t, func() any { return ops[op]() }) {
@@ -198,7 +199,7 @@ func TestRepliesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 	}
 }
 
-// fields are the entries of a message's map, each with its key.
+// fields returns the keys and encoded values of a message's map.
 func fields(t *testing.T, m Msg) (names []string, values [][]byte) {
 	t.Helper()
 	frames, err := EncodeFrames(m)
@@ -232,8 +233,7 @@ func mapOf(names []string, values [][]byte) []byte {
 	return b
 }
 
-// TestFieldsThatPythonLeavesUnset: None stands for every field that is not set,
-// fields may come in any order, and those that are not known are passed over.
+// Any unset field may be None, fields may appear in any order, and unknown fields are ignored.
 func TestFieldsThatPythonLeavesUnset(t *testing.T) {
 	for _, op := range slices.Sorted(maps.Keys(ops)) {
 		m := ops[op]()
@@ -260,7 +260,8 @@ func TestFieldsThatPythonLeavesUnset(t *testing.T) {
 	}
 }
 
-// TestFieldsOfTheWrongType are errors, never a panic, and so are messages that end early.
+// TestFieldsOfTheWrongType checks that mistyped fields and truncated messages cause
+// errors, never panics.
 func TestFieldsOfTheWrongType(t *testing.T) {
 	for _, op := range slices.Sorted(maps.Keys(ops)) {
 		m := ops[op]()
@@ -270,7 +271,7 @@ func TestFieldsOfTheWrongType(t *testing.T) {
 			for _, bad := range [][]byte{{0x91, 0xc3}, {0x81, 0xc3, 0xc3}, {0xc3}, {0xa1, 'x'}, {0xd6, 1, 2, 3, 4, 5}, {0xcb, 0x7f, 0xf8, 0, 0, 0, 0, 0, 0}} {
 				wrong := slices.Clone(values)
 				wrong[i] = bad
-				_, _ = ops[op]().UnmarshalMsg(mapOf(names, wrong)) // any outcome but a panic
+				_, _ = ops[op]().UnmarshalMsg(mapOf(names, wrong)) // must not panic
 			}
 		}
 		whole := mapOf(names, values)
@@ -282,8 +283,8 @@ func TestFieldsOfTheWrongType(t *testing.T) {
 	}
 }
 
-// TestUnknownMessagesStayAsTheyAre byte for byte, frames and all, whatever form
-// and order the peer chose.
+// TestUnknownMessagesStayAsTheyAre checks that unknown messages are preserved byte for
+// byte, including their frames, regardless of the peer's encoding and field order.
 func TestUnknownMessagesStayAsTheyAre(t *testing.T) {
 	mark := append([]byte{0x81, 0xae}, serializedMark...)
 	header := append([]byte("\x81\xae"), "num-sub-frames\x01"...)
@@ -316,7 +317,7 @@ func TestUnknownMessagesStayAsTheyAre(t *testing.T) {
 	}
 }
 
-// rawMessage frames a body by hand.
+// rawMessage frames a body manually.
 func rawMessage(body []byte, frames ...[]byte) []byte {
 	lengths := []uint64{uint64(len(body))}
 	for _, f := range frames {
@@ -329,8 +330,8 @@ func rawMessage(body []byte, frames ...[]byte) []byte {
 	return b
 }
 
-// TestSmallMessagesStaySmall: what is announced inside of a message takes memory
-// in proportion to what came.
+// Allocation must be proportional to the bytes received, not to the lengths that a
+// message declares.
 func TestSmallMessagesStaySmall(t *testing.T) {
 	const n = 1 << 18
 	list := func(item byte) []byte {

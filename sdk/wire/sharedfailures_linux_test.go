@@ -21,7 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// startAgain runs a test once more, in a process of its own that finds a value in a variable.
+// startAgain reruns the test in a subprocess with the given environment variable set.
 func startAgain(t *testing.T, variable, value string) *exec.Cmd {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
@@ -34,7 +34,8 @@ func startAgain(t *testing.T, variable, value string) *exec.Cmd {
 	return c
 }
 
-// The owner of a value is killed while another process reads it. That keeps the value, and the memory is gone when it has no use for it.
+// The owner of a value is killed while another process is reading it. The reader keeps
+// the value, and the memory is freed once the reader drops it.
 func TestValuesOutliveTheirOwner(t *testing.T) {
 	value := bytes.Repeat([]byte("0123456789abcdef"), 1<<19)
 	if socket := os.Getenv("WIRE_OWNER"); socket != "" {
@@ -70,7 +71,7 @@ func TestValuesOutliveTheirOwner(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _ = owner.Process.Kill(), owner.Wait() // it is sending the next ones
+	_, _ = owner.Process.Kill(), owner.Wait() // killed while sending further values
 	if got := in.Raw.Frames[1]; !isMapped(got) || !bytes.Equal(got, value) {
 		t.Errorf("mapped: %v; the value has changed: %v", isMapped(got), !bytes.Equal(got, value))
 	}
@@ -91,7 +92,7 @@ func isMapped(b []byte) bool {
 	return sharedmemory.Contains(uintptr(unsafe.Pointer(unsafe.SliceData(b))))
 }
 
-// countFiles returns how many files of shared memory this process has open.
+// countFiles returns the number of shared memory descriptors open in this process.
 func countFiles(t *testing.T) (n int) {
 	t.Helper()
 	files, err := os.ReadDir("/proc/self/fd")
@@ -106,7 +107,7 @@ func countFiles(t *testing.T) (n int) {
 	return n
 }
 
-// The sender is killed when a part of a message, and all its files, have arrived.
+// The sender is killed after the descriptors and part of a message have arrived.
 func TestFilesOfHalfAMessageAreClosed(t *testing.T) {
 	value, err := sharedmemory.Copy(bytes.Repeat([]byte("0123456789abcdef"), 1<<16))
 	if err != nil {
@@ -139,7 +140,8 @@ func TestFilesOfHalfAMessageAreClosed(t *testing.T) {
 	}
 }
 
-// TestValuesArriveBeyondTheLimitOfFiles runs in a process of its own, which may have few files and 16 segments.
+// TestValuesArriveBeyondTheLimitOfFiles runs in a subprocess that is limited to a few
+// descriptors and 16 segments.
 func TestValuesArriveBeyondTheLimitOfFiles(t *testing.T) {
 	if os.Getenv("WIRE_FEW_FILES") == "" {
 		if err := startAgain(t, "WIRE_FEW_FILES", "1").Wait(); err != nil {
@@ -172,7 +174,7 @@ func TestValuesArriveBeyondTheLimitOfFiles(t *testing.T) {
 	if send() {
 		t.Error("the limit was not reached")
 	}
-	for { // a function of the user opens all that is left
+	for { // simulate user code that exhausts the descriptors
 		if _, err := unix.Open("/dev/null", unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
 			break
 		}

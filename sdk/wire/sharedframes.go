@@ -9,45 +9,51 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// Two gdask processes of one user on one machine do not send large frames. The sender puts them into shared memory,
-// unless they are there already, and the message carries the files of that memory. In the place of the frame it says where
-// in the files the frame is.
+// Large frames are not sent through the socket between gdask processes of the same user
+// on the same host. Instead, the sender copies each frame to shared memory, unless it is
+// already there, and attaches the file descriptor to the message. The frame is replaced
+// by its location in the file.
 const (
-	// isPlace marks the length of a frame that was not sent.
+	// isPlace is set in the length of a frame that was replaced by its location.
 	isPlace = 1 << 63
-	// placeBytes is the size of what is sent in its place: where the frame begins in its file and how long it is, in 8 bytes
-	// each. Each of these frames has a file of its own, in the same order.
+	// placeBytes is the size of a location: the frame's offset in its file and its
+	// length, 8 bytes each. Each shared frame has its own descriptor, sent in frame
+	// order.
 	placeBytes = 16
-	// MinShared is the size in bytes from which on a frame is shared. Sending smaller ones is faster.
+	// MinShared is the minimum size in bytes of a shared frame. Smaller frames are faster
+	// to send through the socket.
 	MinShared = 256 << 10
-	// sendingTime is how long all frames are sent after files were lost.
+	// sendingTime is how long sharing is suspended after descriptors were lost.
 	sendingTime = time.Minute
 )
 
-// ErrFilesLost is the error for a message whose large values did not arrive. They must be sent again.
+// ErrFilesLost is returned for a message whose large values did not arrive and must be
+// resent.
 //
-// A connection with Dask's handshake ends after this error. On the next connection, large values are sent without shared memory. A plain
-// connection can still be used: call [Conn.PauseSharing] before the values are sent again.
+// A connection that uses Dask's handshake is closed after this error, and the next
+// connection sends large values without shared memory. A plain connection remains usable;
+// call [Conn.PauseSharing] before resending the values.
 var ErrFilesLost = errors.New("a large value did not arrive, because this process has too many open files; close files, or raise the limit (ulimit -n)")
 
-// lastLostFiles is when files of a peer were last lost, in nanoseconds since 1970.
+// lastLostFiles is the time when descriptors from a peer were last lost, in Unix nanoseconds.
 var lastLostFiles atomic.Int64
 
-// canReceiveFiles reports whether peers may send files.
+// canReceiveFiles reports whether peers may send file descriptors.
 func canReceiveFiles() bool { return time.Since(time.Unix(0, lastLostFiles.Load())) > sendingTime }
 
-// sharedWriter puts the frames of one message into shared memory.
+// sharedWriter places a message's frames in shared memory.
 type sharedWriter struct {
-	socket      *fileSocket // nil when the peer cannot read shared memory
+	socket      *fileSocket // nil if the peer cannot read shared memory
 	files       []int
-	pausedUntil atomic.Int64 // in nanoseconds since 1970: the peer could not open files, so until then frames are sent
+	pausedUntil atomic.Int64 // Unix nanoseconds; set when the peer ran out of descriptors
 }
 
 func (w *sharedWriter) canShare() bool {
 	return w.socket != nil && time.Now().UnixNano() > w.pausedUntil.Load()
 }
 
-// place returns what is to be sent in the place of a frame. ok is false if the frame itself must be sent.
+// place shares a frame and returns the location to send instead. If ok is false, the
+// frame itself must be sent.
 func (w *sharedWriter) place(frame []byte) (place []byte, ok bool) {
 	if len(frame) < MinShared || len(w.files) >= maxFiles || !w.canShare() {
 		return nil, false
@@ -59,7 +65,7 @@ func (w *sharedWriter) place(frame []byte) (place []byte, ok bool) {
 		}
 	}
 	if err != nil {
-		return nil, false // sending is slower, but always works
+		return nil, false // fall back to the slower socket
 	}
 	place = binary.LittleEndian.AppendUint64(make([]byte, 0, placeBytes), uint64(offset))
 	place = binary.LittleEndian.AppendUint64(place, uint64(len(frame)))
@@ -67,21 +73,23 @@ func (w *sharedWriter) place(frame []byte) (place []byte, ok bool) {
 	return place, true
 }
 
-// reset closes this process's files of a message. Those that are on their way to the peer stay open.
+// reset closes this process's descriptors for the message. Descriptors in transit to the
+// peer stay open.
 func (w *sharedWriter) reset() {
 	closeFiles(w.files)
 	w.files = w.files[:0]
 }
 
-// sharedReader finds the frames of one message in shared memory.
+// sharedReader locates a message's frames in shared memory.
 type sharedReader struct {
-	socket *fileSocket // nil when the peer sends all frames
-	frames []int       // positions of the frames that were not sent
+	socket *fileSocket // nil if the peer does not share frames
+	frames []int       // indexes of the shared frames
 }
 
 var errPlace = errors.New("wire: a message names a place outside of the shared memory that it came with")
 
-// replacePlaces puts the frames themselves into the message. With ErrFilesLost, they are nil.
+// replacePlaces replaces each location with the frame it refers to. If the error is
+// ErrFilesLost, those frames are nil.
 func (r *sharedReader) replacePlaces(frames [][]byte, limits Limits) error {
 	if len(r.frames) == 0 {
 		return nil

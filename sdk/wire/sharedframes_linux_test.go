@@ -54,7 +54,7 @@ func connect(t *testing.T, network, address string) (client, server *Conn) {
 	return client, server
 }
 
-// serialized returns a value of Dask with these frames behind its header.
+// serialized returns a Dask-serialized value with the given frames after its header.
 func serialized(frames ...[]byte) Opaque {
 	header := append([]byte("\x81\xae"), "num-sub-frames"...)
 	return Opaque{Raw: []byte(serializedFirst), Frames: append([][]byte{append(header, byte(len(frames)))}, frames...)}
@@ -108,7 +108,7 @@ func sendAndCompare(t *testing.T, from, to *Conn, frames ...[]byte) {
 	}
 }
 
-// The kernel refuses files when too many are on their way, or when one is broken.
+// The kernel rejects descriptors if too many are in flight or one is invalid.
 func TestFramesAreSentWhenTheirFilesCannotBe(t *testing.T) {
 	client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
@@ -149,7 +149,8 @@ func TestFramesAreSentWhenTheirFilesCannotBe(t *testing.T) {
 	sendAndCompare(t, client, server, large) // the next message is shared again
 }
 
-// A peer that sends files and no messages ends its connection, and not the files that this process may open.
+// A peer that sends descriptors without messages is disconnected before it can exhaust
+// this process's descriptors.
 func TestFilesWithoutMessagesAreBounded(t *testing.T) {
 	client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
 	null, err := unix.Open("/dev/null", unix.O_RDONLY|unix.O_CLOEXEC, 0)
@@ -162,7 +163,7 @@ func TestFilesWithoutMessagesAreBounded(t *testing.T) {
 		files[i] = null
 	}
 	go func() {
-		header := frameHeader(1 << 20) // and then the frame
+		header := frameHeader(1 << 20) // followed by the frame
 		for _, err := client.files.write(header, files); err == nil; {
 			_, err = client.files.write([]byte("x"), files)
 		}
@@ -176,7 +177,8 @@ func TestFilesWithoutMessagesAreBounded(t *testing.T) {
 	_ = server.Close()
 }
 
-// TestValuesArriveWhenNoFileCanBeOpened runs in a process of its own, whose limit of open files it reaches.
+// TestValuesArriveWhenNoFileCanBeOpened runs in a subprocess that exhausts its file
+// descriptor limit.
 func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 	if os.Getenv("WIRE_WITHOUT_FILES") == "" {
 		c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
@@ -194,7 +196,7 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 	}
 	defer l.Close()
 	var mu sync.Mutex
-	var held []int // all files that the process may open
+	var held []int // all of the process's remaining descriptors
 	go func() {
 		for {
 			nc, err := l.Accept()
@@ -226,7 +228,7 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 			if err := c.writer.flush(c.nc, time.Minute); err != nil {
 				t.Error(err)
 			}
-			_, _ = c.Recv() // the client closes the connection; until then no file may be closed here
+			_, _ = c.Recv() // wait for the client to disconnect before closing any descriptor
 			c.writer.reset()
 			_ = c.Close()
 		}
@@ -257,7 +259,8 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 	}
 }
 
-// Callers must be able to tell it from a message that could not be encoded, after which the connection still works.
+// Callers must be able to distinguish a write error from an encoding error, which leaves
+// the connection usable.
 func TestMessagesToClosedPeersFailWithAWriteError(t *testing.T) {
 	for network, address := range map[string]string{"tcp": "127.0.0.1:0", "unix": filepath.Join(t.TempDir(), "s")} {
 		client, server := connect(t, network, address)
@@ -265,9 +268,9 @@ func TestMessagesToClosedPeersFailWithAWriteError(t *testing.T) {
 			t.Errorf("%s: a function was sent: %v", network, err)
 		}
 		_ = server.Close()
-		_, _ = client.Recv() // until the end has arrived
+		_, _ = client.Recv() // wait for EOF
 		err := client.SendValue("hello")
-		for err == nil { // TCP takes one
+		for err == nil { // TCP accepts the first write
 			err = client.SendValue("hello")
 		}
 		if !isWriteError(err) {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// A peer may name any place. Only those within its file are read.
+// A peer can send any location. Only ranges within its file are read.
 func TestPlacesOutsideOfSharedMemoryAreRefused(t *testing.T) {
 	value, err := sharedmemory.Copy(make([]byte, MinShared))
 	if err != nil {
@@ -19,7 +19,7 @@ func TestPlacesOutsideOfSharedMemoryAreRefused(t *testing.T) {
 	}
 	limits := Limits{MaxFrameBytes: math.MaxInt64, MaxBytes: math.MaxInt64}
 	for name, c := range map[string]struct {
-		offset, length uint64 // the offset counts from the value's
+		offset, length uint64 // offset is relative to the value's offset
 		want           error
 	}{
 		"whole value":              {length: MinShared},

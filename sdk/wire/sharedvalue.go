@@ -9,18 +9,20 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// SharesMemory reports whether large frames are not sent, because the peer reads them in shared memory.
+// SharesMemory reports whether large frames are passed to the peer through shared memory.
 func (c *Conn) SharesMemory() bool { return c.writer != nil && c.writer.shared.canShare() }
 
-// PauseSharing has all frames sent for a minute. It is for peers that have too many open files: see [ErrFilesLost].
+// PauseSharing disables shared memory for one minute. Call it when the peer has too many
+// open files; see [ErrFilesLost].
 func (c *Conn) PauseSharing() {
 	c.writer.shared.pausedUntil.Store(time.Now().Add(sendingTime).UnixNano())
 }
 
-// Share returns the value with its large frames in shared memory, so that they need not be copied for each peer that
-// reads them there. ok is false if it has no large frames, or no memory can be shared.
+// Share returns the value with its large frames in shared memory, so that they need not
+// be copied for each local peer. ok is false if there are no large frames or shared
+// memory is unavailable.
 func (o Opaque) Share() (shared Opaque, ok bool) {
-	frames := slices.Clone(o.Frames) // others may read the old ones
+	frames := slices.Clone(o.Frames) // the original slice may have other readers
 	whole := int(o.Nbytes())
 	for i, f := range frames {
 		if len(f) < MinShared {
@@ -40,8 +42,8 @@ func (o Opaque) Share() (shared Opaque, ok bool) {
 	return o, ok
 }
 
-// CopyFrame returns a copy of a frame, in shared memory if it is large. A frame that is there already is returned itself, since nobody
-// can change it once it was sent.
+// CopyFrame returns a copy of frame, in shared memory if it is large. A frame that is
+// already in shared memory is returned as is, since it is immutable once sent.
 func CopyFrame(frame []byte) []byte {
 	if isShared(frame) {
 		return frame

@@ -7,18 +7,20 @@ import (
 	"sync"
 )
 
-// maxQueued bounds the messages that wait for a peer that does not read.
+// maxQueued limits the number of messages queued for a peer that is not reading.
 const maxQueued = 8 << 20
 
-// ErrStreamClosed is the error of a stream after Close.
+// ErrStreamClosed is returned by Stream.Err after Close.
 var ErrStreamClosed = errors.New("wire: stream closed")
 
-// maxBatch is how many messages go into one frame: large enough to share its
-// cost, small enough that the peer starts on the first while the rest travel.
+// maxBatch is the maximum number of messages in a frame. It is large enough to amortize
+// the per-frame cost, and small enough that the peer can process one batch while the next
+// is in transit.
 const maxBatch = 4096
 
-// Stream sends messages over a Conn in batches. A message is sent at once if nothing is
-// being written; all others wait and are sent together. There is no timer.
+// Stream sends messages over a Conn in batches. If no write is in progress, a message is
+// sent immediately; otherwise it is queued and sent with the next batch. There is no
+// timer.
 type Stream struct {
 	c    *Conn
 	done chan struct{}
@@ -32,7 +34,8 @@ type Stream struct {
 	tooLarge   func(Msg, error) // see OnTooLarge
 }
 
-// NewStream starts the writer. The caller keeps reading from c itself.
+// NewStream starts a stream's writer goroutine. The caller remains responsible for
+// reading from c.
 func NewStream(c *Conn) *Stream {
 	s := &Stream{c: c, done: make(chan struct{})}
 	s.wake.L = &s.mu
@@ -40,16 +43,17 @@ func NewStream(c *Conn) *Stream {
 	return s
 }
 
-// OnTooLarge has f called for each message that is too large for the peer, and that is therefore
-// not sent. Call it before the first Send. Without it, such a message ends the stream.
+// OnTooLarge registers f to be called for each message that is dropped because it exceeds
+// the peer's limits. It must be called before the first Send. Without a callback, such a
+// message fails the stream.
 func (s *Stream) OnTooLarge(f func(m Msg, err error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tooLarge = f
 }
 
-// Send queues messages in order without blocking. After a write failed or the
-// stream was closed they are dropped; Err says why.
+// Send queues messages in order without blocking. If a write has failed or the stream is
+// closed, the messages are dropped and Err reports why.
 func (s *Stream) Send(ms ...Msg) {
 	if len(ms) == 0 {
 		return
@@ -70,20 +74,20 @@ func (s *Stream) Send(ms ...Msg) {
 	}
 }
 
-// Queued returns the number of messages that were not sent yet.
+// Queued returns the number of messages waiting to be sent.
 func (s *Stream) Queued() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.queue)
 }
 
-// failLocked ends the stream. It closes the connection, unless the peer did: its last
-// messages can still be read then.
+// failLocked fails the stream and closes the connection. If the peer already closed it,
+// the connection is left open so that the peer's last messages can still be read.
 func (s *Stream) failLocked(err error) {
 	s.err, s.queue = err, nil
 	s.wake.Signal()
 	if !isConnectionLost(err) {
-		_ = s.c.Close() // the reader reports the end; the cause is err
+		_ = s.c.Close() // the reader sees the close; err records the cause
 	}
 }
 
@@ -107,7 +111,7 @@ func (s *Stream) run() {
 	}
 }
 
-// write sends a batch, or parts of it if it is too large for one.
+// write sends a batch, splitting it if it is too large.
 func (s *Stream) write(ms []Msg) error {
 	err := s.c.SendBatch(ms)
 	if _, ok := errors.AsType[*TooLargeError](err); !ok {
@@ -148,8 +152,8 @@ func (s *Stream) next() ([]Msg, bool) {
 	return ms, len(ms) > 0
 }
 
-// Close sends the queued messages, then "close-stream" if notify is true, and closes the
-// Conn. ctx limits the time for that.
+// Close flushes the queued messages, sends "close-stream" if notify is true, and closes
+// the Conn. It stops waiting for the flush when ctx is done.
 func (s *Stream) Close(ctx context.Context, notify bool) error {
 	s.mu.Lock()
 	if !s.closing {
@@ -170,18 +174,17 @@ func (s *Stream) Close(ctx context.Context, notify bool) error {
 	return err
 }
 
-// Abort closes the Conn without sending what is queued. It returns when nothing is
-// written any more.
+// Abort closes the Conn without flushing the queue, and waits for the writer to exit.
 func (s *Stream) Abort() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = s.Close(ctx, false) // the reader of the Conn has the error that matters
+	_ = s.Close(ctx, false) // the Conn's reader reports the relevant error
 }
 
-// Done is closed when the writer has ended.
+// Done returns a channel that is closed when the writer exits.
 func (s *Stream) Done() <-chan struct{} { return s.done }
 
-// Err is the error that ended the writer, ErrStreamClosed after Close, or nil.
+// Err returns the error that stopped the writer, ErrStreamClosed after Close, or nil.
 func (s *Stream) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

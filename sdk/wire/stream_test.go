@@ -27,9 +27,9 @@ func (c *failingConn) Read(p []byte) (int, error) {
 
 func (c *failingConn) Close() error { c.closed.Store(true); return nil }
 
-// A peer may close its connection after a last message. That message must still be read
-// if writing to the peer fails first. After other failed writes the connection is
-// closed, so the reader ends too.
+// A peer may close its connection after sending a final message. That message must still
+// be readable even if a write to the peer fails first. Any other write error closes the
+// connection, which also stops the reader.
 func TestLastMessagesAreReadAfterAFailedWrite(t *testing.T) {
 	said, m := newMemoryConn(nil)
 	if err := said.SendBatch([]Msg{&CloseClient{}}); err != nil {

@@ -6,10 +6,10 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// TaskDefs are the tasks of a graph.
+// TaskDefs holds the tasks of a graph.
 type TaskDefs []TaskDef
 
-// minTaskBytes is about the size of the smallest useful task.
+// minTaskBytes is the approximate encoded size of the smallest useful task.
 const minTaskBytes = 32
 
 // MarshalMsg implements msgp.Marshaler.
@@ -24,8 +24,8 @@ func (z TaskDefs) MarshalMsg(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// UnmarshalMsg implements msgp.Unmarshaler. It allocates as tasks are read and refuses
-// tasks without a key, since a few bytes could otherwise announce gigabytes of tasks.
+// UnmarshalMsg implements msgp.Unmarshaler. It allocates incrementally and rejects tasks
+// without a key, so that a small message cannot force gigabytes of allocation.
 func (z *TaskDefs) UnmarshalMsg(b []byte) ([]byte, error) {
 	n, rest, err := readListHeader(b)
 	if err != nil {

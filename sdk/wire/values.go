@@ -17,7 +17,7 @@ type KeyAddress struct {
 	Addresses []string
 }
 
-// KeySizes maps keys to bytes: {key: n}.
+// KeySizes maps keys to sizes in bytes: {key: n}.
 type KeySizes []KeySize
 
 // KeySize is one entry of KeySizes.
@@ -26,7 +26,8 @@ type KeySize struct {
 	Nbytes int64
 }
 
-// KeySet is a collection of keys: an array, or {"__Set__": true, "as-list": [...]} when read.
+// KeySet is a collection of keys. It is encoded as an array, and can also be decoded from
+// {"__Set__": true, "as-list": [...]}.
 type KeySet []Key
 
 // DataMap maps keys to values: {key: value}.
@@ -38,58 +39,59 @@ type DataItem struct {
 	Value Opaque
 }
 
-// Resources maps resource names to amounts; nil travels as nil.
+// Resources maps resource names to amounts. A nil map is encoded as nil.
 type Resources map[string]float64
 
-// Duration is seconds. Python may send a number or a text such as "100 ms".
+// Duration is a number of seconds. Python may send a number or a string such as "100 ms".
 type Duration float64
 
-// Number is a msgpack integer, float or nil (0).
+// Number is a msgpack integer or float. Nil is read as 0.
 type Number float64
 
-// Metrics are a worker's figures; fields that Python sends and gdask does not
-// read are kept in Raw.
+// Metrics holds a worker's metrics. Fields that Python sends but gdask does not parse are
+// preserved in Raw.
 type Metrics struct {
-	CPU         float64 // per cent of one core
-	Memory      int64   // resident bytes of the process, or the worker's share of them
-	Managed     int64   // bytes of task results held, in memory or on disk
-	SpilledMem  int64   // bytes of those on disk, as they were in memory
-	SpilledDisk int64   // bytes of their files
-	Executing   int     // tasks in these states
+	CPU         float64 // percent of one core
+	Memory      int64   // process RSS in bytes, or the worker's share of it
+	Managed     int64   // bytes of task results, in memory or on disk
+	SpilledMem  int64   // in-memory size of the spilled results
+	SpilledDisk int64   // on-disk size of the spilled results
+	Executing   int     // task counts by state
 	LongRunning int
 	Ready       int
 	Fetching    int
 	Missing     int
-	InMemory    int // or on disk
+	InMemory    int // includes spilled results
 	Transfer    Transfer
 	Bandwidth   float64 // bytes per second
-	Tick        float64 // seconds between two looks at the process's memory
+	Tick        float64 // seconds between memory checks
 	FDs         int     // open file descriptors
-	Time        float64 // of these figures, Unix seconds
-	Net, Disk   Rates   // of the whole host
-	Raw         []byte  // the whole msgpack map as it came
-	// Extra are figures of the user's own by name, beside Dask's: simple values.
+	Time        float64 // sample time, in Unix seconds
+	Net, Disk   Rates   // host-wide I/O rates
+	Raw         []byte  // the msgpack map as received
+	// Extra holds custom metrics by name. The values should be simple types.
 	Extra map[string]any
 }
 
-// Rates are bytes per second.
+// Rates holds I/O rates in bytes per second.
 type Rates struct{ Read, Write float64 }
 
-// Transfer are a worker's exchanges of data with its peers.
+// Transfer summarizes a worker's data transfers with its peers.
 type Transfer struct {
-	InBytes, OutBytes           int64 // of those under way
-	InCount, OutCount           int   // of those under way
-	InCountTotal, OutCountTotal int64 // since the worker's start
+	InBytes, OutBytes           int64 // transfers in progress
+	InCount, OutCount           int   // transfers in progress
+	InCountTotal, OutCountTotal int64 // since the worker started
 }
 
-// Priority orders tasks; smaller runs first. Dask's triple is (-user priority,
-// generation, order within the graph); workers append a counter of their own.
+// Priority orders tasks; lower values run first. Dask uses the triple (-user priority,
+// generation, order within the graph), and workers append their own counter.
 type Priority []float64
 
-// MarshalMsg implements msgp.Marshaler: a number of seconds.
+// MarshalMsg implements msgp.Marshaler. It writes a number of seconds.
 func (d Duration) MarshalMsg(b []byte) ([]byte, error) { return msgp.AppendFloat64(b, float64(d)), nil }
 
-// UnmarshalMsg implements msgp.Unmarshaler for numbers, texts such as "100 ms" and nil.
+// UnmarshalMsg implements msgp.Unmarshaler. It accepts numbers, strings such as "100 ms",
+// and nil.
 func (d *Duration) UnmarshalMsg(b []byte) ([]byte, error) {
 	if msgp.NextType(b) != msgp.StrType {
 		f, rest, err := readNumber(b)
@@ -111,17 +113,17 @@ func (d *Duration) UnmarshalMsg(b []byte) ([]byte, error) {
 // Msgsize implements msgp.Sizer.
 func (d Duration) Msgsize() int { return 9 }
 
-// IsZero reports whether the generated code omits an optional field.
+// IsZero reports whether k is empty. The generated code omits optional fields that are zero.
 func (k Key) IsZero() bool { return k == "" }
 
-// IsZero reports whether the generated code omits an optional field: one that is nil.
+// IsZero reports whether z is nil. The generated code omits optional fields that are zero.
 func (z Resources) IsZero() bool { return z == nil }
 
-// IsZero reports whether the generated code omits an optional field.
+// IsZero reports whether z is empty. The generated code omits optional fields that are zero.
 func (z KeySizes) IsZero() bool { return len(z) == 0 }
 
-// IsZero reports whether the generated code omits an optional field.
+// IsZero reports whether z is empty. The generated code omits optional fields that are zero.
 func (z TaskDefs) IsZero() bool { return len(z) == 0 }
 
-// IsZero reports whether the generated code omits an optional field.
+// IsZero reports whether z is empty. The generated code omits optional fields that are zero.
 func (z KeyAddresses) IsZero() bool { return len(z) == 0 }

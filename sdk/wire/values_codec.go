@@ -17,10 +17,10 @@ func (z KeyAddresses) MarshalMsg(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// UnmarshalMsg implements msgp.Unmarshaler; nil reads as empty.
+// UnmarshalMsg implements msgp.Unmarshaler. Nil is read as empty.
 func (z *KeyAddresses) UnmarshalMsg(b []byte) ([]byte, error) {
 	out := slices.Grow((*z)[:0], entries(b))
-	var encoded []byte // the addresses of the last entry: mostly the next one has the same, and shares them
+	var encoded []byte // the previous entry's addresses, which the next entry usually shares
 	var addresses []string
 	rest, err := eachEntry(b, func(k Key, v []byte) (rest []byte, err error) {
 		if len(v) > 0 && v[0] == 0x90 { // an empty list; see ComputeTask
@@ -61,7 +61,7 @@ func (z KeySizes) MarshalMsg(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// UnmarshalMsg implements msgp.Unmarshaler; nil reads as empty.
+// UnmarshalMsg implements msgp.Unmarshaler. Nil is read as empty.
 func (z *KeySizes) UnmarshalMsg(b []byte) ([]byte, error) {
 	out := slices.Grow((*z)[:0], entries(b))
 	rest, err := eachEntry(b, func(k Key, v []byte) ([]byte, error) {
@@ -82,7 +82,7 @@ func (z KeySizes) Msgsize() int {
 	return n
 }
 
-// MarshalMsg implements msgp.Marshaler: a plain array.
+// MarshalMsg implements msgp.Marshaler. It writes a plain array.
 func (z KeySet) MarshalMsg(b []byte) ([]byte, error) {
 	b = msgp.AppendArrayHeader(b, uint32(len(z)))
 	for _, k := range z {
@@ -91,7 +91,7 @@ func (z KeySet) MarshalMsg(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// UnmarshalMsg implements msgp.Unmarshaler for arrays, sets and nil.
+// UnmarshalMsg implements msgp.Unmarshaler. It accepts arrays, sets and nil.
 func (z *KeySet) UnmarshalMsg(b []byte) ([]byte, error) {
 	n, rest, err := readListHeader(b)
 	if err != nil {
@@ -131,7 +131,7 @@ func (z DataMap) MarshalMsg(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// UnmarshalMsg implements msgp.Unmarshaler; nil reads as empty.
+// UnmarshalMsg implements msgp.Unmarshaler. Nil is read as empty.
 func (z *DataMap) UnmarshalMsg(b []byte) ([]byte, error) {
 	out := slices.Grow((*z)[:0], entries(b))
 	rest, err := eachEntry(b, func(k Key, v []byte) ([]byte, error) {
@@ -160,7 +160,7 @@ func (z DataMap) EachOpaque(f func(*Opaque)) {
 	}
 }
 
-// MarshalMsg implements msgp.Marshaler; nil travels as nil.
+// MarshalMsg implements msgp.Marshaler. A nil map is encoded as nil.
 func (z Resources) MarshalMsg(b []byte) ([]byte, error) {
 	if z == nil {
 		return msgp.AppendNil(b), nil
@@ -230,7 +230,7 @@ func (z Priority) MarshalMsg(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// UnmarshalMsg implements msgp.Unmarshaler; nil reads as empty.
+// UnmarshalMsg implements msgp.Unmarshaler. Nil is read as empty.
 func (z *Priority) UnmarshalMsg(b []byte) ([]byte, error) {
 	n, rest, err := readListHeader(b)
 	if err != nil {

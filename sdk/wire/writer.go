@@ -12,40 +12,40 @@ import (
 )
 
 const (
-	// splitBytes is the size from which on an out-of-band frame ends the leading
-	// region, so that Python keeps the frame in a buffer of its own.
+	// splitBytes is the size at which an out-of-band frame ends the leading region, so
+	// that Python reads the frame into a separate buffer.
 	splitBytes = 64 << 10
-	// joinBytes is the size below which an out-of-band frame is copied beside its
-	// neighbours: cheaper than an entry of a gathering write.
+	// joinBytes is the size below which an out-of-band frame is copied into the main
+	// buffer, which is cheaper than an extra entry in a vectored write.
 	joinBytes = 8 << 10
-	// writeStep is how much is written under one deadline, so that a slow peer does
-	// not look like a frozen one.
+	// writeStep is the number of bytes written per deadline, so that a slow peer is not
+	// mistaken for an unresponsive one.
 	writeStep = 16 << 20
-	// keepBuffer is the size up to which the write buffer is used again: one
-	// large message must not pin its size.
+	// keepBuffer is the largest write buffer that is reused, so that one large message
+	// does not pin its memory.
 	keepBuffer = 1 << 20
 )
 
-// frameWriter assembles a message: frame 0 and small frames in one buffer, large frames
-// without a copy.
+// frameWriter assembles a message. Frame 0 and small frames share one buffer; large
+// frames are not copied.
 type frameWriter struct {
 	out       []byte
-	frames    [][]byte // out-of-band frames of the message
-	cuts      []int    // ends, in out, of the bytes before each element of large
-	large     [][]byte // what is sent without being copied to out: large values of frame 0, then large frames
-	inFirst   int      // how many elements of large belong to frame 0
-	firstEnd  int      // the end of frame 0 in out
+	frames    [][]byte // the message's out-of-band frames
+	cuts      []int    // offset in out at which each element of large is inserted
+	large     [][]byte // uncopied data: large values in frame 0, then large frames
+	inFirst   int      // number of elements of large that belong to frame 0
+	firstEnd  int      // end of frame 0 in out
 	iov       [][]byte
 	bufs      net.Buffers
 	peer      reader
-	notes     bool          // the peer reads notes, or passes them on
-	limits    Limits        // of what the peer reads
-	small     int           // bytes of the values that are in frame 0
-	framed    bool          // the msgpack of some values is in frames
-	err       error         // of a value that the peer could not read
-	addFrames func(*Opaque) // addValue; stored to save an allocation
+	notes     bool          // the peer reads or forwards notes
+	limits    Limits        // the peer's read limits
+	small     int           // bytes of values in frame 0
+	framed    bool          // some values have their msgpack in frames
+	err       error         // set if a value cannot be converted for the peer
+	addFrames func(*Opaque) // w.addValue, cached to avoid an allocation
 	shared    sharedWriter
-	socket    *fileSocket // the connection if it can carry files; else nil
+	socket    *fileSocket // the connection, if it can pass descriptors; otherwise nil
 
 	deadline time.Time
 }
@@ -68,7 +68,7 @@ func (w *frameWriter) collect(v any) {
 	}
 }
 
-// sent makes a message or value fit for other connections.
+// sent resets a message or value so that it can be sent on another connection.
 func (w *frameWriter) sent(v any) {
 	if !w.framed {
 		return
@@ -78,8 +78,7 @@ func (w *frameWriter) sent(v any) {
 	}
 }
 
-// begin returns the buffer to which frame 0 is to be appended; all frames must
-// have been collected.
+// begin returns the buffer to append frame 0 to. All frames must already have been collected.
 func (w *frameWriter) begin() []byte {
 	n := w.headBytes()
 	w.out = slices.Grow(w.out[:0], n+512)[:n]
@@ -88,7 +87,7 @@ func (w *frameWriter) begin() []byte {
 
 func (w *frameWriter) headBytes() int { return 16 + 8*(1+len(w.frames)) }
 
-// appendData appends an answer with values to frame 0, like its MarshalMsg, but does not copy large values.
+// appendData appends r to frame 0 like r.MarshalMsg, but without copying large values.
 func (w *frameWriter) appendData(b []byte, r *GetDataReply) ([]byte, error) {
 	size := 64
 	for i := range r.Data {
@@ -120,13 +119,13 @@ func (w *frameWriter) appendData(b []byte, r *GetDataReply) ([]byte, error) {
 	return b, nil
 }
 
-// addLarge has p sent behind b, which is the message so far, without being copied.
+// addLarge schedules p to be sent, uncopied, after b, the message so far.
 func (w *frameWriter) addLarge(b, p []byte) {
 	w.cuts = append(w.cuts, len(b))
 	w.large = append(w.large, p)
 }
 
-// end completes the message. Its frame 0 is at the end of b.
+// end completes the message whose frame 0 is at the end of b.
 func (w *frameWriter) end(b []byte) {
 	head := w.headBytes()
 	w.firstEnd = len(b)
@@ -160,7 +159,7 @@ func (w *frameWriter) end(b []byte) {
 	w.out = b
 }
 
-// reset drops the message.
+// reset discards the message.
 func (w *frameWriter) reset() {
 	w.shared.reset()
 	clear(w.frames)
@@ -176,11 +175,12 @@ func (w *frameWriter) reset() {
 	}
 }
 
-// messagesWritten tells the race detector that a message is written before it is read. It knows that of other sockets, but not of
-// those that carry files. This only matters where both ends are in one process.
+// messagesWritten gives the race detector a happens-before edge from writing a message to
+// reading it. The runtime provides one for ordinary sockets, but not for sockets that
+// pass descriptors. It only matters when both ends are in the same process.
 var messagesWritten atomic.Int64
 
-// flush writes the message. No step of it may take longer than timeout.
+// flush writes the message. The timeout applies to each write separately.
 func (w *frameWriter) flush(nc net.Conn, timeout time.Duration) error {
 	messagesWritten.Add(1)
 	if len(w.shared.files) > 0 {
@@ -201,14 +201,14 @@ func (w *frameWriter) flush(nc net.Conn, timeout time.Duration) error {
 	return w.flushPieces(nc, timeout)
 }
 
-// flushShared writes a message with files, which belong to its first bytes.
+// flushShared writes a message with descriptors, which are attached to its first bytes.
 func (w *frameWriter) flushShared(nc net.Conn, timeout time.Duration) error {
 	if err := w.extendDeadline(nc, timeout); err != nil {
 		return err
 	}
 	const first = 16
 	n, err := w.shared.socket.write(w.out[:first], w.shared.files)
-	if n == 0 && err != nil { // such as too many files on their way; if the connection is broken, this fails as well
+	if n == 0 && err != nil { // perhaps too many descriptors in flight; a broken connection fails again
 		w.endWithoutFiles()
 		return w.flush(nc, timeout)
 	}
@@ -216,7 +216,7 @@ func (w *frameWriter) flushShared(nc net.Conn, timeout time.Duration) error {
 	return w.flushPieces(nc, timeout)
 }
 
-// endWithoutFiles completes a message again, so that it has all frames itself.
+// endWithoutFiles rebuilds the message without shared frames.
 func (w *frameWriter) endWithoutFiles() {
 	w.shared.reset()
 	clear(w.large[w.inFirst:])
@@ -246,7 +246,8 @@ func (w *frameWriter) flushPieces(nc net.Conn, timeout time.Duration) error {
 	return nil
 }
 
-// gather lists the pieces of the message from one of its bytes on, in order. None is larger than writeStep.
+// gather splits the message, starting at offset from, into ordered pieces of at most
+// writeStep bytes.
 func (w *frameWriter) gather(from int) {
 	for i, f := range w.large {
 		w.addPiece(w.out[from:w.cuts[i]])
@@ -266,8 +267,8 @@ func (w *frameWriter) addPiece(b []byte) {
 	}
 }
 
-// extendDeadline sets the write deadline, unless the present one is late enough: setting
-// it for each small message would take longer than encoding one.
+// extendDeadline sets the write deadline unless the current one is far enough away.
+// Setting it takes longer than encoding a small message.
 func (w *frameWriter) extendDeadline(nc net.Conn, timeout time.Duration) error {
 	now := time.Now()
 	if w.deadline.Sub(now) > timeout-timeout/8 {
@@ -277,10 +278,9 @@ func (w *frameWriter) extendDeadline(nc net.Conn, timeout time.Duration) error {
 	return nc.SetWriteDeadline(w.deadline)
 }
 
-// EncodeFrames returns m in the frames of the comm protocol, for those who carry
-// messages by other means than a Conn. Frame 0 is msgpack whose placeholders
-// name the other frames, which are those of m's Opaque fields and not copied. m
-// must not be in use elsewhere.
+// EncodeFrames encodes m as comm protocol frames, for callers that send messages by other
+// means than a Conn. Frame 0 is msgpack with placeholders for the other frames, which
+// alias the frames of m's Opaque fields. m must not be in use elsewhere.
 func EncodeFrames(m Msg) ([][]byte, error) {
 	frames := outOfBandFrames(m)
 	body, err := appendMsg(nil, m)
@@ -288,7 +288,7 @@ func EncodeFrames(m Msg) ([][]byte, error) {
 	return frames, err
 }
 
-// EncodeAnswer is like EncodeFrames, for a value that [Conn.SendValue] takes.
+// EncodeAnswer is like EncodeFrames, for any value that [Conn.SendValue] accepts.
 func EncodeAnswer(v any) ([][]byte, error) {
 	if o, ok := v.(Opaque); ok {
 		v = &opaqueReply{o}
@@ -299,13 +299,13 @@ func EncodeAnswer(v any) ([][]byte, error) {
 	return frames, err
 }
 
-// outOfBandFrames returns the frames of v's Opaque fields behind an empty place for
+// outOfBandFrames returns the frames of v's Opaque fields, preceded by an empty slot for
 // frame 0.
 func outOfBandFrames(v any) [][]byte {
 	frames := [][]byte{nil}
 	if c, ok := v.(Carrier); ok {
 		c.EachOpaque(func(o *Opaque) {
-			if needsPlain(o.Frames, readsMsgpack) || hasNotes(o.Raw) { // the readers of such frames are written in Python
+			if needsPlain(o.Frames, readsMsgpack) || hasNotes(o.Raw) { // these frames are read by Python code
 				if plain, err := o.plain(readsMsgpack, false, math.MaxInt64); err == nil {
 					*o = plain
 				}

@@ -1,5 +1,6 @@
-// Package conversion has the rule by which a value of one Go type becomes an argument of another.
-// Clients apply it to types that run, and the analyser of cmd/gdask-vet to source text.
+// Package conversion defines when a value of one Go type can be passed as an argument of
+// another. Clients apply the rule at run time, and the cmd/gdask-vet analyzer applies it
+// to source code.
 package conversion
 
 import (
@@ -7,28 +8,30 @@ import (
 	"strconv"
 )
 
-// Type is what the rule needs to know of a type. A [reflect.Type] is one.
+// Type is the type information that the rule needs. [reflect.Type] implements it.
 type Type[T any] interface {
 	Kind() reflect.Kind
-	Name() string // "" if the type has no name
-	Elem() T      // of a slice
+	Name() string // "" for an unnamed type
+	Elem() T      // element type of a slice
 	AssignableTo(T) bool
 	Implements(T) bool
 }
 
-// Values says which values of a type become one of another.
+// Values describes which values of one type can be converted to another.
 type Values int
 
-// The answers. Unknown is that for interfaces: it depends on the type that is in them.
+// The possible results. Unknown applies to interfaces, where the result depends on the
+// dynamic type.
 const (
 	None Values = iota
 	Unknown
-	Some // such as 9.0 and not 2.5, if the other type is an int
+	Some // for example, 9.0 converts to int but 2.5 does not
 	All
 )
 
-// Between returns which values of a type become one of another: those that Go itself assigns, numbers that the other type can
-// hold exactly, and lists of interfaces whose elements become elements of the other list.
+// Between reports which values of type from can be converted to type to. The convertible
+// values are those that are assignable in Go, numbers that the target can represent
+// exactly, and interface slices whose elements are convertible.
 func Between[T Type[T]](from, to T) Values {
 	switch {
 	case from.AssignableTo(to):
@@ -43,26 +46,26 @@ func Between[T Type[T]](from, to T) Values {
 	return None
 }
 
-// inInterface is Between for an interface, which may hold a value of any type with its methods.
+// inInterface implements Between for an interface, which may hold any type that implements it.
 func inInterface[T Type[T]](from, to T) Values {
 	switch kind := to.Kind(); {
 	case kind == reflect.Interface, to.Implements(from):
 		return Unknown
 	case IsNumber(kind):
-		return Unknown // of a number with a type and methods of its own
+		return Unknown // it may hold a named numeric type with methods
 	case to.Name() == "" && (kind == reflect.Slice || kind == reflect.Map || kind == reflect.Array || kind == reflect.Struct):
-		return Unknown // Go assigns such a type if it has a name and methods
+		return Unknown // it may hold a named type that is assignable to this one
 	}
 	return None
 }
 
-// IsNumber reports whether types of the kind are numbers.
+// IsNumber reports whether k is a numeric kind.
 func IsNumber(k reflect.Kind) bool {
 	return k >= reflect.Int && k <= reflect.Float64 && k != reflect.Uintptr
 }
 
-// betweenNumbers says that an int becomes a float64, although that cannot hold each integer above 2^53. Hardly any program counts
-// that far.
+// betweenNumbers implements Between for numeric kinds. It treats every int as convertible
+// to float64, because integers above 2^53 are rare in practice.
 func betweenNumbers(from, to reflect.Kind) Values {
 	toFloat := to == reflect.Float32 || to == reflect.Float64
 	switch {
@@ -84,7 +87,7 @@ func betweenNumbers(from, to reflect.Kind) Values {
 	return Some
 }
 
-// bits returns the size of an integer.
+// bits returns the size in bits of an integer kind.
 func bits(k reflect.Kind) int {
 	switch k {
 	case reflect.Int8, reflect.Uint8:
