@@ -44,7 +44,11 @@ func parseList(text string) list {
 
 func readList(t *testing.T, commit, name string) list {
 	t.Helper()
-	return parseList(strings.Join(readLines(t, filepath.Join(commit, name+".txt")), "\n"))
+	text, err := os.ReadFile(filepath.Join("testdata", commit, name+".txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return parseList(string(text))
 }
 
 // broken says which entries are gone or mean something else. New ones are welcome.
