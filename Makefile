@@ -167,16 +167,16 @@ bench: build plugins ## run the benchmarks, then gdask bench for processes and t
 	$(BIN)/gdask bench --threads --reference
 
 compare: build venv ## measure gdask and Dask in turn, which gives the first table of core/docs/performance.md
-	$(VENV)/bin/python sdk/python/bench/compare.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(BIN)/gdask
 
 compare-client: build venv ## run many short calls of the Python package and of Dask in turn, and print how many times as fast they are
-	$(VENV)/bin/python sdk/python/bench/client.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/bench/client.py $(BIN)/gdask
 
 compare-python: build venv ## run Dask's programs on Dask and on workers of the class python in turn (half an hour), and print the ratios
-	$(VENV)/bin/python sdk/python/bench/workers.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/bench/workers.py $(BIN)/gdask
 
 compare-schedulers: build venv ## run Dask's programs under both schedulers, on Dask's workers, and print gdask's figures divided by Dask's
-	$(VENV)/bin/python sdk/python/bench/schedulers.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/bench/schedulers.py $(BIN)/gdask
 
 chaos: build ## run random graphs for CHAOSTIME (default 60s) on workers that are killed, frozen, starved, cut off
 	$(BIN)/gdask chaos --duration $(CHAOSTIME)
@@ -196,17 +196,17 @@ $(VENV)/.ready: sdk/python/requirements.txt
 	touch $@
 
 golden: venv ## make the golden vectors of the wire anew with distributed, which also reads what Go writes
-	$(VENV)/bin/python sdk/python/golden/make_golden.py
+	$(VENV)/bin/python sdk/python/tests/golden/make_golden.py
 	@rm -rf $(BIN)/golden && mkdir -p $(BIN)/golden
 	GDASK_GOLDEN_OUT=$(BIN)/golden $(GO) test -count=1 -run Golden ./sdk/wire
-	$(VENV)/bin/python sdk/python/golden/make_golden.py --check $(BIN)/golden
+	$(VENV)/bin/python sdk/python/tests/golden/make_golden.py --check $(BIN)/golden
 	@git diff --exit-code --stat -- sdk/wire/testdata/golden || { echo "distributed writes other bytes than the golden vectors: look, then commit"; exit 1; }
 
 interop: build venv golden ## run the suite against unmodified Python workers and clients, and programs in Python
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 5m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 1200 $(VENV)/bin/python -m pytest -q sdk/python/tests sdk/python/interop
+	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 1200 $(VENV)/bin/python -m pytest -q sdk/python/tests/unit sdk/python/tests/interop
 
-dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests, from DASK_REPOSITORY, and compare with sdk/python/dasktests/results.txt; WORKERS=1 tests the class python
+dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests, from DASK_REPOSITORY, and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the class python
 	$(call dask-tests,check)
 
 dask-tests-quick: build $(DASKTESTS)/.ready ## run every sixth of them
@@ -218,9 +218,9 @@ dask-tests-table: build $(DASKTESTS)/.ready ## run them and write results.txt an
 dask-tests-select: build $(DASKTESTS)/.ready ## find out which of its tests apply, with Dask's own scheduler for those that fail
 	$(call dask-tests,select)
 
-dask-tests = PYTHONPATH=sdk/python $(DASKTESTS)/venv/bin/python -m dasktests.run $(1) $(if $(WORKERS),--workers) --gdask $(BIN)/gdask --checkout $(DASKTESTS)/distributed
+dask-tests = PYTHONPATH=sdk/python/tests $(DASKTESTS)/venv/bin/python -m upstream.run $(1) $(if $(WORKERS),--workers) --gdask $(BIN)/gdask --checkout $(DASKTESTS)/distributed
 
-$(DASKTESTS)/.ready: sdk/python/dasktests/requirements.txt
+$(DASKTESTS)/.ready: sdk/python/tests/upstream/requirements.txt
 	rm -rf $(DASKTESTS)
 	python3 -m venv $(DASKTESTS)/venv
 	$(DASKTESTS)/venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
@@ -235,9 +235,9 @@ $(OLDEST)/.ready: sdk/python/requirements-oldest.txt
 	touch $@
 
 interop-oldest: build $(OLDEST)/.ready ## run what differs most between releases with the oldest supported release of distributed
-	$(OLDEST)/bin/python sdk/python/wirecheck/wire_check.py $(BIN)/gdask
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(OLDEST)/bin/python timeout 400 $(OLDEST)/bin/python -m pytest -q $(addprefix sdk/python/interop/test_,$(addsuffix .py,interop versions annotations coordination data recreate task_shuffles)) \
-	  --deselect sdk/python/interop/test_interop.py::test_clean_close # workers of that release may log an error when they end
+	$(OLDEST)/bin/python sdk/python/tests/wire/wire_check.py $(BIN)/gdask
+	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(OLDEST)/bin/python timeout 400 $(OLDEST)/bin/python -m pytest -q $(addprefix sdk/python/tests/interop/test_,$(addsuffix .py,interop versions annotations coordination data recreate task_shuffles)) \
+	  --deselect sdk/python/tests/interop/test_interop.py::test_clean_close # workers of that release may log an error when they end
 
 ifneq ($(OLDEST_PYTHON),)
 	GDASK_PYTHON=$(OLDEST_PYTHON) $(GO) test -tags python -timeout 5m -run 'Conformance|ValuesArrive|ValuesGo|Errors|Failures|Thread' ./sdk/python/gdask_program
@@ -248,12 +248,12 @@ newest-go: ## test what rests on Go's runtime, and not on its promises, with the
 	else echo "nothing is tested with $(NEWEST_GO), since it cannot be downloaded"; fi
 
 wire-check: build venv ## compare the operations of the installed release of distributed with those that gdask serves
-	$(VENV)/bin/python sdk/python/wirecheck/wire_check.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/wire/wire_check.py $(BIN)/gdask
 
 wire-diff: venv ## print what release TO of distributed has changed on the wire since the installed one, such as TO=2027.1.0
 	@test -n "$(TO)" || { echo "give a release: make wire-diff TO=2027.1.0"; exit 1; }
 	@test -x $(BIN)/distributed-$(TO)/bin/dask || { python3 -m venv $(BIN)/distributed-$(TO) && $(BIN)/distributed-$(TO)/bin/pip install --quiet --disable-pip-version-check distributed==$(TO); }
-	@$(VENV)/bin/python sdk/python/wirecheck/wire_check.py --diff $(BIN)/distributed-$(TO)/bin/python
+	@$(VENV)/bin/python sdk/python/tests/wire/wire_check.py --diff $(BIN)/distributed-$(TO)/bin/python
 
 tools: $(TOOLS)/golangci-lint ## build the pinned tools (minutes, once)
 

@@ -5,7 +5,7 @@
 set -euo pipefail
 python=$1 wheel=$(realpath "$2") versions=$(realpath "$3")
 sdk=$(realpath "$(dirname "$0")/../sdk")
-tests=$sdk/python/packagetests
+tests=$sdk/python/tests/wheel
 shift 3
 
 work=$(mktemp -d)
@@ -18,9 +18,9 @@ fi
 python -m pip install --quiet --disable-pip-version-check --no-compile "$wheel" -r "$tests/requirements.txt" -c "$versions"
 [ -n "${SHARED:-}" ] || python -m pip check # that of the shared environment is not new
 "$sdk/../.tools/compile-python.sh" python
-mkdir -p "$work/empty" "$work/sdk/python" "$work/sdk/helper/testing"
-cp -R "$tests" "$work/sdk/python"
+mkdir -p "$work/empty" "$work/sdk/python/tests" "$work/sdk/helper/testing"
+cp -R "$tests" "$work/sdk/python/tests"
 cp -R "$sdk/helper/testing/slurmtest" "$work/sdk/helper/testing" # has the configuration of the Slurm that tests start
 cd "$work/empty"
 unset GDASK_BIN PYTHONPATH
-python -m pytest -q -p no:cacheprovider "${@/#/$work/sdk/python/packagetests/}"
+python -m pytest -q -p no:cacheprovider "${@/#/$work/sdk/python/tests/wheel/}"

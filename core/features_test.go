@@ -108,7 +108,7 @@ func knownTests(t *testing.T) map[string]bool {
 			known[strings.TrimPrefix(dir+"."+fn.Name.Name, "sdk/gdask.")] = true
 		}
 	}
-	for _, pattern := range []string{"sdk/python/interop/test_*.py", "sdk/python/tests/test_*.py", "sdk/python/packagetests/test_*.py"} {
+	for _, pattern := range []string{"sdk/python/tests/interop/test_*.py", "sdk/python/tests/unit/test_*.py", "sdk/python/tests/wheel/test_*.py"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %d files, %v", pattern, len(files), err)

@@ -151,7 +151,7 @@ func testFile(page string) string {
 func testedCode(t *testing.T, extension string) string {
 	t.Helper()
 	var code strings.Builder
-	for _, dir := range []string{".", root + "/examples", root + "/sdk/python/interop", root + "/sdk/python/packagetests"} {
+	for _, dir := range []string{".", root + "/examples", root + "/sdk/python/tests/interop", root + "/sdk/python/tests/wheel"} {
 		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			if err == nil && !d.IsDir() && filepath.Ext(path) == extension && !strings.Contains(path, "internal") {
 				code.WriteString(withoutSpace(read(t, path)))

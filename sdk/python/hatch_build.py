@@ -27,7 +27,7 @@ PROCESSORS = {("linux", "amd64"): "x86_64", ("linux", "arm64"): "aarch64", ("dar
 
 # What the command is built without. The package itself has its own place in an sdist.
 NOT_BUILT = (
-    "**/*_test.go", "**/testdata/**", "**/*.md", "sdk/python/*", "sdk/python/gdask/**", "sdk/python/*tests/**", "sdk/python/interop/**",
+    "**/*_test.go", "**/testdata/**", "**/*.md", "sdk/python/*", "sdk/python/gdask/**", "sdk/python/tests/**",
 )
 
 

@@ -18,7 +18,7 @@ import distributed.utils
 import distributed.utils_test
 import pytest
 
-from dasktests import applies, fastpython, outside, outsideworker, parallel
+from upstream import applies, fastpython, outside, outsideworker, parallel
 
 distributed.utils_test.Scheduler = outside.Scheduler
 CONNECT = "distributed.comm.timeouts.connect"
@@ -60,7 +60,7 @@ def use_workers_outside(module, directory: pathlib.Path) -> None:
 
 # Workers of cluster() are forks of a process that has imported these. distributed.utils_test is not among them: it
 # starts a thread, which a fork would not have.
-multiprocessing.get_context("forkserver").set_forkserver_preload([*fastpython.MODULES, "dasktests.outside", "dasktests.outsideworker"])
+multiprocessing.get_context("forkserver").set_forkserver_preload([*fastpython.MODULES, "upstream.outside", "upstream.outsideworker"])
 distributed.utils._forkserver_preload_set = True  # or distributed would put fewer modules in their place
 
 DEADLINE = 90  # seconds after which the process of a test ends

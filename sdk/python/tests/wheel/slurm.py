@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-SOURCE = Path(__file__).parents[2] / "helper" / "testing" / "slurmtest"
+SOURCE = Path(__file__).parents[3] / "helper" / "testing" / "slurmtest"
 
 
 @contextlib.contextmanager

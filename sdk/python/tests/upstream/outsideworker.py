@@ -25,8 +25,8 @@ import distributed
 from distributed.core import Status, rpc
 from distributed.security import Security
 
-from dasktests import outside, remote
-from dasktests.outside import InsideError
+from upstream import outside, remote
+from upstream.outside import InsideError
 
 # Keywords of Dask's workers, and the flags of `gdask worker`.
 FLAGS = {

@@ -24,7 +24,7 @@ from typing import Any
 import distributed
 import psutil
 
-SOURCE = Path(__file__).parent.parent
+SOURCE = Path(__file__).parents[2]
 
 
 def same(x: int) -> int:

@@ -65,7 +65,7 @@ def mixed(tmp_path_factory):
     ]  # fmt: skip
     try:
         as_make = {"CGO_ENABLED": "0"} | os.environ  # whose packages are compiled already
-        subprocess.run(["go", "build", "-o", path, "./sdk/python/interop/testdata/mixed"], cwd=ROOT, check=True, env=as_make)
+        subprocess.run(["go", "build", "-o", path, "./sdk/python/tests/interop/testdata/mixed"], cwd=ROOT, check=True, env=as_make)
         with Client(scheduler.address, timeout=START, set_as_default=False) as c:
             c.wait_for_workers(len(workers), timeout=START)
             with subprocess.Popen([path, scheduler.address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:

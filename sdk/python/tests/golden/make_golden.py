@@ -26,7 +26,7 @@ from distributed.protocol.serialize import ToPickle
 from distributed.protocol.utils import unpack_frames
 
 HERE = pathlib.Path(__file__).resolve().parent
-DEFAULT_OUT = HERE.parents[1] / "wire" / "testdata" / "golden"
+DEFAULT_OUT = HERE.parents[2] / "wire" / "testdata" / "golden"
 
 # Every form that a key can have, and the integers at which msgpack's form changes.
 KEYS = [

@@ -26,7 +26,7 @@ import distributed.scheduler
 from distributed.core import Status, rpc
 from distributed.security import Security
 
-from dasktests import request
+from upstream import request
 
 START = 15  # seconds in which a scheduler must have its address
 STOP = 5  # seconds in which it must end when asked to

@@ -171,7 +171,7 @@ def test_duplicate_addresses_are_refused():
 
 
 def test_tasks_that_no_worker_can_run_in_time():
-    s = start_scheduler("--config", os.fspath(ROOT / "sdk/python/interop/no_workers.yaml"))
+    s = start_scheduler("--config", os.fspath(ROOT / "sdk/python/tests/interop/no_workers.yaml"))
     try:
         with Client(s.address, timeout=START, set_as_default=False) as client:
             with pytest.raises(NoWorkerError) as plain:

@@ -67,7 +67,7 @@ def main() -> None:
     parser.add_argument("--only", action="append", help="only programs with this word in their name")
     parser.add_argument("--dask-scheduler", action="store_true", help="also measure gdask's workers under Dask's scheduler")
     o = parser.parse_args()
-    sys.path.insert(0, str(Path(__file__).parent.parent))  # for the package gdask
+    sys.path.insert(0, str(Path(__file__).parents[2]))  # for the package gdask
     print("| work | saturation | with | Dask (s) | times as fast | processor time: client | scheduler | workers |")
     print("| --- |" + " --- |" * 7, flush=True)
     saturations = o.saturation or ["1.1", "inf"]

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from dasktests import fastpython, table
+from upstream import fastpython, table
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ import pytest
 
 import hatch_build
 
-ROOT = pathlib.Path(__file__).parents[3]
+ROOT = pathlib.Path(__file__).parents[4]
 
 
 @pytest.mark.parametrize(("release", "version"), [

@@ -11,7 +11,7 @@ import ast
 import inspect
 import textwrap
 
-from dasktests import outside, outsideworker, remote
+from upstream import outside, outsideworker, remote
 
 FIXTURES = {"cluster_fixture", "tls_cluster"}
 SCHEDULER = "s"  # the name of the parameter in all of these tests

@@ -2,7 +2,7 @@
 
 The package comes from an installed wheel (`make package-test`) or from the source tree:
 
-    GDASK_BIN=$PWD/bin/gdask PYTHONPATH=$PWD/sdk/python pytest sdk/python/packagetests
+    GDASK_BIN=$PWD/bin/gdask PYTHONPATH=$PWD/sdk/python pytest sdk/python/tests/wheel
 """
 
 from __future__ import annotations

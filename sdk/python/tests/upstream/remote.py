@@ -13,8 +13,8 @@ import cloudpickle
 import distributed
 from distributed.worker_state_machine import TaskState
 
-from dasktests import request
-from dasktests.outside import InsideError
+from upstream import request
+from upstream.outside import InsideError
 
 # What programs, plugins and libraries use of a worker. Attributes that a test has added to it count, too.
 SEEN = {

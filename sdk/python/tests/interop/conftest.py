@@ -20,7 +20,7 @@ from distributed import Client
 
 START = 60  # seconds for a process to come up on a busy machine
 TEST = 120  # seconds for one test
-ROOT = pathlib.Path(__file__).parents[3]
+ROOT = pathlib.Path(__file__).parents[4]
 
 
 class Process:

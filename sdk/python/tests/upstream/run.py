@@ -19,7 +19,7 @@ import subprocess
 import sys
 import tempfile
 
-from dasktests import fastpython, table
+from upstream import fastpython, table
 
 HERE = pathlib.Path(__file__).parent
 SCHEDULER_TABLE, WORKERS_TABLE = HERE / "results.txt", HERE / "results-workers.txt"
@@ -82,7 +82,7 @@ class Runner:
     def command(self, tests: list[str], files: list[str]) -> list[str]:
         files = files or sorted({test.partition("::")[0] for test in tests}) or ["distributed"]
         return [
-            sys.executable, "-m", "pytest", "-p", "dasktests.plugin", "-p", "no:asyncio", "-p", "no:legacypath",
+            sys.executable, "-m", "pytest", "-p", "upstream.plugin", "-p", "no:asyncio", "-p", "no:legacypath",
             "-o", "addopts=", "-q", "--tb=short", "--timeout=60", "--timeout-method=signal", "--no-summary",
             *files,
         ]
