@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// check compares what the machine keeps twice and what must never be.
+// check verifies the machine's invariants, including the consistency of its redundant state.
 func (m *Machine) check() error {
 	lines := map[Ticket]int{}
 	wishes := map[string]map[wire.Key]int{}
@@ -87,7 +87,7 @@ func (m *Machine) check() error {
 
 func (m *Machine) checkSemaphores(lines map[Ticket]int) error {
 	for _, s := range m.semaphores {
-		tooMany := len(s.leases) > s.max && s.timeout == 0 // Dask's holders may exceed the maximum after they were late
+		tooMany := len(s.leases) > s.max && s.timeout == 0 // late refreshes from Dask holders may exceed the maximum
 		if tooMany || s.waiting.len() > 0 && len(s.leases) < s.max || len(s.waitingFor) != s.waiting.len() {
 			return fmt.Errorf("semaphore %s: %d of %d leases, %d wait", s.name, len(s.leases), s.max, s.waiting.len())
 		}

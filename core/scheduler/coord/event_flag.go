@@ -6,28 +6,29 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Dask's Event is called a flag here, since an [Event] is what the Machine handles. A flag
-// that is neither set nor waited for takes no memory.
+// Dask's Event primitive is called a flag in this package, to avoid confusion with the
+// [Event] type that the Machine handles. A flag that is unset and has no waiters uses no
+// memory.
 
-// FlagSet sets a flag, which ends the wait of all that wait for it.
+// FlagSet sets a flag and wakes all of its waiters.
 type FlagSet struct {
 	Caller
 	Name wire.Key
 }
 
-// FlagClear unsets the flag.
+// FlagClear clears a flag.
 type FlagClear struct {
 	Caller
 	Name wire.Key
 }
 
-// FlagWait waits until the flag is set.
+// FlagWait waits until a flag is set.
 type FlagWait struct {
 	Caller
 	Name wire.Key
 }
 
-// FlagIsSet asks whether the flag is set.
+// FlagIsSet queries whether a flag is set.
 type FlagIsSet struct {
 	Caller
 	Name wire.Key

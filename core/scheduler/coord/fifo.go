@@ -2,20 +2,20 @@ package coord
 
 import "slices"
 
-// fifo is a queue. The cost of pop does not depend on its length.
+// fifo is a first-in, first-out queue with an amortized constant-time pop.
 type fifo[T any] struct {
 	items []T
-	head  int // index of the first item; those before it were removed
+	head  int // index of the first item; earlier slots have been popped
 }
 
-// all returns the items in order. The slice belongs to the queue.
+// all returns the items in order. The slice aliases the queue's storage.
 func (f *fifo[T]) all() []T { return f.items[f.head:] }
 
 func (f *fifo[T]) len() int { return len(f.items) - f.head }
 
 func (f *fifo[T]) push(x ...T) { f.items = append(f.items, x...) }
 
-// pop removes and returns the first item; there must be one.
+// pop removes and returns the first item. The queue must not be empty.
 func (f *fifo[T]) pop() (first T) {
 	var none T
 	first, f.items[f.head] = f.items[f.head], none
@@ -31,13 +31,13 @@ func (f *fifo[T]) pop() (first T) {
 	return first
 }
 
-// first returns the first item; there must be one.
+// first returns a pointer to the first item. The queue must not be empty.
 func (f *fifo[T]) first() *T { return &f.items[f.head] }
 
-// isLast reports whether the last item fulfils the condition.
+// isLast reports whether the last item satisfies the predicate.
 func (f *fifo[T]) isLast(is func(T) bool) bool { return f.len() > 0 && is(f.items[len(f.items)-1]) }
 
-// pushFront puts items in front of all others.
+// pushFront inserts items at the front of the queue.
 func (f *fifo[T]) pushFront(xs ...T) {
 	if f.head < len(xs) {
 		f.items, f.head = slices.Insert(f.all(), 0, xs...), 0
@@ -47,8 +47,8 @@ func (f *fifo[T]) pushFront(xs ...T) {
 	copy(f.items[f.head:], xs)
 }
 
-// remove removes and returns the first item that fulfils the condition; false if there
-// is none.
+// remove removes and returns the first item that satisfies the predicate, or returns
+// false if there is none.
 func (f *fifo[T]) remove(is func(T) bool) (x T, ok bool) {
 	i := slices.IndexFunc(f.all(), is)
 	if i < 0 {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A fifo behaves like a plain slice.
+// A fifo must behave like a plain slice.
 func TestFifoKeepsItsOrder(t *testing.T) {
 	var f fifo[int]
 	var want []int
@@ -41,7 +41,7 @@ func TestFifoKeepsItsOrder(t *testing.T) {
 	}
 }
 
-// BenchmarkQueue takes one item out and puts one in, where many are in between.
+// BenchmarkQueue measures one pop and one push on a long queue.
 func BenchmarkQueue(b *testing.B) {
 	var f fifo[Record]
 	for range 1_000_000 {

@@ -6,10 +6,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A task whose future is in a queue or variable must stay, even if no client wants it any
-// more. So each queue and variable has a pseudo-client, which wants these tasks.
+// A task whose future is stored in a queue or variable must be kept even if no client
+// wants it. Each queue and variable therefore has a pseudo-client that wants those tasks.
 
-// retainKey adds a reference of a pseudo-client to a key.
+// retainKey adds a reference from a pseudo-client to a key.
 func (m *Machine) retainKey(client string, k wire.Key) {
 	ks := m.retainedKeys[client]
 	if ks == nil {
@@ -20,7 +20,7 @@ func (m *Machine) retainKey(client string, k wire.Key) {
 	m.out.References = append(m.out.References, KeyReference{client, k, true})
 }
 
-// releaseKey removes one reference.
+// releaseKey removes a reference added by retainKey.
 func (m *Machine) releaseKey(client string, k wire.Key) {
 	ks := m.retainedKeys[client]
 	if ks[k] == 0 {
@@ -37,8 +37,8 @@ func (m *Machine) releaseKey(client string, k wire.Key) {
 	}
 }
 
-// pendingFuture is a future that a queue has sent to a getter, until the getter confirms
-// that it wants the task itself.
+// pendingFuture is a future that a queue has sent to a getter. It stays pending until the
+// getter confirms that it holds its own reference to the task.
 type pendingFuture struct {
 	client string
 	key    wire.Key
@@ -50,9 +50,9 @@ func (m *Machine) addPendingFuture(p pendingFuture, o Owner) {
 	m.addHolding(o, p)
 }
 
-// removePendingFuture removes one pending future of an owner. If a named owner has none,
-// one of an unnamed owner is removed: Dask's clients ask without their name and confirm
-// with it.
+// removePendingFuture removes one of an owner's pending futures. If a named owner has
+// none, it falls back to an unnamed owner, because Dask clients send the request
+// anonymously but confirm with their name.
 func (m *Machine) removePendingFuture(p pendingFuture, o Owner) bool {
 	o = o.identity()
 	owners := m.pendingFutures[p]

@@ -10,14 +10,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// driver turns bytes into events.
+// driver decodes fuzz input into events.
 type driver struct {
 	m        *Machine
 	now      time.Time
 	next     Ticket
 	open     map[Ticket]bool
-	tokens   []string          // tokens
-	waitsFor map[Ticket]string // the primitive that each request waits for
+	tokens   []string
+	waitsFor map[Ticket]string // the primitive that each request is waiting for
 	history  strings.Builder
 }
 
@@ -102,7 +102,7 @@ func (d *driver) event(op, a, b byte) Event {
 	return Tick{}
 }
 
-// recordWait remembers what the caller of an event may have to wait for.
+// recordWait records which primitive the event's caller may have to wait for.
 func (d *driver) recordWait(e Event) {
 	switch e := e.(type) {
 	case SemaphoreAcquire:
@@ -114,11 +114,10 @@ func (d *driver) recordWait(e Event) {
 	}
 }
 
-// checkServedInOrder checks that an answered request was the oldest one that waited for
-// the same thing.
+// checkServedInOrder checks that a granted request was the oldest one waiting for its primitive.
 func (d *driver) checkServedInOrder(t *testing.T, a Answer) {
 	l := d.waitsFor[a.Ticket]
-	if l == "" || !a.OK || a.Ticket == d.next { // who is served at once may have it already
+	if l == "" || !a.OK || a.Ticket == d.next { // a request granted immediately may already hold it
 		return
 	}
 	for o := range d.open {
@@ -143,8 +142,8 @@ func (d *driver) readAnswers(t *testing.T) {
 	}
 }
 
-// FuzzMachine sends random requests. Each must be answered once, no limit may be exceeded,
-// and nothing may be left when all owners are gone.
+// FuzzMachine sends random requests. Each must receive exactly one response, no limit may
+// be exceeded, and no state may remain once all owners have gone.
 func FuzzMachine(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 1, 0, 1, 4, 0, 2, 7, 0, 1, 6, 0, 0})
 	f.Add([]byte{13, 0, 0, 14, 0, 0, 14, 0, 1, 26, 0, 0, 27, 200, 0, 17, 0, 1})
@@ -153,7 +152,7 @@ func FuzzMachine(f *testing.F) {
 	f.Fuzz(checkRun)
 }
 
-// TestRandomRequests drives the machine as the fuzzer does, from fixed seeds.
+// TestRandomRequests runs the fuzz driver with fixed seeds.
 func TestRandomRequests(t *testing.T) {
 	for seed := range uint64(500) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -171,7 +170,7 @@ func checkRun(t *testing.T, raw []byte) {
 	}
 }
 
-// runOnce drives the machine and returns its whole output.
+// runOnce drives the machine and returns its complete output.
 func runOnce(t *testing.T, raw []byte) string {
 	d := &driver{m: New(Config{}), now: time.Unix(1e9, 0), open: map[Ticket]bool{}, waitsFor: map[Ticket]string{}}
 	for ; len(raw) >= 3; raw = raw[3:] {
@@ -190,7 +189,7 @@ func runOnce(t *testing.T, raw []byte) string {
 	return d.history.String()
 }
 
-// removeAllOwners ends all sessions and lets time pass.
+// removeAllOwners closes all sessions and advances the clock.
 func (d *driver) removeAllOwners(t *testing.T) {
 	for _, o := range fuzzOwners {
 		if o.Client != "" {

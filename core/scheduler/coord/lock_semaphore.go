@@ -9,12 +9,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A Lock is a semaphore with one lease, as in Dask: whoever holds the lease has the lock.
-// When it is released, grant gives it to the caller that has waited longest.
+// As in Dask, a Lock is a semaphore with a single lease. When the lease is released,
+// grant passes it to the longest-waiting caller.
 
-// SemaphoreRegister creates a semaphore, or joins an existing one. A lease of an unnamed
-// owner expires Timeout after its last refresh; 0 means never. The time stands still while
-// the owner's process may be unable to refresh, see Tick.SilentHosts.
+// SemaphoreRegister creates a semaphore or joins an existing one. An unnamed owner's
+// lease expires Timeout after its last refresh; 0 means it never expires. Expiry is
+// suspended while the owner's process may be unable to refresh the lease. See
+// Tick.SilentHosts.
 type SemaphoreRegister struct {
 	Caller
 	Name    wire.Key
@@ -22,14 +23,15 @@ type SemaphoreRegister struct {
 	Timeout time.Duration
 }
 
-// SemaphoreAcquire waits for a lease. It can be repeated with the same id.
+// SemaphoreAcquire waits for a lease. It is safe to retry with the same lease ID.
 type SemaphoreAcquire struct {
 	Caller
 	Name  wire.Key
 	Lease string
 }
 
-// SemaphoreRelease releases a lease. For an unknown lease it fails only if it is strict.
+// SemaphoreRelease releases a lease. Releasing an unknown lease is an error only if
+// Strict is set.
 type SemaphoreRelease struct {
 	Caller
 	Name   wire.Key
@@ -37,20 +39,20 @@ type SemaphoreRelease struct {
 	Strict bool
 }
 
-// SemaphoreRefresh extends leases. The answer names those that are lost.
+// SemaphoreRefresh extends leases. The response lists any that have been lost.
 type SemaphoreRefresh struct {
 	Caller
 	Name   wire.Key
 	Leases []string
 }
 
-// SemaphoreValue asks for the number of leases.
+// SemaphoreValue queries the number of active leases.
 type SemaphoreValue struct {
 	Caller
 	Name wire.Key
 }
 
-// SemaphoreClose deletes a semaphore with its leases. Waiting callers get an error.
+// SemaphoreClose deletes a semaphore and its leases. Waiting callers receive an error.
 type SemaphoreClose struct {
 	Caller
 	Name wire.Key
@@ -60,19 +62,19 @@ type semaphore struct {
 	name        wire.Key
 	max         int
 	timeout     time.Duration
-	users       map[Owner]struct{} // who registered
+	users       map[Owner]struct{} // registered owners
 	leases      map[string]*lease
 	waiting     fifo[waiter]
-	waitingFor  map[string]Ticket // who waits for a lease
+	waitingFor  map[string]Ticket // waiting requests, by lease ID
 	unusedSince time.Time
 
 	acquired, released int64
-	averageWait        time.Duration // of waits, the latest weighing half
+	averageWait        time.Duration // moving average; the latest wait has a weight of one half
 }
 
 type lease struct {
 	owner Owner
-	until time.Time // zero: as long as the owner lives
+	until time.Time // expiry time; zero if the lease lasts as long as its owner
 }
 
 type waiter struct {
@@ -111,7 +113,7 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 		return
 	}
 	s.unusedSince = m.now
-	if l := s.leases[e.Lease]; l != nil { // a repeated request, since the answer was lost
+	if l := s.leases[e.Lease]; l != nil { // retry after a lost response
 		s.renew(m, l, e.Owner)
 		m.ok(e.Ticket)
 		return
@@ -126,15 +128,15 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 	}
 }
 
-// cancelEarlierWait ends an earlier request for the same lease, whose caller no longer
-// waits.
+// cancelEarlierWait cancels an earlier request for the same lease, whose caller is no
+// longer waiting.
 func (s *semaphore) cancelEarlierWait(m *Machine, id string) {
 	if t, waits := s.waitingFor[id]; waits && m.stopWaiting(t) {
 		m.answer(Answer{Ticket: t, TimedOut: true})
 	}
 }
 
-// grant gives free leases to waiting callers, in order.
+// grant hands out free leases to waiting callers in FIFO order.
 func (s *semaphore) grant(m *Machine) {
 	for s.waiting.len() > 0 && len(s.leases) < s.max {
 		a := s.waiting.pop()
@@ -154,8 +156,8 @@ func (s *semaphore) recordWait(m *Machine, a waiter) {
 	s.averageWait = (s.averageWait + m.now.Sub(a.since)) / 2
 }
 
-// renew makes o the owner of a lease. The lease of a client session needs no refresh: it
-// ends with the session.
+// renew assigns a lease to o and resets its expiry. A lease owned by a client session
+// does not need refreshing; it is released when the session closes.
 func (s *semaphore) renew(m *Machine, l *lease, o Owner) {
 	if l.owner != (Owner{}) {
 		m.removeHolding(l.owner, s)
@@ -167,8 +169,8 @@ func (s *semaphore) renew(m *Machine, l *lease, o Owner) {
 	}
 }
 
-// shortenLeases lets the leases of a lost connection expire after two refresh intervals.
-// An owner that is alive refreshes them on another connection.
+// shortenLeases makes the leases of a lost connection expire within two refresh
+// intervals. An owner that is still alive will refresh them over another connection.
 func (s *semaphore) shortenLeases(m *Machine, o Owner) {
 	soon := m.now.Add(2 * s.timeout / 5)
 	for _, l := range s.leases {
@@ -213,8 +215,9 @@ func (e SemaphoreRefresh) apply(m *Machine) {
 		case s.leases[id] != nil:
 			s.renew(m, s.leases[id], e.Owner)
 		case s.waiting.len() == 0 && len(s.leases) < s.max, e.Owner.Client == "" && s.timeout > 0:
-			// It expired, but is still free. Or Dask's holder goes on in any case: then the lease counts, so that
-			// nobody else gets one until there are few enough.
+			// The lease expired. Reinstate it if a lease is still free, or if the holder
+			// is a Dask client, which carries on regardless. Counting that lease blocks
+			// new grants until the total is back under the limit.
 			s.leases[id] = &lease{}
 			s.renew(m, s.leases[id], e.Owner)
 		default:
@@ -270,8 +273,8 @@ func (s *semaphore) removeWaiter(m *Machine, t Ticket) {
 	m.removeHolding(a.Owner, s)
 }
 
-// ownerLost releases the leases of a client session that ended. Those of an unnamed
-// owner stay until they expire, since its end is not certain.
+// ownerLost releases the leases of a closed client session. An unnamed owner's leases are
+// kept until they expire, since the owner may still be alive.
 func (s *semaphore) ownerLost(m *Machine, o Owner) {
 	delete(s.users, o)
 	var tickets []Ticket
@@ -309,8 +312,8 @@ func (s *semaphore) extendLeases(d time.Duration) {
 	}
 }
 
-// keepSilentLeases extends the leases of owners on silent hosts by two refresh intervals, so
-// that an owner which comes back can refresh them.
+// keepSilentLeases keeps the leases of owners on unresponsive hosts valid for two more
+// refresh intervals, so that an owner that recovers has time to refresh them.
 func (s *semaphore) keepSilentLeases(m *Machine, hosts []string) {
 	soon := m.now.Add(2 * s.timeout / 5)
 	for _, l := range s.leases {
@@ -321,7 +324,8 @@ func (s *semaphore) keepSilentLeases(m *Machine, hosts []string) {
 	}
 }
 
-// cleanUp ends expired leases, and deletes a semaphore that was not used for long.
+// cleanUp releases expired leases and deletes the semaphore if it has been unused for
+// UnusedLifetime.
 func (s *semaphore) cleanUp(m *Machine) {
 	s.endExpired(m)
 	if s.idle() && m.now.Sub(s.unusedSince) > m.c.UnusedLifetime {
@@ -329,9 +333,10 @@ func (s *semaphore) cleanUp(m *Machine) {
 	}
 }
 
-// endExpired ends leases that were not refreshed in time, and gives them to waiting callers.
+// endExpired releases the leases that were not refreshed in time and grants them to
+// waiting callers.
 func (s *semaphore) endExpired(m *Machine) {
-	for _, id := range slices.Sorted(maps.Keys(s.leases)) { // in a fixed order, for the log
+	for _, id := range slices.Sorted(maps.Keys(s.leases)) { // sorted for deterministic log output
 		if l := s.leases[id]; !l.until.IsZero() && m.now.After(l.until) {
 			m.logf("lease %s of %s was not refreshed in time", id, s.name)
 			s.endLease(m, id)
@@ -340,7 +345,7 @@ func (s *semaphore) endExpired(m *Machine) {
 	s.grant(m)
 }
 
-// SemaphoreStats are the numbers of one semaphore.
+// SemaphoreStats holds the statistics of a semaphore.
 type SemaphoreStats struct {
 	Name                 string
 	Max, Active, Pending int
@@ -348,7 +353,7 @@ type SemaphoreStats struct {
 	AveragePending       time.Duration
 }
 
-// Semaphores returns the numbers of all semaphores, ordered by name.
+// Semaphores returns the statistics of all semaphores, sorted by name.
 func (m *Machine) Semaphores() []SemaphoreStats {
 	out := make([]SemaphoreStats, 0, len(m.semaphores))
 	for _, s := range m.semaphores {

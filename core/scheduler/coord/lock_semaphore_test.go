@@ -21,13 +21,13 @@ func TestSemaphoreIsFair(t *testing.T) {
 	w.expect(w.acquire(ann, "a"), "RuntimeError")
 	w.semaphore(2)
 	w.expect(w.acquire(ann, "a"), "ok")
-	w.expect(w.acquire(ann, "a"), "ok") // the same, asked again
+	w.expect(w.acquire(ann, "a"), "ok") // retry of the same lease
 	w.expect(w.acquire(bob, "b"), "ok")
 	c, d := w.acquire(ann, "c"), w.acquire(eve, "d")
 	w.apply(SemaphoreRelease{w.newCaller(bob), x, "b", true})
 	w.expect(c, "ok")
 	w.expect(d, "waits")
-	again := w.acquire(eve, "d") // its first request was lost with its connection
+	again := w.acquire(eve, "d") // the first request was lost with its connection
 	w.expect(d, "late")
 	w.apply(SemaphoreRelease{w.newCaller(ann), x, "a", true})
 	w.expect(again, "ok")
@@ -44,15 +44,15 @@ func TestSemaphoreRefusals(t *testing.T) {
 	w.acquire(ann, "a")
 	w.expect(w.apply(SemaphoreRelease{w.newCaller(ann), x, "a", true}), "ok")
 	w.expect(w.apply(SemaphoreRelease{w.newCaller(ann), x, "a", true}), "RuntimeError")
-	w.expect(w.apply(SemaphoreRelease{w.newCaller(eve), x, "a", false}), "ok") // as Dask does
+	w.expect(w.apply(SemaphoreRelease{w.newCaller(eve), x, "a", false}), "ok") // matches Dask
 	w.acquire(ann, "a")
 	waits := w.acquire(bob, "b")
 	w.apply(SemaphoreClose{w.newCaller(bob), x})
 	w.expect(waits, "RuntimeError")
 }
 
-// TestLeaseLivesWithItsHolder: a holder with a session needs no refresh, and
-// its death gives the lease on at once.
+// TestLeaseLivesWithItsHolder checks that a holder with a session does not need to
+// refresh its lease, and that the lease is passed on as soon as the holder dies.
 func TestLeaseLivesWithItsHolder(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
@@ -109,7 +109,8 @@ func TestLeaseOfUnnamedHolder(t *testing.T) {
 	}
 }
 
-// A Python task that keeps the interpreter lock for long cannot refresh its lease, but it still holds the lock.
+// A Python task that holds the GIL for a long time cannot refresh its lease, but it still
+// holds the lock.
 func TestLeasesOfSilentHostsDoNotExpire(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
@@ -119,12 +120,12 @@ func TestLeasesOfSilentHostsDoNotExpire(t *testing.T) {
 		w.now = w.now.Add(time.Second)
 		w.apply(Tick{SilentHosts: []string{"h"}})
 	}
-	w.advance(11 * time.Second) // it may refresh the lease a bit later than it is heard of again
+	w.advance(11 * time.Second) // the refresh may lag behind the host becoming responsive
 	w.expect(waits, "waits")
 	w.apply(SemaphoreRefresh{w.newCaller(eve), x, []string{"a"}})
 	w.advance(29 * time.Second)
 	w.expect(waits, "waits")
-	w.advance(12 * time.Second) // its process lives, but nobody refreshes the lease: it was forgotten
+	w.advance(12 * time.Second) // the process is alive but no longer refreshes the lease
 	w.expect(waits, "ok")
 }
 
@@ -141,7 +142,7 @@ func TestLostConnectionsOfSilentHostsKeepNoLeases(t *testing.T) {
 	w.expect(waits, "ok")
 }
 
-// Dask's holder of an expired lease goes on in any case. While it does, it counts.
+// A Dask holder keeps running even after its lease expires, so the lease must still count.
 func TestALateRefreshCountsAlthoughTheSemaphoreIsFull(t *testing.T) {
 	w := newFixture(t)
 	w.apply(SemaphoreRegister{w.newCaller(eve), x, 1, 100 * time.Millisecond})
@@ -160,8 +161,8 @@ func TestALateRefreshCountsAlthoughTheSemaphoreIsFull(t *testing.T) {
 	w.expect(third, "ok")
 }
 
-// TestOnlyLeasesOfTheEndedConnectionEndEarly: one holder left, and the time of
-// all other leases stays what it was.
+// TestOnlyLeasesOfTheEndedConnectionEndEarly checks that one holder leaving does not
+// affect the expiry of other leases.
 func TestOnlyLeasesOfTheEndedConnectionEndEarly(t *testing.T) {
 	other := Owner{Conn: 4, Host: eve.Host}
 	for name, end := range map[string][]Event{
@@ -175,12 +176,12 @@ func TestOnlyLeasesOfTheEndedConnectionEndEarly(t *testing.T) {
 			w.acquire(eve, "left")
 			w.acquire(eve, "moved")
 			w.acquire(other, "other's")
-			w.apply(SemaphoreRefresh{w.newCaller(other), x, []string{"moved"}}) // another connection has this one now
+			w.apply(SemaphoreRefresh{w.newCaller(other), x, []string{"moved"}}) // the lease moves to another connection
 			first, second := w.acquire(bob, "b"), w.acquire(bob, "c")
 			for _, e := range end {
 				w.apply(e)
 			}
-			w.advance(13 * time.Second) // an ended connection leaves 12 s of the 30
+			w.advance(13 * time.Second) // a closed connection leaves 12s of the 30s timeout
 			w.expect(first, "ok")
 			w.advance(16 * time.Second)
 			w.expect(second, "waits")
@@ -196,7 +197,7 @@ func TestDisconnectDoesNotExtendLeases(t *testing.T) {
 	w.acquire(eve, "a")
 	waits := w.acquire(bob, "b")
 	w.advance(25 * time.Second)
-	w.apply(ConnEnded{eve}) // 5 s are left, fewer than the 12 s after such an end
+	w.apply(ConnEnded{eve}) // 5s remain, less than the 12s allowed after a disconnect
 	w.advance(10 * time.Second)
 	w.expect(waits, "ok")
 }
@@ -210,7 +211,7 @@ func TestUnusedSemaphoreIsForgotten(t *testing.T) {
 	if len(w.m.Semaphores()) != 1 {
 		t.Error("forgotten too soon")
 	}
-	w.expect(w.apply(SemaphoreRegister{w.newCaller(bob), x, 3, 0}), "ok") // the old one is unused
+	w.expect(w.apply(SemaphoreRegister{w.newCaller(bob), x, 3, 0}), "ok") // the old semaphore is unused
 	w.apply(ClientGone{Client: "bob"})
 	w.advance(11 * time.Minute)
 	if err := w.m.checkEmpty(); err != nil {

@@ -1,10 +1,10 @@
-// Package coord coordinates clients: it implements the scheduler's side of queues,
-// variables, semaphores, locks, events and multi-locks. The [Machine] takes requests and
-// returns answers. It does no I/O, reads no clock and starts no goroutine, and
-// one goroutine owns it.
+// Package coord implements the scheduler's side of the coordination primitives: queues,
+// variables, semaphores, locks, events and multi-locks. A [Machine] consumes requests and
+// produces responses. It performs no I/O, never reads the clock and starts no goroutines,
+// and it must be owned by a single goroutine.
 //
-// Waiting callers are served in the order of their requests. What they acquire belongs
-// to their [Owner] and is released when the owner is gone.
+// Waiting callers are served in FIFO order. Anything they acquire belongs to their
+// [Owner] and is released when that owner goes away.
 package coord
 
 import (
@@ -16,32 +16,32 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Config has the times of the machine. Zero values are Dask's defaults.
+// Config holds the machine's timing settings. Zero values select Dask's defaults.
 type Config struct {
-	// CheckInterval is the time between two checks for expired leases; default 10 s.
+	// CheckInterval is the time between checks for expired leases. The default is 10s.
 	CheckInterval time.Duration
-	// UnusedLifetime is how long an unused primitive is kept; default 10 min.
+	// UnusedLifetime is how long an unused primitive is kept. The default is 10m.
 	UnusedLifetime time.Duration
 }
 
-// Machine is the state of all primitives.
+// Machine holds the state of all primitives.
 type Machine struct {
 	c   Config
-	now time.Time // of the current event
+	now time.Time // time of the current event
 
 	queues     map[wire.Key]*queue
 	variables  map[wire.Key]*variable
 	semaphores map[wire.Key]*semaphore
 	flags      map[wire.Key]*flag
-	locks      map[wire.Key][]*multiLock // the first of each list holds the lock
+	locks      map[wire.Key][]*multiLock // the head of each list holds the lock
 	multiLocks map[string]*multiLock
 
 	waiting        map[Ticket]waitList
 	holdings       map[Owner]map[holding]int
-	disconnected   map[Owner]time.Time // connections that ended while they owned something
+	disconnected   map[Owner]time.Time // connections that closed while they still owned something
 	lostHosts      map[string]time.Time
-	retainedKeys   map[string]map[wire.Key]int // by pseudo-client, with the number of references
-	pendingFutures map[pendingFuture][]Owner   // the getters that they were sent to
+	retainedKeys   map[string]map[wire.Key]int // reference counts, by pseudo-client
+	pendingFutures map[pendingFuture][]Owner   // getters that each future was sent to
 	tokens         map[string]futureToken
 	lastToken      uint64
 	lastCheck      time.Time
@@ -50,12 +50,12 @@ type Machine struct {
 	out Output
 }
 
-// DefaultConfig has Dask's defaults.
+// DefaultConfig returns Dask's defaults.
 func DefaultConfig() Config {
 	return Config{CheckInterval: 10 * time.Second, UnusedLifetime: 10 * time.Minute}
 }
 
-// New returns a machine without primitives.
+// New returns an empty Machine.
 func New(c Config) *Machine {
 	if c.CheckInterval <= 0 {
 		c.CheckInterval = DefaultConfig().CheckInterval
@@ -73,67 +73,67 @@ func New(c Config) *Machine {
 	}
 }
 
-// Event is a request, or something that happened to a caller.
+// An Event is a request or a notification about a caller.
 type Event interface{ apply(m *Machine) }
 
-// Ticket identifies a request until it is answered. Tickets are never reused.
+// Ticket identifies a request until it receives a response. Tickets are never reused.
 type Ticket uint64
 
-// Caller is the sender of a request.
+// Caller identifies the sender of a request.
 type Caller struct {
 	Ticket Ticket
 	Owner  Owner
-	NoWait bool // do not wait: if the request cannot be granted at once, the answer is TimedOut
+	NoWait bool // respond with TimedOut instead of waiting if the request cannot be granted immediately
 }
 
-// Record is an item of a queue or variable: the key of a future, or a value.
+// Record is an item in a queue or variable: either the key of a future or a value.
 type Record struct {
-	Key   wire.Key // "" for a value
+	Key   wire.Key // empty for a value
 	Value wire.Opaque
 }
 
-// Answer is the answer to one request. Besides Err and TimedOut, only the fields that
-// belong to the request are set.
+// Answer is the response to a request. Apart from Err and TimedOut, only the fields
+// relevant to the request are set.
 type Answer struct {
 	Ticket   Ticket
 	Err      *Error
-	TimedOut bool // the time ended before the request could be granted
+	TimedOut bool // the request timed out before it could be granted
 	OK       bool
 	N        int
 	Records  []Record
 	Token    string
-	Lost     []string // lease ids
+	Lost     []string // lease IDs
 }
 
-// Error is a refusal, with the class of the exception for Python clients.
+// Error describes a rejected request. Class is the exception class for Python clients.
 type Error struct{ Class, Text string }
 
-// Error implements error.
+// Error implements the error interface.
 func (e *Error) Error() string { return e.Text }
 
-// KeyReference reports that a pseudo-client needs a key, or no longer does. With an
-// empty key the pseudo-client needs nothing any more and can be removed.
+// KeyReference reports that a pseudo-client retained or released a key. An empty key
+// means that the pseudo-client holds no more keys and can be removed.
 type KeyReference struct {
 	Client   string
 	Key      wire.Key
 	Retained bool
 }
 
-// Output is what the caller of the machine must do, in this order.
+// Output holds the actions that the machine's caller must carry out, in field order.
 type Output struct {
 	References []KeyReference
 	Answers    []Answer
-	Log        []string // for the log: what a user may wonder about
+	Log        []string // messages to log about conditions that may surprise users
 }
 
-// Apply handles an event that happened at now. Its output is added to that of earlier
-// events.
+// Apply handles an event that occurred at time now. Output accumulates until the next
+// call to Drain.
 func (m *Machine) Apply(now time.Time, e Event) {
 	m.now = now
 	e.apply(m)
 }
 
-// Drain returns the output since the last Drain.
+// Drain returns the output produced since the previous call.
 func (m *Machine) Drain() Output {
 	o := m.out
 	m.out = Output{}
@@ -152,16 +152,16 @@ func (m *Machine) logf(format string, args ...any) {
 	m.out.Log = append(m.out.Log, fmt.Sprintf(format, args...))
 }
 
-// waitList is a list of callers that wait.
+// waitList is a list of waiting callers.
 type waitList interface {
-	// removeWaiter removes a request. What it had already acquired is released.
+	// removeWaiter removes a request and releases anything it had already acquired.
 	removeWaiter(m *Machine, t Ticket)
 }
 
-// Expire reports that the time of a request is over.
+// Expire reports that a request timed out.
 type Expire struct{ Ticket Ticket }
 
-// Leave reports that a caller no longer waits. It gets no answer.
+// Leave reports that a caller stopped waiting. No response is sent.
 type Leave struct{ Ticket Ticket }
 
 func (e Expire) apply(m *Machine) {
@@ -182,7 +182,7 @@ func (m *Machine) stopWaiting(t Ticket) bool {
 	return true
 }
 
-// wait adds a caller to a list, or answers at once if the caller does not wait.
+// wait adds a caller to a wait list, or responds immediately if NoWait is set.
 func (m *Machine) wait(c Caller, l waitList) {
 	if c.NoWait {
 		l.removeWaiter(m, c.Ticket)
@@ -192,21 +192,22 @@ func (m *Machine) wait(c Caller, l waitList) {
 	m.waiting[c.Ticket] = l
 }
 
-// doneWaiting removes a caller that was answered.
+// doneWaiting removes a request that has received its response.
 func (m *Machine) doneWaiting(t Ticket) { delete(m.waiting, t) }
 
-// Tick lets time pass: leases expire, and unused primitives are deleted.
+// Tick advances time, expiring leases and deleting unused primitives.
 type Tick struct {
-	// Stopped is how long the scheduler itself stood still just now: what refreshes
-	// leases is still unread, so that time does not count against them.
+	// Stopped is how long the scheduler itself was just stalled. That time does not count
+	// against leases, because their refresh messages may still be unread.
 	Stopped time.Duration
-	// SilentHosts are the hosts with a worker or client that is connected but does not answer now. A task
-	// may hold Python's interpreter lock there for long, so that nothing else in its process runs. Leases
-	// on these hosts do not expire.
+	// SilentHosts lists the hosts with a worker or client that is connected but currently
+	// unresponsive. A task there may be holding the GIL and blocking the rest of its
+	// process, so leases on these hosts do not expire.
 	SilentHosts []string
 }
 
-// maxTickGap is the longest time between two ticks after which the scheduler has surely not stood still.
+// maxTickGap is the longest gap between ticks for which the scheduler is known not to
+// have stalled.
 const maxTickGap = 2 * time.Second
 
 func (e Tick) apply(m *Machine) {

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// fixture is a machine with a clock, whose answers are kept.
+// fixture wraps a machine with a fake clock and records its responses.
 type fixture struct {
 	t          *testing.T
 	m          *Machine
@@ -30,13 +30,13 @@ var (
 	x   = wire.StrKey("x")
 )
 
-// newCaller returns the caller of a new request.
+// newCaller returns a Caller with a fresh ticket.
 func (w *fixture) newCaller(o Owner) Caller {
 	w.next++
 	return Caller{Ticket: w.next, Owner: o}
 }
 
-// apply applies an event and returns the ticket of the latest caller.
+// apply applies an event and returns the most recently issued ticket.
 func (w *fixture) apply(e Event) Ticket {
 	w.t.Helper()
 	w.m.Apply(w.now, e)
@@ -54,7 +54,7 @@ func (w *fixture) advance(d time.Duration) {
 	w.apply(Tick{})
 }
 
-// state returns "ok", "late", "waits" or the class of the refusal.
+// state returns "ok", "late", "waits" or the error class of a request.
 func (w *fixture) state(t Ticket) string {
 	a, ok := w.answers[t]
 	switch {
@@ -124,7 +124,7 @@ func TestQueueWaitsEnd(t *testing.T) {
 	w.apply(QueuePut{w.newCaller(ann), x, value(1)})
 	w.apply(Expire{late})
 	w.expect(late, "late")
-	gone := w.apply(QueueGet{Caller: w.newCaller(bob), Name: x, Batch: 3}) // takes the item that came back
+	gone := w.apply(QueueGet{Caller: w.newCaller(bob), Name: x, Batch: 3}) // takes the returned item
 	w.apply(ClientGone{Client: "bob"})
 	w.expect(gone, "RuntimeError")
 	blocked := w.apply(QueuePut{w.newCaller(eve), x, value(2)})
@@ -148,8 +148,8 @@ func TestUndeliveredItemsComeFirstAgain(t *testing.T) {
 	w.expectRecords(w.apply(QueueGet{Caller: w.newCaller(ann), Name: x, All: true}), k, value(2))
 }
 
-// TestFuturesStayAlive: a future in a queue or variable is wished for until the
-// getter has its own reference, or is gone.
+// TestFuturesStayAlive checks that a future in a queue or variable is retained until the
+// getter holds its own reference or goes away.
 func TestFuturesStayAlive(t *testing.T) {
 	k := wire.StrKey("k")
 	on, off := KeyReference{"queue-x", k, true}, KeyReference{"queue-x", k, false}
@@ -174,7 +174,7 @@ func TestFuturesStayAlive(t *testing.T) {
 	w := newFixture(t)
 	w.apply(QueueCreate{w.newCaller(eve), x, 0})
 	w.apply(QueuePut{w.newCaller(eve), x, Record{Key: k}})
-	w.apply(QueueRelease{ann, x}) // over the stream, which has a name
+	w.apply(QueueRelease{ann, x}) // sent over the stream, which identifies the client
 	if !slices.Equal(w.references, []KeyReference{on, off, {Client: "queue-x"}}) {
 		t.Fatalf("closed: %v", w.references)
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// MultiAcquire waits until Need of several locks are free and acquires them together. ID
-// identifies the request until MultiRelease.
+// MultiAcquire waits until Need of the given locks are free and acquires them atomically.
+// ID identifies the request until MultiRelease.
 type MultiAcquire struct {
 	Caller
 	Locks []wire.Key
@@ -15,19 +15,19 @@ type MultiAcquire struct {
 	Need  int
 }
 
-// MultiRelease releases the locks of a request.
+// MultiRelease releases the locks acquired by a request.
 type MultiRelease struct {
 	Caller
 	ID string
 }
 
-// multiLock waits in the lists of several locks. It has the locks in whose lists it is
-// first.
+// multiLock is a request that is queued on several locks. It holds each lock for which it
+// is at the head of the queue.
 type multiLock struct {
 	Caller
 	id       string
 	locks    []wire.Key
-	missing  int // locks that are missing
+	missing  int // number of locks still needed
 	acquired bool
 }
 
@@ -60,8 +60,8 @@ func (e MultiAcquire) apply(m *Machine) {
 	m.wait(e.Caller, r)
 }
 
-// grant answers the request and leaves the lists that are no longer needed: those where
-// it is not first, and those of free locks beyond the number that it asked for.
+// grant responds to the request and removes it from the queues it no longer needs: those
+// where it is not at the head, and those of any free locks beyond the number requested.
 func (r *multiLock) grant(m *Machine) {
 	r.acquired = true
 	m.doneWaiting(r.Ticket)
@@ -85,7 +85,7 @@ func (r *multiLock) grant(m *Machine) {
 	}
 }
 
-// leaveLock leaves the list of one lock. The next request in it may get the lock.
+// leaveLock removes r from one lock's queue, which may pass the lock to the next request.
 func (r *multiLock) leaveLock(m *Machine, l wire.Key) {
 	users := m.locks[l]
 	first := users[0] == r

@@ -24,7 +24,7 @@ func TestMultiLock(t *testing.T) {
 	third := multi(eve, "3", 1, "a", "c")
 	w.expect(second, "waits")
 	w.expect(third, "waits")
-	w.expect(multi(ann, "4", 1, "a", "d"), "ok") // d is free, a is not wanted any more
+	w.expect(multi(ann, "4", 1, "a", "d"), "ok") // d is free, so a is no longer needed
 	w.expect(multi(ann, "1", 1, "z"), "ValueError")
 	w.expect(multi(ann, "5", 3, "a", "b"), "ValueError")
 	w.expect(multi(ann, "5", 0), "ValueError")

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// Owner owns what a request acquired: the client session that the request names, or else
-// the connection on which it arrived, with the host at its end.
+// Owner identifies who owns whatever a request acquires: the client session named in the
+// request or, failing that, the connection it arrived on and its remote host.
 type Owner struct {
 	Client string
 	Conn   uint64
 	Host   string
 }
 
-// identity returns the owner without the fields that do not identify it.
+// identity returns o with its non-identifying fields cleared.
 func (o Owner) identity() Owner {
 	if o.Client != "" {
 		return Owner{Client: o.Client}
@@ -24,16 +24,16 @@ func (o Owner) identity() Owner {
 	return o
 }
 
-// holding is something that belongs to an owner.
+// holding is a resource held by an owner.
 type holding interface {
-	// ownerLost releases everything that the owner has of it.
+	// ownerLost releases the owner's entire share of the resource.
 	ownerLost(m *Machine, o Owner)
-	// sortKey makes the order in which an owner's holdings are released always the same.
+	// sortKey defines a deterministic order for releasing an owner's holdings.
 	sortKey() string
 }
 
-// sameDeathWindow is the time within which the end of an unnamed owner's connection and
-// the end of a session from its host count as the end of the same process.
+// sameDeathWindow is the window within which an unnamed owner's closed connection and a
+// closed session from the same host are attributed to the same process exiting.
 const sameDeathWindow = 5 * time.Second
 
 func (m *Machine) addHolding(o Owner, h holding) {
@@ -62,13 +62,13 @@ func (m *Machine) removeHolding(o Owner, h holding) {
 	}
 }
 
-// ClientGone reports the final end of a client's session.
+// ClientGone reports that a client's session closed permanently.
 type ClientGone struct{ Client, Host string }
 
-// WorkerGone reports the end of a worker's session.
+// WorkerGone reports that a worker's session closed.
 type WorkerGone struct{ Host string }
 
-// ConnEnded reports the end of a connection that requests had used.
+// ConnEnded reports that a connection used for requests has closed.
 type ConnEnded struct{ Owner Owner }
 
 func (e ClientGone) apply(m *Machine) {
@@ -95,8 +95,8 @@ func (e ConnEnded) apply(m *Machine) {
 	}
 }
 
-// sessionEnded releases what unnamed owners on the host held, if their connections ended
-// just now: they were part of the same process.
+// sessionEnded releases the holdings of unnamed owners on host whose connections just
+// closed, on the assumption that they belonged to the same process.
 func (m *Machine) sessionEnded(host string) {
 	if host == "" {
 		return
@@ -119,7 +119,7 @@ func compareAge(a, b Owner) int {
 	return cmp.Or(cmp.Compare(a.Conn, b.Conn), strings.Compare(a.Host, b.Host), strings.Compare(a.Client, b.Client))
 }
 
-// releaseAll releases everything that an owner has.
+// releaseAll releases all of an owner's holdings.
 func (m *Machine) releaseAll(o Owner) {
 	held := m.holdings[o]
 	delete(m.holdings, o)
@@ -129,7 +129,7 @@ func (m *Machine) releaseAll(o Owner) {
 	}
 }
 
-// failWaits ends requests whose owner is gone.
+// failWaits fails the waiting requests of an owner that has gone away.
 func (m *Machine) failWaits(tickets []Ticket) {
 	for _, t := range tickets {
 		if m.stopWaiting(t) {

@@ -6,30 +6,29 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// QueueCreate creates a queue, or joins an existing one. Max is the number of items that
-// fit; 0 or less means no limit.
+// QueueCreate creates a queue or joins an existing one. Max is the capacity; zero or less
+// means unlimited.
 type QueueCreate struct {
 	Caller
 	Name wire.Key
 	Max  int
 }
 
-// QueueRelease undoes one QueueCreate. After the last one the queue is deleted with its
-// items.
+// QueueRelease undoes one QueueCreate. The last release deletes the queue and its items.
 type QueueRelease struct {
 	Owner Owner
 	Name  wire.Key
 }
 
-// QueuePut waits until there is room and appends an item.
+// QueuePut waits until the queue has room and then appends an item.
 type QueuePut struct {
 	Caller
 	Name   wire.Key
 	Record Record
 }
 
-// QueueGet waits for Batch items and removes them; 0 means one. With All it returns what
-// is there at once.
+// QueueGet waits for Batch items and removes them. A zero Batch means one item. If All is
+// set, it immediately returns all available items instead.
 type QueueGet struct {
 	Caller
 	Name  wire.Key
@@ -37,20 +36,20 @@ type QueueGet struct {
 	All   bool
 }
 
-// QueueReturn puts items back to the front that did not reach their getter.
+// QueueReturn puts undelivered items back at the front of the queue.
 type QueueReturn struct {
 	Owner   Owner
 	Name    wire.Key
 	Records []Record
 }
 
-// QueueSize asks for the number of items.
+// QueueSize queries the number of items in a queue.
 type QueueSize struct {
 	Caller
 	Name wire.Key
 }
 
-// FutureReceived reports that the getter has its own reference to the future.
+// FutureReceived reports that a getter now holds its own reference to a future.
 type FutureReceived struct {
 	Client string
 	Name   wire.Key
@@ -61,7 +60,7 @@ type queue struct {
 	name        wire.Key
 	max         int
 	items       fifo[Record]
-	users       map[Owner]int // who created it, and how often
+	users       map[Owner]int // number of QueueCreate calls per owner
 	getters     fifo[getter]
 	putters     fifo[putter]
 	unusedSince time.Time // when a user was last lost
@@ -91,7 +90,8 @@ func (e QueueCreate) apply(m *Machine) {
 	m.ok(e.Ticket)
 }
 
-// findQueue returns a queue, or answers with an error and returns nil.
+// findQueue returns the named queue. If it does not exist, findQueue responds with an
+// error and returns nil.
 func (m *Machine) findQueue(c Caller, name wire.Key) *queue {
 	q := m.queues[name]
 	if q == nil {
@@ -136,18 +136,18 @@ func (e QueueGet) apply(m *Machine) {
 	}
 }
 
-// getAll answers with all items, or with none if other getters wait for them.
+// getAll responds with all items, or with none if other getters are already waiting.
 func (q *queue) getAll(m *Machine, c Caller) {
 	var got []Record
 	for q.getters.len() == 0 && q.items.len() > 0 {
 		got = append(got, q.items.all()...)
 		q.items.clear()
-		q.serve(m) // putters move up
+		q.serve(m) // admit waiting putters
 	}
 	q.answerGetter(m, c, got)
 }
 
-// serve serves waiting getters and putters as far as possible.
+// serve satisfies as many waiting getters and putters as possible.
 func (q *queue) serve(m *Machine) {
 	for {
 		switch {
@@ -171,7 +171,7 @@ func (q *queue) serve(m *Machine) {
 	}
 }
 
-// answerGetter answers with items. Futures stay alive until the getter confirms them.
+// answerGetter sends items to a getter. Futures are retained until the getter confirms them.
 func (q *queue) answerGetter(m *Machine, c Caller, got []Record) {
 	for _, r := range got {
 		if r.Key != "" {
@@ -232,7 +232,7 @@ func (e QueueRelease) apply(m *Machine) {
 		return
 	}
 	o := e.Owner.identity()
-	if q.users[o] == 0 { // Dask's clients do not name themselves here
+	if q.users[o] == 0 { // Dask clients do not identify themselves in this request
 		o = q.oldestUnnamedUser()
 	}
 	if q.users[o] == 0 {
@@ -247,7 +247,7 @@ func (e QueueRelease) apply(m *Machine) {
 	}
 }
 
-// oldestUnnamedUser returns the oldest user without a client session, if there is one.
+// oldestUnnamedUser returns the oldest user that has no client session, if any.
 func (q *queue) oldestUnnamedUser() (first Owner) {
 	for p := range q.users {
 		if p.Client == "" && (first == Owner{} || compareAge(p, first) < 0) {
@@ -294,7 +294,7 @@ func (q *queue) ownerLost(m *Machine, o Owner) {
 	q.unusedSince = m.now
 }
 
-// cleanUp deletes an empty queue that was not used for long.
+// cleanUp deletes the queue if it is empty and has been unused for UnusedLifetime.
 func (q *queue) cleanUp(m *Machine) {
 	if len(q.users)+q.items.len()+q.getters.len()+q.putters.len() == 0 && m.now.Sub(q.unusedSince) > m.c.UnusedLifetime {
 		q.close(m)

@@ -8,20 +8,21 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Saved is what a scheduler that is restarted on purpose leaves to the next one. Requests that wait are not in it,
-// since their callers repeat them. Later releases read it, so fields may be added and must keep their meaning.
+// Saved is the state that a scheduler passes to its successor in a planned restart.
+// Waiting requests are omitted because their callers retry them. Future releases read it,
+// so fields may be added but existing fields must keep their meaning.
 type Saved struct {
 	Queues     []SavedQueue
 	Variables  []SavedVariable
 	Semaphores []SavedSemaphore
 	MultiLocks []SavedMultiLock
-	Flags      []wire.Key // Dask's events that are set
+	Flags      []wire.Key // names of the Dask events that are set
 
 	Pending   []SavedFuture
 	LastToken uint64
 }
 
-// SavedQueue is a queue with its items.
+// SavedQueue is the saved state of a queue, including its items.
 type SavedQueue struct {
 	Name  wire.Key
 	Max   int
@@ -29,13 +30,13 @@ type SavedQueue struct {
 	Users map[Owner]int
 }
 
-// SavedVariable is a variable that is set.
+// SavedVariable is the saved state of a variable that has a value.
 type SavedVariable struct {
 	Name   wire.Key
 	Record Record
 }
 
-// SavedSemaphore is a semaphore or lock.
+// SavedSemaphore is the saved state of a semaphore or lock.
 type SavedSemaphore struct {
 	Name               wire.Key
 	Max                int
@@ -45,18 +46,19 @@ type SavedSemaphore struct {
 	Acquired, Released int64
 }
 
-// SavedMultiLock are locks that somebody has acquired together.
+// SavedMultiLock is a set of locks that were acquired together.
 type SavedMultiLock struct {
 	ID    string
 	Owner Owner
 	Locks []wire.Key
 }
 
-// SavedFuture is a future that a queue or variable has sent to a client, which has not confirmed it yet.
+// SavedFuture is a future that a queue or variable sent to a client that has not
+// confirmed it yet.
 type SavedFuture struct {
-	Client string // of the queue or variable
+	Client string // pseudo-client of the queue or variable
 	Key    wire.Key
-	Token  string // "" for a queue
+	Token  string // empty for a queue
 	Owner  Owner
 }
 
@@ -66,7 +68,7 @@ func (m *Machine) Save() Saved {
 	for _, k := range slices.Sorted(maps.Keys(m.queues)) {
 		q := m.queues[k]
 		saved := SavedQueue{Name: q.name, Max: q.max, Users: q.users}
-		for _, g := range q.getters.all() { // what a getter of several items has so far was in front
+		for _, g := range q.getters.all() { // partially filled batches go back to the front
 			saved.Items = append(saved.Items, g.got...)
 		}
 		saved.Items = append(saved.Items, q.items.all()...)
@@ -112,8 +114,8 @@ func (s *semaphore) save() SavedSemaphore {
 	return saved
 }
 
-// Restore gives a new machine the primitives of the scheduler before. Clients are those that may come back; the others have lost
-// what they held.
+// Restore loads the previous scheduler's primitives into a new machine. Clients lists the
+// clients that may reconnect; all others lose their holdings.
 type Restore struct {
 	Saved
 	Clients map[string]bool
@@ -157,7 +159,7 @@ func (e Restore) apply(m *Machine) {
 	m.releaseLost(e.Clients)
 }
 
-// retainRecords keeps the tasks of futures in a queue or variable.
+// retainRecords retains the tasks of the futures stored in a queue or variable.
 func (m *Machine) retainRecords(client string, records ...Record) {
 	for _, r := range records {
 		if r.Key != "" {
@@ -198,10 +200,11 @@ func (m *Machine) restoreSemaphore(saved SavedSemaphore) {
 	}
 }
 
-// earlierConns is added to the numbers of connections to an earlier scheduler. New ones begin with 1.
+// earlierConns is the bit that marks the IDs of connections to a previous scheduler. New
+// connection IDs start at 1.
 const earlierConns = 1 << 62
 
-// ofEarlierConn returns the owner so that no new connection is taken for him.
+// ofEarlierConn marks o's connection ID so that it cannot collide with a new connection.
 func ofEarlierConn(o Owner) Owner {
 	if o.Client == "" {
 		o.Conn |= earlierConns
@@ -209,13 +212,15 @@ func ofEarlierConn(o Owner) Owner {
 	return o
 }
 
-// Retained returns the keys that a queue or variable keeps, by the name of its pseudo-client.
+// Retained returns the keys retained by a queue or variable, given the name of its
+// pseudo-client.
 func (m *Machine) Retained(client string) map[wire.Key]int { return m.retainedKeys[client] }
 
-// releaseLost ends the connections to the earlier scheduler, and the sessions of clients that do not come back.
+// releaseLost releases the holdings of connections to the previous scheduler and of
+// clients that will not reconnect.
 func (m *Machine) releaseLost(clients map[string]bool) {
 	for _, o := range slices.SortedFunc(maps.Keys(m.holdings), compareAge) {
-		if !clients[o.Client] { // leases that their owner can refresh on another connection stay until they expire
+		if !clients[o.Client] { // leases that can be refreshed over another connection are kept until they expire
 			m.releaseAll(o)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// restart returns a new machine with what the old one has saved in a file.
+// restart returns a new machine restored from the serialized state of old.
 func restart(t *testing.T, old *Machine, now time.Time, clients map[string]bool) *Machine {
 	t.Helper()
 	var file bytes.Buffer
@@ -69,7 +69,7 @@ func TestRestartsKeepTheRules(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		d := &driver{m: New(Config{}), now: time.Unix(1e9, 0), open: map[Ticket]bool{}, waitsFor: map[Ticket]string{}}
 		for i := range 200 {
-			if i%70 == 69 { // a restart from time to time; waiting requests are lost, and their callers repeat them
+			if i%70 == 69 { // restart periodically; waiting requests are lost and their callers retry
 				d.m = restart(t, d.m, d.now, map[string]bool{"A": true})
 				d.m.Drain()
 				d.open, d.waitsFor = map[Ticket]bool{}, map[Ticket]string{}

@@ -14,17 +14,17 @@ type VariableSet struct {
 	Record Record
 }
 
-// VariableGet waits until the variable is set. A future is answered together with a
-// token, which keeps it alive until VariableReceived.
+// VariableGet waits until a variable is set. If the value is a future, the response
+// includes a token that keeps the future alive until VariableReceived.
 type VariableGet struct {
 	Caller
 	Name wire.Key
 }
 
-// VariableReceived reports that the getter has its own reference to the future.
+// VariableReceived reports that a getter now holds its own reference to a future.
 type VariableReceived struct{ Token string }
 
-// VariableDelete deletes the value of a variable. Waiting getters continue to wait.
+// VariableDelete deletes a variable's value. Waiting getters keep waiting.
 type VariableDelete struct{ Name wire.Key }
 
 type variable struct {
@@ -36,7 +36,7 @@ type variable struct {
 
 func (v *variable) client() string { return "variable-" + v.name.String() }
 
-// futureToken is a future that a getter of a variable was sent and has not confirmed.
+// futureToken tracks a future that was sent to a variable's getter but not yet confirmed.
 type futureToken struct {
 	token, client string
 	key           wire.Key

@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Other workers only have handles, which do not keep an actor alive.
+// Other workers hold only handles, which do not keep an actor alive.
 func TestAHandleDoesNotKeepAnActorAlive(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -37,7 +37,7 @@ func TestActorsGoToTheWorkerWithTheFewest(t *testing.T) {
 	if s.m.Actors(first) != 1 || s.m.Actors(second) != 0 {
 		t.Fatalf("actors: %d on %s, %d on %s", s.m.Actors(first), first, s.m.Actors(second), second)
 	}
-	s.submit("b", actorDef("b")) // goes to the worker with fewer actors, although both are idle
+	s.submit("b", actorDef("b")) // both workers are idle, so the one with fewer actors wins
 	s.finish(second, "b")
 	s.submit("c d", actorDef("c"), actorDef("d"))
 	if s.m.Actors("v") != 2 || s.m.Actors("w") != 2 {

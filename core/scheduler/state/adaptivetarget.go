@@ -8,28 +8,30 @@ import (
 )
 
 const (
-	// DefaultTargetDuration is the time within which the current work should be finished,
-	// as in Dask.
+	// DefaultTargetDuration is how quickly adaptive scaling aims to finish the current
+	// workload. It matches Dask's default.
 	DefaultTargetDuration = 5 * time.Second
-	// maxSampledTasks is the number of waiting tasks whose durations are averaged.
+	// maxSampledTasks is the number of ready tasks sampled to estimate their average duration.
 	maxSampledTasks = 100
-	// scaleUpMemoryFraction is how full the workers' memory may be before more workers are
-	// wanted.
+	// scaleUpMemoryFraction is the fraction of total worker memory above which the
+	// cluster scales up.
 	scaleUpMemoryFraction = 0.6
 )
 
-// scaling says how many workers the current work needs, and which ones can be closed. It changes
-// nothing: package core/cluster/adaptive and Dask's clusters decide. From placement it learns which
-// tasks wait and how long they take.
+// scaling computes how many workers the current workload needs and which workers can be
+// closed. It is read-only: the scaling decisions are made by package
+// core/cluster/adaptive or by a Dask cluster. It gets the ready tasks and their estimated
+// durations from placement.
 type scaling struct {
 	*shared
 	placement *placement
-	shuffles  *shuffleIndex // whose workers must stay
+	shuffles  *shuffleIndex // workers in a shuffle must not be closed
 }
 
-// AdaptiveTarget returns the number of workers that would finish the current work within
-// duration, and can hold the results. 0 means DefaultTargetDuration. If fewer are needed
-// than there are, [Machine.WorkersToClose] chooses which ones to close.
+// AdaptiveTarget returns the number of workers needed to finish the current workload
+// within duration and to hold its results. A zero duration means DefaultTargetDuration.
+// If the target is below the current count, [Machine.WorkersToClose] selects the workers
+// to close.
 func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 	if duration <= 0 {
 		duration = DefaultTargetDuration
@@ -42,8 +44,8 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 	return target
 }
 
-// targetByWork computes the number from the expected seconds of work. There are never more
-// threads than tasks.
+// targetByWork returns the worker count implied by the estimated seconds of work, capped
+// at one thread per task.
 func (s *scaling) targetByWork(duration float64) int {
 	ready := s.tasks.counts[Queued] + s.tasks.counts[NoWorker]
 	work := s.workers.occupancy() + s.waitingWork(ready)
@@ -61,7 +63,7 @@ func (s *scaling) targetByWork(duration float64) int {
 	return int(threads)
 }
 
-// waitingWork estimates the seconds of work of the tasks that have no worker.
+// waitingWork estimates the total run time, in seconds, of the queued and no-worker tasks.
 func (s *scaling) waitingWork(ready int) float64 {
 	sampled, sum := 0, 0.0
 	sample := func(t *task) bool {
@@ -83,8 +85,8 @@ func (s *scaling) waitingWork(ready int) float64 {
 	return sum / float64(sampled) * float64(ready)
 }
 
-// targetByMemory doubles the workers if their memory is nearly full; otherwise it returns
-// 0.
+// targetByMemory returns twice the current worker count if worker memory is nearly full,
+// and 0 otherwise.
 func (s *scaling) targetByMemory() int {
 	limit, used := 0.0, 0.0
 	for _, w := range s.workers.list {
@@ -97,29 +99,28 @@ func (s *scaling) targetByMemory() int {
 	return 0
 }
 
-// ScaleDown says how many workers to close.
+// ScaleDown holds the options for [Machine.WorkersToClose].
 type ScaleDown struct {
-	// N is the number of workers to close. If it is negative, all idle workers are closed
-	// whose memory is not needed for results.
+	// N is the number of workers to close. A negative value closes every idle worker
+	// whose memory is not needed to hold results.
 	N int
-	// Minimum is the number of workers that must stay.
+	// Minimum is the minimum number of workers to keep.
 	Minimum int
-	// If N is negative, the remaining workers must have MemoryRatio times the memory that
-	// the results need; default 2.
+	// MemoryRatio is the required ratio of the remaining workers' memory to the size of
+	// the results. It applies only if N is negative, and defaults to 2.
 	MemoryRatio float64
-	// Valid are the addresses of the workers that may be closed; nil means all. Among equals, those that come first are
-	// closed first.
+	// Valid lists the addresses of the workers that may be closed; nil allows any worker.
+	// Ties are broken in favor of closing earlier entries.
 	Valid []string
-	// Group returns a name for each worker, for instance its host. Workers with the same
-	// name are closed together or not at all. If it is nil, each worker is closed on its
-	// own.
+	// Group maps a worker to a group name, such as its host. Workers in a group are
+	// closed together or not at all. If Group is nil, workers are closed individually.
 	Group func(WorkerInfo) string
 }
 
-// WorkersToClose chooses the workers that are cheapest to close: first idle ones, then
-// those that will finish soon, and among equals those that hold little data. Workers with
-// long-running tasks or in a shuffle stay, since these would start again. So do workers with
-// actors, whose state would be lost.
+// WorkersToClose returns the workers that are cheapest to close: idle workers first, then
+// those closest to finishing, with ties going to the worker that holds less data. It
+// skips workers that have long-running tasks or participate in a shuffle, since that work
+// would have to restart, and workers that host actors, whose state would be lost.
 func (m *Machine) WorkersToClose(options ScaleDown) (addresses []string) {
 	if options.N == 0 {
 		return nil
@@ -152,16 +153,16 @@ type closeGroup struct {
 	workers []*worker
 	cost    struct {
 		busy      int     // number of workers with tasks
-		occupancy float64 // seconds per thread of the busiest worker
+		occupancy float64 // highest occupancy of any member, in seconds per thread
 		nbytes    int64
 	}
 }
 
-// closeGroups returns the groups of workers that can be closed, the cheapest first.
+// closeGroups returns the groups of workers that can be closed, cheapest first.
 func (s *scaling) closeGroups(options ScaleDown) []*closeGroup {
 	var groups []*closeGroup
 	byName := map[string]*closeGroup{}
-	valid := make(map[string]int, len(options.Valid)) // positions from 1
+	valid := make(map[string]int, len(options.Valid)) // 1-based positions
 	for i, a := range options.Valid {
 		valid[a] = i + 1
 	}
@@ -176,7 +177,9 @@ func (s *scaling) closeGroups(options ScaleDown) []*closeGroup {
 			byName[name] = g
 			groups = append(groups, g)
 		}
-		// If some must end, one that has just joined may. Those with results would have to give them to it.
+		// When a fixed number must close, workers that just joined are eligible too.
+		// Otherwise a worker that holds results would have to transfer them to the new
+		// one.
 		canEnd := w.isStaying() || w.status == statusInit && options.N > 0
 		if (options.Valid == nil || valid[w.address] > 0) && w.seceded == 0 && w.actors == 0 && !s.shuffles.includes(w) && canEnd {
 			g.add(w)
@@ -196,7 +199,8 @@ func (g *closeGroup) add(w *worker) {
 	g.cost.nbytes += w.nbytes
 }
 
-// memoryBudget compares the memory of workers with what the results need.
+// memoryBudget compares the memory limits of a set of workers with the memory needed for
+// results.
 type memoryBudget struct {
 	workers, unlimited int
 	bytes, needed      float64
@@ -219,7 +223,7 @@ func (r *memoryBudget) subtract(o memoryBudget) {
 	r.bytes -= o.bytes
 }
 
-// isSufficient reports whether the results fit.
+// isSufficient reports whether the results fit in the budget.
 func (r *memoryBudget) isSufficient() bool {
 	return r.unlimited > 0 || r.bytes >= r.needed && (r.workers > 0 || r.needed == 0)
 }

@@ -77,8 +77,8 @@ func TestWorkersOfAGroupAreClosedTogether(t *testing.T) {
 	}
 }
 
-// closable returns a cluster with six workers: a and b are idle and hold 100 and 10 bytes,
-// c2 has a short task, d a long one, e a seceded one, and f is being retired.
+// closable returns a cluster with six workers: a and b are idle and hold 100 and 10
+// bytes, c2 has a short task, d has a long task, e has a seceded task, and f is retiring.
 func closable(t *testing.T) *script {
 	s := newScript(t)
 	for _, w := range []string{"a", "b", "c2", "d", "e", "f"} {

@@ -11,11 +11,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// tiny reports a run that took almost no time.
+// tiny is the timing of a run that took almost no time.
 var tiny = []wire.StartStop{{Action: "compute", Start: 1, Stop: 1.000001}}
 
-// BenchmarkNoop submits one graph of tasks that do nothing, finishes each task and informs
-// the client. The cost per task must not grow with the number of tasks.
+// BenchmarkNoop submits a graph of no-op tasks, finishes each task and notifies the
+// client. The cost per task must not grow with the number of tasks.
 func BenchmarkNoop(b *testing.B) {
 	for _, n := range []int{1_000, 10_000, 100_000, 1_000_000} {
 		b.Run(fmt.Sprint("tasks=", n), func(b *testing.B) {
@@ -40,7 +40,7 @@ func BenchmarkNoop(b *testing.B) {
 	}
 }
 
-// noopRun runs one graph on its own machine.
+// noopRun runs one graph on a dedicated machine.
 type noopRun struct {
 	m      *Machine
 	now    time.Time
@@ -94,15 +94,15 @@ func liveHeap() int64 {
 	return int64(s.HeapAlloc)
 }
 
-// Size of the cluster in BenchmarkLarge.
+// Cluster size for BenchmarkLarge.
 const (
 	manyWorkers = 1000
 	manyKeys    = 1_000_000
 )
 
-// BenchmarkLarge measures events that look at many tasks, with a million tasks and a
-// thousand workers. It reports the longest event, since the scheduler does nothing else
-// meanwhile.
+// BenchmarkLarge measures events that touch many tasks, on a cluster with a million tasks
+// and a thousand workers. It reports the longest event, since the scheduler is blocked
+// for that long.
 func BenchmarkLarge(b *testing.B) {
 	for _, c := range []struct {
 		name string
@@ -170,7 +170,8 @@ func (l *large) do(e Event) Output {
 	return l.m.Drain()
 }
 
-// tick lets seconds pass, with a heartbeat of each worker in each second.
+// tick advances the clock by the given number of seconds, sending one heartbeat per
+// worker per second.
 func (l *large) tick(seconds int) {
 	for range seconds {
 		l.now = l.now.Add(time.Second)
@@ -195,7 +196,7 @@ func (l *large) scatter(n int, copies int) {
 	l.do(e)
 }
 
-// submit submits n tasks. They depend on input unless that is empty.
+// submit submits n tasks, which depend on input if it is not empty.
 func (l *large) submit(n int, input wire.Key) {
 	g := UpdateGraph{Client: "c", Tasks: make([]wire.TaskDef, n), Keys: make([]wire.Key, n)}
 	for i := range n {
@@ -240,8 +241,8 @@ func largeParked() *large {
 
 func largeBusy() *large { return halfBusy(manyWorkers, manyKeys) }
 
-// halfBusy returns a cluster in which half of the workers are idle and the other half has
-// all tasks.
+// halfBusy returns a cluster in which half of the workers are idle and the other half
+// hold all of the tasks.
 func halfBusy(workers, keys int) *large {
 	c := DefaultConfig()
 	c.WorkerSaturation = math.Inf(1)
@@ -265,7 +266,7 @@ func largeBroadcast() *large {
 	k := wire.StrKey("b")
 	l.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: k, Addresses: all}}, Nbytes: wire.KeySizes{{Key: k, Nbytes: 8}}})
 	l.submit(manyKeys, k)
-	for l.m.tasks.counts[Memory] < manyKeys-500 { // the last tasks keep running
+	for l.m.tasks.counts[Memory] < manyKeys-500 { // leave the last tasks running
 		for _, w := range l.m.workers.list {
 			for len(w.processing) > 0 && l.m.tasks.counts[Memory] < manyKeys-500 {
 				t := w.processing[0]
@@ -288,7 +289,7 @@ func largeRetireHalf() *large {
 	return l
 }
 
-// retire retires workers. All replicas that they need arrive at once.
+// retire retires a range of workers. All requested replicas arrive immediately.
 func (l *large) retire(from, to int) {
 	for i := from; i < to; i++ {
 		l.obey(l.do(Retire{ID: int64(i) + 1, Address: l.worker(i), Timeout: time.Hour}))
@@ -296,7 +297,7 @@ func (l *large) retire(from, to int) {
 	l.tick(3)
 }
 
-// obey lets all workers fetch the replicas that they are asked for.
+// obey simulates the workers fetching every replica requested in o.
 func (l *large) obey(o Output) {
 	todo := slices.Clone(o.WorkerMessages)
 	for len(todo) > 0 {
@@ -343,8 +344,8 @@ func largeToClose() *large {
 	return l
 }
 
-// BenchmarkTree measures tasks whose results are joined in groups of 16. The cost per task must not grow with the
-// number of workers.
+// BenchmarkTree measures a tree reduction with a fan-in of 16. The cost per task must not
+// grow with the number of workers.
 func BenchmarkTree(b *testing.B) {
 	for _, saturation := range []float64{1.1, math.Inf(1)} {
 		for _, workers := range []int{10, 100, 1000, 10_000} {
@@ -385,7 +386,7 @@ func treeGraph(n int) UpdateGraph {
 	return g
 }
 
-// BenchmarkNamedWorker adds tasks that name the worker where they run.
+// BenchmarkNamedWorker measures adding tasks that are restricted to a specific worker.
 func BenchmarkNamedWorker(b *testing.B) {
 	m := New(DefaultConfig())
 	d := wire.TaskDef{Runtime: "go", Workers: []string{"tcp://127.0.0.1:40000"}}

@@ -6,9 +6,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Check returns a description of each invariant that does not hold, beginning with
-// the part of the machine that is broken. It looks at all tasks and workers, so it is
-// for tests and simulations.
+// Check returns a description of each violated invariant, prefixed with the name of the
+// affected component. It visits every task and worker, so it is intended for tests and
+// simulations.
 func (m *Machine) Check() []string {
 	earlier := m.output.Errors
 	m.output.Errors = nil
@@ -21,10 +21,12 @@ func (m *Machine) Check() []string {
 	return broken
 }
 
-// reportFunc reports a broken invariant. The key is "" if it concerns no single task.
+// reportFunc reports a violated invariant. The key is empty if the violation is not
+// specific to a task.
 type reportFunc func(what string, k wire.Key)
 
-// validate lets each part of the machine check its invariants, which hold between events.
+// validate checks the invariants of every component. They are only guaranteed to hold
+// between events.
 func (m *Machine) validate() {
 	for _, part := range []struct {
 		name  string
@@ -45,8 +47,8 @@ func (m *Machine) validate() {
 	}
 }
 
-// check proves that each state fits the task's other fields, that both ends of each
-// dependency know each other, and that the counts are right.
+// check verifies that each task's state is consistent with its other fields, that
+// dependency edges are symmetric, and that the counters are accurate.
 func (ix *taskIndex) check(m *Machine, report reportFunc) {
 	var counts Counts
 	needed, unreadable := 0, 0
@@ -74,7 +76,7 @@ func (ix *taskIndex) check(m *Machine, report reportFunc) {
 	ix.checkGroups(m, report)
 }
 
-// checkState compares a task's state with its other fields.
+// checkState verifies that the task's state is consistent with its other fields.
 func (t *task) checkState(report reportFunc) {
 	waiters, missing := int32(0), int32(0)
 	for i := range t.dependents {
@@ -109,7 +111,7 @@ func (t *task) checkState(report reportFunc) {
 	}
 }
 
-// checkNeed proves that exactly the needed tasks are computed and kept.
+// checkNeed verifies that a task is computed and kept in memory if and only if it is needed.
 func (t *task) checkNeed(report reportFunc) {
 	switch {
 	case t.state == Released && t.needed():
@@ -143,7 +145,7 @@ func (ix *taskIndex) checkDependencies(t *task, report reportFunc) {
 	}
 }
 
-// checkGroups compares groups and prefixes with their tasks.
+// checkGroups verifies the totals of each task group and task prefix against its tasks.
 func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 	type sum struct {
 		counts Counts
@@ -169,7 +171,7 @@ func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 		}
 	}
 	for g, s := range groups {
-		s.counts[Forgotten] = g.counts[Forgotten] // counts earlier tasks
+		s.counts[Forgotten] = g.counts[Forgotten] // tasks that no longer exist
 		if g.counts != s.counts || g.tasks != s.tasks || g.nbytes != s.nbytes || ix.groups[g.name] != g {
 			report("wrong sums of the group "+g.name, "")
 		}
@@ -185,5 +187,6 @@ func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 	}
 }
 
-// isClose allows for rounding errors. It is false for infinity and NaN.
+// isClose reports whether a and b are equal up to rounding error. It returns false for
+// infinities and NaN.
 func isClose(a, b float64) bool { return math.Abs(a-b) <= 1e-6*max(1, math.Abs(a)) }

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// damages are changes of a machine, with what the checks must report.
+// damages lists ways to corrupt a machine, each with the violation that the checks must report.
 var damages = map[string]struct {
 	damage func(m *Machine, t func(key string) *task)
 	want   string
@@ -96,7 +96,7 @@ func TestChecksFindDamage(t *testing.T) {
 	}
 }
 
-// populated returns a machine with a task in each state, whose key names the state.
+// populated returns a machine with one task in each state. Each key is named after its state.
 func populated(t *testing.T) *script {
 	s := newScript(t, noFailFast)
 	s.do(AddWorker{Address: "w", Status: "running", Resources: map[string]float64{"GPU": 4}})

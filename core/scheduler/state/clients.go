@@ -9,13 +9,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// clientIndex holds the clients, and errors that they have not got yet.
+// clientIndex holds the clients and the errors that have not been sent to them yet.
 type clientIndex struct {
 	byID          map[string]*client
 	pendingErrors []pendingError
 }
 
-// client is somebody who wants results.
+// client is the scheduler's record of a client and the results it wants.
 type client struct {
 	id          string
 	wantsWhat   []*task
@@ -40,8 +40,8 @@ func (c *client) addWant(t *task) {
 	}
 }
 
-// removeWant notes that a client no longer wants a result. It returns false if it did not
-// want it.
+// removeWant records that the client no longer wants t. It reports whether the client
+// wanted t before.
 func (c *client) removeWant(t *task) bool {
 	l := t.whoWants.find(c)
 	if l == nil {
@@ -59,11 +59,11 @@ func (c *client) removeWant(t *task) bool {
 	return true
 }
 
-// fireAndForget is the pseudo client that wants tasks whose results nobody reads. It
-// releases each task as soon as the task has finished.
+// fireAndForget is the ID of the pseudo-client that holds tasks whose results are never
+// read. It releases each task as soon as the task finishes.
 const fireAndForget = "fire-and-forget"
 
-// releaseFireAndForget releases a finished task for the client fireAndForget.
+// releaseFireAndForget drops the fireAndForget client's reference to t if t has finished.
 func (m *Machine) releaseFireAndForget(t *task) {
 	if t.state != Memory && t.state != Erred {
 		return
@@ -73,15 +73,15 @@ func (m *Machine) releaseFireAndForget(t *task) {
 	}
 }
 
-// AddClient says that a client connected.
+// AddClient reports that a client connected.
 type AddClient struct {
 	ID      string
-	Program string // describes its process for people; "" if the client has not
+	Program string // human-readable description of the client process, if provided
 }
 
 func (e AddClient) apply(m *Machine) { m.getOrAddClient(e.ID).program = e.Program }
 
-// RemoveClient says that a client is gone. It wants no results any more.
+// RemoveClient reports that a client disconnected. All of its keys are released.
 type RemoveClient struct{ ID string }
 
 func (e RemoveClient) apply(m *Machine) {
@@ -101,7 +101,8 @@ func (m *Machine) removeAllWants(c *client) {
 	}
 }
 
-// releaseIfUnneeded releases or forgets a task after a client has released it.
+// releaseIfUnneeded recommends releasing or forgetting t if it is no longer needed after
+// a client released it.
 func (m *Machine) releaseIfUnneeded(t *task) {
 	switch {
 	case t.state == Forgotten || t.whoWants.len() > 0:
@@ -126,8 +127,8 @@ func (m *Machine) sendCancelled(c *client, k wire.Key, reason, msg string) {
 	m.output.sendToClient(c, &wire.CancelledKeys{Keys: []wire.Key{k}, Reason: reason, Msg: msg})
 }
 
-// ClientDesiresKeys says that a client wants results. This event and the others about keys mirror
-// the messages of the same names.
+// ClientDesiresKeys reports that a client wants the results of the given keys. Like the
+// other key events, it mirrors the Dask message of the same name.
 type ClientDesiresKeys struct {
 	Client string
 	Keys   []wire.Key
@@ -150,7 +151,7 @@ func (e ClientDesiresKeys) apply(m *Machine) {
 	}
 }
 
-// ClientReleasesKeys says that a client no longer wants results.
+// ClientReleasesKeys reports that a client no longer wants the results of the given keys.
 type ClientReleasesKeys struct {
 	Client string
 	Keys   []wire.Key
@@ -168,7 +169,7 @@ func (e ClientReleasesKeys) apply(m *Machine) {
 	}
 }
 
-// ReportKey asks for a message about the key's state to the client.
+// ReportKey requests that the state of a key be sent to a client.
 type ReportKey struct {
 	Client string
 	Key    wire.Key
@@ -186,8 +187,8 @@ func (e ReportKey) apply(m *Machine) {
 	m.sendCancelled(c, e.Key, "unknown", "the scheduler does not know the key")
 }
 
-// CancelKeys cancels tasks and their dependents for this client, with Force for all
-// clients.
+// CancelKeys cancels tasks and their dependents for one client, or for all clients if
+// Force is set.
 type CancelKeys struct {
 	Client      string
 	Keys        []wire.Key
@@ -230,8 +231,8 @@ func (e CancelKeys) apply(m *Machine) {
 	m.addCancellation(c, example, unfinished)
 }
 
-// cancelWants removes the task from what the client wants, with Force from what all clients
-// want, and informs them.
+// cancelWants drops c's reference to t, or every client's if e.Force is set, and notifies
+// the affected clients.
 func (m *Machine) cancelWants(t *task, c *client, e *CancelKeys) {
 	for i := t.whoWants.len() - 1; i >= 0; i-- {
 		w := t.whoWants.at(i)
@@ -244,7 +245,7 @@ func (m *Machine) cancelWants(t *task, c *client, e *CancelKeys) {
 	m.releaseIfUnneeded(t)
 }
 
-// Restart forgets all tasks and informs all clients.
+// Restart forgets all tasks and notifies all clients.
 type Restart struct{ StimulusID string }
 
 func (e Restart) apply(m *Machine) {
@@ -255,12 +256,12 @@ func (e Restart) apply(m *Machine) {
 		m.removeAllWants(c)
 	}
 	m.runTransitions()
-	for _, k := range m.Keys() { // data that no client has ever wanted
+	for _, k := range m.Keys() { // data that no client ever wanted
 		m.transitions.recommend(m.tasks.Get(k), releasedIfUnneeded)
 	}
 }
 
-// check proves that clients and tasks agree on who wants what.
+// check verifies that wantsWhat and whoWants are consistent.
 func (ix *clientIndex) check(m *Machine, report reportFunc) {
 	for _, c := range ix.byID {
 		for i, t := range c.wantsWhat {
@@ -276,13 +277,15 @@ func (ix *clientIndex) check(m *Machine, report reportFunc) {
 			}
 		}
 	}
-	const outdated = 100 // for each client: errors of tasks that were released or retried stay until sendPendingErrors
+	// Per-client allowance: errors of released or retried tasks linger until
+	// sendPendingErrors runs.
+	const outdated = 100
 	if len(ix.pendingErrors) > m.tasks.Len()+outdated*len(ix.byID) {
 		report("too many pending errors", "")
 	}
 }
 
-// ClientInfo describes one client.
+// ClientInfo describes a client.
 type ClientInfo struct {
 	ID      string
 	Program string // see AddClient
@@ -290,7 +293,7 @@ type ClientInfo struct {
 	Since   time.Time
 }
 
-// Clients describes all clients, sorted by ID.
+// Clients returns all clients, sorted by ID.
 func (m *Machine) Clients() []ClientInfo {
 	r := make([]ClientInfo, 0, len(m.clients.byID))
 	for _, c := range m.clients.byID {

@@ -47,7 +47,7 @@ func TestTasksAreForgottenWhenTheirClientLeaves(t *testing.T) {
 	if k := s.m.Keys(); len(k) > 0 {
 		t.Errorf("%v are left", k)
 	}
-	s.do(ClientReleasesKeys{Client: "c", Keys: ks("z")}) // a message that arrives late
+	s.do(ClientReleasesKeys{Client: "c", Keys: ks("z")}) // late message
 	s.do(ReportKey{Client: "c", Key: ks("z")[0]})
 	s.expect()
 	if n := len(s.m.Clients()); n != 0 {
@@ -84,7 +84,7 @@ func TestAClientGetsFinishedResultsAtOnce(t *testing.T) {
 	s.expect("d: x in memory", "d: e erred: boom e", "d: nobody cancelled: unknown: the scheduler does not know the key")
 	s.submit("p", "p")
 	s.skip()
-	s.do(ReportKey{Client: "d", Key: ks("p")[0]}) // still running: there is nothing to report
+	s.do(ReportKey{Client: "d", Key: ks("p")[0]}) // still running, so there is nothing to report
 	s.expect()
 }
 
@@ -130,7 +130,7 @@ func TestCancelFromAnUnknownClientIsIgnored(t *testing.T) {
 	s.states("x no-worker")
 }
 
-// The worker may still be processing the release when the same task is submitted again.
+// The worker may still be handling the release when the same task is resubmitted.
 func TestATaskCanBeSubmittedAgainRightAfterARelease(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -144,7 +144,7 @@ func TestATaskCanBeSubmittedAgainRightAfterARelease(t *testing.T) {
 		t.Fatalf("run %d after %d", again, first)
 	}
 	s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{Key: ks("x")[0], RunID: first}})
-	s.expect("w: free x", "w: compute x") // this was the first run, after which a worker may not begin another one
+	s.expect("w: free x", "w: compute x") // stale report from the first run; the worker might not start another
 	s.states("x processing")
 	s.finish("w", "x")
 	s.expect("c: x in memory")
@@ -157,7 +157,7 @@ func TestAForgottenKeyCanGetOtherDependencies(t *testing.T) {
 	s.finish("w", "x")
 	s.release("x")
 	s.skip()
-	s.submit("x", "a", "x<-a") // now with other dependencies
+	s.submit("x", "a", "x<-a") // this time with different dependencies
 	s.expect("w: compute a")
 }
 
@@ -173,7 +173,7 @@ func TestAKnownKeyKeepsItsDefinition(t *testing.T) {
 	s.expect("d: x in memory")
 }
 
-// Submitting a released task again runs it and the tasks that it needs.
+// Resubmitting a released task reruns it along with its dependencies.
 func TestAReleasedTaskRunsAgainWhenSubmitted(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -219,8 +219,8 @@ func TestFireAndForgetEndsWithTheTask(t *testing.T) {
 	}
 }
 
-// One event both starts the task, because a client wants it, and finishes it, because its
-// data arrives.
+// A single event both starts the task, because a client wants it, and finishes it,
+// because its data arrives.
 func TestScatteredDataForFireAndForgetIsNotKept(t *testing.T) {
 	s := newScript(t)
 	s.do(AddClient{ID: fireAndForget})
@@ -262,8 +262,8 @@ func TestRestartForgetsEverything(t *testing.T) {
 	s.states("x processing")
 }
 
-// blamed returns a scenario in which x and y are blamed for the death of a worker with a
-// nanny.
+// blamed returns a scenario in which x and y are blamed for the death of a worker that
+// has a nanny.
 func blamed(t *testing.T, runtime string) *script {
 	t.Helper()
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
@@ -326,7 +326,7 @@ func TestAPendingErrorIsDroppedAfterARetry(t *testing.T) {
 	}
 }
 
-// The scheduler passes small results on to those who want them, and does not keep them.
+// The scheduler forwards small results to the clients that want them, without storing them.
 func TestResultsThatWorkersSendReachTheClients(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -351,7 +351,7 @@ func TestOnlyTheTasksThatAWorkerNamesAreBlamedForItsDeath(t *testing.T) {
 	s.submit("x y", goDef("x"), goDef("y"))
 	s.states("x processing", "y processing")
 	s.do(WorkerExit{Address: "w", Pid: 6, Signal: "segmentation fault", Running: ks("y")})
-	s.do(WorkerExit{Address: "w", Pid: 5, ExitCode: 1}) // the supervisor's report may come before the connection ends
+	s.do(WorkerExit{Address: "w", Pid: 5, ExitCode: 1}) // the supervisor's report may arrive before the connection closes
 	s.lose("w")
 	s.states("x no-worker", "y erred")
 	s.contains(s.said("c: y erred"), "segmentation fault")

@@ -10,16 +10,16 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// workload is a graph whose tasks are in Dask's order, and how long its tasks take.
+// workload is a graph with its tasks in Dask's order, plus the task duration.
 type workload struct {
 	dependencies [][]int
-	wanted       []int // what the client wants
+	wanted       []int // tasks that the client wants
 	seconds      float64
 	nbytes       int64
 }
 
-// clusterRun runs a workload on workers that behave like Dask's: they run tasks by priority,
-// fetch what they lack, and keep what they have fetched until they are told to free it.
+// clusterRun runs a workload on simulated Dask workers, which run tasks by priority,
+// fetch missing inputs, and keep fetched values until they are told to free them.
 type clusterRun struct {
 	workload
 	t       testing.TB
@@ -29,14 +29,14 @@ type clusterRun struct {
 	workers map[string]*runWorker
 	serial  int
 
-	transfers  int // values that one worker has fetched from another
-	maxResults int // largest number of values on one worker
+	transfers  int // number of values transferred between workers
+	maxResults int // peak number of values on any one worker
 	steals     int
 }
 
 type clusterEvent struct {
 	at     time.Duration
-	serial int // of two events at the same time the first one made comes first
+	serial int // breaks ties between simultaneous events, in creation order
 	do     func()
 }
 
@@ -49,13 +49,13 @@ type runWorker struct {
 	tasks   map[wire.Key]*sentTask
 }
 
-// sentTask is a task that a worker has got and not finished.
+// sentTask is an unfinished task that a worker has received.
 type sentTask struct {
 	*wire.ComputeTask
-	state string // Dask's name of it
+	state string // Dask worker state name
 }
 
-// fetchSeconds is how long a simulated worker takes to fetch the missing inputs of a task.
+// fetchSeconds is how long a simulated worker takes to fetch a task's missing inputs.
 const fetchSeconds = 1e-3
 
 func newClusterRun(t testing.TB, w workload, workers, threads int, change ...func(*Config)) *clusterRun {
@@ -78,7 +78,7 @@ func newClusterRun(t testing.TB, w workload, workers, threads int, change ...fun
 
 func taskKey(i int) wire.Key { return wire.StrKey(fmt.Sprint("x-", i)) }
 
-// run returns how long the workload takes.
+// run runs the workload and returns the simulated elapsed time.
 func (r *clusterRun) run() time.Duration {
 	g := UpdateGraph{Client: "c", Tasks: make([]wire.TaskDef, len(r.dependencies))}
 	for i, deps := range r.dependencies {
@@ -135,7 +135,7 @@ func (r *clusterRun) do(e Event) {
 	}
 }
 
-// compute fetches what the worker lacks and starts the task when a thread is free.
+// compute fetches any missing inputs and starts the task once a thread is free.
 func (r *clusterRun) compute(w *runWorker, c *wire.ComputeTask) {
 	x := &sentTask{c, "waiting"}
 	w.tasks[c.Key] = x
@@ -168,7 +168,7 @@ func (r *clusterRun) start(w *runWorker) {
 	for w.running < w.threads && w.ready.Len() > 0 {
 		c := w.ready.Pop()
 		if w.tasks[c.Key] != c {
-			continue // it was stolen
+			continue // stolen
 		}
 		w.running++
 		c.state = "executing"

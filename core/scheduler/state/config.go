@@ -7,53 +7,56 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state/memoryuse"
 )
 
-// Config holds the settings of a Machine, under Dask's names where Dask has them.
+// Config holds the settings of a Machine. Fields use Dask's names where an equivalent
+// setting exists.
 type Config struct {
-	AllowedFailures     int           // number of unexpected worker deaths that a task survives; default 3, at most 254
-	WorkerSaturation    float64       // queued tasks that a worker takes per thread; default 1.1; +Inf turns the queue off
-	UnknownTaskDuration time.Duration // assumed for tasks that never ran; default 500 ms
+	AllowedFailures     int           // unexpected worker deaths a task can survive; default 3, maximum 254
+	WorkerSaturation    float64       // tasks assigned per worker thread; default 1.1; +Inf disables queuing
+	UnknownTaskDuration time.Duration // duration assumed for tasks that have never run; default 500ms
 	DefaultDataSize     int64         // bytes assumed for results of unknown size; default 1024
-	Bandwidth           float64       // bytes per second, until workers have measured it; default 100e6
-	WorkerTTL           time.Duration // silence after which a worker is removed; default 5 min; 0 never
-	NoWorkersTimeout    time.Duration // after which tasks without a possible worker fail; 0 never
+	Bandwidth           float64       // bytes per second assumed until workers measure it; default 100e6
+	WorkerTTL           time.Duration // timeout for removing an unresponsive worker; default 5m; 0 disables it
+	NoWorkersTimeout    time.Duration // timeout for failing tasks that no worker can run; 0 disables it
 	FailFast            bool          // fail tasks that no worker can run; default true
-	// FailFastGrace is how long after a worker has joined such tasks still wait for another
-	// worker; default 1 s.
+	// FailFastGrace delays FailFast after a worker joins, so that other workers have time
+	// to connect. The default is 1s.
 	FailFastGrace       time.Duration
-	TransitionLogLength int // number of transitions that Story remembers; default 1000; 0 keeps none
-	FailedTasksLength   int // number of failed tasks that Failures remembers; default 100; 0 keeps none
-	// PipelineDuration is how much work of short tasks a thread gets in advance, so that it
-	// does not wait for the scheduler between two of them; default 2 ms; 0 turns pipelining
-	// off. It applies to tasks whose name has a measured duration.
+	TransitionLogLength int // transitions retained for Story; default 1000; 0 keeps none
+	FailedTasksLength   int // failed tasks retained for Failures; default 100; 0 keeps none
+	// PipelineDuration is how much work, in short tasks, is sent ahead to each thread so
+	// that it does not wait for the scheduler between tasks. It applies only to task
+	// prefixes with a measured duration. The default is 2ms; 0 disables pipelining.
 	PipelineDuration time.Duration
-	// PipelineTasks is the largest number of tasks per thread that a worker gets in
-	// advance; default 256.
+	// PipelineTasks is the maximum number of pipelined tasks per thread. The default is 256.
 	PipelineTasks int
-	// PipelineBytes limits the expected results of the tasks that one worker gets in
-	// advance; default 64 MiB.
+	// PipelineBytes limits the expected total result size of a worker's pipelined tasks.
+	// The default is 64 MiB.
 	PipelineBytes int64
 	WorkStealing  bool // move tasks from busy workers to idle ones; default true
-	// WorkStealingInterval is the time between two runs of work stealing; default 1 s. It
-	// cannot be shorter than the interval of Tick events.
+	// WorkStealingInterval is the time between rounds of work stealing. The default is
+	// 1s. The effective interval is never shorter than the Tick interval.
 	WorkStealingInterval time.Duration
-	// Watchdog is the time without progress after which a task is reported; default 5 min;
-	// 0 never.
+	// Watchdog is how long a task can go without progress before it is reported. The
+	// default is 5m; 0 disables the watchdog.
 	Watchdog      time.Duration
 	MemoryManager MemoryManagerConfig
 	Rebalance     RebalanceConfig
-	// RecentToOldTime is how long unmanaged memory must be in use to count as old; default
-	// 30 s.
+	// RecentToOldTime is how long unmanaged memory must stay in use before it counts as
+	// old. The default is 30s.
 	RecentToOldTime time.Duration
-	// DefaultTaskDurations are assumed for the named tasks until one of them has run.
+	// DefaultTaskDurations maps a task prefix to the duration assumed until one of its
+	// tasks has run.
 	DefaultTaskDurations map[string]time.Duration
-	// Terminate is the fraction of its memory limit at which a worker is ended; default 0.95. A task whose
-	// inputs exceed the limit fails at once, unless this is 0: then no worker is ended for its memory.
+	// Terminate is the fraction of its memory limit at which a worker is killed. The
+	// default is 0.95. A task whose inputs exceed the limit fails immediately, unless
+	// Terminate is 0, which means that workers are never killed for their memory use.
 	Terminate float64
-	Trace     bool // put spans of graphs and runs into the output
+	Trace     bool // emit graph and run spans in the output
 	Validate  bool // check all invariants after each event; slow
 }
 
-// DefaultConfig returns Dask's defaults, and gdask's defaults for settings that Dask lacks.
+// DefaultConfig returns the default configuration. Settings that also exist in Dask use
+// Dask's defaults.
 func DefaultConfig() Config {
 	return Config{
 		AllowedFailures: 3, WorkerSaturation: 1.1, UnknownTaskDuration: 500 * time.Millisecond,
@@ -67,7 +70,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// withDefaults replaces invalid values by the defaults.
+// withDefaults returns c with invalid values replaced by their defaults.
 func (c Config) withDefaults() Config {
 	d := DefaultConfig()
 	if !(c.WorkerSaturation > 0) {
@@ -106,7 +109,7 @@ func (c Config) withDefaults() Config {
 	if c.RecentToOldTime <= 0 {
 		c.RecentToOldTime = d.RecentToOldTime
 	}
-	c.AllowedFailures = min(max(c.AllowedFailures, 0), math.MaxUint8-1) // a task counts them in a byte
+	c.AllowedFailures = min(max(c.AllowedFailures, 0), math.MaxUint8-1) // the per-task counter is a uint8
 	c.TransitionLogLength = max(c.TransitionLogLength, 0)
 	c.FailedTasksLength = max(c.FailedTasksLength, 0)
 	c.PipelineDuration = max(c.PipelineDuration, 0)

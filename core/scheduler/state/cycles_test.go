@@ -8,14 +8,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The error names the keys that are the reason.
+// The error lists the keys responsible.
 func TestTasksThatCanNeverRunAreCancelledWithTheReason(t *testing.T) {
 	const cycle = "the graph has a cycle"
 	for name, c := range map[string]struct {
 		wants string
 		defs  []any
-		said  map[string][]string // expected texts by wanted key
-		ok    string              // tasks that run nevertheless
+		said  map[string][]string // expected message fragments, by wanted key
+		ok    string              // tasks that still run
 	}{
 		"an unknown input": {"x", []any{"x<-nobody"}, map[string][]string{"x": {"lost dependencies", "x depends on nobody", "does not know"}}, ""},
 		"an unknown input further up": {"z", []any{"x<-nobody", "y<-x", "z<-y"},
@@ -59,7 +59,7 @@ func TestOnlySomeKeysOfALongCycleAreNamed(t *testing.T) {
 	s.contains(s.said("c: t5 cancelled"), "t0 depends on t1 depends", "(12 more), t0")
 }
 
-// A graph may contain a key twice, and a task may name a dependency twice.
+// A graph may contain duplicate keys, and a task may list duplicate dependencies.
 func TestRepeatedDefinitionsCountOnce(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -89,7 +89,7 @@ func TestRepeatedDependenciesCountOnce(t *testing.T) {
 	}
 }
 
-// A result in memory can be used even if its own dependencies are gone.
+// A result in memory is usable even after its dependencies are forgotten.
 func TestAResultCanBeUsedAfterItsDependenciesAreForgotten(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -101,7 +101,7 @@ func TestAResultCanBeUsedAfterItsDependenciesAreForgotten(t *testing.T) {
 	s.skip()
 	s.submit("z", "z<-y")
 	s.expect("w: compute z")
-	s.lose("w") // now y cannot be computed again
+	s.lose("w") // y can no longer be recomputed
 	s.states("y forgotten", "z forgotten")
 	s.contains(s.said("c: z cancelled"), "lost dependencies", "data", "scatter it again")
 }
@@ -122,7 +122,7 @@ func TestAFailedTaskFailsItsDependentsAfterItsDependenciesAreForgotten(t *testin
 	s.contains(s.said("c: z cancelled"), "data")
 }
 
-// A task in a cycle may fail because of another dependency first.
+// A task in a cycle may fail first because of an unrelated dependency.
 func TestACycleWithAFailedDependencyIsForgotten(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -135,7 +135,7 @@ func TestACycleWithAFailedDependencyIsForgotten(t *testing.T) {
 	}
 }
 
-// The task a can never run, but x fails for another reason first.
+// Task a can never run, but x fails first for a different reason.
 func TestADependencyThatCanNeverRunIsForgotten(t *testing.T) {
 	s := newScript(t)
 	s.join("w")

@@ -7,18 +7,18 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// These tests check the rules for restrictions in Dask's documentation. Comments mention
-// the differences.
+// These tests cover the restriction rules in Dask's documentation. Differences from Dask
+// are noted in comments.
 
-// both returns a task with restrictions on workers or hosts, and on the resource GPU.
+// both returns a task with both a worker or host restriction and a GPU resource restriction.
 func both(text string, n float64, workers ...string) wire.TaskDef {
 	d := restricted(text, workers...)
 	d.Resources = wire.Resources{"GPU": n}
 	return d
 }
 
-// fleet returns a cluster with two workers on each of two hosts. The first and the last
-// worker have GPUs.
+// fleet returns a cluster of two hosts with two workers each. The first and last workers
+// have GPUs.
 func fleet(t *testing.T) *script {
 	s := newScript(t, noFailFast)
 	for _, w := range []AddWorker{
@@ -36,7 +36,7 @@ func fleet(t *testing.T) *script {
 func TestAWorkerMustBeNamedAndHaveTheResources(t *testing.T) {
 	for name, c := range map[string]struct {
 		def  wire.TaskDef
-		want string // "" if no worker may run it
+		want string // empty if no worker can run the task
 	}{
 		"address or host":               {restricted("x", "c2", "nowhere"), "c2"},
 		"name":                          {restricted("x", "dora"), "d"},
@@ -69,8 +69,8 @@ func TestOnlyRunningWorkersGetTasks(t *testing.T) {
 	s.states("x processing")
 }
 
-// Dask sends any number of such tasks to a worker. Here only one task may wait at the
-// worker for its resources; the others stay queued, and can run on any worker.
+// Dask sends any number of such tasks to a worker. In gdask, only one task may wait on
+// the worker for resources; the rest stay queued and can run on any worker.
 func TestOneTaskMayWaitAtTheWorkerForResources(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.do(AddWorker{Address: "w", NThreads: 8, Status: "running", Resources: map[string]float64{"GPU": 2}})
@@ -82,7 +82,7 @@ func TestOneTaskMayWaitAtTheWorkerForResources(t *testing.T) {
 	s.states("c processing", "d processing")
 }
 
-// In Dask loose restrictions also apply to resources. Here they only concern workers.
+// In Dask, loose restrictions also apply to resources. In gdask, they apply only to workers.
 func TestLooseRestrictionsDoNotApplyToResources(t *testing.T) {
 	s := fleet(t)
 	d := both("x", 1, "b")
@@ -93,7 +93,7 @@ func TestLooseRestrictionsDoNotApplyToResources(t *testing.T) {
 	}
 }
 
-// As on the worker, resources stay in use while a seceded task runs.
+// A seceded task holds its resources while it runs, as it does on the worker.
 func TestASecededTaskKeepsItsResources(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", NThreads: 4, Status: "running", Resources: map[string]float64{"GPU": 1}})
@@ -108,8 +108,9 @@ func TestASecededTaskKeepsItsResources(t *testing.T) {
 	}
 }
 
-// If the seceded task waits for this one, its resources never become free. So the task must
-// go where they are free, even if that worker is busy.
+// If the seceded task is waiting for the new task, its resources will never be freed. The
+// new task must therefore go to a worker with free resources, even if that worker is
+// busy.
 func TestWorkersWithFreeResourcesArePreferred(t *testing.T) {
 	s := newScript(t)
 	for _, a := range []string{"a", "b"} {
@@ -132,7 +133,7 @@ func TestWorkersWithFreeResourcesArePreferred(t *testing.T) {
 	}
 }
 
-// Dask lets such tasks wait for ever. Without FailFast they wait here too.
+// Dask lets unsatisfiable tasks wait forever. So does gdask when FailFast is disabled.
 func TestUnsatisfiableTasksWaitWithoutFailFast(t *testing.T) {
 	s := fleet(t)
 	s.submit("x", needing("x", 99))

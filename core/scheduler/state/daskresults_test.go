@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// daskResultTransitions are the rows for tasks that are running or have run.
+// daskResultTransitions holds the test cases for tasks that are running or have already run.
 var daskResultTransitions = []struct {
 	name string
 	run  func(s *script)
@@ -70,7 +70,7 @@ var daskResultTransitions = []struct {
 		s.submit("x", loosely(onWorker("x", "w")))
 		s.status("w", "paused")
 		s.wait(time.Second)
-		s.yields("w", "x", "") // the worker does not know the task
+		s.yields("w", "x", "") // the task is unknown to the worker
 		s.passed("x", Processing, Released)
 		s.states("x processing")
 		s.run("v", "x")
@@ -80,7 +80,7 @@ var daskResultTransitions = []struct {
 		s.skip()
 		s.reschedule("w", "x")
 		s.passed("x", Processing, Released)
-		s.states("x processing") // it runs again, since it is wanted
+		s.states("x processing") // rerun because it is still wanted
 		s.expect("w: free x", "w: compute x")
 	}},
 	{"processing->released/cancelled", func(s *script) {
@@ -219,7 +219,7 @@ var daskResultTransitions = []struct {
 	}},
 }
 
-// An impossible transition is reported and does not change the task.
+// An impossible transition is reported and leaves the task unchanged.
 func TestAnImpossibleTransitionIsADefect(t *testing.T) {
 	m := New(DefaultConfig())
 	m.Apply(time.Unix(1, 0), graph("x", "x"))

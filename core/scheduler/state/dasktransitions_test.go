@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// daskTransitions are the rows of Dask's table of transitions, each with its effects on other
-// tasks, workers and clients.
+// daskTransitions has one test case per entry in Dask's transition table, covering its
+// effects on other tasks, workers and clients.
 var daskTransitions = []struct {
 	name string
 	run  func(s *script)
@@ -175,7 +175,7 @@ var daskTransitions = []struct {
 	}},
 }
 
-// passed checks that a task has gone from one state to another.
+// passed checks that a task made the given transition.
 func (s *script) passed(key string, from, to State) {
 	s.t.Helper()
 	for _, l := range s.m.Story(wire.StrKey(key)) {

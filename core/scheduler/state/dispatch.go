@@ -7,11 +7,11 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 )
 
-// place finds a place for a task whose dependencies are all in memory: a worker, a queue,
-// or the unrunnable tasks.
+// place assigns a ready task to a worker, queues it, or marks it as no-worker. All of the
+// task's dependencies must be in memory.
 func (p *placement) place(t *task) {
 	l := t.restrictions
-	p.updateAnyPlatform(l) // they may be new
+	p.updateAnyPlatform(l) // the restrictions may be new
 	if t.is(flagShuffleOutput) && p.placeShuffleOutput(t) || p.tasks.unreadable > 0 && p.placeAtReader(t) {
 		return
 	}
@@ -21,7 +21,7 @@ func (p *placement) place(t *task) {
 		}
 		if p.transitions.placing > p.workers.threads && p.hasNeighbours(t) {
 			if now, _ := p.placeable(l); now {
-				p.enqueue(t) // dispatchQueued gives neighbours to one worker
+				p.enqueue(t) // dispatchQueued sends neighbors to the same worker
 				return
 			}
 		}
@@ -50,14 +50,14 @@ func (p *placement) place(t *task) {
 	}
 }
 
-// failsFast reports whether a task that no running worker can run fails now. later says
-// whether a worker that is stopped, lost or may still start could run it. Tasks of Python
-// clients wait, as in Dask: programs submit them before they start the workers.
+// failsFast reports whether a task that no running worker can run should fail now. later
+// indicates that a stopped, lost or not yet started worker could run it. Python tasks
+// always wait, as in Dask, because programs often submit them before starting workers.
 func (p *placement) failsFast(l *restrictions, later bool) bool {
 	return p.config.FailFast && !later && l.runtime != pythonRuntime && len(p.workers.list) > 0 && p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
 }
 
-// addUnrunnable adds a task to those that no running worker can run.
+// addUnrunnable adds t to the set of tasks that no running worker can run.
 func (p *placement) addUnrunnable(t *task) {
 	if p.unrunnable.length == 0 {
 		p.nextNoWorkerTimeout = p.event.now.Add(p.config.NoWorkersTimeout)
@@ -79,7 +79,7 @@ func (p *placement) enqueue(t *task) {
 	}
 }
 
-// removeFromQueue removes a task from its queue or from the unrunnable tasks.
+// removeFromQueue removes t from its queue or from the unrunnable set.
 func (p *placement) removeFromQueue(t *task) {
 	if t.state == NoWorker {
 		p.unrunnable.remove(t)
@@ -91,10 +91,10 @@ func (p *placement) removeFromQueue(t *task) {
 	}
 }
 
-// dispatchQueued sends queued tasks to available workers in order of priority.
+// dispatchQueued assigns queued tasks to available workers in priority order.
 func (p *placement) dispatchQueued() {
 	if len(p.queues) > len(p.restrictions) {
-		p.dropEmptyQueues() // some restrictions have no tasks any more
+		p.dropEmptyQueues() // some restrictions no longer have tasks
 	}
 	if len(p.queues) == 0 || !p.workers.anyAvailable() {
 		return
@@ -102,7 +102,7 @@ func (p *placement) dispatchQueued() {
 	for _, l := range p.queues {
 		p.divideAmongThreads(&l.queue)
 	}
-	for len(p.queues) == 1 { // the usual case
+	for len(p.queues) == 1 { // common case
 		l := p.queues[0]
 		t := l.queue.peek()
 		if t == nil {
@@ -120,8 +120,8 @@ func (p *placement) dispatchQueued() {
 	p.dispatchByPriority()
 }
 
-// dispatchByPriority sends the queued tasks of several queues. It skips a queue once no
-// worker is available for its first task.
+// dispatchByPriority assigns tasks from multiple queues in priority order. A queue is
+// skipped once no worker is available for the task at its head.
 func (p *placement) dispatchByPriority() {
 	p.dropEmptyQueues()
 	queues := slices.Clone(p.queues)
@@ -151,8 +151,8 @@ func (p *placement) dropEmptyQueues() {
 	})
 }
 
-// workersChanged must be called when other tasks can run than before. It looks again at the
-// tasks that no worker could run.
+// workersChanged reevaluates the tasks that no worker could run. It must be called
+// whenever the set of runnable tasks may have changed.
 func (p *placement) workersChanged() {
 	p.workers.version++
 	if len(p.platforms) > 0 {
@@ -164,8 +164,8 @@ func (p *placement) workersChanged() {
 	p.checkQueuesWithoutWorker()
 }
 
-// checkQueuesWithoutWorker fails queued tasks if all workers that could run them are gone.
-// They get the same time as unrunnable tasks.
+// checkQueuesWithoutWorker fails queued tasks once every worker that could run them is
+// gone. The same timeouts apply as for no-worker tasks.
 func (p *placement) checkQueuesWithoutWorker() {
 	for _, l := range p.queues {
 		now, later := p.placeable(l)
@@ -184,14 +184,14 @@ func (p *placement) checkQueuesWithoutWorker() {
 	}
 }
 
-// failNoWorkerTimeout fails a task because no worker could run it for NoWorkersTimeout.
+// failNoWorkerTimeout fails a task that has had no eligible worker for NoWorkersTimeout.
 func (p *placement) failNoWorkerTimeout(t *task) {
 	l := t.restrictions
 	t.setCause(failure.NoWorkerTimeout(p.whyUnrunnable(t), p.config.NoWorkersTimeout, l.workers, l.resources))
 	p.transitions.recommend(t, Erred)
 }
 
-// failUnrunnable fails a task because no worker can run it.
+// failUnrunnable fails a task that no worker can run.
 func (p *placement) failUnrunnable(t *task) {
 	t.setCause(p.whyUnrunnable(t))
 	p.transitions.recommend(t, Erred)
@@ -201,7 +201,9 @@ func (p *placement) whyUnrunnable(t *task) *failure.Cause {
 	return failure.Unrunnable(t.key, t.restrictions.describe(), p.workers.explainUnrunnable(t.restrictions))
 }
 
-// retryUnrunnable checks each set of restrictions first, since many tasks share one.
+// retryUnrunnable recommends placing the no-worker tasks that can now run or should now
+// fail. It checks the restrictions before visiting any tasks, since many tasks share the
+// same restrictions.
 func (p *placement) retryUnrunnable() {
 	changed := false
 	for l := range p.unrunnableRestrictions {
@@ -220,7 +222,8 @@ func (p *placement) retryUnrunnable() {
 	})
 }
 
-// checkNoWorkerTimeouts fails tasks that have had no possible worker for NoWorkersTimeout.
+// checkNoWorkerTimeouts fails tasks that have been in the no-worker state for longer than
+// NoWorkersTimeout.
 func (p *placement) checkNoWorkerTimeouts() {
 	limit := p.config.NoWorkersTimeout
 	if limit <= 0 || p.unrunnable.length == 0 || !p.event.now.After(p.nextNoWorkerTimeout) {
@@ -237,8 +240,8 @@ func (p *placement) checkNoWorkerTimeouts() {
 	})
 }
 
-// check proves that each ready task is in one queue, that none waits there while a
-// worker could start it, and that unrunnable tasks cannot run.
+// check verifies that each ready task is in exactly one queue, that no task is queued
+// while a worker could start it, and that no-worker tasks really cannot run.
 func (p *placement) check(m *Machine, report reportFunc) {
 	queued, listed := map[*task]int{}, map[*restrictions]bool{}
 	for _, l := range p.queues {
@@ -268,8 +271,8 @@ func (p *placement) check(m *Machine, report reportFunc) {
 	p.checkRestrictions(m, report)
 }
 
-// checkRestrictions proves that restrictions count their tasks and are dropped with the
-// last one.
+// checkRestrictions verifies that each set of restrictions has an accurate task count and
+// is removed with its last task.
 func (p *placement) checkRestrictions(m *Machine, report reportFunc) {
 	tasks := map[*restrictions]int{}
 	for t := range m.tasks.All() {

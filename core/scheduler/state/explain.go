@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// An explanation has at most maxExplanationLines lines and follows maxExplainedInputs
-	// missing dependencies of each task.
+	// An explanation is limited to maxExplanationLines lines, and to maxExplainedInputs
+	// missing dependencies per task.
 	maxExplanationLines = 20
 	maxExplainedInputs  = 3
 )
 
-// Explain explains in sentences why a task is not running, or how it ended. After the task
-// itself come the dependencies that it waits for.
+// Explain returns a human-readable explanation of why a task is not running, or of its
+// outcome. The task is explained first, followed by the dependencies it is waiting for.
 func (m *Machine) Explain(k wire.Key) []string {
 	x := explainer{m: m, seen: map[*task]bool{}}
 	t := m.tasks.Get(k)
@@ -31,7 +31,7 @@ func (m *Machine) Explain(k wire.Key) []string {
 	return x.lines
 }
 
-// ExplainPrefix explains one task in each state of those with this name.
+// ExplainPrefix explains one example task in each state for the named task prefix.
 func (m *Machine) ExplainPrefix(name string) []string {
 	x := explainer{m: m, seen: map[*task]bool{}}
 	x.function(name)
@@ -48,12 +48,13 @@ func (x *explainer) addLine(format string, a ...any) {
 	x.lines = append(x.lines, fmt.Sprintf(format, a...))
 }
 
-// sinceText formats a time and how long ago it was.
+// sinceText formats t along with the time elapsed since then.
 func (x *explainer) sinceText(t time.Time) string {
 	return fmt.Sprintf("(since %s, for %v)", t.UTC().Format(time.RFC3339), x.m.event.now.Sub(t).Round(time.Millisecond))
 }
 
-// enteredText says when the task entered its state, if Story still knows.
+// enteredText describes when t entered its current state. It returns "" if the transition
+// is no longer in the log.
 func (x *explainer) enteredText(t *task) string {
 	story := x.m.Story(t.key)
 	if n := len(story); n > 0 && story[n-1].To == t.state {
@@ -79,10 +80,10 @@ func (x *explainer) unknown(k wire.Key) {
 	x.addLine("%v is unknown: it was never submitted, or forgotten so long ago that the transition log no longer has it%s", k, x.similarKey(k))
 }
 
-// maxComparedKeys limits the search for a similar key.
+// maxComparedKeys bounds the search for a similar key.
 const maxComparedKeys = 20_000
 
-// similarKey suggests a known key if k looks like a typing error.
+// similarKey suggests a known key if k looks like a typo.
 func (x *explainer) similarKey(k wire.Key) string {
 	names := make([]string, 0, min(x.m.tasks.Len(), maxComparedKeys))
 	for other := range x.m.tasks.All() {
@@ -151,7 +152,7 @@ func (x *explainer) noWorker(t *task) {
 	}
 }
 
-// stoppedWorkers names workers that could run the task if they were running.
+// stoppedWorkers lists the workers that could run t if they were in the running state.
 func (x *explainer) stoppedWorkers(t *task) {
 	for _, w := range x.m.workers.list {
 		if !w.running() && t.restrictions.allows(w) && len(x.lines) < maxExplanationLines {
@@ -221,7 +222,7 @@ func (x *explainer) processing(t *task) {
 	}
 }
 
-// executing explains what the worker's last heartbeat reported about the task.
+// executing adds what the worker's last heartbeat reported about t.
 func (x *explainer) executing(t *task, w *worker) {
 	for _, r := range w.executing {
 		if r.Key == t.key {
@@ -236,7 +237,7 @@ func (x *explainer) executing(t *task, w *worker) {
 	}
 }
 
-// minSilence is the silence of a worker from which on explanations mention it.
+// minSilence is how long a worker must be unresponsive before explanations mention it.
 const minSilence = 5 * time.Second
 
 func (x *explainer) erred(t *task) {
@@ -249,8 +250,10 @@ func (x *explainer) erred(t *task) {
 	x.addLine("%v is erred%s: %s", t.key, x.enteredText(t), reason)
 }
 
-// function explains the tasks of the function with this name: how many are in each state, and one of each. Users know the name before they
-// know a key. When all of them are forgotten, it explains the latest that has failed. It returns false if there is nothing to say.
+// function explains the tasks of the named function, since users often know a function
+// name but not a key. It lists the task count per state and explains one example of each.
+// If all of the tasks are forgotten, it explains the most recent failure instead. It
+// reports whether it found anything to explain.
 func (x *explainer) function(name string) bool {
 	p := x.m.tasks.prefixes[name]
 	if p == nil {
@@ -264,7 +267,7 @@ func (x *explainer) function(name string) bool {
 		}
 		return false
 	}
-	states := []State{Erred, NoWorker, Waiting, Queued, Processing, Released, Memory} // what users may have to do something about comes first
+	states := []State{Erred, NoWorker, Waiting, Queued, Processing, Released, Memory} // most actionable first
 	var counts []string
 	for _, s := range states {
 		if n := p.counts[s]; n > 0 {
@@ -281,7 +284,8 @@ func (x *explainer) function(name string) bool {
 	return true
 }
 
-// examplesOf returns a task of each state, always the same ones as long as the tasks stay.
+// examplesOf returns one task per state. The selection is stable as long as the set of
+// tasks does not change.
 func (x *explainer) examplesOf(p *prefix) map[State]*task {
 	examples, seen := map[State]*task{}, 0
 	for t := range x.m.tasks.All() {

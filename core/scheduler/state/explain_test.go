@@ -11,10 +11,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// times matches the times in explanations.
+// times matches the timestamps in explanations.
 var times = regexp.MustCompile(`\(since [-0-9T:]+Z, for [0-9a-z.]+\)`)
 
-// explanations says why x does not run in different situations; T stands for a time.
+// explanations holds the expected explanation of x in various situations. T is a
+// placeholder for a timestamp.
 var explanations = map[string]struct {
 	before func(s *script)
 	want   []string
@@ -135,7 +136,7 @@ func TestExplanationsContainTimes(t *testing.T) {
 	}
 	quiet := newScript(t, func(c *Config) { c.TransitionLogLength = 1 })
 	quiet.join("w")
-	quiet.submit("x y", "x", "y") // the transitions of x are no longer remembered
+	quiet.submit("x y", "x", "y") // x's transitions are evicted from the log
 	if got := quiet.m.Explain(ks("x")[0])[0]; strings.Contains(got, "since") {
 		t.Errorf("got %s", got)
 	}
@@ -153,7 +154,7 @@ func TestExplanationsHaveALimitedLength(t *testing.T) {
 	}
 }
 
-// Story finds the transitions of each event by the event's name or id.
+// Story finds an event's transitions by the event's name or stimulus ID.
 func TestStoryFindsTransitionsByEvent(t *testing.T) {
 	for want, events := range map[string]func(s *script){
 		"update-graph":  func(s *script) { s.submit("x", "x") },
@@ -235,7 +236,7 @@ func TestExplainSuggestsASimilarKey(t *testing.T) {
 	}
 }
 
-// Users know the names of their functions, and not the keys of their tasks.
+// Users know their function names but usually not their task keys.
 func TestExplainFindsTheTasksOfAFunction(t *testing.T) {
 	s := newScript(t)
 	s.join("w")

@@ -9,14 +9,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// FailedTask describes a task that has failed itself.
+// FailedTask describes a task that failed directly, as opposed to failing because of a
+// dependency.
 type FailedTask struct {
 	*failure.Task
-	ClientLeft bool // the client that has submitted it is not connected any more
-	Known      bool // the task was not forgotten
+	ClientLeft bool // the submitting client has disconnected
+	Known      bool // the task has not been forgotten
 }
 
-// recordFailure remembers why a task is erred, also after it was retried or forgotten.
+// recordFailure records why t erred. The record is kept even if t is later retried or forgotten.
 func (m *Machine) recordFailure(t *task, c *failure.Cause) {
 	switch {
 	case c == nil:
@@ -30,11 +31,11 @@ func (m *Machine) recordFailure(t *task, c *failure.Cause) {
 	}
 }
 
-// maxSubmitterSearch is how many tasks submitterOf looks at.
+// maxSubmitterSearch is the maximum number of tasks that submitterOf visits.
 const maxSubmitterSearch = 100
 
-// submitterOf returns the ID of the client that wants a task, or one that needs its result; "" if
-// none is found.
+// submitterOf returns the ID of a client that wants t or one of its transitive
+// dependents, or "" if it finds none.
 func submitterOf(t *task) string {
 	found := ""
 	stack := []*task{t}
@@ -53,7 +54,7 @@ func submitterOf(t *task) string {
 	return found
 }
 
-// Failures returns the latest failed tasks, newest first.
+// Failures returns the most recent failed tasks, newest first.
 func (m *Machine) Failures() []FailedTask {
 	tasks := m.records.failures.Newest()
 	described := make([]FailedTask, len(tasks))
@@ -63,8 +64,8 @@ func (m *Machine) Failures() []FailedTask {
 	return described
 }
 
-// Failure returns how the task with that key has failed, or one that it needed, also when it was
-// forgotten since.
+// Failure returns the recorded failure of the task with key k, or of the dependency that
+// caused it to fail. It also finds tasks that have since been forgotten.
 func (m *Machine) Failure(k wire.Key) (FailedTask, bool) {
 	t := m.records.failures.Find(k)
 	if t == nil {
@@ -73,8 +74,8 @@ func (m *Machine) Failure(k wire.Key) (FailedTask, bool) {
 	return m.describeFailed(t), true
 }
 
-// ErredTask returns the same about a task that has failed itself and is still known, also when that
-// was long ago.
+// ErredTask is like Failure, but for a directly failed task that the scheduler still
+// knows, however long ago it failed.
 func (m *Machine) ErredTask(k wire.Key) (FailedTask, bool) {
 	t := m.tasks.Get(k)
 	if t == nil || t.cause() == nil || t.cause().Failed == nil {
@@ -87,7 +88,7 @@ func (m *Machine) describeFailed(t *failure.Task) FailedTask {
 	return FailedTask{Task: t.Clone(), ClientLeft: m.clients.byID[t.Client] == nil, Known: m.tasks.Get(t.Key) != nil}
 }
 
-// failed explains how a task has failed that is forgotten. It returns false if that is not known,
+// failed explains how a forgotten task failed. It returns false if no failure is recorded
 // or if the task has succeeded since.
 func (x *explainer) failed(k wire.Key) bool {
 	f, ok := x.m.Failure(k)

@@ -12,7 +12,7 @@ import (
 func TestFailuresNameTheClientOfTheTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
-	s.submit("z", "x", "y<-x", "z<-y") // the client wants z alone
+	s.submit("z", "x", "y<-x", "z<-y") // the client wants only z
 	s.fail("w", "x")
 	f, ok := s.m.Failure(ks("z")[0])
 	if !ok || f.Key != ks("x")[0] || f.Client != "c" || f.ClientLeft || !f.Known || len(f.Dependents) != 1 {
@@ -24,7 +24,7 @@ func TestFailuresNameTheClientOfTheTask(t *testing.T) {
 	}
 }
 
-// The explanation stays when the program has ended and the task is forgotten.
+// The explanation is still available after the program exits and the task is forgotten.
 func TestFailuresOfForgottenTasksAreExplained(t *testing.T) {
 	s := newScript(t)
 	s.join("w")

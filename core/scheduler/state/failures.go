@@ -15,10 +15,10 @@ func (t *task) cause() *failure.Cause {
 	return t.rare.cause
 }
 
-// setCause sets the reason why the task is erred or will be.
+// setCause records why the task erred or is about to.
 func (t *task) setCause(c *failure.Cause) { t.rareFields().cause = c }
 
-// toErred fails a task and all tasks that depend on it, and informs the clients.
+// toErred marks t and its dependents as erred and notifies their clients.
 func (m *Machine) toErred(t *task) {
 	c := t.cause()
 	if len(m.shuffles.active) > 0 {
@@ -42,7 +42,7 @@ func (m *Machine) toErred(t *task) {
 }
 
 func (m *Machine) releasedErred(t *task) {
-	if t.cause() == nil { // a retry removed the cause
+	if t.cause() == nil { // cleared by a retry
 		m.transitions.recommend(t, Waiting)
 		return
 	}
@@ -63,12 +63,12 @@ func (m *Machine) processingErred(t *task) {
 		return
 	}
 	if w := m.removeProcessing(t); c.Key != t.key && m.workers.byAddress[w.address] == w {
-		m.freeKey(w, t.key) // the task itself has not failed, but a dependency
+		m.freeKey(w, t.key) // a dependency failed, not the task itself
 	}
 	m.toErred(t)
 }
 
-// memoryErred is only for actors, whose state cannot be computed again.
+// memoryErred applies only to actors, whose state cannot be recomputed.
 func (m *Machine) memoryErred(t *task) {
 	if t.cause() == nil {
 		t.setCause(failure.ActorLost(t.key))
@@ -82,7 +82,7 @@ func (m *Machine) memoryErred(t *task) {
 	m.toErred(t)
 }
 
-// erredReleased prepares a retry of the task and of those that failed because of it.
+// erredReleased prepares to retry t and the dependents that failed because of it.
 func (m *Machine) erredReleased(t *task) {
 	m.freeErred(t)
 	old := t.cause()
@@ -109,7 +109,7 @@ func (m *Machine) erredReleased(t *task) {
 	}
 }
 
-// inputErred returns a failed dependency, or nil.
+// inputErred returns an erred dependency of t, or nil if there is none.
 func (t *task) inputErred() *task {
 	for i := range t.dependencies {
 		if d := t.dependencies[i].task; d.state == Erred {
@@ -119,8 +119,8 @@ func (t *task) inputErred() *task {
 	return nil
 }
 
-// blameOthers updates dependents that stay erred although the retried task no longer fails
-// them: another dependency does.
+// blameOthers updates the cause of the retried task's dependents that remain erred
+// because another dependency also failed.
 func (m *Machine) blameOthers(t *task, old *failure.Cause) {
 	stack := []*task{t}
 	for len(stack) > 0 {
@@ -133,7 +133,7 @@ func (m *Machine) blameOthers(t *task, old *failure.Cause) {
 			}
 			failed := d.inputErred()
 			if failed == nil || failed.cause() == old {
-				continue // it will be retried too, or follows through another dependency
+				continue // will be retried too, or is reached through another dependency
 			}
 			d.rare.cause = failed.cause()
 			m.sendError(d)
@@ -142,7 +142,8 @@ func (m *Machine) blameOthers(t *task, old *failure.Cause) {
 	}
 }
 
-// freeErred tells the workers where the task failed to drop what they keep of it.
+// freeErred sends free-keys to the workers on which t failed, so that they drop their
+// state for it.
 func (m *Machine) freeErred(t *task) {
 	if t.rare == nil {
 		return
@@ -155,20 +156,20 @@ func (m *Machine) freeErred(t *task) {
 	t.rare.erredOn = nil
 }
 
-// exitReportTimeout is how long the clients of a killed task wait for the report on how its
-// last worker ended. The scheduler notices the lost connection before the supervisor
-// notices the end of the process.
+// exitReportTimeout is how long the error of a killed task is held back while waiting for
+// the exit report of its last worker. The scheduler detects the lost connection before
+// the supervisor detects the process exit.
 const exitReportTimeout = time.Second
 
-// pendingError is a failure that the task's clients have not got yet.
+// pendingError is a failure that has not been sent to the task's clients yet.
 type pendingError struct {
 	task  *task
 	cause *failure.Cause
 	since time.Time
 }
 
-// reportError sends a task's error to its clients, or keeps it in pendingErrors until it is
-// complete.
+// reportError sends t's error to its clients, or holds it in pendingErrors if the cause
+// is still incomplete.
 func (m *Machine) reportError(t *task) {
 	if t.whoWants.len() == 0 {
 		return
@@ -187,12 +188,12 @@ func (m *Machine) sendError(t *task) {
 	}
 }
 
-// sendPendingErrors sends the errors that are complete by now or have waited for
+// sendPendingErrors sends the pending errors that are now complete or have been held for
 // exitReportTimeout.
 func (m *Machine) sendPendingErrors() {
 	m.clients.pendingErrors = slices.DeleteFunc(m.clients.pendingErrors, func(e pendingError) bool {
 		if e.task.state != Erred || e.task.cause() != e.cause {
-			return true // it was retried, or no client wants it
+			return true // retried or no longer wanted
 		}
 		if !e.cause.IsComplete() && m.event.now.Sub(e.since) < exitReportTimeout {
 			return false
@@ -231,7 +232,8 @@ func (e TaskErred) apply(m *Machine) {
 	}
 }
 
-// taskFailed fails a task that its worker could not run. It returns false if the task has retries left, and so runs again.
+// taskFailed handles a failure of t on w. It returns false if the task has retries left
+// and will run again.
 func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) bool {
 	x := t.rareFields()
 	if x.retries > 0 {
@@ -247,7 +249,7 @@ func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) bool {
 	return true
 }
 
-// RetryKeys runs tasks again. It begins with the dependency that failed first.
+// RetryKeys reruns tasks, starting from the dependencies that originally failed.
 type RetryKeys struct{ Keys []wire.Key }
 
 func (e RetryKeys) apply(m *Machine) {
@@ -278,7 +280,7 @@ func (e RetryKeys) apply(m *Machine) {
 	}
 }
 
-// canRunAgain reports whether a result can be computed once more. Scattered data cannot, and
+// canRunAgain reports whether the result can be recomputed. Scattered data cannot be, and
 // an actor would lose its state.
 func (t *task) canRunAgain() bool {
 	return t.state == Memory && t.hasRunSpec() && t.needed() && !t.is(flagActor)

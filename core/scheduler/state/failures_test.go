@@ -61,7 +61,7 @@ func TestAFailedTaskReleasesItsDependencies(t *testing.T) {
 	s.expect("c: y erred: boom y", "w: free x")
 	s.states("x released", "y erred")
 	s.release("y")
-	s.expect("w: free y") // the worker also keeps something of failed tasks
+	s.expect("w: free y") // workers keep state for failed tasks too
 	s.states("x forgotten", "y forgotten")
 }
 
@@ -97,7 +97,7 @@ func TestRetriesRunTheTaskAgain(t *testing.T) {
 	s.expect("c: x erred: boom x")
 }
 
-// A retry starts with the task that failed, not with those that depend on it.
+// A retry starts from the task that failed, not from its dependents.
 func TestRetryStartsWithTheTaskThatFailed(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -110,11 +110,12 @@ func TestRetryStartsWithTheTaskThatFailed(t *testing.T) {
 	if i, _ := s.m.Task(ks("z")[0]); i.ExceptionText != "" || i.Blame != "" {
 		t.Errorf("z still blames %v", i.Blame)
 	}
-	s.do(RetryKeys{Keys: ks("z")}) // z is waiting already
+	s.do(RetryKeys{Keys: ks("z")}) // z is already waiting
 	s.expect()
 }
 
-// Dask computes a finished task again when its client asks for that. Scattered data stays, since nothing could compute it.
+// Dask recomputes a finished task if its client retries it. Scattered data is left alone
+// because it cannot be recomputed.
 func TestRetryRunsFinishedTasksAgain(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -195,8 +196,8 @@ func TestARescheduledTaskRunsAgain(t *testing.T) {
 	s.expect()
 }
 
-// There are very many paths between these tasks. Still, a retry must reach each task only
-// once, and none that another failure prevents from running.
+// The number of paths through this graph is exponential. A retry must still visit each
+// task only once, and must skip tasks that are blocked by another failure.
 func TestRetryDoesNotReachTasksThatAnotherFailureStops(t *testing.T) {
 	const depth = 24
 	s := newScript(t)
@@ -214,18 +215,18 @@ func TestRetryDoesNotReachTasksThatAnotherFailureStops(t *testing.T) {
 	s.do(RetryKeys{Keys: ks("r")})
 	s.said("v: compute r")
 	s.count(" retried", 1)
-	s.count(" erred: boom q", 2*(depth-1)) // instead of r
+	s.count(" erred: boom q", 2*(depth-1)) // now blamed on q instead of r
 	s.skip()
 	s.states("r processing", "a0 released", "q erred", "a1 erred", "b9 erred")
 	s.do(RetryKeys{Keys: ks("a9")}) // this retries q too
 	s.states("q processing", "a9 waiting", "b9 waiting", fmt.Sprintf("b%d waiting", depth-1))
-	s.count(" retried", 2*(depth-1)+1) // q and all tasks that depend on it
+	s.count(" retried", 2*(depth-1)+1) // q and all of its dependents
 	s.finish("v", "r")
 	s.finish("w", "q")
 	s.states("a0 processing", "b0 processing", "a1 waiting", "b1 waiting")
 }
 
-// count checks how many lines since the last discard end with the text.
+// count checks how many lines since the last skip have the given suffix.
 func (s *script) count(ending string, want int) {
 	s.t.Helper()
 	n := 0

@@ -8,14 +8,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// eventSequence turns bytes into events. There are only a few keys, workers and clients, so that
-// events often concern the same ones, in a sensible order or not.
+// eventSequence decodes fuzz input into events. It uses only a few keys, workers and
+// clients, so that events often interact, whether or not their order makes sense.
 type eventSequence struct {
 	data    []byte
 	m       *Machine
 	runs    []*wire.ComputeTask // all assignments so far
-	steals  []WorkerMessage     // all steal requests
-	fetches []WorkerMessage     // all requests to fetch replicas
+	steals  []WorkerMessage     // all steal requests so far
+	fetches []WorkerMessage     // all replica requests so far
 	id      int64
 	done    map[int64]bool
 	now     time.Time
@@ -32,7 +32,7 @@ func (h *eventSequence) byte() byte {
 
 func (h *eventSequence) pick(n int) int { return int(h.byte()) % n }
 
-// key returns keys of different types.
+// key returns a key of one of several types.
 func (h *eventSequence) key() wire.Key {
 	n := h.pick(12)
 	if n%4 == 3 {
@@ -69,7 +69,7 @@ func (h *eventSequence) status() string {
 	return []string{"running", "running", "paused", "init", "closing_gracefully"}[h.pick(5)]
 }
 
-// run usually returns an assignment that was made, sometimes a wrong one.
+// run usually returns a real assignment, and occasionally an invalid one.
 func (h *eventSequence) run() (key wire.Key, run int64, worker string) {
 	worker = h.worker()
 	if n := len(h.runs); n > 0 && h.pick(5) > 0 {
@@ -150,7 +150,7 @@ func (h *eventSequence) finished() Event {
 		StartStops: []wire.StartStop{{Action: "compute", Start: start, Stop: start + h.float()}}}}
 }
 
-// report returns what a worker reports about a run.
+// report returns a worker's report about a run.
 func (h *eventSequence) report() Event {
 	switch k, run, w := h.run(); h.pick(7) {
 	case 0:
@@ -168,7 +168,7 @@ func (h *eventSequence) report() Event {
 	}
 }
 
-// yielded answers a steal request correctly, late, or without a request.
+// yielded returns a steal response that is valid, late or unsolicited.
 func (h *eventSequence) yielded() Event {
 	k, _, w := h.run()
 	r := &wire.StealResponse{Key: k, StimulusID: "steal-1"}
@@ -181,7 +181,7 @@ func (h *eventSequence) yielded() Event {
 	return StealResponse{Worker: w, StealResponse: r}
 }
 
-// replicas returns what a worker reports about replicas.
+// replicas returns a worker's report about replicas.
 func (h *eventSequence) replicas() Event {
 	switch h.pick(6) {
 	case 4, 5:
@@ -286,7 +286,7 @@ func (h *eventSequence) operation() Event {
 	}
 }
 
-// copied reports replicas that a worker was asked to fetch.
+// copied reports the arrival of replicas that a worker was asked to fetch.
 func (h *eventSequence) copied() Event {
 	if n := len(h.fetches); n > 0 {
 		f := h.fetches[n-1-h.pick(min(n, 4))]
@@ -301,7 +301,7 @@ func (h *eventSequence) copied() Event {
 	return AddKeys{Worker: h.worker(), AddKeys: &wire.AddKeys{Keys: h.keys()}}
 }
 
-// fuzzed creates a machine. The first byte chooses its settings.
+// fuzzed creates a machine whose configuration is selected by the first byte of data.
 func fuzzed(data []byte) *eventSequence {
 	h := &eventSequence{data: data, now: time.Unix(1e9, 0), done: map[int64]bool{}}
 	c := DefaultConfig()
@@ -351,9 +351,9 @@ func (h *eventSequence) apply(t *testing.T, e Event) Output {
 	return out
 }
 
-// FuzzMachine applies arbitrary events. All invariants must hold, no message may go to a
-// worker that is gone, and nothing may be left after all clients have disconnected and the
-// cluster was restarted.
+// FuzzMachine applies arbitrary events. All invariants must hold, no message may be sent
+// to a removed worker, and no state may remain after all clients disconnect and the
+// cluster is restarted.
 func FuzzMachine(f *testing.F) {
 	for _, seed := range fuzzSeeds() {
 		f.Add(seed)
@@ -369,13 +369,13 @@ func FuzzMachine(f *testing.F) {
 		for _, c := range h.m.Clients() {
 			h.apply(t, RemoveClient{ID: c.ID})
 		}
-		for _, k := range h.m.Keys() { // only data that no client has wanted may remain
+		for _, k := range h.m.Keys() { // only data that no client ever wanted may remain
 			if i, _ := h.m.Task(k); !i.PureData {
 				t.Fatalf("nobody is left who wants %v, but it is %v", k, i.State)
 			}
 		}
 		h.apply(t, Restart{})
-		for len(h.m.operations.running)+len(h.m.operations.waiting) > 0 { // operations must end even if no worker answers
+		for len(h.m.operations.running)+len(h.m.operations.waiting) > 0 { // operations must finish even if no worker responds
 			h.now = h.now.Add(time.Minute)
 			h.apply(t, Tick{})
 		}
@@ -393,7 +393,7 @@ func FuzzMachine(f *testing.F) {
 	})
 }
 
-// fuzzSeeds returns pseudo-random inputs, which are always the same.
+// fuzzSeeds returns deterministic pseudo-random inputs.
 func fuzzSeeds() [][]byte {
 	var r [][]byte
 	x := uint32(1)

@@ -14,10 +14,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// History returns what has happened since the start. It belongs to the machine: callers only read it.
+// History returns the history recorded since startup. It is owned by the machine and must
+// not be modified.
 func (m *Machine) History() *history.History { return m.records.history }
 
-// addRun remembers a run that a worker has reported. cause is nil unless it has failed.
+// addRun records a task run reported by a worker. cause is nil if the run succeeded.
 func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int64, cause *failure.Cause) {
 	r := history.Run{Key: t.key, Kind: t.prefix.name, Phases: phases, Bytes: clampBytes(nbytes), Failed: cause != nil}
 	if len(phases) > 1 {
@@ -29,10 +30,11 @@ func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int
 	}
 }
 
-// maxComparedInputs is how many inputs of a task fetchedKind looks at.
+// maxComparedInputs is the maximum number of inputs that fetchedKind examines.
 const maxComparedInputs = 64
 
-// fetchedKind returns the kind of the largest input that came from another worker. Reports name only the sender of a transfer.
+// fetchedKind returns the task prefix of the largest input fetched from another worker.
+// The input has to be inferred because workers report only the source of each transfer.
 func (t *task) fetchedKind(phases []wire.StartStop) string {
 	kind, largest := history.Others, int64(-1)
 	for i := range min(len(t.dependencies), maxComparedInputs) {
@@ -47,7 +49,8 @@ func (t *task) fetchedKind(phases []wire.StartStop) string {
 	return kind
 }
 
-// runningFor returns for how many seconds a worker has been running a task, according to its heartbeats; 0 if they did not name it.
+// runningFor returns how many seconds w has been running t according to its last
+// heartbeat, or 0 if the heartbeat did not list t.
 func (m *Machine) runningFor(t *task, w *worker) float64 {
 	for _, r := range w.executing {
 		if r.Key == t.key && r.Seconds >= 0 && r.Seconds < maxSeconds {
@@ -57,14 +60,15 @@ func (m *Machine) runningFor(t *task, w *worker) float64 {
 	return 0
 }
 
-// forgetExecuting keeps a run that has ended from counting as one that goes on, when its task is sent to the same worker again.
+// forgetExecuting removes t from the worker's executing list, so that a completed run is
+// not mistaken for an active one if t is assigned to the same worker again.
 func (w *worker) forgetExecuting(t *task) {
 	if i := slices.IndexFunc(w.executing, func(r KeyDuration) bool { return r.Key == t.key }); i >= 0 {
-		w.executing = slices.Concat(w.executing[:i], w.executing[i+1:]) // others may have the old slice
+		w.executing = slices.Concat(w.executing[:i], w.executing[i+1:]) // copy: the old slice may be shared
 	}
 }
 
-// addAbandonedRun counts the time of a run that will not be reported.
+// addAbandonedRun accounts for the time spent on a run that will never be reported.
 func (m *Machine) addAbandonedRun(t *task, w *worker) {
 	if took := m.runningFor(t, w); took > 0 {
 		m.records.history.AddTime(m.event.now, t.prefix.name, took)
@@ -72,14 +76,14 @@ func (m *Machine) addAbandonedRun(t *task, w *worker) {
 	}
 }
 
-// addKilledRun remembers a run that has ended with its process.
+// addKilledRun records a run that was cut short because its process died.
 func (m *Machine) addKilledRun(t *task, w *worker, cause *failure.Cause) {
 	now := float64(m.event.now.UnixMicro()) / 1e6
 	m.addRun(t, w, []wire.StartStop{{Action: "compute", Start: now - m.runningFor(t, w), Stop: now}}, 0, cause)
 	w.forgetExecuting(t)
 }
 
-// addFailure remembers why an attempt has failed.
+// addFailure records a failed attempt and its cause.
 func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
 	x := t.rareFields()
 	a := status.Attempt{Number: x.retried + len(x.deaths), Retried: retried}
@@ -103,7 +107,8 @@ func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
 	m.records.history.AddFailure(t.prefix.name, f, a)
 }
 
-// programDeath tells deaths of programs apart. A worker reports one with each task that the process had begun.
+// programDeath deduplicates program host deaths, which a worker reports once for each
+// task that the process had started.
 type programDeath struct {
 	program string
 	at      time.Time
@@ -120,7 +125,8 @@ func (d *programDeath) isAnother(task wire.Key, program string, now time.Time) b
 	return another
 }
 
-// programDied remembers that the process in which a worker ran a task has ended. failed says that the task does not run again.
+// programDied records that the program host running t on w died. failed indicates that
+// the task will not be retried.
 func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool) {
 	name := "a program"
 	if d.ProgramName != "" {
@@ -136,11 +142,11 @@ func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool)
 	}
 }
 
-// sampleLoad tells the history what the threads do.
+// sampleLoad adds a sample of the current thread usage to the history.
 func (m *Machine) sampleLoad() {
 	counts := &m.tasks.counts
 	l := history.Load{Threads: m.workers.threads, Running: counts[Processing], Ready: counts[Queued], Waiting: counts[Waiting]}
-	if l.Running == 0 { // otherwise a task that can never run would hide why the others are slow
+	if l.Running == 0 { // otherwise an unrunnable task would mask why the others are slow
 		l.Ready += counts[NoWorker]
 	}
 	for _, w := range m.workers.list {
@@ -154,7 +160,7 @@ func (m *Machine) sampleLoad() {
 	m.records.history.Sample(m.event.now, l)
 }
 
-// addHeartbeat tells the history what a worker has done since its last heartbeat.
+// addHeartbeat adds the worker's activity since its previous heartbeat to the history.
 func (m *Machine) addHeartbeat(w *worker, e *Heartbeat) {
 	if len(w.processing) > 0 {
 		m.records.history.AddCPU(w.history, e.Metrics.CPU/100*m.event.now.Sub(w.lastHeartbeat).Seconds())
@@ -166,14 +172,14 @@ func (m *Machine) addHeartbeat(w *worker, e *Heartbeat) {
 	}
 }
 
-// RunningTask is a task that a worker ran at its last heartbeat, and has not finished since.
+// RunningTask is an unfinished task that a worker was executing at its last heartbeat.
 type RunningTask struct {
 	Key                   wire.Key
 	Kind, Worker, Address string
 	Seconds               float64
 }
 
-// Running returns the tasks that run at a time, the longest first.
+// Running returns the tasks that are running at time now, longest-running first.
 func (m *Machine) Running(now time.Time) (running []RunningTask) {
 	for _, w := range m.workers.list {
 		for _, r := range w.executing {
@@ -186,7 +192,8 @@ func (m *Machine) Running(now time.Time) (running []RunningTask) {
 	return running
 }
 
-// Timeline returns what the threads have done since a time, with the tasks that still run.
+// Timeline returns the thread activity between since and now, including tasks that are
+// still running.
 func (m *Machine) Timeline(since, now time.Time) []history.Step {
 	steps := m.records.history.Steps(since)
 	if len(steps) == 0 {
@@ -212,7 +219,8 @@ func (m *Machine) addJoinEvent(w *worker) {
 	m.addWorkerEvent(w, status.WorkerJoined, text)
 }
 
-// addStatusEvent is called before a worker gets another status.
+// addStatusEvent records a pause or resume event. It must be called before the worker's
+// status changes.
 func (m *Machine) addStatusEvent(w *worker, next string) {
 	switch {
 	case next == statusPaused:
@@ -226,7 +234,8 @@ func (m *Machine) addStatusEvent(w *worker, next string) {
 	}
 }
 
-// addEndEvent records that a worker has left or was lost. correctEndEvent adds the cause once its supervisor reports one.
+// addEndEvent records that a worker left or was lost. correctEndEvent adds the cause
+// later if the supervisor reports one.
 func (m *Machine) addEndEvent(w *worker, expected bool) {
 	if expected && !w.death.TakenAway() {
 		m.addWorkerEvent(w, status.WorkerLeft, fmt.Sprintf("worker %s left: %s", w.registration.Name, cmp.Or(w.death.Disconnected, "it has closed")))
@@ -237,10 +246,10 @@ func (m *Machine) addEndEvent(w *worker, expected bool) {
 	m.correctEndEvent(w, false)
 }
 
-// maxNamedKinds is how many kinds of tasks the event about a death names.
+// maxNamedKinds is the maximum number of task prefixes listed in a worker death event.
 const maxNamedKinds = 3
 
-// kindsOfTasks names what a worker was given to run.
+// kindsOfTasks lists the prefixes of the assigned tasks that may have caused the worker's death.
 func (w *worker) kindsOfTasks() string {
 	var kinds []string
 	for _, t := range w.processing {
@@ -251,7 +260,8 @@ func (w *worker) kindsOfTasks() string {
 	return strings.Join(kinds, ", ")
 }
 
-// correctEndEvent says what is known of the end of a worker by now. sure says that it will not come back.
+// correctEndEvent updates the worker's departure event with the latest information. sure
+// indicates that the worker will not reconnect.
 func (m *Machine) correctEndEvent(w *worker, sure bool) {
 	d, t := w.death, status.WorkerLost
 	if d.event == nil {
@@ -271,23 +281,25 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 	m.records.history.Correct(d.event, t, fmt.Sprintf("worker %s %s: %s", w.registration.Name, what, d.Summary()))
 }
 
-// cameBack says that a lost worker has not died.
+// cameBack updates the departure event of a lost worker that has reconnected.
 func (m *Machine) cameBack(w *worker) {
 	if e := w.death.event; e != nil {
 		m.records.history.Correct(e, status.WorkerLeft, fmt.Sprintf("worker %s lost its connection for a while: %s", w.registration.Name, w.death.Summary()))
 	}
 }
 
-// cancellation is the event about the tasks that a client has cancelled lately. Those of one moment are told together.
+// cancellation tracks the event for a client's recent cancellations, so that a burst is
+// reported as one event.
 type cancellation struct {
 	event *history.Event
 	tasks int
 }
 
-// cancellationTime is for how long further cancellations of a client join its last event.
+// cancellationTime is the window in which a client's cancellations are merged into one event.
 const cancellationTime = 10 * time.Second
 
-// addCancellation records that a client has cancelled n unfinished tasks. The event names the kind of example, which is one of them.
+// addCancellation records that a client cancelled n unfinished tasks. example is one of
+// them; the event mentions its prefix.
 func (m *Machine) addCancellation(c *client, example *task, n int) {
 	if c == nil || n == 0 {
 		return
@@ -299,7 +311,7 @@ func (m *Machine) addCancellation(c *client, example *task, n int) {
 	m.records.history.Correct(c.cancelled.event, status.Cancelled, fmt.Sprintf("cancelled %s, such as of %s", units.Count(c.cancelled.tasks, "task"), example.prefix.name))
 }
 
-// Changed says that somebody has changed the cluster, such as the number of its workers.
+// Changed records an external change to the cluster, such as a new worker count.
 type Changed struct {
 	Type     status.EventType
 	By, Text string
@@ -309,7 +321,8 @@ func (e Changed) apply(m *Machine) {
 	m.records.history.AddEvent(status.Event{Time: m.event.now, Type: e.Type, By: cmp.Or(e.By, "somebody"), Text: e.Text})
 }
 
-// ReportBegins keeps the runs so far apart from those that a report is going to be about.
+// ReportBegins marks the start of a report, separating earlier runs from the runs that
+// the report covers.
 type ReportBegins struct{}
 
 func (ReportBegins) apply(m *Machine) { m.records.history.Cut() }

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// events checks the events of the history after the workers have joined.
+// events checks the history events recorded after the workers joined.
 func (s *script) events(want ...string) {
 	s.t.Helper()
 	var got []string

@@ -1,6 +1,6 @@
-// Package state is the scheduler as a pure state machine: events go in, instructions come
-// out. It does no I/O, reads no clock and starts no goroutine. One goroutine owns a
-// Machine.
+// Package state implements the scheduler as a pure state machine that consumes events and
+// produces instructions. It performs no I/O, never reads the clock and starts no
+// goroutines. A Machine must be owned by a single goroutine.
 package state
 
 import (
@@ -14,9 +14,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Machine is the scheduler's state, in named parts. Apply is the only way to
-// change it, and the time of each event is handed in, so every run can be
-// repeated.
+// Machine holds the scheduler's state, organized into components. It changes only through
+// Apply, and the caller supplies the time of each event, so every run is reproducible.
 type Machine struct {
 	shared
 	clients clientIndex
@@ -33,8 +32,8 @@ type Machine struct {
 	watchdog watchdog
 }
 
-// shared is what all parts of the machine work with. Each part has a pointer to it, and to the
-// other parts that it needs.
+// shared holds the state common to all components. Each component has a pointer to it,
+// plus pointers to the other components it depends on.
 type shared struct {
 	config      Config
 	event       currentEvent
@@ -44,23 +43,23 @@ type shared struct {
 	transitions transitionEngine
 }
 
-// currentEvent is what Apply is working on.
+// currentEvent describes the event that Apply is handling.
 type currentEvent struct {
 	now      time.Time
-	stimulus string // id that came with the event; messages pass it on
+	stimulus string // stimulus ID of the event, propagated to outgoing messages
 	value    Event  // nil between events
 	count    uint64 // number of events so far
 }
 
-// outputBuffer collects what the caller is to send and to log.
+// outputBuffer accumulates the messages and log entries for the caller.
 type outputBuffer struct {
 	Output
-	spareWorkerMessages []WorkerMessage // memory of the output before, used for the next one
+	spareWorkerMessages []WorkerMessage // buffer from the previous output, kept for reuse
 	spareClientMessages []ClientMessage
-	epoch               uint64 // number of this output; only messages in the same output can be merged
+	epoch               uint64 // output sequence number; messages are only merged within one output
 }
 
-// New returns an empty machine. Invalid settings take their defaults.
+// New returns an empty Machine. Invalid settings are replaced by their defaults.
 func New(c Config) *Machine {
 	c = c.withDefaults()
 	m := &Machine{shared: shared{
@@ -93,10 +92,11 @@ func New(c Config) *Machine {
 	return m
 }
 
-// Event is something that happened outside of the machine. Apply gets its time separately.
+// An Event is an external stimulus. Its timestamp is passed to Apply separately.
 type Event interface{ apply(m *Machine) }
 
-// Apply handles one event, which happened at now, and adds its instructions to the output.
+// Apply handles an event that occurred at time now and appends the resulting instructions
+// to the output.
 func (m *Machine) Apply(now time.Time, e Event) {
 	m.event.now, m.event.stimulus, m.event.value = now, "", e
 	m.event.count++
@@ -117,17 +117,17 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	}
 }
 
-// Tick runs everything that depends on time, such as worker-ttl and work stealing. Send one
-// at least every second.
+// Tick drives all time-based behavior, such as worker-ttl and work stealing. Callers
+// should send one at least once per second.
 type Tick struct{}
 
 func (e Tick) apply(m *Machine) {
 	m.sampleLoad()
 	if m.forgetAway(m.event.now) {
-		m.runTransitions() // what follows gives no orders for results that are lost, or no longer needed
+		m.runTransitions() // so that the steps below skip lost or unneeded results
 	}
 	if m.placement.unrunnable.length > 0 || len(m.placement.queues) > 0 {
-		m.placement.workersChanged() // lost workers may no longer be expected back
+		m.placement.workersChanged() // lost workers may no longer be expected to reconnect
 	}
 	m.placement.checkNoWorkerTimeouts()
 	m.sendPendingErrors()
@@ -153,35 +153,38 @@ func (e Tick) apply(m *Machine) {
 	}
 }
 
-// Output is what the caller must do. The messages to one receiver are in order.
+// Output holds the instructions that the caller must carry out. Messages to the same
+// recipient are in order.
 type Output struct {
 	WorkerMessages []WorkerMessage
 	ClientMessages []ClientMessage
-	// CloseWorkers are workers whose connections the caller must close, for instance after
-	// worker-ttl. They stay known until RemoveWorker.
+	// CloseWorkers lists the worker connections that the caller must close, for example
+	// when worker-ttl expires. The workers remain registered until RemoveWorker is
+	// applied.
 	CloseWorkers []CloseWorker
-	// StatusChanges are workers whose status the machine changed.
+	// StatusChanges lists the worker status changes initiated by the machine.
 	StatusChanges []WorkerStatus
-	// OperationResults are the operations that have finished.
+	// OperationResults holds the results of finished operations.
 	OperationResults []OperationResult
-	// RejectedWorkers are the refused registrations.
+	// RejectedWorkers lists the rejected registrations.
 	RejectedWorkers []RejectedWorker
-	// EndedShuffles are the ids of shuffle runs that have ended.
+	// EndedShuffles holds the IDs of shuffle runs that are no longer active.
 	EndedShuffles []int64
-	// FailedShuffles are the shuffles with a task that has failed.
+	// FailedShuffles lists the shuffles in which a task failed.
 	FailedShuffles []FailedShuffle
-	// ForgottenKeys are forgotten tasks for which ReportForgotten was called.
+	// ForgottenKeys lists the forgotten tasks for which ReportForgotten was called.
 	ForgottenKeys []wire.Key
-	// Alarms are tasks that make no progress.
+	// Alarms lists the tasks that are not making progress.
 	Alarms []Alarm
-	// Errors are bugs of the machine itself: impossible transitions and, with
-	// Config.Validate, broken invariants. The machine continues; log them.
+	// Errors lists bugs in the machine itself: impossible transitions and, if
+	// Config.Validate is set, violated invariants. The machine keeps running; the caller
+	// should log them.
 	Errors []Defect
-	// Warnings are mistakes of clients, to be logged.
+	// Warnings describes client mistakes that the caller should log.
 	Warnings []string
-	// FailedTasks are the tasks that have failed themselves, to be logged.
+	// FailedTasks lists the directly failed tasks, for logging.
 	FailedTasks []*failure.Task
-	// GraphSpans and RunSpans are for traces, see Config.Trace.
+	// GraphSpans and RunSpans hold trace spans. See Config.Trace.
 	GraphSpans []GraphSpan
 	RunSpans   []RunSpan
 }
@@ -201,11 +204,11 @@ type ClientMessage struct {
 // CloseWorker asks the caller to close a worker's connection.
 type CloseWorker struct{ Address, Reason string }
 
-// RejectedWorker is a refused registration.
+// RejectedWorker describes a rejected worker registration.
 type RejectedWorker struct{ Address, Reason string }
 
-// Drain returns the instructions since the last Drain. Its slices are valid until the next
-// Drain; the messages stay valid.
+// Drain returns the instructions produced since the previous call. The slices are valid
+// only until the next call, but the messages in them remain valid.
 func (m *Machine) Drain() Output { return m.output.drain() }
 
 func (b *outputBuffer) drain() Output {
@@ -227,7 +230,8 @@ func (b *outputBuffer) sendToClient(c *client, msg wire.Msg) {
 	b.ClientMessages = append(b.ClientMessages, ClientMessage{c.id, msg})
 }
 
-// freeKey tells a worker to drop a task or its result. Consecutive keys share a message.
+// freeKey instructs a worker to drop a task or its result. Consecutive keys are batched
+// into one message.
 func (s *shared) freeKey(w *worker, k wire.Key) {
 	if w.freeKeys.message != nil && w.freeKeys.epoch == s.output.epoch {
 		w.freeKeys.message.Keys = append(w.freeKeys.message.Keys, k)
@@ -239,26 +243,26 @@ func (s *shared) freeKey(w *worker, k wire.Key) {
 }
 
 const (
-	// maxDefects bounds the defects in one Output, maxDefectStory the transitions that each
-	// one shows.
+	// maxDefects limits the number of defects per Output, and maxDefectStory the number
+	// of transitions included in each defect.
 	maxDefects     = 100
 	maxDefectStory = 100
 )
 
-// Defect is a bug of the machine: an impossible transition or, with Config.Validate, a
-// broken invariant.
+// Defect describes a bug in the machine: an impossible transition or, if Config.Validate
+// is set, a violated invariant.
 type Defect struct {
 	What     string
-	Key      wire.Key // "" if it concerns no single task
-	From, To State    // of an impossible transition; equal for a broken invariant
-	Stimulus string   // id or name of the event that revealed it
+	Key      wire.Key // empty if not specific to a task
+	From, To State    // the impossible transition; equal for a violated invariant
+	Stimulus string   // ID or name of the event that exposed the defect
 	Story    []Transition
 }
 
 // String returns the description and the key.
 func (d Defect) String() string { return d.What + ": " + d.Key.String() }
 
-// IsTransition reports whether this is an impossible transition.
+// IsTransition reports whether d is an impossible transition.
 func (d *Defect) IsTransition() bool { return d.From != d.To }
 
 func (m *Machine) reportBroken(what string, k wire.Key) { m.reportDefect(Defect{What: what, Key: k}) }
@@ -267,7 +271,7 @@ func (m *Machine) reportImpossible(t *task, s State) {
 	m.reportDefect(Defect{What: "impossible transition from " + t.state.String() + " to " + s.String(), Key: t.key, From: t.state, To: s})
 }
 
-// reportDefect adds d to the output, with the latest transitions of its task.
+// reportDefect adds d to the output, along with the most recent transitions of its task.
 func (m *Machine) reportDefect(d Defect) {
 	if len(m.output.Errors) >= maxDefects {
 		return
@@ -280,8 +284,8 @@ func (m *Machine) reportDefect(d Defect) {
 	m.output.Errors = append(m.output.Errors, d)
 }
 
-// stimulusName returns the cause of the current transitions, for Story and for messages to
-// workers: the event's id, or its name if it has none.
+// stimulusName returns the stimulus ID to use in the transition log and in worker
+// messages. It falls back to the event's name if the event has no ID.
 func (s *shared) stimulusName() string {
 	if s.event.stimulus != "" {
 		return s.event.stimulus

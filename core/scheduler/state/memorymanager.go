@@ -5,29 +5,29 @@ import (
 	"time"
 )
 
-// MemoryManagerConfig configures Dask's active memory manager. The names are those below
-// distributed.scheduler.active-memory-manager.
+// MemoryManagerConfig configures the active memory manager. The field names match Dask's
+// settings under distributed.scheduler.active-memory-manager.
 type MemoryManagerConfig struct {
-	// Start says whether it runs from the start.
+	// Start enables the memory manager at startup.
 	Start bool
-	// Interval is the time between two runs; default 2 s. It cannot be shorter than the
-	// interval of Tick events.
+	// Interval is the time between runs. The default is 2s. The effective interval is
+	// never shorter than the Tick interval.
 	Interval time.Duration
-	// Measure is the memory measure that decides which workers get replicas and which drop
-	// them, see [MemoryUse.Measure]; default "optimistic".
+	// Measure is the memory measure used to choose which workers receive or drop
+	// replicas. See [MemoryUse.Measure]. The default is "optimistic".
 	Measure string
 	// ReduceReplicas enables the policy that drops unneeded replicas.
 	ReduceReplicas bool
 }
 
-// Methods of the memory manager that clients may call, as in Dask.
+// Memory manager methods that clients can call, as in Dask.
 const (
 	ManagerStart   = "start"
 	ManagerStop    = "stop"
 	ManagerRunOnce = "run_once"
 )
 
-// ManageMemory calls one of the methods.
+// ManageMemory calls a memory manager method.
 type ManageMemory struct{ Method string }
 
 func (e ManageMemory) apply(m *Machine) {
@@ -41,27 +41,28 @@ func (e ManageMemory) apply(m *Machine) {
 	}
 }
 
-// ManagesMemory reports whether the memory manager runs at intervals.
+// ManagesMemory reports whether the memory manager is running periodically.
 func (m *Machine) ManagesMemory() bool { return m.memoryManager.enabled }
 
-// memoryManager is Dask's active memory manager. At intervals it looks at the results that have
-// several replicas or should have, and lets replicas copy or drop them.
+// memoryManager implements Dask's active memory manager. It periodically examines the
+// results that have, or should have, multiple replicas, and creates or drops replicas as
+// needed.
 type memoryManager struct {
 	*shared
 	replicas   *replicas
-	operations *operationQueue // replicate and rebalance have priority
-	enabled    bool            // it runs at intervals
+	operations *operationQueue // replicate and rebalance take precedence
+	enabled    bool            // whether periodic runs are enabled
 	lastRun    time.Time
 }
 
-// maxManagerWork limits how many results are checked in one step, so that a single event
-// does not take long. A result whose replicas change counts as replicaChangeWork.
+// maxManagerWork limits the number of results examined per step, which bounds the time
+// spent on one event. Changing a result's replicas costs replicaChangeWork.
 const (
 	maxManagerWork    = 100_000
 	replicaChangeWork = 20
 )
 
-// runIfDue continues an unfinished run, or starts one if it is time.
+// runIfDue resumes an unfinished run, or starts a new one if the interval has elapsed.
 func (m *memoryManager) runIfDue() {
 	switch {
 	case m.replicas.duplicated.cursor+m.replicas.targeted.cursor > 0:
@@ -71,8 +72,8 @@ func (m *memoryManager) runIfDue() {
 	}
 }
 
-// run runs all policies once. What exceeds maxManagerWork follows at the next
-// Tick events. Retiring workers is an operation of its own, see [Retire].
+// run applies all policies once. Work beyond maxManagerWork is deferred to later ticks.
+// Worker retirement is a separate operation; see [Retire].
 func (m *memoryManager) run() {
 	m.lastRun = m.event.now
 	if !m.operations.exclusiveRunning() {
@@ -106,8 +107,8 @@ func (m *memoryManager) applyPolicies() {
 	}
 }
 
-// restore replaces replicas that were lost with their workers, and returns the
-// number that it requested.
+// restore requests replacements for replicas that were lost with their workers. It
+// returns the number of replicas requested.
 func (m *memoryManager) restore(t *task) int {
 	if t.state != Memory || t.whoHas.len() >= t.replicaTarget() {
 		return 0
@@ -115,13 +116,12 @@ func (m *memoryManager) restore(t *task) int {
 	return m.replicas.requestSome(m.replicas.allRecipients(), t, m.replicas.wanted(t)-t.stayingReplicas()-m.replicas.incomingReplicas(t), nil)
 }
 
-// manyWaiters is the number of waiting tasks from which on one replica per task is kept.
-// Finding out which workers they share would take too long.
+// manyWaiters is the waiter count at or above which one replica is kept per waiter,
+// because working out which waiters share a worker would be too expensive.
 const manyWaiters = 20
 
-// usefulReplicas returns how many replicas are worth keeping: the target, or if that is
-// more, one for each worker that needs the result and for each waiting task without a
-// worker.
+// usefulReplicas returns the number of replicas worth keeping: one per worker that needs
+// the result plus one per unassigned waiter, but no fewer than the replica target.
 func (t *task) usefulReplicas() int {
 	n := int(t.waiters)
 	if n <= 1 || n >= manyWaiters {
@@ -134,7 +134,7 @@ func (t *task) usefulReplicas() int {
 		if !d.state.active() || d.processingOn != nil && slices.Contains(counted[:n], d.processingOn) {
 			continue
 		}
-		counted[n] = d.processingOn // nil if it has no worker yet; then it counts separately
+		counted[n] = d.processingOn // nil for unassigned tasks, which count individually
 		n++
 	}
 	return max(t.replicaTarget(), n)

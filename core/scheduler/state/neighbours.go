@@ -2,34 +2,39 @@ package state
 
 import "slices"
 
-// Tasks that feed the same later task are neighbours in the order of their graph. If one worker runs
-// them, nobody has to fetch their results. So a worker claims a range of a queue, and gets the tasks of
-// that range one after the other. Claimed tasks stay in the queue, and a worker for which nothing is
-// left to claim takes the first of them. What becomes ready later runs where its inputs are.
+// Tasks that feed the same dependent are neighbors in graph order. Running them on one
+// worker avoids transferring their results. A worker therefore claims a range of a queue
+// and receives the tasks in that range in sequence. Claimed tasks stay in the queue, and
+// a worker that finds nothing left to claim takes the task at the head. Tasks that become
+// ready later run on the worker that holds their inputs.
 
 const (
-	// maxNeighbours is the length of a range for each thread, if workers have a limited number of slots. Long ranges save
-	// transfers. Short ones keep the workers near each other in the order of the graph, so that fewer results wait in
-	// memory for others.
+	// maxNeighbours is the range length per thread when worker slots are limited. Longer
+	// ranges save transfers. Shorter ranges keep workers close together in graph order,
+	// so fewer results sit in memory waiting for others.
 	maxNeighbours = 64
-	// maxNeighboursSentAtOnce is the same if slots are unlimited. Ranges are longer there because all of them are sent at
-	// once, so that no worker can claim the one that continues its last.
+	// maxNeighboursSentAtOnce is the range length per thread when slots are unlimited. It
+	// is larger because all ranges are sent up front, so a worker cannot claim the range
+	// that follows its previous one.
 	maxNeighboursSentAtOnce = 256
-	// minSharedDependents is the number of tasks that must need a result before it may be copied to all workers, if slots
-	// are unlimited. Otherwise the blocks of an array whose neighbours overlap would be copied as well.
+	// minSharedDependents is the number of dependents that a result needs before it may
+	// be copied to every worker when slots are unlimited. Without this threshold, the
+	// blocks of an overlapping array computation would be copied too.
 	minSharedDependents = 64
-	// maxWaitingAtInputs is the number of tasks for each thread that a worker gets in addition to its slots because it
-	// holds their inputs.
+	// maxWaitingAtInputs is the number of tasks per thread that a worker can be assigned
+	// beyond its slots because it holds their inputs.
 	maxWaitingAtInputs = 8
 )
 
-// hasNeighbours reports whether it matters for later tasks where a ready task runs, and not for its inputs.
+// hasNeighbours reports whether a ready task should be placed for the benefit of its
+// dependents instead of near its inputs.
 func (p *placement) hasNeighbours(t *task) bool {
 	return len(t.dependents) > 0 && !t.is(flagActor) && t.restrictions.isFree() && !p.shouldRunAtInputs(t)
 }
 
-// shouldRunAtInputs reports whether a task should run where its inputs are. That is not so if all of them are needed by many
-// tasks, which take longer than it takes to copy the inputs to all workers.
+// shouldRunAtInputs reports whether a task should run on a worker that holds its inputs.
+// It returns false if every input has so many dependents that running them takes longer
+// than copying the input to all workers.
 func (p *placement) shouldRunAtInputs(t *task) bool {
 	for i := range t.dependencies {
 		d := t.dependencies[i].task
@@ -45,8 +50,9 @@ func (p *placement) shouldRunAtInputs(t *task) bool {
 	return false
 }
 
-// placeAtInputs sends a task to the worker that holds most of its inputs, even if that has no free slot, while all
-// threads have something to do. It reports whether it has done so.
+// placeAtInputs assigns t to the worker that holds most of its input data, even if that
+// worker has no free slot, provided that all threads have work. It reports whether t was
+// assigned.
 func (p *placement) placeAtInputs(t *task) bool {
 	l := t.restrictions
 	if len(t.dependencies) == 0 || t.is(flagActor) || !l.isFree() || len(p.workers.available[withIdleThread]) > 0 && l.queue.length == 0 || !p.shouldRunAtInputs(t) {
@@ -70,9 +76,12 @@ func (p *placement) placeAtInputs(t *task) bool {
 	return true
 }
 
-// queuedBefore returns the queued task that a worker must get before t, or nil: the first one of the queue, if it has a higher priority. A
-// task that others may have claimed only counts if it has that from the user or as a part of an older graph. Otherwise the first one of the
-// worker's own range takes its place: results of other ranges would need memory, while t frees its inputs.
+// queuedBefore returns the queued task that w must receive before t, or nil. This is
+// normally the head of the queue, if it has a higher priority than t. A task that another
+// worker may have claimed qualifies only if it has a higher user priority or belongs to
+// an older graph. Otherwise the first task in w's own range is considered instead,
+// because results from other ranges would take up memory whereas running t frees its
+// inputs.
 func (p *placement) queuedBefore(t *task, w *worker) *task {
 	l := t.restrictions
 	next := l.queue.peek()
@@ -91,14 +100,14 @@ func (p *placement) queuedBefore(t *task, w *worker) *task {
 	return next
 }
 
-// hasRoomAtInputs reports whether a worker may get one more task because of its inputs. It always may as long as its
-// work is too little to be stolen.
+// hasRoomAtInputs reports whether w can take another task on account of holding its
+// inputs. This is always true while its occupancy is too low for work stealing.
 func (w *worker) hasRoomAtInputs() bool {
 	return w.usedSlots()-maxWaitingAtInputs*w.nthreads < w.slots || w.occupancy < stealLatency*float64(w.nthreads)
 }
 
-// assignNeighbours assigns queued tasks to an available worker: as many of its range as it has room for, or else the
-// first task of the queue.
+// assignNeighbours assigns queued tasks to an available worker: as many from its range as
+// it has room for, or failing that the head of the queue.
 func (p *placement) assignNeighbours(first *task, w *worker) {
 	if !p.hasNeighbours(first) {
 		p.assign(first, w)
@@ -122,14 +131,14 @@ func (p *placement) assignNeighbours(first *task, w *worker) {
 	}
 }
 
-// mayPrecede reports whether a worker may get a task of its range before the queue's first task.
+// mayPrecede reports whether w may receive task t from its range ahead of the head of the queue.
 func (p *placement) mayPrecede(t *task, w *worker) bool {
 	q := &t.restrictions.queue
 	outOfOrder := q.outOfOrder.Len() > 0 && comparePriority(q.outOfOrder.First().t, t) < 0
 	return len(t.dependents) > 0 && !outOfOrder && p.hasRoom(w, t, p.canPipeline(t))
 }
 
-// giveUpRange lets other workers claim what a worker that has stopped has claimed.
+// giveUpRange releases the range claimed by a stopped worker so that other workers can claim it.
 func (w *worker) giveUpRange() {
 	if l := w.neighbours.restrictions; l != nil {
 		l.queue.unclaimed = 0
@@ -137,9 +146,10 @@ func (w *worker) giveUpRange() {
 	}
 }
 
-// divideAmongThreads prepares a queue for claims, while tasks are distributed. Without a limit of slots each worker gets
-// several ranges, if there are many tasks and more than one later task needs each result. Some of those later tasks need
-// results of two ranges. They wait less if all workers are in the same part of the graph, and so fewer results are in memory.
+// divideAmongThreads prepares a queue for claims at the start of a dispatch. When slots
+// are unlimited, there are many tasks and each result has several dependents, each worker
+// gets multiple ranges. Some dependents need results from two ranges; keeping all workers
+// in the same part of the graph shortens their wait, so fewer results are held in memory.
 func (p *placement) divideAmongThreads(q *taskQueue) {
 	q.threadsLeft = p.workers.threads
 	if !p.unlimitedSlots() {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// treeOf returns a reduction in Dask's order, with the given number of leaves. Each task joins fanIn others: a task
-// comes after its inputs, as early as possible.
+// treeOf returns a tree reduction with the given number of leaves and fan-in. Tasks are
+// in Dask's order: each comes as soon as possible after its inputs.
 func treeOf(leaves, fanIn int) workload {
 	w := workload{nbytes: 1000}
 	var add func(leaves int) int
@@ -23,7 +23,8 @@ func treeOf(leaves, fanIn int) workload {
 	return w
 }
 
-// stencil returns blocks of a line, and for each block a task that also needs the next ones on both sides.
+// stencil returns a one-dimensional stencil: a row of blocks, each with a task that also
+// depends on the two adjacent blocks.
 func stencil(blocks int) workload {
 	w := workload{nbytes: 1000}
 	block := make([]int, blocks)
@@ -40,8 +41,8 @@ func stencil(blocks int) workload {
 	return w
 }
 
-// overlappingBlocks returns a square of blocks. For each one a task joins parts of the block and of all blocks around it,
-// and the results are added up.
+// overlappingBlocks returns a square grid of blocks. For each block, a task combines
+// slices of it and of all surrounding blocks, and the results are summed.
 func overlappingBlocks(size int) workload {
 	w := workload{nbytes: 1000}
 	add := func(dependencies ...int) int {
@@ -75,7 +76,7 @@ func overlappingBlocks(size int) workload {
 	return w
 }
 
-// matrixProduct returns the product of two square matrices of blocks.
+// matrixProduct returns the product of two square block matrices.
 func matrixProduct(size int) workload {
 	w := workload{nbytes: 1000}
 	blocks := map[[3]int]int{}
@@ -102,8 +103,8 @@ func matrixProduct(size int) workload {
 	return w
 }
 
-// Without a limit of slots, workers must neither wait for each other with many results in memory, nor get work because
-// of durations that were only assumed.
+// With unlimited slots, workers must not hold many results in memory while waiting for
+// each other, and must not be given work on the basis of merely assumed durations.
 func TestSharedInputsWithUnlimitedSlots(t *testing.T) {
 	for _, c := range []struct {
 		name                     string
@@ -136,7 +137,7 @@ func TestNeighboursRunOnOneWorker(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		workload     workload
-		maxTransfers int // for each worker
+		maxTransfers int // per worker
 	}{
 		{"tree", treeOf(4096, 8), 25},
 		{"binary tree", treeOf(2048, 2), 25},
@@ -168,7 +169,7 @@ func TestNeighboursRunOnOneWorker(t *testing.T) {
 	}
 }
 
-// Without a limit of slots all tasks are sent at once, an equal share to each thread.
+// With unlimited slots, all tasks are assigned up front, in equal shares per thread.
 func TestEachWorkerGetsItsShareOfNeighbours(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = math.Inf(1) })
 	s.do(AddWorker{Address: "big", NThreads: 3, Status: "running"})
@@ -196,14 +197,14 @@ func TestOthersRunWhatAStoppedWorkerHasClaimed(t *testing.T) {
 			}
 			stop(s)
 			s.join("u")
-			if s.where("a") != "u" && s.where("b") != "u" { // a paused worker keeps a
+			if s.where("a") != "u" && s.where("b") != "u" { // the paused worker keeps task a
 				t.Errorf("a runs on %q, and b on %q", s.where("a"), s.where("b"))
 			}
 		})
 	}
 }
 
-// Idle workers do not wait for those that have claimed what is left.
+// An idle worker does not sit out just because other workers have claimed the remaining tasks.
 func TestAnIdleWorkerTakesClaimedTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
@@ -215,8 +216,8 @@ func TestAnIdleWorkerTakesClaimedTasks(t *testing.T) {
 	}
 }
 
-// A task with an input of its own goes to a busy worker rather than to one that must fetch it, but not before tasks
-// with a higher priority.
+// A task with an unshared input goes to the busy worker that holds it instead of one that
+// would have to fetch it, but not ahead of higher-priority tasks.
 func TestTasksWaitAtTheirInputs(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
@@ -230,7 +231,8 @@ func TestTasksWaitAtTheirInputs(t *testing.T) {
 	}
 }
 
-// A worker that has a result for a later task runs that before it makes further results.
+// A worker that holds the input of a ready dependent runs that dependent before producing
+// more results.
 func TestReadyDependentsComeBeforeClaimsOfOtherWorkers(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")

@@ -7,49 +7,49 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// operationQueue runs operations, one after the other or together. They let replicas copy and drop
-// results. A retirement also takes the tasks from its worker: it gives them to stealing, and
-// placement sends the worker no others.
+// operationQueue runs operations, either sequentially or concurrently. Operations copy
+// and drop results through replicas. A retirement also drains the worker's tasks: it
+// hands them to stealing, and placement stops assigning new ones.
 type operationQueue struct {
 	*shared
 	replicas  *replicas
 	placement *placement
 	stealing  *stealing
 
-	running []*operation // in the order of their start
+	running []*operation // in start order
 	waiting []*operation
 
 	dirty     bool // runOperations must be called at the end of the event
-	checkAll  bool // each operation must check everything again
+	checkAll  bool // every operation must be rechecked
 	lastCheck time.Time
 }
 
-// operation copies or moves results at somebody's request and reports when it is done:
-// replicate, rebalance or retire. Retirements can run at the same time; replicate and
-// rebalance run alone. Other operations wait in the order of their requests.
+// An operation is a replicate, rebalance or retire request, which copies or moves results
+// and reports when it is done. Retirements can run concurrently, while replicate and
+// rebalance run exclusively. Operations that cannot start yet wait in FIFO order.
 type operation struct {
 	id              int64
 	handler         operationHandler
-	deadline        time.Time // zero while the operation waits
+	deadline        time.Time // zero until the operation starts
 	timeout         time.Duration
-	pendingReplicas int // number of replicas that it has requested
+	pendingReplicas int // number of outstanding replica requests
 	needsCheck      bool
 	finished        bool
 }
 
-// operationHandler is what one kind of operation does.
+// operationHandler implements one type of operation.
 type operationHandler interface {
 	// start requests the first replicas.
 	start(q *operationQueue, op *operation)
-	// replicaFinished is called for each requested replica that has arrived or failed.
+	// replicaFinished is called when a requested replica arrives or fails.
 	replicaFinished(q *operationQueue, op *operation, p *pendingReplica)
-	// check is called when workers have changed, and about once a second.
+	// check is called when the workers change, and about once per second.
 	check(q *operationQueue, op *operation)
-	// timedOut finishes the operation at its deadline. cancel finishes it when nobody waits
-	// for the result.
+	// timedOut finishes the operation when its deadline expires. cancel finishes it when
+	// the caller is no longer waiting for the result.
 	timedOut(q *operationQueue, op *operation)
 	cancel(q *operationQueue, op *operation)
-	// isShared reports whether other operations of this kind can run at the same time.
+	// isShared reports whether operations of this type can run concurrently.
 	isShared() bool
 }
 
@@ -57,21 +57,21 @@ type operationHandler interface {
 const (
 	OperationOK           = "OK"
 	OperationPartial      = "partial-fail"  // Keys were not copied
-	OperationNoRecipients = "no-recipients" // the worker stays, since no other worker can take Keys
-	OperationWorkerGone   = "gone"          // the worker has left
-	OperationTimeout      = "timeout"       // the worker stays, since Keys were not copied in time
+	OperationNoRecipients = "no-recipients" // not retired: no other worker can take Keys
+	OperationWorkerGone   = "gone"          // the worker left
+	OperationTimeout      = "timeout"       // not retired: Keys were not copied in time
 )
 
-// OperationResult says how an operation has finished.
+// OperationResult is the outcome of an operation.
 type OperationResult struct {
 	ID     int64
 	Status string
-	Keys   []wire.Key // that were not copied or moved
-	Reason string     // explanation, unless Status is OperationOK
+	Keys   []wire.Key // keys that were not copied or moved
+	Reason string     // explanation; empty if Status is OperationOK
 	Copied int        // number of new replicas
 }
 
-// CancelOperation cancels an operation. A worker that was being retired stays.
+// CancelOperation cancels an operation. Cancelling a retirement keeps the worker in the cluster.
 type CancelOperation struct{ ID int64 }
 
 func (e CancelOperation) apply(m *Machine) {
@@ -84,13 +84,13 @@ func (e CancelOperation) apply(m *Machine) {
 	m.operations.dirty = true
 }
 
-// add starts an operation as soon as no other prevents it.
+// add queues an operation, which starts as soon as no other operation blocks it.
 func (q *operationQueue) add(id int64, timeout time.Duration, handler operationHandler) {
 	q.waiting = append(q.waiting, &operation{id: id, handler: handler, timeout: timeout})
 	q.dirty = true
 }
 
-// startWaiting starts the next operations if the running ones allow it.
+// startWaiting starts waiting operations until one is blocked by a running operation.
 func (q *operationQueue) startWaiting() {
 	for len(q.waiting) > 0 {
 		next := q.waiting[0]
@@ -107,8 +107,7 @@ func (q *operationQueue) startWaiting() {
 	}
 }
 
-// finish reports the result. Replicas that are still pending belong to no
-// operation any more.
+// finish reports the result of op and detaches its pending replicas.
 func (q *operationQueue) finish(op *operation, result OperationResult) {
 	if op.finished {
 		return
@@ -121,16 +120,16 @@ func (q *operationQueue) finish(op *operation, result OperationResult) {
 	}
 	q.output.OperationResults = append(q.output.OperationResults, result)
 	q.dirty = true
-	q.checkSoon() // other operations may need replicas that this one was making
+	q.checkSoon() // other operations may have relied on this one's replicas
 }
 
-// exclusiveRunning reports whether an operation runs that must be the only one to create
-// replicas.
+// exclusiveRunning reports whether a running operation needs exclusive control over
+// replica creation.
 func (q *operationQueue) exclusiveRunning() bool {
 	return len(q.running) > 0 && !q.running[0].handler.isShared()
 }
 
-// detach separates the pending replicas from their operation.
+// detach dissociates op's pending replicas from op.
 func (r *replicas) detach(op *operation) {
 	for _, replicas := range r.pending {
 		for _, p := range replicas {
@@ -142,15 +141,15 @@ func (r *replicas) detach(op *operation) {
 }
 
 const (
-	// maxCheckedOperations is the number of running operations up to which every change
-	// makes them check again. If there are more, they check once a second.
+	// maxCheckedOperations is the largest number of running operations that are rechecked
+	// on every change. Above it, they are rechecked once per second.
 	maxCheckedOperations = 8
-	// maxPendingReplicas limits the replicas that one operation requests at the same time.
+	// maxPendingReplicas limits the number of outstanding replica requests per operation.
 	maxPendingReplicas = 5000
 )
 
-// replicaRoom returns how many replicas the operation may request now. It returns 0 until
-// half of the limit is free, so that requests are made in batches.
+// replicaRoom returns the number of replicas that op may request now. To batch requests,
+// it returns 0 until at least half of the limit is free.
 func (op *operation) replicaRoom() int {
 	if op.pendingReplicas > maxPendingReplicas/2 {
 		return 0
@@ -158,23 +157,23 @@ func (op *operation) replicaRoom() int {
 	return maxPendingReplicas - op.pendingReplicas
 }
 
-// checkSoon lets the running operations check again at the end of the event.
+// checkSoon schedules a recheck of the running operations at the end of the event.
 func (q *operationQueue) checkSoon() {
 	if n := len(q.running); n > 0 && n <= maxCheckedOperations {
 		q.checkAllSoon()
 	}
 }
 
-// checkAllSoon lets all running operations check again, however many they are.
+// checkAllSoon is like checkSoon but ignores maxCheckedOperations.
 func (q *operationQueue) checkAllSoon() { q.dirty, q.checkAll = true, true }
 
-// checkOneSoon lets one operation check again.
+// checkOneSoon schedules a recheck of op.
 func (q *operationQueue) checkOneSoon(op *operation) { q.dirty, op.needsCheck = true, true }
 
-// mustRun reports whether runOperations has something to do.
+// mustRun reports whether runOperations has work to do.
 func (q *operationQueue) mustRun() bool { return q.dirty || len(q.replicas.finished) > 0 }
 
-// runOperations continues the operations after an event until they have nothing more to do.
+// runOperations advances the operations after an event until they can make no further progress.
 func (m *Machine) runOperations() {
 	q := &m.operations
 	for q.mustRun() {
@@ -186,14 +185,14 @@ func (m *Machine) runOperations() {
 	}
 }
 
-// passOnFinishedReplicas passes finished replicas to their operations.
+// passOnFinishedReplicas notifies operations of their finished replicas.
 func (q *operationQueue) passOnFinishedReplicas() {
 	for len(q.replicas.finished) > 0 {
 		p := q.replicas.finished[0]
 		q.replicas.finished = q.replicas.finished[1:]
 		op := p.operation
 		if op == nil {
-			continue // the operation has finished
+			continue // the operation already finished
 		}
 		if op.pendingReplicas--; !op.finished {
 			op.handler.replicaFinished(q, op, p)
@@ -202,7 +201,7 @@ func (q *operationQueue) passOnFinishedReplicas() {
 	q.replicas.finished = nil
 }
 
-// checkAgain lets those operations check again that checkAllSoon or checkOneSoon chose.
+// checkAgain runs the rechecks scheduled by checkAllSoon and checkOneSoon.
 func (q *operationQueue) checkAgain() {
 	all := q.checkAll
 	q.checkAll = false
@@ -216,7 +215,7 @@ func (q *operationQueue) checkAgain() {
 	}
 }
 
-// timeOut ends operations that have reached their deadline.
+// timeOut finishes the operations whose deadline has expired.
 func (q *operationQueue) timeOut() {
 	for _, op := range slices.Clone(q.running) {
 		if q.event.now.After(op.deadline) {
@@ -225,8 +224,8 @@ func (q *operationQueue) timeOut() {
 	}
 }
 
-// check proves that operations count their pending replicas, that they run together only
-// if they may, and that none waits without a reason.
+// check verifies that pending replica counts are accurate, that only shared operations
+// run concurrently, and that no operation waits unnecessarily.
 func (q *operationQueue) check(m *Machine, report reportFunc) {
 	pending := map[*operation]int{}
 	for _, replicas := range m.replicas.pending {

@@ -10,29 +10,29 @@ import (
 )
 
 const (
-	// acquireTimeout is how long a worker may take to fetch a replica, in addition to four
-	// times the expected transfer time. Then another worker is asked.
+	// acquireTimeout is how long a worker has to fetch a replica, on top of four times
+	// the expected transfer time, before another worker is asked.
 	acquireTimeout = 10 * time.Second
-	// Other workers are preferred to one that has been silent for unresponsiveAfter, or
-	// that failed to fetch a replica in time less than avoidStalledFor ago.
+	// A worker is deprioritized if it has sent nothing for unresponsiveAfter, or if it
+	// timed out fetching a replica within the last avoidStalledFor.
 	unresponsiveAfter = 10 * time.Second
 	avoidStalledFor   = time.Minute
 )
 
-// pendingReplica is a replica that a worker was asked to fetch. It ends when the worker
-// reports it, when the worker or the result is lost, or at the deadline. So it ends even if
-// no answer comes.
+// pendingReplica is a replica that a worker has been asked to fetch. It is resolved when
+// the worker reports the replica, when the worker or the result is lost, or when the
+// deadline expires, so it never depends on a response.
 type pendingReplica struct {
 	task      *task
 	recipient *worker
-	sender    *worker    // drops its own replica afterwards; nil if none does
-	operation *operation // that asked for it; nil if it was the memory manager
+	sender    *worker    // worker that drops its replica afterward, or nil
+	operation *operation // requesting operation; nil for the memory manager
 	bytes     int64
 	deadline  time.Time
 	succeeded bool
 }
 
-// pendingOn returns the pending replica of t on the worker, or nil.
+// pendingOn returns the pending replica of t on w, or nil.
 func (r *replicas) pendingOn(t *task, w *worker) *pendingReplica {
 	if !t.is(flagReplicating) {
 		return nil
@@ -64,15 +64,14 @@ func (r *replicas) request(t *task, recipient *worker, op *operation) *pendingRe
 	return p
 }
 
-// arrived ends the pending replica of t on w, if there is one.
+// arrived completes the pending replica of t on w, if any.
 func (r *replicas) arrived(t *task, w *worker) {
 	if p := r.pendingOn(t, w); p != nil {
 		r.finish(p, true)
 	}
 }
 
-// finish removes a pending replica. Its operation processes that at the end of the
-// event.
+// finish removes a pending replica. Its operation is notified at the end of the event.
 func (r *replicas) finish(p *pendingReplica, succeeded bool) {
 	p.succeeded = succeeded
 	p.recipient.incomingBytes -= p.bytes
@@ -86,8 +85,8 @@ func (r *replicas) finish(p *pendingReplica, succeeded bool) {
 	}
 }
 
-// cancel cancels all pending replicas of a result that is gone. Unless somebody
-// needs the result, the workers are told.
+// cancel cancels all pending replicas of a result that is no longer in memory. The
+// recipients are notified unless the result is still needed.
 func (r *replicas) cancel(t *task) {
 	for replicas := r.pending[t]; len(replicas) > 0; replicas = r.pending[t] {
 		p := replicas[len(replicas)-1]
@@ -108,7 +107,7 @@ func (r *replicas) cancelWhere(condition func(*pendingReplica) bool) {
 			}
 		}
 	}
-	slices.SortFunc(cancelled, func(a, b *pendingReplica) int { // the order of a map is random
+	slices.SortFunc(cancelled, func(a, b *pendingReplica) int { // map iteration order is random
 		return cmp.Or(cmp.Compare(a.task.key, b.task.key), strings.Compare(a.recipient.address, b.recipient.address))
 	})
 	for _, p := range cancelled {
@@ -116,8 +115,8 @@ func (r *replicas) cancelWhere(condition func(*pendingReplica) bool) {
 	}
 }
 
-// timeOut gives up pending replicas after their deadline. They may still arrive,
-// but other workers are asked meanwhile.
+// timeOut abandons pending replicas whose deadline has expired. They may still arrive,
+// but other workers are asked in the meantime.
 func (r *replicas) timeOut() {
 	if len(r.pending) == 0 || !r.event.now.After(r.nextTimeout) {
 		return
@@ -134,29 +133,28 @@ func (r *replicas) timeOut() {
 	})
 	r.nextTimeout = next
 	if soon := r.event.now.Add(time.Second); next.Before(soon) {
-		r.nextTimeout = soon // this looks at all pending replicas, so once a second must do
+		r.nextTimeout = soon // this is a full scan, so run it at most once per second
 	}
 }
 
-// isUnreliable reports whether the worker is silent or has recently failed to fetch a
-// replica in time.
+// isUnreliable reports whether w is unresponsive or recently timed out fetching a replica.
 func (r *replicas) isUnreliable(w *worker) bool {
 	return !r.isResponsive(w) || !w.lastReplicaTimeout.IsZero() && r.event.now.Sub(w.lastReplicaTimeout) < avoidStalledFor
 }
 
-// recipientQueue orders running workers by their use of memory, the smallest first. It is
-// filled at most once per event.
+// recipientQueue orders running workers by ascending memory usage. It is filled at most
+// once per event.
 type recipientQueue struct {
-	event uint64 // when the queue was filled
+	event uint64 // event count at the last refill
 	heap  heap.Heap[recipient]
 }
 
-// recipient is a worker that may get replicas.
+// recipient is a worker that can receive replicas.
 type recipient struct {
 	worker     *worker
-	unreliable bool // used only if there is no other worker
+	unreliable bool // used only as a last resort
 	memory     int64
-	position   int // index among the workers; decides between equal ones
+	position   int // index in the worker list, used to break ties
 }
 
 func (a recipient) less(b recipient) bool {
@@ -169,7 +167,7 @@ func (a recipient) less(b recipient) bool {
 	return a.position < b.position
 }
 
-// refill fills the queue, unless the current event has filled it already.
+// refill fills the queue, unless it was already filled during the current event.
 func (q *recipientQueue) refill(r *replicas, among []*worker) {
 	if q.event == r.event.count {
 		return
@@ -191,8 +189,8 @@ func (r *replicas) allRecipients() *recipientQueue {
 	return &r.recipients
 }
 
-// requestSome asks up to n workers of the queue to fetch a replica, but none that has
-// one or is fetching it. It returns the number of requests.
+// requestSome asks up to n workers from q to fetch a replica of t, skipping workers that
+// already hold or are fetching one. It returns the number of requests made.
 func (r *replicas) requestSome(q *recipientQueue, t *task, n int, by *operation) (requested int) {
 	if !t.canBeCopied() {
 		return 0
@@ -201,7 +199,7 @@ func (r *replicas) requestSome(q *recipientQueue, t *task, n int, by *operation)
 	var tried []recipient
 	for requested < n && q.heap.Len() > 0 {
 		next := q.heap.Pop()
-		if !next.worker.running() { // since the queue was filled
+		if !next.worker.running() { // stopped after the queue was filled
 			continue
 		}
 		if next.worker.holderMark != r.lastHolderMark {
@@ -217,8 +215,8 @@ func (r *replicas) requestSome(q *recipientQueue, t *task, n int, by *operation)
 	return requested
 }
 
-// markHolders marks the workers that have a replica of the result, are fetching one or cannot
-// read it: their holderMark equals lastHolderMark.
+// markHolders sets holderMark to lastHolderMark on every worker that holds t, is fetching
+// it or cannot read it.
 func (r *replicas) markHolders(t *task) {
 	r.lastHolderMark++
 	for i := range t.whoHas.len() {

@@ -8,42 +8,44 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// placement finds a worker for each ready task, or a queue if all are busy. It knows which tasks a
-// worker may run, how long they will take there, and so which workers have room for more.
+// placement assigns each ready task to a worker, or queues it if all workers are busy. It
+// tracks which tasks a worker can run and how long they are expected to take, and from
+// that, which workers have spare capacity.
 type placement struct {
 	*shared
 	machine interface{ setState(t *task, s State) }
 
-	restrictions     map[string]*restrictions // by id
-	lastRestrictions *restrictions            // of the newest task; the next task usually has the same
+	restrictions     map[string]*restrictions // keyed by ID
+	lastRestrictions *restrictions            // restrictions of the newest task, cached because the next task usually shares them
 	queues           []*restrictions          // restrictions that have queued tasks
-	platforms        map[string][]string      // of programs that were not built for all workers
+	platforms        map[string][]string      // build platforms of the programs that were not built for every worker
 
-	unrunnable             taskQueue              // tasks that no running worker can run, as in Dask
-	unrunnableRestrictions map[*restrictions]bool // the restrictions of the unrunnable tasks
-	nextNoWorkerTimeout    time.Time              // when the first unrunnable task fails
+	unrunnable             taskQueue              // tasks in the no-worker state
+	unrunnableRestrictions map[*restrictions]bool // restrictions of the unrunnable tasks
+	nextNoWorkerTimeout    time.Time              // when the earliest unrunnable task times out
 
-	decisionID uint64    // number of the latest call of decideWorker
-	holders    []*worker // those that hold inputs of the task which was placed last, each once
-	lastRunID  int64     // number of the latest assignment
-	lastStamp  uint32    // number of the latest entry in a queue
+	decisionID uint64    // sequence number of the latest decideWorker call
+	holders    []*worker // distinct workers holding inputs of the most recently placed task
+	lastRunID  int64     // run ID of the latest assignment
+	lastStamp  uint32    // stamp of the latest queue entry
 }
 
 const (
-	// fetchLatency is the time that fetching one dependency takes in addition to the
-	// transfer, in seconds.
+	// fetchLatency is the fixed overhead of fetching one dependency, in seconds,
+	// excluding the transfer time.
 	fetchLatency = 1e-3
-	// maxComparedWorkers is the number of available workers that are compared for one task.
+	// maxComparedWorkers is the maximum number of available workers considered for a task.
 	maxComparedWorkers = 20
-	// maxComparedIdle is the same for workers with an idle thread. They differ little, and with thousands of workers each
-	// comparison waits for main memory.
+	// maxComparedIdle is the equivalent limit for workers with an idle thread. It is
+	// lower because such workers are nearly interchangeable, and with thousands of
+	// workers each comparison is a cache miss.
 	maxComparedIdle = 4
-	// minTransferSeconds is the transfer time of its inputs from which on a task may go to
-	// a busy worker that holds them.
+	// minTransferSeconds is the input transfer time at or above which a task may be
+	// assigned to a busy worker that holds the inputs.
 	minTransferSeconds = 10e-3
 )
 
-// cost is what it costs to run a task on a worker. Fields are compared from first to last.
+// cost is the cost of running a task on a worker. Fields are compared in order.
 type cost struct {
 	waitsForResources            bool
 	actors                       int
@@ -71,16 +73,16 @@ func (a cost) less(b cost) bool {
 type workerChoice struct {
 	*placement
 	task                 *task
-	inputBytes           int64 // of all dependencies
+	inputBytes           int64 // total size of the dependencies
 	best                 *worker
 	cost                 cost
-	found                bool // an available worker that can run the task exists
+	found                bool // whether any available worker can run the task
 	pipelined, namedOnly bool
 }
 
-// decideWorker returns the worker that can start the task first. That may be a busy one, if
-// fetching the inputs from it takes longer than waiting. It returns nil if no worker is
-// available.
+// decideWorker returns the worker that can start t soonest, or nil if no worker is
+// available. It may choose a busy worker if waiting is faster than fetching the inputs
+// from it.
 func (p *placement) decideWorker(t *task) *worker {
 	c := workerChoice{placement: p, task: t, pipelined: p.canPipeline(t), namedOnly: t.restrictions.loose}
 	free := len(p.workers.available[withIdleThread]) + len(p.workers.available[withFreeSlot])
@@ -94,13 +96,13 @@ func (p *placement) decideWorker(t *task) *worker {
 		c.considerAll(p.workers.available[withPipelineRoom])
 	}
 	if !c.found && c.namedOnly {
-		c.namedOnly = false // no named worker is available: any other will do
+		c.namedOnly = false // no named worker is available, so fall back to any worker
 		c.considerFree()
 	}
 	if !c.found {
 		return nil
 	}
-	for _, w := range p.holders { // not all of them were compared yet
+	for _, w := range p.holders { // the sampling above may have skipped some
 		if w.availability.list >= 0 {
 			c.consider(w)
 		}
@@ -109,15 +111,15 @@ func (p *placement) decideWorker(t *task) *worker {
 	return c.best
 }
 
-// considerFree compares the workers with free slots: those with an idle thread, or if there are none, the others.
+// considerFree compares the workers with free slots, preferring those with an idle thread.
 func (c *workerChoice) considerFree() {
 	for list := withIdleThread; list <= withFreeSlot && !c.found; list++ {
 		c.considerAll(c.workers.available[list])
 	}
 }
 
-// sumInputs adds up what each worker holds of the task's dependencies, and lists these workers. It lists only some of those that hold a
-// dependency with many replicas.
+// sumInputs totals the task's input bytes per worker and records those workers in
+// holders. For a dependency with many replicas, only some of its holders are recorded.
 func (c *workerChoice) sumInputs() {
 	p := c.placement
 	p.holders = p.holders[:0]
@@ -140,7 +142,7 @@ func (c *workerChoice) sumInputs() {
 	}
 }
 
-// considerAll compares available workers, or some of them if there are many.
+// considerAll compares the given available workers, or a sample of them if there are many.
 func (c *workerChoice) considerAll(ws []*worker) {
 	if len(ws) <= maxComparedWorkers || c.task.is(flagActor) || !c.task.restrictions.isFree() {
 		for _, w := range ws {
@@ -156,7 +158,7 @@ func (c *workerChoice) considerAll(ws []*worker) {
 	for i := range n {
 		c.consider(ws[(c.workers.nextAvailable*n+i)%len(ws)])
 	}
-	if !c.found { // for instance if few workers support the runtime
+	if !c.found { // for example, few workers support the runtime
 		for _, w := range ws {
 			c.consider(w)
 		}
@@ -192,7 +194,8 @@ func (c *workerChoice) compare(w *worker) {
 	}
 }
 
-// considerBusyHolders also compares busy workers that hold much of the task's input.
+// considerBusyHolders compares the busy workers that hold a significant amount of the
+// task's input.
 func (c *workerChoice) considerBusyHolders() {
 	if float64(c.inputBytes)/c.workers.bandwidth < minTransferSeconds || c.task.is(flagActor) {
 		return
@@ -205,7 +208,7 @@ func (c *workerChoice) considerBusyHolders() {
 	}
 }
 
-// hasRoom reports whether a worker can accept one more task.
+// hasRoom reports whether w can accept t as an additional task.
 func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 	if !t.restrictions.hasResourcesLeft(w) {
 		return false
@@ -214,7 +217,7 @@ func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 	return n < w.slots || pipelined && p.fitsPipeline(w, t, n)
 }
 
-// estimateSeconds returns the expected duration of the task.
+// estimateSeconds returns the expected duration of t in seconds.
 func (p *placement) estimateSeconds(t *task) float64 {
 	if t.prefix.samples > 0 {
 		return t.prefix.meanDuration
@@ -239,16 +242,16 @@ func (p *placement) assign(t *task, w *worker) {
 	p.assignTo(t, w, expected)
 }
 
-// expectedTime is how long a task is expected to take on a worker, in seconds. Its worker's occupancy is the sum of them, but
-// see assumedDurations.
+// expectedTime is a task's expected run time on a worker, in seconds. A worker's
+// occupancy is the sum over its tasks, adjusted as described in assumedDurations.
 type expectedTime struct {
 	compute  float32
-	transfer float32 // of the dependencies that the worker does not have
+	transfer float32 // time to fetch the dependencies that the worker is missing
 }
 
 func (e expectedTime) seconds() float64 { return float64(e.compute) + float64(e.transfer) }
 
-// estimateOn returns how long a task takes on a worker, and the size of all its dependencies.
+// estimateOn returns the expected run time of t on w and the total size of its dependencies.
 func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, inputBytes int64) {
 	missingBytes := int64(0)
 	for i := range t.dependencies {
@@ -261,7 +264,7 @@ func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, input
 	return expectedTime{float32(p.estimateSeconds(t)), float32(float64(missingBytes) / p.workers.bandwidth)}, inputBytes
 }
 
-// assignTo assigns a task to a worker and sends it there.
+// assignTo assigns t to w and sends the compute-task message.
 func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 	p.lastRunID++
 	t.runID = p.lastRunID
@@ -269,7 +272,7 @@ func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 	p.output.sendToWorker(w, p.computeMessage(t, w))
 }
 
-// computeTaskWithPriority allocates a message and its priority together.
+// computeTaskWithPriority combines a message and its priority in a single allocation.
 type computeTaskWithPriority struct {
 	wire.ComputeTask
 	priority [3]float64
@@ -299,7 +302,7 @@ func (p *placement) computeMessage(t *task, w *worker) *wire.ComputeTask {
 	return c
 }
 
-// listInputsForDask names the inputs of a task in the form that Dask's workers understand.
+// listInputsForDask lists t's inputs in the format that Dask workers expect.
 func (p *placement) listInputsForDask(t *task, c *wire.ComputeTask) {
 	c.Nbytes = make(wire.KeySizes, len(c.WhoHas))
 	for i := range t.dependencies {
@@ -309,8 +312,9 @@ func (p *placement) listInputsForDask(t *task, c *wire.ComputeTask) {
 	}
 }
 
-// listInputsForGDask names the inputs of a task for a worker of gdask. Such workers know what they have themselves, and need not
-// read each key twice.
+// listInputsForGDask lists t's inputs in the compact format for gdask workers. It omits
+// the addresses of inputs that the worker already holds, and avoids making the worker
+// decode each key twice.
 func (p *placement) listInputsForGDask(t *task, w *worker, c *wire.ComputeTask) {
 	c.InputSizes = make([]int64, len(c.WhoHas))
 	for i := range t.dependencies {
@@ -323,39 +327,41 @@ func (p *placement) listInputsForGDask(t *task, w *worker, c *wire.ComputeTask) 
 	}
 }
 
-// maxPipelinedSeconds is the longest mean duration of tasks that are sent in advance.
+// maxPipelinedSeconds returns the longest mean duration for which tasks are pipelined.
 func (p *placement) maxPipelinedSeconds() float64 { return p.config.PipelineDuration.Seconds() / 2 }
 
-// transfersInAdvance is how many times as long the transfers for the tasks that a worker gets in advance may take as the tasks
-// themselves. A thread does not wait for a transfer while it has other tasks, and the more inputs the worker knows of, the more
-// of them it fetches with one request.
+// transfersInAdvance is the allowed ratio of transfer time to compute time in a worker's
+// pipeline. Transfers overlap with other tasks, and the more inputs a worker knows about,
+// the more it can fetch in one request.
 const transfersInAdvance = 32
 
-// pipelineCost is what a task counts towards the work that a worker has in advance, in seconds. One task counts at most as
-// much as a worker may have.
+// pipelineCost returns a task's contribution to a worker's pipeline, in seconds. The cost
+// is capped at PipelineDuration.
 func (p *placement) pipelineCost(e expectedTime) float64 {
 	return math.Min(float64(e.compute)+float64(e.transfer)/transfersInAdvance, p.config.PipelineDuration.Seconds())
 }
 
-// canPipeline reports whether a task may be sent in advance, since those with its name are known to be short.
+// canPipeline reports whether t can be sent ahead of time because tasks with its prefix
+// are known to be short.
 func (p *placement) canPipeline(t *task) bool {
 	stats := t.prefix
 	return p.config.PipelineDuration > 0 && stats.samples > 0 && stats.meanDuration <= p.maxPipelinedSeconds()
 }
 
-// hasPipelineRoom reports whether a worker without a free slot may get short tasks in
-// advance.
+// hasPipelineRoom reports whether a worker with no free slot can accept pipelined tasks.
 func (p *placement) hasPipelineRoom(w *worker) bool {
 	n := float64(w.nthreads)
 	return p.config.PipelineDuration > 0 && w.usedSlots() < w.nthreads*p.config.PipelineTasks &&
 		w.pipelinedSeconds < n*p.config.PipelineDuration.Seconds()
 }
 
-// fitsPipeline reports whether a worker may get this task in advance. Besides the work and
-// the expected size of results, the number of finished short runs is a limit, so that a new
-// name starts slowly. Users of Dask's own workers expect that no more results wait in memory for later tasks than
-// worker-saturation allows, so those do not get tasks in advance that others depend on. Neither do other workers for Python
-// when it is as low as 1.
+// fitsPipeline reports whether t can be pipelined to w. The pipeline is limited by total
+// work, by expected result size, and by the number of short runs observed so far, so a
+// new task prefix ramps up slowly.
+//
+// Users of Dask workers expect worker-saturation to bound the number of intermediate
+// results in memory, so tasks with dependents are never pipelined to those workers. The
+// same applies to other Python workers when worker-saturation is 1 or less.
 func (p *placement) fitsPipeline(w *worker, t *task, n int) bool {
 	stats := t.prefix
 	isStrict := func() bool { return w.isDasks() || p.config.WorkerSaturation <= 1 && w.supportsRuntime(pythonRuntime) }

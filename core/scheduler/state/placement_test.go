@@ -11,7 +11,7 @@ import (
 
 const mega = int64(1) << 20
 
-// where returns the worker that has the task.
+// where returns the worker that the task is assigned to.
 func (s *script) where(key string) string {
 	s.t.Helper()
 	i, _ := s.m.Task(wire.StrKey(key))
@@ -62,7 +62,7 @@ func TestTheWorkerWithMoreBytesOfInputIsChosen(t *testing.T) {
 	}
 }
 
-// For small data the number of transfers matters, not their size.
+// For small inputs, the number of transfers matters more than their size.
 func TestTheWorkerWithMoreSmallInputsIsChosen(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
@@ -97,7 +97,7 @@ func TestLargeDataIsNotFetchedFromABusyWorker(t *testing.T) {
 	}
 }
 
-// A busy worker that holds much data may still be the fastest.
+// A busy worker that holds large inputs may still be the fastest choice.
 func TestATaskWaitsForAFullWorkerWithLargeData(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
@@ -118,7 +118,7 @@ func TestATaskWaitsForAFullWorkerWithLargeData(t *testing.T) {
 func TestATaskDoesNotWaitForAFullWorkerThatMustNotRunIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		def    wire.TaskDef
-		status string // of the full worker, which has the data
+		status string // status of the saturated worker that holds the data
 	}{
 		"it may only run elsewhere": {restricted("x<-d", "v"), "running"},
 		"the worker is paused":      {taskDef("x<-d"), "paused"},
@@ -209,7 +209,7 @@ func TestLongerTasksCountMore(t *testing.T) {
 	}
 }
 
-// With more than twenty available workers only some are compared, and those that hold
+// With more than 20 available workers, only a sample is compared, plus the holders of the
 // dependencies.
 func TestTheHolderOfInputsIsFoundAmongManyWorkers(t *testing.T) {
 	s := newScript(t)
@@ -257,7 +257,7 @@ func TestManyWorkersShareTheTasks(t *testing.T) {
 	}
 }
 
-// Messages name at most twenty holders of a key. WhoHas returns all.
+// Messages list at most 20 holders per key, whereas WhoHas returns all of them.
 func TestMessagesNameAFewHoldersOnly(t *testing.T) {
 	s := newScript(t)
 	u := UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: wire.StrKey("d")}}}
@@ -276,7 +276,7 @@ func TestMessagesNameAFewHoldersOnly(t *testing.T) {
 	}
 }
 
-// A sum that overflows would be negative and look small.
+// An overflowing sum would turn negative and appear small.
 func TestHugeSizesAreLimited(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", Status: "running", MemoryLimit: 1000})
@@ -290,12 +290,13 @@ func TestHugeSizesAreLimited(t *testing.T) {
 	}
 }
 
-// Tasks that were sent before one of their name had finished count with the duration that is measured later.
+// The occupancy of tasks assigned before their prefix had a measured duration is
+// corrected once it has one.
 func TestOccupancyFollowsTheFirstMeasuredDurations(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = math.Inf(1) })
 	s.join("w")
 	s.submit("x-1 x-2 x-3 x-4 x-5", "x-1", "x-2", "x-3", "x-4", "x-5")
-	for i, want := range []float64{2.5, 4, 1.5} { // 0.5 s are assumed, and then 1 s and the mean of 1 s and 0 s measured
+	for i, want := range []float64{2.5, 4, 1.5} { // per task: 0.5s assumed, then 1s measured, then the mean of 1s and 0s
 		if i > 0 {
 			s.timed("w", fmt.Sprint("x-", i), time.Duration(2-i)*time.Second)
 		}
@@ -372,7 +373,7 @@ func TestBandwidthIsTheMeanOfMeasurements(t *testing.T) {
 	}
 }
 
-// If the network is slow, tasks go to the worker with their inputs.
+// On a slow network, tasks go to the worker that holds their inputs.
 func TestPlacementDependsOnTheBandwidth(t *testing.T) {
 	for name, c := range map[string]struct {
 		bandwidth float64

@@ -9,53 +9,63 @@ import (
 	"time"
 )
 
-// WorkerPool describes workers that are alike, and that a cluster starts and ends as they are needed.
+// WorkerPool describes a set of identical workers that a cluster starts and stops on demand.
 type WorkerPool struct {
 	Name string
-	// Workers are the names of its workers, whether or not they have joined.
+	// Workers holds the names of the pool's workers, including any that have not joined yet.
 	Workers []string
-	// Ending are the names of workers that the pool ends. The machine may not have heard of it yet, and must not give them results.
+	// Ending holds the names of the workers that the pool is stopping. They must not
+	// receive replicas, even if the machine has not seen them leave yet.
 	Ending []string
-	// Next is the worker that would start next. Its Name, Host, NThreads, MemoryLimit and Resources count. Its runtimes, program
-	// and platform are those of the pool's latest worker. Until one has joined, they are believed to suit all tasks.
+	// Next describes the next worker that the pool would start. Only Name, Host,
+	// NThreads, MemoryLimit and Resources are used. The runtimes, program and platform
+	// are taken from the pool's most recent worker; until one joins, they are assumed to
+	// suit every task.
 	Next AddWorker
-	// Maximum is how many workers the pool may have. Tasks wait for workers that may still start, and do not fail.
+	// Maximum is the maximum size of the pool. Tasks that a future worker could run wait
+	// instead of failing.
 	Maximum int
-	// TargetDuration is the time within which the current work should be finished; 0 is DefaultTargetDuration.
+	// TargetDuration is how quickly the current workload should finish. Zero means
+	// DefaultTargetDuration.
 	TargetDuration time.Duration
 }
 
-// SetWorkerPools says which workers may still start. It replaces all former pools.
+// SetWorkerPools declares which workers may still be started. It replaces all previous pools.
 type SetWorkerPools struct{ Pools []WorkerPool }
 
-// PoolLoad is the work that counts for a pool. A task that several pools could run counts for one of them: first
-// for those that have workers for it already, then for the first one that may still grow.
+// PoolLoad is the workload attributed to a pool. A task that several pools could run is
+// attributed to only one: preferably a pool whose existing workers have capacity for it,
+// otherwise the first pool that can still grow.
 type PoolLoad struct {
-	// Workers is how many workers would finish the work within the target duration.
+	// Workers is the number of workers needed to finish the workload within the target duration.
 	Workers float64
-	// Waiting is the number of tasks that wait for a worker, Running that of those that the pool's workers have.
+	// Waiting is the number of tasks waiting for a worker, and Running the number
+	// assigned to the pool's workers.
 	Waiting, Running int
-	// Seconds is how long one worker would need for all of them.
+	// Seconds is the time that a single worker would need to run all of the tasks.
 	Seconds float64
 	// Joined is the number of workers that have joined and are not being retired.
 	Joined int
-	// Nbytes is the size of the results on workers with a memory limit, and MemoryLimit the sum of these limits.
+	// Nbytes is the total size of the results on workers that have a memory limit, and
+	// MemoryLimit is the sum of those limits.
 	Nbytes, MemoryLimit int64
 	// Idle is the number of workers without tasks.
 	Idle int
-	// Closable are the names of idle workers whose results have room elsewhere. Those with the fewest bytes come first.
+	// Closable holds the names of the idle workers whose results fit elsewhere, ordered
+	// by ascending bytes held.
 	Closable []string
-	// Others are the names of the other workers that have joined. Those that would be free first come first.
+	// Others holds the names of the remaining joined workers, ordered by how soon they
+	// will be free.
 	Others []string
-	// Unsuited says which tasks wait for a worker that no pool has; "" if there are none.
+	// Unsuited describes the waiting tasks that no pool can run. It is empty if there are none.
 	Unsuited string
 }
 
-// workerPool is a pool and what the machine has learned about its workers.
+// workerPool is a WorkerPool plus what the machine has learned about its workers.
 type workerPool struct {
 	WorkerPool
 	next  *worker
-	known bool // the runtimes, program and platform of next are known
+	known bool // whether next's runtimes, program and platform are known
 }
 
 func (e SetWorkerPools) apply(m *Machine) {
@@ -86,19 +96,19 @@ func (e SetWorkerPools) apply(m *Machine) {
 	}
 }
 
-// learn takes over what is only known once a worker has joined.
+// learn copies the properties that are only known once a worker has registered.
 func (p *workerPool) learn(r *AddWorker) {
 	p.known, p.Next.Runtimes, p.Next.Program, p.Next.Platform = true, r.Runtimes, r.Program, r.Platform
 }
 
-// suitsSameTasks reports whether the next workers of both can run the same tasks.
+// suitsSameTasks reports whether new workers from p and o can run the same tasks.
 func (p *workerPool) suitsSameTasks(o *workerPool) bool {
 	a, b := &p.Next, &o.Next
 	return p.known == o.known && (p.Maximum > 0) == (o.Maximum > 0) && a.Name == b.Name && a.Host == b.Host && a.Program == b.Program &&
 		a.Platform == b.Platform && slices.Equal(a.Runtimes, b.Runtimes) && maps.Equal(a.Resources, b.Resources)
 }
 
-// mayRun reports whether a worker of the pool that has not started yet could run the tasks.
+// mayRun reports whether a new worker from the pool could run tasks with restrictions l.
 func (p *workerPool) mayRun(l *restrictions) bool {
 	if p.Maximum == 0 || !l.hasResources(p.next) || !l.loose && !l.names(p.next) {
 		return false
@@ -113,7 +123,8 @@ func (p *workerPool) describe() string {
 	return " of the pool " + p.Name
 }
 
-// tasksAtATime returns how many of the tasks a worker runs at the same time.
+// tasksAtATime returns the number of tasks with restrictions l that one worker can run
+// concurrently.
 func (p *workerPool) tasksAtATime(l *restrictions) float64 {
 	n := float64(p.next.nthreads)
 	for r, need := range l.resources {
@@ -126,8 +137,9 @@ func (p *workerPool) targetSeconds() float64 {
 	return cmp.Or(max(p.TargetDuration, 0), DefaultTargetDuration).Seconds()
 }
 
-// PoolLoads returns the load of each pool of the latest SetWorkerPools event, in the same order. Only workers with the
-// addresses mayClose are closable; nil means all.
+// PoolLoads returns the load of each pool, in the order of the latest SetWorkerPools
+// event. If mayClose is not nil, only workers with those addresses are reported as
+// closable.
 func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 	loads := make([]PoolLoad, len(m.workers.pools))
 	for i, p := range m.workers.pools {
@@ -147,7 +159,7 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 	return loads
 }
 
-// runningLoad returns the load of a pool without the waiting tasks.
+// runningLoad returns the load of a pool, excluding waiting tasks.
 func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) {
 	var all, idle []*worker
 	for _, name := range p.Workers {
@@ -180,8 +192,8 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 	return load
 }
 
-// load is the part of the worker that its tasks need to finish within the duration, in seconds. It is above 1 when
-// they need more workers.
+// load returns the fraction of w needed to finish its tasks within duration seconds. A
+// value above 1 means that the tasks need more than one worker.
 func (w *worker) load(duration float64) float64 {
 	threads := min(w.occupancy/duration, float64(w.usedSlots()))
 	part := threads / float64(w.nthreads)
@@ -193,8 +205,9 @@ func (w *worker) load(duration float64) float64 {
 	return part
 }
 
-// closable returns the names of the idle workers that can close one after the other, so that the others of the pool have
-// twice the memory that their results need. The last worker can only close if those of other pools have it.
+// closable returns the names of the idle workers that can be closed, in order, while
+// leaving the pool with twice the memory that its results need. The last worker can be
+// closed only if other pools provide that memory.
 func (s *scaling) closable(all, idle []*worker) (names []string) {
 	slices.SortStableFunc(idle, func(a, b *worker) int {
 		return cmp.Or(cmp.Compare(min(len(a.hasWhat), 1), min(len(b.hasWhat), 1)), cmp.Compare(a.nbytes, b.nbytes))
@@ -222,7 +235,7 @@ func (s *scaling) closable(all, idle []*worker) (names []string) {
 	return names
 }
 
-// remaining returns the workers that nobody is ending, so that they can take the results of others.
+// remaining returns the workers that are not being stopped and can therefore take over results.
 func (s *scaling) remaining() []*worker {
 	ending := map[string]bool{}
 	for _, p := range s.workers.pools {
@@ -233,16 +246,17 @@ func (s *scaling) remaining() []*worker {
 	return slices.DeleteFunc(slices.Clone(s.workers.list), func(w *worker) bool { return !w.isStaying() || ending[w.registration.Name] })
 }
 
-// waitingKind are waiting tasks with the same restrictions.
+// waitingKind is a set of waiting tasks with the same restrictions.
 type waitingKind struct {
 	*restrictions
 	tasks   int
-	seconds float64 // expected for each
-	pools   []int   // that could run them
+	seconds float64 // expected duration per task
+	pools   []int   // indexes of the pools that could run the tasks
 }
 
-// waitingKinds returns the tasks that wait for a worker. Those that few pools can run come first, because the others can
-// still go elsewhere.
+// waitingKinds groups the tasks that are waiting for a worker by their restrictions.
+// Groups with the fewest eligible pools come first, because the rest have more
+// alternatives.
 func (s *scaling) waitingKinds() (kinds []waitingKind) {
 	byRestrictions := map[*restrictions]*meanSeconds{}
 	sample := func(t *task) bool {
@@ -284,7 +298,8 @@ type meanSeconds struct {
 	count int
 }
 
-// divideWaiting counts waiting tasks for pools. What no pool has room for counts for the first one.
+// divideWaiting distributes waiting tasks among their eligible pools. Any overflow is
+// attributed to the first pool.
 func (s *scaling) divideWaiting(k *waitingKind, loads []PoolLoad) {
 	for _, mayGrow := range []bool{false, true} {
 		for _, i := range k.pools {
@@ -301,12 +316,13 @@ func (s *scaling) divideWaiting(k *waitingKind, loads []PoolLoad) {
 	k.countFor(s.workers.pools[k.pools[0]], &loads[k.pools[0]], k.tasks)
 }
 
-// partOfWorker is the part of a worker that finishes one of the tasks within the target duration.
+// partOfWorker returns the fraction of a worker needed to finish one task within the
+// target duration.
 func (k *waitingKind) partOfWorker(p *workerPool) float64 {
 	return max(min(k.seconds/p.targetSeconds(), 1), 1e-9) / p.tasksAtATime(k.restrictions)
 }
 
-// countFor adds n of the tasks to the load of a pool.
+// countFor moves n tasks from k to the load of pool p.
 func (k *waitingKind) countFor(p *workerPool, load *PoolLoad, n int) {
 	k.tasks -= n
 	load.Waiting += n
@@ -314,7 +330,7 @@ func (k *waitingKind) countFor(p *workerPool, load *PoolLoad, n int) {
 	load.Seconds += float64(n) * k.seconds / p.tasksAtATime(k.restrictions)
 }
 
-// describeUnsuited describes the first kind of tasks that no pool can run.
+// describeUnsuited describes the first group of tasks that no pool can run.
 func describeUnsuited(kinds []waitingKind) string {
 	for _, k := range kinds {
 		if len(k.pools) == 0 && k.tasks > 0 {

@@ -11,12 +11,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// poolWorker is a worker of a pool with one thread and 1000 bytes.
+// poolWorker returns a pool worker with one thread and 1000 bytes of memory.
 func poolWorker(name string, resources map[string]float64) AddWorker {
 	return AddWorker{Address: name, Name: name, NThreads: 1, MemoryLimit: 1000, Status: "running", Resources: resources}
 }
 
-// many returns n tasks with the same needs.
+// many returns n tasks with the same resource requirements.
 func many(prefix string, n int, needs wire.Resources) (defs []any, wants string) {
 	for i := range n {
 		d := taskDef(fmt.Sprint(prefix, "-", i))
@@ -26,7 +26,7 @@ func many(prefix string, n int, needs wire.Resources) (defs []any, wants string)
 	return defs, wants
 }
 
-// loads returns how many workers the work of each pool needs.
+// loads returns the number of workers that each pool's workload needs.
 func (s *script) loads(pools ...WorkerPool) string {
 	s.t.Helper()
 	s.do(SetWorkerPools{Pools: pools})
@@ -104,15 +104,15 @@ func TestTasksWaitForWorkersThatMayStart(t *testing.T) {
 	}
 	s.submit("y", wire.TaskDef{Key: ks("y")[0], Runtime: "go", RunSpec: wire.StringOpaque("f"), Resources: wire.Resources{"GPU": 2}})
 	s.states("x-0 no-worker", "y erred")
-	s.loads() // the pool is gone
+	s.loads() // removes the pool
 	s.do(Tick{})
 	s.states("x-0 erred")
 }
 
-// Until a worker has joined, nobody knows what its class can run.
+// The runtimes of a worker class are unknown until one of its workers joins.
 func TestRuntimesAreLearnedFromWorkers(t *testing.T) {
 	s := newScript(t)
-	s.submit("x", "x") // a task of Python
+	s.submit("x", "x") // a Python task
 	pool := WorkerPool{Next: poolWorker("", nil), Maximum: 3, Workers: []string{"a"}}
 	if got := s.loads(pool); got != "1 for 0+1" {
 		t.Error(got)
@@ -127,7 +127,7 @@ func TestRuntimesAreLearnedFromWorkers(t *testing.T) {
 		if got := s.m.PoolLoads(nil)[0].Unsuited; !strings.Contains(got, "runtime python") {
 			t.Errorf("unsuited: %q", got)
 		}
-		s.do(RemoveWorker{Address: "a", Expected: true}) // it is remembered
+		s.do(RemoveWorker{Address: "a", Expected: true}) // the pool remembers the runtimes
 	}
 }
 
@@ -146,7 +146,8 @@ func TestLoadOfRunningTasks(t *testing.T) {
 	s.submit(wants, defs...)
 	s.do(Heartbeat{Address: "a", Executing: []KeyDuration{{Key: s.m.Processing("a")[0], Seconds: 100}}})
 	s.do(Heartbeat{Address: "b", Executing: []KeyDuration{{Key: s.m.Processing("b")[0], Seconds: 100}}})
-	// Each worker has four threads, but one GPU: all five tasks need a worker of their own.
+	// Each worker has four threads but only one GPU, so each of the five tasks needs a
+	// separate worker.
 	if got := s.loads(pool); got != "5 for 2+3" {
 		t.Error(got)
 	}
@@ -154,9 +155,9 @@ func TestLoadOfRunningTasks(t *testing.T) {
 
 func TestClosableWorkersOfPools(t *testing.T) {
 	for name, c := range map[string]struct {
-		pool   string // names of its workers
+		pool   string // names of the pool's workers
 		others string // names of other workers
-		ending string // names of workers that the pool ends
+		ending string // names of the workers that the pool is stopping
 		before func(s *script)
 		want   string
 	}{

@@ -9,27 +9,29 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// prefix holds statistics of all tasks with the same name, as Dask's TaskPrefix.
+// prefix holds the statistics of all tasks with the same name. It corresponds to Dask's
+// TaskPrefix.
 type prefix struct {
 	name               string
 	counts             Counts
-	meanDuration       float64 // mean seconds of recent runs
-	samples            int     // number of runs since the last one that was too long for the pipeline; 0 if none has finished
+	meanDuration       float64 // moving average of recent runs, in seconds
+	samples            int     // runs since the last one that was too long to pipeline; 0 if none has finished
 	maxDuration        float64
 	computeSeconds     float64
-	transferSeconds    float64 // seconds spent on fetching dependencies
-	configuredDuration float64 // seconds per run according to the configuration; 0 if it has none
-	longestRunning     float64 // seconds of the longest current run, while no run has finished
-	stateEntries       Counts  // number of tasks that entered each state since the start
+	transferSeconds    float64 // total time spent fetching dependencies
+	configuredDuration float64 // configured duration in seconds; 0 if not set
+	longestRunning     float64 // longest run in progress, in seconds; tracked only until a run finishes
+	stateEntries       Counts  // cumulative number of transitions into each state
 	meanBytes          float64
 	finished           int64
 	suspicious         int64
-	resultType         *resultType // of the latest result
+	resultType         *resultType // type of the most recent result
 	assumed            assumedDurations
-	inputs             []string // the kinds of its tasks' dependencies, since it last had no tasks
+	inputs             []string // prefixes of the tasks' dependencies, collected since the prefix was last empty
 }
 
-// group holds the tasks with the same name and token, for instance one collection.
+// group is a task group: the tasks with the same name and token, such as those of one
+// collection.
 type group struct {
 	name           string
 	prefix         *prefix
@@ -40,7 +42,7 @@ type group struct {
 	start, stop    float64
 }
 
-// groupOf returns the group of a key. It creates the group if needed.
+// groupOf returns the group for k, creating it if necessary.
 func (s *shared) groupOf(k wire.Key) *group {
 	name := k.Group()
 	if g := s.tasks.lastGroup; g != nil && g.name == name {
@@ -48,7 +50,7 @@ func (s *shared) groupOf(k wire.Key) *group {
 	}
 	g := s.tasks.groups[name]
 	if g == nil {
-		name = string(append([]byte(nil), name...)) // a copy, since the group outlives the key
+		name = string(append([]byte(nil), name...)) // copy, since the group outlives the key
 		g = &group{name: name, prefix: s.prefixOf(name)}
 		s.tasks.groups[name] = g
 		if g.prefix.counts.Total() == 0 {
@@ -79,11 +81,11 @@ func (ix *taskIndex) removeFromGroup(t *task) {
 	}
 }
 
-// maxSeconds is the largest duration that is believed. Infinity and NaN would never leave a
-// sum.
+// maxSeconds is the largest duration accepted as plausible. It keeps infinities and NaN
+// from permanently poisoning sums.
 const maxSeconds = 1e9
 
-// recordRun updates durations and sizes from a finished run.
+// recordRun updates the duration and size statistics with a finished run.
 func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
 	p, g := t.prefix, t.group
 	for i := range r.StartStops {
@@ -105,19 +107,21 @@ func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
 	p.finished++
 	p.meanBytes += (float64(max(r.Nbytes, 0)) - p.meanBytes) / float64(min(p.finished, 16))
 	t.resultType = p.resultTypeOf(r)
-	if len(p.assumed.tasks) > 0 && p.finished&(p.finished-1) == 0 { // the first runs may be slower than the others
+	if len(p.assumed.tasks) > 0 && p.finished&(p.finished-1) == 0 { // repeat at powers of two: early runs may be slower
 		p.correctAssumedDurations(m.config.UnknownTaskDuration)
 	}
 }
 
-// assumedDurations concerns tasks that were sent to workers before any with their name had finished. Without a limit of
-// slots that may be all, and the occupancy of their workers would be far too large while they run.
+// assumedDurations tracks the tasks that were assigned before any task with their prefix
+// had finished. With unlimited slots this can be every task, and without a correction the
+// workers' occupancy would stay far too high while they run.
 type assumedDurations struct {
-	tasks      map[*worker]int // number of those that are processing
-	correction float64         // what each of them adds to the occupancy beside its expectedTime
+	tasks      map[*worker]int // number of such tasks processing on each worker
+	correction float64         // per-task occupancy adjustment, on top of expectedTime
 }
 
-// correctAssumedDurations replaces the assumed duration by the mean one in the occupancy of all workers.
+// correctAssumedDurations updates each worker's occupancy to use the measured mean
+// instead of the assumed duration.
 func (p *prefix) correctAssumedDurations(unknown time.Duration) {
 	if p.samples == 0 {
 		return
@@ -129,7 +133,7 @@ func (p *prefix) correctAssumedDurations(unknown time.Duration) {
 	}
 }
 
-// assumeDuration notes that the expected duration of a task that is processing is only assumed.
+// assumeDuration records that the expected duration of a processing task is a guess.
 func (p *prefix) assumeDuration(t *task) {
 	if p.assumed.tasks == nil {
 		p.assumed.tasks = map[*worker]int{}
@@ -148,19 +152,19 @@ func (p *prefix) addDuration(duration, pipelineLimit float64) {
 		p.meanDuration = (p.meanDuration + duration) / 2
 	}
 	if p.samples++; duration > pipelineLimit {
-		p.samples = 1 // short runs must prove themselves again
+		p.samples = 1 // ramp the pipeline up again from scratch
 	}
 }
 
-// noteRunning notes how long a task has been running. A known mean is kept: one slow task
-// says little about the others.
+// noteRunning records that a task has been running for d seconds. It does not affect a
+// measured mean, since one slow task is a poor predictor of the rest.
 func (p *prefix) noteRunning(d float64) {
 	if p.samples == 0 && d < maxSeconds {
 		p.longestRunning = max(p.longestRunning, d)
 	}
 }
 
-// guessDuration estimates the seconds of a run if none has finished yet.
+// guessDuration estimates the duration of a run, in seconds, before any run has finished.
 func (p *prefix) guessDuration(unknown time.Duration) float64 {
 	switch {
 	case p.configuredDuration > 0:
@@ -182,35 +186,36 @@ func (p *prefix) resultTypeOf(r *wire.TaskFinished) *resultType {
 	return k
 }
 
-// PrefixInfo has the statistics of all tasks with the same name.
+// PrefixInfo holds the statistics of a task prefix.
 type PrefixInfo struct {
 	Name         string
 	Counts       Counts
 	MeanDuration time.Duration // negative if no task has finished
 	MaxDuration  time.Duration
-	Finished     int64 // number of results since the start
-	Suspicious   int64 // number of worker deaths that its tasks are blamed for
+	Finished     int64 // cumulative number of finished tasks
+	Suspicious   int64 // number of worker deaths blamed on these tasks
 	MeanNbytes   int64
-	ComputeTotal time.Duration // of all runs
-	// TransferTotal is the time spent on fetching dependencies.
+	ComputeTotal time.Duration // total compute time of all runs
+	// TransferTotal is the total time spent fetching dependencies.
 	TransferTotal time.Duration
-	// Entered counts how often tasks have entered each state.
+	// Entered is the cumulative number of transitions into each state.
 	Entered Counts
-	// Inputs are the names of the tasks that the latest of these depend on. Callers must not change the slice.
+	// Inputs lists the prefixes that the most recent tasks depend on. Callers must not
+	// modify the slice.
 	Inputs []string
 }
 
-// GroupInfo has the statistics of the tasks with the same name and token.
+// GroupInfo holds the statistics of a task group.
 type GroupInfo struct {
 	Name, Prefix string
 	Counts       Counts
-	Nbytes       int64 // of results in memory
+	Nbytes       int64 // total size of the results in memory
 	Duration     time.Duration
 	Start, Stop  float64 // Unix seconds on the workers' clocks; 0 if nothing has run
 }
 
-// Prefixes returns the statistics of all names, sorted. They are kept after the tasks are
-// forgotten.
+// Prefixes returns the statistics of all task prefixes, sorted by name. Statistics are
+// retained after the tasks are forgotten.
 func (m *Machine) Prefixes() []PrefixInfo {
 	r := make([]PrefixInfo, 0, len(m.tasks.prefixes))
 	for _, p := range m.tasks.prefixes {
@@ -228,7 +233,7 @@ func (m *Machine) Prefixes() []PrefixInfo {
 	return r
 }
 
-// Groups returns the statistics of all groups, sorted by name.
+// Groups returns the statistics of all task groups, sorted by name.
 func (m *Machine) Groups() []GroupInfo {
 	r := make([]GroupInfo, 0, len(m.tasks.groups))
 	for _, g := range m.tasks.groups {
@@ -243,10 +248,10 @@ func (m *Machine) Groups() []GroupInfo {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// maxInputKinds is how many kinds of inputs are remembered of one kind of task.
+// maxInputKinds is the maximum number of input prefixes recorded per task prefix.
 const maxInputKinds = 32
 
-// addInput notes that a task needs one of another kind.
+// addInput records that a task with prefix p depends on a task with prefix input.
 func (p *prefix) addInput(input *prefix) {
 	if input != p && len(p.inputs) < maxInputKinds && !slices.Contains(p.inputs, input.name) {
 		p.inputs = append(p.inputs, input.name)

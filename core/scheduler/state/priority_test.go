@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// order runs all tasks of a worker with one thread and returns the order in which they ran.
+// order runs all tasks on a single-threaded worker and returns the order in which they ran.
 func (s *script) order(worker string) string {
 	s.t.Helper()
 	r := ""
@@ -54,7 +54,7 @@ func TestHigherPriorityComesBeforeEarlierGraphs(t *testing.T) {
 	}
 }
 
-// A dependent that becomes ready comes before queued tasks that were submitted after it.
+// A dependent that becomes ready runs before queued tasks that were submitted after it.
 func TestReadyDependentsRunBeforeLaterTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -112,7 +112,7 @@ func TestGraphsWithinFifoTimeoutHaveTheSamePriority(t *testing.T) {
 	}
 }
 
-// A task may wait for the tasks that it submits, so these come first.
+// A task may wait for the tasks it submits, so those take precedence.
 func TestGraphsSubmittedByTasksRunFirst(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -150,12 +150,12 @@ func TestWorkersGetThePriority(t *testing.T) {
 	}
 }
 
-// Tasks are pushed and removed in any order.
+// Tasks are pushed and removed in arbitrary order.
 func TestTheQueueKeepsItsOrder(t *testing.T) {
 	for _, n := range []int{1, 3, 100, 3000} {
 		q, stamp := newTaskQueue(), uint32(0)
 		tasks := make([]*task, n)
-		for i := range tasks { // neither sorted nor random, so that both lists are used
+		for i := range tasks { // partially sorted, to exercise both the slice and the heap
 			tasks[i] = &task{priority: [3]float64{0, 1, float64((i * 7919) % n)}}
 			stamp++
 			q.push(tasks[i], stamp)

@@ -2,8 +2,8 @@ package state
 
 import "github.com/gdask/gdask/sdk/wire"
 
-// A task is processing from its assignment to a worker until the worker reports its end. Meanwhile
-// it counts towards the worker's occupancy.
+// A task is in the processing state from the time it is assigned to a worker until the
+// worker reports the outcome. During that time it counts toward the worker's occupancy.
 
 // addProcessing assigns t to w.
 func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
@@ -22,7 +22,7 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	p.updateAvailability(w)
 }
 
-// removeProcessing ends the assignment and returns the worker.
+// removeProcessing unassigns t and returns the worker it was assigned to.
 func (m *Machine) removeProcessing(t *task) *worker {
 	m.placement.updateExpectedTime(t)
 	w := t.processingOn
@@ -51,7 +51,7 @@ func (m *Machine) removeProcessing(t *task) *worker {
 		w.actors--
 	}
 	if end == 0 {
-		w.occupancy, w.pipelinedSeconds = 0, 0 // floating point leaves a rest
+		w.occupancy, w.pipelinedSeconds = 0, 0 // discard floating-point error
 		m.operations.checkRetirementSoon(w)
 	}
 	m.placement.updateAvailability(w)
@@ -64,7 +64,7 @@ func (p *placement) removeOccupancy(t *task, w *worker) {
 	t.expected = expectedTime{}
 }
 
-// setExpected changes how long a task is expected to take that its worker has already.
+// setExpected changes the expected run time of an assigned task.
 func (p *placement) setExpected(t *task, e expectedTime) {
 	w := t.processingOn
 	w.occupancy += e.seconds() - t.expected.seconds()
@@ -110,8 +110,8 @@ func (s *shared) reportingWorker(address string) *worker {
 	return w
 }
 
-// assignedTask returns the task that a worker's report is about. It returns nil if the
-// report is about an earlier run.
+// assignedTask returns the task that a worker's report refers to, or nil if the report is
+// for a stale run.
 func (s *shared) assignedTask(w *worker, k wire.Key, run int64) *task {
 	t := s.tasks.Get(k)
 	if t == nil || t.processingOn != w || run != 0 && t.runID != run {
@@ -120,15 +120,17 @@ func (s *shared) assignedTask(w *worker, k wire.Key, run int64) *task {
 	return t
 }
 
-// startAgain assigns a task anew whose worker has reported the end of an earlier run. A Python worker that got the task
-// again during that run does not begin another one: for it, the task is done.
+// startAgain reschedules a task whose worker reported the outcome of a stale run. A
+// Python worker that received the task again during that run considers it done and will
+// not start a new run.
 func (s *shared) startAgain(w *worker, k wire.Key) {
 	if t := s.tasks.Get(k); t != nil && t.processingOn == w {
 		s.transitions.recommend(t, Released)
 	}
 }
 
-// TaskFinished reports a result. Like other reports, it contains the worker's message.
+// TaskFinished reports that a task finished. Like the other worker reports, it embeds the
+// worker's message.
 type TaskFinished struct {
 	Worker string
 	*wire.TaskFinished
@@ -177,7 +179,7 @@ func (e LongRunning) apply(m *Machine) {
 		t.prefix.addDuration(e.ComputeDuration, m.placement.maxPipelinedSeconds())
 	}
 	if t.is(flagStealing) {
-		m.stealing.end(t) // the task has started already
+		m.stealing.end(t) // the task has already started
 	}
 	m.placement.updateExpectedTime(t)
 	m.placement.removeOccupancy(t, w)
@@ -187,7 +189,7 @@ func (e LongRunning) apply(m *Machine) {
 	m.placement.updateAvailability(w)
 }
 
-// Reschedule asks to run a task on another worker.
+// Reschedule requests that a task be run on another worker.
 type Reschedule struct {
 	Worker string
 	*wire.Reschedule

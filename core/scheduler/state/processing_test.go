@@ -18,14 +18,14 @@ func TestASecededTaskFreesItsSlot(t *testing.T) {
 	if i.Processing != 2 || i.Seceded != 1 || i.Occupancy != 0.5 {
 		t.Errorf("w has %d tasks, %d seceded, occupancy %v", i.Processing, i.Seceded, i.Occupancy)
 	}
-	s.secede("w", "x") // reported twice
+	s.secede("w", "x") // duplicate report
 	s.expect()
 	s.do(Heartbeat{Address: "w", Executing: []KeyDuration{{Key: ks("x")[0], Seconds: 100}}})
 	if i, _ := s.m.Worker("w"); i.Occupancy != 0.5 {
 		t.Errorf("occupancy %v: a seceded task counts", i.Occupancy)
 	}
 	s.finish("w", "x")
-	s.expect("c: x in memory") // another task got its slot already
+	s.expect("c: x in memory") // its slot was already given to another task
 	if i, _ := s.m.Worker("w"); i.Seceded != 0 || i.Occupancy != 0.5 {
 		t.Errorf("%d seceded, occupancy %v", i.Seceded, i.Occupancy)
 	}
@@ -72,7 +72,7 @@ func TestSecededTasksCanEndInAnyWay(t *testing.T) {
 	}
 }
 
-// late returns messages of a worker about the run with this number.
+// late returns a worker's reports for the given run ID.
 func (s *script) late(worker, key string, run int64) (finished, erred, seceded Event) {
 	k := wire.StrKey(key)
 	return TaskFinished{Worker: worker, TaskFinished: &wire.TaskFinished{Key: k, RunID: run, Nbytes: 5}},
@@ -112,7 +112,7 @@ func TestTheEndOfAnEarlierRunOnTheSameWorkerStartsTheTaskAgain(t *testing.T) {
 			s.submit("x", "x")
 			old := s.run("w", "x").RunID
 			s.release("x")
-			s.submit("x", "x") // while the worker still computes the first x
+			s.submit("x", "x") // while the worker is still computing the first x
 			s.skip()
 			finished, erred, seceded := s.late("w", "x", old)
 			s.do(seceded)
@@ -207,7 +207,7 @@ func TestReplicasOfUnfinishedTasksAreFreed(t *testing.T) {
 	s.replica("w", "x") // the task is still running there
 	s.expect()
 	s.replica("v", "x", "y")
-	s.expect("v: free x y") // one message for both
+	s.expect("v: free x y") // batched into one message
 }
 
 func TestARepeatedResultCountsAsAReplica(t *testing.T) {
@@ -224,8 +224,8 @@ func TestARepeatedResultCountsAsAReplica(t *testing.T) {
 
 func events(es ...Event) []Event { return es }
 
-// These tests check that a worker is told to drop a task that has finished elsewhere or
-// cannot run any more. Otherwise it might wait for dependencies that never arrive.
+// The following tests check that a worker is told to drop a task that finished elsewhere
+// or can no longer run. Otherwise it might wait for dependencies that never arrive.
 
 func TestAResultOfAReconnectingWorkerCancelsTheRunElsewhere(t *testing.T) {
 	s := newScript(t)
@@ -261,7 +261,7 @@ func TestAFailedDependencyCancelsTheTaskOnItsWorker(t *testing.T) {
 	s.release("p")
 	s.do(ClientDesiresKeys{Client: "c", Keys: ks("p")})
 	s.skip()
-	s.lose("v") // the only replica of a is lost, and p fails for good
+	s.lose("v") // the only replica of a is lost, and p fails permanently
 	s.states("p erred", "a erred", "x erred")
 	s.said("w: free x")
 }

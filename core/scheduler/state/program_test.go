@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Whatever happens to a task, it must run in the program that it was submitted with.
+// A task must always run in the program that it was submitted with.
 func TestTasksKeepTheirProgram(t *testing.T) {
 	old, rebuilt := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	s := newScript(t)
@@ -71,25 +71,26 @@ func TestTasksRunWhereTheirProgramWasBuiltFor(t *testing.T) {
 	if s.where("third") != "amd" || s.where("fourth") != "arm" && s.where("fourth") != "amd" {
 		t.Errorf("third runs on %q, and fourth, of a program that runs anywhere, on %q", s.where("third"), s.where("fourth"))
 	}
-	// A task that was placed when no worker fitted may only be stolen by one that fits.
+	// A task that was placed when no worker matched its platform can be stolen only by a
+	// matching worker.
 	s.do(RemoveWorker{Address: "amd", Expected: true})
 	s.do(RemoveWorker{Address: "itself", Expected: true})
 	s.do(AddWorker{Address: "itself", NThreads: 1, Status: "running", Platform: "linux/riscv64", Program: program})
 	if third := s.m.tasks.Get(ks("third")[0]); s.m.stealing.canTake(s.m.workers.byAddress["arm"], third) {
 		t.Error("a worker of another platform may steal the task")
 	}
-	// Without a worker that fits, one that does not fit says what is missing.
+	// If no worker matches, the task goes to a mismatched worker, which reports what is missing.
 	s.do(RemoveWorker{Address: "itself", Expected: true})
 	if s.where("third") != "arm" {
 		t.Errorf("third runs on %q", s.where("third"))
 	}
 }
 
-// The scheduler may hold a million tasks of one program.
+// The scheduler may hold a million tasks from the same program.
 func TestTasksShareTheTextOfTheirProgram(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
-	for _, k := range []string{"x", "y"} { // two messages, which were decoded separately
+	for _, k := range []string{"x", "y"} { // two separately decoded messages
 		d := taskDef(k)
 		d.Program = strings.Clone(strings.Repeat("a", 64))
 		s.do(UpdateGraph{Client: "c", Tasks: []wire.TaskDef{d}, Keys: ks(k)})
@@ -101,8 +102,8 @@ func TestTasksShareTheTextOfTheirProgram(t *testing.T) {
 	}
 }
 
-// With a key that the user has given, a rebuilt program would get the result of the old build
-// without a word.
+// With a user-specified key, a rebuilt program would otherwise silently get the old
+// build's result.
 func TestAKeyOfAnotherProgramCausesAWarning(t *testing.T) {
 	m := New(DefaultConfig())
 	submit := func(program string) []string {

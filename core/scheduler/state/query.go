@@ -9,13 +9,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The methods in this file do not change the machine. Their results belong to the caller,
-// except for opaque values, which are shared and must not be changed.
+// The methods in this file are read-only. The caller owns the returned values, except for
+// opaque values, which are shared and must not be modified.
 
 // Counts is the number of tasks in each state.
 type Counts [stateCount]int
 
-// Total returns the number of tasks, without forgotten ones.
+// Total returns the number of tasks, excluding forgotten ones.
 func (c *Counts) Total() (n int) {
 	for _, x := range c[:Forgotten] {
 		n += x
@@ -39,17 +39,18 @@ func (m *Machine) State(k wire.Key) (State, bool) {
 	return t.state, true
 }
 
-// TaskSummary has what is asked most about a task, and costs less than a TaskInfo.
+// TaskSummary holds the most commonly used fields of a task. It is cheaper to compute
+// than a TaskInfo.
 type TaskSummary struct {
 	Key          wire.Key
 	State        State
 	Dependencies []wire.Key
-	WhoHas       []string // addresses of workers
-	ProcessingOn string   // address of the worker that has the task; "" if none
-	Nbytes       int64    // size of the result; -1 while unknown
+	WhoHas       []string // worker addresses
+	ProcessingOn string   // address of the assigned worker, if any
+	Nbytes       int64    // result size; -1 if unknown
 }
 
-// TaskSummary describes a task in short. It returns false if the key is unknown.
+// TaskSummary returns a summary of a task, or false if the key is unknown.
 func (m *Machine) TaskSummary(k wire.Key) (TaskSummary, bool) {
 	t := m.tasks.Get(k)
 	if t == nil {
@@ -65,8 +66,8 @@ func (m *Machine) TaskSummary(k wire.Key) (TaskSummary, bool) {
 	return s, true
 }
 
-// WhoHas returns the workers that hold each key; nil asks for all keys in memory. Keys that
-// are unknown or not in memory have no addresses.
+// WhoHas returns the workers that hold each key. If keys is nil, it returns all keys in
+// memory. Keys that are unknown or not in memory have no addresses.
 func (m *Machine) WhoHas(keys []wire.Key) wire.KeyAddresses {
 	if keys == nil {
 		keys = make([]wire.Key, 0, m.tasks.counts[Memory])
@@ -103,7 +104,8 @@ func (m *Machine) Processing(address string) []wire.Key {
 	return nil
 }
 
-// NBytes returns the sizes of results in memory; nil asks for all.
+// NBytes returns the result sizes of the given keys that are in memory. If keys is nil,
+// it returns all of them.
 func (m *Machine) NBytes(keys []wire.Key) wire.KeySizes {
 	var r wire.KeySizes
 	if keys == nil {
@@ -123,14 +125,14 @@ func (m *Machine) NBytes(keys []wire.Key) wire.KeySizes {
 	return r
 }
 
-// Keys returns all known keys in order.
+// Keys returns all known keys in sorted order.
 func (m *Machine) Keys() []wire.Key {
 	r := m.UnsortedKeys()
 	slices.Sort(r)
 	return r
 }
 
-// UnsortedKeys returns all known keys in random order, which is faster than Keys.
+// UnsortedKeys returns all known keys in unspecified order. It is faster than Keys.
 func (m *Machine) UnsortedKeys() []wire.Key {
 	r := make([]wire.Key, 0, m.tasks.Len())
 	for t := range m.tasks.All() {
@@ -139,20 +141,20 @@ func (m *Machine) UnsortedKeys() []wire.Key {
 	return r
 }
 
-// TotalOccupancy returns the expected seconds of work of all workers.
+// TotalOccupancy returns the total occupancy of all workers, in seconds.
 func (m *Machine) TotalOccupancy() float64 { return m.workers.occupancy() }
 
 // Bandwidth returns the mean bandwidth between workers, in bytes per second.
 func (m *Machine) Bandwidth() float64 { return m.workers.bandwidth }
 
-// Transitions returns the number of transitions since the start.
+// Transitions returns the total number of transitions since startup.
 func (m *Machine) Transitions() uint64 { return m.records.transitions.Total() }
 
-// Idle returns the running workers with little to do: fewer tasks than threads, or less
-// than half of the average work per thread.
+// Idle returns the running workers that have fewer tasks than threads, or less than half
+// the average occupancy per thread.
 func (m *Machine) Idle() []string { return m.workersWhere((*worker).isIdle) }
 
-// Saturated returns the running workers with much more work than the average.
+// Saturated returns the running workers whose occupancy is well above average.
 func (m *Machine) Saturated() []string { return m.workersWhere((*worker).isSaturated) }
 
 func (m *Machine) workersWhere(condition func(w *worker, average float64) bool) (r []string) {
@@ -172,7 +174,7 @@ func (w *worker) isIdle(average float64) bool {
 	return hasLittleWork(w, w.occupancy, w.usedSlots(), average)
 }
 
-// hasLittleWork reports whether a worker with this occupancy and n used slots is idle.
+// hasLittleWork reports whether w would be idle with the given occupancy and n used slots.
 func hasLittleWork(w *worker, occupancy float64, n int, average float64) bool {
 	return n < w.nthreads || occupancy < float64(w.nthreads)*average/2
 }
@@ -194,8 +196,8 @@ func keysOf(ts []*task) []wire.Key {
 	return r
 }
 
-// ProcessingFor returns the tasks that are being processed for keys, including their
-// dependencies, by worker address. It also returns the keys that are unknown.
+// ProcessingFor returns the processing tasks among keys and their transitive
+// dependencies, grouped by worker address. It also returns any unknown keys.
 func (m *Machine) ProcessingFor(keys []wire.Key) (on map[string][]wire.Key, unknown []wire.Key) {
 	on = map[string][]wire.Key{}
 	seen := map[*task]bool{}
@@ -231,7 +233,7 @@ func (m *Machine) ProcessingFor(keys []wire.Key) (on map[string][]wire.Key, unkn
 
 // CurrentRun is the assignment of a task to a worker.
 type CurrentRun struct {
-	Worker  string // address; "" if the task is not assigned
+	Worker  string // worker address; empty if the task is not assigned
 	ID      int64
 	Seceded bool
 }
@@ -244,8 +246,8 @@ func (m *Machine) CurrentRun(k wire.Key) (r CurrentRun) {
 	return r
 }
 
-// Erred returns up to limit tasks that failed themselves, in no particular order; 0 means
-// all. Tasks whose dependencies failed are not included.
+// Erred returns up to limit erred tasks in unspecified order, or all of them if limit is
+// 0. Tasks that erred only because a dependency failed are excluded.
 func (m *Machine) Erred(limit int) []wire.Key {
 	var keys []wire.Key
 	if m.tasks.counts[Erred] == 0 {
@@ -261,7 +263,7 @@ func (m *Machine) Erred(limit int) []wire.Key {
 	return keys
 }
 
-// RunSpec returns what a task runs, or false if the key is unknown or is pure data.
+// RunSpec returns a task's run spec, or false if the key is unknown or refers to pure data.
 func (m *Machine) RunSpec(k wire.Key) (wire.Opaque, bool) {
 	t := m.tasks.Get(k)
 	if t == nil || !t.hasRunSpec() {
@@ -270,7 +272,8 @@ func (m *Machine) RunSpec(k wire.Key) (wire.Opaque, bool) {
 	return t.runSpec, true
 }
 
-// Blame returns the task that made one of the keys fail, or "" if none has failed.
+// Blame returns the task responsible for the failure of one of the keys, or "" if none of
+// them failed.
 func (m *Machine) Blame(keys []wire.Key) wire.Key {
 	for _, k := range keys {
 		if t := m.tasks.Get(k); t != nil && t.cause() != nil {
@@ -280,69 +283,69 @@ func (m *Machine) Blame(keys []wire.Key) wire.Key {
 	return ""
 }
 
-// TaskInfo describes one task.
+// TaskInfo describes a task.
 type TaskInfo struct {
 	Key           wire.Key
 	State         State
 	Prefix, Group string
-	Priority      [3]float64 // negative user priority, generation, order; smaller runs first
+	Priority      [3]float64 // negated user priority, generation, graph order; lower runs first
 	Dependencies  []wire.Key
 	Dependents    []wire.Key
 	WaitingOn     []wire.Key // dependencies that are not in memory
 	Waiters       []wire.Key // dependents that still need the result
-	WhoWants      []string   // ids of clients
-	WhoHas        []string   // addresses of workers
-	ProcessingOn  string     // address of the worker that has the task; "" if none
-	RunID         int64      // number of the latest assignment; 0 if never assigned
-	Nbytes        int64      // size of the result; Config.DefaultDataSize while unknown
+	WhoWants      []string   // client IDs
+	WhoHas        []string   // worker addresses
+	ProcessingOn  string     // address of the assigned worker, if any
+	RunID         int64      // ID of the latest assignment; 0 if never assigned
+	Nbytes        int64      // result size; Config.DefaultDataSize if unknown
 	Type          wire.Opaque
 	Typename      string
-	Retries       int // number left
-	Suspicious    int // number of workers that died unexpectedly while they had the task
+	Retries       int // remaining retries
+	Suspicious    int // number of workers that died unexpectedly while processing the task
 	Actor         bool
 	Annotations   wire.Opaque
-	PureData      bool // scattered data, which cannot be computed again
-	LongRunning   bool // it has seceded from its worker's thread pool
+	PureData      bool // scattered data, which cannot be recomputed
+	LongRunning   bool // seceded from the worker's thread pool
 	TaskRestrictions
 	TaskFailure
 }
 
-// TaskRestrictions say which workers may run a task.
+// TaskRestrictions describes which workers can run a task.
 type TaskRestrictions struct {
 	Runtime    string
-	Program    string   // that has the function; "" means the worker's own process
-	Workers    []string // addresses, names or hosts; empty means all
+	Program    string   // program that defines the function; empty for the worker's own process
+	Workers    []string // addresses, names or hosts; empty allows any worker
 	AllowOther bool     // Workers is only a preference
 	Resources  wire.Resources
 }
 
-// TaskFailure describes why a task is erred. It is empty for other tasks.
+// TaskFailure describes why a task erred. It is the zero value for tasks in other states.
 type TaskFailure struct {
-	Blame                        wire.Key // the task that failed: this one, or a dependency
+	Blame                        wire.Key // the task that originally failed: this task or a dependency
 	Exception, Traceback         wire.Opaque
 	ExceptionText, TracebackText string
-	ErredOn                      []string // addresses of the workers where the task failed
+	ErredOn                      []string // addresses of the workers on which the task failed
 }
 
-// WorkerInfo describes one worker.
+// WorkerInfo describes a worker.
 type WorkerInfo struct {
 	AddWorker
-	Since      time.Time // time of registration
-	LastSeen   time.Time // when it last sent something
+	Since      time.Time // registration time
+	LastSeen   time.Time // time of the last message
 	Metrics    wire.Metrics
 	Processing int     // number of assigned tasks
-	Seceded    int     // number of those that are long-running
-	HasWhat    int     // number of results that it holds
-	Nbytes     int64   // size of those results
-	Occupancy  float64 // expected seconds of work, over all threads
-	Slots      int     // number of queued tasks that it accepts
+	Seceded    int     // number of assigned tasks that are long-running
+	HasWhat    int     // number of results held
+	Nbytes     int64   // total size of the results held
+	Occupancy  float64 // expected seconds of work, summed over all threads
+	Slots      int     // number of queued tasks the worker accepts
 	Used       map[string]float64
 	Memory     MemoryUse
-	OnDisk     int64         // the part of Nbytes that is on disk; its files may be smaller
+	OnDisk     int64         // portion of Nbytes that is spilled; the files may be smaller
 	Executing  []KeyDuration // tasks that were running at the last heartbeat
 }
 
-// Task describes a task. It returns false if the key is unknown.
+// Task returns the details of a task, or false if the key is unknown.
 func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 	t := m.tasks.Get(k)
 	if t == nil {
@@ -393,7 +396,7 @@ func (x *rareFields) describe(i *TaskInfo) {
 	}
 }
 
-// Workers describes all workers in the order of registration.
+// Workers returns all workers in registration order.
 func (m *Machine) Workers() []WorkerInfo {
 	r := make([]WorkerInfo, len(m.workers.list))
 	for i, w := range m.workers.list {
@@ -403,7 +406,7 @@ func (m *Machine) Workers() []WorkerInfo {
 	return r
 }
 
-// Worker describes a worker. It returns false if the address is unknown.
+// Worker returns the details of a worker, or false if the address is unknown.
 func (m *Machine) Worker(address string) (WorkerInfo, bool) {
 	w := m.workers.byAddress[address]
 	if w == nil {
@@ -423,11 +426,11 @@ func (w *worker) info() WorkerInfo {
 	return i
 }
 
-// TaskFilter selects tasks. Fields that are "" select all.
+// TaskFilter selects tasks. Empty fields match every task.
 type TaskFilter struct {
 	Prefix string
-	State  string // Dask's name
-	Worker string // address of one that processes the task or has its result
+	State  string // Dask state name
+	Worker string // address of a worker that is processing the task or holds its result
 }
 
 func (f *TaskFilter) matches(t *task, w *worker) bool {
@@ -435,10 +438,11 @@ func (f *TaskFilter) matches(t *task, w *worker) bool {
 		(f.Worker == "" || w != nil && (t.processingOn == w || t.whoHas.find(w) != nil))
 }
 
-// FindTasks returns how many tasks a filter selects, and up to limit of them: the largest results, then the tasks that run first.
+// FindTasks returns up to limit tasks that match f, along with the total number of
+// matches. Tasks are ordered by descending result size, then by priority.
 func (m *Machine) FindTasks(f TaskFilter, limit int) (keys []wire.Key, n int) {
 	var found []*task
-	var last *task // of those that are kept so far
+	var last *task // cutoff: tasks that sort after it are skipped
 	order := func(a, b *task) int {
 		return cmp.Or(cmp.Compare(b.heldBytes(), a.heldBytes()), comparePriority(a, b), cmp.Compare(a.key, b.key))
 	}

@@ -135,7 +135,7 @@ func TestGroupsAndPrefixes(t *testing.T) {
 	}
 }
 
-// Most tasks of a name return the same type, so it is stored once.
+// Most tasks with the same prefix return the same type, so it is stored only once.
 func TestTypesAreShared(t *testing.T) {
 	s := newScript(t)
 	s.join("w")

@@ -2,17 +2,17 @@ package state
 
 import "github.com/gdask/gdask/sdk/helper/heap"
 
-// taskQueue is a priority queue of tasks. Most tasks arrive in order of priority and are
-// appended to a list; the others go to a heap. Tasks are removed by changing their stamp:
-// an entry is stale if its stamp differs from its task's.
+// taskQueue is a priority queue of tasks. Most tasks arrive in priority order and are
+// appended to a slice; the rest go into a heap. Removal is lazy: it changes the task's
+// stamp, and an entry whose stamp no longer matches its task's is stale.
 type taskQueue struct {
 	inOrder    []queueEntry
 	head       int // index of the first entry in inOrder
 	outOfOrder heap.Heap[queueEntry]
-	length     int // number of tasks, without stale entries
+	length     int // number of tasks, excluding stale entries
 
-	unclaimed   uint32 // stamp of the first entry in inOrder that no worker has claimed, see neighbours.go
-	threadsLeft int    // ranges that can still be claimed while tasks are distributed, each for one thread
+	unclaimed   uint32 // stamp of the first unclaimed entry in inOrder; see neighbours.go
+	threadsLeft int    // single-thread ranges left to claim in the current dispatch
 }
 
 type queueEntry struct {
@@ -28,7 +28,7 @@ func (e queueEntry) less(o queueEntry) bool { return comparePriority(e.t, o.t) <
 
 func (e queueEntry) isStale() bool { return e.t.stamp != e.stamp }
 
-// push adds a task. The stamp must be new.
+// push adds a task. The stamp must not have been used before.
 func (q *taskQueue) push(t *task, stamp uint32) {
 	t.stamp = stamp
 	q.length++
@@ -60,7 +60,7 @@ func (q *taskQueue) peek() *task {
 	return q.inOrder[q.head].t
 }
 
-// each calls f for every task; f must not change the queue.
+// each calls f for every task. f must not modify the queue.
 func (q *taskQueue) each(f func(*task)) {
 	q.eachWhile(func(t *task) bool {
 		f(t)
@@ -68,7 +68,7 @@ func (q *taskQueue) each(f func(*task)) {
 	})
 }
 
-// eachWhile calls f for the tasks until it returns false.
+// eachWhile calls f for each task until f returns false.
 func (q *taskQueue) eachWhile(f func(*task) bool) {
 	for _, entries := range [][]queueEntry{q.inOrder[q.head:], q.outOfOrder.Items()} {
 		for _, e := range entries {
@@ -79,7 +79,7 @@ func (q *taskQueue) eachWhile(f func(*task) bool) {
 	}
 }
 
-// remove removes a task. Its entry stays until there are too many stale ones.
+// remove removes a task. Its entry is left in place until too many stale entries accumulate.
 func (q *taskQueue) remove(t *task) {
 	t.stamp = 0
 	q.length--
@@ -95,7 +95,7 @@ func (q *taskQueue) remove(t *task) {
 // entries returns the number of entries, including stale ones.
 func (q *taskQueue) entries() int { return len(q.inOrder) - q.head + q.outOfOrder.Len() }
 
-// reset empties the queue. It keeps the memory unless that is much.
+// reset empties the queue. It retains the underlying storage unless it is large.
 func (q *taskQueue) reset() {
 	q.unclaimed = 0
 	if cap(q.inOrder)+cap(q.outOfOrder.Items()) > 4096 {
@@ -125,8 +125,7 @@ func (q *taskQueue) dropStale() {
 	}
 }
 
-// dropFirst removes the first entry of inOrder, and now and then frees the memory of
-// removed ones.
+// dropFirst removes the first entry of inOrder, occasionally compacting the slice.
 func (q *taskQueue) dropFirst() {
 	q.inOrder[q.head] = queueEntry{}
 	q.head++
@@ -139,9 +138,9 @@ func (q *taskQueue) dropFirst() {
 	}
 }
 
-// comparePriority orders tasks by priority, the first to run first. A priority has three
-// numbers, and the smaller one comes first: the negative priority that the user gave, the
-// generation of the graph, and the order of the task within the graph.
+// comparePriority orders tasks by the order in which they should run. A priority is a
+// triple, compared lexicographically with lower values first: the negated user priority,
+// the graph's generation, and the task's position within the graph.
 func comparePriority(a, b *task) int {
 	for i := range a.priority {
 		if a.priority[i] < b.priority[i] {
@@ -168,13 +167,13 @@ func (q *taskQueue) check(queued map[*task]int, report reportFunc) {
 	}
 }
 
-// queueRange is a part of taskQueue.inOrder that a worker has claimed.
+// queueRange is a range of taskQueue.inOrder claimed by a worker.
 type queueRange struct {
-	restrictions *restrictions // that have the queue; nil for none
-	next, end    uint32        // stamps: of the first entry, and the first one behind the range
+	restrictions *restrictions // owner of the queue; nil if nothing is claimed
+	next, end    uint32        // half-open range of stamps
 }
 
-// claim returns a range for a worker: its share of the entries that nobody has claimed, but at most limit of them.
+// claim returns a range holding a worker's share of the unclaimed entries, up to limit entries.
 func (q *taskQueue) claim(threads, limit int) (next, end uint32) {
 	first := q.search(q.unclaimed)
 	n := len(q.inOrder) - first
@@ -189,7 +188,7 @@ func (q *taskQueue) claim(threads, limit int) (next, end uint32) {
 	return next, end
 }
 
-// firstOf returns the first task of a range that is still in the queue, or nil.
+// firstOf returns the first task in r that is still queued, or nil.
 func (q *taskQueue) firstOf(r *queueRange) *task {
 	if r.next >= r.end {
 		return nil
@@ -206,7 +205,7 @@ func (q *taskQueue) firstOf(r *queueRange) *task {
 	return nil
 }
 
-// search returns the index of the first entry in inOrder with this stamp or a later one.
+// search returns the index of the first entry in inOrder whose stamp is at least stamp.
 func (q *taskQueue) search(stamp uint32) int {
 	low, high := q.head, len(q.inOrder)
 	for low < high {

@@ -11,7 +11,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// many submits n tasks with the names prefix-0, prefix-1 and so on, and wants all.
+// many submits n tasks named prefix-0, prefix-1 and so on, and wants all of their results.
 func (s *script) many(prefix string, n int) {
 	s.t.Helper()
 	var defs []any
@@ -99,7 +99,7 @@ func TestWorkersThatAreNotRunningGetNoTasks(t *testing.T) {
 		s.status("w", status)
 		s.submit("y", "y")
 		s.expect()
-		s.finish("w", "x") // a worker finishes the tasks that it has
+		s.finish("w", "x") // the worker still finishes its assigned tasks
 		s.expect("c: x in memory")
 		s.status("w", status)
 		s.states("y no-worker")
@@ -128,7 +128,7 @@ func TestAddressesAndNamesAreUnique(t *testing.T) {
 	s.expect()
 }
 
-// Tasks whose name is known to be short are sent before the worker has a free slot.
+// Tasks whose prefix is known to be short are sent before the worker has a free slot.
 func TestShortTasksArePipelined(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -145,7 +145,7 @@ func TestShortTasksArePipelined(t *testing.T) {
 	if n := s.load("w"); n != 4 {
 		t.Errorf("%d tasks after three results", n)
 	}
-	s.timed("w", "x-3", 50*time.Millisecond) // longer than the others
+	s.timed("w", "x-3", 50*time.Millisecond) // slower than the others
 	s.timed("w", "x-4", 50*time.Millisecond)
 	s.timed("w", "x-5", 50*time.Millisecond)
 	s.timed("w", "x-6", 50*time.Millisecond)
@@ -154,7 +154,7 @@ func TestShortTasksArePipelined(t *testing.T) {
 	}
 }
 
-// What Dask's workers keep in memory for later tasks is limited by worker-saturation.
+// On Dask workers, worker-saturation limits the number of intermediate results in memory.
 func TestDasksWorkersGetNoTasksWithDependentsInAdvance(t *testing.T) {
 	for _, c := range []struct {
 		runtimes   string
@@ -220,8 +220,9 @@ func TestLimitsOfThePipeline(t *testing.T) {
 	}
 }
 
-// While short tasks run, the worker fetches the inputs of those that it has in advance. It needs to know of many small ones at
-// a time, and not of large ones, which would only use memory.
+// A worker prefetches the inputs of pipelined tasks while it runs short tasks. It should
+// be sent many tasks with small inputs at a time, but not tasks with large inputs, which
+// would only waste memory.
 func TestTasksWithRemoteInputsArePipelined(t *testing.T) {
 	for name, c := range map[string]struct{ nbytes, most int }{"small": {10_000, 60}, "large": {10_000_000, 1}} {
 		t.Run(name, func(t *testing.T) {
@@ -237,7 +238,7 @@ func TestTasksWithRemoteInputsArePipelined(t *testing.T) {
 			}
 			s.do(inputs)
 			s.submit(wants, defs...)
-			for range 59 { // each of them lets the worker have one more
+			for range 59 { // each finished task extends the pipeline by one
 				k, _ := s.m.Processing("w")[0].Str()
 				s.timed("w", k, 10*time.Microsecond)
 			}
@@ -264,7 +265,7 @@ func TestFreeSlotsComeBeforeThePipeline(t *testing.T) {
 
 func TestNoWorkersTimeout(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.NoWorkersTimeout, c.WorkerTTL = 10*time.Second, 0 })
-	s.submit("p", "p") // unrunnable, since there is no worker
+	s.submit("p", "p") // unrunnable, since there are no workers
 	s.wait(9 * time.Second)
 	s.expect()
 	s.join("w")
@@ -276,7 +277,7 @@ func TestNoWorkersTimeout(t *testing.T) {
 	s.expect()
 	s.join("v")
 	s.skip()
-	s.leave("v") // the timeout starts again
+	s.leave("v") // resets the timeout
 	s.wait(9 * time.Second)
 	s.expect()
 	s.wait(2 * time.Second)
@@ -285,7 +286,7 @@ func TestNoWorkersTimeout(t *testing.T) {
 	s.states("p erred", "q erred", "r erred")
 }
 
-// The exceptions have the classes and arguments of Dask's.
+// The exception classes and arguments match Dask's.
 func TestNoWorkersTimeoutForPython(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.NoWorkersTimeout, c.WorkerTTL = 10*time.Second, 0 })
 	d := taskDef("v")

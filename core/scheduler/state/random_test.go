@@ -10,22 +10,22 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// world connects a machine with simulated workers. Each worker has a mailbox and answers at
-// any time.
+// world connects a machine to simulated workers. Each worker has a mailbox and responds
+// at random times.
 type world struct {
 	t          *testing.T
 	m          *Machine
 	rng        *rand.Rand
 	now        time.Time
-	mail       map[string][]wire.Msg      // unread messages by worker
-	seceded    map[*wire.ComputeTask]bool // tasks that have certainly started
+	mail       map[string][]wire.Msg      // unread messages, by worker
+	seceded    map[*wire.ComputeTask]bool // tasks known to have started
 	running    map[string][]*wire.ComputeTask
 	held       map[string]map[wire.Key]bool
-	latest     map[wire.Key]string // latest message to the client
+	latest     map[wire.Key]string // most recent message to the client
 	next       int
 	events     int
-	operations map[int64]string // running operations, with the worker that is being retired or ""
-	copies     int              // number of replicas made by operations and the memory manager
+	operations map[int64]string // running operations, mapped to the retiring worker or ""
+	copies     int              // number of replicas created by operations and the memory manager
 	dropped    int
 	retired    int
 }
@@ -124,7 +124,7 @@ func (w *world) graph(n int) {
 	w.apply(u)
 }
 
-// read lets a worker process one message.
+// read has a worker process one message.
 func (w *world) read(a string) {
 	if len(w.mail[a]) == 0 {
 		return
@@ -162,7 +162,7 @@ func (w *world) read(a string) {
 	}
 }
 
-// work finishes one running task of a worker.
+// work finishes one of a worker's running tasks.
 func (w *world) work(a string) {
 	if len(w.running[a]) == 0 {
 		return
@@ -184,7 +184,7 @@ func (w *world) work(a string) {
 		w.seceded[r] = true
 		w.apply(LongRunning{Worker: a, LongRunning: &wire.LongRunning{Key: r.Key, RunID: r.RunID, ComputeDuration: 1}})
 	default:
-		for _, d := range r.WhoHas { // the worker has fetched the dependencies
+		for _, d := range r.WhoHas { // the worker fetched the dependencies
 			w.held[a][d.Key] = true
 			w.apply(AddKeys{Worker: a, AddKeys: &wire.AddKeys{Keys: []wire.Key{d.Key}}})
 		}
@@ -194,7 +194,7 @@ func (w *world) work(a string) {
 	}
 }
 
-// step does something random.
+// step performs a random action.
 func (w *world) step() {
 	as := w.workers()
 	some := func(ks []wire.Key) []wire.Key {
@@ -249,7 +249,7 @@ func (w *world) step() {
 	}
 }
 
-// finish lets all work finish, with workers that do not fail.
+// finish runs all remaining work to completion, with no further worker failures.
 func (w *world) finish() {
 	w.join()
 	for range 100_000 {
@@ -258,7 +258,7 @@ func (w *world) finish() {
 			w.read(a)
 			w.work(a)
 		}
-		idle := true // only known now: what one worker does can give work to those before it
+		idle := true // checked last: a worker can generate work for workers visited earlier
 		for a := range w.held {
 			idle = idle && len(w.mail[a])+len(w.running[a]) == 0
 		}
@@ -292,7 +292,7 @@ func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
 				t.Fatalf("seed %d: %v ends %v, the client was told %q", seed, k, s, w.latest[k])
 			}
 		}
-		for _, a := range w.workers() { // scheduler and worker agree on what the worker holds
+		for _, a := range w.workers() { // the scheduler and the worker must agree on what the worker holds
 			for _, k := range w.m.HasWhat(a) {
 				if !w.held[a][k] {
 					t.Errorf("seed %d: %s is believed to hold %v", seed, a, k)
@@ -323,8 +323,8 @@ func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
 	}
 }
 
-// checkReplicaOrders checks that the machine never drops the last replica, and requests
-// only missing ones.
+// checkReplicaOrders checks that the machine never drops the last replica and requests
+// only missing replicas.
 func checkReplicaOrders(t *testing.T, m *Machine, out Output) {
 	t.Helper()
 	for _, w := range out.WorkerMessages {
@@ -346,8 +346,8 @@ func checkReplicaOrders(t *testing.T, m *Machine, out Output) {
 	}
 }
 
-// copyOrDrop lets a worker process orders about replicas. Sometimes it cannot follow them,
-// and sometimes it does not answer.
+// copyOrDrop has a worker process replica requests. It randomly fails to carry them out
+// or does not respond.
 func (w *world) copyOrDrop(a string, m wire.Msg) {
 	switch m := m.(type) {
 	case *wire.AcquireReplicas:
@@ -401,7 +401,7 @@ func (w *world) operation(as []string, some func([]wire.Key) []wire.Key) {
 	}
 }
 
-// operationsDone removes workers that have been retired.
+// operationsDone removes the workers that have been retired.
 func (w *world) operationsDone(done []OperationResult) {
 	for _, d := range done {
 		address := w.operations[d.ID]

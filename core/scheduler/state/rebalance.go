@@ -10,26 +10,27 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// RebalanceConfig configures Rebalance. The names are those below
-// distributed.worker.memory.rebalance. Fractions refer to a worker's memory limit.
+// RebalanceConfig configures Rebalance. The field names match Dask's settings under
+// distributed.worker.memory.rebalance. Fractions are relative to the worker's memory
+// limit.
 type RebalanceConfig struct {
-	// Measure is the memory measure to balance, see [MemoryUse.Measure]; default
+	// Measure is the memory measure to balance. See [MemoryUse.Measure]. The default is
 	// "optimistic".
 	Measure string
-	// Only workers above SenderMin give results away and only those below RecipientMax get
-	// any; default 0.3 and 0.6.
+	// Only workers above SenderMin send results, and only workers below RecipientMax
+	// receive them. The defaults are 0.3 and 0.6.
 	SenderMin, RecipientMax float64
-	// SenderRecipientGap is the width of the range around the mean in which workers are
-	// left alone; default 0.1.
+	// SenderRecipientGap is the width of the band around the mean in which workers
+	// neither send nor receive. The default is 0.1.
 	SenderRecipientGap float64
 }
 
-// Rebalance moves results from workers that use much memory to those that use little. Each
-// result goes from the worker farthest above the mean to the one farthest below it, and
-// neither crosses the mean.
+// Rebalance moves results from workers with high memory usage to workers with low usage.
+// Each result moves from the worker farthest above the mean to the worker farthest below
+// it, without either crossing the mean.
 type Rebalance struct {
 	ID      int64
-	Keys    []wire.Key // that may be moved; nil means all
+	Keys    []wire.Key // keys that may be moved; nil means all
 	Workers []string   // addresses; nil means all
 	Timeout time.Duration
 }
@@ -44,20 +45,21 @@ type rebalanceOperation struct {
 	plan   *balancePlan
 	failed []wire.Key
 	copied int
-	// dropping are the copies that senders were told to drop and have not confirmed yet. Whoever waits for
-	// the operation may look at the workers' memory next.
+	// dropping holds the replicas that senders were asked to drop but have not confirmed
+	// yet. The operation waits for them because the caller may inspect worker memory as
+	// soon as it finishes.
 	dropping map[workerReplica]struct{}
 	lastDrop time.Time
 }
 
-// workerReplica is the copy of a result on one worker.
+// workerReplica identifies a replica on a specific worker.
 type workerReplica struct {
 	worker *worker
 	key    wire.Key
 }
 
-// dropTimeout is how long a rebalance waits for senders that do not confirm that they dropped a copy. They may
-// have dropped it before they were told.
+// dropTimeout is how long a rebalance waits for senders to confirm dropped replicas. A
+// confirmation may never arrive if the sender had already dropped the replica.
 const dropTimeout = 2 * time.Second
 
 func (r *rebalanceOperation) isShared() bool { return false }
@@ -76,7 +78,7 @@ func (r *rebalanceOperation) start(q *operationQueue, op *operation) {
 	r.requestMore(q, op)
 }
 
-// requestMore requests the next replicas of the plan, as many as the operation may.
+// requestMore requests the next replicas in the plan, up to the operation's limit.
 func (r *rebalanceOperation) requestMore(q *operationQueue, op *operation) {
 	for room := op.replicaRoom(); room > 0 && r.plan != nil; room-- {
 		move, ok := r.plan.next()
@@ -109,7 +111,7 @@ func (r *rebalanceOperation) replicaFinished(q *operationQueue, op *operation, p
 	r.requestMore(q, op)
 }
 
-// confirmDrop notes that a worker has answered the request to drop a copy.
+// confirmDrop records that w responded to a request to drop its replica of k.
 func (q *operationQueue) confirmDrop(w *worker, k wire.Key) {
 	if !q.exclusiveRunning() {
 		return
@@ -157,19 +159,19 @@ func (r *rebalanceOperation) finish(q *operationQueue, op *operation) {
 	q.finish(op, result)
 }
 
-// replicaMove moves one result between two workers.
+// replicaMove describes the move of one result between two workers.
 type replicaMove struct {
 	task     *task
 	from, to *worker
 }
 
-// balanceCandidate is a sender or a recipient. toMean and toTolerance are the bytes that
-// bring it to the mean, and within the tolerance.
+// balanceCandidate is a sender or a recipient. toMean is its distance from the mean in
+// bytes, and toTolerance its distance from the tolerated band.
 type balanceCandidate struct {
 	*worker
 	toMean, toTolerance int64
-	nextResult          int // index in hasWhat where a sender continues
-	position            int // index among the workers; decides between equal ones
+	nextResult          int // a sender's resume position in hasWhat
+	position            int // index in the worker list, used to break ties
 }
 
 // moreUnbalanced reports whether s is farther from the mean than o.
@@ -177,12 +179,12 @@ func (s *balanceCandidate) moreUnbalanced(o *balanceCandidate) bool {
 	return s.toMean > o.toMean || s.toMean == o.toMean && s.position < o.position
 }
 
-// balancePlan chooses the moves one by one, with the memory use from when it was made. No
-// result moves twice.
+// balancePlan generates moves incrementally, based on the memory usage at the time the
+// plan was created. No result is moved twice.
 type balancePlan struct {
 	replicas            *replicas
 	senders, recipients heap.Heap[*balanceCandidate]
-	allowed             map[*task]bool // that may be moved; nil means all
+	allowed             map[*task]bool // tasks that may be moved; nil means all
 	planned             map[*task]bool
 }
 
@@ -210,7 +212,7 @@ func (p *balancePlan) next() (move replicaMove, ok bool) {
 		sender := p.senders.Pop()
 		t, recipient := p.nextFrom(sender)
 		if t == nil {
-			continue // it has nothing more to give
+			continue // the sender has nothing left to send
 		}
 		p.planned[t] = true
 		n := p.replicas.sizeOf(t)
@@ -227,8 +229,8 @@ func (p *balancePlan) next() (move replicaMove, ok bool) {
 	return replicaMove{}, false
 }
 
-// nextFrom returns the sender's next result that fits a recipient. The recipient is removed
-// from the heap.
+// nextFrom returns the sender's next result that fits on a recipient, and removes that
+// recipient from the heap.
 func (p *balancePlan) nextFrom(sender *balanceCandidate) (*task, *balanceCandidate) {
 	for ; sender.nextResult < len(sender.hasWhat); sender.nextResult++ {
 		t := sender.hasWhat[sender.nextResult]
@@ -243,15 +245,15 @@ func (p *balancePlan) nextFrom(sender *balanceCandidate) (*task, *balanceCandida
 	return nil, nil
 }
 
-// recipientFor removes and returns the first recipient that has room for the result and no
-// replica of it.
+// recipientFor removes and returns the first recipient that has room for t and does not
+// already hold a replica.
 func (p *balancePlan) recipientFor(t *task) (found *balanceCandidate) {
 	p.replicas.markHolders(t)
 	var holders []*balanceCandidate
 	for p.recipients.Len() > 0 && found == nil && p.replicas.sizeOf(t) <= p.recipients.First().toMean {
 		r := p.recipients.Pop()
 		switch {
-		case !r.running(): // it has stopped or left since
+		case !r.running(): // stopped or left after the plan was created
 		case r.holderMark == p.replicas.lastHolderMark:
 			holders = append(holders, r)
 		default:
@@ -264,8 +266,8 @@ func (p *balancePlan) recipientFor(t *task) (found *balanceCandidate) {
 	return found
 }
 
-// balanceCandidates returns the running workers that are far enough above and below the
-// mean.
+// balanceCandidates returns the running workers that are far enough above the mean to
+// send, and far enough below it to receive.
 func (r *replicas) balanceCandidates(addresses []string) (senders, recipients []*balanceCandidate) {
 	workers := r.workers.runningAmong(addresses)
 	if len(workers) == 0 {

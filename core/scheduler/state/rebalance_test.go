@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// unbalanced returns a cluster in which u holds ten results of 10 bytes and v holds none.
+// unbalanced returns a cluster in which u holds ten 10-byte results and v holds none.
 // Each worker has 110 bytes of memory.
 func unbalanced(t *testing.T, change ...func(*Config)) *script {
 	s := newScript(t, change...)
@@ -73,7 +73,7 @@ func TestRebalanceDoesNotMissWhatWasReleased(t *testing.T) {
 	}
 }
 
-// Large plans are carried out step by step.
+// Large plans are executed incrementally.
 func TestRebalanceMovesNothingToWorkersThatHaveStopped(t *testing.T) {
 	s := unbalanced(t)
 	plan := s.m.replicas.planBalance(nil, nil)
@@ -86,7 +86,7 @@ func TestRebalanceMovesNothingToWorkersThatHaveStopped(t *testing.T) {
 	}
 }
 
-// A sender that has left, or has nothing to drop, confirms nothing.
+// A sender that has left or has nothing to drop never sends a confirmation.
 func TestRebalanceDoesNotWaitForeverForItsSenders(t *testing.T) {
 	for name, change := range map[string]func(*script){
 		"left":   func(s *script) { s.lose("u") },

@@ -11,20 +11,20 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// records is what the machine remembers for questions about the past. All of it has a
-// maximum size.
+// records holds the machine's historical data. Every part of it is bounded in size.
 type records struct {
 	transitions ring.Ring[Transition]
 	failures    failure.History
 	exits       workerExits
 	history     *history.History
 	traces      traces
-	taskStream  *taskStream // nil until StartTaskStream
+	taskStream  *taskStream // nil until StartTaskStream is called
 	collectors  []*taskCollector
-	reported    map[wire.Key]struct{} // keys for Output.ForgottenKeys
+	reported    map[wire.Key]struct{} // keys to report in Output.ForgottenKeys
 }
 
-// ReportForgotten has the output name a key once, when its task is forgotten. The task may be submitted later.
+// ReportForgotten arranges for k to be reported once in the output when its task is
+// forgotten. The task does not have to exist yet.
 func (m *Machine) ReportForgotten(k wire.Key) {
 	if m.records.reported == nil {
 		m.records.reported = map[wire.Key]struct{}{}
@@ -42,17 +42,17 @@ func (r *records) forgotten(k wire.Key, out *outputBuffer) {
 	}
 }
 
-// Transition is one change of a task's state.
+// Transition records a change in a task's state.
 type Transition struct {
 	Key      wire.Key
 	From, To State
-	Stimulus string // id of the event that caused it, or the name of the event
+	Stimulus string // ID or name of the event that caused the transition
 	Time     time.Time
 }
 
-// Story returns the remembered transitions of the given keys, oldest first, and those that
-// were caused by events with the given ids or names. Without arguments it returns all. A
-// steal appears as a transition from processing to processing.
+// Story returns the logged transitions that match any of the given keys or stimuli,
+// oldest first. With no arguments, it returns the entire log. A steal appears as a
+// transition from processing to processing.
 func (m *Machine) Story(keysOrStimuli ...wire.Key) []Transition {
 	want := make(map[wire.Key]bool, len(keysOrStimuli))
 	stimuli := make(map[string]bool, len(keysOrStimuli))
@@ -71,41 +71,40 @@ func (m *Machine) Story(keysOrStimuli ...wire.Key) []Transition {
 	return story
 }
 
-// TransitionsSince returns the transitions after the first n, oldest first, if they are
-// still remembered. It also returns the number of all transitions so far.
+// TransitionsSince returns the transitions after the first n that are still in the log,
+// oldest first, along with the total number of transitions so far.
 func (m *Machine) TransitionsSince(n uint64) (ts []Transition, total uint64) {
 	return m.records.transitions.Since(n), m.records.transitions.Total()
 }
 
-// FinishedRun is a run of a task that has ended with a result, or with an error after its
-// last retry.
+// FinishedRun is a task run that either produced a result or failed with no retries left.
 type FinishedRun struct {
 	Key        wire.Key
 	Worker     string
 	Erred      bool
 	Nbytes     int64
 	Typename   string
-	Type       wire.Opaque // the pickled class of the result; nil from Go workers
-	Metadata   wire.Opaque // what plugins of the worker have noted about the task
-	Thread     wire.Opaque // the worker's name for its thread; nil if unknown
+	Type       wire.Opaque // pickled class of the result; nil for Go workers
+	Metadata   wire.Opaque // task metadata set by worker plugins
+	Thread     wire.Opaque // worker's thread identifier; nil if unknown
 	StartStops []wire.StartStop
 	Stimulus   string
 	At         time.Time // when the scheduler received the report
 }
 
-// taskStream remembers finished runs.
+// taskStream is a ring buffer of finished runs.
 type taskStream struct{ ring.Ring[FinishedRun] }
 
-// StartTaskStream begins to remember the latest maximum runs. Later calls have no effect.
-// As in Dask, nothing is remembered before.
+// StartTaskStream starts recording runs, keeping at most maximum of the most recent.
+// Subsequent calls have no effect. As in Dask, nothing is recorded before the first call.
 func (m *Machine) StartTaskStream(maximum int) {
 	if m.records.taskStream == nil {
 		m.records.taskStream = &taskStream{ring.New[FinishedRun](max(maximum, 1))}
 	}
 }
 
-// TaskStreamTotal returns the number of runs since StartTaskStream, including those that
-// are no longer remembered.
+// TaskStreamTotal returns the number of runs since StartTaskStream, including any that
+// have been evicted.
 func (m *Machine) TaskStreamTotal() int64 {
 	if m.records.taskStream == nil {
 		return 0
@@ -113,8 +112,7 @@ func (m *Machine) TaskStreamTotal() int64 {
 	return int64(m.records.taskStream.Total())
 }
 
-// TaskStream returns the remembered runs from number first on, oldest first. Numbers begin
-// with 0.
+// TaskStream returns the retained runs starting at zero-based index first, oldest first.
 func (m *Machine) TaskStream(first int64) []FinishedRun {
 	if m.records.taskStream == nil {
 		return nil
@@ -140,14 +138,14 @@ func (s *taskStream) erred(e *wire.TaskErred, worker string, now time.Time) {
 // detachOpaque copies a small value, so that it does not keep its message's buffer alive.
 func detachOpaque(o wire.Opaque) wire.Opaque { return wire.Opaque{Raw: bytes.Clone(o.Raw), Ref: o.Ref} }
 
-// FinishedTask says how a task has ended.
+// FinishedTask describes the outcome of a task.
 type FinishedTask struct {
 	Key      wire.Key
 	State    State       // Memory or Erred
-	Metadata wire.Opaque // what plugins of the worker have noted about the task; nil if nothing
+	Metadata wire.Opaque // task metadata set by worker plugins, or nil
 }
 
-// taskCollector records how the tasks end that clients want while it runs.
+// taskCollector records the outcomes of the tasks that clients request while it is active.
 type taskCollector struct {
 	name       string
 	unfinished map[wire.Key]struct{}
@@ -155,14 +153,15 @@ type taskCollector struct {
 }
 
 const (
-	// maxCollectors is the number of collectors that run at the same time. Another one replaces the
-	// oldest, whose client has probably ended without stopping it.
+	// maxCollectors is the maximum number of active collectors. Starting another evicts
+	// the oldest, whose client has probably exited without stopping it.
 	maxCollectors = 100
-	// maxCollectedTasks is the number of tasks in one collector; later ones are ignored.
+	// maxCollectedTasks is the maximum number of tasks per collector. Additional tasks
+	// are ignored.
 	maxCollectedTasks = 1 << 20
 )
 
-// CollectTasks begins to record how the tasks end that clients want from now on, until
+// CollectTasks starts recording the outcomes of the tasks that clients request, until
 // StopCollectingTasks is called with the same name.
 func (m *Machine) CollectTasks(name string) {
 	m.StopCollectingTasks(name)
@@ -172,8 +171,8 @@ func (m *Machine) CollectTasks(name string) {
 	m.records.collectors = append(m.records.collectors, &taskCollector{name: name, unfinished: map[wire.Key]struct{}{}})
 }
 
-// StopCollectingTasks returns what was recorded since CollectTasks, in the order in which the tasks
-// have ended. It returns false if there was no such call.
+// StopCollectingTasks returns the tasks recorded since CollectTasks, in completion order.
+// It returns false if there is no collector with that name.
 func (m *Machine) StopCollectingTasks(name string) ([]FinishedTask, bool) {
 	i := slices.IndexFunc(m.records.collectors, func(c *taskCollector) bool { return c.name == name })
 	if i < 0 {
@@ -193,12 +192,12 @@ func (c *taskCollector) add(keys []wire.Key) {
 	}
 }
 
-// collectFinished records the end of a task. The metadata is in the event that caused it.
+// collectFinished records the outcome of t, taking its metadata from the current event.
 func (m *Machine) collectFinished(t *task) {
 	f := FinishedTask{Key: t.key, State: t.state}
 	if e, ok := m.event.value.(TaskFinished); ok && e.Key == t.key {
 		f.Metadata = e.Metadata
-		f.Metadata.Raw = bytes.Clone(e.Metadata.Raw) // do not keep the whole message
+		f.Metadata.Raw = bytes.Clone(e.Metadata.Raw) // avoid retaining the whole message
 	}
 	for _, c := range m.records.collectors {
 		if _, ok := c.unfinished[t.key]; ok {
@@ -208,7 +207,7 @@ func (m *Machine) collectFinished(t *task) {
 	}
 }
 
-// check proves that what is remembered is bounded.
+// check verifies that the records stay within their size limits.
 func (r *records) check(m *Machine, report reportFunc) {
 	if r.failures.Len() > m.config.FailedTasksLength {
 		report("too many failures are remembered", "")

@@ -29,7 +29,7 @@ func TestTheTaskStreamStartsWithTheFirstRequest(t *testing.T) {
 	d.Retries = 1
 	s.submit("b bad", "b", d)
 	s.timed("w", "b", time.Second)
-	s.fail("w", "bad") // it will be retried, so the task has not ended
+	s.fail("w", "bad") // not recorded, since the task will be retried
 	s.fail("w", "bad")
 	if got := recorded(s, 0); !slices.Equal(got, []string{"b", "bad"}) {
 		t.Fatal(got)
@@ -41,7 +41,7 @@ func TestTheTaskStreamStartsWithTheFirstRequest(t *testing.T) {
 	if !runs[1].Erred {
 		t.Errorf("%+v", runs[1])
 	}
-	s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{Key: wire.StrKey("b"), RunID: 1}}) // from an earlier run
+	s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{Key: wire.StrKey("b"), RunID: 1}}) // stale run
 	if s.m.TaskStreamTotal() != 2 {
 		t.Error("a run that was given up is recorded")
 	}

@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// rejoinTimeout is how long tasks wait for an unexpectedly lost worker to reconnect if
-	// no other worker can run them.
+	// rejoinTimeout is how long tasks wait for an unexpectedly lost worker to reconnect
+	// when no other worker can run them.
 	rejoinTimeout = 30 * time.Second
-	// maxLostWorkers is the number of lost workers that are remembered beyond rejoinTimeout.
+	// maxLostWorkers is the maximum number of lost workers retained after rejoinTimeout.
 	maxLostWorkers = 64
 )
 
-// AddWorker registers a worker. Output.RejectedWorkers has it if that failed.
+// AddWorker registers a worker. Failed registrations are reported in Output.RejectedWorkers.
 type AddWorker struct {
 	Address, Name, Host string
 	NThreads            int
@@ -24,16 +24,16 @@ type AddWorker struct {
 	Resources           map[string]float64
 	Runtimes            []string // default ["python"]
 	Nanny               string
-	GDaskNanny          bool   // that is one of gdask, which reports how the worker ends, also if the worker is one of Dask
-	Status              string // default "init", which gets no tasks
+	GDaskNanny          bool   // Nanny is a gdask nanny, which reports how the worker exits, even for a Dask worker
+	Status              string // default "init", which receives no tasks
 	LocalDirectory      string
 	ServerID            string
 	Pid                 int
 	Services            wire.Opaque
 	Versions            wire.Opaque
-	Held                wire.KeySizes // results that a reconnecting worker still has
-	Program             string        // ID of its own executable; "" if that is not known
-	Platform            string        // such as "linux/amd64"; "" if that is not known
+	Held                wire.KeySizes // results that a reconnecting worker still holds
+	Program             string        // ID of the worker's executable; empty if unknown
+	Platform            string        // such as "linux/amd64"; empty if unknown
 	StimulusID          string
 }
 
@@ -75,7 +75,7 @@ func (s *shared) rejectWorker(e AddWorker, reason string) {
 	s.output.RejectedWorkers = append(s.output.RejectedWorkers, RejectedWorker{e.Address, reason})
 }
 
-// adoptReplica handles a result that a reconnecting worker still has.
+// adoptReplica handles a result that a reconnecting worker still holds.
 func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	t := m.tasks.Get(h.Key)
 	switch {
@@ -89,13 +89,13 @@ func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	}
 }
 
-// RemoveWorker says that a worker is gone. If the removal was expected, no task is blamed
-// for it.
+// RemoveWorker reports that a worker left or was lost. If the removal was expected, no
+// task is blamed for it.
 type RemoveWorker struct {
 	Address    string
 	Expected   bool
-	Cause      string // why the scheduler has given it up; "" when the worker has left by itself
-	Reason     string // how its connection ended, for operators
+	Cause      string // why the scheduler removed the worker; empty if the worker left on its own
+	Reason     string // why the connection closed, for operators
 	StimulusID string
 }
 
@@ -112,12 +112,13 @@ func (e RemoveWorker) apply(m *Machine) {
 	w.status, w.lastSeen, w.failedInputs = "closed", m.event.now, failedInputs{}
 	m.placement.updateAvailability(w)
 	if w.death == nil {
-		w.death = w.newDeath() // its supervisor completes it later
+		w.death = w.newDeath() // completed later by the supervisor's report
 	}
 	if e.Cause != "" {
 		w.death.Cause, w.death.ReportExpected = e.Cause, false
 	}
-	expected := (e.Expected || w.death.expected) && !w.death.OutOfMemory // a process that is stopped for using too much memory may still unregister properly
+	// A worker that is stopped for exceeding its memory limit may still unregister cleanly.
+	expected := (e.Expected || w.death.expected) && !w.death.OutOfMemory
 	if !expected {
 		m.workers.rememberLost(w)
 	}
@@ -142,8 +143,9 @@ func (e RemoveWorker) apply(m *Machine) {
 	m.operations.checkSoon()
 }
 
-// rememberLost keeps a lost worker at least for as long as it may come back, and its supervisor
-// report how it has ended. Hundreds can be lost at once, with their host or partition.
+// rememberLost retains a lost worker at least long enough for it to reconnect or for its
+// supervisor to report how it exited. A host or partition failure can take out hundreds
+// of workers at the same time.
 func (ix *workerIndex) rememberLost(w *worker) {
 	ix.lost = append(ix.lost, w)
 	old := 0
@@ -153,8 +155,8 @@ func (ix *workerIndex) rememberLost(w *worker) {
 	ix.lost = slices.Delete(ix.lost, 0, old)
 }
 
-// WorkerStatus reports a worker's new status: running, paused, closing_gracefully, closing,
-// ...
+// WorkerStatus reports a worker's new status, such as running, paused, closing_gracefully
+// or closing.
 type WorkerStatus struct {
 	Address, Status, StimulusID string
 }
@@ -172,21 +174,22 @@ func (e WorkerStatus) apply(m *Machine) {
 	m.operations.checkSoon()
 }
 
-// confirmsOldOrder reports whether a worker reports a status only because it was told to have it, and has another order since. When a retirement is
-// cancelled at once, for example, the worker is still told to retire, and then to run again.
+// confirmsOldOrder reports whether status merely acknowledges a status change that has
+// since been superseded. For example, if a retirement is cancelled immediately, the
+// worker is still instructed to retire and then to run again.
 func (w *worker) confirmsOldOrder(status string) bool {
 	i := slices.Index(w.orderedStatuses, status)
 	if i < 0 {
 		return false
 	}
-	w.orderedStatuses = w.orderedStatuses[i+1:] // a worker that has a status already does not report it
+	w.orderedStatuses = w.orderedStatuses[i+1:] // workers do not report a status they already have
 	return len(w.orderedStatuses) > 0
 }
 
-// maxOrderedStatuses is how many orders are remembered of a worker that reports none of them.
+// maxOrderedStatuses is the maximum number of unacknowledged status changes tracked per worker.
 const maxOrderedStatuses = 10
 
-// setStatus tells a worker to change its status and reports the change to the caller.
+// setStatus instructs a worker to change its status and reports the change to the caller.
 func (p *placement) setStatus(w *worker, status, stimulus string) {
 	if w.status == status {
 		return

@@ -42,7 +42,7 @@ func TestNothingIsComputedAgainWhileAReplicaExists(t *testing.T) {
 	s.submit("x", "x")
 	s.finish("w", "x")
 	s.replica("v", "x")
-	s.replica("v", "x") // reported twice
+	s.replica("v", "x") // duplicate report
 	s.skip()
 	s.lose("w")
 	s.expect("v: gone w")
@@ -52,7 +52,7 @@ func TestNothingIsComputedAgainWhileAReplicaExists(t *testing.T) {
 	}
 }
 
-// The running task is cancelled and starts again once the result has been computed again.
+// The running task is cancelled, and restarts once the lost result has been recomputed.
 func TestALostDependencyOfARunningTaskIsComputedFirst(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -98,7 +98,7 @@ func TestDataThatAGatherDidNotFindIsComputedAgain(t *testing.T) {
 	s.skip()
 	s.missing("w", "x", "nobody")
 	s.missing("nobody", "x")
-	s.expect("w: free x") // the worker may have computed it again since
+	s.expect("w: free x") // the worker may have recomputed it in the meantime
 	s.leave("w")
 	s.skip()
 	s.missing("v", "x")
@@ -134,7 +134,7 @@ func TestAResultOfAReconnectingWorkerCancelsTheSecondRun(t *testing.T) {
 	s.do(AddWorker{Address: "w", Status: "running", Held: held("x")})
 	s.expect("c: x in memory", "v: free x")
 	s.do(TaskFinished{Worker: "v", TaskFinished: &wire.TaskFinished{Key: run.Key, RunID: run.RunID}})
-	s.expect("v: free x") // the result of the cancelled run is not used
+	s.expect("v: free x") // the result of the cancelled run is discarded
 	s.do(AddWorker{Address: "u", Status: "running", Held: held("x")})
 	if a := s.m.WhoHas(ks("x"))[0].Addresses; len(a) != 2 {
 		t.Errorf("x is at %v, want w and u", a)
@@ -161,7 +161,7 @@ func TestScatterToSeveralWorkersInformsTheClient(t *testing.T) {
 	s.join("w", "v")
 	s.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: ks("d")[0], Addresses: []string{"w", "v"}}}, Nbytes: held("d")})
 	s.expect("c: d in memory")
-	s.scatter("c", "v", "d") // a second time
+	s.scatter("c", "v", "d") // scattered a second time
 	s.expect("c: d in memory")
 	s.scatter("c", "gone", "e")
 	s.contains(s.said("c: e cancelled"), "the last copy of e is gone")
@@ -169,7 +169,7 @@ func TestScatterToSeveralWorkersInformsTheClient(t *testing.T) {
 	s.states("e forgotten", "f forgotten")
 }
 
-// Scattering a value for the key of a task sets the task's result, if somebody needs it.
+// Scattering a value under a task's key sets that task's result if the result is needed.
 func TestScatterSetsTheResultOfATask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -194,7 +194,8 @@ func TestScatterSetsTheResultOfATask(t *testing.T) {
 	s.states("e erred")
 }
 
-// The worker with the scattered data has just left. The task can still compute the value.
+// The worker that received the scattered data has just left, but the task can still
+// compute the value.
 func TestScatterToALostWorkerRunsTheTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -206,7 +207,7 @@ func TestScatterToALostWorkerRunsTheTask(t *testing.T) {
 	s.states("x processing")
 }
 
-// Scattered data stays until a client or a task has used it.
+// Scattered data is kept until a client or a task has used it.
 func TestScatteredDataStaysUntilItWasUsed(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -272,8 +273,8 @@ func TestALostActorFailsWaitingDependents(t *testing.T) {
 	s.states("a erred", "y erred", "b released")
 }
 
-// Two results are lost at once. Losing the actor makes the other task unnecessary, so that
-// its dependencies must be released.
+// Two results are lost at the same time. Losing the actor makes the other task
+// unnecessary, so its dependencies must be released.
 func TestATaskThatIsNoLongerNeededAfterALossReleasesItsDependencies(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
@@ -291,7 +292,7 @@ func TestATaskThatIsNoLongerNeededAfterALossReleasesItsDependencies(t *testing.T
 	}
 }
 
-// The requested number of replicas is restored after a worker has died.
+// The requested number of replicas is restored after a worker dies.
 func TestLostReplicasAreReplaced(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
@@ -308,7 +309,7 @@ func TestLostReplicasAreReplaced(t *testing.T) {
 	s.replica("w", "x")
 	s.lose("v")
 	s.skip()
-	s.wait(2 * time.Second) // there is no other worker
+	s.wait(2 * time.Second) // no other worker is available
 	s.expect()
 	s.join("z")
 	s.skip()
@@ -335,6 +336,6 @@ func TestALostReplicaIsReplacedOnce(t *testing.T) {
 	s.skip()
 	s.wait(2 * time.Second)
 	s.expect("w: fetch x=[v]")
-	s.wait(2 * time.Second) // z could take one as well
+	s.wait(2 * time.Second) // z could also take a replica
 	s.expect()
 }

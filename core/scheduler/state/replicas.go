@@ -8,25 +8,26 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// replicas knows which workers hold which results, and tells workers to copy and to drop them. What
-// to copy or drop is decided by the memory manager and the operations. The order to a worker is sent
-// at the end of the event, and a copy is pending until the worker reports it.
+// replicas tracks which workers hold which results, and instructs workers to fetch and
+// drop them. The memory manager and the operations decide what to fetch or drop.
+// Instructions are sent at the end of the event, and a replica is pending until the
+// worker reports it.
 type replicas struct {
 	*shared
 	duplicated taskSet // results with more than one replica
-	targeted   taskSet // tasks for which somebody asked for several replicas
+	targeted   taskSet // tasks with a replica target above 1
 
 	pending     map[*task][]*pendingReplica
-	nextTimeout time.Time         // when the first pending replica times out
-	finished    []*pendingReplica // pending replicas that have arrived or failed, but that their operation has not processed yet
+	nextTimeout time.Time         // earliest deadline of a pending replica
+	finished    []*pendingReplica // resolved replicas that their operation has not processed yet
 
 	workersWithOrders []*worker      // workers with replicaOrders
 	recipients        recipientQueue // running workers
-	lastHolderMark    uint64         // number of the latest call of markHolders
-	scratchWorkers    []*worker      // dropSome uses its memory again
+	lastHolderMark    uint64         // sequence number of the latest markHolders call
+	scratchWorkers    []*worker      // buffer reused by dropSome
 }
 
-// add notes that a worker has the task's result.
+// add records that w holds t's result.
 func (r *replicas) add(t *task, w *worker) {
 	if t.whoHas.find(w) != nil {
 		return
@@ -43,8 +44,7 @@ func (r *replicas) add(t *task, w *worker) {
 	}
 }
 
-// remove notes that a worker no longer has the task's result. It returns false if it
-// had none.
+// remove records that w no longer holds t's result. It reports whether w held it before.
 func (r *replicas) remove(t *task, w *worker) bool {
 	l := t.whoHas.find(w)
 	if l == nil {
@@ -69,7 +69,7 @@ func (r *replicas) remove(t *task, w *worker) bool {
 	return true
 }
 
-// free tells all holders to drop the task's result.
+// free instructs all holders to drop t's result.
 func (r *replicas) free(t *task) {
 	for t.whoHas.len() > 0 {
 		w := t.whoHas.at(t.whoHas.len() - 1)
@@ -78,7 +78,7 @@ func (r *replicas) free(t *task) {
 	}
 }
 
-// taskSet is a set of tasks. next goes through it in several steps.
+// taskSet is a set of tasks that can be iterated incrementally with next.
 type taskSet struct {
 	list   []*task
 	index  map[*task]int
@@ -109,12 +109,12 @@ func (s *taskSet) remove(t *task) {
 	}
 	s.list[end] = nil
 	if s.list = s.list[:end]; end == 0 {
-		*s = taskSet{} // free the memory of a large set
+		*s = taskSet{} // release the memory of a large set
 	}
 }
 
-// next returns the next task, or nil at the end. It goes backwards, so that the returned
-// task may be removed.
+// next returns the next task, or nil when the iteration is done. It iterates backward, so
+// the returned task can safely be removed.
 func (s *taskSet) next() *task {
 	if s.cursor = min(s.cursor, len(s.list)); s.cursor == 0 {
 		return nil
@@ -123,8 +123,8 @@ func (s *taskSet) next() *task {
 	return s.list[s.cursor]
 }
 
-// replicaTarget returns the number of replicas that somebody asked for, at least 1. The
-// memory manager maintains as many if there are enough workers.
+// replicaTarget returns the requested number of replicas, which is at least 1. The memory
+// manager maintains this number if there are enough workers.
 func (t *task) replicaTarget() int {
 	if t.rare == nil {
 		return 1
@@ -132,8 +132,7 @@ func (t *task) replicaTarget() int {
 	return max(t.rare.replicaTarget, 1)
 }
 
-// setTarget sets the number of replicas that the task's result is to have. The default is
-// 1.
+// setTarget sets the desired number of replicas of t. The default is 1.
 func (r *replicas) setTarget(t *task, n int) {
 	if n > 1 {
 		t.rareFields().replicaTarget = n
@@ -144,7 +143,8 @@ func (r *replicas) setTarget(t *task, n int) {
 	}
 }
 
-// allAddresses returns all workers that hold the result. The slice may be shared.
+// allAddresses returns the addresses of all workers that hold the result. The slice may
+// be shared.
 func (t *task) allAddresses() []string {
 	n := t.whoHas.len()
 	if n <= 1 {
@@ -157,7 +157,7 @@ func (t *task) allAddresses() []string {
 	return r
 }
 
-// isUsedOn reports whether a task on the worker depends on t.
+// isUsedOn reports whether any task assigned to w depends on t.
 func (t *task) isUsedOn(w *worker) bool {
 	if len(t.dependents) <= 4*len(w.processing) {
 		return slices.ContainsFunc(t.dependents, func(e edge) bool { return e.task.processingOn == w })
@@ -165,14 +165,15 @@ func (t *task) isUsedOn(w *worker) bool {
 	return slices.ContainsFunc(w.processing, func(d *task) bool { return d.dependsOn(t) })
 }
 
-// isResponsive reports whether the worker was heard of recently. Otherwise it may be dead, or may not come back after a restart of
-// the scheduler.
+// isResponsive reports whether w sent a message recently. An unresponsive worker may be
+// dead, or may never reconnect after a scheduler restart.
 func (r *replicas) isResponsive(w *worker) bool {
 	return w.status != statusAway && r.event.now.Sub(w.lastSeen) <= unresponsiveAfter
 }
 
-// canDrop reports whether the worker may drop its replica: a responsive worker has another
-// one, no task on this worker needs it, and it is not an actor.
+// canDrop reports whether w can drop its replica of t. This requires that another
+// responsive worker holds a replica, that no task on w needs it, and that t is not an
+// actor.
 func (r *replicas) canDrop(t *task, w *worker) bool {
 	if t.whoHas.len() < 2 || t.is(flagActor) || t.whoHas.find(w) == nil || t.isUsedOn(w) {
 		return false
@@ -185,27 +186,30 @@ func (r *replicas) canDrop(t *task, w *worker) bool {
 	return false
 }
 
-// drop tells a worker to delete its replica and stops counting it at once, so that
-// two orders cannot delete the last two replicas. A worker that still needs the replica
-// keeps it and reports it again.
+// drop instructs w to delete its replica of t. The replica is discounted immediately, so
+// that two requests cannot delete the last two replicas. A worker that still needs the
+// replica keeps it and reports it again.
 func (r *replicas) drop(t *task, w *worker) {
 	r.remove(t, w)
 	r.noteOrder(w)
 	w.orders.remove = append(w.orders.remove, t.key)
 }
 
-// dropSome deletes up to n replicas on workers that satisfy the condition. It prefers
-// workers that are not running or not responsive, then those that use the most memory.
+// dropSome drops up to n replicas from workers that satisfy condition. It prefers workers
+// that are not running or are unresponsive, followed by those with the highest memory
+// usage.
 func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 	if t.is(flagActor) {
 		return
 	}
 	candidates := r.scratchWorkers[:0]
-	responsive, leaving, staying := 0, 0, 0 // leaving and staying workers cannot drop theirs, because their tasks need it
+	// The leaving and staying counts cover the workers that cannot drop their replica
+	// because their tasks need it.
+	responsive, leaving, staying := 0, 0, 0
 	connected := 0
 	for i := range t.whoHas.len() {
 		w := t.whoHas.at(i)
-		if w.status == statusAway { // it may not come back
+		if w.status == statusAway { // may never reconnect
 			continue
 		}
 		connected++
@@ -225,8 +229,8 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 		slices.SortStableFunc(candidates, r.compareForDrop)
 	}
 	for i, w := range candidates {
-		// if only a worker that leaves would keep a replica, the result would have to be
-		// copied again soon
+		// If the only remaining replicas were on departing workers, the result would soon
+		// have to be copied again.
 		keep := i == len(candidates)-1 && w.running() && leaving > 0 && staying == 0
 		if n == 0 || keep || connected == 1 {
 			break
@@ -234,7 +238,7 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 		connected--
 		if r.isResponsive(w) {
 			if responsive == 1 {
-				break // the workers that are left may be dead
+				break // the remaining holders may be dead
 			}
 			responsive--
 		}
@@ -245,7 +249,7 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 	r.scratchWorkers = candidates[:0]
 }
 
-// compareForDrop orders workers by which one should drop its replica first.
+// compareForDrop orders workers so that the best candidates for dropping a replica come first.
 func (r *replicas) compareForDrop(a, b *worker) int {
 	rank := func(keep bool) int {
 		if keep {
@@ -260,22 +264,21 @@ func (r *replicas) compareForDrop(a, b *worker) int {
 	)
 }
 
-// memoryWithIncoming returns the worker's memory use, including the replicas that it is
-// about to fetch.
+// memoryWithIncoming returns the worker's memory usage, including its pending replicas.
 func (r *replicas) memoryWithIncoming(w *worker) int64 {
 	return w.measure(r.config.MemoryManager.Measure) + w.incomingBytes
 }
 
-// noteOrder remembers that the worker gets an order at the end of the event. It is called
-// before the order is added.
+// noteOrder schedules w to receive its replica orders at the end of the event. It must be
+// called before adding an order.
 func (r *replicas) noteOrder(w *worker) {
 	if len(w.orders.remove)+len(w.orders.acquire) == 0 {
 		r.workersWithOrders = append(r.workersWithOrders, w)
 	}
 }
 
-// sendOrders sends the collected orders: to each worker one message with replicas to
-// remove and one with those to acquire.
+// sendOrders sends the accumulated orders, batched into at most one remove-replicas and
+// one acquire-replicas message per worker.
 func (r *replicas) sendOrders() {
 	for i, w := range r.workersWithOrders {
 		r.workersWithOrders[i] = nil
@@ -292,8 +295,8 @@ func (r *replicas) sendOrders() {
 	r.workersWithOrders = r.workersWithOrders[:0]
 }
 
-// sendAcquire tells a worker which replicas to fetch and from where, except for
-// those that were cancelled since.
+// sendAcquire sends w the replicas to fetch and their locations, skipping any that have
+// since been cancelled.
 func (r *replicas) sendAcquire(w *worker, ts []*task) {
 	msg := &wire.AcquireReplicas{StimulusID: managerStimulus}
 	for _, t := range ts {
@@ -307,7 +310,7 @@ func (r *replicas) sendAcquire(w *worker, ts []*task) {
 	}
 }
 
-// managerStimulus is the stimulus id of messages about replicas, as in Dask.
+// managerStimulus is the stimulus ID of replica messages, as in Dask.
 const managerStimulus = "active_memory_manager"
 
 // AddKeys reports new replicas on a worker.
@@ -333,7 +336,7 @@ func (e AddKeys) apply(m *Machine) {
 	m.fetchFailedInputs(w)
 }
 
-// ReleaseWorkerData reports a replica that a worker has dropped.
+// ReleaseWorkerData reports that a worker dropped a replica.
 type ReleaseWorkerData struct {
 	Worker string
 	*wire.ReleaseWorkerData
@@ -347,7 +350,7 @@ func (e ReleaseWorkerData) apply(m *Machine) {
 	}
 }
 
-// MissingData says that a client's gather did not find Keys on Worker.
+// MissingData reports that a client's gather did not find Keys on Worker.
 type MissingData struct {
 	Worker string
 	Keys   []wire.Key
@@ -357,15 +360,15 @@ func (e MissingData) apply(m *Machine) {
 	if w := m.workers.byAddress[e.Worker]; w != nil {
 		for _, k := range e.Keys {
 			if t := m.tasks.Get(k); t != nil && t.whoHas.find(w) != nil {
-				m.freeKey(w, k) // the worker may have got the result again since
+				m.freeKey(w, k) // the worker may have acquired the result again in the meantime
 				m.replicas.lost(w, k)
 			}
 		}
 	}
 }
 
-// lost notes that a worker no longer has a result. If that was the last replica, the
-// task is released, and runs again if somebody needs it.
+// lost records that w no longer holds k. If it held the last replica, the task is
+// released and is recomputed if still needed.
 func (r *replicas) lost(w *worker, k wire.Key) {
 	t := r.tasks.Get(k)
 	if t != nil && r.remove(t, w) && t.state == Memory && t.hasNoHolder() {
@@ -373,7 +376,7 @@ func (r *replicas) lost(w *worker, k wire.Key) {
 	}
 }
 
-// RequestRefreshWhoHas asks where replicas are.
+// RequestRefreshWhoHas is a worker's request for the current locations of replicas.
 type RequestRefreshWhoHas struct {
 	Worker string
 	*wire.RequestRefreshWhoHas
@@ -398,8 +401,8 @@ func (e RequestRefreshWhoHas) apply(m *Machine) {
 	}
 }
 
-// check proves that task and worker know each pending replica, and that the sets of tasks
-// with several replicas are right.
+// check verifies that pending replicas are consistent with their tasks and workers, and
+// that the duplicated and targeted sets are accurate.
 func (r *replicas) check(m *Machine, report reportFunc) {
 	incoming := map[*worker]int64{}
 	for t, pending := range r.pending {

@@ -10,14 +10,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// holding returns the workers that hold a key, sorted.
+// holding returns the sorted names of the workers that hold a key.
 func (s *script) holding(key string) string {
 	s.t.Helper()
 	i, _ := s.m.Task(wire.StrKey(key))
 	return strings.Join(slices.Sorted(slices.Values(i.WhoHas)), " ")
 }
 
-// use sends a heartbeat with the size of the worker's process.
+// use sends a heartbeat that reports the given process memory.
 func (s *script) use(worker string, bytes int64) {
 	s.t.Helper()
 	s.do(Heartbeat{Address: worker, Metrics: wire.Metrics{Memory: bytes}})
@@ -56,7 +56,7 @@ func TestMemoryUseIsDividedAsInDask(t *testing.T) {
 		{1500, 0, 0, MemoryUse{Process: 1500, Managed: 100, UnmanagedOld: 900, UnmanagedRecent: 500}},
 		{1500, 0, 0, MemoryUse{Process: 1500, Managed: 100, UnmanagedOld: 1400}}, // the smaller values are older than 30 seconds
 		{700, 0, 0, MemoryUse{Process: 700, Managed: 100, UnmanagedOld: 600}},
-		{10, 0, 0, MemoryUse{Process: 100, Managed: 100}}, // this heartbeat is older than the result
+		{10, 0, 0, MemoryUse{Process: 100, Managed: 100}}, // this heartbeat predates the result
 	} {
 		if got := beat(c.process, c.spilledMem, c.spilledDisk); got != c.want {
 			t.Errorf("heartbeat %d: %+v, want %+v", i, got, c.want)
@@ -81,7 +81,7 @@ func TestTheMemoryManagerDropsUnneededReplicas(t *testing.T) {
 	s.replica("w", "x")
 	s.skip()
 	s.wait(2 * time.Second)
-	s.expect("v: drop x", "w: drop x") // the worker that uses the least memory keeps its replica
+	s.expect("v: drop x", "w: drop x") // the worker with the lowest memory usage keeps its replica
 	if s.holding("x") != "u" {
 		t.Errorf("x is on %s", s.holding("x"))
 	}
@@ -111,7 +111,7 @@ func TestTheMemoryManagerKeepsReplicasThatTasksUse(t *testing.T) {
 		d.Dependencies = ks("x")
 		return d
 	}
-	s.submit("a b", pinTo("a", "v"), pinTo("b", "v")) // both on v, one after the other
+	s.submit("a b", pinTo("a", "v"), pinTo("b", "v")) // both run on v, sequentially
 	s.skip()
 	s.runManager()
 	if got := s.holding("x"); !strings.Contains(got, "v") || len(strings.Fields(got)) != 2 {
@@ -124,8 +124,8 @@ func TestTheMemoryManagerKeepsReplicasThatTasksUse(t *testing.T) {
 	}
 }
 
-// A replica on a worker that is leaving, but needs it for a task, does not count: otherwise
-// the other replica would be dropped and copied again.
+// A replica that a departing worker still needs for a task does not count. Otherwise the
+// other replica would be dropped and then copied again.
 func TestTheMemoryManagerDropsNothingThatItWouldCopyAgain(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
@@ -139,14 +139,14 @@ func TestTheMemoryManagerDropsNothingThatItWouldCopyAgain(t *testing.T) {
 	if got := s.holding("x"); got != "u v" {
 		t.Errorf("x is on %s", got)
 	}
-	s.status("u", "running") // a running worker keeps its replica anyway
+	s.status("u", "running") // a running worker keeps its replica regardless
 	s.runManager()
 	if got := s.holding("x"); got != "u" {
 		t.Errorf("x is on %s", got)
 	}
 }
 
-// Tasks on one worker share its replica, and those that have ended need none.
+// Tasks on the same worker share a replica, and finished tasks do not need one.
 func TestTheMemoryManagerKeepsOneReplicaForEachWorkerThatUsesIt(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.join("u", "v", "w")
@@ -167,7 +167,7 @@ func TestTheMemoryManagerKeepsOneReplicaForEachWorkerThatUsesIt(t *testing.T) {
 	}
 }
 
-// The tasks of u and v need their replicas. That of u does not count, since u is leaving.
+// The tasks on u and v need their replicas, but u's replica does not count because u is leaving.
 func TestTheMemoryManagerDropsReplicasBesideOneThatStays(t *testing.T) {
 	for status, want := range map[string]string{"running": "u v", "paused": "u v w"} {
 		s := newScript(t)
@@ -187,7 +187,7 @@ func TestTheMemoryManagerDropsReplicasBesideOneThatStays(t *testing.T) {
 	}
 }
 
-// Neither worker stays, so one replica is as good as two.
+// Neither worker is running, so one replica is as good as two.
 func TestTheMemoryManagerDropsReplicasOfPausedWorkers(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
@@ -287,13 +287,13 @@ func TestReplicateOnSomeWorkersAndReportsFailures(t *testing.T) {
 		t.Errorf("ends: %s", got)
 	}
 	s.do(Replicate{ID: 4, Keys: ks("x"), Timeout: time.Minute})
-	s.release("x") // no client wants it any more
+	s.release("x") // no longer wanted by any client
 	if got := s.done(); got != "4 OK" {
 		t.Errorf("ends: %s", got)
 	}
 }
 
-// If a worker does not answer, another one is asked, and the operation ends.
+// If a worker does not respond, another one is asked, so the operation still finishes.
 func TestReplicasThatNeverArriveTimeOut(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
@@ -313,7 +313,7 @@ func TestReplicasThatNeverArriveTimeOut(t *testing.T) {
 	}
 	s.skip()
 	s.do(Replicate{ID: 2, Keys: ks("x"), Timeout: 20 * time.Second})
-	s.lose("v") // it was to fetch a replica
+	s.lose("v") // v had a pending replica
 	if got := s.done(); got != "2 OK" {
 		t.Errorf("ends: %s", got) // all remaining workers have a replica
 	}
@@ -372,7 +372,7 @@ func TestWhoHasReturnsAllHolders(t *testing.T) {
 	}
 }
 
-// A silent worker may be dead, so the last replica on other workers stays.
+// An unresponsive worker may be dead, so the last replica on a responsive worker is kept.
 func TestTheLastReplicaOnAResponsiveWorkerStays(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
@@ -384,8 +384,8 @@ func TestTheLastReplicaOnAResponsiveWorkerStays(t *testing.T) {
 	s.now = s.now.Add(time.Minute)
 	s.use("v", 300) // u sends no heartbeats
 	s.wait(0)
-	s.expect("u: drop x") // once u is heard of again it drops the surplus replica
-	s.replica("u", "x")   // u refuses, since a task needs the replica
+	s.expect("u: drop x") // u drops the surplus replica once it is responsive again
+	s.replica("u", "x")   // u refuses because a task needs the replica
 	s.now = s.now.Add(time.Minute)
 	s.use("u", 100)
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
@@ -420,7 +420,7 @@ func TestOperationsLimitTheirPendingReplicas(t *testing.T) {
 	}
 }
 
-// One run takes several ticks if there are many replicas, and still reaches all.
+// With many replicas, a run spans several ticks but still visits all of them.
 func TestTheMemoryManagerContinuesALongRunAtTheNextTick(t *testing.T) {
 	l := largeOf(4, 3*maxManagerWork/replicaChangeWork)
 	l.scatter(4, 2)

@@ -8,16 +8,16 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Replicate sets the number of replicas of each key to N, within the given workers. It
-// creates missing replicas and drops surplus ones. The memory manager maintains the number
-// until the key is forgotten or another Replicate sets it to 1.
+// Replicate sets the number of replicas of each key to N among the given workers,
+// creating missing replicas and dropping surplus ones. The memory manager maintains that
+// number until the key is forgotten or another Replicate resets it to 1.
 type Replicate struct {
 	ID      int64
 	Keys    []wire.Key
-	N       int      // 0 means one on each worker
+	N       int      // 0 means one per worker
 	Workers []string // addresses; nil means all running workers
-	// BranchingFactor is the number of replicas that are fetched from each holder at a
-	// time; default 2.
+	// BranchingFactor is the number of replicas fetched concurrently from each holder.
+	// The default is 2.
 	BranchingFactor int
 	Timeout         time.Duration
 }
@@ -33,11 +33,11 @@ func (e Replicate) apply(m *Machine) {
 type replicateOperation struct {
 	Replicate
 	tasks          []*task
-	next           int // index of the first task for which nothing was requested yet
+	next           int // index of the first task with no requests yet
 	recipients     []*worker
 	isRecipient    map[*worker]bool
 	recipientQueue recipientQueue
-	workersVersion uint64 // when all tasks were checked
+	workersVersion uint64 // workers.version when all tasks were last checked
 	copied         int
 }
 
@@ -75,7 +75,7 @@ func (r *replicateOperation) start(q *operationQueue, op *operation) {
 	r.requestMore(q, op)
 }
 
-// replicasOf counts the replicas within the workers.
+// replicasOf returns the number of replicas of t on the operation's workers.
 func (r *replicateOperation) replicasOf(t *task) (n int) {
 	for i := range t.whoHas.len() {
 		if r.isRecipient[t.whoHas.at(i)] {
@@ -85,7 +85,7 @@ func (r *replicateOperation) replicasOf(t *task) (n int) {
 	return n
 }
 
-// requestMore requests the first replicas of more tasks, as many as the operation may.
+// requestMore requests the initial replicas of additional tasks, up to the operation's limit.
 func (r *replicateOperation) requestMore(q *operationQueue, op *operation) {
 	for room := op.replicaRoom(); room > 0 && r.next < len(r.tasks); r.next++ {
 		room -= r.requestNext(q, op, r.tasks[r.next])
@@ -93,8 +93,8 @@ func (r *replicateOperation) requestMore(q *operationQueue, op *operation) {
 	r.finishIfDone(q, op)
 }
 
-// requestNext requests the next replicas of a task and returns their number. As the holders
-// increase, so does the number of simultaneous transfers.
+// requestNext requests the next replicas of t and returns the number requested. The
+// number of concurrent transfers grows with the number of holders.
 func (r *replicateOperation) requestNext(q *operationQueue, op *operation, t *task) int {
 	if t.state != Memory {
 		return 0
@@ -120,8 +120,8 @@ func (r *replicateOperation) replicaFinished(q *operationQueue, op *operation, p
 	r.requestMore(q, op)
 }
 
-// check starts again with the first task if nothing is pending or the workers have changed,
-// since replicas may have been lost.
+// check rescans the tasks from the beginning if nothing is pending or the workers have
+// changed, since replicas may have been lost.
 func (r *replicateOperation) check(q *operationQueue, op *operation) {
 	if op.pendingReplicas == 0 && r.next == len(r.tasks) || r.workersVersion != q.workers.version {
 		r.workersVersion, r.next = q.workers.version, 0
@@ -129,21 +129,21 @@ func (r *replicateOperation) check(q *operationQueue, op *operation) {
 	r.requestMore(q, op)
 }
 
-// finishIfDone finishes the operation when enough replicas exist, or no running worker can
-// take another one.
+// finishIfDone finishes the operation once there are enough replicas or no running worker
+// can take another.
 func (r *replicateOperation) finishIfDone(q *operationQueue, op *operation) {
 	if op.pendingReplicas == 0 && r.next == len(r.tasks) && !r.isReplicating() {
 		r.finish(q, op, r.missingReplicas(q), "no other running worker can take a copy")
 	}
 }
 
-// isReplicating reports whether any replicas are pending, also for the memory manager.
+// isReplicating reports whether any of the tasks has a pending replica, including
+// replicas requested by the memory manager.
 func (r *replicateOperation) isReplicating() bool {
 	return slices.ContainsFunc(r.tasks, func(t *task) bool { return t.is(flagReplicating) })
 }
 
-// missingReplicas returns the keys with too few replicas, except for those that nobody
-// needs any more.
+// missingReplicas returns the keys that have too few replicas, excluding forgotten keys.
 func (r *replicateOperation) missingReplicas(q *operationQueue) (keys []wire.Key) {
 	n := min(r.N, len(q.workers.runningAmong(r.Workers)))
 	for _, t := range r.tasks {

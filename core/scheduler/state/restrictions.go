@@ -12,37 +12,38 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// pythonRuntime is the runtime of tasks and workers that do not name one.
+// pythonRuntime is the default runtime for tasks and workers that do not specify one.
 const pythonRuntime = "python"
 
-// restrictions say which workers may run a task. Tasks with equal restrictions share them,
-// and wait in the same queue.
+// restrictions determines which workers can run a task. Tasks with identical restrictions
+// share one instance and wait in the same queue.
 //
-// A worker must satisfy all kinds of restrictions: it is one of the named workers, it has
-// each of the resources, and it supports the runtime. Being one of the named workers means
-// that its address, with or without protocol, its name or its host is among the names. So a
-// task that names a host and needs a GPU runs on a worker of that host with a GPU, or not
-// at all. If the restrictions are loose, the names are only a preference.
+// A worker must satisfy every type of restriction: it must be one of the named workers,
+// have all of the resources, and support the runtime. A worker matches a name by its
+// address (with or without the protocol), its name or its host. For example, a task that
+// names a host and requires a GPU runs only on a worker on that host that has a GPU.
+// Loose restrictions treat the names as a preference.
 type restrictions struct {
 	id             string
 	runtime        string
-	program        string   // that has the tasks' functions; "" means the worker's own process
-	workers        []string // addresses, names or hosts; empty means all
+	program        string   // program that defines the tasks' functions; empty for the worker's own process
+	workers        []string // addresses, names or hosts; empty allows any worker
 	resources      wire.Resources
 	loose          bool // workers is only a preference
 	tasks          int
-	unrunnable     int // number of these tasks that no worker can run now
+	unrunnable     int // number of these tasks in the no-worker state
 	queue          taskQueue
-	inQueues       bool      // they are in placement.queues
-	noWorkerSince  time.Time // when the last worker that could run the queued tasks left; zero while there is one
-	platforms      []string  // that the program was built for; nil if that does not matter or is not known
-	anyPlatform    bool      // no running worker that could run the tasks has one of the platforms
+	inQueues       bool      // whether this is listed in placement.queues
+	noWorkerSince  time.Time // when the last worker able to run the queued tasks left; zero if one exists
+	platforms      []string  // platforms the program was built for; nil if irrelevant or unknown
+	anyPlatform    bool      // no otherwise eligible running worker matches platforms
 	checkedVersion uint64
-	placeableNow   bool // a running worker can run the tasks; valid for checkedVersion of the workers
-	placeableLater bool // a worker that is stopped, lost or may still start could run them later
+	placeableNow   bool // a running worker can run the tasks, as of checkedVersion
+	placeableLater bool // a stopped, lost or not yet started worker could run the tasks
 }
 
-// restrictionsOf returns the restrictions of a task whose functions are in program.
+// restrictionsOf returns the shared restrictions for task d, whose function is defined in
+// program.
 func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restrictions {
 	runtime := d.Runtime
 	if runtime == "" {
@@ -68,14 +69,14 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 	return l
 }
 
-// isFree reports whether the tasks neither name workers nor need resources.
+// isFree reports whether there are no worker or resource restrictions.
 func (l *restrictions) isFree() bool { return len(l.workers) == 0 && len(l.resources) == 0 }
 
-// positiveResources removes amounts that are not positive.
+// positiveResources returns r without any zero or negative amounts.
 func positiveResources(r wire.Resources) wire.Resources {
 	for _, n := range r {
 		if n <= 0 {
-			r = maps.Clone(r) // the caller keeps the original
+			r = maps.Clone(r) // do not modify the caller's map
 			maps.DeleteFunc(r, func(_ string, n float64) bool { return n <= 0 })
 			break
 		}
@@ -83,8 +84,8 @@ func positiveResources(r wire.Resources) wire.Resources {
 	return r
 }
 
-// restrictionsID returns a text that only equal restrictions share. prefix says the runtime and
-// the program.
+// restrictionsID returns a string that uniquely identifies a set of restrictions. prefix
+// encodes the runtime and the program.
 func restrictionsID(d *wire.TaskDef, needs wire.Resources, prefix string) string {
 	ws := slices.Sorted(slices.Values(d.Workers))
 	var b strings.Builder
@@ -109,18 +110,19 @@ func (p *placement) releaseRestrictions(t *task) {
 	}
 }
 
-// allows reports whether a worker may run the tasks at all.
+// allows reports whether w satisfies the restrictions, regardless of its current load.
 func (l *restrictions) allows(w *worker) bool {
 	return w.supportsRuntime(l.runtime) && l.hasResources(w) && (l.loose || l.names(w)) && l.fitsPlatform(w)
 }
 
-// fitsPlatform reports whether the program was built for the worker's platform. If it was built for that of no
-// worker, all workers fit: the one that gets the task fails it with an error that says what to do.
+// fitsPlatform reports whether the program was built for w's platform. If it was not
+// built for any worker's platform, every worker matches, so that the worker that receives
+// the task can fail it with an actionable error.
 func (l *restrictions) fitsPlatform(w *worker) bool {
 	return l.platforms == nil || l.anyPlatform || w.registration.Program == l.program || slices.Contains(l.platforms, w.registration.Platform)
 }
 
-// names reports whether the worker is one of the named ones.
+// names reports whether w matches the worker restriction.
 func (l *restrictions) names(w *worker) bool {
 	if len(l.workers) == 0 {
 		return true
@@ -133,17 +135,17 @@ func (l *restrictions) names(w *worker) bool {
 	return false
 }
 
-// hasResources reports whether the worker has the resources, even if they are in use.
+// hasResources reports whether w has the required resources, whether or not they are in use.
 func (l *restrictions) hasResources(w *worker) bool {
 	for r, n := range l.resources {
-		if !(w.registration.Resources[r] >= n) || math.IsInf(n, 0) { // this form is also right for NaN
+		if !(w.registration.Resources[r] >= n) || math.IsInf(n, 0) { // negated so that NaN is rejected
 			return false
 		}
 	}
 	return true
 }
 
-// hasResourcesFree reports whether the worker has the resources free at the moment.
+// hasResourcesFree reports whether the required resources are currently free on w.
 func (l *restrictions) hasResourcesFree(w *worker) bool {
 	for r, n := range l.resources {
 		if w.usedResources[r]+n > w.registration.Resources[r]+1e-9 {
@@ -153,9 +155,9 @@ func (l *restrictions) hasResourcesFree(w *worker) bool {
 	return true
 }
 
-// hasResourcesLeft reports whether the worker may get one more task that needs these
-// resources. One task may wait there for its resources; if more did, they could not go to
-// another worker.
+// hasResourcesLeft reports whether w can be assigned another task that needs these
+// resources. One task may wait on the worker for resources; any more would be prevented
+// from running on another worker.
 func (l *restrictions) hasResourcesLeft(w *worker) bool {
 	for r := range l.resources {
 		if w.usedResources[r] > w.registration.Resources[r]-1e-9 {
@@ -165,8 +167,8 @@ func (l *restrictions) hasResourcesLeft(w *worker) bool {
 	return true
 }
 
-// placeable reports whether a running worker can run the tasks now, and whether one could
-// that is stopped, was lost recently, or may still start.
+// placeable reports whether a running worker can run the tasks now, and whether a
+// stopped, recently lost or not yet started worker could run them later.
 func (p *placement) placeable(l *restrictions) (now, later bool) {
 	if l.checkedVersion != p.workers.version {
 		l.checkedVersion = p.workers.version
@@ -175,14 +177,15 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 	return l.placeableNow, l.placeableLater
 }
 
-// updateAnyPlatform must be called for new restrictions, and after each change of the workers.
+// updateAnyPlatform refreshes l.anyPlatform. It must be called for new restrictions and
+// whenever the workers change.
 func (p *placement) updateAnyPlatform(l *restrictions) {
 	if l.platforms != nil {
 		p.placeable(l)
 	}
 }
 
-// findPlaceable also sets anyPlatform.
+// findPlaceable computes the result of placeable, and sets l.anyPlatform as a side effect.
 func (p *placement) findPlaceable(l *restrictions) (now, later bool) {
 	l.anyPlatform = false
 	if now, later = p.findAllowed(l); now || l.platforms == nil {
@@ -209,7 +212,7 @@ func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 	return false, later || slices.ContainsFunc(p.workers.pools, func(p *workerPool) bool { return p.mayRun(l) })
 }
 
-// describe lists the restrictions for error messages.
+// describe formats the restrictions for error messages.
 func (l *restrictions) describe() string {
 	var s strings.Builder
 	s.WriteString("runtime " + l.runtime)
@@ -222,7 +225,7 @@ func (l *restrictions) describe() string {
 	return s.String()
 }
 
-// explainUnrunnable explains for each kind of restriction how many workers satisfy it.
+// explainUnrunnable describes how many workers satisfy each type of restriction.
 func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	if len(ix.list) == 0 {
 		return "no worker is connected"
@@ -259,27 +262,29 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	return s
 }
 
-// SetResources changes the amounts of the named resources that a worker has.
+// SetResources updates the amounts of the named resources on a worker.
 type SetResources struct {
 	Worker    string
 	Resources map[string]float64
 }
 
-// SetRestrictions changes the workers (addresses, names or hosts) that may run tasks; none
-// means all. Tasks that are assigned already stay where they are.
+// SetRestrictions sets the workers (addresses, names or hosts) that can run each task. An
+// empty list allows any worker. Tasks that are already assigned are not moved.
 type SetRestrictions struct {
 	Workers    map[wire.Key][]string
 	StimulusID string
 }
 
-// ProgramPlatforms says for which platforms, such as "linux/amd64", a program was built. Until then its tasks may
-// run anywhere: the scheduler finds out when a worker with another platform asks for the program.
+// ProgramPlatforms reports the platforms, such as "linux/amd64", that a program was built
+// for. Until this event, the program's tasks can run anywhere: the scheduler learns the
+// platforms only when a worker on a different platform requests the program.
 type ProgramPlatforms struct {
 	Program   string
 	Platforms []string
 }
 
-// maxPlatforms is the number of programs whose platforms are remembered. Forgotten ones are learned again.
+// maxPlatforms is the maximum number of programs whose platforms are cached. Evicted
+// entries are learned again as needed.
 const maxPlatforms = 1000
 
 func (e ProgramPlatforms) apply(m *Machine) {
@@ -315,17 +320,17 @@ func (e SetRestrictions) apply(m *Machine) {
 	for _, k := range slices.Sorted(maps.Keys(e.Workers)) {
 		t := m.tasks.Get(k)
 		if t == nil || t.restrictions == nil {
-			continue // data is not computed
+			continue // pure data is never computed
 		}
 		m.restrictWorkers(t, e.Workers[k], t.restrictions.loose)
 	}
 	m.placement.workersChanged()
 }
 
-// restrictWorkers changes the workers (addresses, names or hosts) that may run a task.
+// restrictWorkers sets the workers (addresses, names or hosts) that can run t.
 func (m *Machine) restrictWorkers(t *task, workers []string, loose bool) {
 	if t.state == Queued || t.state == NoWorker {
-		m.transition(t, Released) // this takes it from its old queue
+		m.transition(t, Released) // removes t from its old queue
 	}
 	old := t.restrictions
 	m.placement.releaseRestrictions(t)
@@ -333,18 +338,19 @@ func (m *Machine) restrictWorkers(t *task, workers []string, loose bool) {
 	t.restrictions.tasks++
 }
 
-// HeldBack are tasks that are ready, and wait because of their restrictions.
+// HeldBack describes a group of ready tasks that are blocked by their restrictions.
 type HeldBack struct {
 	Tasks   int
 	Example wire.Key
-	Prefix  string // of Example
+	Prefix  string // task prefix of Example
 	Needs   string // such as "the resource GPU >= 1"
-	// Missing says why no worker can run them; "" when some can, and are busy.
+	// Missing explains why no worker can run the tasks. It is empty if eligible workers
+	// exist but are busy.
 	Missing string
 }
 
-// HeldBack returns the tasks that no worker can run, and those that are queued for certain workers or resources. The largest groups are
-// first.
+// HeldBack returns the tasks that no worker can run and the tasks that are queued for
+// specific workers or resources, largest group first.
 func (m *Machine) HeldBack() (all []HeldBack) {
 	examples := map[*restrictions]*task{}
 	seen := 0
@@ -372,10 +378,10 @@ func (m *Machine) HeldBack() (all []HeldBack) {
 	return all
 }
 
-// maxExamples is how many tasks without a worker HeldBack looks at.
+// maxExamples is the maximum number of no-worker tasks that HeldBack examines.
 const maxExamples = 10_000
 
-// needs says the restrictions that users have given, or else the runtime.
+// needs describes the user-specified restrictions, or the runtime if there are none.
 func (l *restrictions) needs() string {
 	var parts []string
 	for _, r := range slices.Sorted(maps.Keys(l.resources)) {
@@ -387,7 +393,7 @@ func (l *restrictions) needs() string {
 	return cmp.Or(strings.Join(parts, " and "), "the runtime "+l.runtime)
 }
 
-// missing says in short why no worker can run the tasks.
+// missing briefly explains why no worker can run the tasks.
 func (ix *workerIndex) missing(l *restrictions) string {
 	switch {
 	case slices.ContainsFunc(ix.list, l.allows):

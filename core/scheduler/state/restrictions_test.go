@@ -12,14 +12,14 @@ import (
 
 var nan, inf = math.NaN(), math.Inf(1)
 
-// restricted returns a task that only the named workers may run.
+// restricted returns a task that is restricted to the named workers.
 func restricted(text string, workers ...string) wire.TaskDef {
 	d := taskDef(text)
 	d.Workers = workers
 	return d
 }
 
-// needing returns a task that needs n of the resource GPU.
+// needing returns a task that requires n GPUs.
 func needing(text string, n float64) wire.TaskDef {
 	d := taskDef(text)
 	d.Resources = wire.Resources{"GPU": n}
@@ -95,8 +95,7 @@ func TestTasksWaitForResources(t *testing.T) {
 	}
 }
 
-// The first tasks of all queues are compared. A queue that cannot continue does not stop
-// the others.
+// The heads of all queues are compared by priority. A blocked queue does not block the others.
 func TestQueuesShareWorkersByPriority(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", Name: "w", NThreads: 1, Status: "running", Runtimes: []string{"python", "go"}, Resources: map[string]float64{"GPU": 1}})
@@ -155,7 +154,7 @@ func TestUnsatisfiableTasksFailWithTheReason(t *testing.T) {
 	}
 }
 
-// Programs of Dask submit tasks before they start the workers for them.
+// Dask programs often submit tasks before starting the workers that will run them.
 func TestTasksOfPythonClientsWaitForTheirWorkers(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -169,7 +168,7 @@ func TestTasksOfPythonClientsWaitForTheirWorkers(t *testing.T) {
 func TestUnsatisfiableTasksWaitForWorkersThatMayJoin(t *testing.T) {
 	s := newScript(t)
 	s.submit("x", goDef("x"))
-	s.wait(time.Hour) // without any worker the task waits
+	s.wait(time.Hour) // with no workers at all, the task waits
 	s.states("x no-worker")
 	s.join("w")
 	s.states("x no-worker")
@@ -179,7 +178,7 @@ func TestUnsatisfiableTasksWaitForWorkersThatMayJoin(t *testing.T) {
 	s.status("w", "paused")
 	s.submit("z", restricted("z", "w"))
 	s.wait(time.Second)
-	s.states("y processing", "z no-worker") // the worker may run again
+	s.states("y processing", "z no-worker") // the worker may resume
 }
 
 func TestWithoutFailFastTasksWait(t *testing.T) {
@@ -237,7 +236,7 @@ func TestInvalidAmountsOfResources(t *testing.T) {
 	s.states("inf no-worker", "nan no-worker", "two no-worker")
 }
 
-// More names allow more workers, each other restriction allows fewer.
+// Adding names widens the set of eligible workers; every other restriction narrows it.
 func TestHowRestrictionsCombine(t *testing.T) {
 	s := newScript(t)
 	for _, w := range []AddWorker{

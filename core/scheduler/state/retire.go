@@ -8,33 +8,37 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// statusRetiring is Dask's status of a worker that is being retired. It gets no tasks and no
+// statusRetiring is the Dask status of a retiring worker, which receives no new tasks or
 // replicas.
 const statusRetiring = "closing_gracefully"
 
-// maxPauseWait is how long a retirement waits for paused workers, and those that have just joined, when no other could take
-// its results. Most pauses end within seconds, when the worker has written results to disk.
+// maxPauseWait is how long a retirement waits for paused or newly joined workers when no
+// other worker can take its results. Most pauses last only a few seconds, until the
+// worker has spilled to disk.
 const maxPauseWait = 10 * time.Second
 
-// Retire prepares a worker for its end. It gets no more tasks, those that it has not
-// started go to other workers, running ones may finish, and results that only this worker
-// has are copied. Then the caller can close it. The worker stays and gets its former status
-// back if results cannot be copied anywhere or if it has actors.
+// Retire drains a worker so that the caller can close it. The worker receives no new
+// tasks, its unstarted tasks move to other workers, its running tasks are allowed to
+// finish, and results held only by this worker are copied elsewhere. If the results
+// cannot be copied or the worker hosts actors, it stays in the cluster and its previous
+// status is restored.
 type Retire struct {
 	ID      int64
 	Address string
-	// Leaves says that the worker ends in any case: save what can be saved.
+	// Leaves indicates that the worker will exit regardless of the outcome, so results
+	// are saved on a best-effort basis.
 	Leaves  bool
 	Timeout time.Duration
-	// WhileCopying lets the retirement go on after the timeout as long as results have arrived at other workers since it
-	// began, or since it would have ended before.
+	// WhileCopying extends the deadline by another Timeout whenever it expires, provided
+	// that at least one result was copied during the previous period.
 	WhileCopying bool
 	StimulusID   string
 }
 
 func (e Retire) apply(m *Machine) { m.operations.add(e.ID, e.Timeout, &retireOperation{Retire: e}) }
 
-// ResumeRetired lets a worker work again whose retirement has succeeded, because it is not closed after all.
+// ResumeRetired returns a successfully retired worker to service when it will not be
+// closed after all.
 type ResumeRetired struct {
 	Address    string
 	StimulusID string
@@ -51,12 +55,12 @@ type retireOperation struct {
 	Retire
 	worker         *worker
 	copied         int
-	copiedBefore   int  // copied when the timeout was last extended
-	incomplete     bool // more replicas must be requested than the operation may
-	changed        bool // the results must be checked again
+	copiedBefore   int  // value of copied when the deadline was last extended
+	incomplete     bool // more replicas are needed than the operation could request
+	changed        bool // the results must be rechecked
 	workersVersion uint64
-	replicasAdded  uint64    // of the worker when its results were checked
-	stuckSince     time.Time // since when no running worker can take some of the results; zero when one can
+	replicasAdded  uint64    // worker.replicasAdded at the last check
+	stuckSince     time.Time // when some results were first left without a possible recipient; zero otherwise
 }
 
 func (r *retireOperation) isShared() bool { return true }
@@ -80,7 +84,8 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 	}
 	q.placement.setStatus(r.worker, statusRetiring, r.StimulusID)
 	q.stealing.recall(r.worker)
-	// At the end of the event, so that all retirements find out together that their workers cannot take each other's results.
+	// Defer the check to the end of the event, so that concurrent retirements all see
+	// that their workers cannot take each other's results.
 	q.checkOneSoon(op)
 	q.checkSoon()
 }
@@ -89,7 +94,7 @@ func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *p
 	if p.succeeded {
 		r.copied++
 		if q.workers.byAddress[r.Address] == r.worker && q.replicas.responsiveStaying(p.task) >= q.replicas.wanted(p.task) && q.replicas.canDrop(p.task, r.worker) {
-			q.replicas.drop(p.task, r.worker) // makes room for results that must be read from disk to be copied
+			q.replicas.drop(p.task, r.worker) // makes room to unspill the remaining results for copying
 		}
 	} else {
 		r.changed = true
@@ -99,8 +104,7 @@ func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *p
 	}
 }
 
-// checkRetirementSoon lets the worker's retirement check its results again at the end of
-// the event.
+// checkRetirementSoon schedules a recheck of w's retirement at the end of the event.
 func (q *operationQueue) checkRetirementSoon(w *worker) {
 	if w.retirement.operations == 0 {
 		return
@@ -113,7 +117,7 @@ func (q *operationQueue) checkRetirementSoon(w *worker) {
 	}
 }
 
-// unchanged reports whether another check would find nothing new: replicas are pending, and
+// unchanged reports whether a recheck can be skipped because replicas are pending and
 // neither the workers nor this worker's results have changed.
 func (r *retireOperation) unchanged(q *operationQueue, op *operation) bool {
 	same := op.pendingReplicas > 0 && !r.changed && !(r.incomplete && op.replicaRoom() > 0) && r.workersVersion == q.workers.version && r.replicasAdded == r.worker.replicasAdded
@@ -157,8 +161,8 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	}
 }
 
-// moveReplicas drops results that other workers have and copies the rest. It returns the
-// number of results that are being copied, and the keys that no worker can take.
+// moveReplicas drops the results that other workers hold and copies the rest. It returns
+// the number of results being copied and the keys that no worker can take.
 func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copying int, stuck []wire.Key) {
 	room := op.replicaRoom()
 	r.incomplete = false
@@ -187,8 +191,8 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 	return copying, stuck
 }
 
-// wanted returns the number of replicas that must exist on workers that stay: the
-// target, or the number of running workers if that is smaller.
+// wanted returns the number of replicas required on the remaining workers: the replica
+// target, capped at the number of running workers.
 func (r *replicas) wanted(t *task) int {
 	n := t.replicaTarget()
 	if n > 1 {
@@ -197,7 +201,7 @@ func (r *replicas) wanted(t *task) int {
 	return n
 }
 
-// responsiveStaying counts the replicas on responsive workers that stay.
+// responsiveStaying returns the number of replicas on responsive workers that are not leaving.
 func (r *replicas) responsiveStaying(t *task) (n int) {
 	for i := range t.whoHas.len() {
 		if w := t.whoHas.at(i); w.isStaying() && r.isResponsive(w) {
@@ -207,7 +211,8 @@ func (r *replicas) responsiveStaying(t *task) (n int) {
 	return n
 }
 
-// stayingReplicas counts the replicas on workers that stay, responsive or not.
+// stayingReplicas returns the number of replicas on workers that are not leaving, whether
+// or not they are responsive.
 func (t *task) stayingReplicas() (n int) {
 	for i := range t.whoHas.len() {
 		if t.whoHas.at(i).isStaying() {
@@ -217,12 +222,13 @@ func (t *task) stayingReplicas() (n int) {
 	return n
 }
 
-// maxSavedByPaused is how large a result can be that a paused worker takes over.
+// maxSavedByPaused is the size of the largest result that a paused worker is asked to fetch.
 const maxSavedByPaused = 1 << 20
 
-// requestPaused asks a paused worker to fetch a small result that would be lost otherwise, since no
-// worker runs: workers whose tasks leak memory are all paused before one after the other is
-// replaced. Workers of Dask fetch nothing while they are paused.
+// requestPaused asks a paused worker to fetch a small result that would otherwise be lost
+// because no worker is running. This happens when tasks leak memory: all workers pause
+// and are then replaced one by one. Dask workers are excluded because they do not fetch
+// while paused.
 func (r *replicas) requestPaused(t *task, op *operation) bool {
 	if r.sizeOf(t) > maxSavedByPaused {
 		return false
@@ -241,7 +247,7 @@ func (r *replicas) requestPaused(t *task, op *operation) bool {
 	return best != nil
 }
 
-// incomingReplicas counts the pending replicas on workers that stay.
+// incomingReplicas returns the number of pending replicas on workers that are not leaving.
 func (r *replicas) incomingReplicas(t *task) (n int) {
 	if t.is(flagReplicating) {
 		for _, p := range r.pending[t] {
@@ -253,8 +259,9 @@ func (r *replicas) incomingReplicas(t *task) (n int) {
 	return n
 }
 
-// timedOut finishes the retirement at its deadline. The worker stays if it holds results
-// that no other worker has. Tasks that still run there start again elsewhere.
+// timedOut finishes the retirement when its deadline expires. The worker is kept if it
+// holds the only replica of any result. Tasks that are still running on it restart
+// elsewhere.
 func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 	if r.worker == nil || q.workers.byAddress[r.Address] != r.worker {
 		r.check(q, op)
@@ -277,13 +284,14 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 	r.finish(q, op, OperationResult{Status: OperationOK, Copied: r.copied})
 }
 
-// keepsResults is the outcome if closing the worker would lose results.
+// keepsResults returns the outcome of a retirement in which closing the worker would lose
+// results.
 func keepsResults(status string, keys []wire.Key, reason string) OperationResult {
 	return OperationResult{Status: status, Keys: keys, Reason: fmt.Sprintf(
 		"it holds the only copies of %d results (such as %v), and %s", len(keys), keys[0], reason)}
 }
 
-// keepWorker finishes the retirement and restores the worker's status.
+// keepWorker finishes the retirement and restores the worker's previous status.
 func (r *retireOperation) keepWorker(q *operationQueue, op *operation, result OperationResult) {
 	result.Copied = r.copied
 	r.finish(q, op, result)

@@ -37,7 +37,7 @@ func TestRetiringMovesDataAndTasksAway(t *testing.T) {
 	s.states("x memory", "y memory", "a memory", "b processing")
 }
 
-// Others could not run them.
+// No other worker could run these tasks.
 func TestAWorkerThatRetiresKeepsTasksThatOnlyItCanRun(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.join("u")
@@ -108,7 +108,7 @@ func TestAWorkerStaysIfItsDataCannotBeCopied(t *testing.T) {
 	}
 }
 
-// A worker whose memory is full writes results to disk and goes on, so the data of others can wait for it.
+// A worker whose memory is full spills to disk and resumes, so a retirement can wait for it.
 func TestRetiringWaitsForAPausedWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
@@ -121,7 +121,7 @@ func TestRetiringWaitsForAPausedWorker(t *testing.T) {
 	s.status("v", "running")
 	s.expect("v: fetch y=[u] x=[u]")
 	s.replica("v", "x")
-	s.status("v", "paused") // in the middle of it
+	s.status("v", "paused") // partway through the retirement
 	s.wait(5 * time.Second)
 	s.status("v", "running")
 	s.replica("v", "y")
@@ -147,7 +147,8 @@ func TestRetiringWaitsForAWorkerThatHasJustJoined(t *testing.T) {
 	}
 }
 
-// Workers report each status that they were told to have, which may take longer than the next order.
+// Workers acknowledge every status change, and an acknowledgment may arrive after the
+// next change was sent.
 func TestReportsOfOldOrdersChangeNothing(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
@@ -158,15 +159,15 @@ func TestReportsOfOldOrdersChangeNothing(t *testing.T) {
 	s.skip()
 	s.status("u", "closing_gracefully")
 	s.do(Retire{ID: 2, Address: "v", Timeout: time.Minute})
-	s.expect("v: status closing_gracefully", "u: fetch y=[v]") // u runs
+	s.expect("v: status closing_gracefully", "u: fetch y=[v]") // u counts as running
 	s.status("u", "running")
-	s.status("u", "paused") // by itself
+	s.status("u", "paused") // initiated by the worker
 	if got := s.m.workers.byAddress["u"].status; got != "paused" {
 		t.Errorf("u has the status %s", got)
 	}
 }
 
-// As in Dask.
+// This matches Dask's behavior.
 func TestAllWorkersStayWhenTheyRetireTogether(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
@@ -242,7 +243,7 @@ func TestTwoWorkersWithAllReplicasOfAResultDoNotBothLeave(t *testing.T) {
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
 	s.do(Retire{ID: 2, Address: "v", Timeout: time.Minute})
 	if got := s.done(); got != "2 no-recipients y; 1 no-recipients x" && got != "2 no-recipients x y; 1 no-recipients x" {
-		s.replica("v", "x") // v was asked before its own retirement began
+		s.replica("v", "x") // v was asked before its own retirement started
 		got += s.done()
 		t.Logf("ends: %s", got)
 	}
@@ -250,8 +251,8 @@ func TestTwoWorkersWithAllReplicasOfAResultDoNotBothLeave(t *testing.T) {
 	s.states("x memory", "y memory")
 }
 
-// The worker never answers. The retirement must end, and the worker stays because only it
-// has the result.
+// The worker never responds. The retirement must still finish, and the worker is kept
+// because it holds the only replica.
 func TestRetiringAFrozenWorkerEnds(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
@@ -269,7 +270,7 @@ func TestRetiringAFrozenWorkerEnds(t *testing.T) {
 	s.submit("a", onWorker("a", "w"))
 	s.do(Retire{ID: 2, Address: "w", Timeout: 30 * time.Second})
 	s.wait(31 * time.Second)
-	if got := s.done(); got != "2 OK" { // the task starts again elsewhere, so nothing is lost
+	if got := s.done(); got != "2 OK" { // the task restarts elsewhere, so nothing is lost
 		t.Errorf("ends: %s", got)
 	}
 }
@@ -315,7 +316,7 @@ func TestAWorkerCanBeRetiredTwiceAtOnce(t *testing.T) {
 	}
 }
 
-// Workers that stay get as many replicas as somebody asked for.
+// The requested number of replicas is maintained on the remaining workers.
 func TestRetiringMaintainsTheNumberOfReplicas(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
@@ -342,7 +343,7 @@ func TestRetiringDropsWhatAllOtherWorkersHave(t *testing.T) {
 	}
 }
 
-// The others may take long.
+// The retry must not wait for the other copies, which may take a long time.
 func TestRetiringTriesAFailedCopyAgainWhileOthersAreUnderWay(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
@@ -381,7 +382,7 @@ func TestAWorkerThatEndsAnywaySavesWhatItCan(t *testing.T) {
 	}
 }
 
-// Workers whose tasks leak memory are all paused when the first one gets a new process.
+// When tasks leak memory, all workers are paused by the time the first one is restarted.
 func TestAPausedWorkerSavesSmallResultsOfOneThatEndsAnyway(t *testing.T) {
 	s := newScript(t)
 	for _, name := range []string{"u", "v"} {
@@ -399,7 +400,7 @@ func TestAPausedWorkerSavesSmallResultsOfOneThatEndsAnyway(t *testing.T) {
 	}
 }
 
-// A copy on a worker that leaves, too, does not count.
+// A replica on another departing worker does not count.
 func TestAWorkerKeepsResultsUntilOnesThatStayHaveThem(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// ofBoth returns a worker of gdask that runs tasks of Go and of Python.
+// ofBoth returns a gdask worker that runs both Go and Python tasks.
 func ofBoth(name string) AddWorker {
 	return AddWorker{Address: name, Name: name, NThreads: 4, Status: "running", Runtimes: []string{"go", "python"}}
 }
@@ -15,7 +15,7 @@ func TestAWorkerOfGoAndPythonGetsTheTasksOfBothInItsOwnForm(t *testing.T) {
 	s.do(ofBoth("b"))
 	s.submit("y z", "x", "y<-x", goDef("z<-x"))
 	s.finish("b", "x", 7)
-	for key, runtime := range map[string]string{"y": "", "z": "go"} { // tasks of Python name no runtime
+	for key, runtime := range map[string]string{"y": "", "z": "go"} { // Python tasks do not specify a runtime
 		c := s.run("b", key)
 		if c.Runtime != runtime || len(c.InputSizes) != 1 || c.InputSizes[0] != 7 || len(c.Nbytes)+len(c.WhoHas[0].Addresses) > 0 {
 			t.Errorf("the worker got %s as %+v", key, c)

@@ -9,40 +9,42 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Saved is what a scheduler that is restarted on purpose leaves to the next one: all tasks, and the workers that are
-// about to come back with their results. Later releases read it, so fields may be added and must keep their meaning.
+// Saved is the state that a scheduler passes to its successor in a planned restart: all
+// tasks, plus the workers that are expected to reconnect with their results. Future
+// releases read it, so fields may be added but existing fields must keep their meaning.
 type Saved struct {
 	Workers    []AddWorker
-	Failures   []failure.Cause // of the tasks that have failed
-	Tasks      []SavedTask     // each one after its dependencies
+	Failures   []failure.Cause // causes of the erred tasks
+	Tasks      []SavedTask     // in topological order, dependencies first
 	Generation float64         // priority of the latest graph
 	Platforms  map[string][]string
 }
 
-// SavedTask is one task. Definition has all that its client has said of it.
+// SavedTask is the saved state of a task. Definition holds everything that the client submitted.
 type SavedTask struct {
 	Definition wire.TaskDef
-	PureData   bool // it was scattered, so Definition has only its key
+	PureData   bool // scattered data; only the key is set in Definition
 	Priority   [3]float64
-	Clients    []string // that want the result
-	Unwanted   bool     // those that wanted it do not come back
-	Lost       string   // why it can never run again; "" if it can
+	Clients    []string // clients that want the result
+	Unwanted   bool     // the clients that wanted the result will not reconnect
+	Lost       string   // why the task can never run again; empty if it can
 
-	Holders   []string // addresses of the workers that have the result; none if there is none
+	Holders   []string // addresses of the workers that hold the result, if any
 	ActorHome string
 	Nbytes    int64
 	Type      wire.Opaque
 	Typename  string
-	Replicas  int // that somebody has asked for
+	Replicas  int // requested number of replicas
 
-	Failure    int // index in Saved.Failures, plus 1; 0 if it has not failed
+	Failure    int // 1-based index into Saved.Failures; 0 if the task has not failed
 	Suspicious uint8
-	Worker     string // that runs it
+	Worker     string // address of the assigned worker
 	Run        int64
 	Seceded    bool
 }
 
-// Save returns all tasks and workers. Clients that do not come back are left out.
+// Save returns a snapshot of all tasks and workers. It omits the clients for which
+// comesBack returns false.
 func (m *Machine) Save(comesBack func(client string) bool) Saved {
 	s := Saved{Generation: m.tasks.generation, Platforms: maps.Clone(m.placement.platforms)}
 	for _, w := range m.workers.list {
@@ -65,7 +67,7 @@ func (m *Machine) Save(comesBack func(client string) bool) Saved {
 	return s
 }
 
-// inOrder returns all tasks, each one after its dependencies.
+// inOrder returns all tasks in topological order, dependencies first.
 func (ix *taskIndex) inOrder() []*task {
 	all, listed := make([]*task, 0, ix.Len()), make(map[*task]bool, ix.Len())
 	var stack []*task
@@ -128,8 +130,9 @@ func (t *task) save(comesBack func(client string) bool) SavedTask {
 	return s
 }
 
-// Restore gives a new machine the tasks of the scheduler before. It expects its workers back: until then, their results count as
-// if they were connected, since others can copy them.
+// Restore loads the previous scheduler's state into a new machine. The saved workers are
+// expected to reconnect. Until they do, their results are treated as available, since
+// other workers can still fetch them.
 type Restore struct{ Saved }
 
 func (e Restore) apply(m *Machine) {
@@ -148,7 +151,7 @@ func (e Restore) apply(m *Machine) {
 			m.restoreTask(t, &e.Tasks[i], failures)
 		}
 	}
-	for i, t := range tasks { // the latest recommendation is followed first, so these come after those below
+	for i, t := range tasks { // recommendations are LIFO, so these run after the ones below
 		switch {
 		case t == nil:
 		case t.state == Memory && !t.needed() && t.is(flagRunSpec):
@@ -165,7 +168,7 @@ func (e Restore) apply(m *Machine) {
 	m.placement.workersChanged()
 }
 
-// defineSaved makes the tasks, in the same order.
+// defineSaved creates the saved tasks and returns them in the same order.
 func (m *Machine) defineSaved(saved []SavedTask) []*task {
 	tasks := make([]*task, len(saved))
 	for i := range saved {
@@ -181,7 +184,7 @@ func (m *Machine) defineSaved(saved []SavedTask) []*task {
 	return tasks
 }
 
-// restoreTask gives a task the state that it had, if it was at its end.
+// restoreTask restores a task's saved fields, and its state if it was erred or in memory.
 func (m *Machine) restoreTask(t *task, s *SavedTask, failures []*failure.Cause) {
 	t.priority, t.suspicious, t.runID = s.Priority, s.Suspicious, s.Run
 	m.setNbytes(t, s.Nbytes)
@@ -215,13 +218,14 @@ func (m *Machine) restoreTask(t *task, s *SavedTask, failures []*failure.Cause) 
 	}
 }
 
-// statusAway is that of a worker which was connected to the scheduler before and has not come back yet.
+// statusAway is the status of a worker that was connected to the previous scheduler and
+// has not reconnected yet.
 const statusAway = "away"
 
-// awayTimeout is how long a worker may take to come back to a scheduler that has started again.
+// awayTimeout is how long a worker has to reconnect after a scheduler restart.
 const awayTimeout = rejoinTimeout
 
-// expectWorker notes a worker that has not come back yet. It gets no tasks, and no messages reach it.
+// expectWorker adds a worker that has not reconnected yet. It receives no tasks or messages.
 func (m *Machine) expectWorker(e AddWorker) {
 	e.Status = statusAway
 	w := m.newWorker(e)
@@ -234,7 +238,8 @@ func (m *Machine) expectWorker(e AddWorker) {
 	m.workers.lastJoin = m.event.now
 }
 
-// awayWithNanny returns the worker that is away and has that nanny, which has started another one by now; nil if there is none.
+// awayWithNanny returns the away worker that belonged to the given nanny, or nil. Such a
+// worker is obsolete once the nanny has started a replacement.
 func (m *Machine) awayWithNanny(nanny string) *worker {
 	i := slices.IndexFunc(m.workers.list, func(w *worker) bool {
 		return w.status == statusAway && nanny != "" && w.registration.Nanny == nanny
@@ -245,8 +250,9 @@ func (m *Machine) awayWithNanny(nanny string) *worker {
 	return m.workers.list[i]
 }
 
-// replaceAway takes a worker that is away from the list, since it comes back, or since another one comes that has
-// its name. Its results stay where they are until resultsOfAway. old may be nil, and may be gone already.
+// replaceAway unregisters an away worker, either because it reconnected or because a new
+// worker took its name. Its replicas are left in place until resultsOfAway is called. old
+// may be nil or already removed.
 func (m *Machine) replaceAway(old *worker) {
 	if old == nil || m.workers.byAddress[old.address] != old {
 		return
@@ -257,8 +263,9 @@ func (m *Machine) replaceAway(old *worker) {
 	m.workers.threads -= old.nthreads
 }
 
-// resultsOfAway decides what happens to the results of a worker that was away. by is the worker that has come back in its
-// place, with the results that it still has; nil if none has. What nobody has any more is lost.
+// resultsOfAway removes the replicas of an away worker. by is the worker that replaced it
+// and has already registered the results it still holds, or nil. Results with no
+// remaining holder are lost.
 func (m *Machine) resultsOfAway(old, by *worker) {
 	if old == nil {
 		return
@@ -277,7 +284,8 @@ func (m *Machine) resultsOfAway(old, by *worker) {
 	}
 }
 
-// forgetAway gives up workers that have not come back in time, and reports whether there were some.
+// forgetAway removes the workers that did not reconnect in time, and reports whether
+// there were any.
 func (m *Machine) forgetAway(now time.Time) (forgotten bool) {
 	for _, w := range slices.Clone(m.workers.list) {
 		if w.status == statusAway && now.Sub(w.registeredAt) > awayTimeout {

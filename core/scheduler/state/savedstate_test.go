@@ -11,7 +11,8 @@ import (
 
 func all(string) bool { return true }
 
-// restart has another machine go on with what the first one has saved. Workers keep their results alone, and come back in any order.
+// restart replaces the machine with one restored from its saved state. Workers keep only
+// their results and reconnect in random order.
 func (w *world) restart() {
 	var file bytes.Buffer
 	if err := gob.NewEncoder(&file).Encode(w.m.Save(all)); err != nil {
@@ -40,13 +41,13 @@ func (w *world) restart() {
 	}
 	for i, r := range saved.Workers {
 		a := r.Address
-		if held[a] == nil { // it was away already, and has ended
+		if held[a] == nil { // already away, and has since exited
 			continue
 		}
 		switch w.rng.IntN(6) {
-		case 0: // it has ended meanwhile
+		case 0: // exited during the restart
 			continue
-		case 1: // its nanny has started another one
+		case 1: // replaced by its nanny
 			r.Address += "1"
 			w.held[r.Address] = map[wire.Key]bool{}
 		default:

@@ -11,18 +11,18 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// script applies events to a machine. It collects the output as lines such as "w1: compute
-// x" and "c: x in memory", which expect compares.
+// script applies events to a machine and records the output as lines, such as "w1:
+// compute x" or "c: x in memory", for expect to compare.
 type script struct {
 	t      *testing.T
 	m      *Machine
 	now    time.Time
 	lines  []string
-	runs   map[string]*wire.ComputeTask  // latest assignments by "worker key"
-	last   []Transition                  // transitions of the latest event
-	asked  map[string]*wire.StealRequest // latest steal requests by key
-	ends   []string                      // results of operations, see done
-	reason string                        // reason of the latest result
+	runs   map[string]*wire.ComputeTask  // latest assignments, keyed by "worker key"
+	last   []Transition                  // transitions caused by the latest event
+	asked  map[string]*wire.StealRequest // latest steal requests, by key
+	ends   []string                      // operation results; see done
+	reason string                        // Reason field of the latest result
 }
 
 func newScript(t *testing.T, change ...func(*Config)) *script {
@@ -38,7 +38,7 @@ func newScript(t *testing.T, change ...func(*Config)) *script {
 	return s
 }
 
-// do applies an event, one millisecond after the previous one.
+// do advances the clock by one millisecond and applies an event.
 func (s *script) do(e Event) {
 	s.t.Helper()
 	s.now = s.now.Add(time.Millisecond)
@@ -136,7 +136,7 @@ func names(ks []wire.Key) string {
 	return strings.Join(r, " ")
 }
 
-// expect compares all lines since the last call, in any order.
+// expect checks that the lines recorded since the last call match want, in any order.
 func (s *script) expect(want ...string) {
 	s.t.Helper()
 	got := slices.Sorted(slices.Values(s.lines))
@@ -147,10 +147,10 @@ func (s *script) expect(want ...string) {
 	s.lines = nil
 }
 
-// skip discards the lines so far.
+// skip discards the lines recorded so far.
 func (s *script) skip() { s.lines = nil }
 
-// said returns the line that begins with prefix. There must be exactly one.
+// said returns the line that starts with prefix. Exactly one line must match.
 func (s *script) said(prefix string) string {
 	s.t.Helper()
 	var r []string
@@ -175,7 +175,7 @@ func (s *script) contains(line string, parts ...string) {
 	}
 }
 
-// states checks the states of tasks, such as "x memory" or "z forgotten".
+// states checks task states, given as strings such as "x memory" or "z forgotten".
 func (s *script) states(want ...string) {
 	s.t.Helper()
 	for _, w := range want {
@@ -186,7 +186,7 @@ func (s *script) states(want ...string) {
 	}
 }
 
-// ks returns string keys.
+// ks converts names to string keys.
 func ks(names ...string) []wire.Key {
 	r := make([]wire.Key, len(names))
 	for i, n := range names {
@@ -205,7 +205,8 @@ func taskDef(text string) wire.TaskDef {
 	return d
 }
 
-// graph returns the event with which client c submits tasks, and wants some of them.
+// graph returns an event in which client c submits the given tasks and requests the keys
+// in wants.
 func graph(wants string, defs ...any) UpdateGraph {
 	u := UpdateGraph{Client: "c", Keys: ks(strings.Fields(wants)...)}
 	for i, d := range defs {
@@ -224,7 +225,7 @@ func (s *script) submit(wants string, defs ...any) {
 	s.do(graph(wants, defs...))
 }
 
-// join adds running workers with one thread each.
+// join adds running single-threaded workers.
 func (s *script) join(names ...string) {
 	s.t.Helper()
 	for _, n := range names {
@@ -232,7 +233,7 @@ func (s *script) join(names ...string) {
 	}
 }
 
-// finish reports the result of a key's current run.
+// finish reports that the current run of a key succeeded.
 func (s *script) finish(worker, key string, nbytes ...int64) {
 	s.t.Helper()
 	f := &wire.TaskFinished{Key: wire.StrKey(key), RunID: s.run(worker, key).RunID, Nbytes: 8}
@@ -242,7 +243,7 @@ func (s *script) finish(worker, key string, nbytes ...int64) {
 	s.do(TaskFinished{Worker: worker, TaskFinished: f})
 }
 
-// timed does the same with a measured duration.
+// timed is like finish but also reports a duration.
 func (s *script) timed(worker, key string, d time.Duration) {
 	s.t.Helper()
 	s.do(TaskFinished{Worker: worker, TaskFinished: &wire.TaskFinished{
@@ -278,7 +279,7 @@ func (s *script) reschedule(worker, key string) {
 	s.do(Reschedule{Worker: worker, Reschedule: &wire.Reschedule{Key: wire.StrKey(key)}})
 }
 
-// lose removes a worker unexpectedly, leave as expected.
+// lose removes a worker unexpectedly; leave removes it cleanly.
 func (s *script) lose(worker string) { s.t.Helper(); s.do(RemoveWorker{Address: worker}) }
 func (s *script) leave(worker string) {
 	s.t.Helper()
@@ -295,7 +296,7 @@ func (s *script) release(keys ...string) {
 	s.do(ClientReleasesKeys{Client: "c", Keys: ks(keys...)})
 }
 
-// scatter sends values of 8 bytes to a worker. If client is "", no client wants them.
+// scatter places 8-byte values on a worker. If client is empty, no client wants them.
 func (s *script) scatter(client, worker string, keys ...string) {
 	s.t.Helper()
 	u := UpdateData{Client: client}
@@ -306,13 +307,13 @@ func (s *script) scatter(client, worker string, keys ...string) {
 	s.do(u)
 }
 
-// replica reports that a worker has fetched keys.
+// replica reports that a worker fetched the given keys.
 func (s *script) replica(worker string, keys ...string) {
 	s.t.Helper()
 	s.do(AddKeys{Worker: worker, AddKeys: &wire.AddKeys{Keys: ks(keys...)}})
 }
 
-// yields answers the latest steal request for a key with the task's state.
+// yields responds to the latest steal request for a key with the given task state.
 func (s *script) yields(worker, key, state string) {
 	s.t.Helper()
 	r := s.asked[wire.StrKey(key).String()]
@@ -322,12 +323,12 @@ func (s *script) yields(worker, key, state string) {
 	s.do(StealResponse{Worker: worker, StealResponse: &wire.StealResponse{Key: r.Key, State: state, StimulusID: r.StimulusID}})
 }
 
-// wait lets time pass and sends a Tick.
+// wait advances the clock and sends a Tick.
 func (s *script) wait(d time.Duration) {
 	s.t.Helper()
 	s.now = s.now.Add(d)
 	s.do(Tick{})
 }
 
-// noFailFast lets tasks wait that no worker can run.
+// noFailFast makes unrunnable tasks wait instead of failing.
 func noFailFast(c *Config) { c.FailFast = false }

@@ -9,41 +9,41 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// shuffleIndex holds the P2P shuffles that are running. In a P2P shuffle, workers send parts
-// of dataframes or arrays directly to each other. It has three kinds of tasks: those that
-// send the parts of an input partition, one barrier task that depends on them, and those
-// that depend on the barrier and return the output partitions. They are called transfer
-// tasks, barrier and output tasks here.
+// shuffleIndex holds the active P2P shuffles. In a P2P shuffle, workers send shards of
+// dataframes or arrays directly to each other. A shuffle consists of transfer tasks,
+// which each send the shards of one input partition; a single barrier task, which depends
+// on all transfer tasks; and output tasks, which depend on the barrier and return the
+// output partitions.
 type shuffleIndex struct {
 	*shared
 	machine interface {
 		restrictWorkers(t *task, workers []string, loose bool)
 	}
 
-	active    map[string]*shuffle // by id
+	active    map[string]*shuffle // keyed by ID
 	lastRunID int64
-	ended     []*shuffle // their output tasks may still be bound to workers; empty between events
+	ended     []*shuffle // shuffles whose output tasks may still be bound to workers; empty between events
 }
 
-// shuffle is one run of a P2P shuffle. If a worker that takes part is lost, so are the parts
-// that it has received. Then the run ends, and all tasks of the shuffle start again.
+// shuffle is one run of a P2P shuffle. Losing a participating worker loses the shards it
+// received, in which case the run is aborted and all of the shuffle's tasks restart.
 type shuffle struct {
 	id               string
 	runID            int64
 	barrier          *task
 	runSpec          wire.Opaque
 	partitionWorkers []byte
-	workers          map[*worker]bool // all that have taken part or will
-	failed           bool             // one of its tasks has failed
+	workers          map[*worker]bool // past and future participants
+	failed           bool             // one of the shuffle's tasks failed
 }
 
-// barrierPrefix and the id of a shuffle are the key of its barrier.
+// barrierPrefix is prepended to a shuffle ID to form the key of its barrier task.
 const barrierPrefix = "shuffle-barrier-"
 
 func barrierKey(id string) wire.Key { return wire.StrKey(barrierPrefix + id) }
 
-// returnsShuffleRun reports whether the task is a barrier or a transfer task. Their results are the number of a run, so those that
-// a worker brings back after it was lost are of no use.
+// returnsShuffleRun reports whether t is a barrier or transfer task. These tasks return a
+// run ID, so any such result that a lost worker still holds when it reconnects is stale.
 func (t *task) returnsShuffleRun() bool {
 	isBarrier := func(t *task) bool { return strings.Contains(string(t.key), barrierPrefix) }
 	return isBarrier(t) || slices.ContainsFunc(t.dependents, func(e edge) bool {
@@ -59,7 +59,7 @@ func (ix *shuffleIndex) shuffleOf(barrier *task) *shuffle {
 	return ix.active[strings.TrimPrefix(barrier.key.String(), barrierPrefix)]
 }
 
-// includes reports whether a worker takes part in a shuffle.
+// includes reports whether w participates in an active shuffle.
 func (ix *shuffleIndex) includes(w *worker) bool {
 	for _, s := range ix.active {
 		if s.workers[w] {
@@ -72,11 +72,11 @@ func (ix *shuffleIndex) includes(w *worker) bool {
 // ShuffleRun describes a running shuffle.
 type ShuffleRun struct {
 	RunID   int64
-	RunSpec wire.Opaque // from which workers start their part
-	Workers []string    // that take part
+	RunSpec wire.Opaque // spec from which workers initialize their side of the run
+	Workers []string    // addresses of the participating workers
 }
 
-// Shuffle returns the run of a shuffle, or false if it is not running.
+// Shuffle returns the current run of a shuffle, or false if it is not running.
 func (m *Machine) Shuffle(id string) (ShuffleRun, bool) {
 	s := m.shuffles.active[id]
 	if s == nil {
@@ -94,19 +94,20 @@ func (s *shuffle) workerAddresses() []string {
 	return addresses
 }
 
-// ShufflePlan is what must be known to make a run spec for a shuffle.
+// ShufflePlan holds the information needed to build a shuffle's run spec.
 type ShufflePlan struct {
 	RunID          int64
 	BarrierRunSpec wire.Opaque
-	// Workers can get output partitions.
+	// Workers lists the workers that can receive output partitions.
 	Workers []string
-	// PartitionWorkers are those of running shuffles with the same output tasks, such as the
-	// other side of a join. The same partition must go to the same worker.
+	// PartitionWorkers holds the partition assignments of active shuffles that share
+	// output tasks with this one, such as the other side of a join. Matching partitions
+	// must go to the same worker.
 	PartitionWorkers [][]byte
 }
 
-// PlanShuffle returns what is needed for StartShuffle. key is the task that asks for the
-// shuffle; it must be running.
+// PlanShuffle returns the information needed for StartShuffle. key identifies the task
+// that requests the shuffle, which must be processing.
 func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error) {
 	barrier := m.tasks.Get(barrierKey(id))
 	if barrier == nil || barrier.restrictions == nil {
@@ -117,7 +118,7 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 	}
 	p.RunID, p.BarrierRunSpec = m.shuffles.lastRunID+1, barrier.runSpec
 	if p.Workers = m.shuffles.workersFor(barrier.restrictions, statusRunning); len(p.Workers) == 0 {
-		p.Workers = m.shuffles.workersFor(barrier.restrictions, statusPaused) // as that of the task may be by now
+		p.Workers = m.shuffles.workersFor(barrier.restrictions, statusPaused) // the requesting worker may have paused by now
 	}
 	if len(p.Workers) == 0 {
 		return p, fmt.Errorf("no running worker can take part in the shuffle %s", id)
@@ -134,8 +135,9 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 	return p, nil
 }
 
-// workersFor returns the workers with a status that can run the tasks of a shuffle. Each run has another
-// one first, so that small shuffles do not all use the same worker.
+// workersFor returns the workers with the given status that can run a shuffle's tasks.
+// The list is rotated for each run so that small shuffles do not all land on the same
+// worker.
 func (ix *shuffleIndex) workersFor(l *restrictions, status string) []string {
 	var named, others []string
 	for _, w := range ix.workers.list {
@@ -157,14 +159,15 @@ func (ix *shuffleIndex) workersFor(l *restrictions, status string) []string {
 	return slices.Concat(named[first:], named[:first])
 }
 
-// StartShuffle begins a run for which somebody has made a run spec after PlanShuffle. It has no
-// effect if the plan is outdated; then Machine.Shuffle does not return this run.
+// StartShuffle starts a shuffle run using a run spec built from the result of
+// PlanShuffle. If the plan is stale, the event has no effect and Machine.Shuffle does not
+// return the run.
 type StartShuffle struct {
 	ID               string
 	RunID            int64
 	RunSpec          wire.Opaque
-	PartitionWorkers []byte   // for PlanShuffle; the machine does not read it
-	OutputWorkers    []string // that get output partitions
+	PartitionWorkers []byte   // opaque to the machine; returned by PlanShuffle
+	OutputWorkers    []string // workers that receive output partitions
 }
 
 func (e StartShuffle) apply(m *Machine) {
@@ -188,7 +191,7 @@ func (e StartShuffle) apply(m *Machine) {
 	}
 }
 
-// JoinShuffle says that a worker takes part in a running shuffle.
+// JoinShuffle reports that a worker participates in a running shuffle.
 type JoinShuffle struct{ ID, Worker string }
 
 func (e JoinShuffle) apply(m *Machine) {
@@ -197,8 +200,8 @@ func (e JoinShuffle) apply(m *Machine) {
 	}
 }
 
-// BindShuffleOutput lets an output task run only on the worker that has its partition. Nobody knows
-// that worker before the task has run for the first time and has asked for its partition.
+// BindShuffleOutput restricts an output task to the worker that holds its partition. That
+// worker is not known until the task first runs and requests its partition.
 type BindShuffleOutput struct {
 	Key    wire.Key
 	Worker string
@@ -214,13 +217,13 @@ func (e BindShuffleOutput) apply(m *Machine) {
 	m.restrictWorkers(t, []string{e.Worker}, false)
 }
 
-// workerRestriction is the part of restrictions that says which workers may run a task.
+// workerRestriction is the subset of restrictions that names workers.
 type workerRestriction struct {
 	workers []string
 	loose   bool
 }
 
-// unbindOutputs lets the output tasks run again where they could before.
+// unbindOutputs restores the original worker restrictions of the output tasks.
 func (ix *shuffleIndex) unbindOutputs(s *shuffle) {
 	for _, output := range s.barrier.dependents {
 		if t := output.task; t.rare != nil && t.rare.unbound != nil {
@@ -231,7 +234,7 @@ func (ix *shuffleIndex) unbindOutputs(s *shuffle) {
 	}
 }
 
-// unbindEnded does that for all shuffles that have ended.
+// unbindEnded calls unbindOutputs for every shuffle in ix.ended.
 func (ix *shuffleIndex) unbindEnded() {
 	for _, s := range ix.ended {
 		ix.unbindOutputs(s)
@@ -240,9 +243,9 @@ func (ix *shuffleIndex) unbindEnded() {
 	ix.ended = ix.ended[:0]
 }
 
-// placeShuffleOutput assigns an output task although the worker may be busy, and reports whether
-// it could. A task that is bound to a worker gains nothing from a queue, and before that it runs
-// for a moment only.
+// placeShuffleOutput assigns an output task even if the worker is busy, and reports
+// whether it succeeded. Queuing would not help: a bound task can run on only one worker,
+// and an unbound task runs only briefly.
 func (p *placement) placeShuffleOutput(t *task) bool {
 	l := t.restrictions
 	if l.loose || len(l.resources) > 0 {
@@ -266,8 +269,8 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 	return true
 }
 
-// RestartShuffle ends a run and starts all tasks of the shuffle again, because their results belong
-// to different runs.
+// RestartShuffle aborts a run and restarts all of the shuffle's tasks, because their
+// results come from different runs.
 type RestartShuffle struct {
 	ID         string
 	RunID      int64
@@ -281,7 +284,7 @@ func (e RestartShuffle) apply(m *Machine) {
 	}
 }
 
-// restartAllOf restarts all shuffles in which a lost worker took part.
+// restartAllOf restarts every shuffle in which the lost worker w participated.
 func (ix *shuffleIndex) restartAllOf(w *worker) {
 	for _, id := range slices.Sorted(maps.Keys(ix.active)) {
 		if s := ix.active[id]; s != nil && s.workers[w] {
@@ -290,8 +293,9 @@ func (ix *shuffleIndex) restartAllOf(w *worker) {
 	}
 }
 
-// restart also restarts shuffles with the same output tasks, since workers may keep an output
-// partition for one read only. If an output task has failed, nothing runs again.
+// restart restarts s along with any shuffles that share its output tasks, since workers
+// may discard an output partition after it is read once. Nothing is rerun if an output
+// task has failed.
 func (ix *shuffleIndex) restart(s *shuffle, reason string) {
 	ix.end(s, reason)
 	ix.unbindEnded()
@@ -317,8 +321,9 @@ func (ix *shuffleIndex) restart(s *shuffle, reason string) {
 	}
 }
 
-// fusedTask returns the task that does the work of this one; nil if it does that itself. When Dask fuses a chain of tasks, the last
-// one stays as an alias of a new task, whose name ends with its own.
+// fusedTask returns the fused task that t is an alias of, or nil if there is none. When
+// Dask fuses a chain of tasks, the last one becomes an alias of a new task whose name has
+// the original name as a suffix.
 func (t *task) fusedTask() *task {
 	if len(t.dependencies) == 1 && strings.HasSuffix(t.dependencies[0].task.group.name, "-"+t.group.name) {
 		return t.dependencies[0].task
@@ -326,15 +331,15 @@ func (t *task) fusedTask() *task {
 	return nil
 }
 
-// restartTask releases a task, and so starts it again if somebody needs it.
+// restartTask releases t, which reruns it if it is still needed.
 func (ix *shuffleIndex) restartTask(t *task) {
-	if t.state != Released { // else a recommendation to wait must stay
+	if t.state != Released { // do not overwrite a pending Waiting recommendation
 		ix.transitions.recommend(t, Released)
 	}
 }
 
-// end forgets a run and has the workers drop its data. It must not change tasks, because it is
-// called in the middle of transitions.
+// end removes a run and instructs the workers to drop its data. It is called during
+// transitions, so it must not modify tasks.
 func (ix *shuffleIndex) end(s *shuffle, reason string) {
 	delete(ix.active, s.id)
 	s.barrier.clear(flagShuffleBarrier)
@@ -347,7 +352,8 @@ func (ix *shuffleIndex) end(s *shuffle, reason string) {
 	ix.output.EndedShuffles = append(ix.output.EndedShuffles, s.runID)
 }
 
-// barrierChanged ends a shuffle when its barrier is no longer needed, has failed, or must run again.
+// barrierChanged stops a shuffle when its barrier is no longer needed, has failed or must
+// be rerun.
 func (ix *shuffleIndex) barrierChanged(barrier *task, to State) {
 	if to != Released && to != Erred && to != Forgotten {
 		return
@@ -357,14 +363,14 @@ func (ix *shuffleIndex) barrierChanged(barrier *task, to State) {
 	}
 }
 
-// FailedShuffle is a shuffle with a failed task.
+// FailedShuffle identifies a shuffle in which a task failed.
 type FailedShuffle struct{ ID, Stimulus string }
 
-// recordFailure reports the shuffle that a failed task belongs to, unless an earlier task failed
-// the shuffle already.
+// recordFailure reports the shuffle that a failed task belongs to. Only the first failure
+// in each shuffle is reported.
 func (ix *shuffleIndex) recordFailure(t *task) {
 	if c := t.cause(); c == nil || c.Key != t.key {
-		return // a dependency has failed
+		return // a dependency failed, not t itself
 	}
 	barriers := []*task{t}
 	for _, e := range slices.Concat(t.dependents, t.dependencies) {

@@ -8,11 +8,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// shuffleTasks are those of a shuffle with two input and two output partitions.
+// shuffleTasks defines a shuffle with two input and two output partitions.
 var shuffleTasks = []any{"in1", "in2", "shuffle-barrier-s<-in1,in2", "out1<-shuffle-barrier-s", "out2<-shuffle-barrier-s"}
 
-// startShuffle starts a shuffle for the task key, as the requests of its worker do. Partitions
-// go to these workers, by default to all.
+// startShuffle starts a shuffle on behalf of the task key, as its worker would.
+// Partitions go to the given workers, or to all workers by default.
 func (s *script) startShuffle(id, key string, workers ...string) ShufflePlan {
 	s.t.Helper()
 	p, err := s.m.PlanShuffle(id, wire.StrKey(key))
@@ -29,8 +29,8 @@ func (s *script) startShuffle(id, key string, workers ...string) ShufflePlan {
 	return p
 }
 
-// runShuffle submits the tasks and runs them until the output tasks are on the workers v and w. The barrier and
-// its inputs ran on w.
+// runShuffle submits the shuffle and runs it until the output tasks are processing on
+// workers v and w. The barrier and its inputs run on w.
 func runShuffle(t *testing.T) *script {
 	t.Helper()
 	s := newScript(t, noFailFast)
@@ -148,11 +148,11 @@ func TestAShuffleThatCannotStart(t *testing.T) {
 	if _, err := s.m.PlanShuffle("s", wire.StrKey("in1")); err == nil || !strings.Contains(err.Error(), "no running worker") {
 		t.Error(err)
 	}
-	s.do(StartShuffle{ID: "s", RunID: 1, OutputWorkers: []string{"w", "gone"}}) // it left after the plan was made
+	s.do(StartShuffle{ID: "s", RunID: 1, OutputWorkers: []string{"w", "gone"}}) // the worker left after the plan was created
 	s.shuffles()
 }
 
-// Without that, several small shuffles would all use the same worker.
+// Without rotation, several small shuffles would all use the same worker.
 func TestEachRunPrefersAnotherWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
@@ -189,7 +189,7 @@ func TestALostWorkerRestartsItsShuffles(t *testing.T) {
 			remove(s, "v")
 			s.shuffles()
 			s.said("w: end run 1 of shuffle s")
-			s.said("w: compute in") // all inputs again
+			s.said("w: compute in") // all inputs are rerun
 			s.states("out1 waiting", "out2 waiting", "shuffle-barrier-s waiting")
 			if run := s.startShuffle("s", "in1").RunID; run != 2 {
 				t.Errorf("run %d", run)
@@ -198,7 +198,7 @@ func TestALostWorkerRestartsItsShuffles(t *testing.T) {
 			s.finish("w", "in2")
 			s.finish("w", "shuffle-barrier-s")
 			s.finish("w", "out1")
-			s.finish("w", "out2") // no longer bound to the worker that is gone
+			s.finish("w", "out2") // no longer bound to the lost worker
 			s.states("out1 memory", "out2 memory")
 		})
 	}
@@ -233,7 +233,7 @@ func TestInputsOfDifferentRunsRestartTheShuffle(t *testing.T) {
 	s.finish("w", "in1")
 	s.finish("w", "in2")
 	s.skip()
-	s.do(RestartShuffle{ID: "s", RunID: 7}) // of another run
+	s.do(RestartShuffle{ID: "s", RunID: 7}) // refers to a different run
 	s.expect()
 	s.do(RestartShuffle{ID: "s", RunID: 1})
 	s.shuffles()
@@ -245,10 +245,10 @@ func TestOutputTasksRunWhereTheirPartitionIs(t *testing.T) {
 	s := runShuffle(t)
 	for _, k := range []string{"out1", "out2"} {
 		s.bind(k, "v")
-		s.bind(k, "w") // by the other side of a join, which agrees: the first one counts
+		s.bind(k, "w") // as the other side of a join would; the first binding wins
 		s.reschedule(s.workerOf(k), k)
 		if on := s.workerOf(k); on != "v" {
-			t.Errorf("%s runs on %q", k, on) // both at once, although the worker has one slot
+			t.Errorf("%s runs on %q", k, on) // both are assigned, although the worker has only one slot
 		}
 	}
 	s.finish("v", "out1")
@@ -273,7 +273,7 @@ func TestABoundTaskWaitsForItsPausedWorker(t *testing.T) {
 	s.states("out1 waiting", "out2 waiting")
 }
 
-// joinTasks are those of a hash join, whose output tasks read partitions of two shuffles.
+// joinTasks defines a hash join, whose output tasks read partitions from two shuffles.
 var joinTasks = []any{
 	"l", "shuffle-barrier-left<-l", "r", "shuffle-barrier-right<-r",
 	"out1<-shuffle-barrier-left,shuffle-barrier-right", "out2<-shuffle-barrier-left,shuffle-barrier-right",
@@ -290,7 +290,7 @@ func TestTheShufflesOfAJoinAgreeAndRestartTogether(t *testing.T) {
 	if len(p.PartitionWorkers) != 1 || string(p.PartitionWorkers[0]) != "of left" {
 		t.Errorf("planned with the partitions %q", p.PartitionWorkers)
 	}
-	s.lose("v") // which takes part in the right one only
+	s.lose("v") // v participates only in the right shuffle
 	s.shuffles()
 	s.states("out1 waiting", "out2 waiting")
 }

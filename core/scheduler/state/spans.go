@@ -10,42 +10,43 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// With Config.Trace the output has a span for each run of a task, and one for each graph when its last task has ended.
+// When Config.Trace is set, the output includes a span for each task run, and a span for
+// each graph once its last task completes.
 
-// GraphSpan is the time from the submission of a graph until none of its tasks has to run.
+// GraphSpan covers the time from a graph's submission until none of its tasks are left to run.
 type GraphSpan struct {
-	Number          uint64 // of the graph among all
+	Number          uint64 // sequence number of the graph
 	Client, Program string
-	Kind            string // of the last task whose result the client wants
+	Kind            string // prefix of the last task whose result the client wants
 	Start, End      time.Time
 	Tasks, Failed   int
 }
 
-// RunSpan is one run of a task.
+// RunSpan covers one run of a task.
 type RunSpan struct {
 	Graph   uint64 // GraphSpan.Number
 	Key     string
 	Kind    string
 	Worker  string
 	Attempt int
-	Phases  []wire.StartStop // by the worker's clock
-	At      time.Time        // when it was reported
+	Phases  []wire.StartStop // timestamps from the worker's clock
+	At      time.Time        // when the run was reported
 	Bytes   int64
-	Error   string // "" if it has succeeded
+	Error   string // empty on success
 }
 
 type tracedGraph struct {
 	GraphSpan
-	active int  // tasks that have to run
-	ended  bool // its span has been sent
+	active int  // number of tasks left to run
+	ended  bool // the span has been emitted
 }
 
 type traces struct {
 	graphs uint64
-	ending []*tracedGraph // that had no active task for a moment of this event
+	ending []*tracedGraph // graphs whose active count dropped to zero during this event
 }
 
-// traceGraph begins the span of new tasks.
+// traceGraph starts the span for a newly submitted graph.
 func (m *Machine) traceGraph(c *client, created []*task, wanted []wire.Key) {
 	if !m.config.Trace || len(created) == 0 {
 		return
@@ -77,7 +78,8 @@ func (m *Machine) traceTransition(g *tracedGraph, from, to State) {
 	}
 }
 
-// endGraphSpans is called at the end of an event, since a task that is tried again is released in the middle of one.
+// endGraphSpans emits the spans of finished graphs. It runs at the end of an event
+// because a retried task is briefly released during the event.
 func (m *Machine) endGraphSpans() {
 	for _, g := range m.records.traces.ending {
 		if g.active == 0 && !g.ended {
@@ -96,7 +98,7 @@ func (m *Machine) traceRun(t *task, w *worker, r *history.Run, cause *failure.Ca
 	if cause != nil {
 		s.Error = (&failure.Task{ExceptionText: cause.ExceptionText}).Summary()
 		if len(cause.Deaths) > 0 {
-			s.Attempt-- // this death has been counted
+			s.Attempt-- // this death is already included in deaths
 		}
 	}
 	m.output.RunSpans = append(m.output.RunSpans, s)

@@ -6,10 +6,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// While a task holds the interpreter lock, nobody gets results from its Python process. Tasks that wait for them on other workers
-// would soon have all slots there, so they do not count meanwhile.
+// A Python process cannot serve results while one of its tasks holds the GIL. Tasks on
+// other workers that wait for those results would quickly fill every slot, so they do not
+// count against slots while they are stalled.
 
-// minPythonSilence is longer than ordinary calls of pandas hold the lock. Tasks in advance cost memory.
+// minPythonSilence is longer than typical pandas calls hold the GIL. A lower value would
+// assign extra tasks too eagerly, which costs memory.
 const minPythonSilence = 3 * time.Second
 
 func isPythonSilent(metrics *wire.Metrics) bool {
@@ -21,7 +23,7 @@ func isPythonSilent(metrics *wire.Metrics) bool {
 	return err == nil && silence >= minPythonSilence
 }
 
-// findStalledTasks renews worker.stalled.
+// findStalledTasks recomputes worker.stalled for every worker.
 func (p *placement) findStalledTasks() {
 	anySilent := false
 	for _, w := range p.workers.list {
@@ -44,7 +46,8 @@ func (p *placement) findStalledTasks() {
 	}
 }
 
-// silentHolder returns a worker with an input that only silent Python processes have; nil if there is no such input.
+// silentHolder looks for an input of t that is held only by unresponsive Python
+// processes. It returns one of the holders, or nil if there is no such input.
 func (t *task) silentHolder() *worker {
 	for i := range t.dependencies {
 		holders := &t.dependencies[i].task.whoHas

@@ -10,13 +10,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Work stealing moves tasks from a busy worker, the victim, to an idle one, the thief. Only
-// the victim knows which tasks have started. So the scheduler asks it to give a task up,
-// and assigns the task to the thief when the victim has dropped it. Until then the task
-// belongs to the victim.
+// Work stealing moves tasks from a busy worker, the victim, to an idle one, the thief.
+// Only the victim knows which tasks have started, so the scheduler asks it to give up a
+// task and reassigns the task to the thief once the victim confirms. Until then, the task
+// remains assigned to the victim.
 
-// stealing finds tasks to move, and remembers the requests that have not been answered. placement
-// says which workers can run a task, and how long that takes.
+// stealing selects tasks to move and tracks in-flight steal requests. It relies on
+// placement to determine which workers can run a task and how long it will take.
 type stealing struct {
 	*shared
 	placement *placement
@@ -27,20 +27,20 @@ type stealing struct {
 	lastRun  time.Time
 }
 
-// steal is one unanswered request.
+// steal is an in-flight steal request.
 type steal struct {
 	id                          string
-	victim, thief               *worker // thief is nil if the task is to be placed anew
-	victimSeconds, thiefSeconds float64 // expected seconds of work that the victim loses and the thief gets
+	victim, thief               *worker // a nil thief means the task goes back through placement
+	victimSeconds, thiefSeconds float64 // occupancy that the victim loses and the thief gains
 }
 
-// States in which a worker gives up a task.
+// Worker task states in which the victim gives up the task.
 var notStartedStates = map[string]bool{"waiting": true, "ready": true, "constrained": true}
 
-// Answers of a worker that does not have the task.
+// Worker task states that mean the worker does not have the task.
 var unknownStates = map[string]bool{"": true, "released": true, "forgotten": true}
 
-// StealResponse answers a steal request.
+// StealResponse is a worker's response to a steal request.
 type StealResponse struct {
 	Worker string
 	*wire.StealResponse
@@ -54,18 +54,18 @@ func (e StealResponse) apply(m *Machine) {
 	}
 	s := m.stealing.inFlight[t]
 	if s == nil || s.victim != w || s.id != e.StimulusID {
-		return // the task was released or assigned anew since, or this answer came before
+		return // duplicate response, or the task was since released or reassigned
 	}
 	m.stealing.end(t)
 	switch {
 	case notStartedStates[e.State] && s.thief != nil && m.stealing.canTake(s.thief, t):
 		m.moveTask(t, s.thief)
 	case notStartedStates[e.State], unknownStates[e.State]:
-		m.transitions.recommend(t, Released) // no worker has the task: place it again
+		m.transitions.recommend(t, Released) // no worker has the task, so place it again
 	}
 }
 
-// canTake reports whether the worker can still take the task.
+// canTake reports whether w is still able to take t.
 func (s *stealing) canTake(w *worker, t *task) bool {
 	if !w.running() || !t.restrictions.allows(w) || !t.restrictions.hasResourcesLeft(w) || s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0 {
 		return false
@@ -74,7 +74,7 @@ func (s *stealing) canTake(w *worker, t *task) bool {
 	return w.registration.MemoryLimit <= 0 || inputBytes <= w.registration.MemoryLimit
 }
 
-// moveTask assigns a task that its worker has dropped to another worker.
+// moveTask reassigns a task that its worker has given up.
 func (m *Machine) moveTask(t *task, to *worker) {
 	m.removeProcessing(t)
 	m.records.transitions.Add(Transition{t.key, Processing, Processing, m.stimulusName(), m.event.now})
@@ -97,8 +97,7 @@ func (s *stealing) request(t *task, thief *worker, victimSeconds, thiefSeconds f
 	s.output.sendToWorker(x.victim, &wire.StealRequest{Key: t.key, StimulusID: x.id})
 }
 
-// recall asks a worker to give up the tasks that it has not started, if other workers
-// can run them.
+// recall asks w to give up any unstarted tasks that other workers can run.
 func (s *stealing) recall(w *worker) {
 	for _, t := range w.processing {
 		if t.flags&(flagActor|flagSeceded|flagStealing) != 0 {
@@ -111,7 +110,7 @@ func (s *stealing) recall(w *worker) {
 	}
 }
 
-// end removes the request for a task, because it was answered or no longer matters.
+// end removes the steal request for t once it has been answered or is obsolete.
 func (s *stealing) end(t *task) {
 	old := s.inFlight[t]
 	delete(s.inFlight, t)
@@ -127,38 +126,37 @@ func (s *stealing) end(t *task) {
 	}
 }
 
-// clearRounding resets the sum to 0 once no steal is under way; floating point leaves a
-// rest.
+// clearRounding resets the steal total to 0 when no steals are in flight, discarding
+// accumulated floating-point error.
 func (w *worker) clearRounding() {
 	if w.steals.outgoing+w.steals.incoming == 0 {
 		w.steals.seconds = 0
 	}
 }
 
-// expectedOccupancy and expectedSlots are a worker's occupancy and used slots after all
-// current steals have succeeded.
+// expectedOccupancy and expectedSlots return a worker's occupancy and used slots assuming
+// that all in-flight steals succeed.
 func (w *worker) expectedOccupancy() float64 { return max(w.occupancy+w.steals.seconds, 0) }
 func (w *worker) expectedSlots() int         { return w.usedSlots() + w.steals.incoming - w.steals.outgoing }
 
 const (
-	// stealLatency is what moving a task takes in addition to the transfer of its
-	// dependencies, in seconds.
+	// stealLatency is the fixed cost of moving a task, in seconds, excluding the transfer
+	// of its dependencies.
 	stealLatency = 0.1
-	// If no worker is saturated, the victims are the busiest maxBusyVictims workers with
-	// more than minVictimSeconds of work.
+	// If no worker is saturated, the victims are the maxBusyVictims busiest workers that
+	// have more than minVictimSeconds of work.
 	minVictimSeconds = 0.2
 	maxBusyVictims   = 10
-	// One run looks at maxStealCandidates tasks: at least minTasksPerVictim and at most
-	// maxTasksPerVictim of each victim. It stops after maxThiefComparisons comparisons of a
-	// task with a thief.
+	// Each round examines about maxStealCandidates tasks, with between minTasksPerVictim
+	// and maxTasksPerVictim from each victim. It stops after maxThiefComparisons
+	// task-thief comparisons.
 	maxTasksPerVictim   = 4096
 	maxStealCandidates  = 40_000
 	minTasksPerVictim   = 16
 	maxThiefComparisons = 100_000
 )
 
-// run asks busy workers to give up tasks for idle ones. It begins with the tasks
-// that are cheapest to move.
+// run performs one round of work stealing, starting with the tasks that are cheapest to move.
 func (s *stealing) run() {
 	if !s.config.WorkStealing || len(s.workers.list) < 2 || s.event.now.Sub(s.lastRun) < s.config.WorkStealingInterval {
 		return
@@ -177,18 +175,18 @@ func (s *stealing) run() {
 	}
 }
 
-// stealRun is one run of stealing.
+// stealRun holds the state of one round of work stealing.
 type stealRun struct {
 	*stealing
 	averageOccupancy float64 // seconds per thread
 	thieves          []*worker
 	victims          []victim
 	comparisonsLeft  int
-	nextThief        int // where the next search begins if there are too many thieves to compare all
+	nextThief        int // rotates the sample when there are too many thieves to compare
 }
 
-// victim is a busy worker and the tasks that may be stolen from it, by steal level. The
-// tasks that it would run last come first.
+// victim is a busy worker and its stealable tasks, grouped by steal level. Within a
+// level, the lowest-priority tasks come first.
 type victim struct {
 	*worker
 	candidates [stealLevels][]*task
@@ -206,8 +204,8 @@ func (r *stealRun) isIdle(w *worker) bool {
 	return hasLittleWork(w, w.expectedOccupancy(), w.expectedSlots(), r.averageOccupancy)
 }
 
-// findVictims chooses the saturated workers, or the busiest if there are none, and the
-// paused ones, which do not start any of their tasks.
+// findVictims selects the saturated workers, or the busiest workers if none is saturated.
+// It also selects paused workers, which do not start any of their tasks.
 func (r *stealRun) findVictims() {
 	var saturated, busy, paused []*worker
 	for _, w := range r.workers.list {
@@ -236,7 +234,7 @@ func (r *stealRun) findVictims() {
 	}
 }
 
-// collectCandidates looks at the latest depth tasks of a victim.
+// collectCandidates collects the stealable tasks among the last depth tasks of a victim.
 func (r *stealRun) collectCandidates(v *victim, depth int) {
 	tasks := v.processing[max(0, len(v.processing)-depth):]
 	for _, t := range tasks {
@@ -249,7 +247,8 @@ func (r *stealRun) collectCandidates(v *victim, depth int) {
 	}
 }
 
-// stealFrom requests a victim's tasks of one level, as long as moving them saves time.
+// stealFrom requests the victim's tasks at the given level for as long as moving them
+// saves time.
 func (r *stealRun) stealFrom(v *victim, level int) {
 	paused := v.status == statusPaused
 	for _, t := range v.candidates[level] {
@@ -274,8 +273,8 @@ func (r *stealRun) stealFrom(v *victim, level int) {
 	}
 }
 
-// chooseThief returns the idle worker that could start the task first, if possible one that
-// the task names.
+// chooseThief returns the idle worker that could start t soonest, preferring workers
+// named in its restrictions.
 func (r *stealRun) chooseThief(t *task) *worker {
 	if t.restrictions.loose {
 		if w := r.fastestThief(t, true); w != nil {
@@ -285,8 +284,8 @@ func (r *stealRun) chooseThief(t *task) *worker {
 	return r.fastestThief(t, false)
 }
 
-// fastestThief compares the thieves. If there are many it first compares some of them and
-// those that hold dependencies.
+// fastestThief returns the thief that could start t soonest. If there are many, it first
+// tries a sample plus the holders of t's dependencies.
 func (r *stealRun) fastestThief(t *task, namedOnly bool) *worker {
 	c := thiefComparison{run: r, task: t, namedOnly: namedOnly}
 	if len(r.thieves) > maxComparedWorkers {
@@ -311,7 +310,7 @@ func (r *stealRun) fastestThief(t *task, namedOnly bool) *worker {
 	return c.best
 }
 
-// thiefComparison finds the thief that could start a task first.
+// thiefComparison tracks the best thief found so far for a task.
 type thiefComparison struct {
 	run       *stealRun
 	task      *task
@@ -334,9 +333,9 @@ func (c *thiefComparison) consider(w *worker) {
 // stealLevels is the number of steal levels, as in Dask.
 const stealLevels = 15
 
-// levelOf compares the time for moving a task with its duration: 0 for tasks without
-// dependencies, higher for those that are expensive to move, -1 for those that are never
-// stolen.
+// levelOf returns t's steal level, based on the ratio of its transfer time to its
+// duration. The level is 0 for tasks with no dependencies, higher for tasks that are more
+// expensive to move, and -1 for tasks that are never stolen.
 func (s *stealing) levelOf(t *task) int {
 	if t.flags&(flagActor|flagSeceded|flagStealing) != 0 {
 		return -1
@@ -350,14 +349,14 @@ func (s *stealing) levelOf(t *task) int {
 	}
 	ratio := (float64(inputBytes)/s.workers.bandwidth + stealLatency) / s.placement.estimateSeconds(t)
 	level := math.RoundToEven(math.Log2(ratio) + 6)
-	if !(level < stealLevels) { // a duration of 0 makes the ratio infinite
+	if !(level < stealLevels) { // a zero duration makes the ratio infinite
 		return -1
 	}
 	return max(int(level), 1)
 }
 
-// transferSeconds returns how long the worker would take to fetch the dependencies that it
-// lacks.
+// transferSeconds returns how long w would take to fetch the dependencies of t that it
+// does not hold.
 func (s *stealing) transferSeconds(t *task, w *worker) float64 {
 	missing := int64(0)
 	for i := range t.dependencies {
@@ -368,22 +367,22 @@ func (s *stealing) transferSeconds(t *task, w *worker) float64 {
 	return float64(missing) / s.workers.bandwidth
 }
 
-// StealingStats counts steal requests since the start by steal level.
+// StealingStats holds cumulative steal request statistics by steal level.
 type StealingStats struct {
 	Requests [stealLevels]int64
 	Cost     [stealLevels]float64 // seconds of work
 	InFlight int
 }
 
-// StealingStats returns the statistics of work stealing.
+// StealingStats returns the work stealing statistics.
 func (m *Machine) StealingStats() StealingStats {
 	s := m.stealing.stats
 	s.InFlight = len(m.stealing.inFlight)
 	return s
 }
 
-// StealMultiplier is Dask's label for a level: the factor by which moving a task increases
-// its cost.
+// StealMultiplier returns Dask's label for a steal level: the factor by which moving a
+// task increases its cost.
 func StealMultiplier(level int) float64 {
 	if level == 0 {
 		return 1
@@ -391,8 +390,8 @@ func StealMultiplier(level int) float64 {
 	return 1 + math.Pow(2, float64(level-6))
 }
 
-// check proves that the victim of each steal has the task, and that the sums at the
-// workers are right.
+// check verifies that each task being stolen is assigned to its victim and that the
+// per-worker steal totals are accurate.
 func (s *stealing) check(m *Machine, report reportFunc) {
 	sums := map[*worker]stealSums{}
 	add := func(w *worker, outgoing, incoming int, seconds float64) {

@@ -10,10 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// sendAll turns the queue off: workers get all tasks at once.
+// sendAll disables queuing, so that all tasks are assigned immediately.
 func sendAll(c *Config) { c.WorkerSaturation = inf }
 
-// uneven returns a cluster in which w has the tasks a to d and v has none.
+// uneven returns a cluster in which tasks a through d are assigned to w and none to v.
 func uneven(t *testing.T, change ...func(*Config)) *script {
 	t.Helper()
 	s := newScript(t, append([]func(*Config){sendAll}, change...)...)
@@ -24,7 +24,7 @@ func uneven(t *testing.T, change ...func(*Config)) *script {
 	return s
 }
 
-// asking does the same after w was asked to give up d.
+// asking is like uneven, but w has also been asked to give up d.
 func asking(t *testing.T, change ...func(*Config)) *script {
 	t.Helper()
 	s := uneven(t, change...)
@@ -40,7 +40,7 @@ func TestAnIdleWorkerGetsTheLastTaskOfABusyOne(t *testing.T) {
 	if i, _ := s.m.Task(ks("d")[0]); i.ProcessingOn != "v" || i.RunID != s.run("v", "d").RunID || i.RunID == s.run("w", "d").RunID {
 		t.Errorf("d: %+v", i)
 	}
-	s.wait(time.Second) // v has a fair share now
+	s.wait(time.Second) // v now has its fair share
 	s.expect()
 	s.finish("v", "d")
 	s.skip()
@@ -58,7 +58,7 @@ func TestStealingCanBeTurnedOff(t *testing.T) {
 
 func TestStealingKeepsItsInterval(t *testing.T) {
 	s := uneven(t, func(c *Config) { c.WorkStealingInterval = 10 * time.Second })
-	s.wait(time.Second) // the first tick starts a run
+	s.wait(time.Second) // the first tick triggers a round
 	s.expect("w: give up d")
 	s.yields("w", "d", "ready")
 	s.finish("v", "d")
@@ -80,7 +80,7 @@ func TestWhatHappensAfterEachAnswerToAStealRequest(t *testing.T) {
 			s.yields("w", "d", state)
 			s.expect(want...)
 			s.states("d processing")
-			s.yields("w", "d", "ready") // a repeated answer
+			s.yields("w", "d", "ready") // duplicate response
 			s.expect()
 			if n := s.m.StealingStats().InFlight; n != 0 {
 				t.Errorf("%d in flight", n)
@@ -89,8 +89,8 @@ func TestWhatHappensAfterEachAnswerToAStealRequest(t *testing.T) {
 	}
 }
 
-// Each case has an event between steal request and answer, the output of the event, and the
-// output after the victim has dropped the task.
+// Each case specifies an event that occurs between the steal request and its response,
+// the output of that event, and the output after the victim gives up the task.
 func TestEventsBetweenStealRequestAndAnswer(t *testing.T) {
 	for name, c := range map[string]struct {
 		event        func(s *script)
@@ -162,11 +162,11 @@ func TestATaskIsRequestedOnce(t *testing.T) {
 	s.expect()
 }
 
-// In each case w has one task that may not be stolen, and v is idle.
+// In each case, w has one task that must not be stolen, and v is idle.
 func TestTasksThatAreNotStolen(t *testing.T) {
 	for name, c := range map[string]struct {
 		def   wire.TaskDef
-		limit int64 // of the thief's memory
+		limit int64 // the thief's memory limit
 		after func(s *script)
 	}{
 		"an actor":                   {actorDef("x"), 0, nil},
@@ -215,8 +215,8 @@ func TestQueuedTasksAreNotStolen(t *testing.T) {
 	s.expect()
 }
 
-// The worker got several tasks at once because their name is known to be short. One of them
-// turns out to be long.
+// Several tasks were pipelined to the worker because their prefix is known to be short,
+// but one of them turns out to be slow.
 func TestPipelinedTasksCanBeStolen(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
@@ -237,9 +237,9 @@ func TestPipelinedTasksCanBeStolen(t *testing.T) {
 	s.expect("v: compute x-101", "v: compute x-102")
 }
 
-// A paused worker would not start them.
+// A paused worker would never start its tasks.
 func TestTasksOfAPausedWorkerAreStolen(t *testing.T) {
-	for _, threads := range []int{1, 8} { // with many, the paused worker looks idle
+	for _, threads := range []int{1, 8} { // with many threads, the paused worker looks idle
 		s := newScript(t)
 		s.do(AddWorker{Address: "w", NThreads: threads, Status: "running"})
 		s.join("v")
@@ -343,7 +343,7 @@ func TestStealRequestsAreCountedByLevel(t *testing.T) {
 	}
 }
 
-// Moving the task without dependencies costs less.
+// The task without dependencies is cheaper to move.
 func TestTasksThatAreCheapToMoveAreStolenFirst(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.join("w")
@@ -355,7 +355,7 @@ func TestTasksThatAreCheapToMoveAreStolenFirst(t *testing.T) {
 	s.expect("w: give up b")
 }
 
-// One run looks at a limited number of tasks.
+// Each round examines a limited number of tasks.
 func TestOneStealRunRequestsALimitedNumberOfTasks(t *testing.T) {
 	s := newScript(t, sendAll, func(c *Config) { c.Validate = false })
 	s.join("w")
@@ -374,7 +374,8 @@ func TestOneStealRunRequestsALimitedNumberOfTasks(t *testing.T) {
 	}
 }
 
-// Between the request and its answer, the thief has got another task that needs all that it has.
+// Between the request and the response, the thief receives another task that uses all of
+// its resources.
 func TestATaskIsNotMovedToAWorkerWithoutResourcesLeft(t *testing.T) {
 	s := newScript(t, sendAll)
 	gpu := map[string]float64{"GPU": 1}

@@ -12,34 +12,34 @@ type taskFlags uint16
 
 const (
 	flagActor            taskFlags = 1 << iota
-	flagLostDependencies           // a dependency is unknown, lost or part of a cycle: the task can never run
-	flagSeceded                    // it left its worker's thread pool but still runs
-	flagNewInGraph                 // created by the graph that is being submitted
-	flagRunSpec                    // without one it is pure data, which cannot be computed again
-	flagStealing                   // its worker was asked to give it up
-	flagReplicating                // a worker was asked to fetch a replica
-	flagShuffleBarrier             // the barrier of a running shuffle
-	flagShuffleOutput              // it returns a partition of a shuffle, see placeShuffleOutput
-	flagUnreadable                 // some worker could not read the result, see canRead
-	flagAssumedDuration            // sent before a task of its prefix had finished, see assumedDurations
+	flagLostDependencies           // a dependency is unknown, lost or cyclic, so the task can never run
+	flagSeceded                    // still running, but has left its worker's thread pool
+	flagNewInGraph                 // created by the graph currently being submitted
+	flagRunSpec                    // has a run spec; otherwise it is pure data and cannot be recomputed
+	flagStealing                   // a steal request is in flight
+	flagReplicating                // a replica is pending
+	flagShuffleBarrier             // barrier task of an active shuffle
+	flagShuffleOutput              // output task of a shuffle; see placeShuffleOutput
+	flagUnreadable                 // a worker failed to read the result; see canRead
+	flagAssumedDuration            // assigned before any task with its prefix had finished; see assumedDurations
 )
 
-// taskIndex holds all known tasks, and counts of them.
+// taskIndex holds all known tasks and their counters.
 type taskIndex struct {
 	*keytable.Table[task]
 	prefixes   map[string]*prefix
 	groups     map[string]*group
-	lastGroup  *group // of the newest task; the next task is usually in the same group
+	lastGroup  *group // group of the newest task, cached because the next task usually shares it
 	counts     Counts
-	needed     int // tasks with waiters
-	unreadable int // tasks with flagUnreadable
+	needed     int // number of tasks with waiters
+	unreadable int // number of tasks with flagUnreadable
 
 	generation float64   // priority of the latest graph
-	lastGraph  time.Time // when the current generation began
+	lastGraph  time.Time // when the current generation started
 }
 
-// task is one key. The scheduler may hold a million of them, so fields that few tasks use
-// are in rareFields.
+// task is the scheduler's state for one key. There may be a million of these, so rarely
+// used fields are kept in rareFields.
 type task struct {
 	key                wire.Key
 	runSpec            wire.Opaque
@@ -54,38 +54,39 @@ type task struct {
 	resultType         *resultType
 	processingOn       *worker
 	priority           [3]float64
-	expected           expectedTime // on processingOn
-	nbytes             int64        // size of the result; -1 while unknown
+	expected           expectedTime // expected run time on processingOn
+	nbytes             int64        // result size; -1 if unknown
 	runID              int64
 	processingIndex    int32
-	waiters            int32 // dependents that are waiting, ready or running
-	waitingOn          int32 // number of dependencies that are not in memory, while the task is waiting
+	waiters            int32 // number of dependents that are waiting, ready or running
+	waitingOn          int32 // number of dependencies not in memory; valid in the waiting state
 	stamp              uint32
 	state, recommended State
 	flags              taskFlags
 	suspicious         uint8
 }
 
-// rareFields are the fields that few tasks use.
+// rareFields holds the fields that most tasks do not need.
 type rareFields struct {
 	annotations     wire.Opaque
 	timeout         float64
-	retries         int            // that are left
-	retried         int            // attempts that have failed, without those in deaths
-	graph           *tracedGraph   // that it came with; nil without Config.Trace
-	cause           *failure.Cause // why the task is erred
+	retries         int            // remaining retries
+	retried         int            // failed attempts, excluding deaths
+	graph           *tracedGraph   // graph that submitted the task; nil unless Config.Trace is set
+	cause           *failure.Cause // why the task erred
 	erredOn         []string
 	deaths          []*failure.Death
-	unrunnableSince time.Time          // when it entered the state no-worker
-	unreadableOn    []string           // addresses of workers that could not read the result
-	readError       string             // why the latest of them could not
-	replicaTarget   int                // number of replicas that somebody asked for; 0 means one
-	lostReason      string             // why the task can never run, for the clients that want it
-	actorHome       *worker            // the worker where an actor lives
-	unbound         *workerRestriction // of an output task that a shuffle has bound to a worker: what held before
+	unrunnableSince time.Time          // when the task entered the no-worker state
+	unreadableOn    []string           // addresses of the workers that could not read the result
+	readError       string             // most recent read error
+	replicaTarget   int                // requested number of replicas; 0 means 1
+	lostReason      string             // why the task can never run, reported to its clients
+	actorHome       *worker            // worker that hosts the actor
+	unbound         *workerRestriction // original restriction of an output task that a shuffle bound to a worker
 }
 
-// resultType is a type of results. Tasks of the same name mostly share one.
+// resultType describes the type of a result. Tasks with the same prefix usually share one
+// instance.
 type resultType struct {
 	class wire.Opaque
 	name  string
@@ -99,7 +100,7 @@ func (t *task) hasRunSpec() bool    { return t.flags&flagRunSpec != 0 }
 // needed reports whether a client or an active dependent needs the result.
 func (t *task) needed() bool { return t.waiters > 0 || t.whoWants.first.node != nil }
 
-// addWaiters changes a task's number of waiters.
+// addWaiters adds n to t's waiter count.
 func (ix *taskIndex) addWaiters(t *task, n int32) {
 	if t.waiters == 0 {
 		ix.needed++
@@ -109,8 +110,8 @@ func (ix *taskIndex) addWaiters(t *task, n int32) {
 	}
 }
 
-// unreferenced reports whether no client and no dependent refers to the task, so that it
-// can be forgotten.
+// unreferenced reports whether t has no clients and no dependents, and can therefore be
+// forgotten.
 func (t *task) unreferenced() bool { return t.whoWants.first.node == nil && len(t.dependents) == 0 }
 
 func (t *task) rareFields() *rareFields {
@@ -120,7 +121,7 @@ func (t *task) rareFields() *rareFields {
 	return t.rare
 }
 
-// markLostDependencies marks a task that can never run. It keeps the first reason.
+// markLostDependencies marks t as unable to ever run. Only the first reason is kept.
 func (t *task) markLostDependencies(reason string) {
 	t.set(flagLostDependencies)
 	if x := t.rareFields(); x.lostReason == "" {
@@ -128,7 +129,7 @@ func (t *task) markLostDependencies(reason string) {
 	}
 }
 
-// lostDependenciesReason explains why the task can never run, or that its data is lost.
+// lostDependenciesReason explains why t can never run or why its data is lost.
 func (t *task) lostDependenciesReason() string {
 	if t.rare != nil && t.rare.lostReason != "" {
 		return t.rare.lostReason
@@ -143,10 +144,10 @@ func (s *shared) sizeOf(t *task) int64 {
 	return t.nbytes
 }
 
-// maxNbytes is the largest size of a result that is believed, so that sums cannot overflow.
+// maxNbytes caps reported result sizes so that sums cannot overflow.
 const maxNbytes = 1 << 50
 
-// setNbytes sets the size of a result and updates the sums that contain it.
+// setNbytes sets the size of t's result and updates the affected totals.
 func (s *shared) setNbytes(t *task, n int64) {
 	if n < 0 {
 		return
@@ -162,10 +163,11 @@ func (s *shared) setNbytes(t *task, n int64) {
 	}
 }
 
-// maxAddresses limits the holders that a message names for each key.
+// maxAddresses is the maximum number of holders listed per key in a message.
 const maxAddresses = 20
 
-// addresses returns up to maxAddresses workers that hold the result. The slice is shared.
+// addresses returns the addresses of up to maxAddresses workers that hold the result. The
+// slice is shared.
 func (t *task) addresses() []string {
 	n := t.whoHas.len()
 	if n <= 1 {
@@ -193,8 +195,8 @@ func (s *shared) newTask(k wire.Key) *task {
 	return t
 }
 
-// node is what a task is linked to: a worker that holds its result, or a client that wants
-// it. Each node has a list of its tasks.
+// A node is a worker that holds a task's result or a client that wants it. Each node
+// keeps a list of its tasks.
 type node interface{ *worker | *client }
 
 // link connects a task to a node. index is the task's position in the node's list.
@@ -203,7 +205,8 @@ type link[T node] struct {
 	index int32
 }
 
-// links are the nodes of one task. Most tasks have one, which needs no allocation.
+// links is the set of nodes linked to a task. The common case of a single node requires
+// no allocation.
 type links[T node] struct {
 	first link[T]
 	rest  *[]link[T]
@@ -250,7 +253,7 @@ func (l *links[T]) add(x T, pos int) {
 	}
 }
 
-// remove removes a link that find or ref returned.
+// remove removes a link returned by find or ref.
 func (l *links[T]) remove(r *link[T]) {
 	if l.rest == nil {
 		l.first = link[T]{}
@@ -266,8 +269,8 @@ func (l *links[T]) remove(r *link[T]) {
 	*l.rest = (*l.rest)[:end]
 }
 
-// edge is one end of a dependency: the task at the other end, and the position of the
-// opposite edge there.
+// edge is one direction of a dependency. It holds the task at the other end and the index
+// of the reverse edge in that task.
 type edge struct {
 	task  *task
 	index int32
@@ -279,7 +282,7 @@ func addDependency(t, d *task) {
 	d.dependents = append(d.dependents, edge{t, int32(len(t.dependencies) - 1)})
 }
 
-// removeDependency removes t.dependencies[i] and the opposite edge.
+// removeDependency removes t.dependencies[i] and its reverse edge.
 func (t *task) removeDependency(i int) {
 	e := t.dependencies[i]
 	d, at := e.task, int(e.index)
@@ -302,11 +305,11 @@ func (t *task) removeDependency(i int) {
 	}
 }
 
-// An actor is a task whose result is an object that stays on the worker that created it.
-// Other workers only hold handles, which look like replicas. So only the actor's home
-// counts.
+// An actor is a task whose result is an object that stays on the worker that created it,
+// called its home. Other workers hold only handles. Handles look like replicas, but only
+// the home keeps the actor alive.
 
-// actorHome returns the worker where the actor lives, or nil.
+// actorHome returns the worker that hosts the actor, or nil.
 func (t *task) actorHome() *worker {
 	if t.rare == nil {
 		return nil
@@ -314,7 +317,7 @@ func (t *task) actorHome() *worker {
 	return t.rare.actorHome
 }
 
-// setActorHome notes that w has created the actor, unless it has a home.
+// setActorHome makes w the actor's home, unless it already has one.
 func (t *task) setActorHome(w *worker) {
 	if t.actorHome() == nil {
 		t.rareFields().actorHome = w
@@ -322,7 +325,7 @@ func (t *task) setActorHome(w *worker) {
 	}
 }
 
-// clearActorHome notes that w no longer has the actor, if that was its home.
+// clearActorHome clears the actor's home if it is w.
 func (t *task) clearActorHome(w *worker) {
 	if t.actorHome() == w {
 		t.rare.actorHome = nil
@@ -336,7 +339,7 @@ func (t *task) hasNoHolder() bool {
 	return t.whoHas.len() == 0 || t.is(flagActor) && t.actorHome() == nil
 }
 
-// Actors returns the number of actors that live or are being created on a worker.
+// Actors returns the number of actors on a worker, including those still being created.
 func (m *Machine) Actors(address string) int {
 	if w := m.workers.byAddress[address]; w != nil {
 		return w.actors

@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// declared are all allowed transitions: those in the table, and those to memory, queued and
-// no-worker, which are made when results arrive and tasks are placed.
+// declared lists every allowed transition: those in the table, plus the transitions to
+// memory, queued and no-worker that occur when results arrive and tasks are placed.
 var declared = map[[2]State]bool{
 	{Released, Waiting}: true, {Released, Memory}: true, {Released, Erred}: true, {Released, Forgotten}: true,
 	{Waiting, Released}: true, {Waiting, NoWorker}: true, {Waiting, Queued}: true, {Waiting, Processing}: true, {Waiting, Memory}: true,
@@ -19,8 +19,8 @@ var declared = map[[2]State]bool{
 	{Erred, Released}: true, {Erred, Forgotten}: true,
 }
 
-// In each case the task x is brought to a state, and one event changes that. Dask's
-// scheduler was given the same events in the same order.
+// Each case brings task x into a state and then applies one event that changes it. The
+// same sequence of events was run against Dask's scheduler.
 var transitionCases = []struct {
 	name     string
 	from, to State
@@ -113,7 +113,7 @@ var transitionCases = []struct {
 	{"erred to forgotten when unwanted", Erred, Forgotten, fails, func(s *script) { s.release("x") }},
 }
 
-const timeout = 60 * 1e9 // NoWorkersTimeout in these tests
+const timeout = 60 * 1e9 // NoWorkersTimeout for these tests
 
 func held(key string) wire.KeySizes { return wire.KeySizes{{Key: wire.StrKey(key), Nbytes: 8}} }
 
@@ -134,7 +134,7 @@ func loosely(d wire.TaskDef) wire.TaskDef {
 	return d
 }
 
-// runs, full, ends and fails are frequent starting points.
+// runs, full, ends and fails set up common starting states.
 func runs(s *script) {
 	s.join("w")
 	s.submit("x y", "x", "y<-x")
@@ -169,7 +169,7 @@ func TestEveryTransition(t *testing.T) {
 				c.before(s)
 			}
 			if got, known := s.m.State(wire.StrKey("x")); known && got != c.from {
-				t.Logf("x begins %v", got) // the event must do the first transition itself
+				t.Logf("x begins %v", got) // the event must make the first transition itself
 			}
 			c.event(s)
 			for _, l := range s.last {

@@ -7,15 +7,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// State is a task's state, with Dask's names.
+// State is the state of a task. The names match Dask's.
 type State uint8
 
-// The states of a task.
+// Task states.
 const (
 	Released   State = iota // known, but not needed or not started yet
-	Waiting                 // for its dependencies
+	Waiting                 // waiting for dependencies
 	NoWorker                // no running worker can run it
-	Queued                  // ready, but all workers are busy
+	Queued                  // ready, but all eligible workers are busy
 	Processing              // assigned to a worker
 	Memory                  // at least one worker holds its result
 	Erred                   // the task or one of its dependencies failed
@@ -23,9 +23,9 @@ const (
 	stateCount = iota
 )
 
-// Recommendations that are not states.
+// Recommendations that do not correspond to a state.
 const (
-	releasedIfUnneeded = State(stateCount) + iota // to Released, unless somebody needs the task by then
+	releasedIfUnneeded = State(stateCount) + iota // Released, unless the task is needed again by then
 	noRecommendation
 )
 
@@ -33,7 +33,7 @@ var stateNames = [...]string{
 	"released", "waiting", "no-worker", "queued", "processing", "memory", "erred", "forgotten",
 }
 
-// String returns Dask's name of the state.
+// String returns Dask's name for the state.
 func (s State) String() string {
 	if int(s) < len(stateNames) {
 		return stateNames[s]
@@ -41,15 +41,16 @@ func (s State) String() string {
 	return "unknown"
 }
 
-// active reports whether the task is about to be computed, and so needs its dependencies.
+// active reports whether a task in state s is yet to be computed and therefore needs its
+// dependencies.
 func (s State) active() bool { return s >= Waiting && s <= Processing }
 
-// transition moves a task from one state to another. It changes only this task and
-// recommends states for others.
+// A transition moves a task from one state to another. It changes the state of only that
+// task, and makes recommendations for any others.
 type transition func(m *Machine, t *task)
 
-// transitionTable has the possible transitions by old and new state. A missing one is made
-// in two steps through released.
+// transitionTable holds the direct transitions, indexed by start and finish state. Any
+// other transition is made in two steps, via released.
 type transitionTable [stateCount][stateCount]transition
 
 func newTransitionTable() *transitionTable {
@@ -75,17 +76,16 @@ func newTransitionTable() *transitionTable {
 	return s
 }
 
-// transitionEngine holds the recommended transitions that have not been made yet. It is
-// empty between events.
+// transitionEngine holds the pending recommendations. It is empty between events.
 type transitionEngine struct {
 	table           *transitionTable
-	recommendations []*task // a stack; the recommended state is in task.recommended
-	ready           []*task // recommended to processing
-	placing         int     // number of ready tasks that are being placed together
+	recommendations []*task // stack of tasks; the target state is in task.recommended
+	ready           []*task // tasks recommended for processing
+	placing         int     // size of the batch of ready tasks being placed
 }
 
-// recommend asks for a new state of a task. A later recommendation replaces an earlier one,
-// except that releasedIfUnneeded never does.
+// recommend recommends that t transition to s. A new recommendation replaces any earlier
+// one, unless the new one is releasedIfUnneeded.
 func (e *transitionEngine) recommend(t *task, s State) {
 	if s == Processing {
 		e.ready = append(e.ready, t)
@@ -99,8 +99,8 @@ func (e *transitionEngine) recommend(t *task, s State) {
 	t.recommended = s
 }
 
-// runTransitions follows the recommendations until none is left, the latest first. Ready
-// tasks are placed after all others, in order of priority.
+// runTransitions processes recommendations in LIFO order until none remain. Ready tasks
+// are placed last, in priority order.
 func (m *Machine) runTransitions() {
 	for {
 		for n := len(m.transitions.recommendations); n > 0; n = len(m.transitions.recommendations) {
@@ -144,18 +144,18 @@ func (m *Machine) placeReady() {
 			}
 		}
 	}
-	// placing a task makes no other task ready, so the slice can be used again
+	// Placing a task never makes another task ready, so the slice can be reused.
 	m.transitions.ready = r[:0]
 }
 
-// reviseRecommendation adapts a recommended state to what has changed since the
-// recommendation.
+// reviseRecommendation adjusts a recommended state for any changes since the
+// recommendation was made.
 func (t *task) reviseRecommendation(s State) State {
 	switch {
 	case t.state == Forgotten:
 		return noRecommendation
 	case t.is(flagLostDependencies) && t.state == Released:
-		return Forgotten // nothing else is possible any more
+		return Forgotten // the only remaining option
 	case s == releasedIfUnneeded:
 		if t.needed() || !(t.state.active() || t.state == Memory) {
 			return noRecommendation
@@ -177,7 +177,7 @@ func (t *task) reviseRecommendation(s State) State {
 	return s
 }
 
-// transition moves a task to a state, if necessary through released.
+// transition moves t to state s, going via released if necessary.
 func (m *Machine) transition(t *task, s State) {
 	if t.state == s {
 		return
@@ -192,16 +192,16 @@ func (m *Machine) transition(t *task, s State) {
 	}
 	m.transitions.table[t.state][Released](m, t)
 	if t.recommended == Forgotten || t.state != Released {
-		return // it cannot run again
+		return // the task cannot run again
 	}
 	if t.recommended != noRecommendation {
 		t.recommended = s
-		return // runTransitions continues with it
+		return // runTransitions completes the transition
 	}
 	m.transitions.table[Released][s](m, t)
 }
 
-// setState changes a task's state and everything that is counted by state.
+// setState sets t's state and updates all per-state counters.
 func (m *Machine) setState(t *task, s State) {
 	old := t.state
 	if old == s {
@@ -252,7 +252,7 @@ func (m *Machine) setState(t *task, s State) {
 // place finds a worker or a queue for a ready task.
 func (m *Machine) place(t *task) { m.placement.place(t) }
 
-// releasedWaiting starts a task and the dependencies that are not in memory.
+// releasedWaiting schedules t along with any of its dependencies that are not in memory.
 func (m *Machine) releasedWaiting(t *task) {
 	if t.is(flagLostDependencies) || !t.hasRunSpec() {
 		m.transitions.recommend(t, Forgotten)
@@ -273,7 +273,7 @@ func (m *Machine) releasedWaiting(t *task) {
 	m.setState(t, Waiting)
 	t.waitingOn = n
 	if t.rare != nil {
-		t.rare.cause = nil // left from an earlier failure
+		t.rare.cause = nil // left over from an earlier failure
 	}
 	for _, v := range slices.Backward(t.dependencies) {
 		if d := v.task; d.state == Released {
@@ -285,8 +285,8 @@ func (m *Machine) releasedWaiting(t *task) {
 	}
 }
 
-// releaseDependencies releases the dependencies of a task that is no longer active, unless
-// somebody else needs them.
+// releaseDependencies releases the dependencies of a task that is no longer active,
+// unless they are still needed.
 func (m *Machine) releaseDependencies(t *task) {
 	for i := range t.dependencies {
 		if d := t.dependencies[i].task; !d.needed() && (d.state == Memory || d.state.active()) {
@@ -295,8 +295,8 @@ func (m *Machine) releaseDependencies(t *task) {
 	}
 }
 
-// toReleased ends an active state. If the task is still needed it starts again, otherwise
-// its dependencies are released too.
+// toReleased moves t from an active state to released. If t is still needed, it is
+// rescheduled; otherwise its dependencies are released too.
 func (m *Machine) toReleased(t *task) {
 	m.setState(t, Released)
 	t.waitingOn = 0
@@ -326,14 +326,15 @@ func (m *Machine) processingReleased(t *task) {
 	m.toReleased(t)
 }
 
-// toMemory records a result, whatever state the task is in, and starts the dependents that
-// waited for it. value is the result if the worker has sent it along, else nil; it is only passed on.
+// toMemory moves t to memory from any state and unblocks its waiting dependents. value is
+// the result if the worker sent it inline, or nil. It is forwarded to clients but not
+// stored.
 func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 	switch t.state {
 	case NoWorker, Queued:
 		m.placement.removeFromQueue(t)
 	case Processing:
-		if other := m.removeProcessing(t); other != w { // another worker has delivered the result
+		if other := m.removeProcessing(t); other != w { // the result came from a different worker
 			m.freeKey(other, t.key)
 		}
 	}
@@ -354,7 +355,7 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 	for i := range t.whoWants.len() {
 		k := m.keyInMemoryMessage(t)
 		if value != nil {
-			own := *value // streams write their messages side by side, and change this
+			own := *value // copy: streams encode concurrently and mutate the value
 			k.Value = &own
 		}
 		m.output.sendToClient(t.whoWants.at(i), k)
@@ -377,7 +378,7 @@ func (m *Machine) keyInMemoryMessage(t *task) *wire.KeyInMemory {
 	return k
 }
 
-// memoryReleased drops a result that nobody needs, or whose last replica was lost.
+// memoryReleased releases a result that is no longer needed or whose last replica was lost.
 func (m *Machine) memoryReleased(t *task) {
 	if t.is(flagActor) && t.whoWants.len() > 0 && t.actorHome() == nil {
 		t.setCause(failure.ActorLost(t.key))
@@ -405,8 +406,8 @@ func (m *Machine) memoryReleased(t *task) {
 	}
 }
 
-// toForgotten removes a task. Its dependents can never run any more, and dependencies that
-// nothing else refers to are forgotten too.
+// toForgotten removes t. Its dependents can no longer run, and any dependencies left
+// unreferenced are forgotten too.
 func (m *Machine) toForgotten(t *task) {
 	m.replicas.free(t)
 	m.freeErred(t)
@@ -444,10 +445,11 @@ func (m *Machine) toForgotten(t *task) {
 	m.tasks.removeFromGroup(t)
 	m.placement.releaseRestrictions(t)
 	m.tasks.Remove(t)
-	t.runSpec, t.rare, t.resultType = wire.Opaque{}, nil, nil // tasks share memory with their neighbours, so the space is not freed yet
+	// Tasks are allocated in blocks, so t itself is not freed yet. Drop its references.
+	t.runSpec, t.rare, t.resultType = wire.Opaque{}, nil, nil
 }
 
-// check proves that all recommendations were followed.
+// check verifies that no recommendations are pending.
 func (e *transitionEngine) check(_ *Machine, report reportFunc) {
 	if len(e.recommendations)+len(e.ready) > 0 {
 		report("recommendations are left", "")

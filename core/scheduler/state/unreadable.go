@@ -10,44 +10,53 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A worker of Dask that cannot fetch an input, because unpickling it raises or its holder cannot pickle it, reports the input as failed and
-// lets its tasks wait. The report says little: all values of one request fail together, and after a failure the worker uses the connection
-// again, on which the next request fails, whatever it is for. So the scheduler has the worker fetch failed inputs again, in smaller groups.
-// An input that fails alone cannot be read there. Its tasks run where it is held, or fail if they may not.
+// When a Dask worker cannot fetch an input, because unpickling raises an exception or the
+// holder cannot pickle it, the worker reports the input as failed and leaves its tasks
+// waiting. The report is imprecise: all values in a request fail together, and the worker
+// then reuses the connection, so the next request fails too regardless of its contents.
+// The scheduler therefore has the worker refetch failed inputs in smaller batches. An
+// input that fails on its own is unreadable on that worker. Its dependents run on a
+// worker that holds it, or fail if their restrictions do not allow that.
 
 const (
-	// maxFetches is how often a worker is asked to fetch an input again, and nothing else with it.
+	// maxFetches is the maximum number of times a worker is asked to refetch an input on
+	// its own.
 	maxFetches = 10
-	// maxFetchedTogether is the number of failed inputs that it is asked for at once, if those before them have come.
+	// maxFetchedTogether is the maximum size of a refetch batch. Batches grow to this
+	// size as they succeed.
 	maxFetchedTogether = 1024
-	// fetchTimeout is how long it may take, in addition to four times the expected transfer time, until it is asked once more.
+	// fetchTimeout is how long a refetch may take, on top of four times the expected
+	// transfer time, before it is retried.
 	fetchTimeout = time.Minute
-	// maxFailedReaders is the number of workers that try to read a result. If they all fail, no other one is asked to copy it.
+	// maxFailedReaders is the number of workers that can fail to read a result before no
+	// more are asked to copy it.
 	maxFailedReaders = 3
 )
 
-// failedInputs are the inputs that a worker has reported as failed. It fetches them again, in small groups after a failure and in larger ones
-// after a success. So a few bad inputs are soon found among many.
+// failedInputs tracks the inputs that a worker reported as failed. They are refetched in
+// batches that shrink after a failure and grow after a success, which quickly isolates a
+// few bad inputs among many.
 type failedInputs struct {
 	byKey    map[wire.Key]*failedInput
-	waiting  []*failedInput // those that are not asked for now
-	group    []*failedInput // those that are
-	deadline time.Time      // for the group
-	next     int            // size of the next group
+	waiting  []*failedInput // inputs not currently requested
+	group    []*failedInput // current batch
+	deadline time.Time      // deadline of the current batch
+	next     int            // size of the next batch
 
-	latest *wire.TaskErred // the latest report
-	count  int             // reports of the same request
+	latest *wire.TaskErred // most recent report
+	count  int             // number of reports for the same request as latest
 }
 
 type failedInput struct {
 	key     wire.Key
-	asked   bool            // the worker is fetching it again
-	failure *wire.TaskErred // the latest one
-	alone   *wire.TaskErred // the latest one of a request for this input alone
-	fetches int             // how often the worker was asked to fetch it again alone
+	asked   bool            // a refetch is in progress
+	failure *wire.TaskErred // most recent failure
+	alone   *wire.TaskErred // most recent failure of a request for this input alone
+	fetches int             // number of single-input refetches requested
 }
 
-// note remembers a report. Only the first report of another request shows that the request before it was for one input.
+// note records a failure report. A request is only known to have been for a single input
+// once a report for a different request arrives.
 func (f *failedInputs) note(e *wire.TaskErred) {
 	if f.latest != nil && f.latest.StimulusID == e.StimulusID {
 		f.count++
@@ -77,18 +86,19 @@ func (f *failedInputs) latestKey() wire.Key {
 	return f.latest.Key
 }
 
-// isOutOfStep reports whether a request has failed because the one before it on the same connection had. The holder of the values still
-// waits for the receipt of the earlier ones, and fails with the request that it gets instead.
+// isOutOfStep reports whether a request failed only because the previous request on the
+// same connection did. In that case the holder is still waiting for an acknowledgment of
+// the earlier values, and fails when it receives the new request instead.
 func isOutOfStep(e *wire.TaskErred) bool {
 	return strings.HasPrefix(e.ExceptionText, "AssertionError({'op': ")
 }
 
-// isUnreadable reports whether the worker cannot read the input, as far as is known.
+// isUnreadable reports whether the failures so far show that the worker cannot read the input.
 func (x *failedInput) isUnreadable() bool {
 	return x.fetches >= maxFetches || x.fetches > 0 && !x.asked && x.alone != nil && !isOutOfStep(x.failure)
 }
 
-// inputFailed handles the report that a worker could not fetch a result which another one holds.
+// inputFailed handles a report that w could not fetch a result from another worker.
 func (m *Machine) inputFailed(w *worker, e *wire.TaskErred) {
 	t := m.tasks.Get(e.Key)
 	if t == nil || t.state != Memory || t.whoHas.find(w) != nil {
@@ -98,7 +108,8 @@ func (m *Machine) inputFailed(w *worker, e *wire.TaskErred) {
 	m.fetchFailedInputs(w)
 }
 
-// fetchFailedInputs has a worker fetch its next failed inputs again, unless it is doing so.
+// fetchFailedInputs asks w to refetch its next batch of failed inputs, unless a batch is
+// already in progress.
 func (m *Machine) fetchFailedInputs(w *worker) {
 	f := &w.failedInputs
 	if len(f.byKey) == 0 {
@@ -131,7 +142,8 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 	m.askForGroup(w)
 }
 
-// isSettled reports whether a failed input has come, or is not needed any more, and forgets it then.
+// isSettled reports whether a failed input has arrived or is no longer needed, and stops
+// tracking it if so.
 func (m *Machine) isSettled(w *worker, x *failedInput) bool {
 	t := m.tasks.Get(x.key)
 	here := t != nil && (t.whoHas.find(w) != nil || t.processingOn == w)
@@ -145,7 +157,7 @@ func (m *Machine) isSettled(w *worker, x *failedInput) bool {
 	return true
 }
 
-// askForGroup asks the worker to fetch the group.
+// askForGroup asks w to fetch the current batch.
 func (m *Machine) askForGroup(w *worker) {
 	f := &w.failedInputs
 	if len(f.group) == 0 {
@@ -161,7 +173,9 @@ func (m *Machine) askForGroup(w *worker) {
 		nbytes += m.sizeOf(t)
 		msg.WhoHas = append(msg.WhoHas, wire.KeyAddress{Key: x.key, Addresses: t.addresses()})
 		msg.Nbytes = append(msg.Nbytes, wire.KeySize{Key: x.key, Nbytes: m.sizeOf(t)})
-		m.freeKey(w, x.key) // otherwise the worker forgets the holders when it starts again, and asks for them a second later
+		// Otherwise the worker forgets the holders when it retries, and only asks for
+		// them again a second later.
+		m.freeKey(w, x.key)
 	}
 	m.output.sendToWorker(w, msg)
 	transfer := time.Duration(float64(min(nbytes, maxNbytes)) / m.workers.bandwidth * float64(time.Second))
@@ -169,7 +183,8 @@ func (m *Machine) askForGroup(w *worker) {
 	f.next = min(2*len(f.group), maxFetchedTogether)
 }
 
-// markUnreadable notes that a worker cannot read a result. The tasks that need it there run elsewhere or fail.
+// markUnreadable records that w cannot read t's result. Dependents assigned to w are
+// moved elsewhere or failed.
 func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 	if !t.is(flagUnreadable) {
 		t.set(flagUnreadable)
@@ -194,28 +209,30 @@ func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 			continue
 		}
 		m.taskFailed(d, w, failure.InputUnreadable(d.key, t.key, w.address, e))
-		m.freeKey(w, d.key) // it waits there
+		m.freeKey(w, d.key) // the task is still waiting on w
 	}
 }
 
-// clearUnreadable forgets who could not read a result that is gone. If it is computed again, that may work.
+// clearUnreadable clears the read failures of a result that is no longer in memory, since
+// a recomputed result may be readable.
 func (ix *taskIndex) clearUnreadable(t *task) {
 	t.clear(flagUnreadable)
 	t.rare.unreadableOn, t.rare.readError = nil, ""
 	ix.unreadable--
 }
 
-// canRead reports whether the worker holds the result, or may be able to fetch it.
+// canRead reports whether w holds t's result or may be able to fetch it.
 func (w *worker) canRead(t *task) bool {
 	return !t.is(flagUnreadable) || t.whoHas.find(w) != nil || len(t.rare.unreadableOn) < maxFailedReaders && !slices.Contains(t.rare.unreadableOn, w.address)
 }
 
-// canBeCopied reports whether another worker may be able to hold the result, too.
+// canBeCopied reports whether it may be possible to replicate the result to another worker.
 func (t *task) canBeCopied() bool {
 	return !t.is(flagActor) && !(t.is(flagUnreadable) && len(t.rare.unreadableOn) >= maxFailedReaders)
 }
 
-// unsafeInputs counts the inputs of a task that the worker would have to fetch although some other worker could not read them.
+// unsafeInputs returns the number of t's inputs that w would have to fetch and that a
+// worker has already failed to read.
 func (t *task) unsafeInputs(w *worker) (n int) {
 	for i := range t.dependencies {
 		if d := t.dependencies[i].task; d.is(flagUnreadable) && d.whoHas.find(w) == nil {
@@ -225,8 +242,8 @@ func (t *task) unsafeInputs(w *worker) (n int) {
 	return n
 }
 
-// placeAtReader assigns a task with an input that some worker could not read. It returns false if the task has none, or
-// if no worker is better than the others.
+// placeAtReader assigns a task that has an unreadable input. It returns false if t has no
+// such input or if no worker is preferable.
 func (p *placement) placeAtReader(t *task) bool {
 	if !slices.ContainsFunc(t.dependencies, func(e edge) bool { return e.task.is(flagUnreadable) }) {
 		return false
@@ -239,8 +256,8 @@ func (p *placement) placeAtReader(t *task) bool {
 	return true
 }
 
-// readerFor returns the worker that should run a task with inputs that some worker could not read: one that holds them, if there is one. It
-// returns nil if no worker can read all inputs.
+// readerFor returns the best worker for a task with unreadable inputs, preferring workers
+// that already hold them. It returns nil if no worker can read all of the inputs.
 func (p *placement) readerFor(t *task) (best *worker) {
 	for _, w := range p.workers.list {
 		if !w.isStaying() || !t.restrictions.allows(w) || slices.ContainsFunc(t.dependencies, func(e edge) bool { return !w.canRead(e.task) }) {
@@ -253,7 +270,8 @@ func (p *placement) readerFor(t *task) (best *worker) {
 	return best
 }
 
-// check proves that each failed input is listed once, and that one is fetched again.
+// check verifies that each failed input is listed exactly once and that a refetch is in
+// progress.
 func (f *failedInputs) check(w *worker, report reportFunc) {
 	if len(f.byKey) != len(f.waiting)+len(f.group) || len(f.waiting) > 0 && len(f.group) == 0 {
 		report("failed inputs are not fetched again by "+w.address, "")

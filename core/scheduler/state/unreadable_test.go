@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// inputFails reports that a worker could not fetch values, all in one request.
+// inputFails reports that a worker failed to fetch the given keys in a single request.
 func (s *script) inputFails(worker, request, text string, keys ...string) {
 	s.t.Helper()
 	for _, k := range ks(keys...) {
@@ -25,10 +25,11 @@ func (s *script) inputFails(worker, request, text string, keys ...string) {
 	s.note(out)
 }
 
-// outOfStep is what a worker of Dask reports when the request before on the same connection has failed.
+// outOfStep is the error that a Dask worker reports when the previous request on the same
+// connection failed.
 const outOfStep = "AssertionError({'op': 'get_data', 'keys': {'x'}})"
 
-// on restricts a task to workers.
+// on returns a task that is restricted to the given workers.
 func on(text string, workers ...string) wire.TaskDef {
 	d := taskDef(text)
 	d.Workers = workers
@@ -53,7 +54,7 @@ func TestAnInputThatCannotBeReadFailsItsTasks(t *testing.T) {
 		t.Errorf("Python gets no note: %q", text)
 	}
 	s.do(RetryKeys{Keys: ks("y")})
-	s.said("v: compute y") // the missing package may be there by now
+	s.said("v: compute y") // the missing package may have been installed since
 	s.skip()
 	s.replica("v", "x")
 	s.finish("v", "y")
@@ -71,9 +72,9 @@ func TestTasksRunWhereTheirInputCanBeRead(t *testing.T) {
 	s.inputFails("v", "2", "boom", "x")
 	s.expect("v: free x", "v: fetch x=[u]", "v: free x y", "u: compute y")
 	s.submit("z", taskDef("z<-x"))
-	s.expect("u: compute z") // although v and w are idle
+	s.expect("u: compute z") // even though v and w are idle
 	for range 10 {
-		s.wait(time.Second) // nor is it stolen
+		s.wait(time.Second) // z is not stolen either
 	}
 	s.expect()
 	s.finish("u", "a")
@@ -82,7 +83,7 @@ func TestTasksRunWhereTheirInputCanBeRead(t *testing.T) {
 	s.expect("c: a in memory", "c: y in memory", "c: z in memory")
 }
 
-// All values of a request fail with the one that cannot be read, and so does the next request.
+// One unreadable value fails every value in its request, and the next request as well.
 func TestGoodInputsOutliveTheFailureOfOthers(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "v", NThreads: 3, Status: "running"})
@@ -149,7 +150,7 @@ func TestABadInputIsSoonFoundAmongMany(t *testing.T) {
 	}
 }
 
-// A value that always fails together with others is not blamed, but tried only so often.
+// A value that only ever fails together with others is not blamed, but its retries are limited.
 func TestFailedInputsAreNotFetchedForEver(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
@@ -162,7 +163,7 @@ func TestFailedInputsAreNotFetchedForEver(t *testing.T) {
 	s.states("y erred")
 }
 
-// A worker may not answer because it has the value, or does not need it any more.
+// A worker may never respond, because it already has the value or no longer needs it.
 func TestFailedInputsAreForgottenWithTheirTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")

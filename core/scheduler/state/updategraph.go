@@ -11,11 +11,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// UpdateGraph submits tasks. The client wants the results of Keys.
+// UpdateGraph submits tasks. Keys lists the results that the client wants.
 type UpdateGraph struct {
 	Client         string
 	Tasks          []wire.TaskDef
-	Program        string // of the tasks that name none
+	Program        string // default for tasks that do not specify a program
 	Keys           []wire.Key
 	SubmittingTask wire.Key
 	FifoTimeout    time.Duration
@@ -48,8 +48,8 @@ func (e UpdateGraph) apply(m *Machine) {
 	}
 }
 
-// linkAllDependencies links the new tasks to their dependencies. Both slices have the same
-// order.
+// linkAllDependencies links the new tasks to their dependencies. created must be in the
+// same order as defs.
 func (m *Machine) linkAllDependencies(created []*task, defs []wire.TaskDef) {
 	next := 0
 	for i := range defs {
@@ -62,8 +62,8 @@ func (m *Machine) linkAllDependencies(created []*task, defs []wire.TaskDef) {
 	}
 }
 
-// wantKeys notes that the client wants keys. It returns those tasks that existed before and
-// must run again. Most keys are in the order of the new tasks, which saves looking them up.
+// wantKeys records that c wants keys, and returns the preexisting tasks that must be
+// rerun. Keys are usually in the same order as created, which avoids a lookup.
 func (m *Machine) wantKeys(c *client, keys []wire.Key, created []*task) (unfinished []*task) {
 	for i, k := range keys {
 		var t *task
@@ -82,8 +82,8 @@ func (m *Machine) wantKeys(c *client, keys []wire.Key, created []*task) (unfinis
 	return unfinished
 }
 
-// createTasks creates the tasks that do not exist yet and returns them. Existing ones keep
-// their definition. program is that of tasks that name none.
+// createTasks creates and returns the tasks that do not exist yet. Existing tasks keep
+// their definition. program is the default for tasks that do not specify one.
 func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation float64) []*task {
 	created := make([]*task, 0, len(defs))
 	for i := range defs {
@@ -133,9 +133,9 @@ func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
 		case d == nil:
 			t.markLostDependencies("task " + t.key.String() + " depends on " + k.String() +
 				", which the scheduler does not know; submit it with the task, or keep a future of it")
-		case d.is(flagLostDependencies) && d.state == Released: // a result in memory is usable whatever happened to its inputs
+		case d.is(flagLostDependencies) && d.state == Released: // a result in memory is usable even if its inputs are lost
 			t.markLostDependencies(d.lostDependenciesReason())
-		case len(d.dependents) > 0 && d.dependents[len(d.dependents)-1].task == t: // a key that is named twice
+		case len(d.dependents) > 0 && d.dependents[len(d.dependents)-1].task == t: // duplicate dependency
 		default:
 			addDependency(t, d)
 			t.prefix.addInput(d.prefix)
@@ -152,9 +152,9 @@ func (t *task) dependsOn(d *task) bool {
 	return false
 }
 
-// UpdateData says that a client has scattered data to workers.
+// UpdateData reports that a client scattered data to workers.
 type UpdateData struct {
-	Client string // that wants the data; "" if none does
+	Client string // client that wants the data, if any
 	WhoHas wire.KeyAddresses
 	Nbytes wire.KeySizes
 }
@@ -187,7 +187,7 @@ func (e UpdateData) apply(m *Machine) {
 		if t.state != Released {
 			continue
 		}
-		if t.hasRunSpec() { // the workers with the data are gone
+		if t.hasRunSpec() { // the workers that received the data have left
 			m.transitions.recommend(t, Waiting)
 		} else {
 			m.transitions.recommend(t, Forgotten)
@@ -195,7 +195,7 @@ func (e UpdateData) apply(m *Machine) {
 	}
 }
 
-// addScatteredReplica notes that a worker has a value which no task run produced there.
+// addScatteredReplica records that w holds a value that was not computed there.
 func (m *Machine) addScatteredReplica(t *task, w *worker) {
 	switch {
 	case t.state == Memory:
@@ -205,15 +205,16 @@ func (m *Machine) addScatteredReplica(t *task, w *worker) {
 	case t.needed():
 		m.toMemory(t, w, nil)
 	case t.hasRunSpec():
-		m.freeKey(w, t.key) // computed again when somebody needs it
-	default: // no client wants it yet: keep it until one has wanted and released it
+		m.freeKey(w, t.key) // recomputed on demand
+	default: // not wanted yet, so keep it until a client wants and releases it
 		m.replicas.add(t, w)
 		m.setState(t, Memory)
 	}
 }
 
-// warnIfRedefined warns if a task is submitted again with other dependencies or for another
-// program: two different tasks share a key. The first definition stays.
+// warnIfRedefined warns if a task is resubmitted with different dependencies or a
+// different program, which means that two distinct tasks share a key. The first
+// definition is kept.
 func (m *Machine) warnIfRedefined(t *task, d *wire.TaskDef, program string) {
 	if !t.hasRunSpec() || t.is(flagNewInGraph) || len(m.output.Warnings) >= 100 {
 		return
@@ -232,8 +233,7 @@ func (m *Machine) warnIfRedefined(t *task, d *wire.TaskDef, program string) {
 			"give different tasks different keys", t.key, len(d.Dependencies), len(t.dependencies)))
 }
 
-// hasDependencies reports whether keys are exactly the task's dependencies. Duplicates do
-// not matter.
+// hasDependencies reports whether keys are exactly the task's dependencies, ignoring duplicates.
 func (t *task) hasDependencies(keys []wire.Key) bool {
 	if len(keys) < len(t.dependencies) {
 		return false
@@ -256,10 +256,10 @@ func (t *task) hasDependencies(keys []wire.Key) bool {
 	return missing == 0
 }
 
-// nextGeneration returns the generation of a new graph. Later graphs have lower priority,
-// except within FifoTimeout of each other. As in Dask, a graph that a
-// task submits comes before all graphs of clients, and the graphs of its own tasks come
-// even earlier, so that nested work finishes first.
+// nextGeneration returns the generation for a new graph. Later graphs have lower
+// priority, unless they are submitted within FifoTimeout of each other. As in Dask, a
+// graph submitted by a task takes precedence over all client graphs, and more deeply
+// nested graphs take precedence over that, so nested work finishes first.
 func (m *Machine) nextGeneration(e *UpdateGraph) float64 {
 	if e.SubmittingTask != "" {
 		if parent := m.tasks.Get(e.SubmittingTask); parent != nil {
@@ -273,8 +273,9 @@ func (m *Machine) nextGeneration(e *UpdateGraph) float64 {
 	return m.tasks.generation
 }
 
-// markCycles finds new tasks that depend on themselves. If each dependency was submitted
-// before its dependents there can be none.
+// markCycles marks new tasks that transitively depend on themselves. The search is
+// skipped if every dependency was submitted before its dependents, since that rules out
+// cycles.
 func (m *Machine) markCycles(created []*task) {
 	possible := false
 	m.placement.lastStamp++
@@ -284,15 +285,15 @@ func (m *Machine) markCycles(created []*task) {
 				possible = true
 			}
 		}
-		t.stamp = m.placement.lastStamp // marks the tasks that were seen
+		t.stamp = m.placement.lastStamp // mark as visited
 	}
 	if possible {
 		m.markCyclicTasks(created)
 	}
 }
 
-// markCyclicTasks removes tasks without unfinished dependencies until none is left. The
-// remaining tasks are part of a cycle or depend on one, and can never run.
+// markCyclicTasks repeatedly eliminates tasks that have no remaining dependencies. Any
+// tasks left over are part of a cycle or depend on one, and can never run.
 func (m *Machine) markCyclicTasks(created []*task) {
 	remaining := make(map[*task]int, len(created))
 	for _, t := range created {
@@ -323,7 +324,7 @@ func (m *Machine) markCyclicTasks(created []*task) {
 		}
 	}
 	m.explainCycles(created, remaining)
-	for _, t := range created { // remove the cycles, so that the tasks can be forgotten
+	for _, t := range created { // break the cycles so that the tasks can be forgotten
 		if _, in := remaining[t]; !in {
 			continue
 		}
@@ -335,8 +336,8 @@ func (m *Machine) markCyclicTasks(created []*task) {
 	}
 }
 
-// explainCycles marks the tasks and explains the reason: following the dependencies of each
-// one leads to a cycle.
+// explainCycles marks each cyclic task as unable to run, with a description of the cycle
+// that its dependencies lead to.
 func (m *Machine) explainCycles(created []*task, cyclic map[*task]int) {
 	index := make(map[*task]int, len(cyclic)) // index in the current path
 	for _, first := range created {
@@ -361,17 +362,17 @@ func (m *Machine) explainCycles(created []*task, cyclic map[*task]int) {
 	}
 }
 
-// dependencyAmong returns a dependency that is one of the tasks.
+// dependencyAmong returns a dependency of t that is in tasks.
 func (t *task) dependencyAmong(tasks map[*task]int) *task {
 	for i := range t.dependencies {
 		if _, in := tasks[t.dependencies[i].task]; in {
 			return t.dependencies[i].task
 		}
 	}
-	return t // cannot happen: every cyclic task has such a dependency
+	return t // unreachable: every cyclic task has such a dependency
 }
 
-// maxCycleKeys is the number of keys of a cycle that the explanation names.
+// maxCycleKeys is the maximum number of keys listed in the description of a cycle.
 const maxCycleKeys = 8
 
 func describeCycle(tasks []*task) string {

@@ -7,41 +7,40 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Alarm is a task that makes no progress.
+// Alarm reports a task that is not making progress.
 type Alarm struct {
-	// Stuck says that nothing seems to happen any more. If it is false, the task only runs
-	// much longer than any task of the same name before.
+	// Stuck is true if the task appears to have stalled completely, and false if it is
+	// merely running much longer than any earlier task with the same prefix.
 	Stuck   bool
 	Task    TaskInfo
 	Reason  string
-	Since   time.Time // when this began
+	Since   time.Time // when the problem started
 	Explain []string
 	Story   []Transition
 }
 
 const (
-	// checksPerTimeout is the number of checks within Config.Watchdog.
+	// checksPerTimeout is the number of checks per Config.Watchdog period.
 	checksPerTimeout = 10
-	// slowFactor is how much longer than the longest run so far a run must take to be
-	// reported.
+	// slowFactor is the multiple of the longest previous run at which a run is reported as slow.
 	slowFactor = 10
-	// maxTasksPerTick limits the waiting tasks that are checked per Tick. Checking all may
-	// take several.
+	// maxTasksPerTick limits the number of waiting tasks checked per Tick. A full scan
+	// may take several ticks.
 	maxTasksPerTick = 50_000
-	// At most maxTasksPerList tasks of each worker and queue are checked, and at most
-	// maxSuspects are remembered. If more tasks hang, it is for the same reason.
+	// At most maxTasksPerList tasks are checked per worker and per queue, and at most
+	// maxSuspects are tracked. Any further stuck tasks are likely to have the same cause.
 	maxTasksPerList = 100
 	maxSuspects     = 10_000
-	// maxAlarms limits the alarms of one Output.
+	// maxAlarms limits the number of alarms per Output.
 	maxAlarms = 20
 )
 
-// watchdog finds tasks that make no progress. A task becomes a suspect when its state shows
-// that nobody works on it. It is reported if every check within Config.Watchdog finds the
-// same.
+// watchdog detects tasks that are not making progress. A task becomes a suspect when its
+// state indicates that nothing is working on it, and is reported if it stays a suspect in
+// every check for Config.Watchdog.
 type watchdog struct {
 	*shared
-	placement *placement // has the ready tasks without a worker
+	placement *placement // source of the unassigned ready tasks
 	machine   interface {
 		Task(k wire.Key) (TaskInfo, bool)
 		Explain(k wire.Key) []string
@@ -50,8 +49,8 @@ type watchdog struct {
 
 	lastRun      time.Time
 	suspects     map[*task]*suspect
-	runID        uint64 // number of the current check
-	scanning     bool   // waiting tasks are being checked, starting with scanPosition
+	runID        uint64 // sequence number of the current check
+	scanning     bool   // a scan of waiting tasks is in progress and resumes at scanPosition
 	scanPosition int
 }
 
@@ -62,7 +61,7 @@ type suspect struct {
 	reported      bool
 }
 
-// run starts a check if it is time, or continues one.
+// run continues the current check, or starts a new one if it is due.
 func (d *watchdog) run() {
 	limit := d.config.Watchdog
 	if limit <= 0 {
@@ -77,7 +76,7 @@ func (d *watchdog) run() {
 	if gap < every {
 		return
 	}
-	if d.suspects == nil || gap > 3*max(every, time.Second) { // the first check, or the scheduler's process was suspended
+	if d.suspects == nil || gap > 3*max(every, time.Second) { // first check, or the scheduler process was suspended
 		d.suspects = map[*task]*suspect{}
 	}
 	d.lastRun = d.event.now
@@ -88,8 +87,8 @@ func (d *watchdog) run() {
 	d.scan()
 }
 
-// scan checks more waiting tasks. After the last one it removes suspects that
-// were not found again.
+// scan checks the next batch of waiting tasks. When the scan completes, it drops the
+// suspects that this check did not confirm.
 func (d *watchdog) scan() {
 	if d.tasks.counts[Waiting] > 0 {
 		part, next := d.tasks.Part(d.scanPosition, maxTasksPerTick)
@@ -110,7 +109,7 @@ func (d *watchdog) scan() {
 	}
 }
 
-// suspect notes that nobody works on the task, and reports it once the time is over.
+// suspect marks t as a suspect, and reports it once it has been one for Config.Watchdog.
 func (d *watchdog) suspect(t *task, format string, a ...any) {
 	s := d.noteSuspect(t, d.event.now)
 	if s != nil && !s.reported && d.event.now.Sub(s.since) >= d.config.Watchdog {
@@ -118,7 +117,8 @@ func (d *watchdog) suspect(t *task, format string, a ...any) {
 	}
 }
 
-// noteSuspect returns the suspect for a task. It returns nil if there are too many.
+// noteSuspect returns the suspect record for t, creating it if necessary. It returns nil
+// if there are too many suspects.
 func (d *watchdog) noteSuspect(t *task, since time.Time) *suspect {
 	s := d.suspects[t]
 	if s == nil || s.taskRunID != t.runID {
@@ -154,7 +154,7 @@ func (d *watchdog) checkAssignedTasks() {
 			}
 		}
 		if !removedNone || len(w.processing) == 0 {
-			continue // the worker makes progress
+			continue // the worker is making progress
 		}
 		executing := make(map[wire.Key]bool, len(w.executing))
 		for _, r := range w.executing {
@@ -168,7 +168,7 @@ func (d *watchdog) checkAssignedTasks() {
 	}
 }
 
-// checkExecutingTask reports a run that takes much longer than any before.
+// checkExecutingTask reports a run that is taking much longer than any previous run.
 func (d *watchdog) checkExecutingTask(t *task, duration time.Duration) {
 	longest := seconds(t.prefix.maxDuration)
 	if longest <= 0 || duration < max(d.config.Watchdog, slowFactor*longest) || t.is(flagSeceded) {
@@ -180,8 +180,8 @@ func (d *watchdog) checkExecutingTask(t *task, duration time.Duration) {
 	}
 }
 
-// checkIdleTask checks an assigned task that its worker is not executing, although the
-// worker has finished nothing since the last check.
+// checkIdleTask checks an assigned task that is not executing, on a worker that has
+// finished nothing since the last check.
 func (d *watchdog) checkIdleTask(t *task, w *worker, executing int) {
 	switch {
 	case !w.running():
@@ -189,9 +189,9 @@ func (d *watchdog) checkIdleTask(t *task, w *worker, executing int) {
 	case d.event.now.Sub(w.lastHeartbeat) > d.config.Watchdog/checksPerTimeout:
 		d.suspect(t, "worker %s has sent no heartbeat since %s", w.address, w.lastHeartbeat.UTC().Format(time.RFC3339))
 	case executing >= w.nthreads:
-		// all threads are busy with long tasks
+		// All threads are busy with long tasks.
 	case t.restrictions != nil && len(t.restrictions.resources) > 0 && executing > 0:
-		// the executing tasks may use the resources that this one needs
+		// The executing tasks may be holding the resources that this task needs.
 	default:
 		d.suspect(t, "worker %s does not start it, although only %d of its %d threads are busy%s",
 			w.address, executing, w.nthreads, fetchingText(t))
@@ -254,7 +254,7 @@ func (d *watchdog) checkWaitingTask(t *task) {
 	}
 }
 
-// check proves that the suspects are bounded.
+// check verifies that the number of suspects is within its limit.
 func (d *watchdog) check(_ *Machine, report reportFunc) {
 	if len(d.suspects) > maxSuspects {
 		report("too many suspects", "")

@@ -8,13 +8,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// guarded returns a scenario with a watchdog that reports tasks after a minute.
+// guarded returns a scenario whose watchdog reports tasks after one minute.
 func guarded(t *testing.T) *script {
 	t.Helper()
 	return newScript(t, func(c *Config) { c.Watchdog, c.WorkStealing, c.WorkerTTL = time.Minute, false, 0 })
 }
 
-// pass sends ticks for a while. Before each one all workers in beat send a heartbeat.
+// pass sends ticks for duration d. Every worker in beat sends a heartbeat before each tick.
 func (s *script) pass(d time.Duration, beat map[string][]KeyDuration) (alarms []Alarm) {
 	s.t.Helper()
 	for end := s.now.Add(d); s.now.Before(end); {
@@ -38,8 +38,8 @@ func executes(keys ...string) (r []KeyDuration) {
 	return r
 }
 
-// watchdogCases has the expected reason of the alarm in each situation, "" if there must be
-// none.
+// watchdogCases holds the expected alarm reason for each situation, or "" if no alarm is
+// expected.
 var watchdogCases = map[string]struct {
 	before func(s *script) map[string][]KeyDuration
 	want   string
@@ -136,7 +136,7 @@ func TestTheWatchdogReportsTasksWithoutProgress(t *testing.T) {
 	}
 }
 
-// Bugs of the machine could lead to these states.
+// These states can only result from bugs in the machine.
 func TestTheWatchdogFindsImpossibleStates(t *testing.T) {
 	for name, c := range map[string]struct {
 		breaks func(s *script)
@@ -180,7 +180,7 @@ func TestTheWatchdogFindsImpossibleStates(t *testing.T) {
 	}
 }
 
-// A whole event would start the tasks, so this calls only the watchdog.
+// Applying a full event would start the tasks, so this test calls the watchdog directly.
 func TestTheWatchdogFindsTasksThatAWorkerCouldStart(t *testing.T) {
 	s := guarded(t)
 	s.m.config.Validate = false
@@ -211,13 +211,13 @@ func TestTheWatchdogIgnoresTasksThatMakeProgress(t *testing.T) {
 	s.join("w")
 	s.submit("x", "x")
 	idle, busy := map[string][]KeyDuration{"w": nil}, map[string][]KeyDuration{"w": executes("x")}
-	for range 4 { // never for a full minute
+	for range 4 { // never idle for a full minute
 		if a := append(s.pass(45*time.Second, idle), s.pass(10*time.Second, busy)...); len(a) > 0 {
 			t.Fatalf("%+v", a)
 		}
 	}
 	s.pass(30*time.Second, idle)
-	s.now = s.now.Add(time.Hour) // the scheduler's process was suspended
+	s.now = s.now.Add(time.Hour) // the scheduler process was suspended
 	if a := s.pass(45*time.Second, idle); len(a) > 0 {
 		t.Errorf("after a pause of the process: %+v", a)
 	}

@@ -16,47 +16,47 @@ import (
 type workerIndex struct {
 	byAddress map[string]*worker
 	byName    map[string]*worker
-	list      []*worker // all workers in the order of registration
-	threads   int       // of all workers
-	version   uint64    // changes whenever workers or their status or resources change
+	list      []*worker // all workers, in registration order
+	threads   int       // total across all workers
+	version   uint64    // incremented whenever the set of workers, a status or a resource changes
 
-	available     [3][]*worker // running workers that accept tasks, see withIdleThread
-	nextAvailable int          // where the search begins if there are too many to compare all
+	available     [3][]*worker // running workers that can accept tasks; see withIdleThread
+	nextAvailable int          // rotates the sample when there are too many workers to compare
 
-	runningCount   int // number of running workers when version was runningVersion
+	runningCount   int // cached number of running workers, as of runningVersion
 	runningVersion uint64
 
-	lost      []*worker // lost unexpectedly, newest last; they may reconnect
+	lost      []*worker // unexpectedly lost workers that may reconnect, newest last
 	pools     []*workerPool
 	lastJoin  time.Time
-	bandwidth float64 // mean bytes per second between workers
+	bandwidth float64 // mean bandwidth between workers, in bytes per second
 }
 
-// worker is one registered worker.
+// worker is the scheduler's state for a registered worker.
 type worker struct {
 	registration AddWorker
 	address      string
-	addressList  []string // contains only address; messages share the slice
+	addressList  []string // address as a one-element slice, shared by messages
 	hostPort     string   // address without the protocol
 	status       string
 	nthreads     int
-	slots        int // number of queued tasks that it accepts
+	slots        int // number of queued tasks the worker accepts
 	registeredAt time.Time
 	lastSeen     time.Time
 
 	processing       []*task
 	hasWhat          []*task
-	nbytes           int64   // of the results in hasWhat
+	nbytes           int64   // total size of the results in hasWhat
 	seceded          int     // number of tasks in processing that have seceded
-	actors           int     // actors that live here or are being created here
-	occupancy        float64 // expected seconds of all tasks in processing
-	pipelinedSeconds float64 // the work that it has in advance, see pipelineCost
+	actors           int     // number of actors hosted or being created
+	occupancy        float64 // expected seconds of work of the tasks in processing
+	pipelinedSeconds float64 // amount of pipelined work; see pipelineCost
 	usedResources    map[string]float64
-	stalled          map[*task]bool // tasks in processing that take no slot, since they wait for a silent Python process
+	stalled          map[*task]bool // tasks waiting on an unresponsive Python process, which do not use a slot
 	silentPython     bool
 
 	availability availability
-	neighbours   queueRange // queued tasks that it is to run because they belong together
+	neighbours   queueRange // claimed range of related queued tasks
 	inputs       heldInputs
 	holderMark   uint64 // see markHolders
 
@@ -66,81 +66,84 @@ type worker struct {
 	retirement retirementStatus
 
 	metrics         wire.Metrics
-	lastHeartbeat   time.Time               // or the time of registration
+	lastHeartbeat   time.Time               // initially the registration time
 	executing       []KeyDuration           // tasks that were running at the last heartbeat
-	unmanagedMemory memoryuse.RecentMinimum // bytes that are not results
+	unmanagedMemory memoryuse.RecentMinimum // memory not accounted for by results, in bytes
 
 	failedInputs failedInputs
 
-	incomingBytes      int64     // of replicas that it is to fetch
-	lastReplicaTimeout time.Time // when it last failed to fetch a replica in time
+	incomingBytes      int64     // total size of the pending replicas
+	lastReplicaTimeout time.Time // when the worker last timed out fetching a replica
 	replicasAdded      uint64    // number of replicas added since registration
 
 	tasksRemoved            uint64 // number of tasks that left processing since registration
-	tasksRemovedAtLastCheck uint64 // the same when the watchdog last looked
+	tasksRemovedAtLastCheck uint64 // value of tasksRemoved at the last watchdog check
 
-	orderedStatuses []string // that it was told to have and has not reported yet, oldest first
+	orderedStatuses []string // unacknowledged status changes, oldest first
 
-	closeRequested   bool // it was in Output.CloseWorkers
+	closeRequested   bool // already reported in Output.CloseWorkers
 	death            *workerDeath
 	lastProgramDeath programDeath
 	history          *history.Worker
 }
 
-// availability is a worker's place in workerIndex.available.
+// availability is a worker's position in workerIndex.available.
 type availability struct {
-	list  int8 // index into available, -1 if in none
+	list  int8 // index into available; -1 if unavailable
 	index int
 }
 
-// heldInputs is how much a worker holds of the inputs of the task that is being placed. It
-// is valid for one decision only.
+// heldInputs is a worker's share of the inputs of the task being placed. It is valid for
+// a single placement decision.
 type heldInputs struct {
 	decisionID uint64
 	nbytes     int64
 	count      int
-	listed     bool // in placement.holders
+	listed     bool // whether the worker is in placement.holders
 }
 
-// stealSums adds up the unanswered steal requests that concern a worker.
+// stealSums holds the totals of the in-flight steal requests that involve a worker.
 type stealSums struct {
-	outgoing, incoming int     // tasks that it was asked to give up, tasks that it will get
-	seconds            float64 // expected seconds of work that it will get, minus those that it will lose
+	outgoing, incoming int     // number of tasks being stolen from and by the worker
+	seconds            float64 // net change in occupancy if all steals succeed
 }
 
-// replicaOrders collects orders during an event. They are sent when the event ends.
+// replicaOrders accumulates replica requests during an event. They are sent at the end of
+// the event.
 type replicaOrders struct {
 	acquire []*task
 	remove  []wire.Key
 }
 
-// freeKeysMessage is the latest message to a worker, if that was a FreeKeys message. More
-// keys can be added to it until the output is drained.
+// freeKeysMessage tracks the last message queued for a worker, if it was a FreeKeys
+// message. More keys can be appended to it until the output is drained.
 type freeKeysMessage struct {
-	message *wire.FreeKeys // nil if another message followed
-	epoch   uint64         // output that contains the message
+	message *wire.FreeKeys // nil if another message was queued after it
+	epoch   uint64         // epoch of the output that contains the message
 }
 
-// retirementStatus says whether a worker is being retired.
+// retirementStatus tracks a worker's retirement.
 type retirementStatus struct {
-	operations   int    // number of running retirements of this worker
-	statusBefore string // restored if the worker stays
+	operations   int    // number of running retire operations for this worker
+	statusBefore string // restored if the retirement does not succeed
 }
 
-// Workers with status running get tasks. Paused workers start none until they run again.
+// Worker statuses. Only running workers receive tasks. Paused workers do not start tasks
+// until they resume.
 const (
-	statusInit    = "init" // it has joined, and will run soon
+	statusInit    = "init" // registered but not running yet
 	statusRunning = "running"
 	statusPaused  = "paused"
 )
 
-// running reports whether the worker gets tasks. It is false for workers that have left.
+// running reports whether w can receive tasks. It is false for workers that have left.
 func (w *worker) running() bool { return w.status == statusRunning }
 
-// isStaying reports whether the worker is not being retired or closed.
+// isStaying reports whether w is running or paused, as opposed to retiring or closing.
 func (w *worker) isStaying() bool { return w.running() || w.status == statusPaused }
 
-// runningAmong returns the running workers with these addresses; nil means all.
+// runningAmong returns the running workers with the given addresses, or all running
+// workers if addresses is nil.
 func (ix *workerIndex) runningAmong(addresses []string) (workers []*worker) {
 	var named map[string]bool
 	if addresses != nil {
@@ -169,7 +172,7 @@ func (ix *workerIndex) countRunning() int {
 	return ix.runningCount
 }
 
-// occupancy returns the expected seconds of work of all workers.
+// occupancy returns the total occupancy of all workers, in seconds.
 func (ix *workerIndex) occupancy() (sum float64) {
 	for _, w := range ix.list {
 		sum += w.occupancy
@@ -204,11 +207,11 @@ func (s *shared) newWorker(e AddWorker) *worker {
 // usedSlots returns the number of tasks that occupy slots.
 func (w *worker) usedSlots() int { return len(w.processing) - w.seceded - len(w.stalled) }
 
-// Lists in workerIndex.available.
+// Indexes into workerIndex.available.
 const (
-	withIdleThread   = 0 // workers with a thread that has nothing to do
-	withFreeSlot     = 1 // others with a free slot
-	withPipelineRoom = 2 // workers without one that can still take short tasks in advance
+	withIdleThread   = 0 // workers with an idle thread
+	withFreeSlot     = 1 // other workers with a free slot
+	withPipelineRoom = 2 // workers with no free slot that can still accept pipelined tasks
 )
 
 func (ix *workerIndex) anyAvailable() bool {
@@ -217,7 +220,7 @@ func (ix *workerIndex) anyAvailable() bool {
 
 func (p *placement) unlimitedSlots() bool { return math.IsInf(p.config.WorkerSaturation, 1) }
 
-// availabilityOf returns the list of available workers that the worker belongs to, or -1.
+// availabilityOf returns the index of the availability list that w belongs in, or -1.
 func (p *placement) availabilityOf(w *worker) int8 {
 	switch n := w.usedSlots(); {
 	case !w.running():
@@ -231,7 +234,7 @@ func (p *placement) availabilityOf(w *worker) int8 {
 	return -1
 }
 
-// updateAvailability moves the worker to the list of available workers that it belongs to.
+// updateAvailability moves w to the appropriate availability list.
 func (p *placement) updateAvailability(w *worker) {
 	want := p.availabilityOf(w)
 	if want == w.availability.list {
@@ -259,19 +262,20 @@ func (w *worker) supportsRuntime(runtime string) bool {
 	return slices.Contains(w.registration.Runtimes, runtime)
 }
 
-// isDasks reports whether it is one of Dask's own workers. Those run nothing but Python; workers of gdask that run Python run Go as well.
+// isDasks reports whether w is a Dask worker. Dask workers support only the Python
+// runtime, whereas gdask workers that run Python also run Go.
 func (w *worker) isDasks() bool {
 	return len(w.registration.Runtimes) == 1 && w.supportsRuntime(pythonRuntime)
 }
 
-// Heartbeat carries a worker's metrics and the tasks that it executes.
+// Heartbeat carries a worker's metrics and the tasks it is executing.
 type Heartbeat struct {
 	Address   string
 	Metrics   wire.Metrics
 	Executing []KeyDuration
 }
 
-// KeyDuration says for how many seconds a task has been running.
+// KeyDuration holds the time that a task has been running, in seconds.
 type KeyDuration struct {
 	Key     wire.Key
 	Seconds float64
@@ -293,7 +297,7 @@ func (e Heartbeat) apply(m *Machine) {
 			t.prefix.noteRunning(d.Seconds)
 			m.placement.updateExpectedTime(t)
 		}
-		// a task that runs longer than expected counts more
+		// Raise the estimate for a task that is running longer than expected.
 		if t == nil || t.processingOn != w || t.is(flagSeceded) || !(d.Seconds > t.expected.seconds() && d.Seconds < maxSeconds) {
 			continue
 		}
@@ -302,19 +306,19 @@ func (e Heartbeat) apply(m *Machine) {
 	}
 }
 
-// maxBandwidth is the largest bandwidth that is believed, in bytes per second.
+// maxBandwidth is the largest bandwidth accepted as plausible, in bytes per second.
 const maxBandwidth = 1e15
 
-// learnBandwidth updates the mean bandwidth with a worker's measurement. All workers count
-// the same. Workers that have measured nothing report 0.
+// learnBandwidth folds a worker's measurement into the mean bandwidth, weighting all
+// workers equally. Workers with no measurement report 0, which is ignored.
 func (ix *workerIndex) learnBandwidth(measured float64) {
 	if measured >= 1 && measured <= maxBandwidth {
 		ix.bandwidth += (measured - ix.bandwidth) / float64(len(ix.list))
 	}
 }
 
-// check proves that all indexes hold the same workers, and that the sums over a worker's
-// tasks and results are right.
+// check verifies that all indexes contain the same workers and that each worker's task
+// and result totals are accurate.
 func (ix *workerIndex) check(m *Machine, report reportFunc) {
 	threads := 0
 	for _, w := range ix.list {
@@ -406,7 +410,7 @@ func (w *worker) checkAvailability(m *Machine, report reportFunc) {
 	}
 }
 
-// checkLost proves that nothing belongs to lost workers any more.
+// checkLost verifies that lost workers no longer own any state.
 func (ix *workerIndex) checkLost(report reportFunc) {
 	if n := len(ix.lost); n > maxLostWorkers && ix.lost[n-1].lastSeen.Sub(ix.lost[0].lastSeen) >= rejoinTimeout {
 		report("too many lost workers are remembered", "")
@@ -420,14 +424,14 @@ func (ix *workerIndex) checkLost(report reportFunc) {
 	}
 }
 
-// MemoryUse is the memory that a worker uses, in bytes, divided as in Dask.
+// MemoryUse is a worker's memory usage in bytes, broken down into Dask's categories.
 type MemoryUse = memoryuse.Use
 
-// MemoryMeasures are the names that MemoryUse.Measure knows.
+// MemoryMeasures lists the names accepted by MemoryUse.Measure.
 var MemoryMeasures = memoryuse.Measures
 
-// memory returns the worker's memory use. The size of the process comes with heartbeats; if
-// it is smaller than the results it is out of date.
+// memory returns the worker's memory usage. The process size comes from heartbeats, and
+// is treated as stale if it is smaller than the managed memory.
 func (w *worker) memory() MemoryUse {
 	managed := max(w.nbytes-clampBytes(w.metrics.SpilledMem), 0)
 	r := MemoryUse{Managed: managed, Process: max(clampBytes(w.metrics.Memory), managed), Spilled: clampBytes(w.metrics.SpilledDisk)}
@@ -437,7 +441,7 @@ func (w *worker) memory() MemoryUse {
 	return r
 }
 
-// Memory returns the memory that all workers use.
+// Memory returns the total memory usage of all workers.
 func (m *Machine) Memory() (sum MemoryUse) {
 	for _, w := range m.workers.list {
 		r := w.memory()
@@ -450,16 +454,17 @@ func (m *Machine) Memory() (sum MemoryUse) {
 	return sum
 }
 
-// clampBytes limits a reported size, so that sums cannot overflow.
+// clampBytes clamps a reported size so that sums cannot overflow.
 func clampBytes(n int64) int64 { return min(max(n, 0), maxNbytes) }
 
-// recordUnmanagedMemory records how much of the worker's memory is not results.
+// recordUnmanagedMemory samples the part of the worker's memory that is not accounted for
+// by results.
 func (s *shared) recordUnmanagedMemory(w *worker) {
 	n := clampBytes(w.metrics.Memory) - w.nbytes + clampBytes(w.metrics.SpilledMem)
 	w.unmanagedMemory.Add(s.event.now, max(n, 0), s.config.RecentToOldTime)
 }
 
-// measure returns the measure with that name.
+// measure returns the value of the named memory measure.
 func (w *worker) measure(name string) int64 {
 	n, _ := w.memory().Measure(name)
 	return n

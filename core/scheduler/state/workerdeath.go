@@ -8,16 +8,16 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// workerDeath describes how a worker ended. The tasks that it was processing may have killed
-// it. A task that was on too many such workers fails with Dask's KilledWorker.
+// workerDeath describes how a worker exited. The tasks it was processing may have killed
+// it, so a task that is involved in too many deaths fails with Dask's KilledWorker error.
 type workerDeath struct {
 	failure.Death
 	pid         int
-	expected    bool           // somebody stopped it, or its work was done
+	expected    bool           // stopped deliberately, or finished its work
 	blamedTasks []wire.Key     // tasks that may have killed the worker
-	running     []wire.Key     // those that had begun, if the worker could tell; the others are innocent
-	event       *history.Event // nil if the end was expected
-	tasks       string         // the kinds of those that it had
+	running     []wire.Key     // tasks that had started, if the worker could tell; no others are blamed
+	event       *history.Event // nil if the exit was expected
+	tasks       string         // prefixes of the tasks it was processing
 }
 
 // mayBeCauseOf reports whether a task that the worker was processing may have killed it.
@@ -32,8 +32,9 @@ func (w *worker) newDeath() *workerDeath {
 	}}
 }
 
-// setReport adds what a supervisor has reported. If the scheduler has given the worker up, it has asked for that end itself, and
-// the tasks may be to blame all the same.
+// setReport records a supervisor's exit report. The report is ignored if the scheduler
+// removed the worker: the scheduler requested that exit, but the tasks may still be to
+// blame.
 func (d *workerDeath) setReport(e WorkerExit) {
 	if d.Cause != "" {
 		return
@@ -42,7 +43,7 @@ func (d *workerDeath) setReport(e WorkerExit) {
 	d.ExitCode, d.Signal, d.OutOfMemory, d.LastLog, d.Cause, d.Reason = e.ExitCode, e.Signal, e.OOM, e.LastLog, e.Cause, e.Reason
 }
 
-// programDeath describes the end of a program's process, whose worker lives.
+// programDeath describes the death of a program host whose worker is still alive.
 func (w *worker) programDeath(d *wire.WorkerDeath) *failure.Death {
 	death := &failure.Death{WorkerDeath: *d}
 	death.Name, death.Address, death.Host, death.Reported = w.registration.Name, w.address, w.registration.Host, true
@@ -50,20 +51,20 @@ func (w *worker) programDeath(d *wire.WorkerDeath) *failure.Death {
 }
 
 // exitIsReported reports whether a supervisor will send a WorkerExit for this worker.
-// gdask's own supervisors do, Dask's nannies do not.
+// gdask supervisors do, but Dask nannies do not.
 func (w *worker) exitIsReported() bool {
 	return w.registration.Nanny != "" && (w.registration.GDaskNanny || !w.isDasks())
 }
 
-// taskLostWorker takes a task from a lost worker, so that another worker can run it. The
-// task fails if too many workers have died while they were processing it.
+// taskLostWorker unassigns t from a lost worker so that it can run elsewhere. The task
+// fails instead if too many workers have died while processing it.
 func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 	if !expected && t.mayBeCauseOf(w.death) {
 		w.death.blamedTasks = append(w.death.blamedTasks, t.key)
 		if m.blame(t, w, &w.death.Death) {
 			m.addKilledRun(t, w, t.cause())
-			t.recommended = noRecommendation // the restart of its shuffle would be a retry
-			m.transition(t, Erred)           // at once, before a dependent can start it again
+			t.recommended = noRecommendation // restarting its shuffle would otherwise retry it
+			m.transition(t, Erred)           // immediately, before a dependent can restart it
 			return
 		}
 	}
@@ -72,8 +73,8 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 	m.toReleased(t)
 }
 
-// blame counts a death that a task may have caused. It returns true, and sets the cause of the
-// task's failure, when there were too many.
+// blame counts a death against t. If that exceeds the allowed failures, it sets the
+// task's failure cause and returns true.
 func (m *Machine) blame(t *task, w *worker, death *failure.Death) (failed bool) {
 	t.suspicious++
 	t.prefix.suspicious++
@@ -86,8 +87,8 @@ func (m *Machine) blame(t *task, w *worker, death *failure.Death) (failed bool) 
 	return true
 }
 
-// WorkerExit reports how a worker process ended, for the text of KilledWorker errors. If
-// Address is empty, Pid identifies the worker.
+// WorkerExit reports how a worker process exited, for use in KilledWorker errors. If
+// Address is empty, the worker is identified by Pid.
 type WorkerExit struct {
 	Address  string
 	Pid      int
@@ -95,19 +96,20 @@ type WorkerExit struct {
 	Signal   string
 	OOM      bool
 	LastLog  []string
-	Expected bool   // somebody stopped it, or its work was done; no task is blamed
-	Cause    string // why its supervisor has killed it; "" when it has not
-	Reason   string // of the supervisor or cluster manager, such as failure.Frozen; "" if it gives none
-	// Running are the tasks that had begun. A worker that outlives its Python process knows them, and reports before it ends.
+	Expected bool   // stopped deliberately, or finished its work; no task is blamed
+	Cause    string // why the supervisor killed the worker; empty if it did not
+	Reason   string // reason given by the supervisor or cluster manager, such as failure.Frozen; may be empty
+	// Running lists the tasks that had started. A worker that outlives its Python process
+	// knows which they are and reports them before it exits.
 	Running []wire.Key
 }
 
-// apply looks for the worker among the lost ones and those that are still connected. Other
-// reports concern workers that never joined or left as expected, for which no task is
+// apply matches the report against lost workers and workers that are still connected. Any
+// other report concerns a worker that never joined or that left cleanly, so no task was
 // blamed.
 func (e WorkerExit) apply(m *Machine) {
 	for _, w := range slices.Backward(m.workers.lost) {
-		// the second report about the same process knows more than the first
+		// A second report about the same process is more complete than the first.
 		if e.matches(w) && (!w.death.Reported || w.death.pid == e.Pid) {
 			w.death.setReport(e)
 			m.correctEndEvent(w, false)
@@ -120,7 +122,7 @@ func (e WorkerExit) apply(m *Machine) {
 	for _, w := range m.workers.list {
 		if e.matches(w) {
 			if w.death != nil && len(w.death.running) > 0 {
-				return // the worker has known more than its supervisor
+				return // the worker's own report is more detailed than the supervisor's
 			}
 			w.death = w.newDeath()
 			w.death.setReport(e)
@@ -129,9 +131,9 @@ func (e WorkerExit) apply(m *Machine) {
 	}
 }
 
-// matches reports whether e is about w. A supervisor may not know the address of a worker
-// that died early, only its process. If both are known the address decides, since the
-// process may be that of the worker's plugin.
+// matches reports whether e refers to w. A supervisor may know only the PID of a worker
+// that died early. If both are known, the address takes precedence, since the PID may
+// belong to the worker's plugin.
 func (e WorkerExit) matches(w *worker) bool {
 	if e.Address == "" {
 		return e.Pid != 0 && e.Pid == w.registration.Pid
@@ -139,8 +141,8 @@ func (e WorkerExit) matches(w *worker) bool {
 	return e.Address == w.address
 }
 
-// clearSuspicion no longer blames tasks for the end of a worker if the report says that it
-// was expected. A task that has failed already stays erred.
+// clearSuspicion withdraws the blame from a worker's tasks if its exit turns out to have
+// been expected. Tasks that have already failed remain erred.
 func (m *Machine) clearSuspicion(w *worker) {
 	if !w.death.expected || w.death.OutOfMemory {
 		return

@@ -10,12 +10,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// deathTest has a machine with one task that a client wants, and the error that the client
-// got.
+// deathTest holds a machine with one wanted task, and the error that the client received.
 type deathTest struct {
 	m     *Machine
 	now   time.Time
-	erred string // text of the error
+	erred string // error message
 }
 
 func newDeathTest(t *testing.T, forgiven int) *deathTest {
@@ -44,7 +43,7 @@ func (w *deathTest) apply(t *testing.T, e Event) {
 	}
 }
 
-// join adds worker n with the process id n. It gets the task.
+// join adds worker n with PID n. The task is assigned to it.
 func (w *deathTest) join(t *testing.T, n int) string {
 	t.Helper()
 	a := fmt.Sprintf("tcp://w:%d", n)
@@ -52,8 +51,8 @@ func (w *deathTest) join(t *testing.T, n int) string {
 	return a
 }
 
-// A worker that is stopped for using too much memory may still unregister properly. The
-// tasks that it ran are blamed nevertheless.
+// A worker that is stopped for exceeding its memory limit may still unregister cleanly.
+// Its tasks are blamed regardless.
 func TestAWorkerThatRanOutOfMemoryIsNotExpectedToEnd(t *testing.T) {
 	for _, oom := range []bool{true, false} {
 		w := newDeathTest(t, 0)
@@ -67,7 +66,6 @@ func TestAWorkerThatRanOutOfMemoryIsNotExpectedToEnd(t *testing.T) {
 	}
 }
 
-// The second report replaces the first one.
 func TestTheSecondReportOfADeathReplacesTheFirst(t *testing.T) {
 	w := newDeathTest(t, 1)
 	a := w.join(t, 1)
@@ -94,8 +92,8 @@ func TestExitsOfUnknownWorkersAreNotKept(t *testing.T) {
 	}
 }
 
-// When a host or a partition is lost, the reports about its workers come later, and the workers
-// themselves may come back.
+// When a host or partition is lost, the exit reports for its workers arrive later, and
+// the workers may also reconnect.
 func TestWorkersThatAreLostTogetherAreAllRemembered(t *testing.T) {
 	const n = 3 * maxLostWorkers
 	w := newDeathTest(t, n)
@@ -116,7 +114,7 @@ func TestWorkersThatAreLostTogetherAreAllRemembered(t *testing.T) {
 	}
 }
 
-// killer lets the task x run on workers that are lost one after the other.
+// killer runs task x on a series of workers, each of which is then lost.
 func killer(s *script, deaths int) {
 	s.t.Helper()
 	for i := range deaths {
@@ -200,15 +198,15 @@ func TestTheNumberOfAllowedFailuresIsLimited(t *testing.T) {
 	s.contains(s.said("c: x erred"), "255 workers died", "allowed-failures is 254")
 }
 
-// The report may come before or after the connection ends, with the worker's address or
-// only with its process id.
+// The report may arrive before or after the connection closes, and may identify the
+// worker by address or only by PID.
 func TestKilledWorkerErrorsDescribeTheDeaths(t *testing.T) {
 	const last, lost = 4, "lost; it is unknown how"
 	oom := WorkerExit{Signal: "SIGKILL", OOM: true, LastLog: []string{"line 1", "line 2"}}
 	const story = "ended by signal SIGKILL, out of memory; its last lines:\n  line 1\n  line 2"
 	for name, c := range map[string]struct {
 		exit  func(e WorkerExit) WorkerExit
-		first bool // whether it comes before RemoveWorker
+		first bool // whether the report arrives before RemoveWorker
 		want  string
 	}{
 		"after, by address":     {func(e WorkerExit) WorkerExit { e.Address = "w1"; return e }, false, "w1: " + story},
@@ -253,8 +251,8 @@ func TestTheFirstReportOfADeathIsSent(t *testing.T) {
 	s.contains(s.said("c: x erred"), "w1: exit code 1")
 }
 
-// Expected exits do not belong to the next worker with the same address, and do not replace
-// reports that matter.
+// An expected exit must not be attributed to the next worker with the same address, or
+// displace reports that matter.
 func TestExpectedExitsAreNotKept(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	for i := range 2 * maxLostWorkers {
@@ -281,7 +279,7 @@ func TestOnlyTheLatestLostWorkersAreRemembered(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 254 })
 	s.submit("x", "x")
 	killer(s, maxLostWorkers+5)
-	s.wait(rejoinTimeout) // until then, all of them may come back
+	s.wait(rejoinTimeout) // until then, any of them may reconnect
 	s.join("last")
 	s.lose("last")
 	if n := len(s.m.workers.lost); n != maxLostWorkers {
@@ -300,7 +298,7 @@ func TestKilledWorkerErrorsContainTheDeathsAsData(t *testing.T) {
 		s.do(RemoveWorker{Address: a})
 		s.do(WorkerExit{Address: a, ExitCode: 3, Signal: "SIGKILL", OOM: true, LastLog: []string{"last"}})
 	}
-	for _, k := range ks("x", "y") { // the task's description includes later reports
+	for _, k := range ks("x", "y") { // the task's error includes later reports
 		s.m.Apply(s.now, ReportKey{Client: "c", Key: k})
 		m, ok := s.m.Drain().ClientMessages[0].Msg.(*wire.TaskErred)
 		want := []wire.WorkerDeath{death("h1", "tcp://h1:1"), death("h2", "tcp://h2:2")}
@@ -315,8 +313,8 @@ func death(host, address string) wire.WorkerDeath {
 		ExitCode: 3, Signal: "SIGKILL", OutOfMemory: true, LastLog: []string{"last"}}
 }
 
-// A death counts unless somebody reports that it was expected: the worker itself,
-// its supervisor, or the request that removed it.
+// A death counts unless the worker, its supervisor or the request that removed it reports
+// that it was expected.
 func TestExpectedDeathsAreNotHeldAgainstTasks(t *testing.T) {
 	const pid = 7
 	wanted := WorkerExit{Address: "w", Pid: pid, Expected: true}
@@ -356,7 +354,7 @@ func TestExpectedDeathsAreNotHeldAgainstTasks(t *testing.T) {
 	}
 }
 
-// Its clients have got the error already.
+// The task's clients have already received the error.
 func TestAFailedTaskStaysFailedAfterALateReport(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.submit("x", "x")
@@ -369,8 +367,8 @@ func TestAFailedTaskStaysFailedAfterALateReport(t *testing.T) {
 	}
 }
 
-// A worker survives the death of a program that it runs. The task under way is blamed like for
-// the death of a worker.
+// A worker survives the death of a program host. The running task is blamed just as it
+// would be for a worker death.
 func TestTasksAreBlamedForTheDeathOfTheirProgram(t *testing.T) {
 	w := newDeathTest(t, 2)
 	a := w.join(t, 1)

@@ -10,40 +10,41 @@ import (
 )
 
 const (
-	// maxExits is how many unexpected ends of workers are remembered one by one.
+	// maxExits is the number of unexpected worker exits retained individually.
 	maxExits = 100
-	// maxCrashed is for how many workers the number of their unexpected ends is remembered.
+	// maxCrashed is the number of workers for which a crash count is retained.
 	maxCrashed = 1000
 )
 
-// workerExits remembers which workers have ended unexpectedly. A worker that only lost its
-// connection comes back, so its end counts when it is sure.
+// workerExits records unexpected worker exits. A worker that merely lost its connection
+// may reconnect, so an exit is counted only once it is confirmed.
 type workerExits struct {
-	unsure  []*worker // they may come back, or their supervisors may report how they have ended
+	unsure  []*worker // lost workers that may still reconnect or get an exit report
 	latest  []*WorkerEnd
 	reasons map[string]int64
-	crashed map[string]*crashes // by what identifies a worker after a restart: its nanny, and its name
+	crashed map[string]*crashes // keyed by nanny and by name, which survive a restart
 }
 
-// crashes are the unexpected ends of one worker, which was started again each time.
+// crashes records the unexpected exits of a worker across restarts.
 type crashes struct {
 	count int
 	last  *WorkerEnd
 }
 
-// WorkerEnd is the unexpected end of a worker.
+// WorkerEnd describes an unexpected worker exit.
 type WorkerEnd struct {
 	At time.Time
 	*failure.Death
 }
 
-// WorkerEnds is how often workers have ended unexpectedly.
+// WorkerEnds summarizes a worker's unexpected exits.
 type WorkerEnds struct {
 	Count int
 	Last  *WorkerEnd // nil if Count is 0
 }
 
-// workerEnded notes the end of a worker. reason is what is known of the end of its connection.
+// workerEnded records a worker's departure. reason describes why its connection closed,
+// if known.
 func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 	w.death.Disconnected = reason
 	m.addEndEvent(w, expected)
@@ -54,8 +55,8 @@ func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 	m.countSureExits()
 }
 
-// workerJoined looks whether a worker comes back after the loss of its connection, or was started
-// again.
+// workerJoined determines whether w is a lost worker that reconnected or a restarted
+// replacement, and resolves the unconfirmed exit accordingly.
 func (m *Machine) workerJoined(w *worker) {
 	x := &m.records.exits
 	x.unsure = slices.DeleteFunc(x.unsure, func(old *worker) bool {
@@ -72,7 +73,8 @@ func (m *Machine) workerJoined(w *worker) {
 	})
 }
 
-// countSureExits counts the workers that will not come back. Dask's workers never do.
+// countSureExits counts the exits of lost workers that will not reconnect. Dask workers
+// never reconnect.
 func (m *Machine) countSureExits() {
 	x := &m.records.exits
 	x.unsure = slices.DeleteFunc(x.unsure, func(w *worker) bool {
@@ -115,7 +117,7 @@ func (x *workerExits) count(w *worker) {
 	}
 }
 
-// forgetOldest forgets half of the workers, those that have run for the longest time.
+// forgetOldest evicts the half of the entries with the oldest last crash.
 func (x *workerExits) forgetOldest() {
 	ids := slices.SortedFunc(maps.Keys(x.crashed), func(a, b string) int {
 		if c := x.crashed[a].last.At.Compare(x.crashed[b].last.At); c != 0 {
@@ -137,8 +139,9 @@ func (x *workerExits) of(w *worker) *crashes {
 	return nil
 }
 
-// identities are what a worker has in common with the one that is started in its place. A worker
-// without a name is called by its address, which is another one then.
+// identities returns the identifiers that w shares with its replacement after a restart.
+// An unnamed worker uses its address as its name, which changes on restart and is
+// therefore excluded.
 func (w *worker) identities() (ids []string) {
 	if w.registration.Name != w.address {
 		ids = append(ids, "name "+w.registration.Name)
@@ -149,7 +152,7 @@ func (w *worker) identities() (ids []string) {
 	return ids
 }
 
-// RestartsOf returns how often a worker has ended unexpectedly and was started again.
+// RestartsOf returns a summary of the times a worker exited unexpectedly and was restarted.
 func (m *Machine) RestartsOf(address string) WorkerEnds {
 	w := m.workers.byAddress[address]
 	if w == nil {
@@ -161,8 +164,8 @@ func (m *Machine) RestartsOf(address string) WorkerEnds {
 	return WorkerEnds{}
 }
 
-// UnexpectedExits returns how often workers have ended unexpectedly since the start, by reason, and
-// the latest of these ends, newest first.
+// UnexpectedExits returns the cumulative number of unexpected worker exits by reason, and
+// the most recent exits, newest first.
 func (m *Machine) UnexpectedExits() (reasons map[string]int64, latest []*WorkerEnd) {
 	for _, e := range slices.Backward(m.records.exits.latest) {
 		latest = append(latest, e.clone())

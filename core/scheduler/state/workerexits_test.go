@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A worker is started again with another address each time. What it keeps is its name or its nanny.
+// A restarted worker gets a new address each time, but keeps its name or its nanny.
 func TestRestartsAreCountedForEachWorker(t *testing.T) {
 	for name, test := range map[string]struct {
 		worker AddWorker

@@ -1,5 +1,6 @@
-// Package statefile has the files by which a scheduler that is restarted on purpose leaves its state to the next one at the same
-// address. Each is private to the user, since it has the calls of tasks, and is read once.
+// Package statefile reads and writes the files that carry a scheduler's state across a
+// planned restart at the same address. Each file is read only once, and is private to the
+// user because it contains task functions and arguments.
 package statefile
 
 import (
@@ -26,23 +27,24 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// Version is that of the format. Raise it when earlier releases cannot read a file any more, and go on reading the old ones. New fields need no
-// new version: readers ignore those that they do not know.
+// Version is the file format version. Increment it when earlier releases can no longer
+// read a file, and keep support for reading older versions. Adding a field does not
+// require a new version, since readers ignore unknown fields.
 const Version = 1
 
-// magic begins each file. The version and a line feed follow.
+// magic starts every file. It is followed by the version and a newline.
 const magic = "gdask scheduler state "
 
-// State is what a file has.
+// State is the content of a state file.
 type State struct {
 	Address string
 	Saved   time.Time
-	Until   time.Time // after that, workers and clients have given up
+	Until   time.Time // when workers and clients stop trying to reconnect
 	Loop    loop.Saved
 	Other   requests.Saved
 }
 
-// IsEmpty reports whether there is nothing that the next scheduler could go on with.
+// IsEmpty reports whether there is nothing for the next scheduler to restore.
 func (s *State) IsEmpty() bool {
 	t, c, d := &s.Loop.Tasks, &s.Loop.Coordination, &s.Other
 	return len(t.Workers)+len(t.Tasks)+len(s.Loop.Clients)+len(c.Queues)+len(c.Variables)+len(c.Semaphores)+len(c.Flags)+
@@ -50,8 +52,9 @@ func (s *State) IsEmpty() bool {
 		len(d.Workers.NannyPlugins)+len(d.Workers.DaskNannyPlugins) == 0
 }
 
-// Directory returns the private directory with the files. It is in the one of the options; "" is the user's cache directory or, where he has
-// none that he can write to, as in many containers, his directory for sockets.
+// Directory returns the private directory for state files, which is a subdirectory of
+// given. If given is empty, it uses the user's cache directory or, if that is not
+// writable (as in many containers), the user's socket directory.
 func Directory(given string) (string, error) {
 	if given == "" {
 		cache, err := os.UserCacheDir()
@@ -72,21 +75,23 @@ func pathOf(directory, address string) string {
 
 const suffix = ".state"
 
-// CertificatesPath is the path of the file with the temporary certificates of the schedulers at an address.
+// CertificatesPath returns the path of the file that holds the temporary certificates for
+// schedulers at address.
 func CertificatesPath(directory, address string) string {
 	return filepath.Join(directory, url.PathEscape(address)+".certificates.json")
 }
 
-// Write writes the file for the address of s.
+// Write writes the state file for s.Address.
 func Write(directory string, s *State) error {
 	return privatefile.Write(pathOf(directory, s.Address), func(w io.Writer) error { return encode(w, s) })
 }
 
-// taskRecord is one task. The bytes of what it runs follow: they may be larger than what gob can encode.
+// taskRecord is the encoding of one task. The run spec follows as raw bytes, because it
+// may exceed gob's size limit.
 type taskRecord struct {
 	Task  state.SavedTask
 	Parts []int // sizes of RunSpec.Raw and of each frame
-	Last  bool  // there is no task in this record, and none follows
+	Last  bool  // marks the end of the tasks; this record holds no task
 }
 
 func encode(file io.Writer, s *State) error {
@@ -124,25 +129,26 @@ func encode(file io.Writer, s *State) error {
 	return binary.Write(file, binary.BigEndian, sum.Sum64())
 }
 
-// Take reads the file for an address and removes it. The result is nil if there is none, or if it is too old. The error for a file that
-// cannot be used says why; it is removed as well.
+// Take reads and removes the state file for address. It returns nil if the file does not
+// exist or has expired. If the file is unusable, Take still removes it and returns an
+// error explaining why.
 func Take(directory, address string, now time.Time) (*State, error) {
 	path := pathOf(directory, address)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
-		return nil, nil //nolint:nilnil // most schedulers start without one
+		return nil, nil //nolint:nilnil // most schedulers start without a state file
 	}
 	s, err := read(path)
 	if err == nil && s.Address != address {
 		err = fmt.Errorf("it is about the address %q", s.Address)
 	}
 	if removed := os.Remove(path); err == nil && removed != nil {
-		err = removed // the next start would read it again
+		err = removed // otherwise the next start would read it again
 	}
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("the state that the scheduler before has left in %s is not used: %w", path, err)
 	case now.After(s.Until):
-		return nil, nil //nolint:nilnil // nobody waits any more
+		return nil, nil //nolint:nilnil // workers and clients have stopped waiting
 	}
 	return s, nil
 }
@@ -156,7 +162,7 @@ func read(path string) (*State, error) {
 	return decode(f, size)
 }
 
-// errDamaged is the error for a file that is not as it was written.
+// errDamaged is returned for a corrupt or truncated file.
 var errDamaged = errors.New("it is damaged or not complete")
 
 func decode(f io.ReadSeeker, size int64) (*State, error) {
@@ -176,7 +182,7 @@ func decode(f io.ReadSeeker, size int64) (*State, error) {
 		return nil, err
 	}
 	r.Reset(f)
-	d := gob.NewDecoder(r) // it reads no further than it must, since r is an io.ByteReader
+	d := gob.NewDecoder(r) // does not read ahead, because r is an io.ByteReader
 	s := new(State)
 	if err := d.Decode(s); err != nil {
 		return nil, fmt.Errorf("%w: %w", errDamaged, err)
@@ -210,7 +216,7 @@ func decode(f io.ReadSeeker, size int64) (*State, error) {
 	}
 }
 
-// checkSum compares the content with the sum at its end.
+// checkSum verifies the file's content against its trailing checksum.
 func checkSum(f io.ReadSeeker, size int64) error {
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
@@ -226,12 +232,13 @@ func checkSum(f io.ReadSeeker, size int64) error {
 	return nil
 }
 
-// RemoveOld removes the files of schedulers that have not started again for a day, for whatever reason.
+// RemoveOld removes state files that are more than a day old, left by schedulers that
+// never restarted.
 func RemoveOld(directory string, now time.Time) {
 	paths, _ := filepath.Glob(filepath.Join(directory, "*"+suffix))
 	for _, path := range paths {
 		if st, err := os.Lstat(path); err == nil && now.Sub(st.ModTime()) > 24*time.Hour {
-			_ = os.Remove(path) // the next start tries again
+			_ = os.Remove(path) // retried on the next start
 		}
 	}
 }

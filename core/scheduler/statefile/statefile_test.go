@@ -26,7 +26,7 @@ func TestAStateIsReadOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the second one replaces the first
+	for range 2 { // the second write replaces the first
 		if err := Write(directory, example()); err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ import (
 
 var write = flag.Bool("write", false, "write testdata anew, for a new format version")
 
-// fill gives all fields a value, as large states have them.
+// fill sets every field to a nonzero value, as in a large state.
 func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -60,7 +60,8 @@ func fill(v reflect.Value) {
 	}
 }
 
-// Each release reads what the ones before have written. Fields may come, and none may go or mean something else.
+// Every release must read the files written by earlier releases. Fields may be added, but
+// not removed or given a new meaning.
 func TestStatesOfEarlierReleasesAreRead(t *testing.T) {
 	if *write {
 		writeVersion(t)
@@ -91,7 +92,7 @@ func TestStatesOfEarlierReleasesAreRead(t *testing.T) {
 	}
 }
 
-// fields adds all values in v with their places, as text.
+// fields appends a line with the path and value of everything in v.
 func fields(to []string, at string, v reflect.Value) []string {
 	switch v.Kind() {
 	case reflect.Struct:

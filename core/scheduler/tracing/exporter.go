@@ -19,9 +19,11 @@ import (
 )
 
 const (
-	// maxQueued is how many runs, and how many graphs, may wait for a slow collector. Further ones are dropped, so that tasks never wait.
+	// maxQueued is the maximum number of run spans, and separately of graph spans, queued
+	// for a slow collector. Further spans are dropped so that exporting never blocks
+	// tasks.
 	maxQueued = 50_000
-	// maxBatch is the number of runs or graphs in one request.
+	// maxBatch is the maximum number of runs, and of graphs, per request.
 	maxBatch = 2000
 
 	sendInterval = time.Second
@@ -44,13 +46,13 @@ type Exporter struct {
 	dropped int
 }
 
-// NewExporter returns an exporter, which sends while Run runs.
+// NewExporter returns an Exporter. It sends spans only while Run is running.
 func NewExporter(o Options, log hclog.Logger) *Exporter {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment}
 	return &Exporter{options: o, log: log, client: http.Client{Transport: transport, Timeout: sendTimeout}, ids: newIDs()}
 }
 
-// Add queues spans, and does not wait.
+// Add queues spans without blocking.
 func (e *Exporter) Add(graphs []state.GraphSpan, runs []state.RunSpan) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -63,7 +65,7 @@ func addUpTo[T any](queue, more []T, dropped *int) []T {
 	return append(queue, more[:n]...)
 }
 
-// Run sends spans until ctx ends, and then for a short time those that are left.
+// Run sends spans until ctx is done, and then spends a short time flushing any that remain.
 func (e *Exporter) Run(ctx context.Context) {
 	defer e.client.CloseIdleConnections()
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -82,7 +84,7 @@ func (e *Exporter) Run(ctx context.Context) {
 	}
 }
 
-// flush sends what is queued. What a collector has not taken stays there if it may take it later.
+// flush sends the queued spans. Spans that fail with a retryable error stay queued.
 func (e *Exporter) flush(ctx context.Context) {
 	for {
 		e.mu.Lock()
@@ -139,7 +141,7 @@ func (e *Exporter) send(ctx context.Context, spans *tracepb.TracesData) (again b
 		return true, err
 	}
 	defer func() { _ = answer.Body.Close() }()
-	_, _ = io.CopyN(io.Discard, answer.Body, 1<<20) // so that the connection is used again
+	_, _ = io.CopyN(io.Discard, answer.Body, 1<<20) // drain the body so that the connection can be reused
 	if answer.StatusCode/100 == 2 {
 		return false, nil
 	}

@@ -1,7 +1,9 @@
-// Package tracing sends traces of graphs and tasks to an OpenTelemetry collector, by OTLP over HTTP.
+// Package tracing exports traces of graphs and tasks to an OpenTelemetry collector using
+// OTLP over HTTP.
 //
-// Spans are made after the fact, from what workers report. So it needs only the messages of OTLP, and not the SDK, which would
-// make every program with a cluster larger and slower to start.
+// Spans are built after the fact from worker reports, so the package needs only the OTLP
+// message types. It avoids the OpenTelemetry SDK, which would make every program that
+// runs a cluster larger and slower to start.
 package tracing
 
 import (
@@ -11,14 +13,14 @@ import (
 	"strings"
 )
 
-// Options say where traces go.
+// Options configures where traces are sent.
 type Options struct {
-	URL      string            // "" is nowhere
-	Headers  map[string]string // of each request
-	Resource map[string]string // attributes of the scheduler, such as service.name
+	URL      string            // empty disables tracing
+	Headers  map[string]string // sent with every request
+	Resource map[string]string // resource attributes of the scheduler, such as service.name
 }
 
-// CheckEndpoint returns an error unless a text is the address of a collector.
+// CheckEndpoint returns an error if endpoint is not a valid collector URL.
 func CheckEndpoint(endpoint string) error {
 	if u, err := url.Parse(endpoint); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
 		return fmt.Errorf("give the address of a collector that takes OTLP over HTTP, such as http://localhost:4318, or %s", Off)
@@ -26,10 +28,11 @@ func CheckEndpoint(endpoint string) error {
 	return nil
 }
 
-// Off is the endpoint that stands for no traces, whatever the environment says.
+// Off is the endpoint value that disables tracing, regardless of the environment.
 const Off = "none"
 
-// NewOptions completes an endpoint by OpenTelemetry's variables of the environment. They also name one if it is "".
+// NewOptions builds Options from endpoint and the standard OpenTelemetry environment
+// variables. If endpoint is empty, it is also taken from the environment.
 func NewOptions(endpoint string, getenv func(string) string) (o Options, err error) {
 	exporter := func(name string) string {
 		return cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_"+name), getenv("OTEL_EXPORTER_OTLP_"+name))
@@ -57,7 +60,7 @@ func NewOptions(endpoint string, getenv func(string) string) (o Options, err err
 	return o, nil
 }
 
-// pairs reads a text such as a=1,b=x%20y.
+// pairs parses a list of key-value pairs, such as a=1,b=x%20y.
 func pairs(text string) map[string]string {
 	all := map[string]string{}
 	for pair := range strings.SplitSeq(text, ",") {

@@ -17,7 +17,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/secrets"
 )
 
-// ids makes those of traces and spans. They look random, as samplers need them, and are the same when a request is sent again.
+// ids generates trace and span IDs. They look random, as samplers require, but are
+// deterministic so that a retried request has the same IDs.
 type ids struct{ seed string }
 
 func newIDs() ids { return ids{rand.Text()} }
@@ -30,7 +31,9 @@ func (i ids) of(length int, parts ...any) []byte {
 func (i ids) trace(graph uint64) []byte { return i.of(16, "trace", graph) }
 func (i ids) root(graph uint64) []byte  { return i.of(8, "graph", graph) }
 
-// request makes one trace of each graph: its span is the parent of those of its runs, and these of their transfers and disk reads.
+// request builds an export request with one trace per graph. The graph's span is the
+// parent of its run spans, which in turn are the parents of their transfer and disk read
+// spans.
 func (e *Exporter) request(graphs []state.GraphSpan, runs []state.RunSpan) *tracepb.TracesData {
 	var spans []*tracepb.Span
 	for i := range runs {
@@ -94,7 +97,7 @@ func failed(message string) *tracepb.Status {
 	return &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: valid(message)}
 }
 
-// valid keeps one text that is not UTF-8 from spoiling a whole request.
+// valid replaces invalid UTF-8, so that one bad string cannot fail an entire request.
 func valid(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 func text(key, value string) *commonpb.KeyValue {

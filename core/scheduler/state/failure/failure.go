@@ -1,4 +1,4 @@
-// Package failure says why tasks have failed, in the words that clients read.
+// Package failure describes task failures and builds the error messages that clients see.
 package failure
 
 import (
@@ -12,23 +12,23 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Cause is why a task has failed. All tasks that depend on it share its cause.
+// Cause describes why a task failed. It is shared by all of the task's dependents.
 type Cause struct {
-	Key                          wire.Key // the task that failed itself
+	Key                          wire.Key // the task that originally failed
 	Exception, Traceback         wire.Opaque
 	ExceptionText, TracebackText string
-	Deaths                       []*Death // worker deaths that the task is blamed for
+	Deaths                       []*Death // worker deaths blamed on the task
 	KnownErrors                  []byte   // see package knownerrors
-	Failed                       *Task    // what is remembered of the task; nil until it is erred
+	Failed                       *Task    // history record of the task; nil until the task is erred
 }
 
-// IsComplete reports whether nothing more will become known about the failure.
+// IsComplete reports whether no further information about the failure is expected.
 func (c *Cause) IsComplete() bool {
 	n := len(c.Deaths)
 	return n == 0 || c.Deaths[n-1].Reported || !c.Deaths[n-1].ReportExpected
 }
 
-// Text describes the failure, with what is known by now about each worker death.
+// Text returns the error message, including the latest details of each worker death.
 func (c *Cause) Text() string { return describeFailure(c.ExceptionText, c.Deaths) }
 
 func describeFailure(exceptionText string, deaths []*Death) string {
@@ -40,7 +40,8 @@ func describeFailure(exceptionText string, deaths []*Death) string {
 	return b.String()
 }
 
-// Message tells clients that a task is erred: the one that failed, or one that depends on it.
+// Message returns the task-erred message for k, which is the failed task or one of its
+// dependents.
 func (c *Cause) Message(k wire.Key) *wire.TaskErred {
 	m := &wire.TaskErred{
 		Key: k, Exception: c.exceptionWithDeaths(), Traceback: c.Traceback,
@@ -55,8 +56,9 @@ func (c *Cause) Message(k wire.Key) *wire.TaskErred {
 	return m
 }
 
-// exceptionWithDeaths is the exception for clients in Python, whose tracebacks end with its notes. They say how the workers have died,
-// for which Dask's KilledWorker has no field.
+// exceptionWithDeaths returns the exception for Python clients, with a note describing
+// each worker death. Dask's KilledWorker has no field for this, but Python prints notes
+// at the end of the traceback.
 func (c *Cause) exceptionWithDeaths() wire.Opaque {
 	exception, isOurs := strings.CutSuffix(c.Exception.Text(), ".")
 	if len(c.Deaths) == 0 || !isOurs {
@@ -69,19 +71,20 @@ func (c *Cause) exceptionWithDeaths() wire.Opaque {
 	return wire.BytesOpaque(pickle.Value(exception).WithNotes(notes...).Bytes())
 }
 
-// The causes below are of tasks that fail although no worker reported an exception. Python clients
-// get each one as a pickled exception.
+// The causes below are for tasks that fail without a worker reporting an exception.
+// Python clients receive each one as a pickled exception.
 
 func pickled(k wire.Key, exception pickle.Value, text string) *Cause {
 	return &Cause{Key: k, Exception: wire.BytesOpaque(exception.Bytes()), ExceptionText: text}
 }
 
-// builtin has an exception of Python's builtins.
+// builtin returns a cause that carries a built-in Python exception.
 func builtin(class string, k wire.Key, text string) *Cause {
 	return pickled(k, pickle.Call("builtins", class, pickle.Text(text)), class+": "+text)
 }
 
-// KilledWorker is the cause when too many workers, or processes of programs, died with a task.
+// KilledWorker returns the cause for a task that was running when too many workers or
+// program hosts died.
 func KilledWorker(k wire.Key, deaths []*Death, count, allowed int, lastAddress string) *Cause {
 	lastWorker := pickle.Call("types", "SimpleNamespace").WithAttributes(map[string]pickle.Value{"address": pickle.Text(lastAddress)})
 	exception := pickle.Call("distributed.scheduler", "KilledWorker", pickle.Text(k.String()), lastWorker, pickle.Int(allowed))
@@ -95,15 +98,15 @@ func KilledWorker(k wire.Key, deaths []*Death, count, allowed int, lastAddress s
 	return c
 }
 
-// Unrunnable is the cause when no worker can run a task. requirements and found say what the task
-// requires, and what the workers have of it.
+// Unrunnable returns the cause for a task that no worker can run. requirements describes
+// what the task needs, and found describes what the workers offer.
 func Unrunnable(k wire.Key, requirements, found string) *Cause {
 	return builtin("RuntimeError", k, fmt.Sprintf("no worker can run task %s, which requires %s: %s; start a worker that meets these requirements, "+
 		"or change the restrictions of the task", k, requirements, found))
 }
 
-// NoWorkerTimeout is the cause when a task has waited so long for a worker that can run it. Python
-// clients get the same exception as from Dask.
+// NoWorkerTimeout returns the cause for a task that timed out waiting for an eligible
+// worker. Python clients receive the same exception that Dask raises.
 func NoWorkerTimeout(unrunnable *Cause, waited time.Duration, named []string, resources wire.Resources) *Cause {
 	class := "NoWorkerError"
 	arguments := []pickle.Value{pickle.Text(unrunnable.Key.String())}
@@ -128,13 +131,14 @@ func NoWorkerTimeout(unrunnable *Cause, waited time.Duration, named []string, re
 	return pickled(unrunnable.Key, pickle.Call("distributed.scheduler", class, arguments...), text)
 }
 
-// ActorLost is the cause when the worker of an actor is gone.
+// ActorLost returns the cause for an actor whose worker was lost.
 func ActorLost(k wire.Key) *Cause {
 	return builtin("RuntimeError", k, fmt.Sprintf("Worker holding Actor was lost: the state of %s is gone; create the actor again", k))
 }
 
-// InputsTooLarge has the words of Dask, by which users find advice. last says that no other task
-// depends on this one.
+// InputsTooLarge returns the cause for a task whose inputs exceed the worker's memory
+// limit. It uses Dask's wording so that users can search for existing advice. last
+// indicates that the task has no dependents.
 func InputsTooLarge(k wire.Key, inputBytes int64, worker string, memoryLimit int64, last bool) *Cause {
 	text := fmt.Sprintf("Task %s has %s worth of input dependencies, but worker %s has memory_limit set to %s. Use smaller chunks, or raise memory_limit.",
 		k, units.FormatBytes(inputBytes), worker, units.FormatBytes(memoryLimit))

@@ -15,7 +15,7 @@ func TestPythonClientsGetPickledExceptions(t *testing.T) {
 	}
 }
 
-// Tracebacks of Python end with the notes of an exception.
+// Python prints an exception's notes at the end of the traceback.
 func TestPythonClientsLearnHowWorkersDied(t *testing.T) {
 	deaths := []*Death{
 		{WorkerDeath: wire.WorkerDeath{Address: "tcp://a", Cause: "it has sent nothing for 5m0s"}},

@@ -12,34 +12,36 @@ import (
 )
 
 const (
-	// maxText is how many bytes a History keeps of one text. The middle of a longer one is left
-	// out.
+	// maxText is the maximum number of bytes that a History keeps per string. Longer
+	// strings have their middle elided.
 	maxText = 32 << 10
-	// maxHistoryBytes is how many bytes a History keeps of all its tasks.
+	// maxHistoryBytes is the maximum total size of the tasks in a History.
 	maxHistoryBytes = 8 << 20
-	// maxDependents is how many tasks are remembered that have failed because of another one.
+	// maxDependents is the maximum number of failed dependents recorded per task.
 	maxDependents = 10
-	// maxDependentKey is the length of their keys; tasks with longer ones are not remembered.
+	// maxDependentKey is the maximum key length of a recorded dependent. Dependents with
+	// longer keys are skipped.
 	maxDependentKey = 1 << 10
-	// maxSummary is the length of a key or a cause on one line.
+	// maxSummary is the maximum length of a one-line key or error summary.
 	maxSummary = 300
 )
 
-// Task is a task that has failed itself. It is remembered after it was retried or forgotten.
+// Task is the record of a task that failed directly. It is kept even after the task is
+// retried or forgotten.
 type Task struct {
 	Key           wire.Key
 	At            time.Time
-	Client        string   // that has submitted it, or a task that needs it
-	ErredOn       []string // addresses of workers
+	Client        string   // client that submitted the task or one of its dependents
+	ErredOn       []string // worker addresses
 	ExceptionText string
 	TracebackText string
-	// Dependents are the first tasks that failed because of this one and that a client wants.
+	// Dependents holds the first few wanted tasks that failed because of this one.
 	Dependents []wire.Key
-	// Deaths are those of the workers that the task is blamed for.
+	// Deaths holds the worker deaths blamed on the task.
 	Deaths []*Death
 }
 
-// NewTask describes the task that has failed with this cause.
+// NewTask returns the record of a task that failed with cause c.
 func NewTask(c *Cause, now time.Time, client string, erredOn []string) *Task {
 	return &Task{
 		Key: c.Key, At: now, Client: client, ErredOn: slices.Clone(erredOn),
@@ -47,7 +49,7 @@ func NewTask(c *Cause, now time.Time, client string, erredOn []string) *Task {
 	}
 }
 
-// Clone returns a copy that does not change any more.
+// Clone returns a snapshot of t that is unaffected by later updates.
 func (t *Task) Clone() *Task {
 	c := *t
 	c.Dependents = slices.Clone(t.Dependents)
@@ -59,14 +61,15 @@ func (t *Task) Clone() *Task {
 	return &c
 }
 
-// AddDependent remembers a task that failed because of this one.
+// AddDependent records a task that failed because of t.
 func (t *Task) AddDependent(k wire.Key) {
 	if len(t.Dependents) < maxDependents && len(k) <= maxDependentKey {
 		t.Dependents = append(t.Dependents, k)
 	}
 }
 
-// Workers returns the addresses of the workers where the task failed, or that have died with it.
+// Workers returns the addresses of the workers on which the task failed or that died
+// while running it.
 func (t *Task) Workers() []string {
 	workers := slices.Clone(t.ErredOn)
 	for _, d := range t.Deaths {
@@ -77,16 +80,16 @@ func (t *Task) Workers() []string {
 	return workers
 }
 
-// Text describes the failure, with what is known by now about each worker death.
+// Text returns the error message, including the latest details of each worker death.
 func (t *Task) Text() string { return shorten(describeFailure(t.ExceptionText, t.Deaths)) }
 
-// Summary is the first line of the error, cut if it is long.
+// Summary returns the first line of the error, truncated if necessary.
 func (t *Task) Summary() string { return cmp.Or(oneLine(t.ExceptionText), "an error without a text") }
 
-// Name is the key on one line, cut if it is long.
+// Name returns the key as a single line, truncated if necessary.
 func (t *Task) Name() string { return oneLine(t.Key.String()) }
 
-// oneLine returns the first line of a text, or its beginning if that is long.
+// oneLine returns the first line of text, truncated to maxSummary bytes.
 func oneLine(text string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if len(line) > maxSummary {
@@ -95,13 +98,13 @@ func oneLine(text string) string {
 	return line
 }
 
-// size is the number of bytes of all that may be long and does not change.
+// size returns the total size in bytes of the immutable fields that can be large.
 func (t *Task) size() int {
 	return len(t.Key) + len(t.Client) + len(t.ExceptionText) + len(t.TracebackText)
 }
 
-// shorten leaves out the middle of a long text: the beginning of an error says what happened, and
-// tracebacks of Python end with the call that failed.
+// shorten elides the middle of a long string. Both ends matter: an error starts with what
+// happened, and a Python traceback ends with the failing call.
 func shorten(text string) string {
 	if len(text) <= maxText {
 		return text
@@ -113,7 +116,7 @@ func shorten(text string) string {
 	return fmt.Sprintf("%s\n... %d bytes are left out ...\n%s", first, len(text)-len(first)-len(last), last)
 }
 
-// beginning returns at most n bytes of a text, without half a character at the end.
+// beginning returns a prefix of text that is at most n bytes long and does not split a rune.
 func beginning(text string, n int) string {
 	for n > 0 && !utf8.RuneStart(text[n]) {
 		n--
@@ -121,17 +124,17 @@ func beginning(text string, n int) string {
 	return strings.Clone(text[:n])
 }
 
-// History has the latest tasks that have failed. Its size is limited in number and in bytes.
+// History holds the most recent failed tasks. It is bounded by both count and total size.
 type History struct {
 	limit int
 	tasks []*Task // oldest first
-	bytes int     // of all tasks
+	bytes int     // total size of tasks
 }
 
-// NewHistory returns a history of so many tasks.
+// NewHistory returns a History that holds up to limit tasks.
 func NewHistory(limit int) History { return History{limit: max(limit, 0)} }
 
-// Add remembers a task, and forgets the oldest ones if there are too many.
+// Add records a task, evicting the oldest tasks if a limit is exceeded.
 func (h *History) Add(t *Task) {
 	h.tasks = append(h.tasks, t)
 	h.bytes += t.size()
@@ -142,18 +145,18 @@ func (h *History) Add(t *Task) {
 	}
 }
 
-// Len is the number of remembered tasks.
+// Len returns the number of recorded tasks.
 func (h *History) Len() int { return len(h.tasks) }
 
-// Newest returns all remembered tasks, newest first.
+// Newest returns all recorded tasks, newest first.
 func (h *History) Newest() []*Task {
 	tasks := slices.Clone(h.tasks)
 	slices.Reverse(tasks)
 	return tasks
 }
 
-// Find returns the latest failure of the task with this key, or of one that it needed; nil if none
-// is remembered.
+// Find returns the most recent failure of the task with key k, or of a dependency that
+// caused it to fail. It returns nil if none is recorded.
 func (h *History) Find(k wire.Key) *Task {
 	for _, t := range slices.Backward(h.tasks) {
 		if t.Key == k || slices.Contains(t.Dependents, k) {

@@ -33,7 +33,7 @@ func TestHistoryIsBoundedInBytes(t *testing.T) {
 	}
 }
 
-// failing returns a task that has failed at a second.
+// failing returns a task that failed at the given Unix second.
 func failing(key, client, text string, second int) *Task {
 	return NewTask(&Cause{Key: wire.StrKey(key), ExceptionText: text}, time.Unix(int64(second), 0), client, nil)
 }
@@ -49,7 +49,7 @@ func TestEqualFailuresAreLoggedTogether(t *testing.T) {
 			}
 		}
 	}
-	for i := range 100_000 { // in 100 s
+	for i := range 100_000 { // spread over 100s
 		task := failing(fmt.Sprint("load-", i), "c", fmt.Sprintf("no file %d\nmore", i), i/1000)
 		note(l.Add(task))
 		if i%250 == 0 {

@@ -6,49 +6,51 @@ import (
 )
 
 const (
-	// firstPause is the time between the first two messages about failures of the same kind. It
-	// doubles with each message, up to longestPause.
+	// firstPause is the initial interval between messages about failures of the same
+	// kind. The interval doubles with each message, up to longestPause.
 	firstPause   = 2 * time.Second
 	longestPause = 10 * time.Minute
-	// maxKinds is how many kinds of failures get messages of their own, and maxCauses how many of
-	// them are those of one function.
+	// maxKinds is the maximum number of failure kinds that are logged separately, and
+	// maxCauses is the maximum per function.
 	maxKinds  = 50
 	maxCauses = 3
 )
 
-// Logger decides which messages about failed tasks are logged: the first failure of each kind at
-// once, and from time to time how many there were since. It reads no clock.
+// Logger rate-limits log messages about failed tasks. The first failure of each kind is
+// logged immediately, and later ones are summarized periodically. It never reads the
+// clock.
 type Logger struct{ kinds []*kind }
 
-// Message is about one failed task, or about several of the same kind.
+// Message describes one failed task, or several failures of the same kind.
 type Message struct {
-	Task   *Task         // the latest
-	Count  int           // how many have failed since the message before
-	Since  time.Duration // the time of that message, ago; 0 for the first message
-	Others bool          // they are of different functions and clients
+	Task   *Task         // most recent failure
+	Count  int           // number of failures since the previous message
+	Since  time.Duration // time since the previous message; 0 for the first
+	Others bool          // the failures span different functions and clients
 }
 
-// Kind is what equal failures have in common.
+// Kind identifies a class of equivalent failures.
 type Kind struct {
-	Function string // prefix of the keys
+	Function string // task prefix
 	Client   string
-	Cause    string // without numbers
+	Cause    string // error summary with digits removed
 }
 
-// Kind returns what equal failures have in common with this one.
+// Kind returns the class of failures that t belongs to.
 func (t *Task) Kind() Kind { return Kind{t.Key.Prefix(), t.Client, withoutNumbers(t.Summary())} }
 
-// kind counts failures. Those that have no kind of their own are of one without a cause, or of the
-// zero Kind.
+// kind counts the failures of one Kind. Failures over the limits are counted under a Kind
+// with no cause, or under the zero Kind.
 type kind struct {
 	Kind
 	latest *Task
-	count  int // since the last message
+	count  int // failures since the last message
 	told   time.Time
 	pause  time.Duration
 }
 
-// Add returns the message about a failure, or nil if that is counted and told later.
+// Add records a failure. It returns the message to log now, or nil if the failure will be
+// included in a later summary.
 func (l *Logger) Add(t *Task) *Message {
 	k := l.kindOf(t)
 	k.latest = t
@@ -59,14 +61,14 @@ func (l *Logger) Add(t *Task) *Message {
 	return k.message(t.At)
 }
 
-// Due returns the messages whose time has come.
+// Due returns the summary messages that are due at time now.
 func (l *Logger) Due(now time.Time) (due []*Message) {
 	kept := l.kinds[:0]
 	for _, k := range l.kinds {
 		switch {
 		case now.Sub(k.told) < k.pause:
 		case k.count == 0:
-			continue // the next failure is told at once
+			continue // the next failure is logged immediately
 		default:
 			due = append(due, k.message(now))
 		}
@@ -77,7 +79,7 @@ func (l *Logger) Due(now time.Time) (due []*Message) {
 	return due
 }
 
-// Rest returns the messages about all failures that were not told yet.
+// Rest returns messages for all failures that have not been logged yet.
 func (l *Logger) Rest(now time.Time) (rest []*Message) {
 	for _, k := range l.kinds {
 		if k.count > 0 {
@@ -88,8 +90,9 @@ func (l *Logger) Rest(now time.Time) (rest []*Message) {
 	return rest
 }
 
-// kindOf finds the kind of a failure. It is that of the function's other failures if they have too
-// many different causes, and that of all others if there are too many kinds.
+// kindOf returns the counter for a failure. It falls back to a per-function counter if
+// the function has too many distinct causes, and to a global counter if there are too
+// many kinds.
 func (l *Logger) kindOf(t *Task) *kind {
 	want, causes := t.Kind(), 0
 	for _, k := range l.kinds {
@@ -126,7 +129,8 @@ func (k *kind) message(now time.Time) *Message {
 	return m
 }
 
-// withoutNumbers makes texts equal that differ only in numbers, such as "bad input 7".
+// withoutNumbers strips digits, so that messages such as "bad input 7" and "bad input 8"
+// compare equal.
 func withoutNumbers(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= '0' && r <= '9' {

@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// InputUnreadable is the cause when a worker could not read an input of a task, which another worker holds. e is what the
-// worker has reported about the input.
+// InputUnreadable returns the cause for a task whose worker could not read an input held
+// by another worker. e is the worker's error report for that input.
 func InputUnreadable(k, input wire.Key, worker string, e *wire.TaskErred) *Cause {
 	note := fmt.Sprintf("worker %s could not read %v, an input of task %v", worker, input, k)
 	return &Cause{
@@ -17,10 +17,11 @@ func InputUnreadable(k, input wire.Key, worker string, e *wire.TaskErred) *Cause
 	}
 }
 
-// withNote adds a line that Python prints below an exception. An exception in an unknown form stays as it is.
+// withNote attaches a note that Python prints below the exception. An exception in an
+// unrecognized format is returned unchanged.
 func withNote(exception wire.Opaque, note string) wire.Opaque {
 	pickled := []byte(exception.Text())
-	if len(exception.Frames) == 2 { // Dask's form of bytes is a header and the bytes
+	if len(exception.Frames) == 2 { // Dask serializes bytes as a header frame and a data frame
 		pickled = exception.Frames[1]
 	}
 	if pickle.Inspect(pickled).Class == "" {

@@ -8,34 +8,35 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Death is how a worker ended, or the process of a program there.
+// Death describes how a worker, or a program host on a worker, exited.
 type Death struct {
 	wire.WorkerDeath
-	ReportExpected bool   // its supervisor will report how it ended
-	Reason         string // of the supervisor or cluster manager, such as Frozen; "" if it gave none
-	Disconnected   string // how the worker's connection ended
+	ReportExpected bool   // a supervisor will report how the process exited
+	Reason         string // reason given by the supervisor or cluster manager, such as Frozen; may be empty
+	Disconnected   string // why the worker's connection closed
 }
 
-// Reasons that say more than the exit code. The first is that of a supervisor, the others are those
-// of cluster managers.
+// Exit reasons that are more specific than an exit code. Frozen is reported by
+// supervisors, and the others by cluster managers.
 const (
 	Frozen    = "frozen"
 	HostLost  = "node-lost"
 	Preempted = "preempted"
 )
 
-// TakenAway reports whether the worker has lost its host, for which no task is to blame.
+// TakenAway reports whether the worker's host was lost or preempted, in which case no
+// task is to blame.
 func (d *Death) TakenAway() bool { return d.Reason == HostLost || d.Reason == Preempted }
 
-// Kinds returns all results of Death.Kind.
+// Kinds returns all possible values of Death.Kind.
 func Kinds() []string {
 	return []string{"connection-lost", "given-up", "out-of-memory", Frozen, Preempted, "host-lost", "killed", "exited"}
 }
 
-// givenUp reports whether the scheduler has left the worker, because it was silent.
+// givenUp reports whether the scheduler removed the worker because it was unresponsive.
 func (d *Death) givenUp() bool { return !d.Reported && d.Cause != "" }
 
-// Kind is one word for the cause.
+// Kind returns a one-word label for the cause of death.
 func (d *Death) Kind() string {
 	switch {
 	case d.givenUp():
@@ -54,7 +55,7 @@ func (d *Death) Kind() string {
 	return "exited"
 }
 
-// Summary says on one line how the process ended.
+// Summary returns a one-line description of how the process exited.
 func (d *Death) Summary() string {
 	switch {
 	case d.givenUp():
@@ -63,13 +64,13 @@ func (d *Death) Summary() string {
 		return cmp.Or(d.Disconnected, "its connection ended")
 	}
 	text := d.ending()
-	if d.TakenAway() && len(d.LastLog) > 0 { // the words of the cluster manager
+	if d.TakenAway() && len(d.LastLog) > 0 { // the cluster manager's message
 		text += ": " + d.LastLog[0]
 	}
 	return oneLine(text)
 }
 
-// ending says how the process ended, as far as that was reported.
+// ending describes how the process exited, based on the exit report.
 func (d *Death) ending() string {
 	s := fmt.Sprintf("exit code %d", d.ExitCode)
 	switch {
@@ -89,7 +90,7 @@ func (d *Death) ending() string {
 	return s
 }
 
-// describe says how the process ended, with the last lines that it has printed.
+// describe describes how the process exited, including its last lines of output.
 func (d *Death) describe() string {
 	switch {
 	case d.givenUp():
@@ -104,7 +105,7 @@ func (d *Death) describe() string {
 	return s
 }
 
-// processName identifies the process.
+// processName returns a human-readable name for the process.
 func (d *Death) processName() string {
 	s := "worker " + d.Address
 	if d.Name != "" && d.Name != d.Address {

@@ -11,29 +11,31 @@ import (
 )
 
 const (
-	// maxGroups is how many groups of equal failures are kept. Another one replaces the one that has not grown for the longest time.
+	// maxGroups is the maximum number of error groups. A new group evicts the least
+	// recently updated one.
 	maxGroups = 200
-	// maxCauses is how many groups one kind of task has, so that errors with a name in each do not push out all others. Its further
-	// failures share one more group.
+	// maxCauses is the maximum number of groups per task prefix, so that errors that each
+	// contain a unique name cannot evict all others. Further failures share one overflow
+	// group.
 	maxCauses = 10
-	// maxAttempts is how many failures of a group are kept one by one.
+	// maxAttempts is the maximum number of individual failures kept per group.
 	maxAttempts = 20
 )
 
 type errorGroups struct {
 	kept   int
-	groups []*errorGroup // the one with the latest failure last
+	groups []*errorGroup // ordered by last failure, oldest first
 }
 
 type errorGroup struct {
 	kind, cause    string
 	count, retried int64
 	first          time.Time
-	task           *failure.Task    // of the latest failure
+	task           *failure.Task    // most recent failure
 	attempts       []status.Attempt // oldest first
 }
 
-// AddFailure remembers why a task has failed. It takes the key and the message of the attempt from the task.
+// AddFailure records a failed attempt. The attempt's key and message are taken from t.
 func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt) {
 	h.changes++
 	if h.errors.kept == 0 {
@@ -54,7 +56,8 @@ func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt) {
 	h.errors.groups = append(h.errors.groups, g)
 }
 
-// take removes a group from the list, or makes room for a new one.
+// take removes the matching group from the list and returns it. If there is none, it
+// makes room for a new group and returns that.
 func (e *errorGroups) take(kind, cause string) *errorGroup {
 	causes := 0
 	for i, g := range slices.Backward(e.groups) {
@@ -76,13 +79,14 @@ func (e *errorGroups) take(kind, cause string) *errorGroup {
 	return &errorGroup{kind: kind, cause: cause}
 }
 
-// causeOf returns a message without the words that have digits, such as numbers, keys and addresses.
+// causeOf normalizes a message by removing the words that contain digits, such as
+// numbers, keys and addresses.
 func causeOf(message string) string {
 	words := strings.FieldsFunc(message, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`()[]{}"',:=`, r) })
 	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return strings.ContainsAny(w, "0123456789") }), " ")
 }
 
-// Errors returns the groups with failures since a time, the one with the latest first.
+// Errors returns the groups that have had a failure since the given time, most recent first.
 func (h *History) Errors(since time.Time) []status.ErrorGroup {
 	all := []status.ErrorGroup{}
 	for _, g := range slices.Backward(h.errors.groups) {

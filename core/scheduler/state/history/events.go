@@ -9,16 +9,18 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// maxEvents is how many events of each sort are kept.
+// maxEvents is the maximum number of events kept per category.
 const maxEvents = 500
 
-// events has a list for each sort, so that a thousand workers that join do not push out a death, or who has restarted the cluster.
+// events keeps a separate list per category, so that a thousand workers joining cannot
+// evict a worker death or a cluster restart.
 type events struct{ deaths, workers, changes, cancellations ring.Ring[*Event] }
 
-// Event is a remembered event. Its owner may correct it, as when the cause of a death is reported later.
+// Event is a recorded event. Its owner can correct it later, for example when the cause
+// of a death is reported.
 type Event struct {
 	status.Event
-	number uint64 // orders events of the same time
+	number uint64 // sequence number, for ordering simultaneous events
 }
 
 func newEvents() events {
@@ -26,7 +28,7 @@ func newEvents() events {
 	return events{list(), list(), list(), list()}
 }
 
-// AddEvent remembers an event.
+// AddEvent records an event.
 func (h *History) AddEvent(e status.Event) *Event {
 	list := &h.events.changes
 	switch {
@@ -43,7 +45,7 @@ func (h *History) AddEvent(e status.Event) *Event {
 	return added
 }
 
-// Correct changes what is said about an event.
+// Correct updates the type and text of an event.
 func (h *History) Correct(e *Event, t status.EventType, text string) {
 	if e.Type != t || e.Text != text {
 		e.Type, e.Text = t, text
@@ -51,7 +53,7 @@ func (h *History) Correct(e *Event, t status.EventType, text string) {
 	}
 }
 
-// Events returns the events since a time, oldest first.
+// Events returns the events since the given time, oldest first.
 func (h *History) Events(since time.Time) []status.Event {
 	var found []*Event
 	for _, list := range []*ring.Ring[*Event]{&h.events.deaths, &h.events.workers, &h.events.changes, &h.events.cancellations} {

@@ -1,7 +1,9 @@
-// Package history remembers what the tasks and workers of a scheduler have done, from the first task on. All of it has a maximum
-// size. It is a part of the scheduler's state machine, and as pure.
+// Package history records the activity of a scheduler's tasks and workers in bounded
+// memory, starting with the first task. It is part of the scheduler's state machine and
+// is equally free of side effects.
 //
-// Times are those of the scheduler's clock: a run counts as having ended when its report arrives, since clocks of workers may be wrong.
+// All times are on the scheduler's clock. Because worker clocks may be skewed, a run is
+// considered to have finished when its report arrives.
 package history
 
 import (
@@ -11,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// History is all that is remembered.
+// History holds all recorded activity.
 type History struct {
 	kinds    kinds
 	minutes  minutes
@@ -22,7 +24,8 @@ type History struct {
 	changes  uint64
 }
 
-// New returns an empty history. Of each group of equal failures it keeps up to so many, and with 0 no errors at all.
+// New returns an empty History that keeps up to the given number of failures per error
+// group. If failures is 0, no errors are recorded.
 func New(failures int) *History {
 	return &History{
 		kinds: kinds{byName: map[string]*kind{}}, minutes: newMinutes(), stream: ring.New[streamRun](StreamLength),
@@ -30,34 +33,36 @@ func New(failures int) *History {
 	}
 }
 
-// Changes is a number that grows whenever there is something new to tell.
+// Changes returns a counter that increases whenever the history changes.
 func (h *History) Changes() uint64 { return h.changes + h.stream.Total() }
 
-// Worker is a worker that runs tasks.
+// Worker identifies a worker that runs tasks.
 type Worker struct {
 	Name, Address string
 	Threads       int
-	latest        *cell // of its latest run; the next one is mostly of the same kind
+	latest        *cell // cell of the last run, cached because the next run usually has the same prefix
 }
 
-// Run is the report of a worker that a run has ended.
+// Run is a worker's report of a completed run.
 type Run struct {
 	Key    wire.Key
 	Kind   string
 	Phases []wire.StartStop
 	Bytes  int64
 	Failed bool
-	// Fetched is the kind of the inputs that came from other workers, if some did.
+	// Fetched is the task prefix of the inputs fetched from other workers, if any.
 	Fetched string
 }
 
-// phases are the times of a run, summed up by what was done.
+// phases holds the timings of a run, aggregated by activity.
 type phases struct{ compute, transfer, disk phase }
 
-// phase has seconds, and the first and last moment by the worker's clock.
+// phase holds a total duration in seconds, and the earliest start and latest stop on the
+// worker's clock.
 type phase struct{ seconds, start, stop float64 }
 
-// maxSeconds is the largest duration that is believed. Infinity and NaN would never leave a sum.
+// maxSeconds is the largest duration accepted as plausible. It keeps infinities and NaN
+// from permanently poisoning sums.
 const maxSeconds = 1e9
 
 func (p *phases) read(all []wire.StartStop) {
@@ -84,10 +89,10 @@ func (p *phase) add(s *wire.StartStop, seconds float64) {
 		return
 	}
 	p.start, p.stop = min(p.start, s.Start), max(p.stop, s.Stop)
-	p.seconds = min(p.seconds+seconds, p.stop-p.start) // transfers from several workers overlap
+	p.seconds = min(p.seconds+seconds, p.stop-p.start) // transfers from different workers overlap
 }
 
-// toSchedulerClock moves the phases so that the last one ends now.
+// toSchedulerClock shifts the phases so that the last one stops at now.
 func (p *phases) toSchedulerClock(now float64) {
 	offset := now - max(p.compute.stop, p.transfer.stop, p.disk.stop)
 	for _, x := range [...]*phase{&p.compute, &p.transfer, &p.disk} {
@@ -95,7 +100,7 @@ func (p *phases) toSchedulerClock(now float64) {
 	}
 }
 
-// AddRun remembers a run that has just ended.
+// AddRun records a run that has just completed.
 func (h *History) AddRun(now time.Time, w *Worker, r *Run) {
 	at, s := seconds(now), h.stream.Next()
 	s.set(w, r, at)
@@ -107,13 +112,14 @@ func (h *History) AddRun(now time.Time, w *Worker, r *Run) {
 	h.timeline.addRun(r, s)
 }
 
-// AddTime counts the time of a run that ends without a report, since it is cancelled or its worker is lost.
+// AddTime records the time spent on a run that will never be reported, because it was
+// cancelled or its worker was lost.
 func (h *History) AddTime(now time.Time, kind string, took float64) {
 	h.advance(now)
 	h.timeline.addCompute(kind, seconds(now)-took, took)
 }
 
-// advance begins the second and the minute of a time, unless they have begun.
+// advance opens the timeline step and the minute that contain now, if they are not already open.
 func (h *History) advance(now time.Time) {
 	second := now.Unix()
 	if h.timeline.includes(second) {

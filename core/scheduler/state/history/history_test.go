@@ -12,12 +12,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// start is the beginning of a minute.
+// start falls on a minute boundary.
 var start = time.Unix(1_700_000_040, 0)
 
 func at(seconds float64) time.Time { return start.Add(time.Duration(seconds * 1e9)) }
 
-// ran adds a run that ends at a second, on a worker whose clock is wrong.
+// ran adds a run that finishes at the given second, on a worker with a skewed clock.
 func ran(h *History, w *Worker, kind string, end, took float64) {
 	h.AddRun(at(end), w, &Run{
 		Key: wire.StrKey(fmt.Sprint(kind, "-", end)), Kind: kind, Bytes: 10, Phases: []wire.StartStop{{Action: "compute", Start: 1000, Stop: 1000 + took}},
@@ -79,11 +79,11 @@ func TestTimesThatCannotBeAreLeftOut(t *testing.T) {
 
 func TestMemoryIsBoundedAndTotalsStayRight(t *testing.T) {
 	h := New(100)
-	const runs = 120_000 // in three days, on ever new workers, and of ever new kinds
+	const runs = 120_000 // over three days, with a constant turnover of workers and prefixes
 	for i := range runs {
 		ran(h, &Worker{Name: fmt.Sprint("w", i/2)}, fmt.Sprint("kind", i%7+i/50*7*(i%2)), 2*float64(i), 1)
 	}
-	for i := range 3 * maxOpenCells { // and many in one minute
+	for i := range 3 * maxOpenCells { // plus many workers within one minute
 		ran(h, &Worker{Name: fmt.Sprint("w", i)}, "kind0", 2*runs, 0)
 	}
 	var sum status.Runs

@@ -11,20 +11,22 @@ import (
 )
 
 const (
-	// Others is the name below which kinds and workers are summed up for which there is no room.
+	// Others is the name of the overflow bucket for task prefixes and workers that exceed
+	// the limits.
 	Others = "(others)"
-	// Colours is the number of colours that kinds of tasks have.
+	// Colours is the number of colors available for task prefixes.
 	Colours = 8
-	// maxKinds is how many kinds have sums of their own. Then the half that has not run for the longest time joins Others.
+	// maxKinds is the maximum number of task prefixes with separate totals. When it is
+	// exceeded, the least recently run half is merged into Others.
 	maxKinds = 2000
-	// colourSeconds is the time in which kinds.used decays to about a third.
+	// colourSeconds is the time constant of the exponential decay of kinds.used.
 	colourSeconds = 15 * 60
 )
 
-// kinds has the sums since the start, without the open minute.
+// kinds holds the cumulative totals per task prefix, excluding the open minute.
 type kinds struct {
 	byName map[string]*kind
-	used   [Colours]float64 // compute seconds of the kinds with each colour; they decay, so that recent runs count most
+	used   [Colours]float64 // compute seconds per color, decayed so that recent runs count most
 	aged   float64          // when the decay was last applied
 }
 
@@ -32,10 +34,11 @@ type kind struct {
 	name   string
 	colour int
 	runs   status.Runs
-	last   float64 // when it last ran, to a minute
+	last   float64 // time of the last run, accurate to a minute
 }
 
-// Running notes that a task of a kind has begun, so that the kind has its colour before the task ends.
+// Running records that a task with the given prefix has started, so that the prefix is
+// assigned a color before the task finishes.
 func (h *History) Running(now time.Time, name string) { h.kindOf(name, seconds(now)) }
 
 func (h *History) kindOf(name string, now float64) *kind {
@@ -49,9 +52,10 @@ func (h *History) kindOf(name string, now float64) *kind {
 	return k
 }
 
-// takeColour returns the colour that takes the least room in charts. With many kinds, the large ones then stay apart.
+// takeColour returns the color that covers the least area in charts, which keeps the
+// dominant prefixes distinguishable when there are many.
 func (ks *kinds) takeColour(now float64) int {
-	const newKind = 1e-3 // seconds, so that the next one gets another colour
+	const newKind = 1e-3 // in seconds; ensures that the next prefix gets a different color
 	ks.age(now)
 	colour := slices.Index(ks.used[:], slices.Min(ks.used[:]))
 	ks.used[colour] += newKind
@@ -66,7 +70,8 @@ func (ks *kinds) age(now float64) {
 	ks.aged = now
 }
 
-// Colour returns the number of a kind's colour, which does not change; -1 while none of its tasks has begun.
+// Colour returns the color index of a task prefix, or -1 if none of its tasks has
+// started. The index never changes once assigned.
 func (h *History) Colour(name string) int {
 	if k := h.kinds.byName[name]; k != nil && name != Others {
 		return k.colour
@@ -74,7 +79,7 @@ func (h *History) Colour(name string) int {
 	return -1
 }
 
-// trim returns the kinds that it has removed.
+// trim merges old prefixes into Others if there are too many, and returns the ones it removed.
 func (ks *kinds) trim() (removed map[string]bool) {
 	if len(ks.byName) <= maxKinds {
 		return nil
@@ -92,7 +97,7 @@ func (ks *kinds) trim() (removed map[string]bool) {
 	return removed
 }
 
-// Totals returns the runs of each kind since the start.
+// Totals returns the cumulative run statistics per task prefix.
 func (h *History) Totals() map[string]status.Runs {
 	totals := make(map[string]status.Runs, len(h.kinds.byName))
 	for name, k := range h.kinds.byName {
@@ -110,7 +115,7 @@ func addTo[K comparable](sums map[K]status.Runs, key K, r *status.Runs) {
 	sums[key] = sum
 }
 
-// longestFirst sorts sums by their compute time.
+// longestFirst sorts totals by descending compute time.
 func longestFirst(sums map[string]status.Runs) []status.NamedRuns {
 	sorted := make([]status.NamedRuns, 0, len(sums))
 	for name, runs := range sums {

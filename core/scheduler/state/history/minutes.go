@@ -11,24 +11,26 @@ import (
 )
 
 const (
-	// maxMinutes is how many minutes with runs are kept, and maxMinuteKinds how many sums of kinds they may have together.
+	// maxMinutes is the maximum number of non-empty minutes kept, and maxMinuteKinds is
+	// the maximum number of per-prefix totals across them.
 	maxMinutes     = 24 * 60
 	maxMinuteKinds = 50_000
-	// maxCells is how many sums of one kind on one worker the minutes may have together. The oldest minutes lose theirs. As many are kept
-	// for the time since the start.
+	// maxCells is the maximum number of cells across all minutes; the oldest minutes lose
+	// their cells first. The same limit applies to the cumulative totals.
 	maxCells = 50_000
-	// maxOpenCells is the number at which a minute is closed early.
+	// maxOpenCells is the number of cells at which a minute is closed early.
 	maxOpenCells = 10_000
 	// shortestSeconds is the duration below which differences between runs are noise.
 	shortestSeconds = 1e-3
 )
 
-// Cell has the runs of one kind on one worker.
+// Cell aggregates the runs of one task prefix on one worker.
 type Cell struct {
 	Kind, Worker string
 	status.Runs
-	// Logs is the sum of the logarithms of the durations of successful runs, and Squares that of their squares. With them a slow worker
-	// can be told from one that has had a few long tasks. Durations are in milliseconds, and at least 1.
+	// Logs is the sum of the log durations of successful runs, and Squares is the sum of
+	// their squares. They help distinguish a slow worker from one that happened to get a
+	// few long tasks. Durations are in milliseconds, with a minimum of 1.
 	Logs, Squares float64
 }
 
@@ -37,7 +39,7 @@ type cellKey struct{ kind, worker string }
 type cell struct {
 	Cell
 	kind   *kind
-	closed bool // its minute is over
+	closed bool // the cell's minute is closed
 }
 
 func (c *cell) add(r *Run, p *phases) {
@@ -58,22 +60,22 @@ func (c *cell) add(r *Run, p *phases) {
 	}
 }
 
-// minute has the runs of one minute of the clock, or of a part of it.
+// minute holds the runs of one wall-clock minute, or part of one.
 type minute struct {
-	first, last float64 // when its first and its last run ended
+	first, last float64 // completion times of the first and last runs
 	cells       []*cell
-	cpu         map[string]float64 // seconds of processor time, by worker
-	kinds       []status.NamedRuns // set when it is closed
+	cpu         map[string]float64 // CPU time in seconds, by worker
+	kinds       []status.NamedRuns // set when the minute is closed
 }
 
-// isAfter reports whether most of the minute lies after a time.
+// isAfter reports whether the midpoint of the minute is at or after since.
 func (m *minute) isAfter(since float64) bool { return (m.first+m.last)/2 >= since }
 
 type minutes struct {
 	open   minute
-	index  map[cellKey]*cell // of open
+	index  map[cellKey]*cell // cells of the open minute
 	closed []minute
-	totals map[cellKey]*total // since the start, without open
+	totals map[cellKey]*total // cumulative, excluding the open minute
 }
 
 type total struct {
@@ -105,7 +107,7 @@ func (h *History) cellOf(w *Worker, kind string, now float64) *cell {
 	return c
 }
 
-// AddCPU adds processor time that a worker has used while it had tasks.
+// AddCPU records CPU time that a worker used while it had tasks.
 func (h *History) AddCPU(w *Worker, seconds float64) {
 	cpu := h.minutes.open.cpu
 	if _, known := cpu[w.Name]; seconds > 0 && seconds < maxSeconds && (known || len(cpu) < maxOpenCells) {
@@ -113,7 +115,8 @@ func (h *History) AddCPU(w *Worker, seconds float64) {
 	}
 }
 
-// Cut keeps the runs so far apart from later ones, so that a report can begin in the middle of a minute.
+// Cut closes the current minute early, so that a report starting mid-minute excludes
+// earlier runs.
 func (h *History) Cut() {
 	m := &h.minutes
 	if len(m.open.cells) > 0 {
@@ -158,7 +161,8 @@ func (m *minutes) trimMinutes() {
 	}
 }
 
-// trimTotals removes the sums of kinds that are gone. If there are still too many, the older half goes to the worker Others.
+// trimTotals removes the totals of the prefixes in gone. If there are still too many, the
+// older half is merged into the Others worker.
 func (m *minutes) trimTotals(gone map[string]bool) {
 	if gone != nil {
 		maps.DeleteFunc(m.totals, func(k cellKey, _ *total) bool { return gone[k.kind] })
@@ -176,7 +180,7 @@ func (m *minutes) trimTotals(gone map[string]bool) {
 	}
 }
 
-// since returns the minutes after a time, with the open one.
+// since returns the minutes after t, including the open one.
 func (m *minutes) since(t time.Time) (after []*minute) {
 	for i := range slices.Backward(m.closed) {
 		if !m.closed[i].isAfter(seconds(t)) {
@@ -191,7 +195,8 @@ func (m *minutes) since(t time.Time) (after []*minute) {
 	return after
 }
 
-// Cells returns the runs of each kind on each worker since about a time, and the processor time of each worker.
+// Cells returns the runs per task prefix and worker since approximately the given time,
+// along with each worker's CPU time.
 func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) {
 	cpu, index := map[string]float64{}, map[cellKey]int{}
 	for _, m := range h.minutes.since(since) {
@@ -212,7 +217,7 @@ func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) 
 	return cells, cpu
 }
 
-// Minutes returns the runs of each minute of the clock since about a time.
+// Minutes returns the runs per wall-clock minute since approximately the given time.
 func (h *History) Minutes(since time.Time) []status.Minute {
 	all := []status.Minute{}
 	var sums map[string]status.Runs
@@ -237,7 +242,8 @@ func (m *minute) addKindsTo(sums map[string]status.Runs) {
 	}
 }
 
-// Kinds returns the runs of each kind since about a time, also by worker. The zero time is the start.
+// Kinds returns the runs per task prefix since approximately the given time, with a
+// breakdown by worker. The zero time selects the entire history.
 func (h *History) Kinds(since time.Time) []status.KindHistory {
 	sums, cells := map[string]status.Runs{}, []Cell(nil)
 	if since.IsZero() {

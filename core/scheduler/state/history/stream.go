@@ -8,22 +8,23 @@ import (
 )
 
 const (
-	// StreamLength is how many runs are remembered one by one.
+	// StreamLength is the number of individual runs retained.
 	StreamLength = 5000
-	// maxKey is the length of the keys that are remembered with them. Runs with longer ones have only their kind.
+	// maxKey is the maximum length of a retained key. Runs with longer keys are
+	// identified only by their prefix.
 	maxKey = 256
 )
 
-// StreamRun is a run in the task stream. Times are Unix seconds.
+// StreamRun is a run in the task stream. Times are in Unix seconds.
 type StreamRun struct {
-	Key                     wire.Key // "" if it is very long
+	Key                     wire.Key // empty if the key is too long
 	Kind, Worker, Address   string
-	Compute, Transfer, Disk [2]float64 // start and stop; zeros if there was no such phase
+	Compute, Transfer, Disk [2]float64 // start and stop times; zero if the phase did not occur
 	Failed                  bool
 }
 
 type streamRun struct {
-	key     []byte // a copy, since the key would keep the message of its whole graph in memory
+	key     []byte // copied, since the key would keep its whole graph message alive
 	kind    string
 	worker  *Worker
 	phases  phases
@@ -39,8 +40,10 @@ func (s *streamRun) set(w *Worker, r *Run, now float64) {
 	s.phases.read(r.Phases)
 }
 
-// maxDelay is how many seconds a report may seem to have taken until the worker's clock counts as wrong. Otherwise the stream has
-// the worker's own times: reports arrive in batches, so that their runs would seem to end at once.
+// maxDelay is the apparent report delay, in seconds, above which the worker's clock is
+// assumed to be skewed. Below it, the stream uses the worker's own timestamps, because
+// reports arrive in batches and their runs would otherwise appear to finish
+// simultaneously.
 const maxDelay = 5
 
 func (s *streamRun) describe() StreamRun {
@@ -62,14 +65,15 @@ func (s *streamRun) describe() StreamRun {
 	return r
 }
 
-// NewStreamRun describes a run that was reported at a time.
+// NewStreamRun returns the StreamRun for a run reported at the given time.
 func NewStreamRun(at time.Time, w *Worker, r *Run) StreamRun {
 	var s streamRun
 	s.set(w, r, seconds(at))
 	return s.describe()
 }
 
-// Stream returns up to limit of the latest runs after the first n, oldest first, and the number of all runs so far.
+// Stream returns up to limit of the most recent runs after the first n, oldest first,
+// along with the total number of runs so far.
 func (h *History) Stream(n uint64, limit int) (runs []StreamRun, total uint64) {
 	total = h.stream.Total()
 	kept := h.stream.Since(max(n, total-min(total, uint64(max(limit, 0)))))

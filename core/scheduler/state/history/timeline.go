@@ -8,54 +8,55 @@ import (
 )
 
 const (
-	// maxSteps is the length of the timeline. Then the steps of its older half are joined in pairs, so that it still begins with the
-	// first task, and the latest quarter of an hour has a step for each second.
+	// maxSteps is the maximum length of the timeline. When it is reached, the steps in
+	// the older half are merged in pairs, so the timeline still starts at the first task
+	// while the last 15 minutes keep one-second resolution.
 	maxSteps = 2048
-	// maxStepKinds is how many kinds one step tells apart.
+	// maxStepKinds is the maximum number of task prefixes tracked separately in a step.
 	maxStepKinds = 64
 )
 
-// Step is what the threads have done in one second, or in more if that is long ago or nothing happened. Times are sums over all
-// threads, in seconds.
+// Step summarizes thread activity over one second, or over a longer interval for old or
+// idle periods. Times are in seconds, summed over all threads.
 type Step struct {
 	Start, End int64   // Unix seconds
-	Threads    float64 // all time that there was
+	Threads    float64 // total available thread time
 	Kinds      []KindTime
 	Disk       float64
-	Runs       int64 // that have ended
-	Graphs     int64 // that clients have submitted
-	Submitted  int64 // tasks in these
-	// Busy is for how many seconds of the clock there were unfinished tasks.
+	Runs       int64 // number of completed runs
+	Graphs     int64 // number of graphs submitted
+	Submitted  int64 // number of tasks in those graphs
+	// Busy is the wall-clock time, in seconds, during which there were unfinished tasks.
 	Busy float64
-	// Threads without a task, by the reason.
+	// Idle thread time, by reason.
 	Free
 }
 
-// Free is the time of threads that had no task.
+// Free breaks down the time that threads had no task.
 type Free struct {
 	NoTasks   float64 // there were no unfinished tasks
 	AllRun    float64 // all unfinished tasks were running
-	Waiting   float64 // the other tasks waited for those that were running
-	NotForAll float64 // tasks were ready, but not for these threads: they need resources or other workers, or the worker is paused
+	Waiting   float64 // the remaining tasks were waiting for running tasks
+	NotForAll float64 // tasks were ready but needed resources or other workers, or the worker was paused
 }
 
-// Sum is the time for all reasons.
+// Sum returns the total idle time.
 func (f *Free) Sum() float64 { return f.NoTasks + f.AllRun + f.Waiting + f.NotForAll }
 
-// KindTime is the time of one kind of task.
+// KindTime is the time spent on one task prefix.
 type KindTime struct {
 	Kind     string
 	Compute  float64
-	Transfer float64 // of the threads of workers while they fetched its results
+	Transfer float64 // thread time of workers while they fetched the prefix's results
 }
 
-// Length is the time of the clock.
+// Length returns the wall-clock duration of the step in seconds.
 func (s *Step) Length() float64 { return float64(s.End - s.Start) }
 
-// Quiet reports whether the cluster had nothing to do.
+// Quiet reports whether the cluster was idle for the whole step.
 func (s *Step) Quiet() bool { return s.Busy == 0 && s.Runs == 0 && s.Graphs == 0 && len(s.Kinds) == 0 }
 
-// Of returns the time of a kind. It adds the kind if it is not there.
+// Of returns the entry for a task prefix, adding it if necessary.
 func (s *Step) Of(kind string) *KindTime {
 	for i := range s.Kinds {
 		if s.Kinds[i].Kind == kind {
@@ -69,7 +70,8 @@ func (s *Step) Of(kind string) *KindTime {
 	return &s.Kinds[len(s.Kinds)-1]
 }
 
-// Time divides the time of the threads. Transfers take no thread, so they count only as far as threads had a task that did not run.
+// Time breaks down the step's thread time. Transfers do not occupy a thread, so they
+// count only to the extent that threads had a task assigned but not running.
 func (s *Step) Time() (compute, transfer, disk, idle float64) {
 	for i := range s.Kinds {
 		compute += s.Kinds[i].Compute
@@ -81,7 +83,7 @@ func (s *Step) Time() (compute, transfer, disk, idle float64) {
 	return compute, transfer, disk, rest - disk - transfer
 }
 
-// join makes the next step a part of this one.
+// join merges the next step into s.
 func (s *Step) join(next *Step) {
 	s.End = next.End
 	s.Threads += next.Threads
@@ -101,13 +103,14 @@ func (s *Step) join(next *Step) {
 	}
 }
 
-// timeline has steps without gaps, from the first task on.
+// timeline is a contiguous sequence of steps, starting at the first task.
 type timeline struct {
 	steps   []Step
 	sampled float64 // time of the last sample
 }
 
-// includes is also true for a time before the last step, to which the clock may have been set back.
+// includes reports whether the timeline already covers second. This includes times before
+// the last step, since the clock may have been set back.
 func (t *timeline) includes(second int64) bool {
 	return len(t.steps) > 0 && second < t.steps[len(t.steps)-1].End
 }
@@ -129,7 +132,8 @@ func (t *timeline) advance(second int64) {
 	t.steps = append(t.steps, Step{Start: second, End: second + 1})
 }
 
-// joinQuietSteps lets a pause take two steps at most. The last one stays, since the next sample adds to it.
+// joinQuietSteps collapses an idle period into at most two steps. The last step is kept
+// separate because the next sample adds to it.
 func (t *timeline) joinQuietSteps() {
 	for n := len(t.steps); n >= 3 && t.steps[n-2].Quiet() && t.steps[n-3].Quiet(); n-- {
 		t.steps[n-3].join(&t.steps[n-2])
@@ -137,7 +141,8 @@ func (t *timeline) joinQuietSteps() {
 	}
 }
 
-// Spread calls add for the steps that have a part of the time from start on. What lies outside of all steps goes to the nearest.
+// Spread distributes an interval over the steps that it overlaps, calling add with each
+// step's share. Time outside the steps is attributed to the nearest one.
 func Spread(steps []Step, start, length float64, add func(s *Step, seconds float64)) {
 	for i := len(steps) - 1; i >= 0 && length > 0; i-- {
 		part := length
@@ -154,7 +159,7 @@ func Spread(steps []Step, start, length float64, add func(s *Step, seconds float
 func (t *timeline) addRun(r *Run, run *streamRun) {
 	last := &t.steps[len(t.steps)-1]
 	last.Runs++
-	if d := run.phases.compute.seconds; len(r.Phases) == 1 && d > 0 && run.arrived-d >= float64(last.Start) { // most short tasks
+	if d := run.phases.compute.seconds; len(r.Phases) == 1 && d > 0 && run.arrived-d >= float64(last.Start) { // fast path for short tasks
 		last.Of(r.Kind).Compute += d
 		return
 	}
@@ -169,7 +174,7 @@ func (t *timeline) addCompute(kind string, start, length float64) {
 	Spread(t.steps, start, length, func(s *Step, seconds float64) { s.Of(kind).Compute += seconds })
 }
 
-// AddGraph counts tasks that a client has submitted.
+// AddGraph records that a client submitted a graph with the given number of tasks.
 func (h *History) AddGraph(now time.Time, tasks int) {
 	h.advance(now)
 	s := &h.timeline.steps[len(h.timeline.steps)-1]
@@ -178,19 +183,19 @@ func (h *History) AddGraph(now time.Time, tasks int) {
 	h.changes++
 }
 
-// Load is the state of threads and tasks at one moment.
+// Load is a snapshot of thread and task counts.
 type Load struct {
-	Threads, Free           int // Free have no task
-	Running, Ready, Waiting int // tasks that workers have, that they could have, and that wait for others
+	Threads, Free           int // all threads, and threads without a task
+	Running, Ready, Waiting int // tasks that are assigned, assignable, and waiting for dependencies
 }
 
-// Sample takes a load for that of the time since the last sample.
+// Sample records l as the load for the entire period since the previous sample.
 func (h *History) Sample(now time.Time, l Load) {
 	t := &h.timeline
 	since := t.sampled
 	t.sampled = seconds(now)
 	if len(t.steps) == 0 {
-		return // the history begins with the first task
+		return // the history starts with the first task
 	}
 	h.advance(now)
 	since = max(since, float64(t.steps[0].Start))
@@ -212,8 +217,8 @@ func (h *History) Sample(now time.Time, l Load) {
 	})
 }
 
-// Steps returns a copy of the steps that end after since, up to the last one in which something happened. Without such a step
-// there are none.
+// Steps returns a copy of the steps that end after since, up to the last step with any
+// activity. The result is empty if there is no such step.
 func (h *History) Steps(since time.Time) []Step {
 	steps := h.timeline.working()
 	first, _ := slices.BinarySearchFunc(steps, since.Unix(), func(s Step, t int64) int {
@@ -229,7 +234,8 @@ func (h *History) Steps(since time.Time) []Step {
 	return steps
 }
 
-// LastWork returns the end of the last step in which something happened; the zero time before the first task.
+// LastWork returns the end time of the last step with any activity, or the zero time if
+// no task has been submitted.
 func (h *History) LastWork() time.Time {
 	steps := h.timeline.working()
 	if len(steps) == 0 {
@@ -238,7 +244,7 @@ func (h *History) LastWork() time.Time {
 	return time.Unix(steps[len(steps)-1].End, 0)
 }
 
-// working returns the steps without the pause at their end.
+// working returns the steps, excluding any trailing idle period.
 func (t *timeline) working() []Step {
 	n := len(t.steps)
 	for n > 0 && t.steps[n-1].Quiet() {
@@ -247,7 +253,8 @@ func (t *timeline) working() []Step {
 	return t.steps[:n]
 }
 
-// ComputeByKind returns the kinds that have run in some steps, those with the most compute time first, and their seconds.
+// ComputeByKind returns the task prefixes that ran during steps, ordered by descending
+// compute time, along with the compute seconds of each.
 func ComputeByKind(steps []Step) (kinds []string, seconds map[string]float64) {
 	seconds = map[string]float64{}
 	for i := range steps {

@@ -11,15 +11,15 @@ import (
 	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
 
-// check checks all invariants of the scheduler's machine.
+// check verifies all invariants of the scheduler's state machine.
 func (s *scheduler) check() {
 	for _, e := range s.machine.Check() {
 		s.world.fail("", "an invariant of the scheduler does not hold: %s", e)
 	}
 }
 
-// checkOrder checks a message to a worker: the worker is connected, the run is newer
-// than all others, and the worker knows or is itself a holder of each input.
+// checkOrder verifies a message to a worker: the worker must be connected, the run ID
+// must be the newest, and the worker must either hold each input or be given a holder.
 func (s *scheduler) checkOrder(m state.WorkerMessage) {
 	c, ok := m.Msg.(*wire.ComputeTask)
 	if !ok {
@@ -46,14 +46,15 @@ func (s *scheduler) checkOrder(m state.WorkerMessage) {
 	}
 }
 
-// lostInput is an input of a run whose worker has reported that it lost the value.
+// lostInput identifies a run's input that its worker has reported as lost.
 type lostInput struct {
 	run int64
 	key wire.Key
 }
 
-// noteLostInputs notes which runs were assigned before the scheduler learns that their worker has lost an input. Their orders may not be sent
-// yet, and say that the worker has it.
+// noteLostInputs records the runs that were assigned before the scheduler learned that
+// their worker lost an input. Their compute messages may still be unsent and claim that
+// the worker holds it.
 func (s *scheduler) noteLostInputs(address string, lost ...wire.Key) {
 	for _, k := range s.machine.Processing(address) {
 		for _, in := range s.world.oracle.tasks[k].deps {
@@ -64,8 +65,8 @@ func (s *scheduler) noteLostInputs(address string, lost ...wire.Key) {
 	}
 }
 
-// mayHave returns false if neither the scheduler nor the worker believes that the worker has a value. After the same event the
-// scheduler may have released it, and the worker does not know that yet.
+// mayHave reports whether the scheduler or the worker believes that the worker holds k.
+// The scheduler may have released k later in the same event, before the worker finds out.
 func (s *scheduler) mayHave(address string, k wire.Key) bool {
 	if holders := s.machine.WhoHas([]wire.Key{k}); slices.Contains(holders[0].Addresses, address) {
 		return true
@@ -78,7 +79,7 @@ func (s *scheduler) mayHave(address string, k wire.Key) bool {
 	return t != nil && t.State == workerstate.Memory
 }
 
-// check checks the invariants of the worker's machine, in most cases.
+// check verifies the invariants of the worker's state machine on a random sample of calls.
 func (n *worker) check() {
 	if !n.world.chance(100 / min(100, n.world.CheckEvery)) {
 		return
@@ -88,7 +89,7 @@ func (n *worker) check() {
 	}
 }
 
-// checkReport checks that a worker's report agrees with its state.
+// checkReport verifies that a worker's report is consistent with its state.
 func (n *worker) checkReport(m wire.Msg) {
 	var keys []wire.Key
 	switch m := m.(type) {
@@ -108,7 +109,7 @@ func (n *worker) checkReport(m wire.Msg) {
 	}
 }
 
-// checkItems checks values that came from a peer.
+// checkItems verifies values received from a peer.
 func (n *worker) checkItems(items []workerstate.Item) {
 	for _, i := range items {
 		if model := n.world.oracle.tasks[i.Key]; model == nil || i.Err == nil && i.Data != model.value {
@@ -117,7 +118,7 @@ func (n *worker) checkItems(items []workerstate.Item) {
 	}
 }
 
-// describeKey returns what all machines know about a key.
+// describeKey describes the state of a key in every machine.
 func (w *World) describeKey(k wire.Key) (r []string) {
 	if i, ok := w.scheduler.machine.Task(k); ok {
 		r = append(r, fmt.Sprintf("scheduler: %v, on %q, wanted by %q, held by %q, waits for %v, run %d, from %v, for %v",
@@ -144,12 +145,12 @@ func (w *World) describeKey(k wire.Key) (r []string) {
 	return r
 }
 
-// settleTimeout is how long a world may take to settle after the last fault. Tasks that
-// no worker may run wait up to half a minute for a lost worker.
+// settleTimeout is how long a world has to settle after the last fault. Unrunnable tasks
+// wait up to 30 seconds for a lost worker.
 const settleTimeout = 150 * time.Second
 
-// stopFaults ends the faults. All nodes resume, all connections come back, and a worker
-// joins that can run any task that is not restricted to another one.
+// stopFaults stops injecting faults. All nodes resume, all connections are restored, and
+// a worker joins that can run any task not restricted to another worker.
 func (w *World) stopFaults() {
 	w.faultsStopped, w.deadline = true, w.now+settleTimeout
 	for _, n := range w.workers {
@@ -165,8 +166,8 @@ func (w *World) stopFaults() {
 	n.machine = workerstate.New(workerstate.Config{Address: n.address, NThreads: n.threads, Resources: n.resources, Seed: w.Seed})
 }
 
-// checkSettled ends the simulation in two steps: when everything has settled the clients
-// leave, and when everything has settled again nothing may be left.
+// checkSettled winds down the simulation in two phases. Once everything has settled, the
+// clients leave; once it has settled again, no state may remain.
 func (w *World) checkSettled() (over bool) {
 	why := w.pendingReason()
 	if why == "" {
@@ -194,7 +195,7 @@ func (w *World) checkSettled() (over bool) {
 	return false
 }
 
-// pendingReason says why the world has not settled, or "".
+// pendingReason returns the reason the world has not settled, or "" if it has.
 func (w *World) pendingReason() string {
 	for _, c := range w.clients {
 		if c.gone {
@@ -227,7 +228,7 @@ func (w *World) pendingReason() string {
 	return ""
 }
 
-// pendingKey returns a key that the world still waits for, or "".
+// pendingKey returns a key that the world is still waiting for, or "".
 func (w *World) pendingKey() wire.Key {
 	why := w.pendingReason()
 	if i := strings.LastIndex(why, " waits for "); i >= 0 {
@@ -241,7 +242,7 @@ func (w *World) pendingKey() wire.Key {
 	return ""
 }
 
-// checkOutcomes checks that each future without a value has none for a known reason.
+// checkOutcomes verifies that every future without a value has a legitimate reason.
 func (w *World) checkOutcomes() {
 	w.scheduler.check()
 	for _, c := range w.clients {
@@ -261,7 +262,7 @@ func (w *World) checkOutcomes() {
 	}
 }
 
-// explainsFailure reports whether the model knows why the task may fail with this text.
+// explainsFailure reports whether the model allows the task to fail with the given message.
 func (model *taskModel) explainsFailure(text string) bool {
 	if name, ok := strings.CutPrefix(text, "failure of "); ok {
 		return model.anyAncestor(func(x *taskModel) bool {
@@ -269,7 +270,7 @@ func (model *taskModel) explainsFailure(text string) bool {
 		})
 	}
 	if name, ok := strings.CutPrefix(text, "cannot be sent: "); ok {
-		name, _, _ = strings.Cut(name, ": worker ") // the scheduler says which one could not read it
+		name, _, _ = strings.Cut(name, ": worker ") // the scheduler appends the worker that could not read it
 		return model.anyAncestor(func(x *taskModel) bool { return x.name == name && x.unsendable })
 	}
 	switch {
@@ -283,18 +284,17 @@ func (model *taskModel) explainsFailure(text string) bool {
 	return false
 }
 
-// mayBeCancelled reports whether the task of a future may have been cancelled.
+// mayBeCancelled reports whether a future's task could have been cancelled.
 func (c *client) mayBeCancelled(f *future) bool {
 	return f.model.mayBeLost || c.disconnects > 0 || c.forgotten || f.model.wasGivenUp()
 }
 
-// wasGivenUp reports whether a client cancelled the task or one of its ancestors for
-// everybody.
+// wasGivenUp reports whether a client force-cancelled the task or one of its ancestors.
 func (model *taskModel) wasGivenUp() bool {
 	return model.anyAncestor(func(x *taskModel) bool { return x.cancelledForAll || x.borrowed })
 }
 
-// checkHolders checks that the scheduler knows exactly which values the workers have.
+// checkHolders verifies that the scheduler's view of the replicas matches what the workers hold.
 func (w *World) checkHolders() {
 	for _, n := range w.workers {
 		if n.dead || w.scheduler.sessions[n.address] == nil {
@@ -318,7 +318,7 @@ func (w *World) checkHolders() {
 	}
 }
 
-// checkEmpty checks that no task is left after the last client has gone.
+// checkEmpty verifies that no tasks remain after the last client has left.
 func (w *World) checkEmpty() {
 	w.scheduler.check()
 	if ks := w.scheduler.machine.Keys(); len(ks) > 0 {
@@ -332,8 +332,7 @@ func (w *World) checkEmpty() {
 	w.checkEmptyWithoutWorkers()
 }
 
-// checkEmptyWithoutWorkers checks that nothing is left of the workers once all are
-// removed.
+// checkEmptyWithoutWorkers verifies that no worker state remains after all workers are removed.
 func (w *World) checkEmptyWithoutWorkers() {
 	for _, ses := range w.scheduler.list {
 		w.scheduler.machine.Apply(w.clock(), state.RemoveWorker{Address: ses.worker.address, Expected: true})
@@ -354,8 +353,8 @@ func firstKey(m *workerstate.Machine) (k wire.Key) {
 	return k
 }
 
-// checkPriorityOrder checks that no waiting task has a better priority than those that
-// were just started.
+// checkPriorityOrder verifies that no waiting task has a higher priority than the tasks
+// that just started.
 func (n *worker) checkPriorityOrder(begun []*workerstate.Task) {
 	if len(begun) == 0 || !n.world.chance(10) {
 		return
@@ -372,7 +371,7 @@ func (n *worker) checkPriorityOrder(begun []*workerstate.Task) {
 	})
 }
 
-// runsBefore reports whether a task of priority a must start before one of priority b.
+// runsBefore reports whether a task with priority a must start before a task with priority b.
 func runsBefore(a, b []float64) bool {
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
@@ -382,8 +381,7 @@ func runsBefore(a, b []float64) bool {
 	return false
 }
 
-// recordRun remembers the priority and the resources of a run that the scheduler
-// assigned.
+// recordRun records the priority and resources of a run assigned by the scheduler.
 func (n *worker) recordRun(m *wire.ComputeTask) {
 	n.priorities[m.RunID], n.runResources[m.RunID] = m.Priority, m.ResourceRestrictions
 }

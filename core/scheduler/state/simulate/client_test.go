@@ -9,20 +9,20 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// client is a program that submits tasks and holds futures.
+// client is a simulated program that submits tasks and holds futures.
 type client struct {
 	world       *World
 	id          string
-	worker      *worker // on which a task is this client; nil for a program of its own
+	worker      *worker // worker whose task acts as this client; nil for a standalone program
 	link        *link
 	connecting  *link
 	backlog     []any
 	futures     map[wire.Key]*future
-	futureList  []*future // the same, in order
-	inbox       []func()  // what arrived while the client is frozen
+	futureList  []*future // futures in creation order
+	inbox       []func()  // messages received while the client is frozen
 	frozen      bool
 	gone        bool
-	forgotten   bool // the scheduler removed it once: any of its tasks may be cancelled
+	forgotten   bool // the scheduler removed it at some point, so any of its tasks may be cancelled
 	disconnects int
 	onAllDone   func() // called when all futures are done
 	successor   *client
@@ -51,15 +51,15 @@ type future struct {
 	model   *taskModel
 	status  status
 	workers []string
-	text    string // the error, if it failed
-	// outOfOrder is true when messages about an earlier future of the key, or from
-	// before a disconnect, may still arrive. Their order is not checked.
+	text    string // error message, if the task failed
+	// outOfOrder is set when messages for an earlier future with the same key, or from
+	// before a disconnect, may still arrive. It disables ordering checks.
 	outOfOrder bool
-	fetched    bool // the client has its value, which was right
+	fetched    bool // the client fetched and verified the value
 	fetching   bool
 }
 
-// startClient starts a client: a task on the given worker, or with nil a program of its own.
+// startClient starts a client inside a task on worker n, or as a standalone program if n is nil.
 func (w *World) startClient(n *worker) *client {
 	c := &client{world: w, id: fmt.Sprintf("client-%d", len(w.clients)), worker: n, futures: map[wire.Key]*future{}}
 	w.clients = append(w.clients, c)
@@ -70,10 +70,10 @@ func (w *World) startClient(n *worker) *client {
 	return c
 }
 
-// insideTask reports whether the client is a task on a worker.
+// insideTask reports whether the client runs inside a task on a worker.
 func (c *client) insideTask() bool { return c.worker != nil }
 
-// post runs do now, or when the client is no longer frozen.
+// post calls do immediately, or once the client is no longer frozen.
 func (c *client) post(do func()) {
 	switch {
 	case c.gone:
@@ -95,8 +95,8 @@ func (c *client) dial() {
 	l.send(&l.up, func() { c.world.scheduler.connectClient(c, l) })
 }
 
-// connected handles the scheduler's reply. A client that was connected before asks for
-// the state of all its futures.
+// connected handles the scheduler's reply. A reconnecting client requests the state of
+// all of its futures.
 func (c *client) connected(l *link) {
 	if c.connecting != l || c.gone {
 		return
@@ -112,8 +112,7 @@ func (c *client) connected(l *link) {
 	}
 }
 
-// refreshFutures tells the scheduler which keys the client wants and asks for their
-// states.
+// refreshFutures sends the scheduler the keys that the client wants and requests their states.
 func (c *client) refreshFutures() {
 	var keys []wire.Key
 	for _, f := range c.futureList {
@@ -134,7 +133,7 @@ func (c *client) refreshFutures() {
 	}
 }
 
-// send sends a message to the scheduler, or keeps it until there is a connection.
+// send sends a message to the scheduler, buffering it while disconnected.
 func (c *client) send(m any) {
 	l := c.link
 	if l == nil {
@@ -144,7 +143,7 @@ func (c *client) send(m any) {
 	l.send(&l.up, func() { c.world.scheduler.fromClient(c, l, m) })
 }
 
-// disconnect ends the connection. The client connects again.
+// disconnect closes the connection. The client then reconnects.
 func (c *client) disconnect(slow bool) {
 	l := c.link
 	if l == nil {
@@ -165,7 +164,7 @@ func (c *client) disconnected(l *link) {
 	c.world.after(c.world.between(0, 2*clientGrace*2/3), func() { c.post(c.dial) })
 }
 
-// leave ends the client, with notice or, when killed, without.
+// leave stops the client. It notifies the scheduler unless killed is true.
 func (c *client) leave(killed bool) {
 	if c.gone {
 		return
@@ -181,8 +180,8 @@ func (c *client) leave(killed bool) {
 	}
 }
 
-// read handles a message of the scheduler and checks that it may follow the ones before
-// it.
+// read handles a message from the scheduler and verifies that it is valid given the
+// preceding messages.
 func (c *client) read(m wire.Msg) {
 	switch m := m.(type) {
 	case *wire.KeyInMemory:
@@ -193,7 +192,7 @@ func (c *client) read(m wire.Msg) {
 	case *wire.TaskErred:
 		from := []status{pending, lost, erred}
 		if f := c.futures[m.Key]; f != nil && f.model.task.Actor {
-			from = append(from, finished) // the actor ended with its worker
+			from = append(from, finished) // the actor was lost with its worker
 		}
 		c.setStatus(m.Key, erred, m.ExceptionText, from...)
 	case *wire.TaskRetried:
@@ -213,8 +212,8 @@ func (c *client) read(m wire.Msg) {
 	c.checkAllDone()
 }
 
-// setStatus changes the state of a future, which must be one of from. A cancelled future
-// stays cancelled.
+// setStatus changes a future's state, which must currently be one of from. A cancelled
+// future stays cancelled.
 func (c *client) setStatus(k wire.Key, to status, text string, from ...status) *future {
 	f := c.futures[k]
 	if f == nil || f.status == cancelled {
@@ -242,7 +241,7 @@ func (c *client) checkAllDone() {
 	c.onAllDone()
 }
 
-// fetchSoon fetches a result after a while. While there are faults most results are
+// fetchSoon fetches a result after a delay. While faults are active, most results are
 // never fetched.
 func (c *client) fetchSoon(f *future) {
 	if f.fetched || f.fetching || c.insideTask() || !c.world.faultsStopped && c.world.chance(60) {
@@ -280,8 +279,8 @@ func (c *client) fetch(f *future) {
 	})
 }
 
-// fetchByScheduler is the second way to a value, when the worker did not have it. The
-// scheduler then learns that it is missing.
+// fetchByScheduler fetches a value through the scheduler, as a fallback when the worker
+// did not have it. This is how the scheduler learns that the value is missing.
 func (c *client) fetchByScheduler(f *future) {
 	c.world.after(c.world.delay(), func() {
 		c.world.scheduler.fetch(f.model.key, func(v any) {

@@ -10,7 +10,6 @@ import (
 	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
 
-// submitRandomGraph submits a new graph.
 func (c *client) submitRandomGraph() {
 	c.post(func() {
 		if c.gone {
@@ -21,7 +20,7 @@ func (c *client) submitRandomGraph() {
 	})
 }
 
-// usable returns the tasks that a new graph may depend on.
+// usable returns the tasks that a new graph can depend on.
 func (c *client) usable() (r []*taskModel) {
 	for _, f := range c.futureList {
 		if f.status != cancelled {
@@ -31,7 +30,7 @@ func (c *client) usable() (r []*taskModel) {
 	return r
 }
 
-// chooseWanted returns some of the tasks, always with the last one.
+// chooseWanted returns a random subset of g that always includes the last task.
 func (c *client) chooseWanted(g []*taskModel) []*taskModel {
 	n := c.world.rng.IntN(100)
 	r := []*taskModel{g[len(g)-1]}
@@ -43,13 +42,13 @@ func (c *client) chooseWanted(g []*taskModel) []*taskModel {
 	return r
 }
 
-// submit sends a graph. parent is the task that submits it, or "".
+// submit sends a graph. parent is the key of the submitting task, if any.
 func (c *client) submit(g, wishes []*taskModel, parent wire.Key) {
 	e := state.UpdateGraph{Client: c.id, Keys: keysOf(wishes), SubmittingTask: parent, FifoTimeout: 10 * time.Millisecond}
 	for _, model := range g {
 		e.Tasks = append(e.Tasks, model.task)
 	}
-	if c.world.chance(20) { // the order of the tasks does not matter
+	if c.world.chance(20) { // task order must not matter
 		c.world.rng.Shuffle(len(e.Tasks), func(i, j int) { e.Tasks[i], e.Tasks[j] = e.Tasks[j], e.Tasks[i] })
 	}
 	for _, model := range wishes {
@@ -58,7 +57,7 @@ func (c *client) submit(g, wishes []*taskModel, parent wire.Key) {
 	c.send(e)
 }
 
-// want returns the future of a task. After a cancellation it is a new one.
+// want returns the future for a task, creating a new one if the previous one was cancelled.
 func (c *client) want(model *taskModel) *future {
 	if old := c.futures[model.key]; old != nil && old.status != cancelled {
 		return old
@@ -71,7 +70,7 @@ func (c *client) want(model *taskModel) *future {
 	return f
 }
 
-// forget removes a future. The table still shows that there was one.
+// forget removes a future, leaving a tombstone in the map.
 func (c *client) forget(k wire.Key) {
 	c.futureList = slices.DeleteFunc(c.futureList, func(f *future) bool { return f.model.key == k })
 	if c.futures[k] != nil {
@@ -79,7 +78,7 @@ func (c *client) forget(k wire.Key) {
 	}
 }
 
-// actPeriodically does something at random from time to time.
+// actPeriodically performs a random action at intervals.
 func (c *client) actPeriodically() {
 	if c.gone || c.world.faultsStopped {
 		return
@@ -150,7 +149,7 @@ func (c *client) cancel(es []*future) {
 	}
 }
 
-// retry runs some failed tasks again.
+// retry retries some of the failed tasks.
 func (c *client) retry() {
 	var keys []wire.Key
 	for _, f := range c.futureList {
@@ -163,7 +162,7 @@ func (c *client) retry() {
 	}
 }
 
-// resubmitOld submits a task of any earlier graph again, with everything that it needs.
+// resubmitOld resubmits a task from an earlier graph, along with all of its dependencies.
 func (c *client) resubmitOld() {
 	if n := len(c.world.oracle.list); n > 0 {
 		model := c.world.oracle.list[c.world.rng.IntN(n)]
@@ -173,7 +172,7 @@ func (c *client) resubmitOld() {
 	}
 }
 
-// wantTaskOfOther asks for the result of another client's task.
+// wantTaskOfOther requests the result of another client's task.
 func (c *client) wantTaskOfOther() {
 	o := c.world.clients[c.world.rng.IntN(len(c.world.clients))]
 	if o == c || o.gone || len(o.futureList) == 0 {
@@ -189,7 +188,7 @@ func (c *client) wantTaskOfOther() {
 	c.send(state.ClientDesiresKeys{Client: c.id, Keys: []wire.Key{f.model.key}})
 }
 
-// withAncestors returns a task with all tasks that it depends on, inputs first.
+// withAncestors returns a task and its transitive dependencies, dependencies first.
 func withAncestors(model *taskModel) (r []*taskModel) {
 	seen := map[*taskModel]bool{}
 	var visit func(*taskModel)
@@ -209,7 +208,7 @@ func withAncestors(model *taskModel) (r []*taskModel) {
 	return r
 }
 
-// scatter sends a value of the client to workers.
+// scatter scatters a new value from the client to the workers.
 func (c *client) scatter() {
 	w := c.world
 	model := &taskModel{name: fmt.Sprintf("data-%d", len(w.oracle.list)), scattered: true, mayBeLost: true, nbytes: int64(w.rng.IntN(5000))}
@@ -251,8 +250,8 @@ func (s *scheduler) scatter(c *client, model *taskModel) {
 	}
 }
 
-// store keeps values that a client scattered. It refuses them while the worker is
-// disconnected, since the scheduler would not learn about them.
+// store stores scattered values. It rejects them while the worker is disconnected, since
+// the scheduler would never learn about them.
 func (n *worker) store(items []workerstate.Item) bool {
 	if n.link == nil {
 		return false
@@ -261,12 +260,12 @@ func (n *worker) store(items []workerstate.Item) bool {
 	return true
 }
 
-// registerScattered registers the value with the workers that have it. The client's future
-// begins then.
+// registerScattered registers the value and its holders with the scheduler, and then
+// creates the client's future.
 func (s *scheduler) registerScattered(c *client, model *taskModel, have []*session) {
 	var addresses []string
 	for i, ses := range have {
-		if ses.gone { // after a reconnect the worker may have been told to delete it
+		if ses.gone { // the worker may have been told to delete it after reconnecting
 			s.deleteScattered(model, have[i:i+1])
 			continue
 		}
@@ -283,14 +282,14 @@ func (s *scheduler) registerScattered(c *client, model *taskModel, have []*sessi
 	s.world.after(s.world.delay(), func() {
 		c.post(func() {
 			f := c.want(model)
-			f.outOfOrder = true // reports may have arrived before
+			f.outOfOrder = true // reports may already have arrived
 			c.send(state.ClientDesiresKeys{Client: c.id, Keys: []wire.Key{model.key}})
 			c.send(state.ReportKey{Client: c.id, Key: model.key})
 		})
 	})
 }
 
-// deleteScattered deletes a scattered value that was registered for no client.
+// deleteScattered deletes a scattered value that was never registered for a client.
 func (s *scheduler) deleteScattered(model *taskModel, have []*session) {
 	for _, ses := range have {
 		if ses = s.sessions[ses.worker.address]; ses != nil {
@@ -308,8 +307,8 @@ func (s *scheduler) running() (r []*session) {
 	return r
 }
 
-// resubmitUnfinished releases an unfinished task and submits it again at once, or a
-// moment later. Reports about the first run still arrive then.
+// resubmitUnfinished releases an unfinished task and resubmits it immediately or shortly
+// afterward, while reports from the first run are still in flight.
 func (c *client) resubmitUnfinished() {
 	es := c.pickFutures(1)
 	if len(es) == 0 || es[0].status != pending || es[0].model.scattered {

@@ -11,20 +11,22 @@ import (
 	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
 
-// daskInputs is what a worker of Dask does with inputs that it cannot fetch. It reports the input in place of its tasks, which wait until the
-// scheduler has the input fetched again, or frees them. Here the worker's machine fails these tasks, and runs them anew when the input comes.
+// daskInputs emulates how a Dask worker handles inputs that it cannot fetch. Dask reports
+// the input as failed instead of the dependent tasks, which wait until the scheduler has
+// the input refetched or frees them. The emulation lets the worker's state machine fail
+// those tasks, and reruns them when the input arrives.
 type daskInputs struct {
 	requests  int
-	outOfStep map[string]bool                // peers that fail the next request, since the one before has failed
-	orders    map[wire.Key]*wire.ComputeTask // the latest one of each task
-	waiting   map[wire.Key]wire.Key          // tasks that the machine has failed, and the input that they wait for
+	outOfStep map[string]bool                // peers whose next request will fail because the previous one did
+	orders    map[wire.Key]*wire.ComputeTask // latest compute message for each task
+	waiting   map[wire.Key]wire.Key          // tasks failed by the state machine, mapped to the input they are waiting for
 }
 
 func newDaskInputs() daskInputs {
 	return daskInputs{outOfStep: map[string]bool{}, orders: map[wire.Key]*wire.ComputeTask{}, waiting: map[wire.Key]wire.Key{}}
 }
 
-// unreadInputError is the error of one value in a request that has failed as a whole.
+// unreadInputError is the per-value error for a request that failed as a whole.
 type unreadInputError struct {
 	key    wire.Key
 	reason string
@@ -34,7 +36,8 @@ const unreadInput = "unread input "
 
 func (e unreadInputError) Error() string { return unreadInput + e.key.String() + ": " + e.reason }
 
-// failTogether fails all values of an answer with one that cannot be sent, and those of the next answer.
+// failTogether fails every value in a response that contains an unserializable value, as
+// well as every value in the next response.
 func (d *daskInputs) failTogether(g workerstate.Gather, a *answer) {
 	reason := ""
 	if a.err != nil || a.busy {
@@ -55,7 +58,7 @@ func (d *daskInputs) failTogether(g workerstate.Gather, a *answer) {
 	}
 }
 
-// reportUnread reports the values that the machine has given up.
+// reportUnread reports the values that the state machine has given up on.
 func (n *worker) reportUnread(items []workerstate.Item) {
 	n.dask.requests++
 	for _, i := range items {
@@ -67,13 +70,14 @@ func (n *worker) reportUnread(items []workerstate.Item) {
 	}
 }
 
-// hold keeps the report about a task that waits for an input. It returns false for other reports.
+// hold suppresses the report for a task that is waiting for an input. It returns false
+// for all other reports.
 func (d *daskInputs) hold(m wire.Msg) bool {
 	e, ok := m.(*wire.TaskErred)
 	if !ok || !strings.HasPrefix(e.ExceptionText, unreadInput) {
 		return false
 	}
-	if e.RunID < 0 { // reportUnread says that already
+	if e.RunID < 0 { // already covered by reportUnread
 		return true
 	}
 	name, _, _ := strings.Cut(strings.TrimPrefix(e.ExceptionText, unreadInput), ": ")
@@ -81,7 +85,8 @@ func (d *daskInputs) hold(m wire.Msg) bool {
 	return true
 }
 
-// readForDask notes what the scheduler says about tasks that wait. It returns false if the machine must not get the message.
+// readForDask intercepts scheduler messages about waiting tasks. It returns false if the
+// message must not be passed to the state machine.
 func (n *worker) readForDask(m wire.Msg) bool {
 	d := &n.dask
 	switch m := m.(type) {
@@ -103,7 +108,7 @@ func (n *worker) readForDask(m wire.Msg) bool {
 	return true
 }
 
-// runWaiting runs the tasks whose input has come.
+// runWaiting runs the waiting tasks whose input has arrived.
 func (n *worker) runWaiting() {
 	for _, k := range slices.Sorted(maps.Keys(n.dask.waiting)) {
 		if t := n.machine.Task(n.dask.waiting[k]); t != nil && t.State == workerstate.Memory {

@@ -6,13 +6,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
-// eventQueue has the events that will happen, ordered by time. Events of the same time
-// run in the order in which they were added.
+// eventQueue holds future events in time order. Events with the same time run in the
+// order they were added.
 type eventQueue struct {
 	events heap.Heap[queuedEvent]
 	pushed uint64
-	// pending counts the events that are not in the background. The world has not
-	// settled while there are some.
+	// pending is the number of non-background events. The world cannot settle until it is zero.
 	pending int
 }
 
@@ -37,7 +36,7 @@ func (g *eventQueue) push(at time.Duration, background bool, run func()) {
 	g.events.Push(queuedEvent{at, g.pushed, background, run})
 }
 
-// pop removes and returns the next event; false when there is none.
+// pop removes and returns the next event, or false if the queue is empty.
 func (g *eventQueue) pop() (queuedEvent, bool) {
 	if g.events.Len() == 0 {
 		return queuedEvent{}, false
@@ -49,9 +48,9 @@ func (g *eventQueue) pop() (queuedEvent, bool) {
 	return next, true
 }
 
-// after runs do after a time. The world has not settled before it did.
+// after schedules do to run after d. The world cannot settle until it has run.
 func (w *World) after(d time.Duration, do func()) { w.queue.push(w.now+d, false, do) }
 
-// afterInBackground runs do after a time. The world may settle before, as for
-// heartbeats.
+// afterInBackground is like after but does not keep the world from settling. It is used
+// for events such as heartbeats.
 func (w *World) afterInBackground(d time.Duration, do func()) { w.queue.push(w.now+d, true, do) }

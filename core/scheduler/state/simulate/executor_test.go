@@ -14,7 +14,7 @@ type executor struct {
 	worker  *worker
 	queue   []*taskRun
 	running []*taskRun
-	limit   int // slots; one more for each run that seceded
+	limit   int // number of slots, plus one per seceded run
 }
 
 // taskRun is one run of a task.
@@ -27,12 +27,12 @@ type taskRun struct {
 	ended     bool
 	cancelled bool
 	seceded   bool
-	hasLeft   bool   // it has seceded at least once
-	onRejoin  func() // called when there is a slot again
+	hasLeft   bool   // the run has seceded at least once
+	onRejoin  func() // called when the run gets a slot again
 	client    *client
 }
 
-// submit queues a task that the machine wants to run.
+// submit queues a task that the state machine wants to run.
 func (x *executor) submit(t *workerstate.Task) {
 	w := x.worker.world
 	model := w.oracle.tasks[t.Key]
@@ -75,7 +75,7 @@ func (x *executor) runOf(k wire.Key) *taskRun {
 	return nil
 }
 
-// revoke returns tasks that have not started to the machine.
+// revoke hands unstarted tasks back to the state machine.
 func (x *executor) revoke(keys ...wire.Key) {
 	for _, k := range keys {
 		if i := slices.IndexFunc(x.queue, func(r *taskRun) bool { return r.model.key == k && !r.cancelled }); i >= 0 {
@@ -85,7 +85,7 @@ func (x *executor) revoke(keys ...wire.Key) {
 	}
 }
 
-// cancel ends the context of a run. Most functions return a moment later.
+// cancel cancels a run's context. Most functions return shortly afterward.
 func (x *executor) cancel(k wire.Key) {
 	r := x.runOf(k)
 	if r == nil || r.cancelled {
@@ -97,7 +97,7 @@ func (x *executor) cancel(k wire.Key) {
 	}
 }
 
-// rejoined gives a run the slot that it waited for.
+// rejoined gives a run the slot it was waiting for.
 func (x *executor) rejoined(k wire.Key) {
 	if r := x.runOf(k); r != nil && r.onRejoin != nil {
 		f := r.onRejoin
@@ -108,7 +108,7 @@ func (x *executor) rejoined(k wire.Key) {
 	}
 }
 
-// finish reports the outcome of a run to the machine.
+// finish reports the outcome of a run to the state machine.
 func (r *taskRun) finish(done *workerstate.Done) {
 	x := r.executor
 	if r.ended || x.worker.dead {
@@ -133,7 +133,7 @@ func (r *taskRun) endCancelled() {
 	r.finish(&workerstate.Done{Failure: &workerstate.Failure{Text: "cancelled"}})
 }
 
-// begin executes the program of the task.
+// begin starts executing the task's program.
 func (r *taskRun) begin() {
 	w, p := r.executor.worker.world, r.model.program
 	r.since = w.now
@@ -167,7 +167,7 @@ func (r *taskRun) begin() {
 	}
 }
 
-// after calls do after a time, unless the run or its worker has ended by then.
+// after calls do after d, unless the run has completed or its worker has exited by then.
 func (r *taskRun) after(d time.Duration, do func()) {
 	n := r.executor.worker
 	n.world.after(d, func() {
@@ -190,8 +190,8 @@ func (r *taskRun) succeed() {
 	r.finish(done)
 }
 
-// fail ends the run with an error. Some of these are timeouts: then the function goes on for some
-// time and keeps its slot.
+// fail fails the run. Some failures are timeouts, in which case the function keeps
+// running and holds its slot for a while.
 func (r *taskRun) fail() {
 	done := &workerstate.Done{Failure: &workerstate.Failure{Text: "failure of " + r.model.name}}
 	if x := r.executor; !x.worker.python && (hashKey(r.model.key)+uint64(r.model.attempts))%3 == 0 {
@@ -222,13 +222,13 @@ func (r *taskRun) secede() {
 	r.executor.worker.apply(&workerstate.Secede{Key: r.model.key, Seconds: (r.executor.worker.world.now - r.since).Seconds()})
 }
 
-// rejoin waits for a slot and ends in it.
+// rejoin waits for a slot and then finishes the run.
 func (r *taskRun) rejoin() {
 	r.onRejoin = func() { r.after(r.model.program.duration/3, r.succeed) }
 	r.executor.worker.apply(&workerstate.Rejoin{Key: r.model.key})
 	r.executor.worker.world.after(10*time.Second, func() {
 		r.executor.worker.post(func() {
-			if !r.ended && r.onRejoin != nil { // it has waited long enough
+			if !r.ended && r.onRejoin != nil { // stop waiting
 				r.onRejoin = nil
 				r.executor.worker.apply(&workerstate.Secede{Key: r.model.key})
 				r.after(0, r.succeed)
@@ -252,8 +252,8 @@ func (r *taskRun) submitChildren() {
 	c.submit(r.model.children, r.model.children, r.model.key)
 }
 
-// childTasks returns the tasks that a task submits. They submit none themselves and need
-// no resources, since their parent keeps its own while it waits.
+// childTasks returns the tasks that parent submits. They do not submit further tasks, and
+// they need no resources because the parent holds on to its resources while it waits.
 func (w *World) childTasks(parent *taskModel) []*taskModel {
 	r := make([]*taskModel, 1+w.rng.IntN(4))
 	for i := range r {
@@ -270,8 +270,8 @@ func (w *World) childTasks(parent *taskModel) []*taskModel {
 	return r
 }
 
-// leaveClient ends the client that the task used. With lost it ends without notice,
-// together with its worker.
+// leaveClient stops the task's client. If lost is true, the client disappears along with
+// its worker, without notifying the scheduler.
 func (r *taskRun) leaveClient(lost bool) {
 	if c := r.client; c != nil {
 		r.client = nil

@@ -2,7 +2,7 @@ package simulate
 
 import "time"
 
-// planFaults spreads the faults over the time before they stop.
+// planFaults schedules the faults at random times within Span.
 func (w *World) planFaults() {
 	for range w.Faults {
 		w.afterInBackground(w.between(0, w.Span), func() {
@@ -14,11 +14,11 @@ func (w *World) planFaults() {
 	}
 }
 
-// causeFault causes one fault, or does what an operator might do.
+// causeFault injects one fault or operator action.
 func (w *World) causeFault() {
 	n := w.workers[w.rng.IntN(len(w.workers))]
 	c := w.currentClient(w.clients[w.rng.IntN(len(w.clients))])
-	slow := w.chance(30) // the scheduler notices a lost connection only after seconds
+	slow := w.chance(30) // the scheduler takes seconds to notice a lost connection
 	switch x := w.rng.IntN(100); {
 	case x < 14:
 		n.disconnect(slow)
@@ -50,7 +50,7 @@ func (w *World) causeFault() {
 	}
 }
 
-// pause pauses a worker for a while.
+// pause pauses the worker for d.
 func (n *worker) pause(d time.Duration) {
 	n.post(func() { n.setStatus("paused") })
 	n.world.after(d, func() {
@@ -62,7 +62,7 @@ func (n *worker) pause(d time.Duration) {
 	})
 }
 
-// freezeTime returns how long a node freezes: mostly less than its time to live.
+// freezeTime returns a random freeze duration, which is usually shorter than the worker TTL.
 func (w *World) freezeTime() time.Duration {
 	if w.chance(25) {
 		return w.between(5*time.Second, 20*time.Second)
@@ -70,7 +70,7 @@ func (w *World) freezeTime() time.Duration {
 	return w.between(time.Millisecond, 3*time.Second)
 }
 
-// replaceClient ends a client and starts another one in its place.
+// replaceClient stops a client and starts a replacement.
 func (w *World) replaceClient(c *client) {
 	if c.gone || c.insideTask() {
 		return
@@ -79,7 +79,7 @@ func (w *World) replaceClient(c *client) {
 	c.successor = w.startClient(nil)
 }
 
-// freeze freezes a client for a while.
+// freeze freezes the client for d.
 func (c *client) freeze(d time.Duration) {
 	if c.gone || c.frozen || c.insideTask() {
 		return
@@ -88,7 +88,7 @@ func (c *client) freeze(d time.Duration) {
 	c.world.after(d, c.resume)
 }
 
-// resume continues a frozen client with everything that arrived meanwhile.
+// resume unfreezes the client and delivers everything that arrived in the meantime.
 func (c *client) resume() {
 	if !c.frozen {
 		return

@@ -8,10 +8,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// goRuntime is the runtime that most tasks need and all workers have.
+// goRuntime is the runtime that most tasks need and all workers support.
 const goRuntime = "go"
 
-// randomGraph returns the tasks of a random graph, inputs first. Some depend on given tasks.
+// randomGraph returns the tasks of a random graph, dependencies first. Some of them
+// depend on tasks in given.
 func (w *World) randomGraph(given []*taskModel) []*taskModel {
 	w.graphs++
 	n := 1 + w.rng.IntN(w.Tasks)
@@ -36,7 +37,7 @@ func (w *World) randomPrefix() string {
 	return [...]string{"load", "inc", "sum", "split", "shuffle", "train"}[w.rng.IntN(6)]
 }
 
-// defineTask fills in everything but the inputs of a task.
+// defineTask fills in everything except a task's inputs.
 func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	model.program = w.randomProgram()
 	model.nbytes = int64(w.rng.IntN(4000))
@@ -70,7 +71,7 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	return model
 }
 
-// restrictTask limits where some tasks may run.
+// restrictTask adds restrictions to a random fraction of tasks.
 func (w *World) restrictTask(model *taskModel, t *wire.TaskDef) {
 	switch n := w.rng.IntN(100); {
 	case n < 4:
@@ -88,7 +89,6 @@ func (w *World) restrictTask(model *taskModel, t *wire.TaskDef) {
 	model.mayFail = model.mayFail || !t.AllowOther
 }
 
-// randomProgram returns a random program.
 func (w *World) randomProgram() program {
 	p := program{behaviour: succeeds, duration: w.between(0, 20*time.Millisecond)}
 	switch n := w.rng.IntN(100); {
@@ -118,16 +118,16 @@ func (w *World) randomProgram() program {
 	return p
 }
 
-// randomShape chooses the shape of a graph of n tasks. The function that it returns
-// gives the inputs of task i, which all have smaller numbers.
+// randomShape picks a shape for a graph of n tasks. The returned function gives the
+// inputs of task i, all of which have lower indexes.
 func (w *World) randomShape(n int) func(i int) []int {
 	width := 1 + w.rng.IntN(n)
 	switch w.rng.IntN(7) {
-	case 0: // a chain
+	case 0: // chain
 		return func(i int) []int { return atMostOne(i - 1) }
-	case 1: // all need the first one
+	case 1: // fan-out from the first task
 		return func(i int) []int { return atMostOne(min(i, 1) - 1) }
-	case 2: // a binary tree
+	case 2: // binary tree
 		return func(i int) []int {
 			leaves := (n + 1) / 2
 			if i < leaves {
@@ -140,7 +140,7 @@ func (w *World) randomShape(n int) func(i int) []int {
 		}
 	case 3: // independent tasks
 		return func(int) []int { return nil }
-	case 4: // layers: each task needs two of the layer before
+	case 4: // layers: each task depends on two from the previous layer
 		return func(i int) []int {
 			if i < width {
 				return nil
@@ -151,7 +151,7 @@ func (w *World) randomShape(n int) func(i int) []int {
 			}
 			return []int{a}
 		}
-	case 5: // the last one needs all others
+	case 5: // fan-in to the last task
 		return func(i int) []int {
 			if i < n-1 {
 				return nil
@@ -162,7 +162,7 @@ func (w *World) randomShape(n int) func(i int) []int {
 	return func(i int) []int { return w.someBelow(i, w.rng.IntN(4)) }
 }
 
-// atMostOne returns i, or nothing when it is negative.
+// atMostOne returns a slice containing i, or nil if i is negative.
 func atMostOne(i int) []int {
 	if i < 0 {
 		return nil
@@ -170,7 +170,7 @@ func atMostOne(i int) []int {
 	return []int{i}
 }
 
-// allBelow returns the numbers from 0 to n-1.
+// allBelow returns the integers from 0 to n-1.
 func allBelow(n int) []int {
 	r := make([]int, n)
 	for i := range r {
@@ -179,7 +179,7 @@ func allBelow(n int) []int {
 	return r
 }
 
-// someBelow returns up to k different numbers below n.
+// someBelow returns up to k distinct integers below n.
 func (w *World) someBelow(n, k int) (r []int) {
 	for range min(n, k) {
 		if x := w.rng.IntN(n); !slices.Contains(r, x) {

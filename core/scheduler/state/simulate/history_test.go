@@ -11,8 +11,8 @@ import (
 	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
 
-// trace is the history of a simulation: a hash of all lines, and the newest lines if the
-// settings ask for them.
+// trace is the history of a simulation: a hash of all lines, plus the most recent lines
+// if the settings request them.
 type trace struct {
 	hash  uint64
 	buf   []byte
@@ -21,8 +21,8 @@ type trace struct {
 
 func newTrace(keep int) trace { return trace{hash: 0xcbf29ce484222325, lines: ring.New[string](keep)} }
 
-// record adds a line to the history: a node, "<" for what it received or ">" for what it
-// sent, and the event or message.
+// record appends a line to the history, consisting of the node, "<" for received or ">"
+// for sent, and the event or message.
 func (w *World) record(node, sign string, what any) {
 	t := &w.trace
 	t.buf = append(append(append(t.buf[:0], node...), sign...), ' ')
@@ -37,8 +37,8 @@ func (w *World) record(node, sign string, what any) {
 	}
 }
 
-// matching returns the newest n lines that mention the key. With key "" these are all
-// lines but those of periodic events.
+// matching returns the last n lines that mention key. An empty key matches every line
+// except periodic events.
 func (t *trace) matching(n int, key string) []string {
 	var r []string
 	for l := range t.lines.All() {
@@ -66,19 +66,19 @@ func mentions(line, key string) bool {
 	}
 }
 
-// Failure is the first check of a simulation that did not hold.
+// Failure describes the first check that failed in a simulation.
 type Failure struct {
 	Settings Settings
-	Event    int64 // the number of the scheduler's events before it
+	Event    int64 // number of scheduler events before the failure
 	Time     time.Duration
-	Key      wire.Key // the task that it is about, or ""
+	Key      wire.Key // the affected task, if any
 	Message  string
-	Lines    []string // the newest history, with Settings.HistoryLines
-	Story    []string // the lines of the history about the key
-	States   []string // what each machine knows about the key
+	Lines    []string // the last Settings.HistoryLines lines of history
+	Story    []string // history lines that mention the key
+	States   []string // state of the key in each machine
 }
 
-// Error returns what went wrong, when, and the command that shows it again.
+// Error returns what went wrong and when, along with the command to reproduce it.
 func (f *Failure) Error() string {
 	s := f.Settings
 	return fmt.Sprintf("seed %d, event %d, after %v: %s\nto reproduce: "+
@@ -86,7 +86,7 @@ func (f *Failure) Error() string {
 		s.Seed, s.Workers, s.Clients, s.Graphs, s.Tasks, s.Faults, s.Span, s.CheckEvery, s.Bug.flag())
 }
 
-// Report returns the text of Error with the recorded history.
+// Report returns the error message followed by the recorded history.
 func (f *Failure) Report() string {
 	var b strings.Builder
 	b.WriteString(f.Error())
@@ -101,7 +101,7 @@ func (f *Failure) Report() string {
 	return b.String()
 }
 
-// fail records the first failure, which ends the simulation.
+// fail records the first failure, which stops the simulation.
 func (w *World) fail(k wire.Key, format string, a ...any) {
 	if w.failed != nil {
 		return
@@ -120,8 +120,8 @@ func (w *World) fail(k wire.Key, format string, a ...any) {
 	}
 }
 
-// appendDescription describes an event or a message in a few words. Everything that
-// matters to the machines must be in them, since they make the hash of the history.
+// appendDescription appends a short description of an event or message. The description
+// feeds the history hash, so it must include everything that affects the state machines.
 func appendDescription(b []byte, what any) []byte {
 	switch x := what.(type) {
 	case string:

@@ -8,15 +8,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// InjectedBug changes messages between the machines, to show that the checks find it. A
-// function that is nil changes nothing.
+// InjectedBug tampers with messages between the state machines, to verify that the checks
+// detect it. A nil function leaves messages unchanged.
 type InjectedBug struct {
 	Name string
-	// ToWorker and the others return the messages that are delivered instead of m.
+	// ToWorker, FromWorker and ToClient return the messages to deliver instead of m.
 	ToWorker      func(w *World, to string, m wire.Msg) []state.WorkerMessage
 	FromWorker    func(w *World, m wire.Msg) []wire.Msg
 	ToClient      func(w *World, m wire.Msg) []wire.Msg
-	opportunities int // calls of Triggers
+	opportunities int // number of calls to Triggers
 }
 
 func (p *InjectedBug) toWorker(w *World, to string, m wire.Msg) []state.WorkerMessage {
@@ -47,16 +47,16 @@ func (p *InjectedBug) flag() string {
 	return " -bug=" + p.Name
 }
 
-// Triggers reports whether the bug shows this time, which is at every n-th opportunity.
+// Triggers reports whether the bug fires on this call. It fires at the interval given by every.
 func (p *InjectedBug) Triggers(every int) bool {
 	p.opportunities++
 	return p.opportunities%every == 0
 }
 
-// The bugs of TestInjectedBugsAreFound drop, repeat or change some messages between the
-// machines.
+// The bugs used by TestInjectedBugsAreFound drop, duplicate or modify messages between
+// the state machines.
 
-// dropToWorker drops every n-th message of a type to workers.
+// dropToWorker drops every nth message of type T sent to workers.
 func dropToWorker[T wire.Msg](name string, every int) *InjectedBug {
 	p := &InjectedBug{Name: name}
 	p.ToWorker = func(_ *World, to string, m wire.Msg) []state.WorkerMessage {
@@ -68,7 +68,7 @@ func dropToWorker[T wire.Msg](name string, every int) *InjectedBug {
 	return p
 }
 
-// dropFromWorker drops every n-th report of a type from workers.
+// dropFromWorker drops every nth report of type T sent by workers.
 func dropFromWorker[T wire.Msg](name string, every int) *InjectedBug {
 	p := &InjectedBug{Name: name}
 	p.FromWorker = func(_ *World, m wire.Msg) []wire.Msg {
@@ -80,7 +80,7 @@ func dropFromWorker[T wire.Msg](name string, every int) *InjectedBug {
 	return p
 }
 
-// dropToClient drops every n-th message of a type to clients.
+// dropToClient drops every nth message of type T sent to clients.
 func dropToClient[T wire.Msg](name string, every int) *InjectedBug {
 	p := &InjectedBug{Name: name}
 	p.ToClient = func(_ *World, m wire.Msg) []wire.Msg {
@@ -92,7 +92,7 @@ func dropToClient[T wire.Msg](name string, every int) *InjectedBug {
 	return p
 }
 
-// misdirectTasks sends every n-th task to the wrong worker.
+// misdirectTasks sends every nth task to the wrong worker.
 func misdirectTasks(every int) *InjectedBug {
 	p := &InjectedBug{Name: "compute-task-astray"}
 	p.ToWorker = func(w *World, to string, m wire.Msg) []state.WorkerMessage {
@@ -108,7 +108,7 @@ func misdirectTasks(every int) *InjectedBug {
 	return p
 }
 
-// repeatOldReports repeats every n-th report of copies when it is no longer true.
+// repeatOldReports replays every nth add-keys report after it has become stale.
 func repeatOldReports(every int) *InjectedBug {
 	p := &InjectedBug{Name: "add-keys-late-again"}
 	var old wire.Msg
@@ -137,8 +137,7 @@ func reportFailuresAsResults() *InjectedBug {
 	return p
 }
 
-// omitRunNumbers removes the number of the run from reports, so that those about old
-// runs are believed.
+// omitRunNumbers strips the run ID from reports, so that stale reports are accepted.
 func omitRunNumbers() *InjectedBug {
 	p := &InjectedBug{Name: "old-runs-believed"}
 	p.FromWorker = func(_ *World, m wire.Msg) []wire.Msg {
@@ -157,7 +156,7 @@ func omitRunNumbers() *InjectedBug {
 	return p
 }
 
-// changePriorities gives every fifth task a wrong priority.
+// changePriorities corrupts the priority of every fifth task.
 func changePriorities() *InjectedBug {
 	p := &InjectedBug{Name: "priority-changed"}
 	p.ToWorker = func(_ *World, to string, m wire.Msg) []state.WorkerMessage {
@@ -193,7 +192,7 @@ func injectedBugs() []func() *InjectedBug {
 	}
 }
 
-// bugNamed returns the bug that TestReplay is asked for.
+// bugNamed returns the bug with the given name, for TestReplay.
 func bugNamed(t *testing.T, name string) *InjectedBug {
 	t.Helper()
 	for _, plant := range injectedBugs() {

@@ -6,10 +6,10 @@ import (
 	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
 
-// processLimit is the memory limit of a worker's process, in bytes.
+// processLimit is the memory limit of a worker process, in bytes.
 const processLimit = int64(100_000)
 
-// sampleMemory tells the machine how much memory the worker's process uses.
+// sampleMemory reports the worker's process memory to the state machine.
 func (n *worker) sampleMemory(collected time.Duration) {
 	if n.dead {
 		return
@@ -29,8 +29,8 @@ func memoryPressureLimits() workerstate.MemoryLimits {
 	}
 }
 
-// applyMemoryOrders pauses or resumes the worker and collects garbage, as its machine
-// asks for.
+// applyMemoryOrders pauses or resumes the worker and collects garbage, as instructed by
+// its state machine.
 func (n *worker) applyMemoryOrders(o workerstate.MemoryOrders) {
 	if o.Status != "" && (n.status == "running" || n.status == "paused") {
 		n.setStatus(o.Status)
@@ -41,7 +41,7 @@ func (n *worker) applyMemoryOrders(o workerstate.MemoryOrders) {
 	}
 }
 
-// watchMemory samples the memory of the process again and again.
+// watchMemory samples the process memory periodically.
 func (n *worker) watchMemory() {
 	if n.dead {
 		return
@@ -50,13 +50,13 @@ func (n *worker) watchMemory() {
 	n.world.afterInBackground(n.world.between(20*time.Millisecond, 200*time.Millisecond), n.watchMemory)
 }
 
-// file stands for a value that was spilled to disk.
+// file represents a value that was spilled to disk.
 type file struct {
 	value uint64
-	lost  bool // reading it fails
+	lost  bool // reads fail
 }
 
-// spill writes a value to disk, which mostly succeeds.
+// spill writes a value to disk. The write occasionally fails.
 func (n *worker) spill(s workerstate.Spill) {
 	n.world.after(n.world.between(0, 20*time.Millisecond), func() {
 		n.post(func() {
@@ -67,7 +67,7 @@ func (n *worker) spill(s workerstate.Spill) {
 					n.apply(&workerstate.SpillFailed{Spill: s, Permanent: true})
 					return
 				}
-				v, ok = h.value, true // the writer keeps it, even if it is freed meanwhile
+				v, ok = h.value, true // the writer holds on to the value even if it is freed in the meantime
 			}
 			switch {
 			case !ok:
@@ -82,7 +82,7 @@ func (n *worker) spill(s workerstate.Spill) {
 	})
 }
 
-// value returns the value of a task, read from disk if it is there.
+// value returns a task's value, reading it from disk if it was spilled.
 func (n *worker) value(t *workerstate.Task) (v uint64, ok bool) {
 	switch x := t.Data.(type) {
 	case uint64:
@@ -96,8 +96,8 @@ func (n *worker) value(t *workerstate.Task) (v uint64, ok bool) {
 	return 0, false
 }
 
-// readInputs reads the values of the inputs. Values from disk go back to memory; those
-// that cannot be read are reported when the run ends.
+// readInputs reads the input values, unspilling any that are on disk. Unreadable inputs
+// are reported when the run completes.
 func (r *taskRun) readInputs(inputs []*workerstate.Task) {
 	n := r.executor.worker
 	for _, in := range inputs {

@@ -2,24 +2,23 @@ package simulate
 
 import "time"
 
-// link is a connection between a node and the scheduler: two streams that each keep
-// their order.
+// link is a connection between a node and the scheduler, made up of two ordered streams.
 type link struct {
 	world    *World
 	down, up direction // from and to the scheduler
 	cut      bool
 }
 
-// direction is one of the two streams.
+// direction is one of a link's two streams.
 type direction struct {
-	last         time.Duration // arrival of its latest message
-	deliverUntil time.Duration // after a disconnect, later messages are lost
+	last         time.Duration // arrival time of the latest message
+	deliverUntil time.Duration // after a disconnect, messages arriving later than this are lost
 }
 
-// drainTimeout is how long messages still arrive after a disconnect.
+// drainTimeout is how long messages keep arriving after a disconnect.
 const drainTimeout = 20 * time.Millisecond
 
-// send delivers a message, unless the link is disconnected before.
+// send delivers a message, unless the link is disconnected first.
 func (l *link) send(n *direction, arrive func()) {
 	if l.cut {
 		return
@@ -33,8 +32,9 @@ func (l *link) send(n *direction, arrive func()) {
 	})
 }
 
-// disconnect ends the connection. A part of the messages under way still arrives, then
-// ends is called for both sides; with slow that takes seconds, as when packets are lost.
+// disconnect cuts the connection. Some in-flight messages still arrive, and then ends is
+// called for both sides. If slow is true, this takes seconds, as it would with packet
+// loss.
 func (l *link) disconnect(slow bool, ends ...func()) {
 	if l.cut {
 		return
@@ -52,7 +52,7 @@ func (l *link) disconnect(slow bool, ends ...func()) {
 	}
 }
 
-// delay returns how long a message takes: mostly a short time, sometimes a long one.
+// delay returns a random message latency, which is usually short but occasionally long.
 func (w *World) delay() time.Duration {
 	switch n := w.rng.IntN(100); {
 	case n < 70:
@@ -67,5 +67,5 @@ func (w *World) between(a, b time.Duration) time.Duration {
 	return a + time.Duration(w.rng.Int64N(int64(b-a)+1))
 }
 
-// chance is true in n of 100 cases.
+// chance returns true with a probability of n percent.
 func (w *World) chance(n int) bool { return w.rng.IntN(100) < n }

@@ -6,14 +6,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// oracle knows all tasks that were ever submitted, and which results are right.
+// oracle tracks every task ever submitted, along with its correct result.
 type oracle struct {
 	tasks map[wire.Key]*taskModel
 	list  []*taskModel
 }
 
-// taskModel is a task with its correct result and the failures that it may have. A key
-// always means the same task.
+// taskModel describes a task, its correct result and the ways in which it may fail. A key
+// always refers to the same task.
 type taskModel struct {
 	key       wire.Key
 	name      string
@@ -23,21 +23,22 @@ type taskModel struct {
 	program   program
 	value     uint64 // the correct result
 	nbytes    int64
-	// mayFail and mayBeLost say that the task or one of its inputs may have no value:
-	// because of a failure, or because scattered data is lost.
+	// mayFail and mayBeLost indicate that the task or one of its inputs may end up
+	// without a value, because of a failure or because scattered data is lost,
+	// respectively.
 	mayFail, mayBeLost bool
-	unsendable         bool // no other worker can get its value
-	cancelledForAll    bool // cancelled for all clients, also by a restart
-	borrowed           bool // another client wants it and holds none of its inputs
-	attempts           int  // runs that were started
-	deaths             int  // workers that ended unexpectedly while running it
+	unsendable         bool // the value cannot be sent to other workers
+	cancelledForAll    bool // cancelled for all clients, including by a restart
+	borrowed           bool // wanted by another client that holds none of its inputs
+	attempts           int  // number of runs started
+	deaths             int  // number of workers that died while running it
 	children           []*taskModel
 }
 
-// program is what a task does when it runs.
+// program describes what a task does when it runs.
 type program struct {
 	behaviour behaviour
-	times     int // after how many runs the behaviour changes
+	times     int // number of runs after which the behavior changes
 	duration  time.Duration
 }
 
@@ -45,19 +46,19 @@ type behaviour uint8
 
 const (
 	succeeds    behaviour = iota
-	fails                 // always
-	flaky                 // for some runs, then succeeds
-	reschedules           // for some runs, then succeeds
-	secedes               // leaves its slot
-	rejoins               // leaves its slot and gets one again before it ends
-	submits               // leaves its slot and waits for tasks that it submits
-	killsWorker           // for some runs, then succeeds
-	failsLater            // succeeds for some runs, then always fails
+	fails                 // always fails
+	flaky                 // fails a few times, then succeeds
+	reschedules           // reschedules a few times, then succeeds
+	secedes               // gives up its slot
+	rejoins               // gives up its slot and reacquires one before finishing
+	submits               // gives up its slot, submits tasks and waits for them
+	killsWorker           // kills its worker a few times, then succeeds
+	failsLater            // succeeds a few times, then always fails
 )
 
 func newOracle() *oracle { return &oracle{tasks: map[wire.Key]*taskModel{}} }
 
-// add completes the model of a task whose inputs are known.
+// add completes the model of a task whose inputs are already set.
 func (o *oracle) add(model *taskModel) {
 	model.key = wire.StrKey(model.name)
 	model.value = hashKey(model.key)
@@ -71,7 +72,7 @@ func (o *oracle) add(model *taskModel) {
 	o.list = append(o.list, model)
 }
 
-// hashKey returns a number that depends on the key only.
+// hashKey returns a deterministic hash of k.
 func hashKey(k wire.Key) uint64 {
 	h := uint64(0xcbf29ce484222325)
 	for i := range len(k) {
@@ -80,14 +81,14 @@ func hashKey(k wire.Key) uint64 {
 	return h
 }
 
-// scramble spreads the bits of a number.
+// scramble mixes the bits of x.
 func scramble(x uint64) uint64 {
 	x ^= x >> 31
 	x *= 0x9e3779b97f4a7c15
 	return x ^ x>>29
 }
 
-// compute returns the value of a task. The order of the inputs does not matter.
+// compute returns a task's value. The result is independent of the order of the inputs.
 func compute(k wire.Key, inputs []uint64) uint64 {
 	v := hashKey(k)
 	for _, in := range inputs {
@@ -96,8 +97,7 @@ func compute(k wire.Key, inputs []uint64) uint64 {
 	return scramble(v)
 }
 
-// anyAncestor reports whether f is true for the task or for any task that it depends on,
-// directly or not.
+// anyAncestor reports whether f is true for the task or any of its transitive dependencies.
 func (model *taskModel) anyAncestor(f func(*taskModel) bool) bool {
 	seen := map[*taskModel]bool{}
 	open := []*taskModel{model}

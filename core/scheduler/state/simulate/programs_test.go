@@ -7,18 +7,18 @@ import (
 	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
 
-// programHost is the process in which a worker runs functions of another program. It keeps their
-// results.
+// programHost simulates the subprocess in which a worker runs another program's
+// functions. It holds their results.
 type programHost struct{ ended bool }
 
-// hostedValue is a result that is in a program host.
+// hostedValue is a result held by a program host.
 type hostedValue struct {
 	value uint64
 	host  *programHost
 	freed bool
 }
 
-// result returns what the machine gets for the value of a run.
+// result wraps the value of a run for the state machine.
 func (n *worker) result(v uint64) *workerstate.Done {
 	if n.program == nil {
 		return &workerstate.Done{Data: v}
@@ -26,7 +26,7 @@ func (n *worker) result(v uint64) *workerstate.Done {
 	return &workerstate.Done{Data: &hostedValue{value: v, host: n.program}, Hosted: true}
 }
 
-// readHosted returns the value if its host still has it.
+// readHosted returns the value if its host still holds it.
 func (n *worker) readHosted(v *hostedValue, k wire.Key) (uint64, bool) {
 	if v.freed {
 		n.world.fail(k, "%s needs the value of %v, which it has freed in its program host", n.name, k)
@@ -34,7 +34,7 @@ func (n *worker) readHosted(v *hostedValue, k wire.Key) (uint64, bool) {
 	return v.value, !v.host.ended
 }
 
-// free forgets values that the machine does not need.
+// free releases values that the state machine no longer needs.
 func (n *worker) free(values []any) {
 	for _, v := range values {
 		h, ok := v.(*hostedValue)
@@ -46,8 +46,8 @@ func (n *worker) free(values []any) {
 	}
 }
 
-// endProgram ends the worker's program host, and starts another one. Its results are lost. The
-// runs that it had are run again.
+// endProgram kills the worker's program host and starts a new one. Its results are lost
+// and its runs are restarted.
 func (n *worker) endProgram() {
 	if n.dead || n.program == nil {
 		return
@@ -67,7 +67,7 @@ func (n *worker) endProgram() {
 	n.world.after(n.world.between(0, 10*time.Millisecond), func() { n.post(n.giveUpLostValues) })
 }
 
-// giveUpLostValues tells the machine which values were in hosts that have ended.
+// giveUpLostValues notifies the state machine of values whose program host has exited.
 func (n *worker) giveUpLostValues() {
 	for _, k := range n.held() {
 		t := n.machine.Task(k.Key)

@@ -2,25 +2,25 @@ package simulate
 
 import "time"
 
-// scenario says which unusual conditions are frequent in a world. Most worlds have none;
-// the others reach histories that are rare elsewhere.
+// scenario selects unusual conditions to amplify in a world. Most worlds have none; the
+// rest explore histories that would otherwise be rare.
 type scenario struct {
-	unevenLoad           bool // the first workers get many long tasks, so much is stolen
-	frequentResubmits    bool // clients release running tasks and submit them again at once
+	unevenLoad           bool // the first workers get many long tasks, causing heavy work stealing
+	frequentResubmits    bool // clients release running tasks and immediately resubmit them
 	frequentRescheduling bool // many tasks secede, rejoin or reschedule
-	memoryPressure       bool // the processes of workers grow until they pause and collect garbage
-	unreliableValues     bool // many results cannot be sent or computed again, or are actors
+	memoryPressure       bool // worker processes grow until they pause and collect garbage
+	unreliableValues     bool // many results are unserializable, not recomputable, or actors
 }
 
-// newScenario chooses the conditions of a world.
+// newScenario picks a random scenario for the world.
 func (w *World) newScenario() scenario {
 	return scenario{
 		unevenLoad: w.chance(15), frequentResubmits: w.chance(15), frequentRescheduling: w.chance(10), memoryPressure: w.chance(20), unreliableValues: w.chance(15),
 	}
 }
 
-// initialStart returns when one of the first workers starts. With uneven load most start
-// when the first worker has all the work already.
+// initialStart returns the start time of the ith initial worker. With uneven load, most
+// workers start after the first one already has all the work.
 func (w *World) initialStart(i int) time.Duration {
 	if w.scenario.unevenLoad && i > 0 {
 		return w.between(500*time.Millisecond, w.Span/2+time.Second)
@@ -28,7 +28,7 @@ func (w *World) initialStart(i int) time.Duration {
 	return w.between(0, 200*time.Millisecond)
 }
 
-// tickInterval is the time between two ticks of the scheduler.
+// tickInterval returns the interval between scheduler ticks.
 func (w *World) tickInterval() time.Duration {
 	if w.scenario.unevenLoad {
 		return 40 * time.Millisecond
@@ -36,7 +36,7 @@ func (w *World) tickInterval() time.Duration {
 	return 250 * time.Millisecond
 }
 
-// adaptProgram changes a random program as the scenario asks for.
+// adaptProgram adjusts a random program to fit the scenario.
 func (w *World) adaptProgram(p *program) {
 	if w.scenario.unevenLoad && w.chance(50) {
 		p.duration = w.between(50*time.Millisecond, 400*time.Millisecond)

@@ -8,17 +8,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// scheduler is the scheduler's machine with a server around it that is as simple as
-// possible: sessions of workers and clients, timers, and message delivery.
+// scheduler wraps the scheduler's state machine in a minimal server that handles worker
+// and client sessions, timers and message delivery.
 type scheduler struct {
 	world          *World
 	machine        *state.Machine
 	sessions       map[string]*session
-	list           []*session // the same, in order
+	list           []*session // sessions in registration order
 	clients        map[string]*clientSession
-	flushPlanned   bool // a flush is planned
+	flushPlanned   bool
 	workersToClose []state.CloseWorker
-	lostInputs     map[lostInput]bool // since the latest flush
+	lostInputs     map[lostInput]bool // inputs lost since the last flush
 
 	operations    []operation
 	lastOperation int64
@@ -29,7 +29,7 @@ type session struct {
 	worker  *worker
 	link    *link
 	gone    bool
-	closing bool // its end is expected
+	closing bool // the worker is expected to exit
 }
 
 func newScheduler(w *World) *scheduler {
@@ -39,8 +39,8 @@ func newScheduler(w *World) *scheduler {
 	}
 }
 
-// apply has the machine handle an event. Its messages leave at once or together with
-// those of a few later events, as in a busy scheduler.
+// apply passes an event to the state machine. The resulting messages are sent either
+// immediately or batched with those of a few later events, as in a busy scheduler.
 func (s *scheduler) apply(e state.Event) {
 	s.handle(e)
 	switch {
@@ -67,7 +67,7 @@ func (s *scheduler) handle(e state.Event) {
 	}
 }
 
-// flush sends the messages of the machine.
+// flush sends the state machine's pending messages.
 func (s *scheduler) flush() {
 	s.flushPlanned = false
 	s.deliver(s.machine.Drain())
@@ -111,20 +111,19 @@ func (s *scheduler) deliver(out state.Output) {
 func (s *scheduler) toWorker(address string, m wire.Msg) {
 	ses := s.sessions[address]
 	if ses == nil {
-		return // it is registering: see register
+		return // still registering; see register
 	}
 	s.world.record("scheduler> ", address, m)
 	s.world.stats.Messages++
 	s.sendTo(ses, m)
 }
 
-// sendTo sends a message to a worker.
 func (s *scheduler) sendTo(ses *session, m wire.Msg) {
 	l, n := ses.link, ses.worker
 	l.send(&l.down, func() { n.receive(l, m) })
 }
 
-// register adds a worker. The reply is the first message that it gets.
+// register adds a worker. The reply is the first message that the worker receives.
 func (s *scheduler) register(n *worker, l *link, e state.AddWorker) {
 	if old := s.sessions[n.address]; old != nil {
 		s.removeWorker(old)
@@ -138,7 +137,7 @@ func (s *scheduler) register(n *worker, l *link, e state.AddWorker) {
 	s.flush()
 }
 
-// workerDisconnected handles the end of a worker's connection.
+// workerDisconnected handles a closed worker connection.
 func (s *scheduler) workerDisconnected(l *link, n *worker) {
 	if ses := s.sessions[n.address]; ses != nil && ses.link == l {
 		s.removeWorker(ses)
@@ -146,10 +145,10 @@ func (s *scheduler) workerDisconnected(l *link, n *worker) {
 	}
 }
 
-// removeWorker removes a worker and ends its connection.
+// removeWorker removes a worker and closes its connection.
 func (s *scheduler) removeWorker(ses *session) {
 	n := ses.worker
-	s.deliver(s.machine.Drain()) // messages from before the end
+	s.deliver(s.machine.Drain()) // deliver messages queued before the removal
 	ses.gone = true
 	delete(s.sessions, n.address)
 	s.list = slices.DeleteFunc(s.list, func(x *session) bool { return x == ses })
@@ -161,7 +160,7 @@ func (s *scheduler) removeWorker(ses *session) {
 	l.disconnect(false, func() { n.post(func() { n.disconnected(l) }) })
 }
 
-// countDeath counts the unexpected end of a worker for the tasks that it had.
+// countDeath counts an unexpected worker exit against the tasks it was processing.
 func (s *scheduler) countDeath(n *worker) {
 	s.world.stats.Lost++
 	for _, k := range s.machine.Processing(n.address) {
@@ -171,7 +170,7 @@ func (s *scheduler) countDeath(n *worker) {
 
 func (s *scheduler) tick() { s.apply(state.Tick{}) }
 
-// runOf returns the run that a report is about, or 0.
+// runOf returns the run ID in a report, or 0.
 func runOf(m wire.Msg) int64 {
 	switch m := m.(type) {
 	case *wire.TaskFinished:
@@ -184,8 +183,8 @@ func runOf(m wire.Msg) int64 {
 	return 0
 }
 
-// fromWorkerChecked handles a report and checks that the scheduler does not take it for
-// one about a newer run on the same worker. It may only start the task once more.
+// fromWorkerChecked handles a report and verifies that the scheduler does not attribute
+// it to a newer run on the same worker. At most, the scheduler may restart the task.
 func (s *scheduler) fromWorkerChecked(l *link, n *worker, m wire.Msg, run int64) {
 	if run == 0 {
 		s.fromWorker(l, n, m)
@@ -220,7 +219,7 @@ func keyOf(m wire.Msg) wire.Key {
 func (s *scheduler) fromWorker(l *link, n *worker, m wire.Msg) {
 	ses := s.sessions[n.address]
 	if ses == nil || ses.link != l {
-		return // from a session that has ended
+		return // from a closed session
 	}
 	a := n.address
 	switch m := m.(type) {
@@ -248,8 +247,8 @@ func (s *scheduler) fromWorker(l *link, n *worker, m wire.Msg) {
 	}
 }
 
-// heartbeat handles a worker's heartbeat, which may overtake the messages of its stream.
-// It reports whether the worker is known.
+// heartbeat handles a worker's heartbeat, which may overtake messages on its stream. It
+// reports whether the worker is registered.
 func (s *scheduler) heartbeat(n *worker, running []state.KeyDuration) bool {
 	if s.sessions[n.address] == nil {
 		return false
@@ -266,14 +265,14 @@ func (w *World) restartCluster() {
 	w.scheduler.apply(state.Restart{})
 }
 
-// startOperation starts an operation of the machine, and calls then with its result.
+// startOperation starts an operation and passes its result to the callback.
 func (s *scheduler) startOperation(order func(id int64) state.Event, then func(state.OperationResult)) {
 	s.lastOperation++
 	s.operations = append(s.operations, operation{s.lastOperation, then})
 	s.apply(order(s.lastOperation))
 }
 
-// operation is one that has not ended yet.
+// operation is an operation in progress.
 type operation struct {
 	id   int64
 	then func(state.OperationResult)
@@ -290,8 +289,8 @@ func (s *scheduler) operationDone(d state.OperationResult) {
 	then(d)
 }
 
-// retire moves the data of a worker to others and removes it. With tell the worker is
-// told to end; otherwise it ends by itself.
+// retire moves a worker's data to other workers and removes it. If tell is true, the
+// worker is instructed to exit; otherwise it exits on its own.
 func (s *scheduler) retire(n *worker, tell bool) {
 	if s.sessions[n.address] == nil {
 		return
@@ -319,7 +318,7 @@ func (s *scheduler) removeRetired(ses *session, tell bool) {
 	})
 }
 
-// replicateOrRebalance makes copies of some results, or rebalances them.
+// replicateOrRebalance replicates or rebalances some results.
 func (s *scheduler) replicateOrRebalance() {
 	var keys []wire.Key
 	held := s.machine.WhoHas(nil)
@@ -340,7 +339,7 @@ func (s *scheduler) replicateOrRebalance() {
 	}, func(state.OperationResult) {})
 }
 
-// changeRestrictions changes where one task may run.
+// changeRestrictions changes the worker restrictions of one task.
 func (s *scheduler) changeRestrictions() {
 	keys := s.machine.Keys()
 	if len(keys) == 0 {
@@ -353,18 +352,17 @@ func (s *scheduler) changeRestrictions() {
 	s.apply(e)
 }
 
-// clientGrace is how long the scheduler keeps the tasks of a client whose connection
-// ended.
+// clientGrace is how long the scheduler keeps a disconnected client's tasks.
 const clientGrace = 3 * time.Second
 
-// clientSession is a client as the scheduler knows it.
+// clientSession is the scheduler's view of a client.
 type clientSession struct {
 	client          *client
 	link            *link // nil while disconnected
 	disconnectCount int   // number of disconnects so far
 }
 
-// connectClient begins the session of a client, or continues it on a new connection.
+// connectClient starts a client's session, or resumes it on a new connection.
 func (s *scheduler) connectClient(c *client, l *link) {
 	if ses := s.clients[c.id]; ses != nil {
 		ses.link = l
@@ -375,7 +373,7 @@ func (s *scheduler) connectClient(c *client, l *link) {
 	l.send(&l.down, func() { c.post(func() { c.connected(l) }) })
 }
 
-// clientDisconnected handles the end of a client's connection.
+// clientDisconnected handles a closed client connection.
 func (s *scheduler) clientDisconnected(c *client, l *link) {
 	ses := s.clients[c.id]
 	if ses == nil || ses.link != l {
@@ -413,8 +411,8 @@ func (s *scheduler) fromClient(c *client, l *link, m any) {
 	}
 }
 
-// toClient sends a message. A client that is disconnected misses it, and asks for the
-// state of its futures when it is back.
+// toClient sends a message to a client. A disconnected client misses it, and requests the
+// state of its futures when it reconnects.
 func (s *scheduler) toClient(id string, m wire.Msg) {
 	ses := s.clients[id]
 	if ses == nil || ses.link == nil {
@@ -432,7 +430,7 @@ func (s *scheduler) toClient(id string, m wire.Msg) {
 	})
 }
 
-// fetch gets a value for a client and calls then with it, or with nil.
+// fetch fetches a value for a client and passes it to the callback, or passes nil on failure.
 func (s *scheduler) fetch(k wire.Key, then func(any)) {
 	holders := s.machine.WhoHas([]wire.Key{k})[0].Addresses
 	if len(holders) == 0 {

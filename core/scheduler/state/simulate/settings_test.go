@@ -8,40 +8,40 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Settings define a simulation. The same settings always give the same history.
+// Settings defines a simulation. The same settings always produce the same history.
 type Settings struct {
 	Seed    uint64
-	Workers int // at the beginning
+	Workers int // initial number of workers
 	Clients int
-	Graphs  int           // of all clients together
-	Tasks   int           // of the largest graph
+	Graphs  int           // total across all clients
+	Tasks   int           // size of the largest graph
 	Span    time.Duration // simulated time after which faults stop
 	Faults  int           // number of faults
-	// CheckEvery is the number of the scheduler's events between two checks of all
-	// its invariants; default 64.
+	// CheckEvery is the number of scheduler events between full invariant checks. The
+	// default is 64.
 	CheckEvery int
-	// MaxEvents is the number of events after which the simulation fails; the default
-	// grows with the size.
+	// MaxEvents is the number of events after which the simulation fails. The default
+	// scales with the size of the simulation.
 	MaxEvents int64
-	// HistoryLines is how many lines of history a Failure has.
+	// HistoryLines is the number of history lines to include in a Failure.
 	HistoryLines int
-	// TracedKey is the key that a Failure shows the history of, instead of its own.
+	// TracedKey overrides the key whose history is shown in a Failure.
 	TracedKey wire.Key
-	// Bug is injected into the simulation, or nil.
+	// Bug is the bug to inject, or nil.
 	Bug *InjectedBug
 }
 
-// Size is the upper limit of the numbers in Settings.
+// Size holds upper limits for the counts in Settings.
 type Size struct{ Workers, Clients, Graphs, Tasks, Faults int }
 
-// The sizes that tests use. Small clusters reach more unusual histories for each event;
+// The sizes used by the tests. Small clusters reach more unusual histories per event;
 // large ones have hundreds of workers.
 func smallSize() Size  { return Size{Workers: 4, Clients: 2, Graphs: 8, Tasks: 14, Faults: 14} }
 func mediumSize() Size { return Size{Workers: 14, Clients: 4, Graphs: 40, Tasks: 40, Faults: 40} }
 func largeSize() Size  { return Size{Workers: 250, Clients: 6, Graphs: 60, Tasks: 400, Faults: 60} }
 
-// SettingsForSeed derives the settings from a seed. Most clusters are small, some
-// medium, few large, and each seed has its own mixture of faults.
+// SettingsForSeed derives settings from a seed. Most clusters are small, some are medium
+// and a few are large, and each seed has a different mix of faults.
 func SettingsForSeed(seed uint64) Settings {
 	size := smallSize()
 	switch {
@@ -53,7 +53,7 @@ func SettingsForSeed(seed uint64) Settings {
 	return size.Settings(seed)
 }
 
-// Settings returns random settings within the size.
+// Settings returns random settings within the limits of z.
 func (z Size) Settings(seed uint64) Settings {
 	rng := rand.New(rand.NewPCG(seed, 0x5e771465))
 	some := func(n int) int { return 1 + n/2 + rng.IntN(n/2+1) }
@@ -62,7 +62,7 @@ func (z Size) Settings(seed uint64) Settings {
 		Span: time.Duration(2+rng.IntN(12)) * time.Second, Faults: rng.IntN(z.Faults + 1),
 	}
 	if rng.IntN(4) == 0 {
-		s.Faults = 0 // without faults other mistakes show
+		s.Faults = 0 // fault-free runs expose different bugs
 	}
 	return s
 }
@@ -78,7 +78,7 @@ func (s Settings) withDefaults() Settings {
 	return s
 }
 
-// schedulerConfig returns a random configuration of the scheduler.
+// schedulerConfig returns a random scheduler configuration.
 func (w *World) schedulerConfig() state.Config {
 	c := state.DefaultConfig()
 	c.WorkerTTL, c.TransitionLogLength = 8*time.Second, 0

@@ -1,7 +1,7 @@
 package simulate
 
-// Shrink looks for smaller settings of the same seed that fail as well. It returns the
-// failure of the smallest ones, with its history.
+// Shrink searches for smaller settings that still fail with the same seed. It returns the
+// failure for the smallest settings found, including its history.
 func Shrink(f *Failure) *Failure {
 	best := f.Settings
 	for range 40 {
@@ -18,8 +18,7 @@ func Shrink(f *Failure) *Failure {
 	return f
 }
 
-// smallerFailing tries each way to make the settings smaller, beginning with the big
-// steps.
+// smallerFailing tries each way of reducing the settings, largest reductions first.
 func smallerFailing(s Settings) (Settings, bool) {
 	for _, smaller := range []func(*Settings){
 		func(s *Settings) { s.Graphs /= 2 },

@@ -23,15 +23,14 @@ var (
 	historyLines = flag.Int("keep", 20_000, "lines of history that TestReplay records")
 )
 
-// raced reports whether the race detector is on, which makes everything ten times
-// slower.
+// raced reports whether the race detector is enabled, which slows everything down tenfold.
 func raced() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-// TestClustersSettleCorrectlyUnderFaults simulates one cluster after the other. It
-// shrinks a failure and prints its history and the command that shows it again.
+// TestClustersSettleCorrectlyUnderFaults simulates a series of clusters. On failure, it
+// shrinks the settings and prints the history and a command to reproduce it.
 func TestClustersSettleCorrectlyUnderFaults(t *testing.T) {
 	var sum Stats
 	began := time.Now()

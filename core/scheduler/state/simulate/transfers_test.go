@@ -8,8 +8,7 @@ import (
 	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Requests between peers have connections of their own. They may overtake the messages
-// of the streams, and be overtaken.
+// Peer requests use separate connections, so they can be reordered relative to stream messages.
 
 var (
 	errGone    = errors.New("the scheduler says that the peer is gone")
@@ -18,17 +17,17 @@ var (
 	errFrozen  = errors.New("no answer in time")
 )
 
-// peerTimeout is how long a caller waits for a peer that does not answer.
+// peerTimeout is how long a caller waits for an unresponsive peer.
 const peerTimeout = 20 * time.Second
 
-// answer is a worker's reply to a request for values.
+// answer is a worker's response to a request for values.
 type answer struct {
 	items []workerstate.Item
 	busy  bool
 	err   error
 }
 
-// requestValues asks a worker for values. It calls then exactly once.
+// requestValues requests values from a worker. The callback is called exactly once.
 func (w *World) requestValues(address string, keys []wire.Key, then func(answer)) (cancel func(error)) {
 	done := false
 	end := func(a answer) {
@@ -49,7 +48,7 @@ func (w *World) requestValues(address string, keys []wire.Key, then func(answer)
 	return func(err error) { end(answer{err: err}) }
 }
 
-// serveValues answers with the values that the worker has.
+// serveValues responds with the requested values that the worker holds.
 func (n *worker) serveValues(keys []wire.Key, end func(answer)) {
 	var a answer
 	switch {
@@ -67,7 +66,7 @@ func (n *worker) serveValues(keys []wire.Key, end func(answer)) {
 	n.world.after(n.world.delay(), func() { end(a) })
 }
 
-// serveValue adds a value to an answer, or reports that it cannot be read.
+// serveValue adds a value to a response, or reports that it cannot be read.
 func (n *worker) serveValue(a *answer, t *workerstate.Task) {
 	v, ok := n.value(t)
 	if !ok {
@@ -79,7 +78,7 @@ func (n *worker) serveValue(a *answer, t *workerstate.Task) {
 	a.items = append(a.items, n.world.oracle.tasks[t.Key].valueForPeer(workerstate.Item{Key: t.Key, Data: v, Nbytes: t.Nbytes, Type: t.Type}))
 }
 
-// call is a request for values that a worker waits for.
+// call is a worker's outstanding request for values.
 type call struct{ cancel func(error) }
 
 // gather fetches values from a peer.
@@ -103,13 +102,12 @@ func (n *worker) gather(g workerstate.Gather) {
 	})
 }
 
-// unsendableError is the failure of a task with an input that cannot be sent to another
-// worker.
+// unsendableError is the error for a task whose input cannot be sent to another worker.
 type unsendableError struct{ name string }
 
 func (e unsendableError) Error() string { return "cannot be sent: " + e.name }
 
-// valueForPeer returns the item that a peer gets: the value, or an error when it cannot
+// valueForPeer returns the item that a peer receives: the value, or an error if it cannot
 // be sent.
 func (model *taskModel) valueForPeer(i workerstate.Item) workerstate.Item {
 	if model.unsendable {
@@ -118,8 +116,8 @@ func (model *taskModel) valueForPeer(i workerstate.Item) workerstate.Item {
 	return i
 }
 
-// valueForClient returns the value in an item. For a value that cannot be sent the
-// client is satisfied with the error.
+// valueForClient returns the value in an item. For a value that cannot be sent, the error
+// counts as the correct result.
 func valueForClient(i workerstate.Item, model *taskModel) any {
 	if i.Err != nil && model.unsendable {
 		return model.value

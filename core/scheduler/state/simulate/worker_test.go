@@ -11,7 +11,7 @@ import (
 	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
 
-// worker is the worker's machine with a runtime around it that is as simple as possible.
+// worker wraps the worker's state machine in a minimal runtime.
 type worker struct {
 	world        *World
 	host         string
@@ -22,24 +22,24 @@ type worker struct {
 	threads      int
 	resources    map[string]float64
 	runtimes     []string
-	python       bool         // a Python worker: it confirms freed keys and ends with its connection
-	dask         daskInputs   // of a Python worker
-	program      *programHost // nil when the functions are in the worker's own process
+	python       bool         // a Python worker, which confirms freed keys and exits when it is disconnected
+	dask         daskInputs   // used only by Python workers
+	program      *programHost // nil if functions run in the worker's own process
 	prefetch     int
 	bandwidth    float64
 	status       string
 	link         *link // nil while disconnected
-	joining      *link // the connection of a registration that was not answered yet
+	joining      *link // connection with a pending registration
 	calls        map[string]*call
-	priorities   map[int64][]float64 // by run, as is runResources
+	priorities   map[int64][]float64 // keyed by run ID, like runResources
 	runResources map[int64]wire.Resources
-	inbox        []func() // what arrived while it is frozen
+	inbox        []func() // messages received while the worker is frozen
 	unflushed    int      // events since the last flush
 	frozen       bool
 	dead         bool
 }
 
-// startWorker adds a new worker, which joins after a time.
+// startWorker adds a new worker that joins after d.
 func (w *World) startWorker(d time.Duration) *worker {
 	i := len(w.workers)
 	host := fmt.Sprintf("10.0.%d.%d", i%5, i)
@@ -79,7 +79,7 @@ func (w *World) startWorker(d time.Duration) *worker {
 	return n
 }
 
-// post runs do now, or when the worker is no longer frozen.
+// post calls do immediately, or once the worker is no longer frozen.
 func (n *worker) post(do func()) {
 	switch {
 	case n.dead:
@@ -91,7 +91,7 @@ func (n *worker) post(do func()) {
 	}
 }
 
-// apply has the machine handle an event. A flush follows.
+// apply passes an event to the state machine and arranges for a flush.
 func (n *worker) apply(e workerstate.Event) {
 	n.world.stats.Events++
 	n.unflushed++
@@ -101,7 +101,7 @@ func (n *worker) apply(e workerstate.Event) {
 	}
 }
 
-// flush starts tasks that are ready and carries out what the machine asks for.
+// flush starts the ready tasks and carries out the state machine's instructions.
 func (n *worker) flush() {
 	if n.dead {
 		return
@@ -142,8 +142,8 @@ func (n *worker) flush() {
 	n.executor.startRuns()
 }
 
-// send sends a message to the scheduler, if the worker is connected. After a single
-// event the report must agree with the machine's state.
+// send sends a message to the scheduler if the worker is connected. If the message
+// resulted from a single event, it must be consistent with the state machine.
 func (n *worker) send(m wire.Msg, alone bool) {
 	l := n.link
 	if l == nil || n.dask.hold(m) {
@@ -160,7 +160,7 @@ func (n *worker) send(m wire.Msg, alone bool) {
 	}
 }
 
-// join registers the worker with the values that it has.
+// join registers the worker, along with the values it holds.
 func (n *worker) join() {
 	if n.link != nil || n.joining != nil || n.status == "closing" {
 		return
@@ -198,8 +198,8 @@ func (n *worker) registered(l *link) {
 	})
 }
 
-// disconnected handles the end of a connection. A gdask worker comes back with its data,
-// one of Python's ends.
+// disconnected handles a closed connection. A gdask worker reconnects with its data,
+// whereas a Python worker exits.
 func (n *worker) disconnected(l *link) {
 	if n.link != l && n.joining != l {
 		return
@@ -215,7 +215,7 @@ func (n *worker) disconnected(l *link) {
 	n.world.after(n.world.between(0, 500*time.Millisecond), func() { n.post(n.join) })
 }
 
-// receive handles a message of the scheduler.
+// receive handles a message from the scheduler.
 func (n *worker) receive(l *link, m wire.Msg) {
 	n.post(func() {
 		if n.link == l {
@@ -261,14 +261,14 @@ func (n *worker) setStatus(status string) {
 	n.send(&wire.WorkerStatusChange{Status: status}, true)
 }
 
-// close ends the worker in an orderly way.
+// close shuts the worker down gracefully.
 func (n *worker) close() {
 	n.setStatus("closing")
 	n.world.after(n.world.between(0, 5*time.Millisecond), func() { n.kill(false) })
 }
 
-// kill ends the worker at once. The scheduler notices the end of the connection, with
-// slow only after seconds.
+// kill terminates the worker immediately. If slow is true, the scheduler takes seconds to
+// notice the closed connection.
 func (n *worker) kill(slow bool) {
 	if n.dead {
 		return
@@ -285,7 +285,7 @@ func (n *worker) kill(slow bool) {
 	}
 }
 
-// freeze stops the worker for a while.
+// freeze suspends the worker for d.
 func (n *worker) freeze(d time.Duration) {
 	if n.dead || n.frozen {
 		return
@@ -295,7 +295,7 @@ func (n *worker) freeze(d time.Duration) {
 	n.world.after(d, n.resume)
 }
 
-// resume continues a frozen worker with everything that arrived meanwhile.
+// resume unfreezes the worker and delivers everything that arrived in the meantime.
 func (n *worker) resume() {
 	if !n.frozen {
 		return
@@ -316,7 +316,7 @@ func (n *worker) resume() {
 	n.flush()
 }
 
-// disconnect ends the worker's connection with the scheduler.
+// disconnect closes the worker's connection to the scheduler.
 func (n *worker) disconnect(slow bool) {
 	l := n.link
 	if l == nil {
@@ -325,7 +325,7 @@ func (n *worker) disconnect(slow bool) {
 	l.disconnect(slow, func() { n.post(func() { n.disconnected(l) }) }, func() { n.world.scheduler.workerDisconnected(l, n) })
 }
 
-// heartbeat sends heartbeats and searches for missing inputs, again and again.
+// heartbeat periodically sends a heartbeat and looks for missing inputs.
 func (n *worker) heartbeat() {
 	if n.dead {
 		return

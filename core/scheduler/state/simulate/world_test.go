@@ -1,15 +1,16 @@
-// Package simulate tests the state machines of the scheduler and the workers by
-// simulating whole clusters. A simulation runs in one goroutine and is random, but the same
-// [Settings] always give the same history, so a failure can be reproduced by its seed.
+// Package simulate tests the scheduler and worker state machines by simulating entire
+// clusters. A simulation is randomized but runs in a single goroutine, and the same
+// [Settings] always produce the same history, so any failure can be reproduced from its
+// seed.
 //
-// The simulated network delays messages, and it cuts connections. Workers are killed,
-// frozen, paused, retired and started again. Clients submit graphs, change their minds
+// The simulated network delays messages and drops connections. Workers are killed,
+// frozen, paused, retired and restarted. Clients submit graphs, release and cancel tasks,
 // and lose their connections.
 //
-// The oracle knows the correct result of every task and which tasks may fail. Checks
-// compare the machines with it after each step. At the end all futures must have their
-// values, or a failure that the oracle explains, and nothing may be left when the
-// clients have gone.
+// An oracle knows the correct result of every task and which tasks may fail, and the
+// state machines are checked against it after each step. At the end, every future must
+// have its value or a failure that the oracle can explain, and no state may remain once
+// the clients have left.
 package simulate
 
 import (
@@ -20,7 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// World is a simulated cluster with its clients, its network and its clock.
+// World is a simulated cluster, including its clients, network and clock.
 type World struct {
 	Settings
 	rng              *rand.Rand
@@ -30,30 +31,30 @@ type World struct {
 	oracle           *oracle
 	scenario         scenario
 	scheduler        *scheduler
-	workers          []*worker // including those that have ended, oldest first
+	workers          []*worker // oldest first, including workers that have exited
 	workersByAddress map[string]*worker
-	clients          []*client // including those that have left
+	clients          []*client // including clients that have left
 	graphs           int
 	failed           *Failure
 	stats            Stats
 	lastRun          int64
-	faultsStopped    bool // everything must settle now
+	faultsStopped    bool // the world must now settle
 	done             bool
-	clientsLeaving   bool // the simulation is about to end
-	settledChecks    int  // checks in a row that found everything settled
+	clientsLeaving   bool // the simulation is in its final phase
+	settledChecks    int  // consecutive checks that found the world settled
 	deadline         time.Duration
 }
 
-// Stats count what happened in a simulation.
+// Stats holds the counters of a simulation.
 type Stats struct {
-	Events      int64 // handled by all machines
-	Messages    int64 // sent on all connections
+	Events      int64 // events handled by all state machines
+	Messages    int64 // messages sent on all connections
 	Graphs      int
 	Tasks       int
-	Runs        int64 // started on workers
+	Runs        int64 // runs started on workers
 	Faults      int
 	Steals      int64
-	Lost        int // workers
+	Lost        int // workers lost
 	Time        time.Duration
 	FinalValues int
 }
@@ -71,7 +72,7 @@ func (s *Stats) add(o Stats) {
 	s.FinalValues += o.FinalValues
 }
 
-// String returns the numbers in one line.
+// String formats the counters as a single line.
 func (s Stats) String() string {
 	return fmt.Sprintf("%d graphs with %d tasks, %d runs, %d messages, %d faults, %d workers lost, %d steals asked for, %d values fetched, %v of simulated time",
 		s.Graphs, s.Tasks, s.Runs, s.Messages, s.Faults, s.Lost, s.Steals, s.FinalValues, s.Time.Round(1e9))
@@ -80,11 +81,11 @@ func (s Stats) String() string {
 // Result is the outcome of a simulation.
 type Result struct {
 	Stats
-	Hash    uint64   // of the whole history
-	Failure *Failure // nil when all checks held
+	Hash    uint64   // hash of the entire history
+	Failure *Failure // nil if all checks passed
 }
 
-// newWorld makes the nodes of a world and plans its faults. Nothing has happened yet.
+// newWorld creates a world's nodes and schedules its faults, without running any events.
 func newWorld(s Settings) *World {
 	s = s.withDefaults()
 	w := &World{
@@ -145,10 +146,10 @@ func (w *World) tickScheduler() {
 	w.afterInBackground(w.tickInterval(), w.tickScheduler)
 }
 
-// clock returns the simulated time in the form that the machines take.
+// clock returns the simulated time as a time.Time for the state machines.
 func (w *World) clock() time.Time { return time.Unix(1_000_000_000, 0).Add(w.now) }
 
-// keysOf returns the keys of tasks.
+// keysOf returns the keys of the given tasks.
 func keysOf(ds []*taskModel) []wire.Key {
 	r := make([]wire.Key, len(ds))
 	for i, model := range ds {
