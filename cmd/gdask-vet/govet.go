@@ -22,20 +22,22 @@ import (
 	"github.com/gdask/gdask/cmd/gdask-vet/internal/check"
 )
 
-// unit is what go vet says about one package, in a file. Package unitchecker of golang.org/x/tools describes the fields.
+// unit is the configuration file that go vet writes for one package. The fields are
+// documented in package unitchecker of golang.org/x/tools.
 type unit struct {
 	Dir         string
 	ImportPath  string
 	GoVersion   string
 	GoFiles     []string
-	ImportMap   map[string]string // from paths in the source to packages
+	ImportMap   map[string]string // import path to package path
 	PackageFile map[string]string // compiled packages
-	PackageVetx map[string]string // what this program has written about them
-	VetxOnly    bool              // mistakes do not matter
-	VetxOutput  string            // where to write what packages that import this one need to know
+	PackageVetx map[string]string // this tool's facts about each package
+	VetxOnly    bool              // compute facts only; do not report diagnostics
+	VetxOutput  string            // where to write facts for importing packages
 }
 
-// answerGoVet does what go vet asks of its tool. It returns false when somebody else has started the program.
+// answerGoVet implements the vet tool protocol. It returns false if the program was not
+// invoked by go vet.
 func answerGoVet(args []string) (done bool, err error) {
 	if len(args) == 0 {
 		return false, nil
@@ -60,7 +62,7 @@ func answerGoVet(args []string) (done bool, err error) {
 	return false, nil
 }
 
-// printVersion prints a hash of this program. When it changes, go vet forgets earlier results.
+// printVersion prints a hash of this executable. go vet discards cached results when it changes.
 func printVersion() error {
 	self, err := os.Executable()
 	if err != nil {
@@ -70,7 +72,7 @@ func printVersion() error {
 	if err != nil {
 		return err
 	}
-	defer f.Close() //nolint:errcheck // it was only read
+	defer f.Close() //nolint:errcheck // opened read-only
 	hash := sha256.New()
 	if _, err := io.Copy(hash, f); err != nil {
 		return err
@@ -79,7 +81,7 @@ func printVersion() error {
 	return nil
 }
 
-// vet checks the package. Most packages that a program needs do not use gdask, and cost nothing.
+// vet checks the package. Most dependencies do not use gdask and are skipped.
 func (u *unit) vet() error {
 	imported, err := u.importedFunctions()
 	if err != nil {
@@ -105,7 +107,7 @@ func (u *unit) vet() error {
 	return errors.Join(lines...)
 }
 
-// importedFunctions reads what was written about the packages that this one imports.
+// importedFunctions reads the facts recorded for imported packages.
 func (u *unit) importedFunctions() (map[string]check.Functions, error) {
 	all := map[string]check.Functions{}
 	for path, file := range u.PackageVetx {
@@ -120,13 +122,13 @@ func (u *unit) importedFunctions() (map[string]check.Functions, error) {
 		if err := gob.NewDecoder(bytes.NewReader(content)).Decode(&functions); err != nil {
 			return nil, fmt.Errorf("gdask-vet: functions of %s: %w", path, err)
 		}
-		path, _, _ = strings.Cut(path, " ") // a package that is compiled for a test
+		path, _, _ = strings.Cut(path, " ") // strip the test variant suffix
 		all[path] = functions
 	}
 	return all, nil
 }
 
-// write is for packages that import this one.
+// write records facts for the packages that import this one.
 func (u *unit) write(functions check.Functions) error {
 	if u.VetxOutput == "" {
 		return nil
@@ -140,7 +142,7 @@ func (u *unit) write(functions check.Functions) error {
 	return os.WriteFile(u.VetxOutput, content.Bytes(), 0o600)
 }
 
-// read reads the source text and finds its types.
+// read parses and type-checks the package.
 func (u *unit) read() (*check.Package, error) {
 	p := &check.Package{Fset: token.NewFileSet(), Info: &types.Info{
 		Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{}, Uses: map[*ast.Ident]types.Object{},
@@ -159,13 +161,13 @@ func (u *unit) read() (*check.Package, error) {
 	return p, err
 }
 
-// compiled returns the content of a compiled package.
+// compiled opens the export data of a package.
 func (u *unit) compiled(path string) (io.ReadCloser, error) {
 	if mapped, ok := u.ImportMap[path]; ok {
 		path = mapped
 	}
 	file := u.PackageFile[path]
-	if file == "" { // other releases of Go do not tell
+	if file == "" { // some Go releases do not provide it
 		list := exec.Command("go", "list", "-export", "-f", "{{.Export}}", path)
 		list.Dir, list.Stderr = u.Dir, os.Stderr
 		out, err := list.Output()

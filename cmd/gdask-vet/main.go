@@ -1,19 +1,25 @@
-// Gdask-vet finds mistakes in programs that use gdask, before they run. It takes packages and flags as go vet does:
+// Gdask-vet statically checks programs that use gdask. It takes the same packages and
+// flags as go vet:
 //
 //	go run github.com/gdask/gdask/cmd/gdask-vet ./...
 //
-// It reports calls that gdask would refuse: wrong numbers and types of arguments, also of futures among them and of functions of other
-// packages; methods that actors do not have; functions that cannot be registered; and a program that starts worker processes without
-// cluster.Main. What depends on values, such as a float64 for an int, is for the program to find out.
+// It reports calls that gdask would reject at run time: arguments of the wrong number or
+// type, including futures and calls to functions from other packages; nonexistent actor
+// methods; functions that cannot be registered; and programs that start worker processes
+// without cluster.Main. Checks that depend on values, such as passing a float64 for an
+// int, are left to run time.
 //
-// This is a tool, and not a matter of type parameters, because an argument is a value, a future or a delayed call, and functions have any
-// number of parameters: each number would need types and methods of its own, such as Func3 and Submit3.
+// These checks are a tool instead of type parameters because an argument can be a value,
+// a future or a delayed call, and functions have any number of parameters. Each arity
+// would need its own types and methods, such as Func3 and Submit3.
 //
-// A test that makes mistakes on purpose says so before the statement or function. With file-ignore, that counts for the whole file:
+// To suppress a report, for example in a test that makes an invalid call on purpose, put
+// this directive before the statement or function. Use file-ignore to cover the whole
+// file:
 //
-//	//lint:ignore gdask the error is what is tested
+//	//lint:ignore gdask the test checks this error
 //
-// An installed gdask-vet can also be the tool of go vet:
+// Once installed, gdask-vet can also be run by go vet:
 //
 //	go vet -vettool=$(which gdask-vet) ./...
 package main
@@ -34,7 +40,7 @@ func main() {
 		return
 	}
 	if err := runGoVet(os.Args[1:]); err != nil {
-		if failed, ok := errors.AsType[*exec.ExitError](err); ok { // go vet has said why
+		if failed, ok := errors.AsType[*exec.ExitError](err); ok { // go vet already printed the reason
 			os.Exit(failed.ExitCode())
 		}
 		fmt.Fprintln(os.Stderr, "gdask-vet:", err)
@@ -42,7 +48,8 @@ func main() {
 	}
 }
 
-// runGoVet has go vet find the packages and call this program for each. It remembers the results of packages that have not changed.
+// runGoVet runs go vet with this program as its tool. go vet finds the packages and
+// caches the results for unchanged ones.
 func runGoVet(args []string) error {
 	self, err := os.Executable()
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestGoVetFindsWhatTheCommentsSay also needs what is known of the functions of another package.
+// TestGoVetFindsWhatTheCommentsSay also exercises facts about functions from another package.
 func TestGoVetFindsWhatTheCommentsSay(t *testing.T) {
 	tool := filepath.Join(t.TempDir(), "gdask-vet")
 	if out, err := exec.Command("go", "build", "-o", tool, ".").CombinedOutput(); err != nil {

@@ -70,7 +70,7 @@ func (a *app) runBench(cmd *cobra.Command, o bench.Options, reference bool) erro
 	return err
 }
 
-// parseSizes reads numbers such as 1000, 10k and 1M.
+// parseSizes parses numbers such as 1000, 10k and 1M.
 func parseSizes(texts []string) ([]int, error) {
 	var sizes []int
 	for _, t := range texts {

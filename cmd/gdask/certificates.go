@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// certificatesCommand is for programs that start the parts of a cluster themselves, such as those that use the Python package. Users let
-// --security make certificates.
+// certificatesCommand is for programs that start cluster components themselves, such as
+// the Python package. Users generate certificates with --security instead.
 func (a *app) certificatesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "certificates", Short: "Print new certificates for the scheduler, the workers and the clients of one cluster as JSON", Hidden: true,

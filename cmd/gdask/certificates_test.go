@@ -24,7 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
-// certificateFiles writes the certificate and key of a role, and returns their paths.
+// certificateFiles writes a role's certificate and key and returns their paths.
 func certificateFiles(t *testing.T, dir string, role string, c security.Certificate) security.Certificate {
 	t.Helper()
 	paths := security.Certificate{Cert: filepath.Join(dir, role+".pem"), Key: filepath.Join(dir, role+".key")}
@@ -73,7 +73,7 @@ func TestCommandsConnectWithCertificates(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
-	t.Setenv("DASK_DISTRIBUTED__COMM__TLS__CA_FILE", authority) // programs get theirs as Dask's clients do
+	t.Setenv("DASK_DISTRIBUTED__COMM__TLS__CA_FILE", authority) // configure clients the way Dask does
 	t.Setenv("DASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT", client.Cert)
 	t.Setenv("DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY", client.Key)
 	if c, err = gdask.NewClient(ctx, address); err != nil {
@@ -86,7 +86,8 @@ func TestCommandsConnectWithCertificates(t *testing.T) {
 	s.close(t)
 }
 
-// Somebody who has one certificate for everything gives it to the scheduler, and types the other commands as without certificates.
+// A user with a single certificate for all roles only has to pass it to the scheduler.
+// The other commands need no TLS flags.
 func TestCommandsFindTheOnlyCertificateOfACluster(t *testing.T) {
 	cert, key := ownAuthority(t)
 	tls := []string{"--tls-ca-file", cert, "--tls-cert", cert, "--tls-key", key}
@@ -99,7 +100,8 @@ func TestCommandsFindTheOnlyCertificateOfACluster(t *testing.T) {
 	}
 }
 
-// ownAuthority makes a certificate that has signed itself, as `openssl req -x509` does, and returns the paths of it and its key.
+// ownAuthority creates a self-signed certificate, like `openssl req -x509`, and returns
+// the certificate and key paths.
 func ownAuthority(t *testing.T) (cert, key string) {
 	t.Helper()
 	secret, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -149,7 +151,7 @@ func TestWorkersNeedTheCertificatesOfTheirScheduler(t *testing.T) {
 		want(t, exitFailed, "GDASK_SECURITY needs a scheduler that has made certificates", "--tls-cert")
 }
 
-// A scheduler file has the certificates of both.
+// The scheduler file contains both worker and client certificates.
 func TestWorkersGetNoKeyOfClientsFromTheSchedulerFile(t *testing.T) {
 	o, err := security.Temporary()
 	if err != nil {
@@ -168,9 +170,9 @@ func TestWorkersGetNoKeyOfClientsFromTheSchedulerFile(t *testing.T) {
 	}
 }
 
-// The certificates are in no file that the user knows.
+// Temporary certificates are not stored in any file that the user knows about.
 func TestClientsOfTheSameUserFindTheTemporaryCertificates(t *testing.T) {
-	others, err := security.Temporary() // certificates for another cluster, which the user has in the environment
+	others, err := security.Temporary() // another cluster's certificates, set in the user's environment
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +196,8 @@ func TestClientsOfTheSameUserFindTheTemporaryCertificates(t *testing.T) {
 	r.close(t)
 }
 
-// Programs that start a cluster without the command gdask, such as those in Python, get the same certificates as --security makes.
+// Programs that start a cluster without the gdask command, such as Python programs, get
+// the same kind of certificates that --security generates.
 func TestProgramsGetCertificatesForTheClusterThatTheyStart(t *testing.T) {
 	var o security.Options
 	if err := json.Unmarshal([]byte(command(t, environ(t), "certificates").out), &o); err != nil {

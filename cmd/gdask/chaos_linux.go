@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/chaos"
 )
 
-// systemCommands are the commands that only this system has.
+// systemCommands returns the commands that are specific to this operating system.
 func (a *app) systemCommands() []*cobra.Command { return []*cobra.Command{a.chaosCommand()} }
 
 func (a *app) chaosCommand() *cobra.Command {

@@ -4,5 +4,5 @@ package main
 
 import "github.com/spf13/cobra"
 
-// systemCommands are the commands that only this system has.
+// systemCommands returns the commands that are specific to this operating system.
 func (a *app) systemCommands() []*cobra.Command { return nil }

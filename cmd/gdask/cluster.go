@@ -22,7 +22,7 @@ import (
 
 const (
 	startTimeout = 2 * time.Minute  // for a cluster, scheduler or worker to start
-	closeTimeout = 30 * time.Second // for a cluster, scheduler or worker to end
+	closeTimeout = 30 * time.Second // for a cluster, scheduler or worker to shut down
 )
 
 func (a *app) clusterCommand() *cobra.Command {
@@ -43,7 +43,7 @@ func (a *app) clusterCommand() *cobra.Command {
 	return cmd
 }
 
-// loadCluster reads the configuration of commands with [addClusterFlags].
+// loadCluster loads the configuration for commands that use [addClusterFlags].
 func (a *app) loadCluster(f *pflag.FlagSet) (*settings.Settings, error) {
 	if off, err := f.GetBool("no-dashboard"); err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 	settings.AddDeprecatedFlags(f)
 }
 
-// runCluster runs a cluster until ctx ends or its scheduler does.
+// runCluster runs a cluster until ctx is done or the scheduler stops.
 func (a *app) runCluster(ctx context.Context, s *settings.Settings) error {
 	return a.withCluster(ctx, s, func(lc *cluster.LocalCluster) error {
 		a.banner(lc)
@@ -123,7 +123,7 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, use func(
 	defer cancel()
 	lc, err := cluster.Local(start, o)
 	if err != nil {
-		if ctx.Err() != nil { // what failed says only that it was cancelled
+		if ctx.Err() != nil { // the original error only reports the cancellation
 			err = errors.New("interrupted before the cluster had started")
 		}
 		return errors.Join(err, closeInTime(ctx, reader.Close))
@@ -131,14 +131,14 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, use func(
 	return errors.Join(use(lc), lc.Close(), closeInTime(ctx, reader.Close))
 }
 
-// closeInTime calls a Close method, which has closeTimeout for its work even when ctx has ended.
+// closeInTime calls closePart with a timeout of closeTimeout, even if ctx is already done.
 func closeInTime(ctx context.Context, closePart func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	return closePart(ctx)
 }
 
-// banner prints what runs and how to connect to it.
+// banner prints the cluster's components and connection instructions.
 func (a *app) banner(c *cluster.LocalCluster) {
 	_, _ = fmt.Fprintf(a.out, "%s\n\n  Scheduler at:  %s\n", c, c.SchedulerAddress())
 	if link := c.DashboardLink(); link != "" {

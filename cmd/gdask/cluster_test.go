@@ -18,10 +18,10 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// double is a task of the tests.
+// double is a test task.
 var double = gdask.Func[int]("cmdtest.double", func(n int) int { return 2 * n })
 
-// connect is a client of the scheduler at an address.
+// connect returns a client of the scheduler at address.
 func connect(t *testing.T, ctx context.Context, address string) *gdask.Client {
 	t.Helper()
 	c, err := gdask.NewClient(ctx, address)
@@ -31,7 +31,7 @@ func connect(t *testing.T, ctx context.Context, address string) *gdask.Client {
 	return c
 }
 
-// compute runs a task on the workers of the scheduler at an address.
+// compute runs a task on the cluster at address.
 func compute(t *testing.T, address string, workers int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -97,7 +97,7 @@ func TestWorkersJoinTheSchedulerOfAnotherCommand(t *testing.T) {
 	s.close(t)
 }
 
-// The file of a scheduler that was killed or is frozen stays until the next one has started.
+// The file of a killed or frozen scheduler remains until the next scheduler starts.
 func TestWorkersJoinTheNextSchedulerThatWritesTheFile(t *testing.T) {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -119,7 +119,7 @@ func TestWorkersJoinTheNextSchedulerThatWritesTheFile(t *testing.T) {
 func TestWorkersFindTheSchedulerByItsFile(t *testing.T) {
 	dir := t.TempDir()
 	file, pid := filepath.Join(dir, "scheduler.json"), filepath.Join(dir, "pid")
-	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1", "--memory-limit=0") // it waits for the file
+	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1", "--memory-limit=0") // waits for the file
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file, "--pid-file", pid)
 	address := s.says(t, "Scheduler at:")
 	b, err := os.ReadFile(file)
@@ -156,7 +156,7 @@ func TestWorkerFindsItsSchedulerInTheEnvironment(t *testing.T) {
 	s.close(t)
 }
 
-// TestWorkersEndWithTheirCluster: nobody has to clean up behind one that is stopped for good.
+// Shutting down a cluster must not leave workers to clean up.
 func TestWorkersEndWithTheirCluster(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
 	address := s.says(t, "Scheduler at:")
@@ -195,7 +195,7 @@ func TestASchedulerOnATakenPortFails(t *testing.T) {
 	s.close(t)
 }
 
-// TestClusterEndsWithItsScheduler: here at a client's request.
+// The scheduler is stopped by a client request.
 func TestClusterEndsWithItsScheduler(t *testing.T) {
 	r := begin(t, environ(t), "--no-processes", "--n-workers=1", "--dashboard-address=none", "--log-level=error")
 	address := r.says(t, "Scheduler at:")
@@ -211,8 +211,7 @@ func TestClusterEndsWithItsScheduler(t *testing.T) {
 	}
 }
 
-// A task that asks for what no worker has fails with the reason, or waits when
-// the configuration says so.
+// A task that no worker can satisfy fails with an explanation, or waits if so configured.
 func TestUnsatisfiableTasksFailOrWait(t *testing.T) {
 	for name, c := range map[string]struct {
 		choice string
@@ -234,7 +233,7 @@ func TestUnsatisfiableTasksFailOrWait(t *testing.T) {
 				}
 				return
 			}
-			long, stop := context.WithTimeout(ctx, 2500*time.Millisecond) // failing takes one second
+			long, stop := context.WithTimeout(ctx, 2500*time.Millisecond) // the task would fail after one second
 			defer stop()
 			if err := f.Exception(long); long.Err() == nil || f.Done() {
 				t.Errorf("it does not wait, it is %v: %v", f.Status(), err)
@@ -296,7 +295,8 @@ func TestHowToConnectIsPossible(t *testing.T) {
 	}
 }
 
-// TestFlagsOfDasksScheduler: what starts `dask scheduler` in a unit file or an image also starts `gdask scheduler`.
+// A `dask scheduler` command line from a unit file or image must also work with `gdask
+// scheduler`.
 func TestFlagsOfDasksScheduler(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--no-dashboard", "--no-show", "--use-xheaders", "true", "--no-jupyter", "--preload=true", "--preload-argv=x")
 	s.says(t, "Scheduler at:")
@@ -312,7 +312,7 @@ func TestFlagsOfDasksScheduler(t *testing.T) {
 	command(t, environ(t), "worker", "--version").want(t, exitOK, "gdask ")
 }
 
-// burst keeps the compiler from leaving the allocation out.
+// burst prevents the compiler from optimizing away the allocation.
 var burst []byte
 
 func TestCommandsGiveMemoryBackToTheSystem(t *testing.T) {

@@ -61,7 +61,8 @@ func (a *app) configCommand() *cobra.Command {
 	return group("config", "Print and check the configuration", show, check, schema)
 }
 
-// pluginSchemas returns what the installed plugins say about their configurations. One that does not answer is left out with a note.
+// pluginSchemas returns the configuration schemas of the installed plugins. A plugin that
+// does not respond is skipped with a warning.
 func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 	leftOut := func(what string, err error) {
 		_, _ = fmt.Fprintf(a.err, "gdask: the schema is without the configuration of %s: %v\n", what, err)
@@ -71,7 +72,7 @@ func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 	if err == nil {
 		known, err = a.knownPlugins(s)
 	}
-	if err != nil { // the schema may be what helps to mend the file
+	if err != nil { // the user may need the schema to fix the file
 		leftOut("plugins", err)
 		return nil
 	}
@@ -94,7 +95,7 @@ func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 	return schemas
 }
 
-// schemaOf asks a plugin for the schema of its configuration.
+// schemaOf requests a plugin's configuration schema.
 func schemaOf(ctx context.Context, known knownPlugins, e catalog.Entry) (schema settings.PluginSchema, err error) {
 	if e.Problem != "" {
 		return schema, errors.New(e.Problem)
@@ -114,18 +115,18 @@ func schemaOf(ctx context.Context, known knownPlugins, e catalog.Entry) (schema 
 	return settings.PluginSchema{Kind: e.Kind, Name: e.Name, Config: config}, err
 }
 
-// checkedConfig is what `gdask config check` prints with --json.
+// checkedConfig is the output of `gdask config check --json`.
 type checkedConfig struct {
 	Valid    bool            `json:"valid"`
 	Mistakes []configMistake `json:"mistakes"`
-	Notes    []configMistake `json:"notes"` // what does not keep a cluster from starting
+	Notes    []configMistake `json:"notes"` // problems that do not prevent startup
 }
 
-// configMistake is a mistake or a note.
+// configMistake is a configuration error or a note.
 type configMistake struct {
-	File string `json:"file"` // "" when it is in no file
-	Line int    `json:"line"` // 0 when it is not known
-	Text string `json:"text"` // with the file and line, as for people
+	File string `json:"file"` // empty if the source is not a file
+	Line int    `json:"line"` // 0 if unknown
+	Text string `json:"text"` // human-readable, including the file and line
 }
 
 func configMistakes(errs []error) []configMistake {
@@ -140,7 +141,7 @@ func configMistakes(errs []error) []configMistake {
 	return mistakes
 }
 
-// checkConfig reports all mistakes at once, in the order of the lines.
+// checkConfig reports all configuration errors, sorted by line.
 func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 	s, err := a.load(cmd.Flags(), settings.ClusterFlagKeys())
 	if s == nil {
@@ -150,13 +151,13 @@ func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 	defer cancel()
 	o := &s.Options
 	o.Logger, o.Plugins.Output, o.Plugins.Environ = a.logger(s), a.err, a.environ
-	o.Logger.SetLevel(hclog.Error) // the notes say the same with the line of the file
+	o.Logger.SetLevel(hclog.Error) // the notes repeat these warnings with line numbers
 	notes, err := s.Check(ctx, err)
 	locked, lockErr := a.lockNotes(s)
-	if err == nil { // otherwise it has found the same
+	if err == nil { // otherwise err already covers it
 		err = lockErr
 	}
-	if err == nil || asJSON { // an error mostly says the same of the plugin that this configuration needs
+	if err == nil || asJSON { // an error usually reports the same problem for the plugin in use
 		notes = append(notes, locked...)
 	}
 	if asJSON {

@@ -59,7 +59,7 @@ func TestConfigCheckExplainsMistakes(t *testing.T) {
 	command(t, environ(t, "GDASK_LOG_LEVEL=wran"), "config", "check").want(t, exitFailed, `did you mean "warn"?`)
 }
 
-// TestConfigCheckAsksPlugins: only a plugin knows what its configuration may be.
+// Only the plugin itself can validate its configuration.
 func TestConfigCheckAsksPlugins(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
@@ -80,7 +80,7 @@ func TestConfigCheckAsksPlugins(t *testing.T) {
 	command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", builtin)).want(t, exitFailed, `plugins.worker.subprocess.config.zebra: unknown key`)
 }
 
-// withDemo returns a configuration with the plugin that this test binary can be.
+// withDemo writes a configuration that uses this test binary as the demo plugin.
 func withDemo(t *testing.T, config string) (path string) {
 	t.Helper()
 	self, err := os.Executable()
@@ -121,7 +121,7 @@ func TestTextsInConfigurationsOfPluginsStayAsTheyWereTyped(t *testing.T) {
 	}
 }
 
-// TestAllMistakesInTheConfigurationOfAPluginHaveALine: also when the cluster starts without a check before.
+// Line numbers are also reported when the cluster is started without a prior check.
 func TestAllMistakesInTheConfigurationOfAPluginHaveALine(t *testing.T) {
 	path := withDemo(t, `        model: x.bin
         buffer: 64 XB

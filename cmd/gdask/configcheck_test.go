@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestCheckAsksTheSystemOfTheManager has programs of Slurm that answer like the real ones.
+// TestCheckAsksTheSystemOfTheManager uses fake Slurm commands that respond like the real ones.
 func TestCheckAsksTheSystemOfTheManager(t *testing.T) {
 	programs := t.TempDir()
 	for name, script := range map[string]string{
@@ -27,7 +27,7 @@ func TestCheckAsksTheSystemOfTheManager(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(programs, "down"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command(t, environ(t), "config", "check", bad).want(t, exitOK, "valid", "mutually exclusive") // nobody knows whether that is the reason
+	command(t, environ(t), "config", "check", bad).want(t, exitOK, "valid", "mutually exclusive") // the cause is uncertain
 }
 
 func TestCheckFindsWrongVariables(t *testing.T) {

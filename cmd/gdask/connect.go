@@ -12,8 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// startOptions returns the options of a cluster that starts now. They have the token that other
-// machines need if they may connect without certificates.
+// startOptions returns the options for a cluster that is about to start. They include a
+// token if other machines can connect without certificates.
 func startOptions(s *settings.Settings) (o cluster.LocalOptions, err error) {
 	if o, err = s.ClusterOptions(); err != nil {
 		return o, err
@@ -32,15 +32,15 @@ func startOptions(s *settings.Settings) (o cluster.LocalOptions, err error) {
 	return o, err
 }
 
-// connection is what programs need to know of a scheduler.
+// connection holds the details that programs need to connect to a scheduler.
 type connection struct {
 	Address, Scheme string
-	Token           string // the variable with the token, and a blank; "" when nobody needs it
-	RunsPython      bool   // some workers are Dask's
+	Token           string // token assignment plus a trailing space; empty if no token is needed
+	RunsPython      bool   // whether any workers are Dask workers
 }
 
-// IsDasks reports whether Dask's clients can connect. They need certificates for tls and wss, and
-// know neither unix sockets nor plugins.
+// IsDasks reports whether Dask clients can connect. They need certificates for tls and
+// wss, and do not support Unix sockets or plugins.
 func (c connection) IsDasks() bool { return c.Scheme == "tcp" || c.Scheme == "ws" }
 
 // IsEncrypted reports whether clients need certificates.
@@ -85,8 +85,8 @@ or in Python, on other machines with the same GDASK_TOKEN:
 {{- end}}
 `))
 
-// howToConnect says how programs find a scheduler that uses these protocols. runsPython says that
-// some of its workers are Dask's.
+// howToConnect returns instructions for connecting to a scheduler that uses the given
+// protocols. runsPython indicates that some of its workers are Dask workers.
 func howToConnect(protocols *comm.Set, address string, o security.Options, runsPython bool) string {
 	c := connection{Address: address, RunsPython: runsPython}
 	c.Scheme, _ = comm.Split(address, "")
@@ -94,6 +94,6 @@ func howToConnect(protocols *comm.Set, address string, o security.Options, runsP
 		c.Token = security.TokenEnv + "=" + o.Token + " "
 	}
 	var text strings.Builder
-	_ = connectTexts.Execute(&text, c) // a Builder does not fail
+	_ = connectTexts.Execute(&text, c) // writes to a Builder cannot fail
 	return text.String()
 }

@@ -9,7 +9,7 @@ func addNoDashboardFlag(f *pflag.FlagSet, off *bool, usage string) {
 	_ = f.MarkHidden("dashboard") // fails only for unknown flags
 }
 
-// switchDashboardOff gives --dashboard-address the value that --no-dashboard stands for.
+// switchDashboardOff implements --no-dashboard by setting --dashboard-address to "none".
 func switchDashboardOff(f *pflag.FlagSet) error {
 	if a := f.Lookup("dashboard-address"); a.Changed && a.Value.String() != "none" {
 		return usagef("there is --no-dashboard and also --dashboard-address %q; leave one out", a.Value)
@@ -17,7 +17,8 @@ func switchDashboardOff(f *pflag.FlagSet) error {
 	return f.Set("dashboard-address", "none")
 }
 
-// addFlagsWithoutEffect adds flags that Dask itself has deprecated, so that old scripts run.
+// addFlagsWithoutEffect adds no-op flags that Dask has deprecated, so that old scripts
+// keep working.
 func addFlagsWithoutEffect(f *pflag.FlagSet) {
 	f.Bool("show", true, "")
 	f.Bool("no-show", false, "")
@@ -27,7 +28,8 @@ func addFlagsWithoutEffect(f *pflag.FlagSet) {
 	}
 }
 
-// addJupyterFlag adds Dask's --jupyter, for which [refuseJupyter] says what to do, and --no-jupyter, which has no effect.
+// addJupyterFlag adds Dask's --jupyter, which [refuseJupyter] rejects with a hint, and
+// --no-jupyter, which has no effect.
 func addJupyterFlag(f *pflag.FlagSet) {
 	for _, name := range []string{"jupyter", "no-jupyter"} {
 		f.Bool(name, false, "")

@@ -12,7 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// envCommand is for programs that do not find the certificates of a cluster by themselves, such as those in Python.
+// envCommand is for programs that cannot discover a cluster's certificates automatically,
+// such as Python programs.
 func (a *app) envCommand() *cobra.Command {
 	var q operate.Query
 	cmd := &cobra.Command{

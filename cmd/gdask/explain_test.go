@@ -9,10 +9,10 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 )
 
-// A command that asks once does not wait for a scheduler to come up: these return
-// long before their --timeout, which is longer than the test's patience.
+// One-shot commands do not wait for a scheduler to come up. They must return long before
+// their --timeout, which exceeds the test's own timeout.
 func TestCommandsFailWhenNobodyListens(t *testing.T) {
-	const address = "tcp://127.0.0.1:1" // another process could get a port that was free a moment ago
+	const address = "tcp://127.0.0.1:1" // another process could take a recently freed port
 	file := write(t, "scheduler.json", `{"address": "`+address+`"}`)
 	for _, args := range [][]string{{"explain", address, "x"}, {"dump", address}} {
 		command(t, environ(t), args...).want(t, operate.ExitNoCluster, "no scheduler answers at "+address, "refused", "check that it runs")

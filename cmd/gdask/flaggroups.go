@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// groupAnnotation has the title under which help lists a flag.
+// groupAnnotation is the flag annotation that holds the flag's section title in help output.
 const groupAnnotation = "gdask-group"
 
-// addGroup adds flags that help lists under a title.
+// addGroup adds flags that are listed under title in help output.
 func addGroup(f *pflag.FlagSet, title string, add ...func(*pflag.FlagSet)) {
 	group := pflag.NewFlagSet(title, pflag.ContinueOnError)
 	for _, a := range add {
@@ -24,15 +24,16 @@ func addGroup(f *pflag.FlagSet, title string, add ...func(*pflag.FlagSet)) {
 		}
 		flag.Annotations[groupAnnotation] = []string{title}
 	})
-	f.SortFlags = false // so that the groups stay in order
+	f.SortFlags = false // keep the groups in order
 	f.AddFlagSet(group)
 }
 
-// flagGroups returns the help about flags: first those without a group, then each group in the order in which it was added.
+// flagGroups formats the help for f: ungrouped flags first, then each group in the order
+// it was added.
 func flagGroups(f *pflag.FlagSet) string {
 	groups := map[string]*pflag.FlagSet{}
 	titles := []string{"Flags"}
-	f.SortFlags = false // VisitAll has the order in which they were added
+	f.SortFlags = false // make VisitAll use insertion order
 	f.VisitAll(func(flag *pflag.Flag) {
 		title := strings.Join(append(slices.Clone(flag.Annotations[groupAnnotation]), "Flags")[:1], "")
 		if groups[title] == nil {
@@ -45,7 +46,7 @@ func flagGroups(f *pflag.FlagSet) string {
 		if flag.Value.Type() == "bool" {
 			copied.Value = plainSwitch{flag.Value}
 		}
-		if flag.DefValue == "0s" { // the text says what happens without the flag
+		if flag.DefValue == "0s" { // the usage text describes the default
 			copied.DefValue = ""
 		}
 		flag = &copied
@@ -60,15 +61,15 @@ func flagGroups(f *pflag.FlagSet) string {
 	return strings.Trim(b.String(), "\n")
 }
 
-// plainSwitch is a flag that help shows as --wait, and not as --wait[=true|false].
+// plainSwitch makes help show a boolean flag as --wait instead of --wait[=true|false].
 type plainSwitch struct{ pflag.Value }
 
 func (plainSwitch) Type() string { return "boolfunc" }
 
-// addTemplateFunctions lets the templates of all commands use flagGroups. The functions of cobra's templates are global.
+// addTemplateFunctions registers flagGroups with cobra, whose template functions are global.
 var addTemplateFunctions = sync.OnceFunc(func() { cobra.AddTemplateFunc("flagGroups", flagGroups) })
 
-// setHelp makes help list flags in groups, with lines that fit the screen.
+// setHelp makes cmd's help list flags in groups, wrapped to fit the screen.
 func setHelp(cmd *cobra.Command) {
 	addTemplateFunctions()
 	t := cmd.UsageTemplate()

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 )
 
-// TestTheClusterHasTheFlagsOfWorkers: users of `gdask worker` find the same flags at `gdask`.
+// Every `gdask worker` flag should have an equivalent in `gdask`.
 func TestTheClusterHasTheFlagsOfWorkers(t *testing.T) {
 	others := map[string]string{
 		"nworkers": "--n-workers", "nthreads": "--threads-per-worker", "nanny": "--processes", "no-nanny": "--no-processes",

@@ -12,8 +12,7 @@ import (
 	"time"
 )
 
-// startWithPidFile starts a cluster of one worker, and returns its pid file and the process of the
-// worker.
+// startWithPidFile starts a single-worker cluster and returns its pid file and the worker's pid.
 func startWithPidFile(t *testing.T, change func(cmd *exec.Cmd)) (c *child, pidFile string, worker int) {
 	t.Helper()
 	pidFile = filepath.Join(t.TempDir(), "pid")
@@ -32,15 +31,15 @@ func checkCleanedUp(t *testing.T, pidFile string, worker int) {
 	}
 }
 
-// A hang-up comes when a terminal or an SSH session closes, from the shell and from the terminal.
+// When a terminal or SSH session closes, both the shell and the terminal send SIGHUP.
 func TestAHangUpEndsAClusterInOrder(t *testing.T) {
 	c, pidFile, worker := startWithPidFile(t, func(*exec.Cmd) {})
-	if err := syscall.Kill(worker, syscall.SIGHUP); err != nil { // as the end of a login may do
+	if err := syscall.Kill(worker, syscall.SIGHUP); err != nil { // as a logout may do
 		t.Fatal(err)
 	}
 	c.signal(t, syscall.SIGHUP)
 	c.err.await(t, "gdask: closing", c.done)
-	_ = c.cmd.Process.Signal(syscall.SIGHUP) // it may have ended
+	_ = c.cmd.Process.Signal(syscall.SIGHUP) // the process may have exited
 	c.ends(t, exitOK)
 	if got := c.err.String(); got != "gdask: closing; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
@@ -49,7 +48,7 @@ func TestAHangUpEndsAClusterInOrder(t *testing.T) {
 }
 
 func TestNohupKeepsAClusterRunning(t *testing.T) {
-	c, pidFile, worker := startWithPidFile(t, func(cmd *exec.Cmd) { // as nohup does
+	c, pidFile, worker := startWithPidFile(t, func(cmd *exec.Cmd) { // mimic nohup
 		cmd.Args = append([]string{"sh", "-c", `trap "" HUP; exec "$0" "$@"`, cmd.Path}, cmd.Args[1:]...)
 		cmd.Path = "/bin/sh"
 	})
@@ -66,7 +65,7 @@ func TestNohupKeepsAClusterRunning(t *testing.T) {
 	checkCleanedUp(t, pidFile, worker)
 }
 
-// In `gdask | tee log`, tee may be the first to end.
+// In `gdask | tee log`, tee may exit first.
 func TestAClusterWhoseOutputNobodyReadsEndsInOrder(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -75,7 +74,7 @@ func TestAClusterWhoseOutputNobodyReadsEndsInOrder(t *testing.T) {
 	c, pidFile, worker := startWithPidFile(t, func(cmd *exec.Cmd) { cmd.Stderr = w })
 	_ = w.Close()
 	_ = r.Close()
-	if err := syscall.Kill(worker, syscall.SIGKILL); err != nil { // the cluster logs that it has lost the worker
+	if err := syscall.Kill(worker, syscall.SIGKILL); err != nil { // makes the cluster write a log message
 		t.Fatal(err)
 	}
 	c.ends(t, exitOK)

@@ -10,10 +10,11 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// keepCertificates gives a scheduler the temporary certificates of the one before at its address, so that workers and programs can connect again.
+// keepCertificates reuses the temporary certificates of the previous scheduler at the
+// same address, so that workers and clients can reconnect.
 func keepCertificates(o *cluster.LocalOptions, log hclog.Logger) error {
 	scheduler, err := o.SchedulerOptions()
-	if err != nil || strings.HasSuffix(scheduler.Listen[0], ":0") { // nobody can wait for the next one there
+	if err != nil || strings.HasSuffix(scheduler.Listen[0], ":0") { // peers cannot reconnect to a random port
 		return err
 	}
 	directory, err := statefile.Directory(o.Scheduler.StateDirectory)

@@ -19,12 +19,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// waitAtGate is a task that returns its number when the gate at an address is open.
+// waitAtGate is a task that returns n once the gate at the given address opens.
 var waitAtGate = gdask.Func[int]("cmdtest.waitAtGate", func(ctx context.Context, n int, gate string) (int, error) {
 	return n, testgate.Wait(ctx, gate)
 })
 
-// busyCluster is a cluster command in a process of its own, with a job that is under way until the gate opens.
+// busyCluster starts a cluster in a separate process, with a job that runs until the gate opens.
 func busyCluster(t *testing.T, ctx context.Context, flags ...string) (c *child, workers []int, job []*gdask.Future[int], g *testgate.Gate) {
 	t.Helper()
 	g = testgate.New(t)
@@ -35,7 +35,7 @@ func busyCluster(t *testing.T, ctx context.Context, flags ...string) (c *child, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = client.Close() }) // its scheduler may be gone
+	t.Cleanup(func() { _ = client.Close() }) // the scheduler may be gone
 	for i := range 100 {
 		job = append(job, waitAtGate.Submit(client, i, g.Address()))
 	}
@@ -49,8 +49,8 @@ func busyCluster(t *testing.T, ctx context.Context, flags ...string) (c *child, 
 	return c, workers, job, g
 }
 
-// TestKilledClusterLeavesNothing: after kill -9 of the command the client has a
-// typed error, and the processes of the workers and of their manager end.
+// After the command is killed with SIGKILL, the client gets a typed error, and the worker
+// and cluster manager processes exit.
 func TestKilledClusterLeavesNothing(t *testing.T) {
 	ownProcess := write(t, "process.yaml", "plugins: {cluster: {subprocess: {run: process}}}")
 	for name, flags := range map[string][]string{
@@ -68,7 +68,7 @@ func testKilledCluster(t *testing.T, flags []string) {
 	if len(filesBelow(t, private)) == 0 {
 		t.Fatalf("the cluster does not use %s", private)
 	}
-	for _, pid := range processes[:2] { // those between the worker and the command
+	for _, pid := range processes[:2] { // add the processes between the worker and the command
 		for pid = parentOf(t, pid); pid != c.cmd.Process.Pid; pid = parentOf(t, pid) {
 			processes = append(processes, pid)
 		}
@@ -93,13 +93,14 @@ func testKilledCluster(t *testing.T, flags []string) {
 	}
 }
 
-// runtimeDirectory returns a directory in which processes of the test have their sockets and scheduler files.
+// runtimeDirectory returns a directory for the sockets and scheduler files of the test's
+// processes.
 func runtimeDirectory(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("/tmp", "gdask-run-") //nolint:usetesting // paths of sockets must be short
+	dir, err := os.MkdirTemp("/tmp", "gdask-run-") //nolint:usetesting // socket paths must be short
 	if err == nil {
 		t.Cleanup(func() { _ = os.RemoveAll(dir) })
-		err = os.Mkdir(filepath.Join(dir, "gdask"), 0o700) // otherwise they would take a directory that is there already
+		err = os.Mkdir(filepath.Join(dir, "gdask"), 0o700) // otherwise an existing directory would be used
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +115,7 @@ func filesBelow(t *testing.T, dir string) (files []string) {
 		if err == nil && !d.IsDir() {
 			files = append(files, path)
 		}
-		if errors.Is(err, fs.ErrNotExist) { // removed meanwhile
+		if errors.Is(err, fs.ErrNotExist) { // removed concurrently
 			return nil
 		}
 		return err
@@ -135,8 +136,7 @@ func parentOf(t *testing.T, pid int) int {
 	return parent
 }
 
-// TestStoppedClusterGoesOn: the command is stopped for a while in the middle of
-// a job, then goes on, and the job ends right.
+// A job completes correctly if the command is suspended and resumed while it runs.
 func TestStoppedClusterGoesOn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -158,8 +158,8 @@ func TestStoppedClusterGoesOn(t *testing.T) {
 	c.ends(t, exitOK)
 }
 
-// TestKilledWorkersWhileBusy: both worker processes are killed in the middle of
-// a job; it ends right, and nothing is left behind.
+// A job completes correctly, and nothing leaks, if both worker processes are killed while
+// it runs.
 func TestKilledWorkersWhileBusy(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

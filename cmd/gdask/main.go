@@ -1,5 +1,5 @@
-// Command gdask starts clusters, schedulers and workers, and looks after plugins
-// and configuration. `gdask` alone is a cluster on this machine.
+// Command gdask starts clusters, schedulers and workers, and manages plugins and
+// configuration. Without a subcommand, it runs a cluster on the local machine.
 package main
 
 import (
@@ -22,8 +22,8 @@ const (
 	exitUsage  = operate.ExitUsage
 )
 
-// main calls cluster.Main first, because the worker processes of a cluster are this
-// executable again.
+// main calls cluster.Main first because a cluster starts its worker processes by
+// re-executing this binary.
 func main() {
 	registerFunctions()
 	cluster.Main(func(ctx context.Context) error {
@@ -47,7 +47,7 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	if err == nil {
 		return exitOK
 	}
-	if end, ok := errors.AsType[*programEnd](err); ok { // it has said itself what was wrong
+	if end, ok := errors.AsType[*programEnd](err); ok { // the program has already reported its error
 		return end.code
 	}
 	code := exitFailed
@@ -64,10 +64,10 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	return code
 }
 
-// packagePrefix matches the name of a package with which errors begin in Go.
+// packagePrefix matches the package name at the start of an error message.
 var packagePrefix = regexp.MustCompile(`^(client|comm|wire|gdask): `)
 
-// usagef returns an error for a mistake in the command line.
+// usagef returns a command-line usage error.
 func usagef(format string, args ...any) error {
 	return &operate.Error{Code: exitUsage, Err: fmt.Errorf(format, args...)}
 }

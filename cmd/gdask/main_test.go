@@ -22,18 +22,18 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// commandEnv makes this test binary the gdask command.
+// commandEnv makes the test binary act as the gdask command.
 const commandEnv = "CMD_TEST_MAIN"
 
-// pluginEnv makes it a plugin with the name demo and the version that the variable has.
+// pluginEnv makes the test binary act as the demo plugin. Its value is the plugin's version.
 const pluginEnv = "CMD_TEST_PLUGIN"
 
-// clientEnv has the address of a scheduler and makes this test binary a program that runs a
-// function there.
+// clientEnv makes the test binary act as a client that runs a function. Its value is the
+// scheduler address.
 const clientEnv = "CMD_TEST_CLIENT"
 
-// userEnv makes this test binary a program of a user: it finds its cluster by the environment, computes something there, and ends with
-// the exit code that the variable has.
+// userEnv makes the test binary act as a user program that finds its cluster through the
+// environment and runs a task. Its value is the exit code.
 const userEnv = "CMD_TEST_USER"
 
 type pluginConfig struct {
@@ -45,7 +45,7 @@ type pluginConfig struct {
 	Names  map[string]string
 }
 
-// newExecutor finds what no type can say.
+// newExecutor performs the validation that field types cannot express.
 func (c *pluginConfig) newExecutor() (worker.Executor, error) {
 	if c.Model != "" && c.Model != "small" {
 		return nil, sdk.FieldErrorf("model", "there is no model %q", c.Model)
@@ -53,11 +53,10 @@ func (c *pluginConfig) newExecutor() (worker.Executor, error) {
 	return nil, nil
 }
 
-// patience bounds every wait of the tests.
+// patience is the timeout for every wait in these tests.
 const patience = 60 * time.Second
 
-// TestMain also serves the worker processes of the clusters under test, which are
-// this binary again.
+// TestMain is also the entry point for worker processes, which re-execute the test binary.
 func TestMain(m *testing.M) {
 	if os.Getenv(commandEnv) != "" {
 		main()
@@ -91,20 +90,20 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// environ is an environment of its own for a command: an empty home.
+// environ returns an isolated environment with an empty home directory.
 func environ(t *testing.T, more ...string) []string {
 	t.Helper()
 	home := t.TempDir()
 	return append([]string{"HOME=" + home, "PATH=" + os.Getenv("PATH"), "DASK_ROOT_CONFIG=" + home + "/none"}, more...)
 }
 
-// result is how a command ended.
+// result holds a command's exit code and output.
 type result struct {
 	code     int
 	out, err string
 }
 
-// command runs a command line to its end.
+// command runs a command line to completion.
 func command(t *testing.T, env []string, args ...string) result {
 	t.Helper()
 	r := begin(t, env, args...)
@@ -112,7 +111,7 @@ func command(t *testing.T, env []string, args ...string) result {
 	return result{r.code, r.out.String(), r.err.String()}
 }
 
-// want checks the exit code and that all parts were printed.
+// want checks the exit code and that the output contains all parts.
 func (r result) want(t *testing.T, code int, parts ...string) {
 	t.Helper()
 	if r.code != code {
@@ -128,11 +127,11 @@ func (r result) want(t *testing.T, code int, parts ...string) {
 	}
 }
 
-// buildPatience is for programs that build others, on a busy machine with an empty cache.
+// buildPatience is the timeout for builds, allowing for a busy machine with an empty cache.
 const buildPatience = 5 * time.Minute
 
-// programWithin returns a program that is killed if it does not end in time. Processes that it leaves behind
-// are not waited for, although they may hold its output open.
+// programWithin returns a command that is killed after limit. It does not wait for
+// processes that the command leaves behind, even if they hold its output open.
 func programWithin(t *testing.T, limit time.Duration, name string, args ...string) *exec.Cmd {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -142,7 +141,7 @@ func programWithin(t *testing.T, limit time.Duration, name string, args ...strin
 	return cmd
 }
 
-// transcript collects what a running command prints; readers wait for texts.
+// transcript collects a running command's output and lets readers wait for a string.
 type transcript struct {
 	mu      sync.Mutex
 	data    bytes.Buffer
@@ -163,8 +162,8 @@ func (w *transcript) String() string {
 	return w.data.String()
 }
 
-// await returns the rest of the first line that has the text, or fails the test
-// when the command ended before or nothing came.
+// await returns the rest of the first line containing text. It fails the test if the
+// command exits first or the wait times out.
 func (w *transcript) await(t *testing.T, text string, ended <-chan struct{}) string {
 	t.Helper()
 	limit := time.After(patience)
@@ -189,7 +188,7 @@ func (w *transcript) await(t *testing.T, text string, ended <-chan struct{}) str
 	}
 }
 
-// running is a command that runs until it is told to end.
+// running is a command that runs until it is cancelled.
 type running struct {
 	out, err *transcript
 	cancel   context.CancelFunc
@@ -213,7 +212,7 @@ func begin(t *testing.T, env []string, args ...string) *running {
 	return r
 }
 
-// awaitEnd waits for the end. When it does not come in time, the test fails and shows what all goroutines wait for.
+// awaitEnd waits for the command to exit. On timeout, it fails the test with a goroutine dump.
 func (r *running) awaitEnd(t *testing.T) {
 	t.Helper()
 	select {
@@ -225,13 +224,13 @@ func (r *running) awaitEnd(t *testing.T) {
 	}
 }
 
-// says waits for a text on standard output and returns the rest of its line.
+// says waits for text on stdout and returns the rest of its line.
 func (r *running) says(t *testing.T, text string) string {
 	t.Helper()
 	return r.out.await(t, text, r.done)
 }
 
-// ends waits for the end and checks that it was a clean one.
+// ends waits for the command and checks that it exited cleanly.
 func (r *running) ends(t *testing.T) {
 	t.Helper()
 	r.awaitEnd(t)

@@ -18,8 +18,8 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// manifests returns a file of examples/kubernetes as it is for the nodes of tests, which run pods as processes of this machine: without the names
-// of services, and with directories of the test.
+// manifests returns a file from examples/kubernetes, adapted to test nodes that run pods
+// as local processes: service names are removed and directories point into the test.
 func manifests(t *testing.T, name, port, directory string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(checkout(t), "examples", "kubernetes", name))
@@ -35,7 +35,7 @@ func manifests(t *testing.T, name, port, directory string) string {
 	return write(t, name, changed)
 }
 
-// installCommand puts a command gdask into PATH, which is this test.
+// installCommand adds the test binary to PATH as gdask.
 func installCommand(t *testing.T) {
 	t.Helper()
 	self, err := os.Executable()

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// mistake is a file with one mistake, and all that `gdask config check` says about it.
+// mistake is a file with one error, and the full expected output of `gdask config check`.
 type mistake struct{ name, file, says string }
 
 func (m mistake) check(t *testing.T) {
@@ -115,7 +115,7 @@ func TestMistakesOfDaskUsersNameTheLineAndTheRemedy(t *testing.T) {
 	}
 }
 
-// What the check refuses because of this machine does not start either, and the messages are alike.
+// Machine-specific errors found by the check also prevent startup, with similar messages.
 func TestTheStartNamesTheSameKeysAsTheCheck(t *testing.T) {
 	for file, says := range map[string]string{
 		"cluster:\n  host: 198.51.100.1\n":                                       `cluster.host: "198.51.100.1" is not an address of this machine`,
@@ -131,7 +131,7 @@ func TestTheStartNamesTheSameKeysAsTheCheck(t *testing.T) {
 	}
 }
 
-// A flag for all pools says nothing when each pool has its own value.
+// A flag that applies to all pools has no effect if every pool overrides it.
 func TestFlagsThatNoPoolTakesAreRefused(t *testing.T) {
 	path := write(t, "cluster.yaml", "pools:\n  cpu: {n-workers: 2, adapt: 1:4}\n")
 	command(t, environ(t), "--config", path, "--n-workers=3").want(t, exitFailed, "--n-workers is for pools that do not say it themselves", "pools.cpu.n-workers")
@@ -142,7 +142,7 @@ func TestAnAdaptRangeHasItsMinimumFirst(t *testing.T) {
 	command(t, environ(t), "--adapt=5:1").want(t, exitFailed, "--adapt is 5:1, but the minimum comes first; write 1:5")
 }
 
-// Such a cluster starts, so this is no mistake.
+// Such a cluster can start, so this is a note and not an error.
 func TestTheCheckSaysWhenWorkersMayUseMoreMemoryThanThereIs(t *testing.T) {
 	const note = ":4: pools.a.memory-limit: the limits of all workers together are "
 	path := write(t, "cluster.yaml", "pools:\n  a:\n    n-workers: 2\n    memory-limit: 0.5\n  b:\n    n-workers: 1\n    memory-limit: 0.4\n")

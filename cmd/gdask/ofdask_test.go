@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestDasksFilesNeverKeepAClusterFromStarting has values that only the start finds wrong.
+// TestDasksFilesNeverKeepAClusterFromStarting uses invalid values that are only detected
+// at startup.
 func TestDasksFilesNeverKeepAClusterFromStarting(t *testing.T) {
 	const certificates = "distributed: {comm: {tls: {ca-file: /missing.pem, scheduler: {cert: /missing.pem}, worker: {cert: /missing.pem}}}}"
 	start := func(file string, flags ...string) result {
@@ -26,5 +27,5 @@ func TestDasksFilesNeverKeepAClusterFromStarting(t *testing.T) {
 	} {
 		start(file).want(t, exitOK, "it runs", "ignored in Dask's configuration: ", warning)
 	}
-	start(certificates, "--host=0.0.0.0").want(t, exitFailed, "/missing.pem") // encryption is not given up where others can listen
+	start(certificates, "--host=0.0.0.0").want(t, exitFailed, "/missing.pem") // never drop encryption on a public address
 }

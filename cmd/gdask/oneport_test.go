@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// freePort returns a port below those that the system gives to outgoing connections.
+// freePort returns a port below the system's ephemeral range.
 func freePort(t *testing.T) string {
 	t.Helper()
 	for range 100 {
@@ -26,7 +26,7 @@ func freePort(t *testing.T) string {
 	return ""
 }
 
-// A proxy that knows the cluster by a path passes on pages, workers and clients.
+// A proxy that serves the cluster under a path forwards dashboard, worker and client traffic.
 func TestAClusterIsReachableThroughOnePortAndAProxy(t *testing.T) {
 	port := freePort(t)
 	s := begin(t, environ(t), "scheduler", "--protocol=ws", "--port="+port, "--dashboard-address=:"+port)

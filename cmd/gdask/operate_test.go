@@ -11,9 +11,9 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 )
 
-// An operator only needs the name of a cluster on his machine.
+// Operating a local cluster requires only its name.
 func TestARunningClusterIsOperatedByItsName(t *testing.T) {
-	name := fmt.Sprint("operated-", os.Getpid()) // other tests may run on this machine
+	name := fmt.Sprint("operated-", os.Getpid()) // other tests may be running on this machine
 	r := begin(t, environ(t), "--name", name, "--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none", "--no-processes", "--log-level=error")
 	address := r.says(t, "Scheduler at:")
 	r.says(t, "Interrupt (Ctrl-C)")
@@ -54,7 +54,8 @@ func TestARunningClusterIsOperatedByItsName(t *testing.T) {
 	ask(operate.ExitNoCluster, "scale "+address+" 1", "no scheduler answers")
 }
 
-// A scheduler that accepts connections and never answers is a matter of time, and not a missing cluster.
+// A scheduler that accepts connections but never responds is reported as a timeout, not
+// as a missing cluster.
 func TestATimeoutHasItsOwnExitCode(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -22,10 +22,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// otherUser is the id of a user that has no part in the clusters of these tests.
+// otherUser is the ID of a user unrelated to the test clusters.
 const otherUser = 65534
 
-// dialAs connects with a socket that belongs to a user, which only root can make for others.
+// dialAs connects with a socket owned by uid. Only root can do this for another user.
 func dialAs(uid int, address string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(strings.TrimPrefix(address, "tcp://"))
 	if err != nil {
@@ -33,7 +33,7 @@ func dialAs(uid int, address string) (net.Conn, error) {
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	own, err := unix.SetfsuidRetUid(uid) // of this thread alone
+	own, err := unix.SetfsuidRetUid(uid) // affects only this thread
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func dialAs(uid int, address string) (net.Conn, error) {
 	return withDeadline(f)
 }
 
-// acceptAs accepts a connection of a listener with a socket that belongs to a user.
+// acceptAs accepts a connection with a socket owned by uid.
 func acceptAs(uid int, l *os.File) (net.Conn, error) {
 	raw, err := l.SyscallConn()
 	if err != nil {
@@ -75,7 +75,7 @@ func acceptAs(uid int, l *os.File) (net.Conn, error) {
 	return withDeadline(f)
 }
 
-// withDeadline returns the connection of a socket. It does not wait for its peer for ever.
+// withDeadline converts socket to a connection with a deadline.
 func withDeadline(socket *os.File) (net.Conn, error) {
 	c, err := net.FileConn(socket)
 	if err != nil {
@@ -84,7 +84,8 @@ func withDeadline(socket *os.File) (net.Conn, error) {
 	return c, c.SetDeadline(time.Now().Add(patience))
 }
 
-// Another user can listen at the address of a scheduler that has ended. Workers that register there would run his code.
+// Another user can listen on the address of a scheduler that has exited. Workers that
+// registered there would run that user's code.
 func TestWorkersDoNotRegisterWithAnotherUser(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Log("only root can listen as another user, so nothing is checked")
@@ -121,7 +122,7 @@ func TestWorkersDoNotRegisterWithAnotherUser(t *testing.T) {
 	}
 }
 
-// A server could pass the proof on to a cluster of this user.
+// The server could relay the proof to one of this user's clusters.
 func TestThisUsersTokenIsNotProvedToAnotherUser(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Log("only root can listen as another user, so nothing is checked")
@@ -166,7 +167,7 @@ func TestThisUsersTokenIsNotProvedToAnotherUser(t *testing.T) {
 	}
 }
 
-// ask sends a request as a user; options nil stands for a client of Dask, which proves nothing.
+// ask sends a request as uid. A nil o simulates a Dask client, which does not authenticate.
 func ask(ctx context.Context, uid int, address string, o *security.Options, op string, fields ...any) (wire.Opaque, error) {
 	nc, err := dialAs(uid, address)
 	if err != nil {
@@ -230,7 +231,8 @@ func TestOtherUsersOfTheMachineCannotUseACluster(t *testing.T) {
 	r.close(t)
 }
 
-// In a user namespace, all users without an id there have the same one. A cluster that runs under this id must not take them for its own user.
+// In a user namespace, all unmapped users share one ID. A cluster running under that ID
+// must not mistake them for its own user.
 func TestUsersWithoutAnIDInTheNamespaceAreUnknown(t *testing.T) {
 	nobody := strings.Fields("unshare --user --map-user=65534 --map-group=65534")
 	if out, err := exec.Command(nobody[0], append(nobody[1:], "true")...).CombinedOutput(); err != nil {
@@ -255,7 +257,7 @@ func TestUsersWithoutAnIDInTheNamespaceAreUnknown(t *testing.T) {
 	c.ends(t, exitOK)
 }
 
-// checkSecrecy checks that the token is not where other processes or people could see it.
+// checkSecrecy checks that the token is not visible to other processes or users.
 func checkSecrecy(t *testing.T, pid, token string) {
 	t.Helper()
 	for _, file := range []string{"environ", "cmdline"} {
@@ -276,7 +278,7 @@ func TestWorkersAndClientsFindTheTokenInTheSchedulerFile(t *testing.T) {
 	s.says(t, "Scheduler at:")
 	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1")
 	address, _, _ := strings.Cut(w.says(t, "Worker at:"), " ")
-	if os.Getuid() == 0 { // the worker asks for the token of its scheduler
+	if os.Getuid() == 0 { // the worker requires its scheduler's token
 		if _, err := ask(t.Context(), otherUser, address, &security.Options{Token: "the token of this test"}, "identity"); err != nil {
 			t.Error(err)
 		}

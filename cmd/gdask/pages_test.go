@@ -13,7 +13,8 @@ import (
 
 var writePages = flag.Bool("write-pages", false, "write the pages of the manual that are made from the program")
 
-// TestGeneratedPages compares the pages of the manual that are made from the program with it. `make pages` writes them.
+// TestGeneratedPages checks that the generated manual pages are up to date. Run `make
+// pages` to regenerate them.
 func TestGeneratedPages(t *testing.T) {
 	for name, write := range map[string]func() (string, error){
 		"configuration-keys.md": func() (string, error) {

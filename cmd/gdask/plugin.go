@@ -51,12 +51,12 @@ func (a *app) pluginCommand() *cobra.Command {
 	)
 }
 
-// addJSONFlag adds the flag by which a command prints for programs.
+// addJSONFlag adds the --json flag for machine-readable output.
 func addJSONFlag(f *pflag.FlagSet, p *bool) {
 	f.BoolVar(p, "json", false, "print JSON, whose field names do not change")
 }
 
-// newWorkerClasses returns the worker classes of the configuration.
+// newWorkerClasses returns the configured worker classes.
 func (a *app) newWorkerClasses(s *settings.Settings) (*plugins.WorkerClasses, error) {
 	return cluster.NewHost(a.pluginSettings(s))
 }
@@ -67,7 +67,7 @@ func (a *app) pluginSettings(s *settings.Settings) plugins.Settings {
 	return o
 }
 
-// knownPlugins finds plugins of all kinds.
+// knownPlugins looks up plugins of every kind.
 type knownPlugins struct {
 	*plugins.WorkerClasses
 	managers *plugins.ClusterManagers
@@ -81,7 +81,7 @@ func (a *app) knownPlugins(s *settings.Settings) (k knownPlugins, err error) {
 	return k, err
 }
 
-// pluginKind is a kind of plugin that the command knows.
+// pluginKind describes a supported plugin kind.
 type pluginKind struct {
 	name, title string
 	list        func() []catalog.Entry
@@ -97,7 +97,7 @@ func (k knownPlugins) kinds() []pluginKind {
 	}
 }
 
-// title is what people call plugins of a kind.
+// title returns the human-readable name of a plugin kind.
 func (k knownPlugins) title(kind string) string {
 	for _, known := range k.kinds() {
 		if known.name == kind {
@@ -107,16 +107,16 @@ func (k knownPlugins) title(kind string) string {
 	return kind
 }
 
-// listedPlugin is a plugin in the list with --json.
+// listedPlugin is an entry in the output of `gdask plugin list --json`.
 type listedPlugin struct {
 	Kind      string   `json:"kind"`
 	Name      string   `json:"name"`
 	Builtin   bool     `json:"builtin"`
-	Path      string   `json:"path"`    // "" for a builtin one, and for one that is missing
-	Version   string   `json:"version"` // "" when it does not start
-	Problem   string   `json:"problem"` // why it cannot be used; "" when it can
-	Locked    string   `json:"locked"`  // whether it is the file of plugins.lock: yes, no when that does not name it, differs or missing
-	abilities []string `json:"-"`       // such as encrypted
+	Path      string   `json:"path"`    // empty if builtin or missing
+	Version   string   `json:"version"` // empty if the plugin fails to start
+	Problem   string   `json:"problem"` // why the plugin is unusable, if it is
+	Locked    string   `json:"locked"`  // match with plugins.lock: yes, no (not locked), differs or missing
+	abilities []string `json:"-"`       // for example "encrypted"
 }
 
 func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string, asJSON bool) error {
@@ -148,7 +148,7 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 	return err
 }
 
-// describeAll has all plugins say their versions, at the same time.
+// describeAll queries the versions of all plugins concurrently.
 func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 	var describing sync.WaitGroup
 	for i := range list {
@@ -166,7 +166,7 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 	describing.Wait()
 }
 
-// pluginTable returns the list for people. Where there is no lock file, nothing is said about it.
+// pluginTable formats list as table rows. The LOCKED column is omitted if there is no lock file.
 func pluginTable(list []listedPlugin, hasLock bool) [][]string {
 	rows := [][]string{{"KIND", "NAME", "WHERE", "VERSION", "STATE"}}
 	if hasLock {
@@ -189,7 +189,7 @@ func pluginTable(list []listedPlugin, hasLock bool) [][]string {
 	return rows
 }
 
-// inOneLine returns why a plugin does not start, for the line that has its name.
+// inOneLine formats a plugin's startup error as a single line, without the plugin's name.
 func inOneLine(err error) string {
 	text := err.Error()
 	if failed, ok := errors.AsType[*process.StartError](err); ok {
@@ -198,7 +198,7 @@ func inOneLine(err error) string {
 	return strings.NewReplacer(":\n  ", ": ", "\n  ", " | ").Replace(text)
 }
 
-// describe starts a plugin, as clusters do, and returns what it says about itself.
+// describe starts a plugin the same way a cluster does and returns its description.
 func (k knownPlugins) describe(ctx context.Context, e catalog.Entry) (d sdk.Description, err error) {
 	for _, kind := range k.kinds() {
 		if kind.name != e.Kind {
@@ -230,8 +230,9 @@ func settingsOf(s *settings.Settings, e catalog.Entry) plugins.ClassSettings {
 	return s.Options.Plugins.Classes[e.Name]
 }
 
-// find returns the plugin of a name. The kind may be in front, as in comm/quic: that is needed when several kinds have a plugin of the
-// name. Of builtin ones, the worker class is meant.
+// find looks up a plugin by name. The name may be prefixed with a kind, as in comm/quic,
+// which is required if plugins of several kinds share the name. If only builtins match,
+// the worker class takes precedence.
 func (k knownPlugins) find(name string) (catalog.Entry, error) {
 	var found []catalog.Entry
 	var titles, choices []string
@@ -245,7 +246,7 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 		case err == nil:
 			found, titles, choices = append(found, e), append(titles, "a "+kind.title), append(choices, kind.name+"/"+name)
 		case errors.Is(err, catalog.ErrNotFound):
-		default: // there is one, but it cannot be used
+		default: // the plugin exists but is unusable
 			problem = cmp.Or(problem, err)
 		}
 	}
@@ -268,7 +269,7 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 		"; `gdask plugin list` shows all that are found, and --plugin-dir names one more directory to search for gdask-plugin-KIND-"+name))
 }
 
-// findPlugin returns the plugin of a name among all that are known.
+// findPlugin looks up name among all known plugins.
 func (a *app) findPlugin(s *settings.Settings, name string) (k knownPlugins, e catalog.Entry, err error) {
 	if k, err = a.knownPlugins(s); err == nil {
 		e, err = k.find(name)
@@ -276,9 +277,9 @@ func (a *app) findPlugin(s *settings.Settings, name string) (k knownPlugins, e c
 	return k, e, err
 }
 
-// inspectedPlugin is what `gdask plugin inspect` prints with --json.
+// inspectedPlugin is the output of `gdask plugin inspect --json`.
 type inspectedPlugin struct {
-	Path    string `json:"path"` // "" for a builtin one
+	Path    string `json:"path"` // empty if builtin
 	Builtin bool   `json:"builtin"`
 	sdk.Description
 }
@@ -310,16 +311,18 @@ func (a *app) inspectPlugin(ctx context.Context, s *settings.Settings, args []st
 	return err
 }
 
-// describeManagerConfig explains the configuration of a builtin cluster manager; "" for others, and when it has none.
+// describeManagerConfig describes the configuration of a builtin cluster manager. It
+// returns "" for other plugins and for managers without configuration.
 func describeManagerConfig(e catalog.Entry) string {
 	var schema bytes.Buffer
-	if json.Indent(&schema, managerSchema(e), "", "  ") != nil { // it has none
+	if json.Indent(&schema, managerSchema(e), "", "  ") != nil { // no schema
 		return ""
 	}
 	return fmt.Sprintf("Its configuration is below plugins.cluster.%s.config:\n%s\n", e.Name, &schema)
 }
 
-// managerSchema returns the JSON schema of a builtin cluster manager's configuration; nil for others.
+// managerSchema returns the JSON schema of a builtin cluster manager's configuration, or
+// nil for any other plugin.
 func managerSchema(e catalog.Entry) json.RawMessage {
 	for _, m := range all.Managers() {
 		if e.Builtin && e.Kind == m.Kind() && e.Name == m.Name() {
@@ -329,14 +332,14 @@ func managerSchema(e catalog.Entry) json.RawMessage {
 	return nil
 }
 
-// verifiedPlugin is what `gdask plugin verify` prints with --json.
+// verifiedPlugin is the output of `gdask plugin verify --json`.
 type verifiedPlugin struct {
 	Kind     string `json:"kind"`
 	Name     string `json:"name"`
 	Builtin  bool   `json:"builtin"`
 	Path     string `json:"path"`
 	Checksum string `json:"checksum"`
-	Locked   string `json:"locked"` // as in the list
+	Locked   string `json:"locked"` // same values as listedPlugin.Locked
 }
 
 func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []string, asJSON bool) error {

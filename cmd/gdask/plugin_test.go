@@ -21,7 +21,7 @@ func script(t *testing.T, dir, name, describe string) string {
 
 const demo = `{"kind": "worker", "name": "demo", "version": "1.2.3"}`
 
-// demoPlugin writes the plugin demo, which is this test binary, under a name.
+// demoPlugin installs the test binary's demo plugin under the given name.
 func demoPlugin(t *testing.T, dir, name string) string {
 	t.Helper()
 	self, err := os.Executable()
@@ -62,7 +62,7 @@ func TestPluginListShowsWhichPluginsCanBeUsed(t *testing.T) {
 	command(t, environ(t, "GDASK_PLUGIN_PATH="+dir), "plugin", "list").want(t, exitOK, path)
 }
 
-// The list, a check of the configuration and a start say the same.
+// The plugin list, the configuration check and cluster startup all report the same error.
 func TestWhyAPluginDoesNotStartIsToldEverywhere(t *testing.T) {
 	dir := t.TempDir()
 	for name, c := range map[string]struct{ text, want string }{
@@ -100,7 +100,7 @@ func TestTheVersionOfAPluginIsShownWhileItRuns(t *testing.T) {
 }
 
 func TestPluginListDoesNotWaitForWhatAPluginHasStarted(t *testing.T) {
-	dir := t.TempDir() // whose end is that of the child
+	dir := t.TempDir() // the child exits when this is removed
 	script(t, dir, "demo", demo+"'\nwhile [ -e '"+dir+"' ]; do sleep 0.1; done &\n: '")
 	command(t, environ(t), "plugin", "list", "--plugin-dir", dir).want(t, exitOK, "is not a handshake")
 }
@@ -124,7 +124,7 @@ func TestPluginVerifyPrintsTheChecksum(t *testing.T) {
 	r := command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir)
 	r.want(t, exitOK, path+"\nplugins:\n  worker:\n    demo:\n      checksum: sha256:")
 	_, pin, _ := strings.Cut(r.out, "\n")
-	file := write(t, "pin.yaml", pin) // what it prints is configuration
+	file := write(t, "pin.yaml", pin) // the output is valid configuration
 	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitOK)
 	script(t, dir, "demo", demo+" ")
 	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitFailed, "configuration wants sha256:")

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// check starts a plugin as clusters do, and returns its version.
+// check starts a plugin the same way a cluster does and returns its version.
 func (in *installation) check(ctx context.Context, p installedPlugin, path string) (version string, err error) {
 	s := *in.settings
 	s.Options.Plugins = forFile(s.Options.Plugins, p.Kind, p.Name, path, p.Checksum)
@@ -25,7 +25,8 @@ func (in *installation) check(ctx context.Context, p installedPlugin, path strin
 	return d.Version, err
 }
 
-// forFile returns settings with which the plugin at path is the one of its name, and has this checksum.
+// forFile returns settings that resolve the named plugin to the file at path and require
+// the given checksum.
 func forFile(s plugins.Settings, kind, name, path, checksum string) plugins.Settings {
 	s.LockFile, s.Dirs = "", append([]string{filepath.Dir(path)}, s.Dirs...)
 	set := func(c *plugins.ClassSettings) { c.Command, c.Version, c.Checksum = "", "", checksum }
@@ -40,7 +41,7 @@ func forFile(s plugins.Settings, kind, name, path, checksum string) plugins.Sett
 	return s
 }
 
-// changed returns a copy of all settings in which change was called for those with this name.
+// changed returns a copy of all with change applied to the entry for name.
 func changed[S any](all map[string]S, name string, change func(*S)) map[string]S {
 	next := maps.Clone(all)
 	if next == nil {

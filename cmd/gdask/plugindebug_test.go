@@ -14,7 +14,8 @@ import (
 
 var printedDirectory = regexp.MustCompile(` --plugin-dir=(\S+) `)
 
-// startForDebugger starts a plugin as a debugger would, and returns the executable by which gdask uses that process.
+// startForDebugger starts a plugin as a debugger would and returns the executable that
+// attaches gdask to that process.
 func startForDebugger(t *testing.T, binary string) string {
 	t.Helper()
 	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), binary, "debug")

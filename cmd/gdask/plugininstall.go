@@ -23,16 +23,16 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// installation is one run of `gdask plugin install`.
+// installation holds the state of one `gdask plugin install` run.
 type installation struct {
 	*app
 	settings *settings.Settings
 	getter   install.Getter
-	dirs     []string // where it may install to, the best first
+	dirs     []string // candidate install directories, in order of preference
 	json     bool
 }
 
-// installedPlugin is what the command says about a plugin with --json.
+// installedPlugin is an entry in the output of `gdask plugin install --json`.
 type installedPlugin struct {
 	Kind     string `json:"kind"`
 	Name     string `json:"name"`
@@ -41,9 +41,9 @@ type installedPlugin struct {
 	Source   string `json:"source"`
 	Checksum string `json:"checksum"`
 	LockFile string `json:"lock_file"`
-	Changed  bool   `json:"changed"` // false when this file was there before
+	Changed  bool   `json:"changed"` // false if the same file was already installed
 
-	replaced string // the checksum of the file that was there before; "" for none
+	replaced string // checksum of the previous file, if any
 }
 
 func (a *app) pluginInstallCommand() *cobra.Command {
@@ -87,10 +87,11 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 
 var errNoLockFile = errors.New("there is no place for the lock file of plugins; set HOME, or name a configuration file by --config")
 
-// checksumText matches a checksum as sha256sum and gdask print it.
+// checksumText matches a checksum as printed by sha256sum or gdask.
 var checksumText = regexp.MustCompile(`^(sha256:)?[0-9a-fA-F]{64}$`)
 
-// prepare checks the flags, and finds where plugins and their lock file belong. given says that the user has named a directory.
+// prepare validates the flags and locates the plugin directories and the lock file. given
+// indicates that the user specified a directory.
 func (in *installation) prepare(s *settings.Settings, given bool, sources int) error {
 	in.settings, in.getter.Environ, in.getter.Messages = s, in.environ, in.err
 	if sum := in.getter.Checksum; sum != "" {
@@ -116,14 +117,14 @@ func (in *installation) prepare(s *settings.Settings, given bool, sources int) e
 	return nil
 }
 
-// withoutLock finds plugins as if there were no lock file, which may have to be mended.
+// withoutLock looks up plugins while ignoring the lock file, which may be what needs fixing.
 func (in *installation) withoutLock() (knownPlugins, error) {
 	s := *in.settings
 	s.Options.Plugins.LockFile = ""
 	return in.knownPlugins(&s)
 }
 
-// installAll installs from all sources that can be used.
+// installAll installs each source, continuing after failures.
 func (in *installation) installAll(ctx context.Context, sources []string) error {
 	here, err := os.Getwd()
 	if err != nil {
@@ -149,7 +150,7 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 	return in.end(done, errs)
 }
 
-// end prints the result for programs.
+// end prints the JSON result, if requested, and returns the joined errors.
 func (in *installation) end(done []installedPlugin, errs []error) error {
 	if in.json {
 		errs = append(errs, operate.WriteJSON(in.out, done))
@@ -157,7 +158,7 @@ func (in *installation) end(done []installedPlugin, errs []error) error {
 	return errors.Join(errs...)
 }
 
-// tell prints what was installed, and how to use it.
+// tell prints the installed plugin and how to use it.
 func (in *installation) tell(p installedPlugin) error {
 	if in.json {
 		return nil
@@ -171,7 +172,7 @@ func (in *installation) tell(p installedPlugin) error {
 	return err
 }
 
-// commandLine returns a command of gdask for this configuration.
+// commandLine returns a gdask command line that includes the current --config flags.
 func (a *app) commandLine(rest string) string {
 	words := []string{"gdask"}
 	for _, file := range a.files {
@@ -180,8 +181,9 @@ func (a *app) commandLine(rest string) string {
 	return strings.Join(append(words, rest), " ")
 }
 
-// install gets a plugin, checks it, and puts it into the plugin directory and the lock file. When locked is not empty, it is what the lock
-// file wants for the plugin of this key.
+// install fetches and checks a plugin, then adds it to the plugin directory and the lock
+// file. If locked is non-empty, it is the lock file entry for key that the plugin must
+// match.
 func (in *installation) install(ctx context.Context, source install.Source, key string, locked lockfile.Binary) (p installedPlugin, err error) {
 	dir, staged, err := in.stage()
 	if err != nil {
@@ -214,7 +216,8 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 		return p, err
 	}
 	if p.Version, err = in.check(ctx, p, checked); err != nil {
-		return p, errors.New(strings.ReplaceAll(inOneLine(err), checked, "the file")) // which has gone when somebody reads this
+		// The staged path no longer exists by the time the error is shown.
+		return p, errors.New(strings.ReplaceAll(inOneLine(err), checked, "the file"))
 	}
 	if err := in.place(ctx, &p, checked, e.Binary); err != nil {
 		return p, err
@@ -222,10 +225,11 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 	return p, in.warn(p)
 }
 
-// stagePrefix begins the names of directories in which plugins are checked.
+// stagePrefix is the name prefix of the staging directories in which plugins are checked.
 const stagePrefix = ".install-"
 
-// stage makes a directory in the first plugin directory to which the user can write. A plugin gets from there to its place in one step.
+// stage creates a staging directory inside the first writable plugin directory, so that
+// the plugin can be moved into place atomically.
 func (in *installation) stage() (dir string, staged *lockeddir.Dir, err error) {
 	var errs []error
 	for _, dir := range in.dirs {
@@ -244,11 +248,11 @@ func (in *installation) stage() (dir string, staged *lockeddir.Dir, err error) {
 	return "", nil, fmt.Errorf("there is no plugin directory to which you can write; name one by --plugin-dir: %w", errors.Join(errs...))
 }
 
-// place moves a plugin to its path and writes the lock file.
+// place moves a plugin to its final path and updates the lock file.
 func (in *installation) place(ctx context.Context, p *installedPlugin, from string, b lockfile.Binary) error {
 	return in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {
 		lock.Set(lockfile.Key(p.Kind, p.Name), p.Version, b)
-		p.replaced, _ = process.Checksum(p.Path) // none when there is no file
+		p.replaced, _ = process.Checksum(p.Path) // empty if the file does not exist
 		p.Changed = p.replaced != p.Checksum
 		return func() error {
 			if !p.Changed {
@@ -259,7 +263,8 @@ func (in *installation) place(ctx context.Context, p *installedPlugin, from stri
 	})
 }
 
-// changeLock reads and writes the lock file while no other command does. change returns what to do just before it is written.
+// changeLock updates the lock file while excluding other gdask commands. change returns a
+// function to run just before the file is written.
 func (a *app) changeLock(ctx context.Context, change func(*lockfile.File) (before func() error, err error)) error {
 	if a.settings.LockFile == "" {
 		return errNoLockFile
@@ -284,7 +289,8 @@ func (a *app) changeLock(ctx context.Context, change func(*lockfile.File) (befor
 	return lock.Write(a.settings.LockFile, before)
 }
 
-// warnOfOtherLock says so when the file that was replaced is the one that clusters without --config need.
+// warnOfOtherLock prints a warning if the replaced file is the one required by clusters
+// started without --config.
 func (in *installation) warnOfOtherLock(p installedPlugin) {
 	own := filepath.Join(config.FromEnvironment(in.environ).UserDir, lockfile.Name)
 	lock, err := lockfile.Read(own)
@@ -294,7 +300,7 @@ func (in *installation) warnOfOtherLock(p installedPlugin) {
 	}
 }
 
-// warn says why a start would not use the plugin that was installed.
+// warn prints a warning if a cluster would not use the newly installed plugin.
 func (in *installation) warn(p installedPlugin) error {
 	in.warnOfOtherLock(p)
 	known, err := in.withoutLock()
@@ -302,7 +308,7 @@ func (in *installation) warn(p installedPlugin) error {
 		return err
 	}
 	e, err := known.find(p.Kind + "/" + p.Name)
-	path, _ := filepath.EvalSymlinks(p.Path) // as catalog has it
+	path, _ := filepath.EvalSymlinks(p.Path) // the catalog resolves symlinks too
 	pinned := settingsOf(in.settings, catalog.Entry{Kind: p.Kind, Name: p.Name})
 	option := "plugins." + p.Kind + "." + p.Name
 	switch {

@@ -18,7 +18,8 @@ import (
 	"github.com/gdask/gdask/plugins/lockfile"
 )
 
-// pluginText is a plugin with the name demo and a version: this test binary.
+// pluginText returns a script that runs the test binary as the demo plugin with the given
+// version.
 func pluginText(t *testing.T, version string) string {
 	t.Helper()
 	self, err := os.Executable()
@@ -28,18 +29,18 @@ func pluginText(t *testing.T, version string) string {
 	return "#!/bin/sh\n" + pluginEnv + "=" + version + " exec '" + self + "' \"$@\"\n"
 }
 
-// homeOf returns the home of an environment.
+// homeOf returns the home directory in env.
 func homeOf(env []string) string { return strings.TrimPrefix(env[0], "HOME=") }
 
-// installedPath is where the plugin demo is installed for an environment.
+// installedPath returns the install path of the demo plugin in env.
 func installedPath(env []string) string {
 	return filepath.Join(homeOf(env), ".local/share/gdask/plugins/gdask-plugin-worker-demo")
 }
 
-// lockPath is the lock file of an environment.
+// lockPath returns the path of the lock file in env.
 func lockPath(env []string) string { return filepath.Join(homeOf(env), ".config/gdask", lockfile.Name) }
 
-// textOf is the content of a file.
+// textOf returns the contents of a file.
 func textOf(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
@@ -49,7 +50,7 @@ func textOf(t *testing.T, path string) string {
 	return string(text)
 }
 
-// names are the names of the files in a directory, also of hidden ones.
+// names lists the files in a directory, including hidden ones.
 func names(t *testing.T, dir string) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -73,7 +74,7 @@ func TestAnInstalledPluginIsLockedAndUsed(t *testing.T) {
 	}
 	command(t, env, "plugin", "list").want(t, exitOK, "LOCKED", "1.2.3    yes     ok")
 	command(t, env, "plugin", "install", file).want(t, exitOK, "already there: worker/demo 1.2.3")
-	t.Setenv("HOME", homeOf(env)) // which clusters see
+	t.Setenv("HOME", homeOf(env)) // clusters read the real environment
 	command(t, env, "run", "--worker-class=demo", "--n-workers=1", "--dashboard-address=none", "--", "true").want(t, exitOK)
 }
 
@@ -124,7 +125,8 @@ func TestWhatIsNoUsablePluginIsNotInstalled(t *testing.T) {
 	command(t, env, "plugin", "install", "./a", "./b", "--sha256=1").want(t, exitUsage, "not 64 hexadecimal digits")
 }
 
-// TestTheLockFileBringsTheSamePluginsToAnotherMachine has a server whose file changes.
+// TestTheLockFileBringsTheSamePluginsToAnotherMachine uses a server whose file changes
+// during the test.
 func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 	text := pluginText(t, "1.2.3")
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, text) }))
@@ -184,15 +186,15 @@ func TestAStartRefusesAFileThatIsNotTheLockedOne(t *testing.T) {
 	if err := os.WriteFile(installedPath(env), []byte(other), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv("HOME", homeOf(env)) // which clusters see
+	t.Setenv("HOME", homeOf(env)) // clusters read the real environment
 	start := []string{"run", "--worker-class=demo", "--n-workers=1", "--dashboard-address=none", "--", "true"}
 	advice := "is not the file that " + lockPath(env) + " names"
 	command(t, env, start...).want(t, exitFailed, advice, "`gdask plugin install` puts that back")
 	command(t, env, "plugin", "verify", "demo").want(t, exitFailed, advice)
 	command(t, env, "plugin", "list").want(t, exitOK, "differs", advice)
-	command(t, env, "config", "check").want(t, exitOK, advice, "configuration is valid") // it uses another class
+	command(t, env, "config", "check").want(t, exitOK, advice, "configuration is valid") // this configuration uses another class
 
-	// A checksum in the configuration goes first.
+	// A checksum in the configuration takes precedence.
 	pin := fmt.Sprintf("plugins: {worker: {demo: {checksum: 'sha256:%x'}}}\n", sha256.Sum256([]byte(other)))
 	if err := os.WriteFile(filepath.Join(filepath.Dir(lockPath(env)), "pin.yaml"), []byte(pin), 0o600); err != nil {
 		t.Fatal(err)
@@ -260,7 +262,8 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 	}
 	var list []listedPlugin
 	read(&list, "plugin", "list")
-	if p := list[1]; p.Name != "demo" || p.Version != "1.2.3" || p.Locked != lockAgrees || p.Problem != "" || !list[0].Builtin { // which is the class dask
+	// The first entry is the builtin dask class.
+	if p := list[1]; p.Name != "demo" || p.Version != "1.2.3" || p.Locked != lockAgrees || p.Problem != "" || !list[0].Builtin {
 		t.Errorf("%+v", list)
 	}
 	var verified verifiedPlugin
@@ -285,7 +288,7 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 	}
 }
 
-// goEnviron is an environment in which Go finds the modules of this test alone.
+// goEnviron returns an environment in which Go can only find this test's modules.
 func goEnviron(t *testing.T, more ...string) []string {
 	t.Helper()
 	out, err := programWithin(t, patience, "go", "env", "GOCACHE").Output()
@@ -295,7 +298,7 @@ func goEnviron(t *testing.T, more ...string) []string {
 	return environ(t, append(more, "GOCACHE="+strings.TrimSpace(string(out)), "GOMODCACHE="+t.TempDir(), "GOFLAGS=-modcacherw", "GOTOOLCHAIN=local", "GOPRIVATE=example.com")...)
 }
 
-// moduleFiles is a module without dependencies, whose program executes the plugin demo.
+// moduleFiles returns a dependency-free module whose program executes the demo plugin.
 func moduleFiles(t *testing.T, module, version string) map[string]string {
 	t.Helper()
 	self, err := os.Executable()
@@ -309,7 +312,7 @@ func moduleFiles(t *testing.T, module, version string) map[string]string {
 	}
 }
 
-// A repository has the module in a subfolder, with a tag and a later commit on a branch.
+// The module is in a subdirectory of a repository that has a tag and a later commit on a branch.
 func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 	repository, module := t.TempDir(), "example.com/plugins.git/examples/worker-demo"
 	git := func(args ...string) string {
@@ -358,7 +361,7 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 	command(t, env, "plugin", "install", module+"@replaced").want(t, exitFailed, "replace or exclude directives", "plugin install ./FOLDER")
 	command(t, env, "plugin", "install", module+"@v3.0.0").want(t, exitFailed, "go could not build it")
 
-	second := goEnviron(t, fromRepository...) // the same file comes of it on another machine
+	second := goEnviron(t, fromRepository...) // another machine builds an identical file
 	if err := os.MkdirAll(filepath.Dir(lockPath(second)), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -367,7 +370,7 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 		if err := os.WriteFile(lockPath(second), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_ = os.Remove(installedPath(second)) // of the first round
+		_ = os.Remove(installedPath(second)) // left by the first round
 		command(t, second, "plugin", "install").want(t, exitOK, "installed worker/demo 1.0.0")
 		if textOf(t, installedPath(second)) != textOf(t, installedPath(env)) {
 			t.Error("the same module gave another file")

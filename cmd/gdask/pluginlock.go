@@ -12,15 +12,15 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// How a plugin's file compares with the lock file.
+// Results of comparing a plugin's file with the lock file.
 const (
 	lockAgrees  = "yes"
-	lockNot     = "no" // it is not in the lock file
+	lockNot     = "no" // not in the lock file
 	lockDiffers = "differs"
-	lockMissing = "missing" // there is no file
+	lockMissing = "missing" // locked but not installed
 )
 
-// compareWithLock returns how the file of a plugin compares with the lock file.
+// compareWithLock compares a plugin's file with the lock file.
 func compareWithLock(lock *lockfile.File, e catalog.Entry) string {
 	want := lock.Checksum(e.Kind, e.Name)
 	if e.Builtin || want == "" {
@@ -32,7 +32,7 @@ func compareWithLock(lock *lockfile.File, e catalog.Entry) string {
 	return lockAgrees
 }
 
-// missingPlugins returns the plugins of the lock file that are not among the entries.
+// missingPlugins returns the locked plugins that are not in entries.
 func (a *app) missingPlugins(lock *lockfile.File, entries []catalog.Entry) (missing []catalog.Entry) {
 	for _, key := range lock.Keys() {
 		kind, name, _ := strings.Cut(key, "/")
@@ -43,7 +43,7 @@ func (a *app) missingPlugins(lock *lockfile.File, entries []catalog.Entry) (miss
 	return missing
 }
 
-// lockNotes say which plugins of the lock file are missing or differ.
+// lockNotes returns a note for each locked plugin that is missing or has a different checksum.
 func (a *app) lockNotes(s *settings.Settings) ([]error, error) {
 	lock, err := lockfile.Read(s.Options.Plugins.LockFile)
 	if err != nil || len(lock.Plugins) == 0 {

@@ -42,10 +42,10 @@ func (a *app) pluginNewCommand() *cobra.Command {
 	return cmd
 }
 
-// modulePath matches the paths that Go accepts for a module which is not downloaded.
+// modulePath matches the paths that Go accepts for a local module.
 var modulePath = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._~/-]*[A-Za-z0-9]$`)
 
-// completeModule checks the flags and fills in the defaults.
+// completeModule validates the flags and fills in defaults.
 func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 	if !skeleton.HasKind(m.Kind) {
 		return usagef("%q is not a kind of plugin that can be created; write worker, comm or cluster before the name", m.Kind)

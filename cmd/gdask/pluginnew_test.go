@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// checkout is the root of this tree.
+// checkout returns the repository root.
 func checkout(t *testing.T) string {
 	t.Helper()
 	root, err := filepath.Abs("../..")
@@ -21,7 +21,7 @@ func checkout(t *testing.T) string {
 	return root
 }
 
-// What the command writes must work as it is, without a network.
+// The generated module must work unmodified and offline.
 func TestNewPluginsBuildAndConform(t *testing.T) {
 	for _, c := range []struct{ kind, next, only, passed string }{
 		{"worker", "gdask --worker-class=shout", "^(static|handshake|config)/", "all 18 cases passed"},
@@ -53,7 +53,7 @@ func TestNewPluginsBuildAndConform(t *testing.T) {
 	}
 }
 
-// checkStartsWorkers runs a cluster with the manager shout.
+// checkStartsWorkers runs a cluster with the shout manager.
 func checkStartsWorkers(t *testing.T, binary string) {
 	t.Helper()
 	config := write(t, "shout.yaml", fmt.Sprintf("plugins: {cluster: {shout: {cmd: %q}}}", binary))
@@ -64,7 +64,7 @@ func checkStartsWorkers(t *testing.T, binary string) {
 	c.ends(t, exitOK)
 }
 
-// checkNewFiles checks the files of a new plugin that people read.
+// checkNewFiles checks the human-readable files of a new plugin.
 func checkNewFiles(t *testing.T, dir string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, "main.go"))
@@ -83,7 +83,7 @@ func checkNewFiles(t *testing.T, dir string) {
 	}
 }
 
-// Two plugins of one name are an error when they are used, which is late.
+// Without this warning, a name collision would not be reported until the plugin is used.
 func TestNewPluginSaysThatItsNameIsTaken(t *testing.T) {
 	plugins := t.TempDir()
 	taken := filepath.Join(plugins, "gdask-plugin-worker-shout")

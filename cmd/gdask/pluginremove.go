@@ -16,11 +16,11 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// removedPlugin is what `gdask plugin remove` says with --json.
+// removedPlugin is an entry in the output of `gdask plugin remove --json`.
 type removedPlugin struct {
 	Kind string `json:"kind"`
 	Name string `json:"name"`
-	Path string `json:"path"` // of the file that was removed; "" when there was none
+	Path string `json:"path"` // the removed file, if there was one
 }
 
 func (a *app) pluginRemoveCommand() *cobra.Command {
@@ -55,7 +55,7 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 	return cmd
 }
 
-// removePlugin removes the first file of a plugin that a search finds, and its entry in the lock file.
+// removePlugin removes a plugin's first file in the search path and its lock file entry.
 func (a *app) removePlugin(ctx context.Context, s *settings.Settings, name string) (p removedPlugin, err error) {
 	free := *s
 	free.Options.Plugins.LockFile = ""

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// installLocked installs all that the lock file names, and nothing else.
+// installLocked installs exactly the plugins in the lock file.
 func (in *installation) installLocked(ctx context.Context) error {
 	path := in.settings.LockFile
 	lock, err := lockfile.Read(path)
@@ -41,7 +41,7 @@ func (in *installation) installLocked(ctx context.Context) error {
 	return in.end(done, errs)
 }
 
-// installKey installs a plugin of the lock file, unless it is there.
+// installKey installs a locked plugin unless it is already installed.
 func (in *installation) installKey(ctx context.Context, known knownPlugins, key string, locked lockfile.Plugin) (p installedPlugin, err error) {
 	b, ok := locked.Files[lockfile.Platform()]
 	if !ok {
@@ -63,7 +63,8 @@ func (in *installation) installKey(ctx context.Context, known knownPlugins, key 
 	return in.install(ctx, source, key, b)
 }
 
-// anyModule returns the Go module from which a plugin was built for another system. It gives one for this system, too.
+// anyModule returns the Go module that a plugin was built from on another platform, so
+// that it can be built for this one too.
 func anyModule(p lockfile.Plugin) lockfile.Binary {
 	for _, platform := range slices.Sorted(maps.Keys(p.Files)) {
 		if b := p.Files[platform]; b.ModuleChecksum != "" {
@@ -74,7 +75,7 @@ func anyModule(p lockfile.Plugin) lockfile.Binary {
 	return lockfile.Binary{}
 }
 
-// compare returns an error if an executable is not the one of the lock file.
+// compare returns an error if an executable does not match the lock file.
 func (in *installation) compare(e install.Executable, key string, locked lockfile.Binary) error {
 	again := in.commandLine("plugin install " + locked.Source)
 	switch {

@@ -23,8 +23,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// registerFunctions registers the functions of the conformance suite, so that this
-// command's own worker classes pass it, too. Call it before cluster.Main.
+// registerFunctions registers the conformance suite's functions so that the builtin
+// worker classes can pass the suite. It must be called before cluster.Main.
 func registerFunctions() {
 	for name, fn := range suite.Functions() {
 		gdask.Func[any](name, fn)
@@ -64,7 +64,7 @@ func (a *app) pluginTestCommand() *cobra.Command {
 	return cmd
 }
 
-// findProgram returns how to start the plugin that arg names: a path, or the name of a plugin
+// findProgram returns the program to run for arg, which is a path or the name of a plugin
 // or builtin class.
 func (a *app) findProgram(ctx context.Context, s *settings.Settings, arg string) (suite.Program, error) {
 	first, _, _ := strings.Cut(filepath.ToSlash(arg), "/")
@@ -75,7 +75,7 @@ func (a *app) findProgram(ctx context.Context, s *settings.Settings, arg string)
 			return suite.Program{}, err
 		}
 		info, err := os.Stat(path)
-		if err == nil && info.IsDir() { // the module that plugin new has written: its executable has the same name
+		if err == nil && info.IsDir() { // a module from "plugin new" builds an executable with the same name
 			if _, err = os.Stat(filepath.Join(path, filepath.Base(path))); err != nil {
 				return suite.Program{}, fmt.Errorf("%s is a directory; build the plugin and give the path of its executable", path)
 			}
@@ -100,8 +100,8 @@ func (a *app) findProgram(ctx context.Context, s *settings.Settings, arg string)
 	return p, err
 }
 
-// pluginProgram returns how to start the plugin e with its settings. A builtin class is
-// started as this executable.
+// pluginProgram returns the program that runs plugin e with its settings. A builtin class
+// is run by this executable.
 func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Program, error) {
 	p := suite.Program{Kind: e.Kind, Path: e.Path, Args: s.Args, RequireTLS: s.MTLS == "on"}
 	for k, v := range s.Env {
@@ -118,7 +118,7 @@ func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Pro
 	if e.Kind == pluginhandshake.KindWorker && e.Name == worker.Dask {
 		return p, usagef("the workers of the class %s are Dask's own, and the suite has no tasks for them", e.Name)
 	}
-	if p.Class = e.Name; e.Kind == pluginhandshake.KindWorker && e.Name == worker.Subprocess { // threadpool in a process of its own
+	if p.Class = e.Name; e.Kind == pluginhandshake.KindWorker && e.Name == worker.Subprocess { // threadpool in a separate process
 		p.Class = worker.Threadpool
 	}
 	var err error
@@ -126,14 +126,14 @@ func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Pro
 	return p, err
 }
 
-// encodeConfig returns the configuration of a plugin as gdask gives it to the plugin.
+// encodeConfig encodes a plugin's configuration in the form that gdask passes to the plugin.
 func encodeConfig(ctx context.Context, known knownPlugins, e catalog.Entry, config map[string]any) ([]byte, error) {
 	if len(config) == 0 {
 		return nil, nil
 	}
 	schema := managerSchema(e)
 	if !e.Builtin {
-		if says, err := schemaOf(ctx, known, e); err == nil { // the suite tells if the plugin does not describe itself
+		if says, err := schemaOf(ctx, known, e); err == nil { // the suite reports a failure to describe the plugin
 			schema = says.Config
 		}
 	}
@@ -148,8 +148,8 @@ func addCaseFlag(flags *pflag.FlagSet, pattern *string, example string) {
 	flags.StringVar(pattern, "run", "", "run only cases whose names match this regular `expression`, such as "+example)
 }
 
-// runSuite runs the cases of the conformance suite that match only, and prints a line for each.
-// names are those of all cases.
+// runSuite runs the conformance cases that match only and prints a line for each. names
+// lists all available cases.
 func (a *app) runSuite(ctx context.Context, path string, only *regexp.Regexp, names []string, run func(*testReport)) error {
 	_, _ = fmt.Fprintln(a.out, path)
 	r := &testReport{app: a, ctx: ctx, only: only, noted: map[string]bool{}}
@@ -171,30 +171,29 @@ func (a *app) runSuite(ctx context.Context, path string, only *regexp.Regexp, na
 	return err
 }
 
-// testReport prints each case as it ends. The conformance suite uses it like a
-// *testing.T.
+// testReport prints each case as it finishes. The conformance suite uses it like a *testing.T.
 type testReport struct {
 	app             *app
 	ctx             context.Context
 	only            *regexp.Regexp
 	noted           map[string]bool
 	cases, failures int
-	unchecked       int      // cases that had nothing to check
-	checksNothing   bool     // the case that runs is one of them
-	errors, notes   []string // of the case that runs
+	unchecked       int      // number of cases with nothing to check
+	checksNothing   bool     // whether the current case has nothing to check
+	errors, notes   []string // messages from the current case
 }
 
-// Context ends with the command.
+// Context returns the command's context.
 func (r *testReport) Context() context.Context { return r.ctx }
 
-// Run runs one case and prints its line.
+// Run runs one case and prints its result.
 func (r *testReport) Run(name string, f func(*testReport)) bool {
 	if r.ctx.Err() != nil || !r.only.MatchString(name) {
 		return true
 	}
 	began := time.Now()
 	f(r)
-	if r.ctx.Err() != nil { // the interrupt made the case fail
+	if r.ctx.Err() != nil { // the case failed because of the interrupt
 		return false
 	}
 	r.cases++
@@ -214,7 +213,7 @@ func (r *testReport) Run(name string, f func(*testReport)) bool {
 	return !failed
 }
 
-// printNotes prints what was reported since the last call.
+// printNotes prints the messages reported since the last call.
 func (r *testReport) printNotes(indent string) {
 	for _, text := range append(r.notes, r.errors...) {
 		_, _ = fmt.Fprintf(r.app.out, "%s%s\n", indent, strings.ReplaceAll(text, "\n", "\n"+indent))
@@ -222,12 +221,12 @@ func (r *testReport) printNotes(indent string) {
 	r.errors, r.notes = nil, nil
 }
 
-// Errorf makes the case that runs fail.
+// Errorf marks the current case as failed.
 func (r *testReport) Errorf(format string, args ...any) {
 	r.errors = append(r.errors, fmt.Sprintf(format, args...))
 }
 
-// Logf prints a remark below the case, each only once.
+// Logf prints a note below the current case. Duplicate notes are dropped.
 func (r *testReport) Logf(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	r.checksNothing = r.checksNothing || strings.HasPrefix(text, suite.NotChecked)

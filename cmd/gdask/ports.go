@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// portPair are the ports of one worker and its nanny: numbers, ranges, or "".
+// portPair holds the ports of a worker and its nanny. Each is a number, a range, or empty.
 type portPair struct{ worker, nanny string }
 
-// portRange is the ports from first to last; zero is none.
+// portRange is an inclusive range of ports. The zero value is empty.
 type portRange struct{ first, last int }
 
 func (r portRange) size() int {
@@ -29,8 +29,8 @@ func (r portRange) String() string {
 	return fmt.Sprintf("%d:%d", r.first, r.last)
 }
 
-// sharePorts gives each of n workers and their nannies a part of the ranges --worker-port
-// and --nanny-port.
+// sharePorts divides the --worker-port and --nanny-port ranges among n workers and their
+// nannies.
 func sharePorts(worker, nanny string, n int) ([]portPair, error) {
 	w, err := parsePorts("--worker-port", worker)
 	if err != nil {
@@ -70,7 +70,7 @@ func pairs(ws, nys []portRange) []portPair {
 	return out
 }
 
-// splitRange cuts a range into n parts of almost equal length.
+// splitRange splits r into n parts of nearly equal size.
 func splitRange(flag string, r portRange, n int) ([]portRange, error) {
 	parts := make([]portRange, n)
 	size := r.size()
@@ -86,7 +86,7 @@ func splitRange(flag string, r portRange, n int) ([]portRange, error) {
 	return parts, nil
 }
 
-// parsePorts reads a number or "first:last"; "" and 0 leave the choice to the system.
+// parsePorts parses a port number or "first:last". "" and "0" let the system choose.
 func parsePorts(flag, text string) (portRange, error) {
 	if text == "" || text == "0" {
 		return portRange{}, nil

@@ -114,7 +114,7 @@ func (a *app) programTestCommand() *cobra.Command {
 			return a.runSuite(cmd.Context(), path, only, suite.ProgramHostNames(), func(r *testReport) { suite.ProgramHost(r, p) })
 		},
 	}
-	cmd.Flags().SetInterspersed(false) // what follows the path is for the program
+	cmd.Flags().SetInterspersed(false) // arguments after the path belong to the program
 	addCaseFlag(cmd.Flags(), &pattern, "cancel")
 	return cmd
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-// whichProgram returns the program that runs it.
+// whichProgram returns the ID of the program that runs it.
 var whichProgram = gdask.Func[string]("which-program", program.Self)
 
 func printProgram(ctx context.Context, address string) error {
@@ -33,7 +33,7 @@ func printProgram(ctx context.Context, address string) error {
 	return errors.Join(err, c.Close())
 }
 
-// anotherBuild returns another build of this test binary, and its ID.
+// anotherBuild returns the path and ID of a different build of the test binary.
 func anotherBuild(t *testing.T, change string) (path, id string) {
 	t.Helper()
 	self, err := os.Executable()
@@ -91,7 +91,7 @@ func TestArgumentsOfPrograms(t *testing.T) {
 	command(t, environ(t), "programs", "remove", "tcp://127.0.0.1:1").want(t, exitUsage, "names or IDs")
 }
 
-// This test binary is a program with the functions of the suite.
+// The test binary itself registers the suite's functions.
 func TestProgramsTest(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/python/interpreter"
 )
 
-// firstProgram makes a module outside of this tree with the first program of the README.
+// firstProgram creates a module outside the repository that contains the README's first program.
 func firstProgram(t *testing.T) (dir string) {
 	t.Helper()
 	root := checkout(t)
@@ -52,8 +52,8 @@ func TestTheManualNamesTheOldestPython(t *testing.T) {
 	}
 }
 
-// The first program of the README runs unchanged on every kind of cluster, also as the command
-// tells people to start it.
+// The README's first program must run unchanged on every kind of cluster, including with
+// the instructions that the command prints.
 func TestTheFirstProgramOfTheReadme(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -72,7 +72,7 @@ func TestTheFirstProgramOfTheReadme(t *testing.T) {
 		t.Helper()
 		cmd := programWithin(t, buildPatience, "sh", "-c", line)
 		cmd.Dir, cmd.Env = dir, append(slices.Clip(env), "GOFLAGS=-mod=readonly", "GOPROXY=off", "GOWORK=off")
-		var warnings strings.Builder // such as that the dashboard's port is taken
+		var warnings strings.Builder // for example, dashboard port in use
 		cmd.Stderr = &warnings
 		out, err := cmd.Output()
 		if err != nil || string(out) != "49\n" {

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// readOnly makes all directories read-only, except for the one in TMPDIR, and then runs a command.
+// readOnly is a script that makes all directories except TMPDIR read-only and then runs a
+// command.
 const readOnly = `
 for directory in / /tmp /dev/shm /run /var/tmp; do
   if [ -d $directory ]; then mount --bind $directory $directory && mount -o remount,ro,bind $directory || exit 99; fi
@@ -17,7 +18,8 @@ done
 if [ -n "$TMPDIR" ]; then mount --bind "$TMPDIR" "$TMPDIR" && mount -o remount,rw,bind "$TMPDIR" || exit 99; fi
 cd /; exec "$@"`
 
-// inContainer has a command run in a container with a read-only root, no home, and only the directory temp to write to.
+// inContainer makes a command run in a container with a read-only root and no home
+// directory. Only temp is writable.
 func inContainer(temp string) func(cmd *exec.Cmd) {
 	return func(cmd *exec.Cmd) {
 		cmd.Env = []string{commandEnv + "=1", "PATH=" + os.Getenv("PATH"), "HOME=/", "TMPDIR=" + temp, "GORACE=atexit_sleep_ms=0"}
@@ -34,7 +36,7 @@ func TestAContainerWithAReadOnlyRootNeedsOnlyTMPDIR(t *testing.T) {
 		return
 	}
 	cluster := []string{"run", "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--", "true"}
-	temp, err := os.MkdirTemp("/tmp", "g") //nolint:usetesting // names of sockets must be short
+	temp, err := os.MkdirTemp("/tmp", "g") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,11 +15,11 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testgate"
 )
 
-// session is a scheduler with two workers, each in a process of its own, and a program.
+// session is a scheduler, two workers in separate processes, and a client.
 type session struct {
 	address, port      string
-	config             string // of the scheduler
-	states             string // directory
+	config             string // scheduler configuration
+	states             string // state directory
 	scheduler, workers *child
 	client             *gdask.Client
 }
@@ -36,7 +36,7 @@ func startSession(ctx context.Context, t *testing.T, scheme string, workerFlags 
 		t.Fatal(err)
 	}
 	s.client = client
-	t.Cleanup(func() { _ = client.Close() }) // its scheduler may be gone
+	t.Cleanup(func() { _ = client.Close() }) // the scheduler may be gone
 	if err := client.WaitForWorkers(ctx, 2); err != nil {
 		t.Fatal(err)
 	}
@@ -88,10 +88,10 @@ func TestAPlannedRestartOfTheSchedulerLosesNothing(t *testing.T) {
 	check(gdask.NewVariable[int](s.client, "variable").Set(ctx, 3))
 	queue := gdask.NewQueue[int](s.client, "queue", 0)
 	check(queue.Put(ctx, 4))
-	for range 200 { // after that many messages, the client asks for a confirmation, and does not send them again
+	for range 200 { // enough messages for the client to request an ack and not resend them
 		check(gdask.NewVariable[int](s.client, "none").Delete())
 	}
-	_, err = waitAtGate.Submit(s.client, 6, open).Result(ctx) // this answer follows the confirmation
+	_, err = waitAtGate.Submit(s.client, 6, open).Result(ctx) // this reply follows the ack
 	check(err)
 	waiting := make(chan error, 1)
 	event := gdask.NewEvent(s.client, "event")
@@ -105,7 +105,7 @@ func TestAPlannedRestartOfTheSchedulerLosesNothing(t *testing.T) {
 		} else if st, err := os.Stat(files[0]); err != nil || st.Mode().Perm() != 0o600 {
 			t.Fatalf("%v, %v", st, err)
 		}
-		go func() { put <- queue.Put(ctx, 8) }() // there is no scheduler now
+		go func() { put <- queue.Put(ctx, 8) }() // no scheduler is running
 		s.startScheduler(t)
 		check(<-put)
 	}
@@ -128,10 +128,11 @@ func TestAPlannedRestartOfTheSchedulerLosesNothing(t *testing.T) {
 		t.Errorf("the workers have ended:\n%s", s.workers.err)
 	default:
 	}
-	check(s.client.Close()) // while there is a scheduler
+	check(s.client.Close()) // close while the scheduler is running
 }
 
-// checkStored checks what the program has stored in the cluster: values in a dataset, a variable and a queue, and one that it has scattered.
+// checkStored checks the values that the client stored in a dataset, a variable and a
+// queue, and the value it scattered.
 func (s *session) checkStored(ctx context.Context, t *testing.T, scattered *gdask.Future[int], queue *gdask.Queue[int]) {
 	t.Helper()
 	if got, err := scattered.Result(ctx); err != nil || got != 7 {
@@ -171,7 +172,7 @@ func TestTemporaryCertificatesOfASchedulerAreKeptForTheNextOne(t *testing.T) {
 	}
 }
 
-// openGate returns the address of a gate through which tasks pass at once.
+// openGate returns the address of a gate that is already open.
 func openGate(t *testing.T) string {
 	g := testgate.New(t)
 	g.Open()

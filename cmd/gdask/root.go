@@ -23,21 +23,21 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// app is one run of the gdask command.
+// app holds the state of one gdask invocation.
 type app struct {
 	environ []string
-	out     io.Writer // for what the user asked for
-	err     io.Writer // for messages
+	out     io.Writer // command output
+	err     io.Writer // diagnostics
 	files   []string  // --config
 
-	settings *settings.Settings             // as the command has loaded them; nil before
-	complete func(*settings.Settings) error // sets what the command's arguments say; may be nil
-	log      *service.LogFile               // nil when messages go to err
+	settings *settings.Settings             // nil until the command loads them
+	complete func(*settings.Settings) error // applies the command's arguments; may be nil
+	log      *service.LogFile               // nil when logging to err
 }
 
-// getenv is the value of a variable, "" when it is not set.
+// getenv returns the value of an environment variable, or "" if it is unset.
 func (a *app) getenv(name string) string {
-	for _, kv := range slices.Backward(a.environ) { // the last one counts
+	for _, kv := range slices.Backward(a.environ) { // the last entry wins
 		if k, v, _ := strings.Cut(kv, "="); k == name {
 			return v
 		}
@@ -45,7 +45,8 @@ func (a *app) getenv(name string) string {
 	return ""
 }
 
-// load reads the configuration with the flags of a command; flagKeys are their keys.
+// load loads the configuration, including the command's flags. flagKeys maps flag names
+// to configuration keys.
 func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.Settings, error) {
 	sources := config.FromEnvironment(a.environ)
 	sources.Files = append(sources.Files, a.files...)
@@ -64,7 +65,8 @@ func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.
 	return s, nil
 }
 
-// use makes the settings those of the command, and says what they leave out of Dask's configuration.
+// use makes s the command's settings and warns about any values from Dask's configuration
+// that were ignored.
 func (a *app) use(s *settings.Settings) error {
 	a.settings = s
 	s.Options.Scheduler.Version = versionText()
@@ -81,7 +83,8 @@ func (a *app) use(s *settings.Settings) error {
 	return a.complete(s)
 }
 
-// check calls f to check the settings, and again without the values of Dask's configuration that it finds wrong.
+// check validates the settings with f. If f rejects values that came from Dask's
+// configuration, check retries without them.
 func (a *app) check(s *settings.Settings, f func(*settings.Settings) error) (*settings.Settings, error) {
 	for {
 		err := f(s)
@@ -96,8 +99,9 @@ func (a *app) check(s *settings.Settings, f func(*settings.Settings) error) (*se
 	}
 }
 
-// start calls run, which calls started when the rest is no longer about the configuration. When something in Dask's configuration makes it
-// fail before, it is called again without that.
+// start calls run, which must call started once the configuration can no longer cause a
+// failure. If run fails before that point because of a value from Dask's configuration,
+// start retries without that value.
 func (a *app) start(ctx context.Context, s *settings.Settings, run func(s *settings.Settings, started func()) error) error {
 	for {
 		isStarted := false
@@ -116,7 +120,7 @@ func (a *app) start(ctx context.Context, s *settings.Settings, run func(s *setti
 	}
 }
 
-// logger returns the logger of the command, which writes to standard error or the configured file.
+// logger returns the command's logger, which writes to stderr or to the configured log file.
 func (a *app) logger(s *settings.Settings) hclog.Logger {
 	out := a.err
 	if s.LogFile != "" {
@@ -159,8 +163,8 @@ func (a *app) root() *cobra.Command {
 	return cmd
 }
 
-// completePlugins returns a function that completes the names of plugins of a kind, also of builtin
-// ones.
+// completePlugins returns a shell completion function for the plugins of the given kind,
+// including builtins.
 func (a *app) completePlugins(kind string, others ...string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		s, err := a.load(cmd.Flags(), nil)
@@ -185,7 +189,7 @@ func (a *app) completePlugins(kind string, others ...string) cobra.CompletionFun
 	}
 }
 
-// addCommands adds commands under a heading of the help.
+// addCommands adds commands under a heading in the help output.
 func addCommands(root *cobra.Command, id, title string, commands ...*cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: id, Title: title})
 	for _, c := range commands {
@@ -194,7 +198,7 @@ func addCommands(root *cobra.Command, id, title string, commands ...*cobra.Comma
 	root.AddCommand(commands...)
 }
 
-// operator returns the commands for running clusters.
+// operator returns the commands that operate a running cluster.
 func (a *app) operator() *operate.Program {
 	return &operate.Program{Out: a.out, Err: a.err, Getenv: a.getenv, Security: func(flags *pflag.FlagSet) (security.Options, error) {
 		s, err := a.load(flags, nil)
@@ -205,10 +209,11 @@ func (a *app) operator() *operate.Program {
 	}}
 }
 
-// helpWidth is the length of lines in help texts.
+// helpWidth is the line width of help output.
 const helpWidth = 100
 
-// flagError suggests the most similar flag for an unknown one.
+// flagError converts a flag parsing error to a usage error, suggesting the closest match
+// for an unknown flag.
 func flagError(cmd *cobra.Command, err error) error {
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		text, value := invalid.Unwrap().Error(), strconv.Quote(invalid.GetValue())
@@ -232,14 +237,15 @@ func flagError(cmd *cobra.Command, err error) error {
 	return usagef("unknown flag %s%s", word, suggest.DidYouMean(word, names))
 }
 
-// otherFlags are names that other commands and Dask have for flags.
+// otherFlags maps flag names used by Dask or by other commands to their equivalents.
 var otherFlags = map[string]string{
 	"--nthreads": "--threads-per-worker", "--threads": "--threads-per-worker", "--cores": "--threads-per-worker", "--nworkers": "--n-workers", "--workers": "--n-workers",
 	"--threads-per-worker": "--nthreads", "--n-workers": "--nworkers", "--scheduler-port": "--port", "--temporary-directory": "--local-directory",
 	"--silence-logs": "--log-level", "--memory": "--memory-limit", "--manager": "--cluster", "--plugin-path": "--plugin-dir",
 }
 
-// arguments returns a check of the number of arguments. Errors call them what.
+// arguments returns a validator for the number of positional arguments. what describes
+// the arguments in error messages.
 func arguments(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if cmd.HasAvailableSubCommands() && len(args) > 0 {
@@ -270,7 +276,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	return usagef("unknown command %q of %s; the commands are %s", name, cmd.CommandPath(), strings.Join(names, ", "))
 }
 
-// group is a command that only has subcommands.
+// group returns a command that only holds subcommands.
 func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: arguments(0, 0, ""),

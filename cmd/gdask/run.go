@@ -25,16 +25,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Exit codes of shells for programs that they cannot start.
+// Exit codes that shells use when a program cannot be started.
 const (
 	exitNotExecutable = 126
 	exitNotFound      = 127
 )
 
-// outputDelay is how long output is copied after the end of a program, when processes that it has left behind hold it open.
+// outputDelay is how long to keep copying output after the program exits, in case
+// processes it left behind hold the pipes open.
 const outputDelay = time.Second
 
-// programEnd is the end of the program of `gdask run` with an exit code that is not 0.
+// programEnd is the error returned when the program of `gdask run` exits with a non-zero code.
 type programEnd struct{ code int }
 
 func (e *programEnd) Error() string {
@@ -62,7 +63,7 @@ func (a *app) runCommand() *cobra.Command {
 				}
 				return &programEnd{exitNotExecutable}
 			}
-			if err := operate.CheckOutput("--report", r.report); err != nil { // before the program has run for hours
+			if err := operate.CheckOutput("--report", r.report); err != nil { // fail now, not after hours of work
 				return err
 			}
 			s, err := a.loadCluster(cmd.Flags())
@@ -76,7 +77,7 @@ func (a *app) runCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.SetInterspersed(false) // what follows the program is for it
+	f.SetInterspersed(false) // arguments after the program belong to it
 	addClusterFlags(f, &pidFile)
 	f.BoolVar(&r.progress, "progress", false, "show the progress of the program's tasks; on a terminal, what the program prints appears above")
 	f.StringVar(&r.report, "report", "", "write a performance report to this HTML `file`")
@@ -87,14 +88,16 @@ func (a *app) runCommand() *cobra.Command {
 type programRun struct {
 	app      *app
 	path     string
-	args     []string // with the name of the program
+	args     []string // including the program name
 	progress bool
 	report   string
-	// showsOutput is true when the cluster writes what functions print to this terminal, so that the program need not.
+	// showsOutput is true if the cluster already writes task output to this terminal, so
+	// the program does not have to.
 	showsOutput bool
 }
 
-// showsOutput is false for workers on other machines, whose output goes to the logs of their jobs.
+// showsOutput reports whether task output appears on this terminal. The output of remote
+// workers goes to their job logs instead.
 func showsOutput(o *cluster.LocalOptions) bool {
 	elsewhere := func(manager string) bool { return !slices.Contains([]string{"", "local", "subprocess"}, manager) }
 	return !o.Plugins.HideOutput && !elsewhere(o.Manager) &&
@@ -117,7 +120,7 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	started := cmd.Start()
 	if started == nil {
 		stop := signals.passTo(ctx, cmd.Process)
-		_ = cmd.Wait() // the state tells more
+		_ = cmd.Wait() // ProcessState has the details
 		stop()
 	}
 	signals.release()
@@ -134,12 +137,13 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	return nil
 }
 
-// clientVariables are the variables by which programs connect: those of Dask are for Python, which finds neither the address nor the
-// certificates of a cluster by itself.
+// clientVariables returns the environment variables that programs use to connect. The
+// DASK_ variables are for Python, which cannot discover a cluster's address or
+// certificates automatically.
 func clientVariables(address string, o security.Options) map[string]string {
-	o = o.WithAbsolutePaths() // the program may work in another directory
+	o = o.WithAbsolutePaths() // the program may change directories
 	env := map[string]string{"GDASK_SCHEDULER_ADDRESS": address, "DASK_SCHEDULER_ADDRESS": address}
-	if shares, set := os.LookupEnv(sharedmemory.Env); set { // the configuration may have set it
+	if shares, set := os.LookupEnv(sharedmemory.Env); set { // may come from the configuration
 		env[sharedmemory.Env] = shares
 	}
 	for name, value := range map[string]string{"CA_FILE": o.CAFile, "CLIENT__CERT": o.Client.Cert, "CLIENT__KEY": o.Client.Key} {
@@ -150,13 +154,14 @@ func clientVariables(address string, o security.Options) map[string]string {
 	return env
 }
 
-// observe begins to show the progress of tasks and to record what the report needs. end finishes both.
+// observe starts the progress display and the recording for the report. Calling end
+// finishes both.
 func (r *programRun) observe(ctx context.Context, lc *cluster.LocalCluster, cmd *exec.Cmd) (end func() error, err error) {
 	if !r.progress && r.report == "" {
 		return func() error { return nil }, nil
 	}
 	since := time.Now()
-	ctx = context.WithoutCancel(ctx) // a signal is for the program
+	ctx = context.WithoutCancel(ctx) // signals are meant for the program
 	start, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	c, err := gdask.NewClient(start, lc, gdask.ClientOptions{Name: "run", NotDefault: true, Stdout: io.Discard, Stderr: io.Discard})
@@ -178,8 +183,8 @@ func (r *programRun) observe(ctx context.Context, lc *cluster.LocalCluster, cmd 
 	}, nil
 }
 
-// showProgress shows the progress of tasks until stop is called. What the program prints to the same terminal goes through the
-// display, which would write over it otherwise.
+// showProgress displays task progress until stop is called. Program output to the same
+// terminal is routed through the display so that it is not overwritten.
 func (r *programRun) showProgress(ctx context.Context, a gdask.Admin, cmd *exec.Cmd) (stop func()) {
 	d := progress.New(r.app.err, time.Now())
 	if d.IsTerminal() {
@@ -190,7 +195,7 @@ func (r *programRun) showProgress(ctx context.Context, a gdask.Admin, cmd *exec.
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var showing sync.WaitGroup
-	showing.Go(func() { _ = operate.ShowTasks(ctx, a, d, true) }) // it fails when the program has ended the cluster
+	showing.Go(func() { _ = operate.ShowTasks(ctx, a, d, true) }) // fails if the program shuts down the cluster
 	return func() {
 		cancel()
 		showing.Wait()

@@ -7,14 +7,14 @@ import (
 	"os"
 )
 
-// caughtSignals has nothing here: interrupts reach the program by themselves.
+// caughtSignals is empty on this platform, where the program receives interrupts directly.
 type caughtSignals struct{}
 
 func catchSignals() caughtSignals { return caughtSignals{} }
 
 func (caughtSignals) release() {}
 
-// passTo ends the program with ctx.
+// passTo kills the program when ctx is done.
 func (caughtSignals) passTo(ctx context.Context, program *os.Process) (stop func()) {
 	after := context.AfterFunc(ctx, func() { _ = program.Kill() })
 	return func() { after() }

@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// computeAndExit is a user's program, which knows its cluster only by the environment.
+// computeAndExit acts as a user program that finds its cluster through the environment.
 func computeAndExit(ctx context.Context, code string) error {
 	c, err := gdask.NewClient(ctx)
 	if err != nil {
@@ -39,7 +39,7 @@ func computeAndExit(ctx context.Context, code string) error {
 	return err
 }
 
-// smallCluster are the flags of a cluster that starts fast.
+// smallCluster holds the flags for a cluster that starts quickly.
 var smallCluster = []string{"--no-processes", "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--log-level=error"}
 
 // spawnRun starts `gdask run` with a program on a small cluster.
@@ -90,7 +90,7 @@ func TestSignalsGoToTheProgram(t *testing.T) {
 	}
 }
 
-// A signal can come when the program runs already and this process has not noticed that.
+// A signal can arrive after the program has started but before this process has noticed.
 func TestSignalsWaitForTheProgram(t *testing.T) {
 	signals := catchSignals()
 	defer signals.release()
@@ -102,7 +102,7 @@ func TestSignalsWaitForTheProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer signals.passTo(t.Context(), program.Process)()
-	_ = program.Wait() // the state tells more
+	_ = program.Wait() // ProcessState has the details
 	if code := exitCode(program.ProcessState); code != 128+int(syscall.SIGUSR1) {
 		t.Errorf("the program ended with %s", program.ProcessState)
 	}
@@ -116,7 +116,8 @@ func TestExitCodesAreThoseOfShells(t *testing.T) {
 	}
 }
 
-// The command does not wait for processes that the program leaves behind, also when it copies their output.
+// The command does not wait for processes that the program leaves behind, even if it is
+// copying their output.
 func TestProcessesThatAProgramLeavesDoNotDelayTheEnd(t *testing.T) {
 	c := spawnRun(t, nil, "sh", "-c", `sleep 600 & echo left $! running; exit 3`)
 	pid, err := strconv.Atoi(strings.Fields(c.out.await(t, "left", c.done))[0])
@@ -129,7 +130,7 @@ func TestProcessesThatAProgramLeavesDoNotDelayTheEnd(t *testing.T) {
 	}
 }
 
-// Python programs find the certificates of a cluster only in the variables of Dask.
+// Python programs read a cluster's certificates only from Dask's environment variables.
 func TestProgramsGetTheCertificatesOfTheirCluster(t *testing.T) {
 	c := spawnRun(t, []string{"--security"}, "sh", "-c", `echo "$DASK_SCHEDULER_ADDRESS $DASK_DISTRIBUTED__COMM__TLS__CA_FILE"; echo "$DASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT $DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY"`)
 	c.ends(t, exitOK)

@@ -13,27 +13,29 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// caughtSignals are signals that this process gets for its program.
+// caughtSignals receives the signals to forward to the program.
 type caughtSignals chan os.Signal
 
-// catchSignals keeps signals for a program that is about to start, until release is called. Then they end this process again, which
-// makes its workers end too. With nohup, this process and the program go on ignoring hang-ups.
+// catchSignals buffers signals for a program that is about to start. After release is
+// called, they terminate this process again, and with it the workers. Under nohup, both
+// this process and the program continue to ignore SIGHUP.
 func catchSignals() caughtSignals {
 	passed := append(process.EndSignals(), syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
 	c := make(caughtSignals, len(passed))
-	signal.Reset(process.EndSignals()...) // gdask.Main would end this process at the second one
+	signal.Reset(process.EndSignals()...) // gdask.Main would exit on the second signal
 	signal.Notify(c, passed...)
 	return c
 }
 
-// release stops catching the signals. Hang-ups stay without effect: the cluster ends anyway, and the shell
-// and the terminal both send one.
+// release stops catching signals. SIGHUP remains ignored, because the cluster is already
+// shutting down and both the shell and the terminal send one.
 func (c caughtSignals) release() {
 	process.LeaveHangUpsToParent()
 	signal.Stop(c)
 }
 
-// passTo sends the signals to the program until stop is called. The end of ctx is passed on as SIGTERM.
+// passTo forwards signals to the program until stop is called. Cancellation of ctx is
+// forwarded as SIGTERM.
 func (c caughtSignals) passTo(ctx context.Context, program *os.Process) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -43,7 +45,7 @@ func (c caughtSignals) passTo(ctx context.Context, program *os.Process) (stop fu
 			select {
 			case s := <-c:
 				if !fromTerminal(s) {
-					_ = program.Signal(s) // it may have ended
+					_ = program.Signal(s) // the program may have exited
 				}
 			case <-cancelled:
 				_ = program.Signal(syscall.SIGTERM)
@@ -59,7 +61,8 @@ func (c caughtSignals) passTo(ctx context.Context, program *os.Process) (stop fu
 	}
 }
 
-// fromTerminal reports whether the program has got the signal too: a terminal sends those of its keys to all processes in the foreground.
+// fromTerminal reports whether the program has already received s. A terminal sends
+// keyboard signals to the whole foreground process group.
 func fromTerminal(s os.Signal) bool {
 	if s != os.Interrupt && s != syscall.SIGQUIT {
 		return false
@@ -68,7 +71,8 @@ func fromTerminal(s os.Signal) bool {
 	return err == nil && foreground == unix.Getpgrp()
 }
 
-// exitCode returns the exit code by which shells report the end of a program: 128 and the number of the signal that has ended it.
+// exitCode returns the exit code that a shell would report: 128 plus the signal number if
+// the program was killed by a signal.
 func exitCode(s *os.ProcessState) int {
 	if status, ok := s.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		return 128 + int(status.Signal())

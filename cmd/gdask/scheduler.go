@@ -24,7 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// defaultPort is the port of schedulers, as in Dask.
+// defaultPort is the default scheduler port, the same as Dask's.
 const defaultPort = 8786
 
 func (a *app) schedulerCommand() *cobra.Command {
@@ -88,7 +88,7 @@ func (a *app) schedulerCommand() *cobra.Command {
 	return cmd
 }
 
-// runScheduler runs until ctx ends or a client ends it.
+// runScheduler runs a scheduler until ctx is done or a client shuts it down.
 func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file string, started func()) (err error) {
 	all, err := startOptions(set)
 	if err != nil {
@@ -112,7 +112,7 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	}
 	defer func() { err = errors.Join(err, closeInTime(ctx, classes.Close)) }()
 	o.GraphReader, o.Logger, o.Transports = reader, log.Named("scheduler"), classes.Transports()
-	s, err := cluster.NewScheduler(o) //nolint:contextcheck // requests have contexts of their own
+	s, err := cluster.NewScheduler(o) //nolint:contextcheck // each request has its own context
 	if err != nil {
 		return field.Within("Scheduler", err)
 	}
@@ -149,13 +149,14 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 		return nil
 	}
 	if errors.Is(context.Cause(ctx), process.ErrParentEnded) {
-		return nil // no scheduler comes after this one
+		return nil // no scheduler will replace this one
 	}
 	waiting := cmp.Or(all.Worker.DeathTimeout, worker.DefaultDeathTimeout)
 	return closeInTime(ctx, func(ctx context.Context) error { return s.Suspend(ctx, waiting) })
 }
 
-// writeSchedulerFile writes the file with the token, which is made if there is none.
+// writeSchedulerFile writes the scheduler file, including the token. It creates the token
+// if necessary.
 func writeSchedulerFile(ctx context.Context, s *scheduler.Scheduler, file string, o security.Options) error {
 	b, err := s.Identity(ctx)
 	if err != nil {
@@ -169,8 +170,8 @@ func writeSchedulerFile(ctx context.Context, s *scheduler.Scheduler, file string
 	return schedulerfile.Write(file, b, o)
 }
 
-// graphReader returns the reader of Python clients' graphs. It starts Python when the first
-// of them sends one.
+// graphReader returns the reader for graphs sent by Python clients. It starts Python when
+// the first graph arrives.
 func graphReader(s *settings.Settings, l hclog.Logger) *graphplugin.Reader {
 	program := python.Program{Python: s.Python}
 	return graphplugin.New(graphplugin.Settings{

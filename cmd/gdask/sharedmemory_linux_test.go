@@ -17,7 +17,7 @@ import (
 
 var largeValue = gdask.Func[[]byte]("cmdtest.largeValue", func(size int) ([]byte, error) { return make([]byte, size), nil })
 
-// mapsFiles reports whether the process of a worker has files in the place of values.
+// mapsFiles reports whether the worker process has values mapped from shared memory.
 var mapsFiles = gdask.Func[bool]("cmdtest.mapsFiles", func([]byte) (bool, error) {
 	mappings, err := os.ReadFile("/proc/self/maps")
 	return strings.Contains(string(mappings), "/memfd:gdask"), err
@@ -58,7 +58,8 @@ func TestSharedMemoryCanBeSwitchedOffForAllWorkers(t *testing.T) {
 	}
 }
 
-// readsAtAnotherWorker has a worker read a large value of another one, and returns whether it maps files then.
+// readsAtAnotherWorker makes one worker read a large value from another and reports
+// whether it used shared memory.
 func readsAtAnotherWorker(t *testing.T, scheduler string) bool {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -19,18 +19,18 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// stubborn tells that it runs by connecting to an address, and never ends.
+// stubborn signals that it has started by connecting to an address, and then blocks forever.
 var stubborn = gdask.Func[int]("cmdtest.stubborn", func(address string) (int, error) {
 	c, err := net.Dial("tcp", address)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = c.Close() }()
-	n, _ := c.Read(make([]byte, 1)) // nobody writes
+	n, _ := c.Read(make([]byte, 1)) // nothing is ever written
 	return n, nil
 })
 
-// child is the command in a process of its own.
+// child is the command running in a separate process.
 type child struct {
 	cmd      *exec.Cmd
 	out, err *transcript
@@ -42,7 +42,7 @@ func spawn(t *testing.T, args ...string) *child {
 	return spawnChanged(t, func(*exec.Cmd) {}, args...)
 }
 
-// spawnChanged starts the command after change.
+// spawnChanged applies change to the command and starts it.
 func spawnChanged(t *testing.T, change func(cmd *exec.Cmd), args ...string) *child {
 	t.Helper()
 	self, err := os.Executable()
@@ -57,7 +57,7 @@ func spawnChanged(t *testing.T, change func(cmd *exec.Cmd), args ...string) *chi
 		t.Fatal(err)
 	}
 	go func() {
-		_ = c.cmd.Wait() // the state tells more
+		_ = c.cmd.Wait() // ProcessState has the details
 		close(c.done)
 	}()
 	t.Cleanup(func() {
@@ -74,7 +74,7 @@ func (c *child) signal(t *testing.T, s os.Signal) {
 	}
 }
 
-// ends waits for the end and checks the exit code.
+// ends waits for the command to exit and checks the exit code.
 func (c *child) ends(t *testing.T, code int) {
 	t.Helper()
 	select {
@@ -108,7 +108,7 @@ func TestSignalsEndTheSchedulerInOrder(t *testing.T) {
 	}
 }
 
-// TestInterruptEndsWorkerProcesses: nothing of a cluster is left behind.
+// An interrupted cluster must not leave anything behind.
 func TestInterruptEndsWorkerProcesses(t *testing.T) {
 	c := spawn(t, "--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none", "--memory-limit=0", "--log-level=error")
 	address := c.out.await(t, "Scheduler at:", c.done)
@@ -130,7 +130,7 @@ func TestInterruptEndsWorkerProcesses(t *testing.T) {
 	}
 }
 
-// TestSecondInterruptKills: a task that never ends cannot hold the command.
+// A task that never finishes must not prevent the command from exiting.
 func TestSecondInterruptKills(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -146,7 +146,7 @@ func TestSecondInterruptKills(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	client := connect(t, ctx, address)
-	defer func() { _ = client.Close() }() // its scheduler is killed
+	defer func() { _ = client.Close() }() // the scheduler gets killed
 	f := stubborn.Submit(client, ln.Addr().String())
 	running, err := ln.Accept()
 	if err != nil {
@@ -155,7 +155,7 @@ func TestSecondInterruptKills(t *testing.T) {
 	defer func() { _ = running.Close() }()
 	c.signal(t, syscall.SIGINT)
 	c.err.await(t, "gdask: closing; interrupt again to kill", c.done)
-	waiting := c.err.await(t, "waiting for workers to end", c.done) // after a second, so that the next signal counts
+	waiting := c.err.await(t, "waiting for workers to end", c.done) // logged after a second, so the next signal is not ignored
 	if !strings.Contains(waiting, "cmdtest.stubborn") {
 		t.Errorf("it does not say which task is waited for: %s", waiting)
 	}
@@ -167,7 +167,7 @@ func TestSecondInterruptKills(t *testing.T) {
 	f.Release()
 }
 
-// pids are the worker processes that a cluster's banner names.
+// pids returns the worker pids listed in a cluster's banner.
 func pids(t *testing.T, banner string) []int {
 	t.Helper()
 	var all []int

@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 )
 
-// sshCommand is `gdask --cluster=ssh` with what its configuration needs as arguments, like `dask
-// ssh`.
+// sshCommand is shorthand for `gdask --cluster=ssh` that takes the hosts as arguments,
+// like `dask ssh`.
 func (a *app) sshCommand() *cobra.Command {
 	var pidFile, hostFile string
 	cmd := &cobra.Command{
@@ -56,7 +56,7 @@ func (a *app) sshCommand() *cobra.Command {
 	return cmd
 }
 
-// hostsOf returns the hosts in a file, without comments and empty lines.
+// hostsOf parses a host file, skipping comments and empty lines.
 func hostsOf(text string) (hosts []string) {
 	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "#")
@@ -65,8 +65,8 @@ func hostsOf(text string) (hosts []string) {
 	return hosts
 }
 
-// useHosts has the cluster manager ssh start a worker on each host, unless the configuration has
-// another number.
+// useHosts configures the ssh cluster manager to start one worker per host, unless the
+// number of workers is already configured.
 func useHosts(o *cluster.LocalOptions, hosts []string) error {
 	if o.Manager != "" && o.Manager != ssh.Name {
 		return usagef("gdask ssh starts workers by SSH, but cluster.manager is %q; remove that, or use gdask --cluster=%[1]s", o.Manager)

@@ -35,7 +35,7 @@ func TestHostsBecomeWorkers(t *testing.T) {
 	}
 }
 
-// Workers on other machines can only reach a scheduler that does not listen on loopback.
+// Remote workers cannot reach a scheduler that listens only on loopback.
 func TestASchedulerForHostsListensForOtherMachines(t *testing.T) {
 	s, err := new(app).load(nil, nil)
 	if err != nil {
@@ -53,7 +53,7 @@ func TestMistakesWithHosts(t *testing.T) {
 	command(t, environ(t), "ssh", "--config", file, "node1").want(t, exitUsage, `cluster.manager is "subprocess"`)
 }
 
-// A shell gets certificates with all their lines.
+// Multi-line certificates must survive shell quoting.
 func TestAShellGetsWhatProgramsNeedToConnect(t *testing.T) {
 	c := begin(t, environ(t), "--security", "--n-workers=1", "--no-processes", "--dashboard-address=none")
 	address := c.says(t, "Scheduler at:")

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// unitLines are the settings of a unit in examples/systemd, without those in which units for users and for the system must differ.
+// unitLines returns the settings of a unit in examples/systemd, except those that must
+// differ between user and system units.
 func unitLines(t *testing.T, path string) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(checkout(t), "examples", "systemd", path))
@@ -26,7 +27,8 @@ func TestUnitsOfSystemdAgree(t *testing.T) {
 		if !slices.Equal(user, system) {
 			t.Errorf("the units %s differ between user and system:\n%s\n\n%s", name, strings.Join(user, "\n"), strings.Join(system, "\n"))
 		}
-		// Otherwise systemd would signal all processes, kill those that save their tasks, or start again what gdask stop has ended.
+		// Without these, systemd would signal all processes, kill them while they save
+		// their tasks, or restart them after gdask stop.
 		for _, must := range []string{"KillMode=mixed", "TimeoutStopSec=2min", "Restart=on-failure"} {
 			if !slices.Contains(user, must) {
 				t.Errorf("%s lacks %s", name, must)

@@ -17,10 +17,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// version is the version of a release, which the linker sets (-X main.version).
+// version is the release version, set by the linker (-X main.version).
 var version = ""
 
-// newestTestedDask is the newest release of Dask that the tests run with.
+// newestTestedDask is the newest Dask release that the tests run against.
 const newestTestedDask = "2026.11.0"
 
 func (a *app) versionCommand() *cobra.Command {
@@ -41,15 +41,15 @@ func (a *app) versionCommand() *cobra.Command {
 	return cmd
 }
 
-// versionText is the version that the linker has set, or else that of the module.
+// versionText returns the version set by the linker, falling back to the module version.
 func versionText() string { return cmp.Or(version, gdask.Version()) }
 
-// build is what gdask says about its own executable.
+// build describes the gdask executable.
 type build struct {
 	Version    string     `json:"version"`
-	Commit     string     `json:"commit"`      // "" when the build does not know it
-	CommitTime *time.Time `json:"commit_time"` // null when the build does not know it
-	Modified   *bool      `json:"modified"`    // whether the source text had changes that were not committed; null when the build does not know it
+	Commit     string     `json:"commit"`      // empty if unknown
+	CommitTime *time.Time `json:"commit_time"` // null if unknown
+	Modified   *bool      `json:"modified"`    // whether there were uncommitted changes; null if unknown
 	SDK        string     `json:"sdk"`
 	Go         string     `json:"go"`
 	OS         string     `json:"os"`
@@ -57,13 +57,15 @@ type build struct {
 	Dask       daskRange  `json:"dask"`
 }
 
-// daskRange are the releases of Dask whose clients and workers can connect. Newer ones than the newest tested one are accepted, too.
+// daskRange is the range of Dask releases whose clients and workers can connect. Releases
+// newer than NewestTested are also accepted.
 type daskRange struct {
 	Oldest       string `json:"oldest"`
 	NewestTested string `json:"newest_tested"`
 }
 
-// String begins with the line that scripts have read since the first release.
+// String formats the build information. Scripts parse the first line, so its format must
+// not change.
 func (b build) String() string {
 	commit := "not known, since the build has no information from Git"
 	switch {
@@ -82,14 +84,16 @@ func (b build) String() string {
 		b.Version, b.SDK, b.Go, b.OS, b.Arch, commit, b.Dask.Oldest, b.Dask.NewestTested)
 }
 
-// tag matches the version of a commit with a tag.
+// tag matches the version of a tagged commit.
 var tag = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[a-z]+[.\d]*)?$`)
 
-// pseudoVersion matches the version that Go gives a commit without a tag, such as v0.0.0-20261224112834-03d529e31e82.
+// pseudoVersion matches the version that Go assigns to an untagged commit, such as
+// v0.0.0-20261224112834-03d529e31e82.
 var pseudoVersion = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})(?:\+.*)?$`)
 
-// describeBuild reads what Go has written into the executable, which may be nil. A build in a clone has the commit. One of a module that Go has
-// downloaded has its version, which names the commit if that has no tag.
+// describeBuild interprets the executable's build information, which may be nil. A build
+// from a clone records the commit. A build of a downloaded module records the version,
+// which includes the commit if it is untagged.
 func describeBuild(version string, info *debug.BuildInfo) build {
 	b := build{
 		Version: version, SDK: sdk.Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH,

@@ -40,7 +40,7 @@ func TestTheVersionNamesItsCommit(t *testing.T) {
 		return []debug.BuildSetting{{Key: "vcs.revision", Value: hash}, {Key: "vcs.time", Value: "2026-12-24T11:28:34Z"}, {Key: "vcs.modified", Value: modified}}
 	}
 	for name, c := range map[string]struct {
-		version string // that of the linker or the module
+		version string // from the linker or the module
 		info    *debug.BuildInfo
 		want    string
 	}{

@@ -62,8 +62,8 @@ func (a *app) workerCommand() *cobra.Command {
 	return cmd
 }
 
-// runWorkers runs until ctx ends or the last worker has ended. The error is
-// schedulerfile.ErrReplaced when no worker has joined the scheduler before there was another one.
+// runWorkers runs workers until ctx is done or the last one exits. It returns
+// schedulerfile.ErrReplaced if the scheduler was replaced before a worker could join it.
 func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *schedulerfile.File, o *workerCommandFlags) (err error) {
 	plan, err := o.plan(s, found.Address, a.logger(s))
 	if err != nil {
@@ -111,14 +111,14 @@ func (a *app) startWorker(
 	switch {
 	case err == nil:
 		return w, nil
-	case errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, context.DeadlineExceeded): // two timeouts of the same length race
+	case errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, context.DeadlineExceeded): // two equal timeouts race
 		return nil, fmt.Errorf("no %s worker joined the scheduler %s within %v: %w", e.Name, o.Scheduler, limit, err)
 	}
 	return nil, fmt.Errorf("no %s worker joined the scheduler %s: %w", e.Name, o.Scheduler, err)
 }
 
-// waitForWorkers returns when ctx ends or when all workers have, with the errors of those that
-// have ended.
+// waitForWorkers blocks until ctx is done or all workers have exited. It returns the
+// errors of the workers that exited.
 func waitForWorkers(ctx context.Context, running []worker.Handle) error {
 	var errs []error
 	for _, w := range running {

@@ -16,9 +16,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// workerCommandFlags are those flags of `gdask worker` that have no configuration key.
+// workerCommandFlags holds the `gdask worker` flags that have no configuration key.
 type workerCommandFlags struct {
-	workers         string // a number, or auto; -1 is one for each core, -2 one less
+	workers         string // a number or "auto"; -1 is one per core, -2 is one fewer
 	threads         int
 	name            string
 	file, pidFile   string
@@ -51,7 +51,7 @@ func (o *workerCommandFlags) addTo(f *pflag.FlagSet) {
 	addNoDashboardFlag(f, &o.noDashboard, "serve no /health and /metrics, also when the configuration has an address for them")
 }
 
-// addAliases lets flags have other names, which are the keys of the map.
+// addAliases adds flag aliases. other maps each alias to the canonical name.
 func addAliases(f *pflag.FlagSet, other map[string]string) {
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		name = strings.ReplaceAll(name, "_", "-")
@@ -62,7 +62,7 @@ func addAliases(f *pflag.FlagSet, other map[string]string) {
 	})
 }
 
-// deathTimeout reads a duration as Dask writes it: a bare number is seconds.
+// deathTimeout parses --death-timeout in Dask's format, where a bare number means seconds.
 func (o *workerCommandFlags) deathTimeout() (time.Duration, error) {
 	if o.death == "" {
 		return 0, nil
@@ -74,8 +74,8 @@ func (o *workerCommandFlags) deathTimeout() (time.Duration, error) {
 	return d, nil
 }
 
-// findScheduler returns the scheduler of the argument, of the scheduler file or of the environment.
-// It completes the settings by what workers need to connect there.
+// findScheduler locates the scheduler from the argument, the scheduler file or the
+// environment. It adds the credentials that workers need to the settings.
 func (o *workerCommandFlags) findScheduler(ctx context.Context, a *app, s *settings.Settings, args []string) (*schedulerfile.File, error) {
 	if len(args) == 1 && o.file != "" {
 		return nil, usagef("give an ADDRESS or --scheduler-file, not both")
@@ -100,7 +100,7 @@ func (o *workerCommandFlags) findScheduler(ctx context.Context, a *app, s *setti
 	return f, nil
 }
 
-// checkAddresses refuses flags about the addresses of n workers that contradict each other.
+// checkAddresses rejects conflicting address flags for n workers.
 func (o *workerCommandFlags) checkAddresses(s *settings.Settings, n int) error {
 	switch {
 	case o.contact != "" && o.listen == "":

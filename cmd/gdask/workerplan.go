@@ -13,13 +13,13 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// workerPlan has the workers that the flags of `gdask worker` ask for.
+// workerPlan describes the workers requested by the `gdask worker` flags.
 type workerPlan struct {
 	class   string
 	workers []worker.StartOptions
 }
 
-// plan checks the flags and makes the options of each worker.
+// plan validates the flags and builds the options for each worker.
 func (o *workerCommandFlags) plan(s *settings.Settings, address string, l hclog.Logger) (*workerPlan, error) {
 	m := machine.LocalCapacity()
 	n, threads, err := o.counts(m.Cores)
@@ -59,7 +59,7 @@ func (o *workerCommandFlags) plan(s *settings.Settings, address string, l hclog.
 	return p, nil
 }
 
-// counts returns the number of workers, and how many tasks each of them runs at a time.
+// counts returns the number of workers and the number of threads per worker.
 func (o *workerCommandFlags) counts(cores int) (workers, threads int, err error) {
 	if o.threads < 0 {
 		return 0, 0, usagef("--nthreads is %d; give at least 1, or 0 for the worker's share of the cores", o.threads)
@@ -100,7 +100,7 @@ func (o *workerCommandFlags) setClass(p *workerPlan, n int) error {
 	return nil
 }
 
-// startOptions returns the options that all workers have in common.
+// startOptions returns the options shared by all workers.
 func (o *workerCommandFlags) startOptions(s *settings.Settings, address string, n, threads int, m machine.Capacity, l hclog.Logger) (worker.StartOptions, error) {
 	memory, lowered, err := machine.MemoryLimitByThreads(s.Options.MemoryLimit, n, threads, m)
 	if err != nil {
@@ -125,7 +125,7 @@ func (o *workerCommandFlags) startOptions(s *settings.Settings, address string, 
 	}, nil
 }
 
-// listenAddress is where a worker or nanny listens, given its port or range of ports.
+// listenAddress returns the listen address of a worker or nanny, given its port or port range.
 func (o *workerCommandFlags) listenAddress(s *settings.Settings, scheduler, port string) (string, error) {
 	if o.listen != "" {
 		return o.listen, nil

@@ -47,7 +47,7 @@ func TestWorkersAndNanniesShareRangesOfPorts(t *testing.T) {
 	}
 }
 
-// planned are the workers that a command line comes to.
+// planned returns the worker plan for a command line.
 func planned(t *testing.T, args ...string) (*workerPlan, *settings.Settings, error) {
 	t.Helper()
 	var o workerCommandFlags
@@ -93,7 +93,7 @@ func TestFlagsOfTheWorkerCommandBecomeOptions(t *testing.T) {
 	}
 	want.Preload.Names, want.Preload.Args = []string{"warm-up"}, []string{"a", "b"}
 	got := p.workers[1]
-	got.Memory, got.Tuning = nil, worker.Tuning{} // another test's matter
+	got.Memory, got.Tuning = nil, worker.Tuning{} // covered by another test
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("worker\n%+v, want\n%+v", got, want)
 	}

@@ -10,16 +10,16 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// texts look like something else to readers of YAML.
+// texts lists strings that YAML parsers read as other types.
 var texts = []string{
 	"3.10", "007", "0123", "0x1F", "0o17", "0b11", "1e3", "1_000", "+5", "-0", ".5", "5.", "12:30:45", "1:30", "2026-12-24", "2026-12-24T10:00:00Z",
 	"true", "True", "FALSE", "yes", "No", "on", "OFF", "y", "n", ".inf", "-.Inf", ".NaN", "123456789012345678901234567890", "1E400", "0.1000", "6.02e23", "=", "<<", "-", "a=b",
 }
 
-// notPlain are texts that YAML has for itself; they need quotation marks.
+// notPlain lists strings that are YAML syntax and must be quoted.
 var notPlain = map[string]bool{"<<": true, "-": true, "": true}
 
-// TestTextsStayAsTyped compares files, variables and flags.
+// TestTextsStayAsTyped compares files, environment variables and flags.
 func TestTextsStayAsTyped(t *testing.T) {
 	for _, text := range append(texts, "null", "Null", "~", "none", "None", "NONE", "") {
 		quoted, err := json.Marshal(text)
@@ -57,7 +57,7 @@ func TestTextsStayAsTyped(t *testing.T) {
 	}
 }
 
-// TestNamesOfClustersStayAsTyped is about a text in a key of its own, where null and ~ are None.
+// TestNamesOfClustersStayAsTyped covers a dedicated string key, where null and ~ mean None.
 func TestNamesOfClustersStayAsTyped(t *testing.T) {
 	for _, text := range append(texts, "none", "None", "[a]", "{scheme}://{host}") {
 		flags := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -80,7 +80,7 @@ func TestNamesOfClustersStayAsTyped(t *testing.T) {
 	}
 }
 
-// TestNoneMeansTheSameInAllSources has the keys for which None is something else than nothing.
+// TestNoneMeansTheSameInAllSources uses keys for which None differs from an absent value.
 func TestNoneMeansTheSameInAllSources(t *testing.T) {
 	for _, word := range []string{"null", "~", "None", "none"} {
 		flags := pflag.NewFlagSet("", pflag.ContinueOnError)

@@ -7,47 +7,47 @@ import (
 	"time"
 )
 
-// Keys are the keys of a program's configuration. A key is bound to variables, like a
-// flag of package flag: [Load] sets them, and what they hold before is the default.
+// Keys is a program's set of configuration keys. As in package flag, each key is bound to
+// variables: [Load] sets them, and their initial value is the default.
 type Keys struct {
-	prefix string // of all names, with a dot at its end; see [Keys.Named]
+	prefix string // prepended to all names; ends with a dot; see [Keys.Named]
 	root   node
 }
 
-// node is a key, or a mapping with keys below it.
+// node is a key or a mapping of keys.
 type node struct {
 	meaning  string
 	key      *Key // nil for a mapping
 	children map[string]*node
-	named    func(name string) *node             // makes the node of a name, in a mapping whose names users choose
-	short    func(v any) (map[string]any, error) // makes a mapping of a value that people may write in its place; nil: they may not
+	named    func(name string) *node             // creates the child for a user-defined name
+	short    func(v any) (map[string]any, error) // expands a shorthand value to a mapping; nil if there is none
 }
 
-// Key is one key. Its methods add conditions that its value must fulfil.
+// Key is a configuration key. Its methods add constraints on the value.
 type Key struct {
-	name          string         // with dots
-	targets       []any          // pointers to the variables
-	initial       any            // the default as people write it; nil: not set
-	null          any            // what null stands for; nil: the value of a lower layer
+	name          string         // dotted path
+	targets       []any          // pointers to the bound variables
+	initial       any            // the default as users write it; nil if not set
+	null          any            // the meaning of null; nil to keep a lower layer's value
 	unset         bool           // null means that the key is not set
-	isText        bool           // the variables are texts
-	anyText       bool           // None and none are values like others
-	words         []string       // that the key has as values; see [Key.OneOf]
-	mapping       bool           // the value is a mapping whose keys users choose
-	caseSensitive bool           // those keys keep upper case letters in names of variables, too
-	lowerInDask   bool           // but not in those of Dask
-	isNumber      bool           // the variables are numbers, or the values of a mapping
-	atLeastOne    bool           // 0 is too little
-	accepts       map[string]any // a JSON Schema of the values
-	other         string         // the key whose value counts when this one is not set; "" for none
+	isText        bool           // the variables are strings
+	anyText       bool           // "None" and "none" are ordinary values
+	words         []string       // allowed values; see [Key.OneOf]
+	mapping       bool           // the value is a mapping with user-defined names
+	caseSensitive bool           // those names keep their case in environment variables
+	lowerInDask   bool           // except in Dask's environment variables
+	isNumber      bool           // the variables or mapping values are numbers
+	atLeastOne    bool           // 0 is invalid
+	accepts       map[string]any // JSON Schema of the values
+	other         string         // optional key to inherit from if this one is not set
 	parse         func(v any) (any, error)
 	set           func(value any)
-	checks        []func(value any) string // what to do about a wrong value; "" when it is right
+	checks        []func(value any) string // each returns advice for an invalid value, or ""
 }
 
-// Var adds a key. parse makes its value from what a file, variable or flag has. [Load]
-// sets all targets to it; the default is what the first target holds. The meaning says in
-// a line what the key does and in what unit.
+// Var adds a key. parse converts a value from a file, environment variable or flag, and
+// [Load] stores the result in all targets. The default is the initial value of the first
+// target. meaning is a one-line description of the key, including its unit.
 func Var[T any](k *Keys, name, meaning string, parse func(v any) (T, error), targets ...*T) *Key {
 	key := &Key{name: k.prefix + name, initial: initial(*targets[0]), accepts: acceptsType(any(*targets[0]))}
 	_, key.isText = any(*targets[0]).(string)
@@ -73,28 +73,28 @@ func isNumber(v any) bool {
 	return false
 }
 
-// Text adds a key for any text.
+// Text adds a string key.
 func (k *Keys) Text(name, meaning string, targets ...*string) *Key {
 	return Var(k, name, meaning, Text, targets...)
 }
 
-// Bool adds a key that is true or false.
+// Bool adds a boolean key.
 func (k *Keys) Bool(name, meaning string, targets ...*bool) *Key {
 	return Var(k, name, meaning, Bool, targets...)
 }
 
-// Int adds a key for a whole number.
+// Int adds an integer key.
 func (k *Keys) Int(name, meaning string, targets ...*int) *Key {
 	return Var(k, name, meaning, Int, targets...)
 }
 
-// Number adds a key for a number, which may be infinite.
+// Number adds a floating-point key, which may be infinite.
 func (k *Keys) Number(name, meaning string, targets ...*float64) *Key {
 	return Var(k, name, meaning, Number, targets...)
 }
 
-// Fraction adds a key for a part of a worker's memory limit: 0 to 1. false is 0, which
-// means that the threshold is switched off.
+// Fraction adds a key for a fraction of a worker's memory limit, from 0 to 1. false is
+// read as 0, which disables the threshold.
 func (k *Keys) Fraction(name, meaning string, targets ...*float64) *Key {
 	return Var(k, name, meaning, fraction, targets...).Accepts(accepted("", "number", "boolean", "string")).Check(func(v any) string {
 		if f := v.(float64); f >= 0 && f <= 1 {
@@ -104,24 +104,24 @@ func (k *Keys) Fraction(name, meaning string, targets ...*float64) *Key {
 	})
 }
 
-// Bytes adds a key for an amount such as "64MiB"; a bare number is bytes, and null and
-// false are 0.
+// Bytes adds a key for a size such as "64MiB". A bare number means bytes, and null and
+// false mean 0.
 func (k *Keys) Bytes(name, meaning string, targets ...*int64) *Key {
 	return Var(k, name, meaning, Bytes, targets...).Null(0)
 }
 
-// Duration adds a key for a time such as "500ms" or "5 minutes"; a bare number is
-// seconds, and null is 0.
+// Duration adds a key for a duration such as "500ms" or "5 minutes". A bare number means
+// seconds, and null means 0.
 func (k *Keys) Duration(name, meaning string, targets ...*time.Duration) *Key {
 	return Var(k, name, meaning, Duration, targets...).Null(0)
 }
 
-// List adds a key for texts; "a,b" is a list of two.
+// List adds a key for a list of strings. The string "a,b" is a list of two.
 func (k *Keys) List(name, meaning string, targets ...*[]string) *Key {
 	return Var(k, name, meaning, List, targets...)
 }
 
-// Map adds a key for a mapping from names that users choose to values of one kind.
+// Map adds a key for a mapping from user-defined names to values of one type.
 func Map[T any](k *Keys, name, meaning string, parse func(v any) (T, error), targets ...*map[string]T) *Key {
 	key := Var(k, name, meaning, func(v any) (map[string]T, error) { return mapping(v, parse) }, targets...)
 	key.mapping = true
@@ -130,8 +130,8 @@ func Map[T any](k *Keys, name, meaning string, parse func(v any) (T, error), tar
 	return key
 }
 
-// Named adds a mapping whose names users choose, such as those of plugins. For each name
-// bind adds the keys below it.
+// Named adds a mapping with user-defined names, such as plugin names. bind is called for
+// each name to add the keys under it.
 func (k *Keys) Named(name, meaning string, bind func(name string, below *Keys)) {
 	k.add(name, &node{meaning: meaning, named: func(child string) *node {
 		below := &Keys{prefix: k.prefix + name + "." + child + "."}
@@ -140,7 +140,7 @@ func (k *Keys) Named(name, meaning string, bind func(name string, below *Keys)) 
 	}})
 }
 
-// Short lets users write a single value in place of a mapping: expand returns the mapping that it stands for.
+// Short allows a single value as shorthand for a mapping. expand returns the equivalent mapping.
 func (k *Keys) Short(name, meaning string, expand func(v any) (map[string]any, error)) {
 	at := &k.root
 	for part := range strings.SplitSeq(name, ".") {
@@ -149,7 +149,7 @@ func (k *Keys) Short(name, meaning string, expand func(v any) (map[string]any, e
 	at.meaning, at.short = meaning, expand
 }
 
-// add puts a node below the mappings that its name has before each dot.
+// add inserts a node at a dotted path, creating intermediate mappings.
 func (k *Keys) add(name string, n *node) {
 	at := &k.root
 	parts := strings.Split(name, ".")
@@ -171,7 +171,7 @@ func (n *node) put(name string, child *node) {
 	n.children[name] = child
 }
 
-// child is the node with that name, nil when there is none.
+// child returns the named child, or nil if there is none.
 func (n *node) child(name string) *node {
 	c := n.children[name]
 	if c == nil && n.named != nil {
@@ -181,10 +181,10 @@ func (n *node) child(name string) *node {
 	return c
 }
 
-// names are those of the children, sorted.
+// names returns the sorted names of n's children.
 func (n *node) names() []string { return slices.Sorted(maps.Keys(n.children)) }
 
-// defaults are the default values below n, as a mapping.
+// defaults returns the default values under n as a mapping.
 func (n *node) defaults() map[string]any {
 	m := map[string]any{}
 	for name, c := range n.children {
@@ -199,7 +199,7 @@ func (n *node) defaults() map[string]any {
 	return m
 }
 
-// each calls f for all keys below n that have a value in m, in alphabetical order.
+// each calls f, in alphabetical order, for every key under n that has a value in m.
 func (n *node) each(m map[string]any, f func(k *Key, v any)) {
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		c := n.child(name)
@@ -211,7 +211,7 @@ func (n *node) each(m map[string]any, f func(k *Key, v any)) {
 	}
 }
 
-// find returns the key with that name, nil when there is none.
+// find returns the named key, or nil if there is none.
 func (n *node) find(name string) *Key {
 	for part := range strings.SplitSeq(name, ".") {
 		if n = n.child(part); n == nil {
@@ -221,7 +221,7 @@ func (n *node) find(name string) *Key {
 	return n.key
 }
 
-// unset calls f for all keys below n that have another key's value and none of their own in m.
+// unset calls f for every key under n that has no value in m and inherits from another key.
 func (n *node) unset(m map[string]any, f func(k *Key)) {
 	for _, name := range n.names() {
 		c, v := n.children[name], m[name]
@@ -236,7 +236,7 @@ func (n *node) unset(m map[string]any, f func(k *Key)) {
 	}
 }
 
-// Has reports whether there is a key or a mapping of keys with that name.
+// Has reports whether the named key or mapping exists.
 func (k *Keys) Has(name string) bool {
 	n := &k.root
 	for part := range strings.SplitSeq(name, ".") {
@@ -247,7 +247,7 @@ func (k *Keys) Has(name string) bool {
 	return true
 }
 
-// NameOf returns the name of the key that sets the variable to which the pointer points; "" when there is none.
+// NameOf returns the name of the key bound to pointer, or "" if there is none.
 func (k *Keys) NameOf(pointer any) string { return k.root.nameOf(pointer) }
 
 func (n *node) nameOf(pointer any) string {

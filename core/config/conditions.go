@@ -12,56 +12,57 @@ import (
 	"github.com/gdask/gdask/sdk/helper/suggest"
 )
 
-// Default says how people write the default, for keys whose variables hold it in another
-// form. With nil the key is not set by default, and null means the same.
+// Default sets the default as users would write it, for keys whose variables use another
+// representation. If v is nil, the key is unset by default and null unsets it.
 func (k *Key) Default(v any) *Key {
 	k.initial, k.unset = v, v == nil
 	return k
 }
 
-// Null says what null and None stand for. Without it, they leave the value of a lower layer.
+// Null sets the value that null and None stand for. By default they keep a lower layer's value.
 func (k *Key) Null(v any) *Key {
 	k.null = v
 	return k
 }
 
-// AnyText is for texts that users make up: None and none are such texts, too.
+// AnyText marks a free-form string key, for which None and none are ordinary values.
 func (k *Key) AnyText() *Key {
 	k.anyText = true
 	return k
 }
 
-// CaseSensitive is for mappings whose names have a meaning outside of gdask, such as those of environment variables: in a variable like
-// GDASK_KEY__NAME they keep their letters.
+// CaseSensitive marks a mapping whose names matter outside gdask, such as environment
+// variable names. They keep their case when set through a variable like GDASK_KEY__NAME.
 func (k *Key) CaseSensitive() *Key {
 	k.caseSensitive = true
 	return k
 }
 
-// LowerCaseInDask makes the names lower case in variables of Dask all the same, as Dask does.
+// LowerCaseInDask lowercases the names when they are set through Dask's environment
+// variables, as Dask does.
 func (k *Key) LowerCaseInDask() *Key {
 	k.lowerInDask = true
 	return k
 }
 
-// OrElse names the key whose value this one has when it is not set. The default is that of the other key.
+// OrElse makes the key inherit the value, or the default, of other when it is not set.
 func (k *Key) OrElse(other string) *Key {
 	k.other = other
 	return k.Default(nil)
 }
 
-// OrElseIn is [Key.OrElse] for the key with the same last name in another mapping.
+// OrElseIn is like [Key.OrElse] for the key of the same name in another mapping.
 func (k *Key) OrElseIn(mapping string) *Key {
 	return k.OrElse(mapping + k.name[strings.LastIndexByte(k.name, '.'):])
 }
 
-// Check adds a condition: f returns what to do about a wrong value, "" for a right one.
+// Check adds a constraint. f returns advice for an invalid value and "" for a valid one.
 func (k *Key) Check(f func(v any) string) *Key {
 	k.checks = append(k.checks, f)
 	return k
 }
 
-// OneOf allows the words, in upper and lower case, and "" for nothing.
+// OneOf restricts the value to the given words, in any case, or "".
 func (k *Key) OneOf(words ...string) *Key {
 	k.AcceptsWords(words...)
 	parse := k.parse
@@ -83,7 +84,7 @@ func (k *Key) OneOf(words ...string) *Key {
 	})
 }
 
-// Matches allows "" and texts that match the expression.
+// Matches restricts the value to "" and strings that match expression.
 func (k *Key) Matches(expression, advice string) *Key {
 	k.acceptPattern(expression)
 	re := regexp.MustCompile(expression)
@@ -95,7 +96,7 @@ func (k *Key) Matches(expression, advice string) *Key {
 	})
 }
 
-// AbsolutePath allows absolute paths, and "" for none.
+// AbsolutePath restricts the value to absolute paths and "".
 func (k *Key) AbsolutePath() *Key {
 	k.restrict("pattern", `^$|^/|^[A-Za-z]:|^\\\\`)
 	return k.Check(func(v any) string {
@@ -110,7 +111,7 @@ func (k *Key) AbsolutePath() *Key {
 	})
 }
 
-// AtLeast allows numbers that are not below the limit, which is in seconds for durations.
+// AtLeast sets the minimum value. For durations, limit is in seconds.
 func (k *Key) AtLeast(limit float64) *Key {
 	k.restrict("minimum", limit)
 	k.atLeastOne = limit == 1
@@ -122,7 +123,8 @@ func (k *Key) AtLeast(limit float64) *Key {
 	})
 }
 
-// Positive allows numbers above 0. The error ends with alternative, such as ", or inf".
+// Positive requires a value greater than 0. alternative, such as ", or inf", is appended
+// to the error.
 func (k *Key) Positive(alternative string) *Key {
 	k.restrict("exclusiveMinimum", 0)
 	return k.Check(func(v any) string {
@@ -145,7 +147,7 @@ func number(v any) float64 {
 	return v.(float64)
 }
 
-// read returns the variables' value for what a layer has, or an error that says what is wrong with it.
+// read parses and validates a value from a layer.
 func (k *Key) read(v any) (any, error) {
 	if v == nil && k.unset {
 		return nil, errNotSet
@@ -162,5 +164,5 @@ func (k *Key) read(v any) (any, error) {
 	return value, err
 }
 
-// errNotSet is the error of read for null where that means that the key is not set.
+// errNotSet is returned by read for a null that unsets the key.
 var errNotSet = errors.New("not set")

@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// sample is a configuration with a key of each kind.
+// sample is a configuration with one key of each type.
 type sample struct {
 	name         string
 	workers      int
@@ -261,7 +261,8 @@ func TestJSONFilesHaveLinesToo(t *testing.T) {
 	}
 }
 
-// TestFilesAreReadAsOtherProgramsSaveThem has the same configuration in the forms of editors, Windows, web pages and other languages.
+// TestFilesAreReadAsOtherProgramsSaveThem loads one configuration as saved by editors,
+// Windows, web pages and other languages.
 func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 	const text = "name: yours\ncluster:\n  n-workers: 4\n  environ:\n    A: 'Zoë 😀'\n"
 	utf16Text := func(order binary.AppendByteOrder) string {
@@ -297,7 +298,8 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 	}
 }
 
-// Dask's own files may have keys of other libraries and newer versions, and values that gdask cannot use.
+// Dask's files may contain keys for other libraries or newer versions, and values that
+// gdask cannot use.
 func TestWhatGdaskCannotUseInDasksFilesIsIgnored(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir+"/d.yaml", "array: {chunk-size: 1}\ndistributed: {brand-new: 1, scheduler: {newer: 2, worker-saturation: 7}}")

@@ -7,14 +7,15 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// Dask's own files and variables are for other programs, too, and often not the user's to change. What gdask cannot use of them is
-// ignored with a warning.
+// Dask's files and environment variables are shared with other programs, and users often
+// cannot change them. Values that gdask cannot use are ignored with a warning.
 
-// Unused returns what was ignored of Dask's configuration because of a mistake.
+// Unused returns the errors for the values in Dask's configuration that were ignored.
 func (l *Loaded) Unused() error { return l.join(l.unused) }
 
-// DaskKeysIn returns the keys in an error about options whose values come from Dask's configuration. keyOf is as for [Loaded.Explain].
-// With them in [Sources].WithoutOfDask, Load leaves those values out.
+// DaskKeysIn returns the keys named by an option error whose values come from Dask's
+// configuration. keyOf is as in [Loaded.Explain]. Add the keys to [Sources].WithoutOfDask
+// to make Load skip those values.
 func (l *Loaded) DaskKeysIn(err error, keyOf func(field.Name) string) (keys []string) {
 	field.Text(err, func(n field.Name) string {
 		if key := keyOf(n); key != "" {
@@ -25,7 +26,7 @@ func (l *Loaded) DaskKeysIn(err error, keyOf func(field.Name) string) (keys []st
 	return keys
 }
 
-// daskKeysBelow returns the key, or those below it, as far as their values come from Dask's configuration.
+// daskKeysBelow returns the keys at or under key whose values come from Dask's configuration.
 func (l *Loaded) daskKeysBelow(key string) (keys []string) {
 	for k, o := range l.origin {
 		if o.ofDask && strings.HasPrefix(k+".", key+".") {
@@ -38,8 +39,8 @@ func (l *Loaded) daskKeysBelow(key string) (keys []string) {
 // variableInText matches what Python's expandvars replaces.
 var variableInText = regexp.MustCompile(`\$(\w+|\{[^}]*\})`)
 
-// withVariables returns a value of Dask's configuration with those of variables in place of $NAME and ${NAME}, as Dask reads it. Unknown
-// ones stay.
+// withVariables expands $NAME and ${NAME} in a value from Dask's configuration, as Dask
+// does. Unknown variables are left unchanged.
 func withVariables(v any, environ []string) any {
 	switch x := v.(type) {
 	case string:
@@ -64,7 +65,7 @@ func withVariables(v any, environ []string) any {
 	return v
 }
 
-// remove removes a key from a mapping of mappings.
+// remove deletes a key from nested mappings.
 func remove(m map[string]any, path []string) {
 	for ; len(path) > 1; path = path[1:] {
 		below, ok := m[path[0]].(map[string]any)

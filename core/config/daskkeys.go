@@ -5,9 +5,8 @@ import (
 	"strings"
 )
 
-// daskKeys are the keys of Dask's configuration below "distributed" that gdask
-// does not use. In gdask's own files they are errors that say so. ".*" stands for all
-// keys below.
+// daskKeys lists the Dask keys under "distributed" that gdask does not use. In gdask's
+// own files they cause an error that explains this. ".*" matches all nested keys.
 const daskKeys = `
 admin.event-loop
 admin.large-graph-warning-threshold
@@ -79,7 +78,8 @@ worker.use-file-locking
 worker.validate
 `
 
-// daskReplacements are keys of Dask for which gdask has something else. They count for all keys below them, too.
+// daskReplacements holds advice for Dask keys that have a gdask equivalent. Each entry
+// also applies to nested keys.
 var daskReplacements = map[string]string{
 	"logging":                          "use log-level, which is for all parts of a cluster",
 	"distributed.logging":              "use log-level, which is for all parts of a cluster",
@@ -90,10 +90,12 @@ var daskReplacements = map[string]string{
 	"kubernetes":                       "set cluster.manager to kubernetes, and configure that in plugins.cluster.kubernetes.config",
 }
 
-// daskLibraries are the keys beside "distributed" that configure Dask's libraries for Python.
+// daskLibraries lists the top-level keys, other than "distributed", that configure Dask's
+// Python libraries.
 var daskLibraries = []string{"array", "bag", "coiled", "dask", "dataframe", "gateway", "optimization", "sizeof", "tokenize", "visualization", "yarn"}
 
-// adviceForDaskKey returns what to do about a key of Dask that gdask does not use, "" for other keys.
+// adviceForDaskKey returns advice for a Dask key that gdask does not use, and "" for any
+// other key.
 func adviceForDaskKey(path string) string {
 	for key := path; key != ""; key = parent(key) {
 		if advice := daskReplacements[key]; advice != "" {
@@ -107,7 +109,7 @@ func adviceForDaskKey(path string) string {
 	return ""
 }
 
-// isUnusedDaskKey says whether the path, below "distributed", is one of daskKeys.
+// isUnusedDaskKey reports whether path, relative to "distributed", is in daskKeys.
 func isUnusedDaskKey(path string) bool {
 	return slices.ContainsFunc(strings.Fields(daskKeys), func(k string) bool {
 		if prefix, ok := strings.CutSuffix(k, ".*"); ok {
@@ -117,7 +119,7 @@ func isUnusedDaskKey(path string) bool {
 	})
 }
 
-// hasUnusedDaskKeys says whether daskKeys has keys below the path.
+// hasUnusedDaskKeys reports whether daskKeys has any keys under path.
 func hasUnusedDaskKeys(path string) bool {
 	return slices.ContainsFunc(strings.Fields(daskKeys), func(k string) bool { return strings.HasPrefix(k, path+".") })
 }

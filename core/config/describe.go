@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// Description is what a manual says of a key.
+// Description documents a key for the manual.
 type Description struct {
-	Name    string // with NAME where users choose one
+	Name    string // NAME stands for a user-defined name
 	Meaning string
-	Type    string // what its values are, such as "size"
-	Default string // as people write it; "" when there is none, or when the meaning has it
+	Type    string // value type, such as "size"
+	Default string // as users write it; empty if there is none or Meaning describes it
 }
 
-// Describe returns all keys in alphabetical order, and mappings that a single value can replace.
+// Describe returns all keys, and all mappings that have a shorthand, in alphabetical order.
 func (k *Keys) Describe() []Description { return k.root.describe("") }
 
 func (n *node) describe(path string) (all []Description) {
@@ -43,7 +43,7 @@ func (n *node) describe(path string) (all []Description) {
 	return all
 }
 
-// DescribeSchema returns the keys that a JSON Schema describes, below a path.
+// DescribeSchema returns the keys that a JSON Schema describes, placed under path.
 func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 	var mapping struct {
 		Properties map[string]struct {
@@ -52,7 +52,7 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 			Default     any
 		}
 	}
-	if len(schema) == 0 { // nothing can be configured
+	if len(schema) == 0 { // nothing to configure
 		return nil, nil
 	}
 	if err := json.Unmarshal(schema, &mapping); err != nil {
@@ -71,7 +71,8 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 	return all, nil
 }
 
-// typeName says what the values of a key are: the words that it can have, unless the meaning names them.
+// typeName returns the user-facing type of the key. It lists the allowed values unless
+// meaning already does.
 func (k *Key) typeName(meaning string) string {
 	if types, _ := k.accepts["type"].([]string); slices.Contains(types, "array") {
 		return "list"
@@ -120,7 +121,7 @@ func defaultText(v any) string {
 	return valueText(v)
 }
 
-// shortDuration leaves out the parts that are 0: 5m, and not 5m0s.
+// shortDuration formats d without trailing zero units: 5m instead of 5m0s.
 func shortDuration(d time.Duration) string {
 	if d == 0 {
 		return "0"
@@ -135,7 +136,7 @@ func shortDuration(d time.Duration) string {
 	return text
 }
 
-// sizeText writes a round size with its unit.
+// sizeText formats a size, using a unit if it is a round number.
 func sizeText(n int64) string {
 	for _, unit := range []struct {
 		bytes int64

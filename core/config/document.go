@@ -9,21 +9,22 @@ import (
 	"strings"
 )
 
-// document is the content of a file in YAML or JSON. Its values are texts, [unquoted.Value], lists and mappings, and nil for null in JSON.
+// document is a parsed YAML or JSON file. Its values are strings, [unquoted.Value],
+// lists, mappings, and nil for JSON null.
 type document struct {
 	path      string
-	lastWins  bool // a key that is there twice has its last value, as in Dask
+	lastWins  bool // the last duplicate key wins, as in Dask
 	values    map[string]any
-	lines     map[string]int // of each key, with dots between the names of mappings
+	lines     map[string]int // line numbers by dotted key
 	mistakes  []*Mistake
-	firstLine map[string]int // of each key as it is written
+	firstLine map[string]int // line numbers by key as spelled in the file
 }
 
-// readDocument reads a file.
+// readDocument reads and parses a file.
 func readDocument(path string, lastWins bool) (*document, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		if inner, ok := errors.AsType[*os.PathError](err); ok { // which repeats the path
+		if inner, ok := errors.AsType[*os.PathError](err); ok { // PathError repeats the path
 			err = inner.Err
 		}
 		return nil, &Mistake{File: path, text: "cannot read the file: " + err.Error(), err: err}
@@ -43,7 +44,7 @@ func parseDocument(path string, text []byte, lastWins bool) (*document, error) {
 		text = quoteNumbers(text)
 	}
 	switch line, problem := jsonProblem(text); {
-	case line == 0: // readers of YAML do not understand all of JSON
+	case line == 0: // YAML parsers do not accept all JSON
 		return d, d.readJSON(text)
 	case isJSON && len(bytes.TrimSpace(text)) > 0:
 		return nil, d.mistake(line, "%s", problem)
@@ -55,12 +56,13 @@ func (d *document) mistake(line int, format string, args ...any) *Mistake {
 	return &Mistake{File: d.path, Line: line, text: fmt.Sprintf(format, args...)}
 }
 
-// notAMapping is the mistake of a file that has no keys.
+// notAMapping returns the error for a file whose top level is not a mapping.
 func (d *document) notAMapping(line int) *Mistake {
 	return d.mistake(line, "the file must have keys with values, such as\n  cluster:\n    n-workers: 4")
 }
 
-// set sets a value in a mapping that is the value of the key prefix. A key that is there twice is a mistake, except in Dask's files.
+// set stores a value in m, the mapping at prefix. A duplicate key is an error except in
+// Dask's files.
 func (d *document) set(m map[string]any, prefix, name string, line int, value func() any) {
 	key := join(prefix, name)
 	if _, twice := m[name]; twice && !d.lastWins {
@@ -77,7 +79,7 @@ func (d *document) set(m map[string]any, prefix, name string, line int, value fu
 	m[name] = value()
 }
 
-// noteLine notes the line of a key in the spelling of the file and in the usual one.
+// noteLine records a key's line under both its original and its canonical spelling.
 func (d *document) noteLine(key string, line int) {
 	for _, spelling := range []string{key, canonical(key)} {
 		if d.lines[spelling] == 0 {
@@ -86,7 +88,7 @@ func (d *document) noteLine(key string, line int) {
 	}
 }
 
-// forgetLines forgets the lines of a key, and of those below it, whose value is replaced.
+// forgetLines removes the recorded lines of a replaced key and its nested keys.
 func (d *document) forgetLines(key string) {
 	for known := range d.lines {
 		if strings.HasPrefix(known+".", key+".") || strings.HasPrefix(known+".", canonical(key)+".") {
@@ -95,10 +97,11 @@ func (d *document) forgetLines(key string) {
 	}
 }
 
-// ReadMapping reads a file whose content takes the place of a key. Mistakes in it get their lines then.
+// ReadMapping reads a file that supplies the value of key. Later errors in that value are
+// reported with the file's line numbers.
 func (l *Loaded) ReadMapping(path, key string) (map[string]any, error) {
 	d, err := readDocument(path, false)
-	if m, ok := errors.AsType[*Mistake](err); ok && m.err != nil { // nobody can read the file: the key that names it is wrong
+	if m, ok := errors.AsType[*Mistake](err); ok && m.err != nil { // an unreadable file is an error in the key that names it
 		return nil, m.err
 	}
 	l.files = append(l.files, path)

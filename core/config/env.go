@@ -10,8 +10,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// variables returns the keys that environment variables with the prefix stand for, as a mapping, and the name of each variable by key.
-// GDASK_CLUSTER__N_WORKERS is the key cluster.n-workers. Keys for which isKey is false are left out.
+// variables converts the environment variables that start with prefix to a mapping, and
+// also returns each key's variable name. For example, GDASK_CLUSTER__N_WORKERS sets
+// cluster.n-workers. Keys for which isKey returns false are skipped.
 func (k *Keys) variables(environ []string, prefix string, isKey func(key string) bool) (values map[string]any, names map[string]string) {
 	values, names = map[string]any{}, map[string]string{}
 	texts := map[string]string{}
@@ -25,7 +26,7 @@ func (k *Keys) variables(environ []string, prefix string, isKey func(key string)
 	for name := range texts {
 		sorted = append(sorted, name)
 	}
-	slices.Sort(sorted) // GDASK_CLUSTER comes before GDASK_CLUSTER__NAME, which wins
+	slices.Sort(sorted) // GDASK_CLUSTER__NAME overrides GDASK_CLUSTER
 	for _, name := range sorted {
 		if !isKey(keyOfVariable(name, prefix)) {
 			continue
@@ -38,13 +39,13 @@ func (k *Keys) variables(environ []string, prefix string, isKey func(key string)
 	return values, names
 }
 
-// keyOfVariable returns the key with the name of a variable, in lower case.
+// keyOfVariable returns the lowercase key for an environment variable name.
 func keyOfVariable(name, prefix string) string {
 	return canonical(strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, prefix), "__", ".")))
 }
 
-// pathOf returns the names of the mappings and the key that a variable stands for, and the key if there is one. Names are in the usual
-// spelling, except for those that users choose.
+// pathOf returns the key path that an environment variable sets, and the key if it
+// exists. Names are canonicalized unless they are user-defined.
 func (n *node) pathOf(variable string, ofDask bool) (path []string, of *Key) {
 	words := strings.Split(variable, "__")
 	for i, word := range words {
@@ -70,7 +71,7 @@ func (n *node) pathOf(variable string, ofDask bool) (path []string, of *Key) {
 	return path, n.key
 }
 
-// setBelow sets a value in a mapping of mappings.
+// setBelow sets a value in nested mappings.
 func setBelow(m map[string]any, path []string, value any) {
 	for _, name := range path[:len(path)-1] {
 		below, ok := mappingOf(m[name])
@@ -82,7 +83,7 @@ func setBelow(m map[string]any, path []string, value any) {
 	m[path[len(path)-1]] = value
 }
 
-// mappingOf returns a value that is a mapping, also when it is that in a variable or flag.
+// mappingOf returns v as a mapping, including one given in an environment variable or flag.
 func mappingOf(v any) (map[string]any, bool) {
 	if text, ok := v.(unquoted.Value); ok {
 		v = text.YAML
@@ -91,8 +92,9 @@ func mappingOf(v any) (map[string]any, bool) {
 	return m, ok
 }
 
-// variableValue returns what a variable says: a text, or [unquoted.Value] where the key decides what it is, such as a number or a list in
-// the spelling of YAML. Quotation marks around a text do not belong to it.
+// variableValue parses an environment variable. It returns a string, or an
+// [unquoted.Value] if the type depends on the key, as for a number or a YAML list. Quotes
+// around a string are removed.
 func variableValue(key, text string, of *Key) any {
 	if secrets.IsSecret(key) {
 		return text
@@ -104,7 +106,7 @@ func variableValue(key, text string, of *Key) any {
 	return value
 }
 
-// textValue reads what stands in a variable or flag.
+// textValue parses the value of an environment variable or flag.
 func textValue(text string) any {
 	var root yaml.Node
 	if yaml.Unmarshal([]byte("v: "+text), &root) != nil || len(root.Content) != 1 || len(root.Content[0].Content) != 2 {
@@ -114,26 +116,26 @@ func textValue(text string) any {
 	n := root.Content[0].Content[1]
 	switch {
 	case n.Kind == yaml.MappingNode || n.Kind == yaml.SequenceNode:
-		if n.Style&yaml.FlowStyle == 0 { // it begins with - and a blank, or has several lines
+		if n.Style&yaml.FlowStyle == 0 { // starts with "- " or spans several lines
 			return text
 		}
 		return unquoted.Value{Text: text, YAML: d.yamlValue("", n)}
 	case n.Kind != yaml.ScalarNode || n.Anchor != "" || n.Style&yaml.TaggedStyle != 0:
 		return text
-	case n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle) == 0 && n.Value != strings.TrimSpace(text): // a part of it looks like a comment
+	case n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle) == 0 && n.Value != strings.TrimSpace(text): // part of it looks like a comment
 		return text
 	}
 	return scalar(n)
 }
 
-// isDaskKey says which DASK_* variables are read: those of keys below distributed, and of
-// the directory for temporary files.
+// isDaskKey reports whether a DASK_* variable is read. Only keys under distributed and
+// temporary-directory are.
 func isDaskKey(key string) bool {
 	return strings.HasPrefix(key, "distributed.") || key == temporaryDirectory
 }
 
-// isOwnKey says which GDASK_* variables are configuration: those whose first part is a
-// key. Others, such as GDASK_PLUGIN, have another purpose.
+// isOwnKey reports whether a GDASK_* variable is configuration, which is the case if its
+// first part is a key. Others, such as GDASK_PLUGIN, serve different purposes.
 func (k *Keys) isOwnKey(key string) bool {
 	first, _, nested := strings.Cut(key, ".")
 	return nested || k.root.children[first] != nil // a nested name is always meant as a key

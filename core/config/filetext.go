@@ -8,8 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// toUTF8 returns the text of a file in UTF-8, without a byte order mark. Windows saves files in UTF-16, too. The line is the first one
-// with another encoding, 0 when there is none.
+// toUTF8 converts a file to UTF-8 without a byte order mark. It also accepts UTF-16,
+// which Windows uses. line is the first line with an invalid encoding, or 0 if there is
+// none.
 func toUTF8(text []byte) (utf8Text []byte, line int) {
 	for _, order := range []struct {
 		mark  string
@@ -35,13 +36,14 @@ func toUTF8(text []byte) (utf8Text []byte, line int) {
 }
 
 var (
-	// fence matches the lines around a file that was copied from a page in Markdown.
+	// fence matches the code fences around a file copied from a Markdown page.
 	fence = regexp.MustCompile("(?m)^```\\w*[ \t\r]*$")
-	// hardBlanks matches blanks that do not break, as web pages have them, in places where YAML wants blanks: before and after a key.
+	// hardBlanks matches the non-breaking spaces that web pages put where YAML requires
+	// plain spaces: before and after a key.
 	hardBlanks = regexp.MustCompile(`(?m)^[ \x{a0}\x{2007}\x{202f}\x{3000}]*([-\w]+:[\x{a0}\x{2007}\x{202f}\x{3000}]+)?`)
 )
 
-// withoutTraces removes what a text has from the page that it was copied from. The lines stay where they are.
+// withoutTraces removes copy-and-paste artifacts from text, preserving line numbers.
 func withoutTraces(text []byte) []byte {
 	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("```")) {
 		text = fence.ReplaceAll(text, nil)

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// inheritedVariable is the variable in which a program of Dask hands its configuration to the processes that it starts, with what
-// dask.config.set has changed there.
+// inheritedVariable is the environment variable in which a Dask program passes its
+// configuration, including dask.config.set changes, to its child processes.
 const inheritedVariable = "DASK_INTERNAL_INHERIT_CONFIG"
 
-// inheritedName is what mistakes in that configuration begin with.
+// inheritedName is the file name shown in errors in the inherited configuration.
 const inheritedName = "dask.config"
 
-// mergeInherited reads the configuration of the program that has started this one.
+// mergeInherited reads the configuration inherited from the parent program.
 func (l *loader) mergeInherited(environ []string) {
 	i := slices.IndexFunc(environ, func(e string) bool { return strings.HasPrefix(e, inheritedVariable+"=") })
 	if i < 0 {

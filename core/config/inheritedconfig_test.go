@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-// TestConfigurationOfADaskProgramIsInherited has what dask.config.serialize makes of it.
+// TestConfigurationOfADaskProgramIsInherited uses the format of dask.config.serialize.
 func TestConfigurationOfADaskProgramIsInherited(t *testing.T) {
 	inherited := func(text string) string {
 		return "DASK_INTERNAL_INHERIT_CONFIG=" + base64.URLEncoding.EncodeToString([]byte(text))

@@ -9,7 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// jsonProblem returns where a text is not valid JSON and what to do about it; line 0 when it is valid.
+// jsonProblem returns the line of the first JSON syntax error and advice on fixing it.
+// line is 0 if text is valid.
 func jsonProblem(text []byte) (line int, problem string) {
 	err := json.Unmarshal(text, new(any))
 	syntax, ok := errors.AsType[*json.SyntaxError](err)
@@ -23,11 +24,11 @@ func lineOf(text []byte, offset int64) int {
 	return 1 + bytes.Count(text[:min(int(offset), len(text))], []byte("\n"))
 }
 
-// quoteNumbers puts quotation marks around Infinity and NaN, which Python writes without them.
+// quoteNumbers quotes Infinity and NaN, which Python writes unquoted.
 func quoteNumbers(text []byte) []byte {
 	return jsonTokens.ReplaceAllFunc(text, func(token []byte) []byte {
 		if token[0] == '"' {
-			return token // a text, which may have such a word
+			return token // a string, which may contain these words
 		}
 		return []byte(`"` + string(token) + `"`)
 	})
@@ -35,14 +36,14 @@ func quoteNumbers(text []byte) []byte {
 
 var jsonTokens = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?\bInfinity\b|\bNaN\b`)
 
-// jsonReader reads a valid text and notes the lines of its keys.
+// jsonReader reads valid JSON and records the line of each key.
 type jsonReader struct {
 	*document
 	text    []byte
 	decoder *json.Decoder
 }
 
-// readJSON sets the values to those of a text in JSON.
+// readJSON sets d's values from JSON.
 func (d *document) readJSON(text []byte) error {
 	r := &jsonReader{document: d, text: text, decoder: json.NewDecoder(bytes.NewReader(text))}
 	r.decoder.UseNumber()
@@ -56,7 +57,7 @@ func (d *document) readJSON(text []byte) error {
 }
 
 func (r *jsonReader) value(prefix string) any {
-	token, _ := r.decoder.Token() // the text is valid
+	token, _ := r.decoder.Token() // already validated
 	switch x := token.(type) {
 	case json.Delim:
 		if x == '[' {
@@ -86,7 +87,7 @@ func (r *jsonReader) list(prefix string) any {
 	for r.decoder.More() {
 		list = append(list, r.value(prefix))
 	}
-	_, _ = r.decoder.Token() // the bracket at the end
+	_, _ = r.decoder.Token() // closing bracket
 	return list
 }
 
@@ -101,7 +102,7 @@ func (r *jsonReader) mapping(prefix string) any {
 			read = true
 			return r.value(join(prefix, name))
 		})
-		if !read { // it is there a second time
+		if !read { // duplicate key
 			other := &jsonReader{document: &document{lines: map[string]int{}}, text: r.text, decoder: r.decoder}
 			other.value(prefix)
 		}

@@ -12,20 +12,20 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// layer is what one source of configuration says. Its methods bring keys to one spelling
-// and collect the mistakes.
+// layer is one source of configuration. Its methods normalize key spelling and collect errors.
 type layer struct {
 	source source
-	file   string            // its path
-	lines  map[string]int    // of the keys in the file
-	names  map[string]string // of the variables or flags, by key
-	ofDask bool              // it is Dask's configuration, where keys that gdask does not know are ignored
+	file   string            // file path
+	lines  map[string]int    // line numbers by key
+	names  map[string]string // variable or flag names by key
+	ofDask bool              // Dask's configuration, where unknown keys are ignored
 	keys   *Keys
 	errs   []error
-	wrong  []string // keys with a mistake
+	wrong  []string // keys with an error
 }
 
-// originOf says where the value of a key came from, and what of the key is below the one that has the line or name.
+// originOf returns the origin of a key's value, and the part of the key below the
+// ancestor that has a known line or name.
 func (l *layer) originOf(key string) (o origin, below string) {
 	o = origin{source: l.source, name: l.file, ofDask: l.ofDask}
 	for at := key; at != ""; at = parent(at) { // a variable or flag may hold a whole mapping
@@ -42,7 +42,7 @@ func (l *layer) originOf(key string) (o origin, below string) {
 	return o, ""
 }
 
-// nameOf returns the name of a key as the user of this source knows it.
+// nameOf returns a key's name as it is written in this source.
 func (l *layer) nameOf(key string) string {
 	if l.source != fromVariable && l.source != fromFlag {
 		return key
@@ -51,14 +51,14 @@ func (l *layer) nameOf(key string) string {
 	return strings.TrimSuffix(o.name+": "+below, ": ")
 }
 
-// fail reports a mistake. The text begins with the name of the key.
+// fail records an error whose message starts with the key's name.
 func (l *layer) fail(key, format string, args ...any) {
 	o, _ := l.originOf(key)
 	l.wrong = append(l.wrong, key)
 	l.errs = append(l.errs, o.mistake(l.nameOf(key)+fmt.Sprintf(format, args...)))
 }
 
-// failValue reports what is wrong with the value of a key.
+// failValue records an invalid value for a key.
 func (l *layer) failValue(key string, v any, err error) {
 	if entry, ok := errors.AsType[*entryError](err); ok {
 		l.failValue(join(key, entry.name), entry.value, entry.err)
@@ -69,7 +69,7 @@ func (l *layer) failValue(key string, v any, err error) {
 	}
 }
 
-// shown returns a value for an error, without secrets.
+// shown formats a value for an error message, redacting secrets.
 func shown(key string, v any) string {
 	if secrets.IsSecret(key) {
 		return secrets.Redacted
@@ -80,8 +80,8 @@ func shown(key string, v any) string {
 	return valueText(secrets.Redact(v))
 }
 
-// normalize returns the mapping m, whose keys are those below the node n, in the usual
-// spelling and without unknown keys.
+// normalize returns m, the mapping for node n, with canonical key spelling and without
+// unknown keys.
 func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]any {
 	out := make(map[string]any, len(m))
 	for _, written := range slices.Sorted(maps.Keys(m)) {
@@ -100,7 +100,7 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 			continue
 		}
 		if v = l.value(path, v, c); v == nil && (c.key == nil || !c.key.unset) {
-			continue // null: the value of a lower layer
+			continue // null keeps a lower layer's value
 		}
 		if _, twice := out[key]; twice {
 			l.fail(path, " is here twice, with - and with _; remove one of them")
@@ -110,7 +110,7 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 	return out
 }
 
-// value is what the layer says for the node c, where v is written.
+// value returns the layer's value for node c, given the written value v.
 func (l *layer) value(path string, v any, c *node) any {
 	if c.key != nil && !c.key.mapping {
 		return c.key.orNull(v)
@@ -122,7 +122,7 @@ func (l *layer) value(path string, v any, c *node) any {
 		return nil
 	}
 	if v == nil {
-		return map[string]any{} // a name that the user chose, without keys
+		return map[string]any{} // a user-defined name without keys
 	}
 	m, ok := v.(map[string]any)
 	if text, isText := v.(string); isText && c.key != nil {
@@ -149,7 +149,7 @@ func (l *layer) value(path string, v any, c *node) any {
 	return l.normalize(path, m, c)
 }
 
-// asYAML returns a value that is not for a text: what YAML takes it for, or nil for none.
+// asYAML returns the YAML interpretation of a value for a non-string key, or nil for none.
 func asYAML(v any) any {
 	if x, ok := v.(unquoted.Value); ok {
 		if v = x.YAML; slices.Contains(noneWords, x.Text) {
@@ -159,8 +159,8 @@ func asYAML(v any) any {
 	return v
 }
 
-// orNull returns what is written for the key. In place of null and None that is what they stand for; nil, the value of a lower layer, is
-// also where nothing is written.
+// orNull returns the written value, replacing null and None with what they stand for. It
+// returns nil, which keeps a lower layer's value, if the value is empty.
 func (k *Key) orNull(v any) any {
 	switch x := v.(type) {
 	case nil:
@@ -185,7 +185,7 @@ func (k *Key) orNull(v any) any {
 	return v
 }
 
-// none returns what null stands for, or nil when the key must have a value.
+// none returns the value that null stands for, or nil if the key requires a value.
 func (k *Key) none() any {
 	if _, err := k.read(k.null); err != nil {
 		return nil
@@ -201,12 +201,12 @@ func isContainer(v any) bool {
 	return false
 }
 
-// isNone reports whether a text means None, as in Python, and not itself.
+// isNone reports whether text means Python's None instead of a literal string.
 func (k *Key) isNone(text string) bool {
 	return !k.anyText && slices.Contains(noneWords, text) && !slices.Contains(k.words, text)
 }
 
-// failMapping reports a value in place of a mapping.
+// failMapping records an error for a value given where a mapping is expected.
 func (l *layer) failMapping(path string, v any, c *node) {
 	if text, ok := v.(string); ok && missingBlank.MatchString(text) {
 		l.fail(path, " is %q; write a blank after the colon, as in %s", text, missingBlank.ReplaceAllString(text, "$1: $2"))
@@ -232,9 +232,9 @@ func (l *layer) failMapping(path string, v any, c *node) {
 	l.fail(path, " is %s, but it has keys of its own; write them below it, indented, such as %s", shown(path, v), example)
 }
 
-// unknown reports a key that the node n does not have, unless it may be ignored.
+// unknown records an error for a key that node n does not have, unless the key can be ignored.
 func (l *layer) unknown(path string, n *node, v any) {
-	if l.ofDask || strings.HasPrefix(path, "x-") { // a mapping for anchors, as in Docker's files
+	if l.ofDask || strings.HasPrefix(path, "x-") { // x- keys hold anchors, as in Docker Compose files
 		return
 	}
 	if c := n.children["config"]; c != nil && c.key != nil && c.key.mapping && !n.isLike(path) {
@@ -271,17 +271,18 @@ func (l *layer) unknown(path string, n *node, v any) {
 	l.fail(path, " is not a key of gdask%s", advice)
 }
 
-// isLike reports whether the last name of a path is spelt almost like a key below n.
+// isLike reports whether the last element of path resembles a key under n.
 func (n *node) isLike(path string) bool { return suggest.Closest(lastName(path), n.names()) != "" }
 
-// similar returns the key that was probably meant by a path that the node n does not have: one that is spelt almost alike, or one
-// with that name in another place. "" is none.
+// similar returns the key that an unknown path under n was probably meant to be: one with
+// a similar spelling, or one with the same name elsewhere. It returns "" if there is
+// none.
 func (k *Keys) similar(path string, n *node) string {
 	name := lastName(path)
 	if near := suggest.Closest(name, n.names()); near != "" {
 		return join(parent(path), near)
 	}
-	for _, known := range n.names() { // such as min for minimum, and Dask's nthreads for threads-per-worker
+	for _, known := range n.names() { // such as min for minimum, or Dask's nthreads for threads-per-worker
 		if len(name) > 2 && (strings.HasPrefix(known, name) || strings.HasPrefix("n"+known, name)) {
 			return join(parent(path), known)
 		}
@@ -300,7 +301,7 @@ func (k *Keys) similar(path string, n *node) string {
 	return ""
 }
 
-// all calls f for the names of all keys and mappings below n, in alphabetical order.
+// all calls f with the name of every key and mapping under n, in alphabetical order.
 func (n *node) all(prefix string, f func(key string)) {
 	for _, name := range n.names() {
 		f(join(prefix, name))
@@ -308,7 +309,7 @@ func (n *node) all(prefix string, f func(key string)) {
 	}
 }
 
-// canonical is the usual spelling of a key: with "-" in place of "_".
+// canonical returns the canonical spelling of a key, with "-" instead of "_".
 func canonical(key string) string { return strings.ReplaceAll(key, "_", "-") }
 
 func join(prefix, key string) string {
@@ -318,8 +319,8 @@ func join(prefix, key string) string {
 	return prefix + "." + key
 }
 
-// lastName is the name of a key in its mapping.
+// lastName returns the last element of a dotted key.
 func lastName(key string) string { return key[strings.LastIndexByte(key, '.')+1:] }
 
-// parent is the key of the mapping that a key is in, "" at the top.
+// parent returns the key of the enclosing mapping, or "" at the top level.
 func parent(key string) string { return key[:max(0, strings.LastIndexByte(key, '.'))] }

@@ -14,28 +14,29 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// Loaded has the merged values of the keys as they were written.
+// Loaded holds the merged values of all keys, as they were written.
 type Loaded struct {
 	keys   *Keys
 	values *koanf.Koanf
-	origin map[string]origin // where the value of each key came from; none is the default
-	files  []string          // in the order in which they were read
-	groups map[string]origin // where the mappings of keys begin in files
-	own    bool              // there are files of gdask among them
-	unused []error           // what was ignored of Dask's configuration because of a mistake
-	flags  map[string]string // the flag of each key that has one
-	wrong  []string          // keys with a mistake
+	origin map[string]origin // source of each key; absent for defaults
+	files  []string          // in read order
+	groups map[string]origin // file position of each mapping
+	own    bool              // whether any gdask files were read
+	unused []error           // errors in ignored Dask values
+	flags  map[string]string // flag names by key
+	wrong  []string          // keys with an error
 }
 
 // loader merges layers and collects all errors.
 type loader struct {
 	Loaded
 	errs          []error
-	withoutOfDask []string // keys that are ignored in Dask's configuration
+	withoutOfDask []string // keys to ignore in Dask's configuration
 }
 
-// Load reads the sources, checks the values and sets the variables of the keys. The
-// error joins all mistakes that were found; see [Mistake]. They do not count for the result, which has the other values.
+// Load reads the sources, validates the values and sets the keys' variables. The error
+// joins every [Mistake] that was found. Invalid values are skipped, and the result holds
+// the rest.
 func Load(keys *Keys, s Sources) (*Loaded, error) {
 	l := &loader{Loaded: Loaded{keys: keys, values: koanf.New("."), origin: map[string]origin{}, groups: map[string]origin{}, flags: map[string]string{}}, withoutOfDask: s.WithoutOfDask}
 	for flag, names := range s.FlagKeys {
@@ -57,7 +58,7 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 	return &l.Loaded, l.join(l.errs)
 }
 
-// merge puts the values of a layer over those of the layers below it.
+// merge merges a layer over the layers below it.
 func (l *loader) merge(top *layer, m map[string]any) {
 	top.keys = l.keys
 	values := koanf.New(".")
@@ -68,8 +69,8 @@ func (l *loader) merge(top *layer, m map[string]any) {
 		}
 	}
 	err := values.Load(confmap.Provider(normal, ""), nil)
-	l.keys.root.each(values.Raw(), func(k *Key, v any) { // read here, since a higher layer may hide the mistake
-		if n, err := Int(v); top.ofDask && k.atLeastOne && n == 0 && err == nil { // people save memory so
+	l.keys.root.each(values.Raw(), func(k *Key, v any) { // validate now, since a higher layer may hide the error
+		if n, err := Int(v); top.ofDask && k.atLeastOne && n == 0 && err == nil { // Dask users set 0 to save memory
 			_ = values.Set(k.name, 1) // fails only for keys that end with a dot
 			return
 		}
@@ -93,19 +94,19 @@ func (l *loader) merge(top *layer, m map[string]any) {
 	l.errs, l.wrong = append(l.errs, top.errs...), append(l.wrong, top.wrong...)
 }
 
-// IsWrong reports whether the value of a key, or of one below it, was ignored because of a mistake. What is missing for that reason
-// is no other mistake.
+// IsWrong reports whether the value of key, or of a key under it, was ignored as invalid.
+// Callers use it to avoid reporting that value as missing.
 func (l *Loaded) IsWrong(key string) bool {
 	return slices.ContainsFunc(l.wrong, func(wrong string) bool { return strings.HasPrefix(wrong+".", key+".") })
 }
 
-// Given reports whether a file, variable or flag has a value for the key, or for one below it.
+// Given reports whether a file, environment variable or flag sets key or a key under it.
 func (l *Loaded) Given(key string) bool { return l.originOf(key).source != fromDefault }
 
-// GivenByFlag reports whether a flag has set a key.
+// GivenByFlag reports whether a flag sets key.
 func (l *Loaded) GivenByFlag(key string) bool { return l.originOf(key).source == fromFlag }
 
-// originOf says where the value of a key came from, or those of the keys below it.
+// originOf returns the origin of key's value, or of the values under it.
 func (l *Loaded) originOf(key string) origin {
 	if o, ok := l.origin[key]; ok || key == "" {
 		return o
@@ -146,7 +147,7 @@ func (l *loader) setVariables() {
 	l.keys.root.each(l.values.Raw(), func(k *Key, v any) { store(k, k.name, v) })
 }
 
-// mergeDask reads Dask's own files and variables.
+// mergeDask reads Dask's own files and environment variables.
 func (l *loader) mergeDask(s Sources) {
 	for _, place := range s.DaskDirs {
 		for _, path := range configFiles(place) {
@@ -185,8 +186,8 @@ func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
 	l.merge(&layer{source: fromFile, file: path, lines: d.lines, ofDask: ofDask}, d.values)
 }
 
-// onlyDistributed returns the part of Dask's configuration that concerns gdask. The rest
-// is about other libraries, such as dask.array.
+// onlyDistributed returns the part of Dask's configuration that applies to gdask. The
+// rest is for other libraries, such as dask.array.
 func onlyDistributed(m map[string]any) map[string]any {
 	out := map[string]any{}
 	for written, v := range m {
@@ -202,17 +203,17 @@ func onlyDistributed(m map[string]any) map[string]any {
 	return out
 }
 
-// temporaryDirectory is a key of Dask's that is not below distributed.
+// temporaryDirectory is the one supported Dask key outside "distributed".
 const temporaryDirectory = "temporary-directory"
 
-// mergeVariables reads the GDASK_* variables.
+// mergeVariables reads the GDASK_* environment variables.
 func (l *loader) mergeVariables(environ []string) {
 	m, names := l.keys.variables(environ, "GDASK_", l.keys.isOwnKey)
 	l.errs = append(l.errs, l.misnamedVariables(environ)...)
 	l.merge(&layer{source: fromVariable, names: names}, m)
 }
 
-// mergeFlags reads the flags that the user gave.
+// mergeFlags reads the flags that the user set.
 func (l *loader) mergeFlags(s Sources) {
 	if s.Flags == nil {
 		return
@@ -235,8 +236,8 @@ func (l *loader) mergeFlags(s Sources) {
 	l.merge(&layer{source: fromFlag, names: names}, k.Raw())
 }
 
-// flagValue returns what a flag says, in the form of a variable's value. Quotation marks belong to the value, since the shell has
-// removed its own.
+// flagValue returns a flag's value in the same form as an environment variable's. Quotes
+// are part of the value, since the shell has already removed its own.
 func flagValue(f *pflag.Flag) any {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		items := list.GetSlice()
@@ -252,8 +253,8 @@ func flagValue(f *pflag.Flag) any {
 	return text
 }
 
-// configFiles are the configuration files of a directory in alphabetical order, or the
-// file itself when path is one.
+// configFiles returns the configuration files in a directory in alphabetical order, or
+// path itself if it is a file.
 func configFiles(path string) []string {
 	if path == "" {
 		return nil

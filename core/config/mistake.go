@@ -11,12 +11,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// Mistake is an error in the configuration.
+// Mistake is a configuration error.
 type Mistake struct {
-	File string // as the user has named it; "" when a variable or flag is wrong
-	Line int    // in the file; 0 when it is not known
+	File string // as given by the user; empty for a variable or flag
+	Line int    // 0 if unknown
 	text string
-	err  error // that it stands for, or nil
+	err  error // underlying error, if any
 }
 
 func (m *Mistake) Unwrap() error { return m.err }
@@ -31,17 +31,18 @@ func (m *Mistake) Error() string {
 	return fmt.Sprintf("%s:%d: %s", m.File, m.Line, m.text)
 }
 
-// Advice is the error of a function that reads a value: it says what to write instead. The name of the key and the value
-// come before it, as in "cluster.n-workers is -3; give 0 or more".
+// Advice is a parse error that describes the valid values. It is shown after the key and
+// value, as in "cluster.n-workers is -3; must be at least 0".
 type Advice string
 
 func (a Advice) Error() string { return string(a) }
 
-// Advicef returns an Advice.
+// Advicef returns a formatted Advice.
 func Advicef(format string, args ...any) error { return Advice(fmt.Sprintf(format, args...)) }
 
-// Explain returns an error about options in the language of the user, and begins each mistake with the file and line of the option.
-// keyOf returns the key of a field, "" when there is none. An error can also name keys.
+// Explain rewrites an option error in the user's terms and prefixes each error with the
+// option's file and line. keyOf returns the key for a field, or "" if there is none.
+// Errors may also name keys directly.
 func (l *Loaded) Explain(err error, keyOf func(field.Name) string) error {
 	errs := make([]error, 0, 1)
 	for _, e := range Split(err) {
@@ -54,7 +55,7 @@ func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
 	if _, ok := errors.AsType[*Mistake](err); ok {
 		return err
 	}
-	var where origin // of the first key that has been set
+	var where origin // origin of the first key that is set
 	field.Text(err, func(n field.Name) string {
 		if o := l.originOf(keyOf(n)); where.source == fromDefault {
 			where = o
@@ -86,10 +87,10 @@ func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
 	return m
 }
 
-// packagePrefix matches the names of packages with which errors begin in Go.
+// packagePrefix matches the package names that prefix error messages.
 var packagePrefix = regexp.MustCompile(`(^|: )((cluster|scheduler|worker|comm): )+`)
 
-// Split returns the errors that were joined by errors.Join.
+// Split returns the errors joined by errors.Join.
 func Split(err error) []error {
 	if err == nil {
 		return nil
@@ -110,7 +111,7 @@ func Split(err error) []error {
 	return errs
 }
 
-// join joins mistakes in the order of files and lines, without those that are there twice.
+// join joins errors sorted by file and line, dropping duplicates.
 func (l *Loaded) join(errs []error) error {
 	position := func(err error) (file, line int) {
 		m, ok := errors.AsType[*Mistake](err)

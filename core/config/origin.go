@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// source is a kind of place where values come from.
+// source is a type of configuration source.
 type source int
 
 const (
@@ -15,15 +15,15 @@ const (
 	fromFlag
 )
 
-// origin says where the value of a key comes from. The zero value is the default.
+// origin identifies where a key's value comes from. The zero value means the default.
 type origin struct {
 	source source
-	name   string // of the file, variable or flag
-	line   int    // in a file
-	ofDask bool   // it is Dask's configuration
+	name   string // file, variable or flag name
+	line   int    // line number in a file
+	ofDask bool   // whether it is Dask's configuration
 }
 
-// String returns the place as the comments of [Loaded.Print] have it.
+// String formats the origin for the comments in [Loaded.Print].
 func (o origin) String() string {
 	switch {
 	case o.source == fromDefault:
@@ -34,7 +34,8 @@ func (o origin) String() string {
 	return o.name
 }
 
-// mistake returns the error that begins with the file and line. Variables and flags have their names in the text.
+// mistake returns an error at this origin's file and line. For variables and flags, text
+// already includes the name.
 func (o origin) mistake(text string) *Mistake {
 	if o.source == fromFile {
 		return &Mistake{File: o.name, Line: o.line, text: text}
@@ -42,7 +43,7 @@ func (o origin) mistake(text string) *Mistake {
 	return &Mistake{text: text}
 }
 
-// nameOf returns what a user who wrote something there calls the key.
+// nameOf returns the name that key has in this kind of source.
 func (o origin) nameOf(key string, flags map[string]string) string {
 	switch {
 	case o.source == fromVariable:
@@ -53,7 +54,7 @@ func (o origin) nameOf(key string, flags map[string]string) string {
 	return key
 }
 
-// variableName returns the variable that sets a key.
+// variableName returns the environment variable that sets key.
 func variableName(key string) string {
 	return "GDASK_" + strings.ToUpper(strings.ReplaceAll(strings.ReplaceAll(key, ".", "__"), "-", "_"))
 }

@@ -16,9 +16,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// Print writes the configuration as YAML. A comment above each key says what it means,
-// and one behind its value where that came from. Keys without a value are comments. Where users choose names, NAME stands for one.
-// Secrets are redacted: values of keys that are named like one, and passwords inside of others.
+// Print writes the configuration as YAML. Each key has a comment above it with its
+// description, and a trailing comment with the value's source. Unset keys are commented
+// out, and NAME stands for a user-defined name. Values of keys with secret-like names,
+// and passwords inside other values, are redacted.
 func (l *Loaded) Print(w io.Writer) error {
 	p := printer{w: w, origin: l.origin}
 	p.mapping("", 0, l.values.Raw(), &l.keys.root)
@@ -37,8 +38,7 @@ func (p *printer) printf(format string, args ...any) {
 	}
 }
 
-// mapping writes the mapping m and the keys of the node n that it leaves out. n is nil
-// where users choose the keys.
+// mapping writes m and the keys of n that m does not set. n is nil if the keys are user-defined.
 func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 	names := slices.Collect(maps.Keys(m))
 	if n != nil {
@@ -82,7 +82,7 @@ func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 	}
 }
 
-// keysOf writes the keys below a name that users choose, with their meaning, as comments.
+// keysOf writes the keys under a user-defined name, with their descriptions, as comments.
 func (p *printer) keysOf(n *node, margin string) {
 	for _, name := range n.names() {
 		c := n.children[name]
@@ -95,8 +95,8 @@ func (p *printer) keysOf(n *node, margin string) {
 	}
 }
 
-// understood returns a number as gdask has read it, such as 1000 for 1e3. Other values stay as they are written: sizes and durations are
-// easier to read so.
+// understood returns a number as gdask parsed it, such as 1000 for 1e3. Other values are
+// returned as written, which keeps sizes and durations readable.
 func (k *Key) understood(v any) any {
 	text, isWritten := written(v)
 	if !isWritten || !k.isNumber {
@@ -158,7 +158,7 @@ func valueText(v any) string {
 	return text
 }
 
-// itemText returns what is inside of a list or mapping, where texts always have quotation marks.
+// itemText formats an element of a list or mapping, where strings are always quoted.
 func itemText(v any) string {
 	if text, isText := v.(string); isText {
 		return strconv.Quote(text)
@@ -166,7 +166,8 @@ func itemText(v any) string {
 	return valueText(v)
 }
 
-// jsonText returns JSON, which is YAML. It is for people and not for web pages, so that <redacted> stays as it is.
+// jsonText formats v as JSON, which is valid YAML. HTML escaping is off so that
+// <redacted> stays readable.
 func jsonText(v any) (string, error) {
 	var b strings.Builder
 	encoder := json.NewEncoder(&b)
@@ -175,10 +176,10 @@ func jsonText(v any) (string, error) {
 	return strings.TrimSuffix(b.String(), "\n"), err
 }
 
-// plain matches texts that YAML reads as themselves.
+// plain matches strings that need no quotes in YAML.
 var plain = regexp.MustCompile(`^[A-Za-z/_][A-Za-z0-9_./-]*$`)
 
-// scalarText quotes texts that YAML would read as something else.
+// scalarText quotes strings that YAML would otherwise misread.
 func scalarText(s string) string {
 	switch strings.ToLower(s) {
 	case "true", "false", "yes", "no", "on", "off", "null", "none", "y", "n":

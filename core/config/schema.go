@@ -14,10 +14,11 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// A schema describes values in the words of JSON Schema (draft 7), which editors know. What it says about texts does not concern numbers, so
-// that one schema can allow both.
+// Schemas use JSON Schema draft 7, which editors support. String constraints do not apply
+// to numbers, so a single schema can accept both.
 
-// Schema returns a JSON Schema for configuration files. It accepts what [Load] reads, and a few mistakes in texts.
+// Schema returns a JSON Schema for configuration files. It accepts everything that [Load]
+// accepts, plus a few invalid strings.
 func (k *Keys) Schema(title string) ([]byte, error) {
 	s := k.root.schema("#")
 	others, _ := s["patternProperties"].(map[string]any)
@@ -31,7 +32,7 @@ func (k *Keys) Schema(title string) ([]byte, error) {
 	return append(text, '\n'), err
 }
 
-// schema describes a mapping. The pointer is where its schema is in the whole one.
+// schema returns the schema of a mapping. pointer is its location in the whole schema.
 func (n *node) schema(pointer string) map[string]any {
 	s := map[string]any{"type": []string{"object", "null"}, "additionalProperties": false}
 	if n.short != nil {
@@ -63,7 +64,8 @@ func (n *node) schema(pointer string) map[string]any {
 	return s
 }
 
-// withUnderscores matches the other spellings of a name: with _ in place of at least one -.
+// withUnderscores returns a pattern for the spellings of name that replace at least one -
+// with _.
 func withUnderscores(name string) string {
 	parts := strings.Split(name, "-")
 	var spellings []string
@@ -85,7 +87,7 @@ func (k *Key) schema(meaning string) map[string]any {
 	return s
 }
 
-// schemaDefault returns a default as JSON can have it.
+// schemaDefault converts a default to a value that JSON can represent.
 func schemaDefault(v any) any {
 	switch x := v.(type) {
 	case time.Duration:
@@ -98,15 +100,16 @@ func schemaDefault(v any) any {
 	return v
 }
 
-// Accepts says by a JSON Schema which values the key has, when they are others than those of its variables' type.
+// Accepts sets the JSON Schema of the key's values, overriding the one derived from its
+// variables' type.
 func (k *Key) Accepts(schema map[string]any) *Key {
 	k.accepts = schema
 	return k
 }
 
-// The functions below describe what the functions that read values accept.
+// The functions below return the schemas of the values that the parse functions accept.
 
-// AcceptsType returns a JSON Schema of what keys with a variable of type T read.
+// AcceptsType returns the JSON Schema for keys whose variable has type T.
 func AcceptsType[T any]() map[string]any { return acceptsType(*new(T)) }
 
 func accepted(pattern string, types ...string) map[string]any {
@@ -117,14 +120,15 @@ func accepted(pattern string, types ...string) map[string]any {
 	return s
 }
 
-// numberPattern matches texts that [units.ParseInt] and [units.ParseNumber] read, and some more: without letters except for those of an exponent or
-// another base.
+// numberPattern matches a superset of the strings that [units.ParseInt] and
+// [units.ParseNumber] accept. Letters are allowed only in an exponent or a non-decimal
+// base.
 const numberPattern = `^\s*[^a-z]*[0-9][^a-z]*(e[-+]?[0-9]+)?\s*$|^\s*[-+]?0[xob][0-9a-f_]+\s*$`
 
-// AcceptsInt allows what [Int] reads.
+// AcceptsInt returns the schema of the values that [Int] accepts.
 func AcceptsInt() map[string]any { return accepted(numberPattern, "integer", "string") }
 
-// AcceptsNumber allows what [Number] reads.
+// AcceptsNumber returns the schema of the values that [Number] accepts.
 func AcceptsNumber() map[string]any {
 	return accepted(numberPattern+`|^\s*[-+]?\.?inf(inity)?\s*$`, "number", "string")
 }
@@ -132,19 +136,19 @@ func AcceptsNumber() map[string]any {
 // byteUnit matches the units of [units.ParseBytes].
 const byteUnit = `([kmgtpe]?i?b?|(kilo|mega|giga|tera|peta|exa|kibi|mebi|gibi|tebi|pebi|exbi)?bytes?)`
 
-// AcceptsBytes allows what [Bytes] reads.
+// AcceptsBytes returns the schema of the values that [Bytes] accepts.
 func AcceptsBytes() map[string]any {
 	return accepted(`^[^a-z]*[0-9][^a-z]*(e[-+]?[0-9]+\s*)?`+byteUnit+`\s*$|^\s*`+byteUnit+`\s*$|^(false|no|off)$`, "string", "number", "boolean")
 }
 
-// AcceptsList allows what [List] reads.
+// AcceptsList returns the schema of the values that [List] accepts.
 func AcceptsList() map[string]any {
 	s := accepted("", "array", "string", "number", "boolean")
 	s["items"] = map[string]any{"type": []string{"string", "number", "boolean"}}
 	return s
 }
 
-// acceptsType allows what the usual function for variables of a type reads.
+// acceptsType returns the schema for the default parse function of a variable's type.
 func acceptsType(variable any) map[string]any {
 	switch variable.(type) {
 	case string:
@@ -166,7 +170,7 @@ func acceptsType(variable any) map[string]any {
 	return map[string]any{}
 }
 
-// acceptsMapping allows mappings whose names users choose.
+// acceptsMapping returns the schema of a mapping with user-defined names.
 func acceptsMapping(item any) map[string]any {
 	s := accepted(`^\s*([^=\s,]+=[^\s,]*[\s,]*)*$`, "object", "string")
 	if items := acceptsType(item); len(items) > 0 {
@@ -175,7 +179,7 @@ func acceptsMapping(item any) map[string]any {
 	return s
 }
 
-// restrict adds a condition to what the key accepts, and for a list to what its items are.
+// restrict adds a constraint to the key's schema, or to its items if it is a list.
 func (k *Key) restrict(name string, value any) {
 	k.accepts = maps.Clone(k.accepts)
 	if items, ok := k.accepts["items"].(map[string]any); ok {
@@ -187,35 +191,36 @@ func (k *Key) restrict(name string, value any) {
 	k.accepts[name] = value
 }
 
-// AcceptsWords says that the key has one of the words, "" or null.
+// AcceptsWords restricts the key's schema to the given words, "" and null.
 func (k *Key) AcceptsWords(words ...string) *Key {
 	k.words = words
 	return k.AcceptsAlso()
 }
 
-// AcceptsAlso adds words to those of AcceptsWords that mean the same as others.
+// AcceptsAlso adds synonyms to the words set by AcceptsWords.
 func (k *Key) AcceptsAlso(others ...string) *Key {
 	values := []any{}
 	for _, w := range slices.Concat(k.words, others) {
 		values = append(values, w)
-		if f, err := strconv.ParseFloat(w, 64); err == nil { // 1.2 without quotation marks
+		if f, err := strconv.ParseFloat(w, 64); err == nil { // unquoted 1.2
 			values = append(values, f)
 		}
 	}
 	return k.Accepts(map[string]any{"enum": append(values, "", nil)})
 }
 
-// acceptPattern allows texts that match the expression, and "".
+// acceptPattern restricts the key's schema to "" and strings that match expression.
 func (k *Key) acceptPattern(expression string) {
 	types := []string{"string"}
-	if regexp.MustCompile(expression).MatchString("true") { // which may be a name
+	if regexp.MustCompile(expression).MatchString("true") { // true may be a valid name
 		types = append(types, "boolean")
 	}
 	k.Accepts(accepted("", types...))
 	k.restrict("pattern", "^$|"+expression)
 }
 
-// anyCase makes an expression match upper case letters, too. JavaScript, which checks patterns in editors, has no sign for that.
+// anyCase makes an expression case-insensitive. Editors check patterns with JavaScript,
+// which has no inline flag for that.
 func anyCase(expression string) string {
 	inClass := false
 	var b strings.Builder

@@ -8,30 +8,31 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Sources are where configuration is read from. With the zero value all keys have their
-// defaults.
+// Sources lists where configuration is read from. With the zero value, all keys keep
+// their defaults.
 type Sources struct {
-	// Env are variables as in os.Environ: DASK_*, GDASK_*.
+	// Env is the environment in os.Environ format. DASK_* and GDASK_* variables are read.
 	Env []string
-	// DaskDirs are directories or files with Dask's configuration; later ones win.
-	// SystemDir and UserDir are gdask's. Missing ones are ignored. The files of a
-	// directory are read in alphabetical order.
+	// DaskDirs lists the directories or files with Dask's configuration; later entries
+	// take precedence. SystemDir and UserDir hold gdask's configuration. Missing paths
+	// are ignored, and the files in a directory are read in alphabetical order.
 	DaskDirs  []string
 	SystemDir string
 	UserDir   string
-	// WithoutOfDask are keys that are ignored in Dask's files and variables; see [Loaded.DaskKeysIn].
+	// WithoutOfDask lists keys to ignore in Dask's files and environment variables. See
+	// [Loaded.DaskKeysIn].
 	WithoutOfDask []string
-	// Files are those that the user named; they must exist.
+	// Files lists the files specified by the user, which must exist.
 	Files []string
-	// Flags are read when the user gave them. FlagKeys has the key that each flag sets,
-	// by the flag's name; with "!" before the key, the flag sets it to the opposite. Blanks separate
-	// several keys.
+	// Flags holds the command's flags, of which only those that were set are read.
+	// FlagKeys maps each flag name to the space-separated keys that it sets. A "!" before
+	// a key negates the flag's value.
 	Flags    *pflag.FlagSet
 	FlagKeys map[string]string
 }
 
-// FromEnvironment returns the usual places. The variables HOME, XDG_CONFIG_HOME,
-// DASK_CONFIG and DASK_ROOT_CONFIG change them, and GDASK_CONFIG names one more file.
+// FromEnvironment returns the default sources. HOME, XDG_CONFIG_HOME, DASK_CONFIG and
+// DASK_ROOT_CONFIG change their locations, and GDASK_CONFIG adds a file.
 func FromEnvironment(environ []string) Sources {
 	get := func(name string) string {
 		for _, e := range slices.Backward(environ) {

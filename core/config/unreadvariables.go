@@ -10,7 +10,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/suggest"
 )
 
-// otherVariables are GDASK_* variables that are not configuration, without that prefix. A star at the end stands for anything.
+// otherVariables lists the GDASK_* variables that are not configuration, without the
+// prefix. A trailing * matches any suffix.
 var otherVariables = []string{
 	"BIN", "COMM_PLUGINS", "CONFIG", "DESCENDANT_OF", "EXEC_FD", "GOLDEN_OUT", "INTEROP", "JOB_*", "LIFELINE", "NANNY_CHANGES", "NANNY_DIRECTORY", "PLUGIN", "PLUGIN_NAME",
 	"PLUGIN_PATH", "PRELOAD_*", "PROGRAM_*", "PYTHON", "PYTHON_PACKAGES", "PYTHON_WORKER_*", "RUN_DIR", "SCHEDULER_ADDRESS", "SCHEDULER_FILE", "SSHTEST_*", "TEST_*",
@@ -23,10 +24,10 @@ func isOtherVariable(name string) bool {
 	})
 }
 
-// misnamedVariables returns an error for each GDASK_* variable that is not read, but was probably meant for a key: it has the name
-// of a flag, the last name of a key, or is spelt almost like one.
+// misnamedVariables returns an error for each unused GDASK_* variable that was probably
+// meant to set a key, because it matches or resembles a flag or key name.
 func (l *loader) misnamedVariables(environ []string) []error {
-	meant := map[string]string{"plugin-dir": "plugins.dirs"} // the key of each name that somebody may take for that of a variable
+	meant := map[string]string{"plugin-dir": "plugins.dirs"} // likely misspellings and their keys
 	l.keys.root.all("", func(key string) {
 		if l.keys.root.find(key) != nil {
 			meant[strings.ReplaceAll(key, ".", "-")] = key
@@ -53,16 +54,17 @@ func (l *loader) misnamedVariables(environ []string) []error {
 	return errs
 }
 
-// Kubernetes makes variables for each service that a pod may use, such as GDASK_PORT and GDASK_SERVICE_HOST for one called gdask. Docker
-// does so for links, with GDASK_NAME and GDASK_ENV_* in addition.
+// Kubernetes sets environment variables for each service that a pod can use, such as
+// GDASK_PORT and GDASK_SERVICE_HOST for a service named gdask. Docker does the same for
+// links, and adds GDASK_NAME and GDASK_ENV_*.
 var (
 	servicePort    = regexp.MustCompile(`^(GDASK\w*)_PORT=(?:tcp|udp|sctp)://[^/]+:\d+$`)
 	serviceDetails = regexp.MustCompile(`^GDASK\w*?(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR|(_PORT)?_(START|END))?)=`)
 )
 
-// withoutServices leaves out the variables that Kubernetes and Docker have made for services.
+// withoutServices removes the variables that Kubernetes and Docker set for services.
 func (k *Keys) withoutServices(environ []string) []string {
-	var links []string // the beginnings of the names that Docker makes for a link
+	var links []string // variable prefixes of Docker links
 	for _, e := range environ {
 		if m := servicePort.FindStringSubmatch(e); m != nil {
 			links = append(links, m[1])
@@ -78,7 +80,8 @@ func (k *Keys) withoutServices(environ []string) []string {
 	})
 }
 
-// isService reports whether name_PORT belongs to a service. When it is a key of gdask, there must be other variables of the service.
+// isService reports whether name_PORT belongs to a service. If it is also a gdask key,
+// other variables of the service must be present.
 func (k *Keys) isService(name string, environ []string) bool {
 	return !k.Has(keyOfVariable(name+"_PORT", "GDASK_")) || slices.ContainsFunc(environ, func(e string) bool {
 		return strings.HasPrefix(e, name+"_SERVICE_HOST=") || strings.HasPrefix(e, name+"_PORT_")

@@ -12,11 +12,11 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// The functions below read values from files, variables and flags. Conversions that would
-// hide a mistake, such as true for 1, are errors. Numbers are read from the text that people
-// have typed and not by the rules of YAML, for which 010 is 8.
+// The functions below parse values from files, environment variables and flags.
+// Conversions that would hide a mistake, such as 1 to true, are errors. Numbers are
+// parsed from the original input and not by YAML's rules, under which 010 is 8.
 
-// Text reads a text, also one that looks like a number.
+// Text parses a string, including one that looks like a number.
 func Text(v any) (string, error) {
 	switch x := v.(type) {
 	case string:
@@ -31,7 +31,7 @@ func Text(v any) (string, error) {
 	return "", Advice("give a single text or number")
 }
 
-// Bool reads true and false, yes and no, on and off.
+// Bool parses true/false, yes/no and on/off.
 func Bool(v any) (bool, error) {
 	if on, ok := v.(bool); ok {
 		return on, nil
@@ -47,7 +47,7 @@ func Bool(v any) (bool, error) {
 	return false, Advice("give true or false")
 }
 
-// written returns what people have written, and not what a program has as a default.
+// written returns the original input if v came from the user and is not a program default.
 func written(v any) (string, bool) {
 	switch x := v.(type) {
 	case string:
@@ -58,7 +58,7 @@ func written(v any) (string, bool) {
 	return "", false
 }
 
-// Int reads a whole number; see [units.ParseInt].
+// Int parses an integer. See [units.ParseInt].
 func Int(v any) (int, error) {
 	switch x := v.(type) {
 	case int:
@@ -78,7 +78,7 @@ func Int(v any) (int, error) {
 
 const digits = "0123456789"
 
-// Number reads a number, also an infinite one; see [units.ParseNumber].
+// Number parses a number, which may be infinite. See [units.ParseNumber].
 func Number(v any) (float64, error) {
 	switch x := v.(type) {
 	case float64:
@@ -108,8 +108,7 @@ func fraction(v any) (float64, error) {
 	return f, nil
 }
 
-// Bytes reads an amount of memory or data; see [units.ParseBytes]. Dask writes false
-// for no limit.
+// Bytes parses a size. See [units.ParseBytes]. As in Dask, false means no limit.
 func Bytes(v any) (int64, error) {
 	if n, ok := v.(int64); ok {
 		return n, nil
@@ -124,7 +123,7 @@ func Bytes(v any) (int64, error) {
 	return units.ParseBytes(text)
 }
 
-// Duration reads a time; see [units.ParseDuration].
+// Duration parses a duration. See [units.ParseDuration].
 func Duration(v any) (time.Duration, error) {
 	if d, ok := v.(time.Duration); ok {
 		return d, nil
@@ -136,8 +135,8 @@ func Duration(v any) (time.Duration, error) {
 	return units.ParseDuration(text)
 }
 
-// List reads a list of texts, also when it is written with commas, as in variables and
-// flags.
+// List parses a list of strings, including the comma-separated form used in environment
+// variables and flags.
 func List(v any) ([]string, error) {
 	var list []string
 	switch x := v.(type) {
@@ -165,10 +164,10 @@ func List(v any) ([]string, error) {
 	return nil, Advice("give a list, such as [a, b]")
 }
 
-// Any takes a value as it is.
+// Any returns v unchanged.
 func Any(v any) (any, error) { return v, nil }
 
-// pairs reads a mapping from a text such as "GPU=2 MEM=10e9", with blanks or commas between its items.
+// pairs parses a mapping from space- or comma-separated pairs, such as "GPU=2 MEM=10e9".
 func pairs(text string) (map[string]any, bool) {
 	m := map[string]any{}
 	for _, item := range strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || r == ',' }) {
@@ -181,7 +180,7 @@ func pairs(text string) (map[string]any, bool) {
 	return m, true
 }
 
-// entryError is what is wrong with one value of a mapping whose names users choose.
+// entryError is an error in one value of a mapping with user-defined names.
 type entryError struct {
 	name  string
 	value any
@@ -206,8 +205,8 @@ func mapping[T any](v any, parse func(v any) (T, error)) (map[string]T, error) {
 	return out, nil
 }
 
-// initial is a variable's default as a layer has values; nil, which is "not set", for nil
-// maps and slices.
+// initial converts a variable's default to a layer value. Nil maps and slices become nil,
+// meaning "not set".
 func initial(v any) any {
 	x := reflect.ValueOf(v)
 	switch {

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// readYAML sets the values to those of a text in YAML.
+// readYAML sets d's values from YAML.
 func (d *document) readYAML(text []byte) error {
 	var root yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
@@ -48,7 +48,7 @@ func (d *document) readYAML(text []byte) error {
 	return nil
 }
 
-// separatorAbove returns the last line with --- that is not below the given one.
+// separatorAbove returns the last --- line at or above the given line.
 func separatorAbove(text []byte, line int) int {
 	lines := bytes.Split(text, []byte("\n"))
 	for line = min(line, len(lines)); line > 1 && !bytes.HasPrefix(lines[line-1], []byte("---")); {
@@ -57,16 +57,16 @@ func separatorAbove(text []byte, line int) int {
 	return line
 }
 
-// checkReferences finds values that contain themselves, or that grow without measure since they refer to each other.
+// checkReferences rejects values that contain themselves or expand excessively through aliases.
 func checkReferences(top *yaml.Node) error {
 	err := top.Decode(new(any))
 	if err != nil && (strings.Contains(err.Error(), "aliasing") || strings.Contains(err.Error(), "anchor")) {
 		return err
 	}
-	return nil // others are about keys, which the document reports itself
+	return nil // other errors concern keys and are reported by the document
 }
 
-// yamlValue returns the value of a node that belongs to the key prefix.
+// yamlValue returns the value of the node at key prefix.
 func (d *document) yamlValue(prefix string, n *yaml.Node) any {
 	switch n.Kind {
 	case yaml.AliasNode:
@@ -97,13 +97,13 @@ func (d *document) yamlMapping(prefix string, n *yaml.Node) map[string]any {
 			d.set(m, prefix, key.Value, key.Line, func() any { return d.yamlValue(join(prefix, key.Value), value) })
 		}
 	}
-	for _, value := range merged { // keys that are written here win
+	for _, value := range merged { // explicit keys take precedence
 		d.merge(m, prefix, value)
 	}
 	return m
 }
 
-// merge adds the keys of another mapping, as << asks for. With a list of mappings, the first one that has a key wins.
+// merge implements the << merge key. In a list of mappings, the first one that has a key wins.
 func (d *document) merge(m map[string]any, prefix string, n *yaml.Node) {
 	for n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -129,10 +129,10 @@ func (d *document) merge(m map[string]any, prefix string, n *yaml.Node) {
 	}
 }
 
-// noneWords are what people write for "none" in YAML, Python and variables.
+// noneWords lists the spellings of "none" in YAML, Python and environment variables.
 var noneWords = []string{"null", "Null", "NULL", "~", "None", "none"}
 
-// scalar returns a single value: a text, or [unquoted.Value] where the key decides what it is.
+// scalar returns a scalar as a string, or as an [unquoted.Value] if its type depends on the key.
 func scalar(n *yaml.Node) any {
 	const quoted = yaml.DoubleQuotedStyle | yaml.SingleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	tag := n.ShortTag()

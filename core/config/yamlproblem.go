@@ -8,10 +8,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// yamlProblem returns the first line that is no YAML and what to do about it. The parser's own line is often another one.
+// yamlProblem returns the first line that is not valid YAML and advice on fixing it. The
+// parser often reports a different line.
 func yamlProblem(text []byte, err error) (line int, advice string) {
 	lines := bytes.SplitAfter(text, []byte("\n"))
-	if found := section.FindIndex(text); found != nil && strings.Contains(err.Error(), "document start") { // the rest of the file is no text for the parser
+	// The parser gives up on the rest of the file.
+	if found := section.FindIndex(text); found != nil && strings.Contains(err.Error(), "document start") {
 		return 1 + bytes.Count(text[:found[1]], []byte("\n")), otherFormat
 	}
 	line = len(lines)
@@ -61,10 +63,11 @@ func yamlProblem(text []byte, err error) (line int, advice string) {
 	return line, problem
 }
 
-// noKey matches a line without a colon that is neither empty nor a comment, an item of a list or a part of JSON.
+// noKey matches a line without a colon that is not blank, a comment, a list item or part
+// of JSON.
 var noKey = regexp.MustCompile(`^\s*[A-Za-z][^:#\]},"']*$`)
 
-// otherFormat is what to do about files in TOML, INI and the like.
+// otherFormat is the advice for files in TOML, INI and similar formats.
 const otherFormat = "configuration files are YAML or JSON, and not TOML or INI; write a key, a colon, a blank and the value, such as\n  cluster:\n    n-workers: 4"
 
 var (
@@ -73,5 +76,5 @@ var (
 	beginsWithColon = regexp.MustCompile(`([{,]\s*[\w-]+:)\s+(:[^\s,}]*)(.*)$`) // {dashboard-address: :8787}
 )
 
-// missingBlank matches a line with a key and a value, but no blank between them.
+// missingBlank matches a key and a value with no space after the colon.
 var missingBlank = regexp.MustCompile(`^\s*([A-Za-z][A-Za-z0-9_-]*):([^\s/:][^:]*)$`)

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// written returns a value that was written without quotation marks.
+// written returns an unquoted value.
 func written(text string, yaml any) unquoted.Value { return unquoted.Value{Text: text, YAML: yaml} }
 
 func encoded(t *testing.T, v any, schema string) string {
@@ -38,7 +38,7 @@ func TestAValueGetsTheTypeThatTheSchemaWants(t *testing.T) {
 		{written("2026-01-01", "2026-01-01"), text, `"2026-01-01"`}, {"quoted", text, `"quoted"`}, {5, text, `"5"`},
 		{version, number, `3.10`}, {thousand, whole, `1000`}, {written("12345678901234567890", uint64(12345678901234567890)), whole, `12345678901234567890`},
 		{"4", whole, `4`}, {"64KiB", whole, `65536`}, {"4k", whole, `4000`}, {"5m", whole, `"5m"`}, {"many", whole, `"many"`}, {version, whole, `3.10`},
-		{written("010", 8), whole, `"010"`}, // 8 or 10? The plugin refuses it.
+		{written("010", 8), whole, `"010"`}, // ambiguous (8 or 10), so the plugin rejects it
 		{written(".inf", math.Inf(1)), number, `".inf"`}, {"0.5", number, `0.5`},
 		{no, truth, `false`}, {"On", truth, `true`}, {"maybe", truth, `"maybe"`}, {written("1", 1), truth, `1`},
 		{written("None", "None"), text, `"None"`}, {written("None", "None"), whole, `null`}, {written("none", "none"), list, `null`},
@@ -77,7 +77,7 @@ func TestAKeyMayBeWrittenWithTheOtherDash(t *testing.T) {
 		{`{"idle_timeout": 1}`, `{"properties": {"idle-timeout": {}}, "additionalProperties": false}`, `{"idle-timeout":1}`},
 		{`{"a-b": 1, "a_b": 2}`, `{"properties": {"a_b": {}}}`, `{"a-b":1,"a_b":2}`},
 		{`{"a-b-c": 1}`, `{"properties": {"a_b-c": {}, "a-b_c": {}}}`, `{"a-b-c":1}`},
-		{`{"a-b": 1}`, `{"properties": {"a_b": {}}, "additionalProperties": {"type": "integer"}}`, `{"a-b":1}`}, // users choose names there
+		{`{"a-b": 1}`, `{"properties": {"a_b": {}}, "additionalProperties": {"type": "integer"}}`, `{"a-b":1}`}, // user-defined names
 	} {
 		var config map[string]any
 		if err := json.Unmarshal([]byte(c.config), &config); err != nil {

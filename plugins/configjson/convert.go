@@ -12,8 +12,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// convert gives a value the types that a schema wants. What the schema does not decide stays as it is, and is what YAML takes it for.
-// isItem says that the value belongs to a list or to a mapping whose names users choose.
+// convert converts v to the types that s requires. Values that the schema does not
+// constrain keep their YAML interpretation. isItem indicates that v is an element of a
+// list or of a mapping with user-defined names.
 func convert(v any, s schema, isItem bool) any {
 	switch x := v.(type) {
 	case nil:
@@ -23,7 +24,7 @@ func convert(v any, s schema, isItem bool) any {
 	case []any:
 		v = convertList(x, s)
 	case unquoted.Value:
-		if isComposite(x.YAML) && !slices.Contains(s.types(), "string") { // a list or mapping in a variable
+		if isComposite(x.YAML) && !slices.Contains(s.types(), "string") { // a list or mapping from an environment variable
 			return convert(x.YAML, s, isItem)
 		}
 		v = convertScalar(v, s, isItem)
@@ -34,7 +35,7 @@ func convert(v any, s schema, isItem bool) any {
 		v = convert(v, part, isItem)
 	}
 	alternatives := append(s.all("anyOf"), s.all("oneOf")...)
-	for _, a := range alternatives { // first those that take it as YAML does
+	for _, a := range alternatives { // prefer alternatives that accept the YAML interpretation
 		if a.accepts(v) {
 			return convert(v, a, isItem)
 		}
@@ -68,13 +69,13 @@ func convertList(list []any, s schema) []any {
 	return out
 }
 
-// convertScalar returns the form of a single value that the schema accepts.
+// convertScalar returns the form of a scalar that the schema accepts.
 func convertScalar(v any, s schema, isItem bool) any {
 	types := s.types()
-	if len(types) == 0 || isNull(v) && (!isItem || slices.Contains(types, "null")) { // then the default counts
+	if len(types) == 0 || isNull(v) && (!isItem || slices.Contains(types, "null")) { // null selects the default
 		return v
 	}
-	var similar any // of the right type, but not one of the values that the schema lists
+	var similar any // has the right type but is not in the enum
 	for _, form := range forms(v) {
 		if !hasType(form, types) {
 			continue
@@ -89,7 +90,7 @@ func convertScalar(v any, s schema, isItem bool) any {
 	switch u, _ := v.(unquoted.Value); {
 	case similar != nil:
 		return similar
-	case strings.EqualFold(u.Text, "none"): // as Python says null
+	case strings.EqualFold(u.Text, "none"): // Python's spelling of null
 		return nil
 	case slices.Contains(types, "array"):
 		return convertList(elements(v), s)
@@ -110,14 +111,14 @@ func isComposite(v any) bool {
 	return false
 }
 
-// forms returns what a single value can mean, the most likely first.
+// forms returns the possible interpretations of a scalar, most likely first.
 func forms(v any) []any {
 	switch x := v.(type) {
 	case unquoted.Value:
 		if _, isBool := x.YAML.(bool); isBool || x.YAML == nil {
 			return append([]any{x, x.Text}, truth(x.Text)...)
 		}
-		return append(number(x.Text), x.Text) // and not x: for YAML, 010 is 8
+		return append(number(x.Text), x.Text) // not x, because YAML reads 010 as 8
 	case string:
 		return append(append([]any{x}, number(x)...), truth(x)...)
 	case json.Number:
@@ -126,23 +127,23 @@ func forms(v any) []any {
 	return []any{v, fmt.Sprint(v)}
 }
 
-// number returns the number that a text is, if it is one.
+// number returns text as a number, if it is one.
 func number(text string) []any {
 	if n, err := units.ParseAmount(text); err == nil {
 		return []any{json.Number(strconv.FormatInt(n, 10))}
 	}
-	if json.Valid([]byte(text)) && strings.ContainsAny(text[:1], "-0123456789") { // with all its digits
+	if json.Valid([]byte(text)) && strings.ContainsAny(text[:1], "-0123456789") { // preserve all digits
 		return []any{json.Number(text)}
 	}
 	if f, err := units.ParseNumber(text); err == nil {
-		if encoded, err := json.Marshal(f); err == nil { // not for infinite ones, which JSON does not have
+		if encoded, err := json.Marshal(f); err == nil { // fails for infinity, which JSON cannot represent
 			return []any{json.Number(encoded)}
 		}
 	}
 	return nil
 }
 
-// truth returns the truth value that a text is, if it is one.
+// truth returns text as a boolean, if it is one.
 func truth(text string) []any {
 	switch strings.ToLower(text) {
 	case "true", "yes", "on":
@@ -153,7 +154,7 @@ func truth(text string) []any {
 	return nil
 }
 
-// elements returns a single value as a list. Commas separate several elements, as in gdask's own keys.
+// elements converts a scalar to a list. Strings are split at commas, as for gdask's own keys.
 func elements(v any) []any {
 	text, ok := v.(string)
 	if !ok {

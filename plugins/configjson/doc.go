@@ -1,5 +1,7 @@
-// Package configjson makes the JSON in which a plugin gets its configuration.
+// Package configjson encodes the JSON configuration that is passed to a plugin.
 //
-// Users write 3.10, [a, b] and 64KiB. Whether 3.10 is a text or a number, only the plugin knows, and says it by its JSON schema. So a
-// value gets the type that the schema wants, in whatever language the plugin is written. The plugin checks what cannot be converted.
+// Users write values such as 3.10, [a, b] and 64KiB. Only the plugin knows whether 3.10
+// is a string or a number, and it declares this in its JSON schema. Each value is
+// converted to the type that the schema requires, regardless of the plugin's language.
+// Values that cannot be converted are left for the plugin to validate.
 package configjson

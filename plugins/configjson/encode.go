@@ -13,7 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// Encode returns a configuration as a JSON object; nil when there is none. The schema is that of the plugin, or empty.
+// Encode returns config as a JSON object, or nil if it is empty. schema is the plugin's
+// schema and may be empty.
 func Encode(config map[string]any, schema []byte) ([]byte, error) {
 	if len(config) == 0 {
 		return nil, nil
@@ -25,9 +26,9 @@ func Encode(config map[string]any, schema []byte) ([]byte, error) {
 	return json.Marshal(convert(value, parseSchema(schema), false))
 }
 
-// plain returns what a configuration has as maps, lists, texts, numbers and truth values. A program in Go may put anything into it.
-// Durations become texts, such as "2s": in JSON they would be numbers of nanoseconds, but plugins read numbers as seconds, as people
-// write them.
+// plain converts v, which can be any Go value, to maps, lists, strings, numbers and
+// booleans. Durations become strings such as "2s", because JSON would encode them as
+// nanoseconds and plugins read bare numbers as seconds.
 func plain(v any) (any, error) {
 	switch x := v.(type) {
 	case nil, string, bool, json.Number, unquoted.Value:
@@ -80,7 +81,7 @@ func plain(v any) (any, error) {
 	return viaJSON(v)
 }
 
-// addFields adds the fields of a struct by their names in JSON.
+// addFields adds the fields of a struct under their JSON names.
 func addFields(object map[string]any, r reflect.Value) error {
 	for f, value := range r.Fields() {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")

@@ -9,7 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// schema is a JSON schema, of any draft. nil says nothing about a value. So does what this package does not know, such as $ref.
+// schema is a JSON schema of any draft. A nil schema accepts any value, and unsupported
+// keywords such as $ref are ignored.
 type schema map[string]any
 
 func parseSchema(text []byte) schema {
@@ -25,7 +26,7 @@ func asSchema(v any) schema {
 	return s
 }
 
-// all returns the schemas of a list, such as those of anyOf.
+// all returns the schemas listed under a keyword such as anyOf.
 func (s schema) all(keyword string) []schema {
 	list, _ := s[keyword].([]any)
 	schemas := make([]schema, len(list))
@@ -35,7 +36,7 @@ func (s schema) all(keyword string) []schema {
 	return schemas
 }
 
-// types returns the types that a value may have; none when the schema does not say it.
+// types returns the allowed types, or none if the schema does not restrict them.
 func (s schema) types() []string {
 	switch t := s["type"].(type) {
 	case string:
@@ -56,7 +57,7 @@ func (s schema) types() []string {
 	return types
 }
 
-// values returns the only values that the schema accepts; none when there are too many to list.
+// values returns the schema's const or enum values, if any.
 func (s schema) values() []any {
 	if v, ok := s["const"]; ok {
 		return []any{v}
@@ -65,19 +66,19 @@ func (s schema) values() []any {
 	return values
 }
 
-// lists reports whether the value is one of those that the schema lists.
+// lists reports whether v is allowed by the schema's const or enum.
 func (s schema) lists(v any) bool {
 	values, text := s.values(), jsonText(v)
 	return len(values) == 0 || slices.ContainsFunc(values, func(known any) bool { return jsonText(known) == text })
 }
 
 func jsonText(v any) string {
-	text, _ := json.Marshal(v) // a value that JSON does not have equals none
+	text, _ := json.Marshal(v) // an unencodable value matches nothing
 	return string(text)
 }
 
-// spelling returns the property that a name means: the one that has it, or the only one that [SameKey] takes for it. Where users may choose
-// names, it is the name itself.
+// spelling returns the property that name refers to: an exact match, or else the only
+// match by [SameKey]. If the object allows user-defined names, it returns name unchanged.
 func (s schema) spelling(name string, object map[string]any) string {
 	properties := asSchema(s["properties"])
 	if _, exact := properties[name]; exact || s.pattern(name) != nil || asSchema(s["additionalProperties"]) != nil {
@@ -88,7 +89,7 @@ func (s schema) spelling(name string, object map[string]any) string {
 		if _, there := object[property]; there || !SameKey(property, name) {
 			continue
 		}
-		if found != name { // there are two
+		if found != name { // ambiguous
 			return name
 		}
 		found = property
@@ -96,12 +97,13 @@ func (s schema) spelling(name string, object map[string]any) string {
 	return found
 }
 
-// SameKey reports whether two names of keys differ only in - and _, and in capitals, which names from variables do not have.
+// SameKey reports whether two key names are equal, ignoring - versus _ and case, which
+// environment variables do not preserve.
 func SameKey(a, b string) bool {
 	return strings.EqualFold(strings.ReplaceAll(a, "_", "-"), strings.ReplaceAll(b, "_", "-"))
 }
 
-// property returns the schema for a name. isItem says that users choose such names.
+// property returns the schema for name. isItem indicates that the name is user-defined.
 func (s schema) property(name string) (_ schema, isItem bool) {
 	if p, ok := asSchema(s["properties"])[name]; ok {
 		return asSchema(p), false
@@ -112,7 +114,7 @@ func (s schema) property(name string) (_ schema, isItem bool) {
 	return asSchema(s["additionalProperties"]), true
 }
 
-// pattern returns the schema for names that match an expression; nil when there is none.
+// pattern returns the patternProperties schema that matches name, or nil.
 func (s schema) pattern(name string) schema {
 	for expression, p := range asSchema(s["patternProperties"]) {
 		if r, err := regexp.Compile(expression); err == nil && r.MatchString(name) {
@@ -122,9 +124,9 @@ func (s schema) pattern(name string) schema {
 	return nil
 }
 
-// item returns the schema for an element of a list.
+// item returns the schema for element i of a list.
 func (s schema) item(i int) schema {
-	first := append(s.all("prefixItems"), s.all("items")...) // the newer and the older word
+	first := append(s.all("prefixItems"), s.all("items")...) // the keyword differs between drafts
 	if i < len(first) {
 		return first[i]
 	}
@@ -134,8 +136,8 @@ func (s schema) item(i int) schema {
 	return asSchema(s["items"])
 }
 
-// accepts reports whether a value has the types, names and values that the schema wants. It is for choosing between alternatives: the
-// plugin checks the rest.
+// accepts reports whether v has the types, names and values that the schema requires. It
+// is only used to choose between alternatives; the plugin does the full validation.
 func (s schema) accepts(v any) bool {
 	if types := s.types(); len(types) > 0 && !hasType(v, types) || !s.lists(v) {
 		return false
@@ -163,7 +165,7 @@ func (s schema) accepts(v any) bool {
 		(len(alternatives) == 0 || slices.ContainsFunc(alternatives, accepted))
 }
 
-// acceptsNames reports whether an object has all names that it must have, and no others than it may have.
+// acceptsNames reports whether object has all required properties and no disallowed ones.
 func (s schema) acceptsNames(object map[string]any) bool {
 	required, _ := s["required"].([]any)
 	for _, name := range required {
@@ -188,7 +190,7 @@ func hasType(v any, types []string) bool {
 	return slices.Contains(types, t) || t == "integer" && slices.Contains(types, "number")
 }
 
-// typeOf returns the name that JSON Schema has for the type of a value.
+// typeOf returns the JSON Schema type name of v.
 func typeOf(v any) string {
 	switch x := v.(type) {
 	case nil:

@@ -6,14 +6,15 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// Names of what [Written] makes of values that are no plain JSON.
+// Field names that [Written] uses for values that are not plain JSON.
 const (
-	textName    = "text"    // of an unquoted.Value
-	yamlName    = "yaml"    // what YAML takes it for
-	mappingName = "mapping" // the mapping itself, whose keys may be any names
+	textName    = "text"    // the text of an unquoted.Value
+	yamlName    = "yaml"    // its YAML interpretation
+	mappingName = "mapping" // wraps a mapping, whose keys are arbitrary
 )
 
-// Written returns a configuration in a form that keeps texts such as 3.10 in JSON, for [Read]. It returns nil when plain JSON keeps them all.
+// Written encodes a configuration in a form that preserves input such as 3.10 in JSON,
+// for use with [Read]. It returns nil if plain JSON loses nothing.
 func Written(config map[string]any) any {
 	if !losesTexts(config) {
 		return nil
@@ -49,7 +50,7 @@ func write(v any) any {
 	return v
 }
 
-// Read returns the value that [Written] has written.
+// Read decodes a value encoded by [Written].
 func Read(v any) any {
 	switch x := v.(type) {
 	case map[string]any:

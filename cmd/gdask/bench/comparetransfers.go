@@ -1,17 +1,18 @@
 package bench
 
-// rawTCP is the figure of a plain TCP connection on this machine, with which the others are compared.
+// rawTCP names the baseline measurement: a plain TCP connection on this machine.
 const rawTCP = "raw TCP"
 
-// measurement is one transfer of large values. measure returns the bytes a second.
+// measurement is one large-value transfer benchmark. measure returns bytes per second.
 type measurement struct {
 	figure  string
 	measure func() (float64, error)
 	values  []float64 // in MB/s
 }
 
-// compareTransfers measures all transfers in turn, and a peer if there is one. Each measurement follows one that does not count, because
-// memory that is used for the first time, or was given back meanwhile, would cost more than the transfer.
+// compareTransfers runs the transfer benchmarks in turn, along with the peer's if there
+// is one. Each is preceded by a warm-up run, because touching fresh or recently released
+// memory would cost more than the transfer itself.
 func (r *benchmark) compareTransfers(all []measurement) error {
 	var peer *peer
 	theirs := map[string][]float64{}

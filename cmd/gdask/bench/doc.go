@@ -1,3 +1,3 @@
-// Package bench measures how fast a cluster of two workers with one thread each runs
-// several workloads. Dask was measured with the same workloads.
+// Package bench benchmarks a cluster of two single-threaded workers. The Dask reference
+// numbers come from the same workloads.
 package bench

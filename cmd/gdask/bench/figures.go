@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Record is one figure of one workload: the median, least and greatest value of its
+// Record is one measurement of a workload: the median, minimum and maximum over its
 // repeats. It is printed as one line of JSON.
 type Record struct {
 	Workload string  `json:"workload"`
@@ -17,19 +17,21 @@ type Record struct {
 	Min      float64 `json:"min"`
 	Max      float64 `json:"max"`
 	Repeats  int     `json:"repeats"`
-	// Reference is Dask's figure, and Ratio how many times better this one is. Both are
-	// 0 if Dask was not measured.
+	// Reference is Dask's result, and Ratio is the improvement factor over it. Both are 0
+	// if Dask was not measured.
 	Reference float64 `json:"reference,omitempty"`
 	Ratio     float64 `json:"ratio,omitempty"`
-	// OfRawTCP is the median as a multiple of that of a plain TCP connection, measured in turn.
+	// OfRawTCP is the ratio of Median to that of a plain TCP connection, measured in
+	// alternating runs.
 	OfRawTCP float64 `json:"of_raw_tcp,omitempty"`
-	// Peer is the system that was measured in turn, with its median and how many times more this one is.
+	// Peer is the system measured in alternating runs, PeerMedian is its median, and
+	// OfPeer is the ratio of Median to PeerMedian.
 	Peer       string  `json:"peer,omitempty"`
 	PeerMedian float64 `json:"peer_median,omitempty"`
 	OfPeer     float64 `json:"of_peer,omitempty"`
 }
 
-// samples has the values of one figure, one for each repeat.
+// samples holds the values of one measurement, one per repeat.
 type samples struct {
 	figure, unit string
 	n            int
@@ -57,7 +59,7 @@ func median(values []float64) float64 {
 	return round((v[m-1] + v[m]) / 2)
 }
 
-// round rounds to four digits.
+// round rounds x to four significant digits.
 func round(x float64) float64 {
 	var out float64
 	if _, err := fmt.Sscan(fmt.Sprintf("%.4g", x), &out); err != nil {
@@ -66,7 +68,7 @@ func round(x float64) float64 {
 	return out
 }
 
-// String is the record as a line of text.
+// String formats the record as one line.
 func (r Record) String() string {
 	name := r.Workload
 	if r.N > 0 {
@@ -85,7 +87,7 @@ func (r Record) String() string {
 	return s
 }
 
-// ReferenceLabel says what the reference figures are.
+// ReferenceLabel describes how the reference numbers were measured.
 const ReferenceLabel = "Dask 2026.11.0 (tree, fan and memory: 2026.7.1), two worker processes with one thread each, defaults, on a machine with two cores"
 
 type figureKey struct {
@@ -98,7 +100,7 @@ type daskFigure struct {
 	lowerIsBetter bool
 }
 
-// daskFigures are what [ReferenceLabel] says, by the same workloads.
+// daskFigures holds Dask's results for the same workloads. See [ReferenceLabel].
 var daskFigures = map[figureKey]daskFigure{
 	{"startup", "start", 0}:                     {563, true},
 	{"noop", "rate", 10_000}:                    {618, false},

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// The tasks. They are registered in every worker process of the gdask command.
+// Benchmark tasks, registered in every worker process of the gdask command.
 var (
 	noop  = gdask.Func[int]("gdask.bench.noop", func(i int) int { return i })
 	inc   = gdask.Func[int]("gdask.bench.inc", func(i int) int { return i + 1 })
@@ -22,23 +22,25 @@ var (
 		return total
 	})
 	produce = gdask.Func[[]byte]("gdask.bench.produce", block)
-	// consume ignores its last argument. With another number each time, each call is a task
-	// of its own that runs.
+	// consume ignores its last argument, which callers vary so that each call is a
+	// distinct task.
 	consume = gdask.Func[int]("gdask.bench.consume", count)
-	// These are for small values. The scheduler expects tasks of one name to take equally long.
+	// Small values use separate names because the scheduler assumes that tasks with the
+	// same name take equally long.
 	produceSmall = gdask.Func[[]byte]("gdask.bench.produce-small", block)
 	consumeSmall = gdask.Func[int]("gdask.bench.consume-small", count)
 	echo         = gdask.Func[int]("gdask.bench.echo", sendBack)
 )
 
-// sendBack connects to an address, and sends back what it receives until the other side closes. It returns the number of bytes.
+// sendBack connects to address and echoes what it receives until the peer closes the
+// connection. It returns the number of bytes echoed.
 func sendBack(ctx context.Context, address string) (int, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return 0, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	n, err := io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) // not by splice, which no program uses for messages
+	n, err := io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) // avoid splice, which real messaging does not use
 	if e := c.Close(); err == nil {
 		err = e
 	}
@@ -47,7 +49,7 @@ func sendBack(ctx context.Context, address string) (int, error) {
 
 func count(b []byte, _ int) int { return len(b) }
 
-// block returns size bytes that differ for each id.
+// block returns size bytes whose content depends on id.
 func block(size, id int) []byte {
 	b := make([]byte, size)
 	for i := 0; i < size; i += 512 {

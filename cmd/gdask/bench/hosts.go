@@ -13,13 +13,14 @@ import (
 
 const hostedTasks = 10_000
 
-// hostedFunctions are the functions of functions.go in another program than the workers.
+// hostedFunctions holds the functions from functions.go as provided by a program other
+// than the worker's.
 type hostedFunctions struct {
 	noop, inc, consume *gdask.Function[int]
 	produce            *gdask.Function[[]byte]
 }
 
-// functionsOf returns the functions that another build of this command has.
+// functionsOf returns the functions of another build of this command.
 func functionsOf(path string) hostedFunctions {
 	p := gdask.ProgramFile(path)
 	return hostedFunctions{
@@ -28,8 +29,8 @@ func functionsOf(path string) hostedFunctions {
 	}
 }
 
-// hosts compares functions of another program, which run in program hosts, with those of the
-// workers' own. Both are measured in turn.
+// hosts compares functions that run in program hosts with functions compiled into the
+// worker, in alternating runs.
 func (r *benchmark) hosts() error {
 	dir, err := os.MkdirTemp("", "gdask-bench-")
 	if err != nil {
@@ -80,7 +81,7 @@ func (r *benchmark) hosts() error {
 	return r.hostsUnderClass(noops(noop), f)
 }
 
-// hostsUnderClass compares the workers of this cluster with those of a third party's class.
+// hostsUnderClass compares this cluster's workers with workers of a third-party class.
 func (r *benchmark) hostsUnderClass(own func() (float64, error), f hostedFunctions) (err error) {
 	ownClient := r.client
 	c, err := cluster.Local(r.ctx, cluster.LocalOptions{
@@ -107,7 +108,7 @@ func (r *benchmark) hostsUnderClass(own func() (float64, error), f hostedFunctio
 	return r.compare("noop under "+r.WorkerClass, "tasks/s", hostedTasks, own, hosted)
 }
 
-// compare measures something in the workers' own process and in program hosts, in turn.
+// compare alternates a measurement between the worker's own process and program hosts.
 func (r *benchmark) compare(name, unit string, n int, own, hosted func() (float64, error)) error {
 	figures := []samples{
 		{figure: name + " in worker", unit: unit, n: n}, {figure: name + " in host", unit: unit, n: n}, {figure: name + " host/worker", unit: "%", n: n},

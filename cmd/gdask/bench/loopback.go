@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// measureLoopback sends bytes over a TCP connection of this machine and returns how many come in a second.
+// measureLoopback returns the throughput of a loopback TCP connection in bytes per second.
 func (r *benchmark) measureLoopback(size int) (float64, error) {
 	l, err := new(net.ListenConfig).Listen(r.ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -17,18 +17,18 @@ func (r *benchmark) measureLoopback(size int) (float64, error) {
 	return measureBytes(l, func() (net.Conn, error) { return new(net.Dialer).DialContext(r.ctx, "tcp", l.Addr().String()) }, size)
 }
 
-// roundTrips is how often measureRoundTrip sends a byte there and back.
+// roundTrips is the number of round trips that measureRoundTrip times.
 const roundTrips = 1000
 
-// measureRoundTrip returns the median time, in microseconds, in which a byte goes to a worker and back, over a TCP connection of their
-// own.
+// measureRoundTrip returns the median round-trip time to a worker in microseconds,
+// measured with single bytes over a dedicated TCP connection.
 func (r *benchmark) measureRoundTrip() (float64, error) {
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return 0, err
 	}
-	defer l.Close()                                                         //nolint:errcheck // the figure is known by then
-	if err := l.SetDeadline(time.Now().Add(10 * time.Second)); err != nil { // for a worker that cannot connect
+	defer l.Close()                                                         //nolint:errcheck // the measurement is complete by then
+	if err := l.SetDeadline(time.Now().Add(10 * time.Second)); err != nil { // in case the worker cannot connect
 		return 0, err
 	}
 	echoed := echo.Submit(r.client, l.Addr().String())

@@ -16,16 +16,15 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// heldTasks is the number of finished tasks whose results are kept, to measure the
-// memory that a task takes.
+// heldTasks is the number of finished tasks kept in memory to measure the per-task overhead.
 const heldTasks = 100_000
 
-// stopTimeout is for a process to end after SIGTERM.
+// stopTimeout is how long a process has to exit after SIGTERM.
 const stopTimeout = 20 * time.Second
 
-// memory measures the memory of an idle scheduler and worker, and what each finished task
-// adds to that of the scheduler. If everything runs in this process, it measures the
-// growth of the heap for each task, which includes worker and client.
+// memory measures the memory use of an idle scheduler and worker, and the scheduler's
+// growth per finished task. If everything runs in this process, it measures heap growth
+// per task instead, which includes the worker and client.
 func (r *benchmark) memory() error {
 	if !r.Processes {
 		return r.measureHeap()
@@ -55,7 +54,7 @@ func (r *benchmark) measureProcesses() (values []float64, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = c.Close() }() // the scheduler is stopped anyway
+	defer func() { _ = c.Close() }() // the scheduler is about to be stopped
 	before := sched.rss()
 	fs := noop.Map(c, r.newArguments(heldTasks))
 	if err := gdask.Wait(r.ctx, fs...); err != nil {
@@ -102,14 +101,14 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// gdaskProcess is a scheduler or worker of the gdask command.
+// gdaskProcess is a running `gdask scheduler` or `gdask worker`.
 type gdaskProcess struct {
 	cmd     *exec.Cmd
 	address string
 }
 
-// startProcess starts a command and waits for the line with the prefix, behind which its
-// address is.
+// startProcess starts a command and reads its address from the first line that starts
+// with prefix.
 func (r *benchmark) startProcess(prefix string, args ...string) (*gdaskProcess, error) {
 	ctx, cancel := context.WithCancel(r.ctx)
 	c := &gdaskProcess{cmd: exec.CommandContext(ctx, r.Executable, args...)}
@@ -133,7 +132,7 @@ func (r *benchmark) startProcess(prefix string, args ...string) (*gdaskProcess, 
 	return nil, err
 }
 
-// stop ends the process. If that fails, it sets *err, unless that has an error already.
+// stop terminates the process. On failure it sets *err, unless *err is already non-nil.
 func (c *gdaskProcess) stop(err *error) {
 	_ = c.cmd.Process.Signal(syscall.SIGTERM)
 	if e := c.cmd.Wait(); e != nil && *err == nil {
@@ -141,8 +140,8 @@ func (c *gdaskProcess) stop(err *error) {
 	}
 }
 
-// stableRSS returns the resident memory once it has changed by less than 1 % for 2 s. A
-// scheduler without work gives memory back after a while.
+// stableRSS returns the resident memory once it has changed by less than 1% for two
+// seconds. An idle scheduler releases memory after a delay.
 func (c *gdaskProcess) stableRSS(ctx context.Context) (uint64, error) {
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
@@ -161,7 +160,7 @@ func (c *gdaskProcess) stableRSS(ctx context.Context) (uint64, error) {
 	return last, nil
 }
 
-// rss returns the resident memory in bytes, or 0 when the process has ended.
+// rss returns the resident memory in bytes, or 0 if the process has exited.
 func (c *gdaskProcess) rss() uint64 {
 	p, err := process.NewProcess(int32(c.cmd.Process.Pid))
 	if err != nil {

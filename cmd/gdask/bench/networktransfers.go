@@ -12,8 +12,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// networkMeasurements returns measurements of messages between machines. Workers of one machine do not use TCP, so both
-// ends of these connections are in this process, and are made by the transports themselves.
+// networkMeasurements returns benchmarks of the messages sent between machines. Workers
+// on the same machine do not use TCP, so the connections are made directly with the
+// transports, with both ends in this process.
 func (r *benchmark) networkMeasurements() (ms []measurement, closeAll func(), err error) {
 	transports, err := all.Transports()
 	if err != nil {
@@ -30,7 +31,7 @@ func (r *benchmark) networkMeasurements() (ms []measurement, closeAll func(), er
 	var conns []*wire.Conn
 	closeAll = func() {
 		for _, c := range conns {
-			_ = c.Close() // nothing is on its way
+			_ = c.Close() // no data is in flight
 		}
 	}
 	value, err := task.EncodeValue(block(bigBlock, 0))
@@ -83,10 +84,11 @@ func (r *benchmark) connect(t comm.Transport) (from, to *wire.Conn, err error) {
 	return from, other.conn, errors.Join(err, other.err)
 }
 
-// networkValues is how many values in a row are measured.
+// networkValues is the number of consecutive values per measurement.
 const networkValues = 5
 
-// sendValues returns the bytes a second of several values. The receiver drops each one when it has the next.
+// sendValues sends several values and returns the throughput in bytes per second. The
+// receiver drops each value when the next arrives.
 func sendValues(from, to *wire.Conn, value wire.Opaque) (float64, error) {
 	start := time.Now()
 	for range networkValues {
@@ -102,7 +104,7 @@ func sendValue(from, to *wire.Conn, value wire.Opaque) error {
 	go func() { sent <- from.SendValue(value) }()
 	in, err := to.Recv()
 	if err != nil {
-		_ = from.Close() // which ends the other side
+		_ = from.Close() // unblock the sender
 	}
 	if err = errors.Join(err, <-sent); err != nil {
 		return err

@@ -17,13 +17,15 @@ import (
 //go:embed peer.py
 var peerSource string
 
-// peerPackages are the Python packages that each peer needs, with something to import from each.
+// peerPackages lists the Python packages that each peer needs, and a statement that
+// imports them.
 var peerPackages = map[string]struct{ install, try string }{
 	"dask": {"distributed numpy", "from distributed import Client; from numpy import full"},
 	"ray":  {"ray numpy", "from ray import init; from numpy import full"},
 }
 
-// peer is a Python process that has a cluster of another system, and measures the same transfers when asked.
+// peer is a Python process that runs another system's cluster and measures the same
+// transfers on request.
 type peer struct {
 	name    string
 	command *exec.Cmd
@@ -31,7 +33,8 @@ type peer struct {
 	out     *bufio.Reader
 }
 
-// checkPeer returns an error that says what to install when Python does not have the packages of a peer.
+// checkPeer returns an error with installation instructions if Python is missing the
+// peer's packages.
 func checkPeer(ctx context.Context, name, python string) error {
 	packages, known := peerPackages[name]
 	if !known {
@@ -62,7 +65,7 @@ func startPeer(ctx context.Context, name, python string) (*peer, error) {
 	return p, p.command.Start()
 }
 
-// measure returns the bytes a second of each figure.
+// measure returns the throughput of each transfer in bytes per second.
 func (p *peer) measure() (map[string]float64, error) {
 	if _, err := io.WriteString(p.in, "measure\n"); err != nil {
 		return nil, fmt.Errorf("%s has ended: %w", p.name, err)
@@ -73,13 +76,13 @@ func (p *peer) measure() (map[string]float64, error) {
 			return nil, fmt.Errorf("%s has ended without a figure: %w", p.name, err)
 		}
 		var figures map[string]float64
-		if json.Unmarshal(line, &figures) == nil { // else somebody has printed something
+		if json.Unmarshal(line, &figures) == nil { // skip unrelated output
 			return figures, nil
 		}
 	}
 }
 
-// close ends the process, which closes its cluster first.
+// close stops the process, letting it close its cluster first.
 func (p *peer) close() {
 	_ = p.in.Close()
 	defer time.AfterFunc(stopTimeout, func() { _ = p.command.Process.Kill() }).Stop()
@@ -87,7 +90,7 @@ func (p *peer) close() {
 	_ = p.command.Wait()
 }
 
-// PeerNames returns the systems with which transfers can be compared.
+// PeerNames returns the systems that transfers can be compared with.
 func PeerNames() []string {
 	var names []string
 	for name := range peerPackages {

@@ -1,9 +1,9 @@
-"""Measures transfers of large values with Dask or Ray.
+"""Benchmark transfers of large values with Dask or Ray.
 
     peer.py dask|ray SIZE WORKERS
 
-Each line on standard input asks for one measurement of all figures, which comes back as
-one line of JSON: bytes a second by name. The end of the input ends the process.
+Each line on stdin requests one run of all measurements. The reply is one line of JSON that maps
+measurement names to bytes per second. The process exits at end of input.
 """
 
 import json
@@ -24,14 +24,14 @@ def consume(value, _):
 
 
 def rate(action):
-    """Bytes a second of an action, and what it returns."""
+    """Run an action and return its throughput in bytes per second and its result."""
     start = time.perf_counter()
     result = action()
     return SIZE / (time.perf_counter() - start), result
 
 
 class Dask:
-    """Dask's workers, with one thread each."""
+    """A Dask cluster of single-threaded workers."""
 
     def __init__(self):
         import distributed
@@ -43,7 +43,7 @@ class Dask:
         self.workers = sorted(self.client.scheduler_info(n_workers=-1)["workers"])
 
     def use(self, made, number):
-        """Uses a value on the second worker."""
+        """Consume a value on the second worker."""
         used = self.client.submit(consume, made, number, workers=self.workers[1], pure=False)
         self.wait(used)
         return used
@@ -78,7 +78,7 @@ class Dask:
 
 
 class Ray:
-    """Ray's actors, which are processes."""
+    """A set of Ray actors, each in its own process."""
 
     def __init__(self):
         import ray
@@ -131,7 +131,7 @@ def main():
     system = {"dask": Dask, "ray": Ray}[sys.argv[1]]()
     data = produce(SIZE, 0)
     for number, _ in enumerate(sys.stdin):
-        system.measure(data, 2 * number)  # takes the memory
+        system.measure(data, 2 * number)  # warm-up run that allocates the memory
         print(json.dumps(system.measure(data, 2 * number + 1)), flush=True)
     system.close()
 

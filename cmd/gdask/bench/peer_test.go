@@ -11,7 +11,7 @@ func TestErrorsOfPeersSayWhatToDo(t *testing.T) {
 		says string
 	}{
 		{Options{Peer: "spark", Python: "python3"}, "peers are dask and ray"},
-		{Options{Peer: "ray", Python: "false"}, "false -m pip install ray numpy"}, // which fails like a Python without the package
+		{Options{Peer: "ray", Python: "false"}, "false -m pip install ray numpy"}, // fails like a Python without the package
 		{Options{Peer: "dask", Python: "/no/python"}, "another one by --python"},
 		{Options{Peer: "dask", Python: "true", Workloads: []string{"noop"}}, "only compared by the workload transfer"},
 	} {

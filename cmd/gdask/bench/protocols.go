@@ -16,21 +16,22 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// protocolSize is how many bytes the workload protocols sends over each connection.
+// protocolSize is the number of bytes that the protocols workload sends over each connection.
 const protocolSize = 500_000_000
 
-// closePluginsTimeout is for the processes of comm plugins to end.
+// closePluginsTimeout is how long comm plugin processes have to exit.
 const closePluginsTimeout = 10 * time.Second
 
-// protocol is a way to connect.
+// protocol is a connection type to benchmark.
 type protocol struct {
 	name    string
 	set     *comm.Set // nil for a plain TCP connection
-	address string    // to listen on
+	address string    // listen address
 }
 
-// protocols compares connections within this process: those of Go, of builtin protocols, and of the same protocols in
-// the process of a plugin. That hands TCP connections over, and copies the bytes of others.
+// protocols compares connections within this process: plain Go connections, the builtin
+// protocols, and the same protocols run in a plugin process. A plugin process hands TCP
+// connections over and relays the bytes of other protocols.
 func (r *benchmark) protocols() (err error) {
 	base, err := all.Transports()
 	if err != nil {
@@ -97,7 +98,8 @@ func (r *benchmark) measureProtocol(p protocol) (float64, error) {
 	return measureBytes(l, func() (net.Conn, error) { return p.set.Dial(r.ctx, l.ContactAddress()) }, protocolSize)
 }
 
-// measureBytes connects to a listener, closes that, sends so many bytes, and returns how many come in a second.
+// measureBytes connects to l, closes l, sends size bytes and returns the throughput in
+// bytes per second.
 func measureBytes(l net.Listener, dial func() (net.Conn, error), size int) (float64, error) {
 	type accepted struct {
 		conn net.Conn

@@ -14,31 +14,32 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Options of a run. The zero value runs all workloads in this process.
+// Options configures a benchmark run. The zero value runs all workloads in this process.
 type Options struct {
-	// Processes gives each of the two workers a process of its own.
+	// Processes runs each of the two workers in a separate process.
 	Processes bool
-	// Workloads are the names of the workloads to run; none means all.
+	// Workloads lists the workloads to run. If empty, all of them run.
 	Workloads []string
-	// Sizes are the numbers of tasks of the workload noop; none means 1k, 10k, 100k and 1M.
+	// Sizes lists the task counts for the noop workload. The default is 1k, 10k, 100k and 1M.
 	Sizes []int
-	// Repeats is how often each workload runs; 0 means 3. The median counts. noop runs
-	// only once with a million tasks or more.
+	// Repeats is the number of runs per workload, of which the median is reported. The
+	// default is 3. The noop workload runs only once for a million tasks or more.
 	Repeats int
-	// Executable is the path of the gdask command, for the workloads hosts and memory.
+	// Executable is the path of the gdask command, used by the hosts and memory workloads.
 	Executable string
-	// WorkerClass is a class under which the workload hosts runs tasks as well; "" means none.
+	// WorkerClass is an optional additional class on which the hosts workload runs tasks.
 	WorkerClass string
-	// Peer is dask or ray, with which the workload transfer is compared; "" means neither. Then this is the only workload by default.
+	// Peer optionally selects a system, "dask" or "ray", to compare the transfer workload
+	// with. If set, transfer is the only workload that runs by default.
 	Peer string
-	// Python is the command of the Python that has the peer's packages.
+	// Python is the Python command that has the peer's packages installed.
 	Python string
 }
 
-// workload is one thing to measure.
+// workload is a named benchmark.
 type workload struct {
 	name    string
-	workers int // of the cluster on which it runs; 0 if it starts its own, or needs none
+	workers int // cluster size; 0 if the workload starts its own or needs none
 	run     func(*benchmark) error
 }
 
@@ -57,7 +58,7 @@ func workloads() []workload {
 	}
 }
 
-// Names returns the names of the workloads in the order in which they run.
+// Names returns the workload names in the order they run.
 func Names() []string {
 	var names []string
 	for _, w := range workloads() {
@@ -66,7 +67,7 @@ func Names() []string {
 	return names
 }
 
-// benchmark runs the workloads, one after the other.
+// benchmark runs workloads sequentially.
 type benchmark struct {
 	Options
 	ctx          context.Context
@@ -75,11 +76,10 @@ type benchmark struct {
 	client       *gdask.Client
 	cluster      *cluster.LocalCluster
 	lastArgument int    // see newArguments
-	data         []byte // a large value of the client, while transfers are measured
+	data         []byte // the client's large value during transfer benchmarks
 }
 
-// Run runs the workloads and calls emit for each figure. It ends when emit returns an
-// error.
+// Run runs the workloads and calls emit for each measurement. It stops if emit returns an error.
 func Run(ctx context.Context, o Options, emit func(Record) error) error {
 	if o.Repeats <= 0 {
 		o.Repeats = 3
@@ -116,7 +116,7 @@ func Run(ctx context.Context, o Options, emit func(Record) error) error {
 	return nil
 }
 
-// runWorkload runs a workload on a new cluster, if it wants one.
+// runWorkload runs a workload, starting a new cluster for it if it needs one.
 func (r *benchmark) runWorkload(w workload) error {
 	if w.workers == 0 {
 		return w.run(r)
@@ -152,7 +152,7 @@ func (r *benchmark) startCluster(workers int) error {
 		return err
 	}
 	if r.client, err = gdask.NewClient(r.ctx, r.cluster); err != nil {
-		_ = r.cluster.Close() // the client's error is the cause
+		_ = r.cluster.Close() // report the client's error instead
 		return err
 	}
 	return nil
@@ -166,13 +166,14 @@ func (r *benchmark) closeCluster() error {
 	return err
 }
 
-// warmUp runs some tasks, since the first ones also pay for connections.
+// warmUp runs some tasks so that connection setup is not measured.
 func (r *benchmark) warmUp() error {
 	_, err := r.timeNoops(noop, 1000)
 	return err
 }
 
-// repeat calls f several times and emits the figures. f returns one value for each.
+// repeat calls f the given number of times and emits the results. f returns one value per
+// element of figures.
 func (r *benchmark) repeat(times int, figures []samples, f func() ([]float64, error)) error {
 	for range times {
 		values, err := f()
@@ -191,8 +192,8 @@ func (r *benchmark) repeat(times int, figures []samples, f func() ([]float64, er
 	return nil
 }
 
-// newArguments returns n numbers that no task has had yet. With the same arguments it
-// would be the same task, which does not run again.
+// newArguments returns n numbers that no task has used yet. Repeating an argument would
+// produce the same task, which would not run again.
 func (r *benchmark) newArguments(n int) []int {
 	xs := make([]int, n)
 	for i := range xs {

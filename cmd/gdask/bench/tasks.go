@@ -7,16 +7,16 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// Numbers of tasks of the workloads.
+// Task counts of the workloads.
 const (
 	latencyTasks = 1000
 	chainTasks   = 1000
 	treeLeaves   = 1 << 13
 	fanWidth     = 10_000
-	largeSize    = 1_000_000 // of noop; from here on it runs only once
+	largeSize    = 1_000_000 // noop runs only once at this size or above
 )
 
-// startup measures how long a cluster takes to start and to close.
+// startup measures how long a cluster takes to start and to shut down.
 func (r *benchmark) startup() error {
 	figures := []samples{{figure: "start", unit: "ms"}, {figure: "close", unit: "ms"}}
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
@@ -34,7 +34,7 @@ func (r *benchmark) startup() error {
 	})
 }
 
-// noop measures how many tasks a second run that do nothing.
+// noop measures the throughput of no-op tasks.
 func (r *benchmark) noop() error {
 	for _, n := range r.Sizes {
 		times := r.Repeats
@@ -52,7 +52,7 @@ func (r *benchmark) noop() error {
 	return nil
 }
 
-// timeNoops returns the time from the submission of n tasks that call f until all are done.
+// timeNoops returns the time from submitting n calls to f until all have finished.
 func (r *benchmark) timeNoops(f *gdask.Function[int], n int) (time.Duration, error) {
 	xs := r.newArguments(n)
 	start := time.Now()
@@ -66,8 +66,8 @@ func (r *benchmark) timeNoops(f *gdask.Function[int], n int) (time.Duration, err
 	return took, err
 }
 
-// latency measures the time from a submission to its result, for one task at a time, and compares it with a round trip over a
-// TCP connection with a worker.
+// latency measures the time from submission to result, one task at a time, and compares
+// it with a TCP round trip to a worker.
 func (r *benchmark) latency() error {
 	figures := []samples{
 		{figure: "p50", unit: "us", n: latencyTasks}, {figure: "p99", unit: "us", n: latencyTasks},
@@ -84,8 +84,8 @@ func (r *benchmark) latency() error {
 	})
 }
 
-// timeResults returns the microseconds from a submission to its result, for many tasks that call
-// f, in ascending order.
+// timeResults runs f repeatedly and returns the sorted submit-to-result latencies in
+// microseconds.
 func (r *benchmark) timeResults(f *gdask.Function[int]) ([]float64, error) {
 	took := make([]float64, 0, latencyTasks)
 	for _, x := range r.newArguments(latencyTasks) {
@@ -101,7 +101,7 @@ func (r *benchmark) timeResults(f *gdask.Function[int]) ([]float64, error) {
 	return took, nil
 }
 
-// chain measures the time for each task when each one needs the result of the one before.
+// chain measures the time per task when each task depends on the previous one.
 func (r *benchmark) chain() error {
 	return r.repeat(r.Repeats, []samples{{figure: "per task", unit: "us", n: chainTasks}}, func() ([]float64, error) {
 		start := time.Now()
@@ -117,7 +117,8 @@ func (r *benchmark) chain() error {
 	})
 }
 
-// compareWithNoops measures a graph, whose rate graph returns, in turn with as many tasks that do nothing and need no others.
+// compareWithNoops alternates between graph, which returns its task rate, and the same
+// number of independent no-op tasks.
 func (r *benchmark) compareWithNoops(tasks int, graph func() (float64, error)) error {
 	figures := []samples{{figure: "rate", unit: "tasks/s", n: tasks}, {figure: "rate of noop", unit: "tasks/s", n: tasks}, {figure: "of noop", unit: "%", n: tasks}}
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
@@ -131,7 +132,7 @@ func (r *benchmark) compareWithNoops(tasks int, graph func() (float64, error)) e
 	})
 }
 
-// tree adds pairs of results until one is left.
+// tree benchmarks a pairwise reduction.
 func (r *benchmark) tree() error {
 	const tasks = 2*treeLeaves - 1
 	return r.compareWithNoops(tasks, func() (float64, error) {
@@ -153,7 +154,7 @@ func (r *benchmark) tree() error {
 	})
 }
 
-// fan has many tasks that need one result, and one task that needs theirs.
+// fan benchmarks a fan-out from one task to many, followed by a fan-in to one.
 func (r *benchmark) fan() error {
 	const tasks = fanWidth + 2
 	return r.compareWithNoops(tasks, func() (float64, error) {

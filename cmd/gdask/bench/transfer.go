@@ -11,11 +11,12 @@ const (
 	bigBlock   = 100_000_000
 	smallBlock = 10_000
 	transfers  = 1000
-	// transferWorkers is the number of workers in the workload transfer. A broadcast goes to each of them.
+	// transferWorkers is the number of workers in the transfer workload. A broadcast
+	// reaches all of them.
 	transferWorkers = 4
 )
 
-// move makes n values on one worker and returns how long it takes to use them on another one.
+// move creates n values on one worker and returns how long it takes to consume them on another.
 func (r *benchmark) move(produce *gdask.Function[[]byte], consume *gdask.Function[int], size, n int) (time.Duration, error) {
 	ws := r.cluster.Workers()
 	if len(ws) < 2 {
@@ -29,7 +30,7 @@ func (r *benchmark) move(produce *gdask.Function[[]byte], consume *gdask.Functio
 	return r.use(made, consume, size, ws[1].Address)
 }
 
-// use returns how long it takes to use values on a worker that does not have them.
+// use returns how long it takes to consume values on a worker that does not hold them.
 func (r *benchmark) use(made []*gdask.Future[[]byte], consume *gdask.Function[int], size int, worker string) (time.Duration, error) {
 	numbers := r.newArguments(len(made))
 	start := time.Now()
@@ -46,13 +47,15 @@ func (r *benchmark) use(made []*gdask.Future[[]byte], consume *gdask.Function[in
 	return took, err
 }
 
-// transfer moves large values between workers, and between them and the client, and compares that with a plain TCP connection,
-// with copying memory, and with a peer. Each repeat measures all of these in turn, so that a slow moment of the machine favours
-// nobody. Then it moves many small values.
+// transfer moves large values between workers, and between workers and the client. It
+// compares the results with a plain TCP connection, a memory copy and a peer. Each repeat
+// runs all measurements in turn, so that a temporary slowdown of the machine does not
+// skew the comparison. Finally it moves many small values.
 //
-// The values of "large" and "gather large" are on the heap of the worker that made them. Those of "shared" and "gather" are in shared
-// memory already, since they came from the client. "made and used" also has the time in which a worker makes the value: some systems copy
-// it into shared memory then, and others when somebody needs it.
+// The "large" and "gather large" values are on the heap of the worker that created them.
+// The "shared" and "gather" values came from the client, so they are already in shared
+// memory. "made and used" includes the time to create the value, because some systems
+// copy a value to shared memory on creation and others on first use.
 func (r *benchmark) transfer() error {
 	all := []measurement{
 		{figure: rawTCP, measure: func() (float64, error) { return r.measureLoopback(networkValues * bigBlock) }},
@@ -93,14 +96,15 @@ func (r *benchmark) transfer() error {
 	})
 }
 
-// makeAndUse has one worker make a value and another one use it.
+// makeAndUse creates a value on one worker and consumes it on another.
 func (r *benchmark) makeAndUse() (float64, error) {
 	start := time.Now()
 	_, err := r.move(produce, consume, bigBlock, 1)
 	return rate(bigBlock, time.Since(start)), err
 }
 
-// measureCopy returns a function that copies memory. Both places were in use before, since new memory is slower.
+// measureCopy returns a function that times a memory copy. Both buffers are touched in
+// advance, because fresh memory is slower.
 func (r *benchmark) measureCopy() func() (float64, error) {
 	from, to := block(bigBlock, 0), block(bigBlock, 1)
 	return func() (float64, error) {
@@ -110,7 +114,8 @@ func (r *benchmark) measureCopy() func() (float64, error) {
 	}
 }
 
-// measureShared uses a value on a worker that another one got from the client, so that it is not on the heap of that process.
+// measureShared consumes a value that another worker received from the client, and that
+// is therefore not on that worker's heap.
 func (r *benchmark) measureShared() (float64, error) {
 	ws := r.cluster.Workers()
 	fs, err := r.scatter(gdask.ScatterOptions{Workers: []string{ws[0].Address}})
@@ -136,7 +141,7 @@ func (r *benchmark) measureScatter(o gdask.ScatterOptions) (float64, error) {
 	return rate(bigBlock, took), err
 }
 
-// measureGather fetches a value from the cluster, and releases it.
+// measureGather fetches a value from the cluster and releases it.
 func (r *benchmark) measureGather(fs []*gdask.Future[[]byte]) (float64, error) {
 	defer gdask.Release(fs...)
 	if err := gdask.Wait(r.ctx, fs...); err != nil {

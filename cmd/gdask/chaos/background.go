@@ -16,23 +16,22 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// stepTimeout is how long one step of the background work may take, whatever the
-// faults are.
+// stepTimeout limits one step of the background work, regardless of faults.
 const stepTimeout = 2 * time.Minute
 
-// backgroundWork uses an actor, a queue, a lock, events and large values while the graphs run.
-// Faults may make a step fail. A step that does not end, or that returns something
-// impossible, is a violation.
+// backgroundWork exercises an actor, a queue, a lock, events and large values while the
+// graphs run. A step may fail because of a fault, but hanging or returning an impossible
+// result is a violation.
 type backgroundWork struct {
 	client *gdask.Client
 	wg     sync.WaitGroup
 
-	mu         sync.Mutex     // guards the rest
-	count      map[string]int // steps by name, and "failed " before the name
+	mu         sync.Mutex     // guards the fields below
+	count      map[string]int // steps by name; failures are prefixed with "failed "
 	violations []error
 }
 
-// startBackgroundWork starts goroutines that run until ctx ends.
+// startBackgroundWork starts goroutines that run until ctx is done.
 func startBackgroundWork(ctx context.Context, c *gdask.Client, memoryLimit int64) *backgroundWork {
 	b := &backgroundWork{client: c, count: map[string]int{}}
 	for name, step := range map[string]func(context.Context) error{
@@ -53,7 +52,7 @@ func violation(format string, args ...any) error {
 	return &violationError{fmt.Sprintf(format, args...)}
 }
 
-// repeat takes one step after the other until ctx ends.
+// repeat runs step in a loop until ctx is done.
 func (b *backgroundWork) repeat(ctx context.Context, name string, step func(context.Context) error) {
 	for ctx.Err() == nil {
 		stepCtx, cancel := context.WithTimeoutCause(ctx, stepTimeout, violation("%s: a step had not ended after %v", name, stepTimeout))
@@ -80,14 +79,13 @@ func (b *backgroundWork) record(name string, err error) {
 	}
 }
 
-// wait waits until the goroutines have ended. It returns the number of steps of each
-// kind, and the violations.
+// wait waits for the goroutines to exit and returns the step counts and any violations.
 func (b *backgroundWork) wait() (string, error) {
 	b.wg.Wait()
 	return formatCounts(b.count), errors.Join(b.violations...)
 }
 
-// formatCounts returns for example "cut connections 3, kill worker 7".
+// formatCounts formats counts like "cut connections 3, kill worker 7".
 func formatCounts(count map[string]int) string {
 	var s []string
 	for _, name := range slices.Sorted(maps.Keys(count)) {
@@ -99,14 +97,14 @@ func formatCounts(count map[string]int) string {
 // counter is an actor.
 type counter struct{ n int }
 
-// Inc adds 1 and returns the sum.
+// Inc increments the counter and returns the new value.
 func (c *counter) Inc() int { c.n++; return c.n }
 
 var newCounter = gdask.ActorFunc[*counter]("gdask.chaos.counter", func(int) *counter { return &counter{} })
 
-// callActor returns a step that increments a counter. The counter must never go back,
-// and may only skip the calls that failed. When the actor is lost, the next step makes
-// another one.
+// callActor returns a step that increments a counter. The counter must never decrease,
+// and may only skip values for calls that failed. If the actor is lost, the next step
+// creates a new one.
 func (b *backgroundWork) callActor() func(context.Context) error {
 	var future *gdask.Future[gdask.Actor[*counter]]
 	var actor gdask.Actor[*counter]
@@ -127,7 +125,7 @@ func (b *backgroundWork) callActor() func(context.Context) error {
 			future.Release()
 			future = nil
 		case err != nil:
-			failed++ // it may have counted nevertheless
+			failed++ // the call may still have run
 		case n <= last || n > last+1+failed:
 			return violation("the actor counted %d after %d, with %d calls that may have counted", n, last, failed)
 		default:
@@ -137,10 +135,10 @@ func (b *backgroundWork) callActor() func(context.Context) error {
 	}
 }
 
-// useQueue returns a step that puts a number into a queue and gets one. A number may come
-// late, since the scheduler puts it back when the connection breaks before the client has
-// confirmed it. If only the confirmation is lost, the last number comes once more. No
-// other number may come twice.
+// useQueue returns a step that puts a number into a queue and gets one back. A number may
+// arrive late, because the scheduler requeues it if the connection breaks before the
+// client acknowledges it. If only the acknowledgment is lost, the last number is
+// delivered again. No other number may be delivered twice.
 func (b *backgroundWork) useQueue() func(context.Context) error {
 	q := gdask.NewQueue[int](b.client, "chaos", 0)
 	put, last, got := 0, 0, map[int]bool{}
@@ -163,7 +161,7 @@ func (b *backgroundWork) useQueue() func(context.Context) error {
 	}
 }
 
-// locked is a task that holds a lock for a moment.
+// locked is a task that holds a lock briefly.
 var locked = gdask.Func[bool]("gdask.chaos.locked", func(ctx context.Context, serial int) (_ bool, err error) {
 	c, err := gdask.TaskClient(ctx)
 	if err != nil {
@@ -178,8 +176,8 @@ var locked = gdask.Func[bool]("gdask.chaos.locked", func(ctx context.Context, se
 	return true, l.Unlock(ctx)
 })
 
-// contendForLock returns a step with two tasks that want the same lock. A task whose
-// worker dies or freezes must not keep it.
+// contendForLock returns a step in which two tasks compete for a lock. A task whose
+// worker dies or freezes must lose the lock.
 func (b *backgroundWork) contendForLock() func(context.Context) error {
 	serial := 0
 	return func(ctx context.Context) error {
@@ -195,11 +193,11 @@ func (b *backgroundWork) contendForLock() func(context.Context) error {
 	}
 }
 
-// broadcastBytes is the size of a value that all workers get.
+// broadcastBytes is the size of the value sent to all workers.
 const broadcastBytes = 8 << 20
 
-// broadcast copies a large value to all workers, and has tasks add it up. Its memory is the same for all processes that share
-// it, so a write of one of them would make the sums wrong.
+// broadcast copies a large value to all workers and sums it in tasks. The processes share
+// its memory, so a write by any of them would corrupt the sums.
 func (b *backgroundWork) broadcast(ctx context.Context) error {
 	value := make([]byte, broadcastBytes)
 	want := uint64(0)
@@ -228,7 +226,7 @@ func (b *backgroundWork) broadcast(ctx context.Context) error {
 }
 
 // publishEvents returns a step that publishes an event and receives one. Events may be
-// lost or come twice when a connection breaks, but none can come before it was sent.
+// lost or duplicated when a connection breaks, but must not arrive before they are sent.
 func (b *backgroundWork) publishEvents() func(context.Context) error {
 	var s *gdask.Subscription
 	sent, received := 0, 0

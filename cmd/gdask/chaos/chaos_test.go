@@ -29,7 +29,7 @@ func TestASeedAlwaysMakesTheSameGraph(t *testing.T) {
 	}
 }
 
-// Otherwise a wrong value would not be noticed in the results that depend on it.
+// Otherwise a corrupt value would not show up in its dependents' results.
 func TestValuesDependOnAllInputs(t *testing.T) {
 	in := []Value{{Sum: 1, Pad: []byte{1}}, {Sum: 2}}
 	right := compute(Node{ID: 5, Size: 10}, in)
@@ -45,7 +45,7 @@ func TestValuesDependOnAllInputs(t *testing.T) {
 	}
 }
 
-// echo returns the address of a server that sends back what it gets.
+// echo starts an echo server and returns its address.
 func echo(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -60,7 +60,7 @@ func echo(t *testing.T) string {
 			if err != nil {
 				return
 			}
-			_, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) // without splice, whose pipes stay open for a while
+			_, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) // avoid splice, whose pipes stay open for a while
 			_ = c.Close()
 		}
 	}()
@@ -95,7 +95,7 @@ func TestProxyCutsAndStalls(t *testing.T) {
 	if len(pairs) != 1 {
 		t.Fatalf("%d connections", len(pairs))
 	}
-	pairs[0].stalled.Lock() // stalled
+	pairs[0].stalled.Lock()
 	_, _ = c.Write([]byte("hello"))
 	_ = c.SetDeadline(time.Now().Add(50 * time.Millisecond))
 	if n, err := io.ReadFull(c, make([]byte, 5)); err == nil {

@@ -20,32 +20,32 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// faultInjector causes one random fault after the other.
+// faultInjector injects a sequence of random faults.
 type faultInjector struct {
 	options     *Options
-	faults      []fault // that come
+	faults      []fault // enabled faults
 	random      *rand.Rand
 	workers     *workerCommands
-	proxy       *proxy // between the scheduler and everybody else
+	proxy       *proxy // in front of the scheduler
 	client      *gdask.Client
-	dir         string // for the files of exhaustMemory
-	memoryLimit int64  // of each worker, in bytes
+	dir         string // holds the marker files of exhaustMemory
+	memoryLimit int64  // per worker, in bytes
 	wg          sync.WaitGroup
 	serial      int
 
-	mu         sync.Mutex     // guards the rest
+	mu         sync.Mutex     // guards the fields below
 	count      map[string]int // faults by name
 	violations []error        // errors that no fault can explain
 }
 
-// fault is a kind of fault.
+// fault is a type of fault.
 type fault struct {
 	name   string
-	weight int // how often it comes, compared with the others
+	weight int // relative frequency
 	inject injectFunc
 }
 
-// injectFunc causes a fault, and returns false if that was not possible.
+// injectFunc injects a fault and reports whether it succeeded.
 type injectFunc func(*faultInjector, context.Context) bool
 
 var faults = []fault{
@@ -63,7 +63,7 @@ var faults = []fault{
 	{"restart worker", 1, (*faultInjector).restart},
 }
 
-// chooseFaults returns the faults with these names, and all for none.
+// chooseFaults returns the named faults, or all faults if names is empty.
 func chooseFaults(names []string) (chosen []fault, err error) {
 	if len(names) == 0 {
 		return faults, nil
@@ -82,7 +82,7 @@ func chooseFaults(names []string) (chosen []fault, err error) {
 	return chosen, nil
 }
 
-// run injects faults until ctx ends, and waits until the last ones are over.
+// run injects faults until ctx is done, then waits for those in progress.
 func (i *faultInjector) run(ctx context.Context) {
 	defer i.wg.Wait()
 	total := 0
@@ -108,14 +108,14 @@ func (i *faultInjector) run(ctx context.Context) {
 	}
 }
 
-// summary returns the number of faults of each kind so far.
+// summary returns the number of faults injected so far, by type.
 func (i *faultInjector) summary() string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return formatCounts(i.count)
 }
 
-// signal reports whether the process exists and got the signal.
+// signal sends s to a process and reports whether it was delivered.
 func signal(pid int, s syscall.Signal) bool {
 	return pid > 0 && syscall.Kill(pid, s) == nil
 }
@@ -126,8 +126,7 @@ func kill(l level) injectFunc {
 	}
 }
 
-// freeze stops a process for up to 2 s, or for 15 s, which is longer than the timeouts
-// of its peers.
+// freeze suspends a process for up to 2s, or for 15s, which exceeds its peers' timeouts.
 func freeze(l level) injectFunc {
 	return func(i *faultInjector, ctx context.Context) bool {
 		pid := i.workers.randomPid(i.random, l)
@@ -146,8 +145,8 @@ func freeze(l level) injectFunc {
 	}
 }
 
-// connections returns about this part of the scheduler's connections, and of those of
-// one random worker.
+// connections samples roughly the given fraction of the connections of the scheduler and
+// of one random worker.
 func (i *faultInjector) connections(part float64) []*connection {
 	sample := i.proxy.sample(i.random, part)
 	if ps := i.workers.proxies(); len(ps) > 0 {
@@ -172,8 +171,8 @@ func (i *faultInjector) stall(ctx context.Context) bool {
 	return len(connections) > 0
 }
 
-// exhaustMemory submits a task that takes twice the memory limit of its worker, which
-// is killed for that.
+// exhaustMemory submits a task that allocates twice the memory limit, which gets its
+// worker killed.
 func (i *faultInjector) exhaustMemory(ctx context.Context) bool {
 	i.serial++
 	file := filepath.Join(i.dir, fmt.Sprintf("allocate-%d", i.serial))
@@ -190,7 +189,7 @@ func (i *faultInjector) exhaustMemory(ctx context.Context) bool {
 			i.mu.Lock()
 			i.violations = append(i.violations, fmt.Errorf("a task that exhausts its worker's memory failed for another reason: %w", err))
 			i.mu.Unlock()
-		case err == nil && !killed: // its nanny may be frozen
+		case err == nil && !killed: // the nanny may be frozen
 			i.options.logf("a worker took twice its memory limit and was not killed")
 		}
 	})
@@ -198,12 +197,12 @@ func (i *faultInjector) exhaustMemory(ctx context.Context) bool {
 }
 
 const (
-	requestTimeout = 20 * time.Second // that the scheduler is given for a retirement or a restart
-	requestSlack   = time.Minute      // later than that the request must not end
+	requestTimeout = 20 * time.Second // the scheduler's timeout to retire or restart a worker
+	requestSlack   = time.Minute      // extra time before the request is considered hung
 )
 
-// request sends a request to the scheduler while further faults come. It may fail, but
-// it must end in time.
+// request sends a request to the scheduler while faults continue. The request may fail
+// but must finish in time.
 func (i *faultInjector) request(ctx context.Context, what string, send func(context.Context) error) {
 	i.wg.Go(func() {
 		late := fmt.Errorf("%s had not ended after %v", what, requestTimeout+requestSlack)
@@ -217,7 +216,7 @@ func (i *faultInjector) request(ctx context.Context, what string, send func(cont
 	})
 }
 
-// retire retires the worker that the scheduler chooses. Its command starts another one.
+// retire retires a worker chosen by the scheduler. Its command is then restarted.
 func (i *faultInjector) retire(ctx context.Context) bool {
 	i.request(ctx, "a retirement", func(ctx context.Context) error {
 		_, err := i.client.Admin().RetireWorkers(ctx, gdask.RetireOptions{N: 1, Close: true, Timeout: requestTimeout})
@@ -226,7 +225,7 @@ func (i *faultInjector) retire(ctx context.Context) bool {
 	return true
 }
 
-// restart has the nanny of a random worker restart it.
+// restart restarts a random worker through its nanny.
 func (i *faultInjector) restart(ctx context.Context) bool {
 	n := i.random.Int()
 	i.request(ctx, "a restart", func(ctx context.Context) error {

@@ -14,28 +14,28 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// The tasks. They are registered in every worker process of the gdask command.
+// Chaos tasks, registered in every worker process of the gdask command.
 var (
 	work          = gdask.Func[Value]("gdask.chaos.work", runNode)
 	addUp         = gdask.Func[uint64]("gdask.chaos.add_up", sumOf)
 	exhaustMemory = gdask.Func[bool]("gdask.chaos.exhaust_memory", allocate)
 )
 
-// Value is the result of a task. Sum depends on the task and on all its inputs, so that
-// a wrong value changes all values that depend on it.
+// Value is the result of a task. Sum depends on the task and all its inputs, so that a
+// corrupt value propagates to all dependents.
 type Value struct {
 	Sum uint64
-	Pad []byte // makes the result large
+	Pad []byte // padding to make the result large
 }
 
-// Node says what one task does.
+// Node describes one task.
 type Node struct {
 	ID     int
-	Size   int // of Value.Pad, in bytes
-	Millis int // how long it sleeps
+	Size   int // length of Value.Pad
+	Millis int // sleep time
 }
 
-// runNode is the task of a node.
+// runNode is the task function for a node.
 func runNode(ctx context.Context, n Node, inputs []Value) (Value, error) {
 	if n.Millis > 0 {
 		_ = wait.Sleep(ctx, time.Duration(n.Millis)*time.Millisecond)
@@ -43,7 +43,7 @@ func runNode(ctx context.Context, n Node, inputs []Value) (Value, error) {
 	return compute(n, inputs), context.Cause(ctx)
 }
 
-// compute returns the value of a node. The sequential run calls it as well.
+// compute returns the value of a node. It is shared with the sequential run.
 func compute(n Node, inputs []Value) Value {
 	h := fnv.New64a()
 	put := func(x uint64) {
@@ -74,9 +74,9 @@ func sumOf(value []byte) (sum uint64) {
 	return sum
 }
 
-// allocate takes more memory than its worker may have, if it finds the file. It removes
-// the file first, so that the task does so only once: it runs again after its worker was
-// killed. It reports whether that has happened.
+// allocate exceeds its worker's memory limit if file exists. It removes the file first,
+// so that it does not allocate again when it is rerun after the worker is killed. It
+// reports whether this is such a rerun.
 func allocate(ctx context.Context, file string, bytes int) (killed bool, err error) {
 	if err := os.Remove(file); errors.Is(err, os.ErrNotExist) {
 		return true, nil
@@ -88,7 +88,7 @@ func allocate(ctx context.Context, file string, bytes int) (killed bool, err err
 	for n := 0; n < bytes && ctx.Err() == nil; n += step {
 		b := make([]byte, step)
 		for i := 0; i < step; i += 4096 {
-			b[i] = 1 // the system gives memory only when it is written to
+			b[i] = 1 // pages are only committed when written
 		}
 		held = append(held, b)
 	}

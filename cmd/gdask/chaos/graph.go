@@ -17,15 +17,15 @@ import (
 // graph is a random graph.
 type graph struct {
 	nodes  []Node
-	inputs [][]int // of each node: numbers of nodes before it
+	inputs [][]int // for each node, the indexes of earlier nodes it depends on
 }
 
-// maxDistance is how many nodes there may be between a node and its inputs. Near inputs
-// make long chains, and far ones keep results in use for a long time.
+// maxDistance is the maximum distance between a node and its inputs. Near inputs create
+// long chains, and distant ones keep results alive for a long time.
 const maxDistance = 300
 
-// newGraph makes a graph of n nodes. Most tasks are short and have small results; some
-// results have megabytes, and some tasks take up to half a second.
+// newGraph generates a graph of n nodes. Most tasks are short and return small results,
+// but some return megabytes or take up to half a second.
 func newGraph(r *rand.Rand, n int) graph {
 	g := graph{make([]Node, n), make([][]int, n)}
 	for i := range n {
@@ -46,7 +46,7 @@ func newGraph(r *rand.Rand, n int) graph {
 	return g
 }
 
-// sequential computes all values in this process, one after the other.
+// sequential computes all values sequentially in this process.
 func (g graph) sequential() []Value {
 	values := make([]Value, len(g.nodes))
 	for i, n := range g.nodes {
@@ -59,7 +59,7 @@ func (g graph) sequential() []Value {
 	return values
 }
 
-// compareValues returns an error if the result of task i is not the wanted one.
+// compareValues returns an error if the result of task i differs from want.
 func compareValues(i int, got, want Value) error {
 	if got.Sum != want.Sum || !bytes.Equal(got.Pad, want.Pad) {
 		return fmt.Errorf("task %d has the sum %x and %d bytes; the sequential run has %x and %d", i, got.Sum, len(got.Pad), want.Sum, len(want.Pad))
@@ -67,9 +67,9 @@ func compareValues(i int, got, want Value) error {
 	return nil
 }
 
-// runGraph runs one random graph and compares its results with a sequential run. A
-// third of the futures is released unread. When such a result is lost and needed
-// again, the tasks before it have to run again as well.
+// runGraph runs one random graph and compares its results with a sequential run. A third
+// of the futures are released unread. If such a result is lost and needed again, its
+// dependencies must be recomputed too.
 func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, c.options.GraphTimeout, fmt.Errorf("graph %d had not ended after %v", serial, c.options.GraphTimeout))
 	defer cancel()
@@ -78,8 +78,8 @@ func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error
 	defer func() { gdask.Release(futures...) }()
 	want := g.sequential()
 	for i := range g.nodes {
-		// Tasks are submitted while faults come, but early enough that everything which
-		// depends on a future is submitted before the future is released.
+		// Submit tasks while faults are being injected, but far enough ahead that all
+		// dependents of a future are submitted before it is released.
 		for len(futures) < min(len(g.nodes), i+submitAhead) {
 			futures = append(futures, c.submit(g, futures, fmt.Sprintf("work-%d-%d", serial, len(futures)), r))
 		}
@@ -101,11 +101,11 @@ func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error
 	return nil
 }
 
-// patience is how long a result may take before the output says why it is not there.
+// patience is how long to wait for a result before logging why it is missing.
 const patience = 3 * time.Second
 
-// explainLater says why a result is not there, if workers may print and nobody calls stop before. It
-// repeats that.
+// explainLater periodically logs why a result is missing until stop is called. It does
+// nothing unless worker output is enabled.
 func (c *chaosRun) explainLater(ctx context.Context, f *gdask.Future[Value]) (stop func()) {
 	if c.options.WorkerLog == nil {
 		return func() {}
@@ -130,10 +130,10 @@ func (c *chaosRun) explainLater(ctx context.Context, f *gdask.Future[Value]) (st
 	return func() { cancel(); <-done }
 }
 
-// submitAhead is how many tasks are submitted before the first result is awaited.
+// submitAhead is the number of tasks submitted before waiting for the first result.
 const submitAhead = maxDistance + 200
 
-// submit submits the task of the next node. before are the futures of the nodes before it.
+// submit submits the task for the next node. before holds the futures of the earlier nodes.
 func (c *chaosRun) submit(g graph, before []*gdask.Future[Value], key string, r *rand.Rand) *gdask.Future[Value] {
 	i := len(before)
 	inputs := make([]any, len(g.inputs[i]))
@@ -143,7 +143,7 @@ func (c *chaosRun) submit(g graph, before []*gdask.Future[Value], key string, r 
 	return work.With(gdask.Options{Key: key, Priority: float64(r.IntN(3))}).Submit(c.client, g.nodes[i], inputs)
 }
 
-// describeUnfinished counts the futures by status, for a graph that did not end.
+// describeUnfinished counts the futures of an unfinished graph by status.
 func (c *chaosRun) describeUnfinished(futures []*gdask.Future[Value]) error {
 	count := map[string]int{}
 	for _, f := range futures {

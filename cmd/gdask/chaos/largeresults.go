@@ -10,14 +10,14 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// largeResult is a task whose result has about half of its worker's memory limit.
+// largeResult is a task whose result is about half of its worker's memory limit.
 var largeResult = gdask.Func[[]byte]("gdask.chaos.large_result", func(serial, size int) []byte {
 	b := make([]byte, size)
 	fillLarge(b, serial)
 	return b
 })
 
-// fillLarge writes into all pages of b, and returns the sum of its bytes.
+// fillLarge writes to every page of b and returns the sum of its bytes.
 func fillLarge(b []byte, serial int) (sum uint64) {
 	for i := range b {
 		b[i] = byte(i>>12 + serial)
@@ -26,8 +26,9 @@ func fillLarge(b []byte, serial int) (sum uint64) {
 	return sum
 }
 
-// readLargeResults returns a step in which a worker holds a result of half of its memory limit,
-// while the client and tasks of all workers read it. A copy of it would end the worker.
+// readLargeResults returns a step in which a worker holds a result of half its memory
+// limit while the client and tasks on all workers read it. Copying the result would get
+// the worker killed.
 func (b *backgroundWork) readLargeResults(memoryLimit int64) func(context.Context) error {
 	size, serial := int(memoryLimit*55/100), 0
 	return func(ctx context.Context) error {

@@ -19,18 +19,18 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// leakTimeout is how long processes and files may still exist after a run. The children
-// of a killed nanny, for instance, take a while to end.
+// leakTimeout is how long processes and files may linger after a run. For example, the
+// children of a killed nanny take a while to exit.
 const leakTimeout = 20 * time.Second
 
-// resources is what this process has before a run.
+// resources is a snapshot of this process's resources before a run.
 type resources struct {
 	files      int           // open file descriptors
-	goroutines goleak.Option // ignores those that run already
+	goroutines goleak.Option // ignores goroutines that were already running
 }
 
-// currentResources also makes this process the parent of all processes below it whose
-// parents die, so that checkLeaks finds them.
+// currentResources takes a snapshot. It also makes this process adopt orphaned
+// descendants so that checkLeaks can find them.
 func currentResources() (*resources, error) {
 	if err := adoptOrphans(); err != nil {
 		return nil, fmt.Errorf("adopt orphans: %w", err)
@@ -39,8 +39,8 @@ func currentResources() (*resources, error) {
 	return &resources{n, goleak.IgnoreCurrent()}, err
 }
 
-// checkLeaks returns an error for all processes, open files and goroutines that were not
-// there before, and for the files in dir.
+// checkLeaks returns an error listing the processes, open files and goroutines created
+// since the snapshot, and any files in dir.
 func (r *resources) checkLeaks(ctx context.Context, dir string) error {
 	deadline := time.Now().Add(leakTimeout)
 	for {
@@ -56,7 +56,7 @@ func (r *resources) checkLeaks(ctx context.Context, dir string) error {
 func (r *resources) processes() error {
 	children, err := childrenOf(os.Getpid())
 	for _, c := range children {
-		line, _ := c.Cmdline() // fails if the process has just ended
+		line, _ := c.Cmdline() // fails if the process just exited
 		err = errors.Join(err, fmt.Errorf("process %d is left: %s", c.Pid, line))
 	}
 	return err
@@ -72,12 +72,12 @@ func (r *resources) openFiles() error {
 
 // openFiles counts the open file descriptors of this process.
 func openFiles() (int, error) {
-	runtime.GC() // files that nobody refers to are closed by their finalizers
+	runtime.GC() // let finalizers close unreferenced files
 	entries, err := os.ReadDir("/proc/self/fd")
-	return len(entries) - 1, err // without the one that reads the directory
+	return len(entries) - 1, err // exclude the descriptor that reads the directory
 }
 
-// leftoverFiles returns an error for every file below dir. Directories may stay.
+// leftoverFiles returns an error for every file under dir. Directories are allowed.
 func leftoverFiles(dir string) error {
 	var errs []error
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -89,12 +89,11 @@ func leftoverFiles(dir string) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// adoptOrphans makes this process the parent of all processes below it whose parents
-// die.
+// adoptOrphans makes this process the subreaper for its descendants.
 func adoptOrphans() error { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// reapOrphans reaps adopted processes that have ended. It must not run while another
-// goroutine waits for a child.
+// reapOrphans reaps adopted processes that have exited. It must not run while another
+// goroutine is waiting for a child.
 func reapOrphans() {
 	for {
 		var status unix.WaitStatus
@@ -105,12 +104,12 @@ func reapOrphans() {
 	}
 }
 
-// childrenOf returns the child processes of a process.
+// childrenOf returns the child processes of pid.
 func childrenOf(pid int) ([]*process.Process, error) {
 	all, err := process.Processes()
 	var out []*process.Process
 	for _, p := range all {
-		if parent, e := p.Ppid(); e == nil && int(parent) == pid { // an error means that it has just ended
+		if parent, e := p.Ppid(); e == nil && int(parent) == pid { // fails if the process just exited
 			out = append(out, p)
 		}
 	}

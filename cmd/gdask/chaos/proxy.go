@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// proxy forwards connections to a scheduler or a worker, and can cut and stall them.
+// proxy forwards connections to a scheduler or worker and can cut or stall them.
 type proxy struct {
 	ln     net.Listener
 	target string
@@ -28,7 +28,7 @@ type proxy struct {
 // connection is one connection through the proxy.
 type connection struct {
 	client, server *net.TCPConn
-	stalled        sync.Mutex // held while nothing is forwarded
+	stalled        sync.Mutex // held to pause forwarding
 }
 
 func newProxy(ctx context.Context, target string) (*proxy, error) {
@@ -42,7 +42,7 @@ func newProxy(ctx context.Context, target string) (*proxy, error) {
 	return p, nil
 }
 
-// address is the contact address of the proxy.
+// address returns the proxy's contact address.
 func (p *proxy) address() string { return "tcp://" + p.ln.Addr().String() }
 
 func (p *proxy) accept() {
@@ -53,7 +53,7 @@ func (p *proxy) accept() {
 		}
 		client, ok := c.(*net.TCPConn)
 		if !ok {
-			_ = c.Close() // never: it is a TCP listener
+			_ = c.Close() // unreachable with a TCP listener
 			continue
 		}
 		p.wg.Go(func() { p.serve(client) })
@@ -65,7 +65,7 @@ func (p *proxy) serve(client *net.TCPConn) {
 	c, err := d.Dial("tcp", p.target)
 	server, ok := c.(*net.TCPConn)
 	if err != nil || !ok {
-		_ = client.Close() // as if the server had refused the connection
+		_ = client.Close() // mimic a refused connection
 		return
 	}
 	x := &connection{client: client, server: server}
@@ -80,7 +80,7 @@ func (p *proxy) serve(client *net.TCPConn) {
 	both.Wait()
 }
 
-// copyBytes copies one direction until either side closes the connection.
+// copyBytes copies data in one direction until either side closes the connection.
 func (x *connection) copyBytes(to, from *net.TCPConn) {
 	buf := make([]byte, 64<<10)
 	for {
@@ -102,13 +102,13 @@ func (x *connection) copyBytes(to, from *net.TCPConn) {
 	x.cut()
 }
 
-// waitWhileStalled returns when the connection is not stalled.
+// waitWhileStalled blocks while the connection is stalled.
 func (x *connection) waitWhileStalled() {
 	x.stalled.Lock()
 	defer x.stalled.Unlock()
 }
 
-// cut resets the connection, as a broken network does.
+// cut resets the connection to simulate a network failure.
 func (x *connection) cut() {
 	for _, c := range []*net.TCPConn{x.client, x.server} {
 		_ = c.SetLinger(0) // makes Close reset the connection
@@ -133,7 +133,8 @@ func (p *proxy) remove(x *connection) {
 	delete(p.connections, x)
 }
 
-// sample returns about this part of the connections, but at least one if there is any.
+// sample returns roughly the given fraction of the connections, and at least one if there
+// are any.
 func (p *proxy) sample(r *rand.Rand, part float64) []*connection {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -151,7 +152,7 @@ func (p *proxy) sample(r *rand.Rand, part float64) []*connection {
 	return out
 }
 
-// stall stops forwarding on the connections for the time d, or until ctx ends.
+// stall pauses forwarding on the connections for d, or until ctx is done.
 func stall(ctx context.Context, connections []*connection, d time.Duration) {
 	for _, x := range connections {
 		if x.stalled.TryLock() {

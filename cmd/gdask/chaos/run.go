@@ -24,26 +24,26 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Options of a run.
+// Options configures a run.
 type Options struct {
-	Duration     time.Duration // no new graph is started afterwards; default 1 min
-	Tasks        int           // of each graph; default 1000
-	Workers      int           // worker processes, with two threads each; default 4
-	MemoryLimit  string        // of each worker; default 256MiB
-	Pause        time.Duration // between two faults, on average; default 600 ms
-	Faults       []string      // names of the faults that come; default: all
-	GraphTimeout time.Duration // for each graph; default 5 min
-	Seed         uint64        // of the random graphs and faults; default is the time
+	Duration     time.Duration // how long to start new graphs; default 1m
+	Tasks        int           // per graph; default 1000
+	Workers      int           // two-thread worker processes; default 4
+	MemoryLimit  string        // per worker; default 256MiB
+	Pause        time.Duration // average time between faults; default 600ms
+	Faults       []string      // names of the faults to inject; default all
+	GraphTimeout time.Duration // per graph; default 5m
+	Seed         uint64        // for graphs and faults; default is the current time
 	Executable   string        // path of the gdask command
-	Out          io.Writer     // gets the progress as text
-	WorkerLog    io.Writer     // gets what the workers print; nil discards it
+	Out          io.Writer     // receives progress messages
+	WorkerLog    io.Writer     // receives worker output; nil discards it
 }
 
 func (o *Options) logf(format string, args ...any) {
 	_, _ = fmt.Fprintf(o.Out, format+"\n", args...)
 }
 
-// debugf prints only when the output of workers is printed, too.
+// debugf logs only if worker output is enabled.
 func (o *Options) debugf(format string, args ...any) {
 	if o.WorkerLog != nil {
 		o.logf(time.Now().Format("15:04:05.000 ")+format, args...)
@@ -60,7 +60,7 @@ func (o *Options) setDefaults() {
 	o.Seed = cmp.Or(o.Seed, uint64(time.Now().UnixNano()))
 }
 
-// Report is the result of a run without errors.
+// Report summarizes a successful run.
 type Report struct {
 	Seed                          uint64
 	Graphs, Tasks, WorkersStarted int
@@ -68,16 +68,16 @@ type Report struct {
 	Elapsed                       time.Duration
 }
 
-// String is the report as one line of text.
+// String formats the report as one line.
 func (r Report) String() string {
 	return fmt.Sprintf("%d tasks in %d graphs right in %v, with the faults: %s; %d worker commands started; in the background: %s; nothing left behind",
 		r.Tasks, r.Graphs, r.Elapsed.Round(time.Second), r.Faults, r.WorkersStarted, r.Background)
 }
 
-// chaosRun is the cluster of a run, and what disturbs it.
+// chaosRun holds the cluster and fault injector of a run.
 type chaosRun struct {
 	options *Options
-	chosen  []fault // that come
+	chosen  []fault // enabled faults
 	dir     string
 	cluster *cluster.LocalCluster
 	proxy   *proxy
@@ -86,10 +86,9 @@ type chaosRun struct {
 	faults  *faultInjector
 }
 
-// Run starts a cluster, runs graphs on it while faults come, and closes it. The error
-// says what was wrong: a result, a graph that did not end, or something that was left
-// behind. Run changes environment variables and looks for leaks, so nothing else may
-// run in this process.
+// Run starts a cluster, runs graphs on it while injecting faults, and shuts it down. The
+// error reports incorrect results, graphs that did not finish, and leaks. Run changes
+// environment variables and checks for leaks, so nothing else may run in this process.
 func Run(ctx context.Context, o Options) (Report, error) {
 	o.setDefaults()
 	chosen, err := chooseFaults(o.Faults)
@@ -105,7 +104,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	defer func() { _ = os.RemoveAll(dir) }() // checkLeaks has looked at it by then
+	defer func() { _ = os.RemoveAll(dir) }() // runs after checkLeaks
 	c := &chaosRun{options: &o, dir: dir, chosen: chosen}
 	var r Report
 	if err = c.setUp(ctx); err == nil {
@@ -116,7 +115,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	return r, errors.Join(err, before.checkLeaks(ctx, filepath.Join(dir, "tmp")))
 }
 
-// setUp starts the scheduler, the proxy before it, the workers and a client.
+// setUp starts the scheduler, its proxy, the workers and a client.
 func (c *chaosRun) setUp(ctx context.Context) error {
 	tmp := filepath.Join(c.dir, "tmp")
 	if err := os.Mkdir(tmp, 0o700); err != nil {
@@ -132,7 +131,7 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 		return fmt.Errorf("memory limit %q: %w", c.options.MemoryLimit, err)
 	}
 	machine := state.DefaultConfig()
-	machine.AllowedFailures = 254 // most workers die by our faults, and not because of their tasks
+	machine.AllowedFailures = 254 // most workers die from injected faults, not from their tasks
 	machine.Validate = true
 	c.cluster, err = cluster.Local(ctx, cluster.LocalOptions{
 		Workers: cluster.NoWorkers, Scheduler: scheduler.Options{State: &machine, DashboardAddress: "none"},
@@ -159,7 +158,7 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 	return c.client.WaitForWorkers(ctx, c.options.Workers)
 }
 
-// runGraphs runs one graph after the other while faults come.
+// runGraphs runs graphs sequentially while faults are injected.
 func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 	c.options.logf("seed %d: graphs of %d tasks on %d workers for %v", c.options.Seed, c.options.Tasks, c.options.Workers, c.options.Duration)
 	disturbing, cancel := context.WithCancel(ctx)
@@ -184,7 +183,7 @@ func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 	return r, errors.Join(append(c.faults.violations, err, violations)...)
 }
 
-// tearDown closes everything that setUp has started, in the order in which users do.
+// tearDown closes everything that setUp started, in the order a user would.
 func (c *chaosRun) tearDown(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()

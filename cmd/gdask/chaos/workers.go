@@ -18,9 +18,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// workerCommands keeps the wanted number of `gdask worker` commands running. One that
-// ends, for whatever reason, is started again. Every other one is another program than this
-// process, so that it runs the tasks in program hosts.
+// workerCommands keeps the desired number of `gdask worker` commands running, restarting
+// any that exit. Half of them use a different executable than this process, so that they
+// run tasks in program hosts.
 type workerCommands struct {
 	options   *Options
 	scheduler string
@@ -30,13 +30,14 @@ type workerCommands struct {
 	started   atomic.Int64
 }
 
-// slot is the place of one worker command. Every other pair of workers has a proxy as well, so that
-// connections between workers can be cut. The rest reach each other without TCP, and share memory.
+// slot holds one worker command. Half of the workers sit behind a proxy so that
+// worker-to-worker connections can be cut. The others reach each other without TCP and
+// share memory.
 type slot struct {
 	executable string
-	direct     bool // without a proxy
+	direct     bool // no proxy
 
-	mu    sync.Mutex // guards the rest, which is nil between two commands
+	mu    sync.Mutex // guards the fields below, which are nil between commands
 	cmd   *exec.Cmd
 	proxy *proxy
 }
@@ -54,7 +55,7 @@ func startWorkerCommands(ctx context.Context, o *Options, other, scheduler strin
 	return w
 }
 
-// keepRunning runs one worker command after the other.
+// keepRunning restarts the slot's worker command whenever it exits.
 func (w *workerCommands) keepRunning(ctx context.Context, s *slot) {
 	for ctx.Err() == nil && !w.stopping.Load() {
 		if err := w.runOnce(ctx, s); err != nil && !w.stopping.Load() {
@@ -93,20 +94,20 @@ func (w *workerCommands) runOnce(ctx context.Context, s *slot) (err error) {
 	return err
 }
 
-// command returns a worker command that is not started yet.
+// command returns an unstarted worker command.
 func (w *workerCommands) command(executable, listen, contact string) *exec.Cmd {
 	level := "error"
 	if w.options.WorkerLog != nil {
 		level = "warn"
 	}
-	cmd := exec.Command(executable, "worker", w.scheduler, "--nthreads", "2", "--memory-limit", w.options.MemoryLimit, //nolint:noctx // ended by stop, in order
+	cmd := exec.Command(executable, "worker", w.scheduler, "--nthreads", "2", "--memory-limit", w.options.MemoryLimit, //nolint:noctx // stop shuts it down gracefully
 		"--listen-address", "tcp://"+listen, "--contact-address", contact, "--log-level", level)
 	cmd.Stderr = w.options.WorkerLog
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // an interrupt at the terminal goes to this process only
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keep terminal interrupts from reaching the worker
 	return cmd
 }
 
-// freeAddress returns an address on which nobody listens at the moment.
+// freeAddress returns an address that is currently unused.
 func freeAddress(ctx context.Context) (string, error) {
 	var c net.ListenConfig
 	ln, err := c.Listen(ctx, "tcp", "127.0.0.1:0")
@@ -116,7 +117,7 @@ func freeAddress(ctx context.Context) (string, error) {
 	return ln.Addr().String(), ln.Close()
 }
 
-// proxies returns the proxies of the workers that run.
+// proxies returns the proxies of the running workers.
 func (w *workerCommands) proxies() []*proxy {
 	var out []*proxy
 	for _, s := range w.slots {
@@ -129,14 +130,14 @@ func (w *workerCommands) proxies() []*proxy {
 	return out
 }
 
-// stop interrupts all commands and waits for them. When ctx ends, it kills them and
-// returns an error.
+// stop interrupts all commands and waits for them. If ctx is done first, it kills them
+// and returns an error.
 func (w *workerCommands) stop(ctx context.Context) error {
 	w.stopping.Store(true)
 	ended := wait.Done(&w.wg)
 	for {
 		w.forEach(func(p *os.Process) { _ = p.Signal(syscall.SIGINT) })
-		t := time.NewTimer(time.Second) // then again, for a command that was just being started
+		t := time.NewTimer(time.Second) // resend in case a command was just starting
 		select {
 		case <-ended:
 			t.Stop()
@@ -161,24 +162,23 @@ func (w *workerCommands) forEach(do func(*os.Process)) {
 	}
 }
 
-// level is how many processes are above one of a worker command.
+// level is the depth of a process in a worker command's process tree.
 type level int
 
 const (
 	nanny         level = iota // the command itself
-	workerProcess              // the child of the nanny
-	programHost                // the child of the worker, for workers that are another program than this
+	workerProcess              // the nanny's child
+	programHost                // the worker's child, if the worker is a different program
 )
 
-// randomPid returns the process id of a random process of that level; 0 when there is none at
-// the moment.
+// randomPid returns the pid of a random process at level l, or 0 if there is none.
 func (w *workerCommands) randomPid(r *rand.Rand, l level) int {
 	var pids []int
 	w.forEach(func(p *os.Process) { pids = append(pids, p.Pid) })
 	for range l {
 		var below []int
 		for _, pid := range pids {
-			children, _ := childrenOf(pid) // fails if a process has just ended
+			children, _ := childrenOf(pid) // fails if a process just exited
 			for _, c := range children {
 				below = append(below, int(c.Pid))
 			}

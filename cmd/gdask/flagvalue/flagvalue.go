@@ -1,5 +1,5 @@
-// Package flagvalue has flags whose values are read as in configuration files: 1e3 is a number, 30 and "5 minutes" are durations, and no is
-// false.
+// Package flagvalue provides flags that are parsed like configuration values: 1e3 is a
+// number, 30 and "5 minutes" are durations, and "no" is false.
 package flagvalue
 
 import (
@@ -14,12 +14,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Int adds a flag for a whole number, which its configuration key reads again.
+// Int adds an integer flag whose value is read through its configuration key.
 func Int(f *pflag.FlagSet, name string, value int, usage string) {
 	IntVar(f, new(int), name, "", value, usage)
 }
 
-// IntVar adds a flag that sets the variable p. short is a letter, or "".
+// IntVar adds an integer flag that sets *p. short is a one-letter shorthand, or "".
 func IntVar(f *pflag.FlagSet, p *int, name, short string, value int, usage string) {
 	add(f, p, "int", func(text string) (int, error) {
 		n, err := units.ParseInt(text)
@@ -27,17 +27,17 @@ func IntVar(f *pflag.FlagSet, p *int, name, short string, value int, usage strin
 	}, strconv.Itoa, name, short, value, usage)
 }
 
-// DurationVar adds a flag for a time; a number alone is seconds.
+// DurationVar adds a duration flag that sets *p. A bare number means seconds.
 func DurationVar(f *pflag.FlagSet, p *time.Duration, name string, value time.Duration, usage string) {
 	add(f, p, "duration", units.ParseDuration, time.Duration.String, name, "", value, usage)
 }
 
-// Bool adds a flag that is true or false, which its configuration key reads again.
+// Bool adds a boolean flag whose value is read through its configuration key.
 func Bool(f *pflag.FlagSet, name string, value bool, usage string) {
 	BoolVar(f, new(bool), name, value, usage)
 }
 
-// BoolVar adds a flag that sets the variable p.
+// BoolVar adds a boolean flag that sets *p.
 func BoolVar(f *pflag.FlagSet, p *bool, name string, value bool, usage string) {
 	add(f, p, "bool", parseBool, strconv.FormatBool, name, "", value, usage)
 	f.Lookup(name).NoOptDefVal = "true"
@@ -58,20 +58,20 @@ func add[T any](f *pflag.FlagSet, p *T, kind string, parse func(string) (T, erro
 	f.VarP(&flag[T]{p: p, initial: value, kind: kind, parse: parse, format: format, text: format(value)}, name, short, usage)
 }
 
-// flag is the value of one flag.
+// flag implements pflag.Value.
 type flag[T any] struct {
 	p       *T
 	initial T
-	kind    string // pflag's name of the type
+	kind    string // pflag's type name
 	parse   func(string) (T, error)
 	format  func(T) string
-	text    string // as the user has typed it, so that the configuration key reads the same
+	text    string // as typed, so that the configuration key parses the same input
 }
 
 func (v *flag[T]) String() string { return v.text }
 func (v *flag[T]) Type() string   { return v.kind }
 
-// Set reads a value. None, as in Python, is the default.
+// Set parses a value. Python's None selects the default.
 func (v *flag[T]) Set(text string) error {
 	if slices.Contains([]string{"None", "none", "null"}, text) {
 		*v.p, v.text = v.initial, text
@@ -81,7 +81,7 @@ func (v *flag[T]) Set(text string) error {
 	if err != nil {
 		return err
 	}
-	if *v.p, v.text = value, text; v.kind == "bool" { // flags accept more words, such as 1
+	if *v.p, v.text = value, text; v.kind == "bool" { // flags accept more spellings than keys, such as 1
 		v.text = v.format(value)
 	}
 	return nil

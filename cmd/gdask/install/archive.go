@@ -16,7 +16,8 @@ import (
 	"strings"
 )
 
-// unpack writes the executable in the file at from to the path to: the file itself, or the one that an archive has.
+// unpack copies the file from to the path to. If the file is an archive, it extracts the
+// executable instead.
 func (g *Getter) unpack(source Source, from, to string) error {
 	if err := g.checkChecksum(source, from); err != nil {
 		return err
@@ -43,10 +44,10 @@ func (g *Getter) unpack(source Source, from, to string) error {
 	return g.copyTo(to, f)
 }
 
-// archive calls visit for each file until that returns false.
+// archive calls visit for each file in an archive until visit returns false.
 type archive func(visit func(name string, mode fs.FileMode, content io.Reader) (more bool, err error)) error
 
-// unpackFrom writes the plugin of an archive to the path to.
+// unpackFrom extracts the plugin from an archive to the path to.
 func (g *Getter) unpackFrom(a archive, to string) error {
 	var named, executable []string
 	read := int64(0)
@@ -58,7 +59,7 @@ func (g *Getter) unpackFrom(a archive, to string) error {
 		} else if mode.Perm()&0o111 != 0 {
 			executable = append(executable, name)
 		}
-		n, err := io.Copy(io.Discard, io.LimitReader(content, g.limit()-read+1)) // a small archive can have large files
+		n, err := io.Copy(io.Discard, io.LimitReader(content, g.limit()-read+1)) // a small archive can expand to large files
 		if read += n; read > g.limit() {
 			err = g.tooLarge()
 		}

@@ -18,11 +18,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// buildTimeout is how long downloads of modules and a build may take.
+// buildTimeout limits the time for downloading modules and building.
 const buildTimeout = 30 * time.Minute
 
-// build compiles a Go package. The same source and release of Go give the same file in each folder and on each machine, unless the user has
-// asked for cgo. So lock files agree with each other.
+// build compiles a Go package. Unless the user enables cgo, the same source and Go
+// release produce an identical file in any directory on any machine, so lock files are
+// reproducible.
 func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lockfile.Binary) error {
 	program, err := exec.LookPath("go")
 	if err != nil {
@@ -54,7 +55,7 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 	return e.takeFrom(bin, from)
 }
 
-// takeFrom makes the only program in the directory bin the executable, and reads from it what it was built of.
+// takeFrom moves the only program in bin to e.Path and reads its build information.
 func (e *Executable) takeFrom(bin string, from Source) error {
 	programs, err := os.ReadDir(bin)
 	if err != nil {
@@ -77,7 +78,7 @@ func (e *Executable) takeFrom(bin string, from Source) error {
 	return nil
 }
 
-// buildError returns what Go has said, with what to do about it.
+// buildError wraps the go command's output with advice on fixing it.
 func buildError(from Source, err error) error {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err

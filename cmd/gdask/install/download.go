@@ -18,10 +18,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// maxRedirects is how often an address may name another one.
+// maxRedirects is the maximum number of redirects to follow.
 const maxRedirects = 10
 
-// download writes what is at an address to the file at path.
+// download saves the contents of a URL to path.
 func (g *Getter) download(ctx context.Context, from, path string) error {
 	start, err := url.Parse(from)
 	if err != nil {
@@ -31,7 +31,7 @@ func (g *Getter) download(ctx context.Context, from, path string) error {
 		return err
 	}
 	transport := &http.Transport{
-		Proxy: g.proxy(), ForceAttemptHTTP2: true, DisableCompression: true, // it would unpack archives
+		Proxy: g.proxy(), ForceAttemptHTTP2: true, DisableCompression: true, // do not decompress archives
 		TLSHandshakeTimeout: defaultStalled, DisableKeepAlives: true,
 	}
 	client := &http.Client{Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
@@ -68,7 +68,7 @@ func (g *Getter) download(ctx context.Context, from, path string) error {
 	return nil
 }
 
-// checkResponse returns an error for an answer that is not a plugin.
+// checkResponse returns an error if the response cannot be a plugin.
 func (g *Getter) checkResponse(r *http.Response) error {
 	switch {
 	case r.StatusCode != http.StatusOK:
@@ -86,14 +86,14 @@ func downloadError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if failed, ok := errors.AsType[*url.Error](err); ok { // it repeats the address
+	if failed, ok := errors.AsType[*url.Error](err); ok { // url.Error repeats the URL
 		return failed.Err
 	}
 	return err
 }
 
-// checkScheme refuses addresses from which anybody on the way could send something else. start is the address that the user has
-// typed: when that is encrypted, so must be all to which it redirects.
+// checkScheme rejects URLs whose content could be tampered with in transit. start is the
+// URL that the user entered. If it is encrypted, every redirect must be too.
 func (g *Getter) checkScheme(u, start *url.URL) error {
 	switch {
 	case u.Scheme == "https" || g.AllowHTTP && u.Scheme == "http":
@@ -108,13 +108,13 @@ func (g *Getter) checkScheme(u, start *url.URL) error {
 	return fmt.Errorf("it is redirected to %s, which is not encrypted, so anybody on the way could change the plugin; --allow-http allows that", u.Redacted())
 }
 
-// isLoopback reports whether a host is this machine.
+// isLoopback reports whether host is a loopback address.
 func isLoopback(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// proxy finds the proxy of an address by the usual variables.
+// proxy returns a function that selects a proxy from the standard environment variables.
 func (g *Getter) proxy() func(*http.Request) (*url.URL, error) {
 	get := func(name string) string {
 		for _, variable := range []string{name, strings.ToLower(name)} {
@@ -130,7 +130,7 @@ func (g *Getter) proxy() func(*http.Request) (*url.URL, error) {
 	return func(r *http.Request) (*url.URL, error) { return find(r.URL) }
 }
 
-// countingReader counts what it has read, and calls read each time.
+// countingReader counts the bytes read and calls read after each Read.
 type countingReader struct {
 	r    io.Reader
 	n    atomic.Int64
@@ -144,7 +144,7 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// amount says how much of a download there is; total is -1 when nobody knows it.
+// amount formats download progress. total is -1 if unknown.
 func amount(n, total int64) string {
 	if total < 0 {
 		return units.FormatBytes(n)

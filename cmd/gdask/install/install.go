@@ -1,4 +1,4 @@
-// Package install gets the executables of plugins: from files, addresses, and source code in Go.
+// Package install fetches plugin executables from files, URLs and Go source code.
 package install
 
 import (
@@ -19,32 +19,32 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Getter gets executables.
+// Getter fetches executables.
 type Getter struct {
-	Environ   []string  // of this process; for Go, and for the proxy of downloads
-	Messages  io.Writer // gets what is going on when it takes long
-	AllowHTTP bool      // from everywhere, and not only from this machine
-	LockDir   string    // the directory of the lock file, in which paths below it are relative
-	Checksum  string    // that the file or download must have, "sha256:..."; "" for any
+	Environ   []string  // environment for the go command and proxy selection
+	Messages  io.Writer // receives progress of slow operations
+	AllowHTTP bool      // allow HTTP for any host, not just loopback
+	LockDir   string    // lock file directory; paths under it are recorded as relative
+	Checksum  string    // optional expected "sha256:..." of the file or download
 
-	stalled time.Duration // after which a download without new data fails; 0 is a minute
-	largest int64         // size of a download or executable in bytes; 0 is 1 GiB
+	stalled time.Duration // idle timeout for downloads; default 1 minute
+	largest int64         // size limit in bytes for downloads and executables; default 1 GiB
 }
 
-// Defaults of a Getter.
+// Getter defaults.
 const (
 	defaultStalled = time.Minute
 	defaultLargest = 1 << 30
 )
 
-// Executable is a file that a Getter has got, as a lock file has it.
+// Executable is a fetched file and its lock file entry.
 type Executable struct {
 	Path string
 	lockfile.Binary
 }
 
-// Get puts an executable into dir, which is empty. built is what a lock file says about it, and is otherwise empty: source code is
-// compiled by the same release of Go.
+// Get fetches an executable into the empty directory dir. built is its existing lock file
+// entry, if any, which selects the Go release for building from source.
 func (g *Getter) Get(ctx context.Context, from Source, dir string, built lockfile.Binary) (e Executable, err error) {
 	e = Executable{Path: filepath.Join(dir, "plugin")}
 	e.Source = from.locked(g.LockDir)
@@ -71,7 +71,7 @@ func (g *Getter) Get(ctx context.Context, from Source, dir string, built lockfil
 	return e, err
 }
 
-// checkChecksum returns an error if the file does not have the checksum that was asked for.
+// checkChecksum returns an error if the file does not match the expected checksum.
 func (g *Getter) checkChecksum(from Source, path string) error {
 	if g.Checksum == "" {
 		return nil
@@ -83,7 +83,7 @@ func (g *Getter) checkChecksum(from Source, path string) error {
 	return err
 }
 
-// copyTo writes a file of limited size.
+// copyTo writes r to a new file, enforcing the size limit.
 func (g *Getter) copyTo(path string, r io.Reader) error {
 	w, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o700)
 	if err != nil {
@@ -107,10 +107,10 @@ func (g *Getter) tooLarge() error {
 	return fmt.Errorf("it is larger than %s, the most for a plugin", units.FormatBytes(g.limit()))
 }
 
-// describeTimeout is how long a plugin may take to say what it is.
+// describeTimeout is how long a plugin has to describe itself.
 const describeTimeout = time.Minute
 
-// Describe runs the executable at path, which says what it is.
+// Describe runs the executable at path and returns its description.
 func Describe(ctx context.Context, path string, environ []string) (d sdk.Description, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, describeTimeout, fmt.Errorf("it did not answer in %s", units.FormatDuration(describeTimeout)))
 	defer cancel()

@@ -20,7 +20,7 @@ import (
 	"github.com/gdask/gdask/plugins/lockfile"
 )
 
-// entry is a file of an archive.
+// entry is a file in an archive.
 type entry struct {
 	name, text string
 	mode       fs.FileMode
@@ -66,7 +66,7 @@ func zipOf(t *testing.T, entries ...entry) string {
 	return b.String()
 }
 
-// get gets a source and returns its content.
+// get fetches a source and returns its contents.
 func get(t *testing.T, g Getter, text string) (string, error) {
 	t.Helper()
 	from, err := ParseSource(text, t.TempDir())
@@ -88,7 +88,7 @@ func get(t *testing.T, g Getter, text string) (string, error) {
 func TestArchivesHaveOnePlugin(t *testing.T) {
 	plugin := entry{"mine-1.0/gdask-plugin-worker-mine", "it", 0o755}
 	readme, sums, other := entry{"mine-1.0/README.md", "read", 0o644}, entry{"gdask-plugin-worker-mine.sha256", "0", 0o644}, entry{"helper", "it", 0o755}
-	withoutMode := entry{"gdask-plugin-worker-mine", "it", 0o644} // as archives from Windows
+	withoutMode := entry{"gdask-plugin-worker-mine", "it", 0o644} // as in archives created on Windows
 	for name, c := range map[string]struct{ content, want, problem string }{
 		"tar":                        {tarOf(t, readme, plugin, sums, other), "it", ""},
 		"zip":                        {zipOf(t, readme, plugin, sums, other), "it", ""},

@@ -7,13 +7,14 @@ import (
 	"github.com/gdask/gdask/sdk/helper/progress"
 )
 
-// Times between two messages about what takes long.
+// Intervals between progress messages.
 const (
 	terminalInterval = time.Second
 	lineInterval     = 10 * time.Second
 )
 
-// report says what is going on, and how far it is until end is called: in one place on a terminal, and by a line now and then elsewhere.
+// report prints what and then reports progress until end is called. On a terminal it
+// updates one line in place; otherwise it prints a line periodically.
 func (g *Getter) report(what string, howFar func() string) (end func()) {
 	terminal := progress.New(g.Messages, time.Now()).IsTerminal()
 	_, _ = fmt.Fprintln(g.Messages, what)

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// Source is where the executable of a plugin comes from.
+// Source is the origin of a plugin's executable.
 type Source struct {
 	kind kind
-	text string // an absolute path, an address, or a Go package with @ and its version
+	text string // absolute path, URL, or Go package@version
 }
 
 // kind is a kind of source.
@@ -19,12 +19,12 @@ type kind int
 
 const (
 	file    kind = iota // an executable or an archive
-	folder              // with a Go module
-	address             // of an executable or an archive
+	folder              // a directory containing a Go module
+	address             // the URL of an executable or an archive
 	module              // a Go package at a version
 )
 
-// String is the source as messages name it: without passwords.
+// String returns the source for use in messages, with any password redacted.
 func (s Source) String() string {
 	if s.kind != address {
 		return s.text
@@ -36,7 +36,8 @@ func (s Source) String() string {
 	return u.Redacted()
 }
 
-// ParseSource reads what the user has typed, or what a lock file has. Relative paths begin in dir.
+// ParseSource parses a source from the command line or a lock file. Relative paths are
+// resolved against dir.
 func ParseSource(text, dir string) (Source, error) {
 	path := text
 	if !filepath.IsAbs(path) {
@@ -72,18 +73,20 @@ func ParseSource(text, dir string) (Source, error) {
 const sourceHint = "give the path of an executable, an address such as https://example.org/gdask-plugin-worker-mine, " +
 	"or a Go module with its version, such as example.com/gdask-plugin-worker-mine@latest"
 
-// isPath reports whether a text can only be a path.
+// isPath reports whether text is unambiguously a path.
 func isPath(text string) bool {
 	return filepath.IsAbs(text) || strings.HasPrefix(text, ".") || strings.HasPrefix(text, "~") || strings.Contains(text, `\`)
 }
 
-// isPackage reports whether a text can be a Go package that is downloaded: the first part of its path is a host.
+// isPackage reports whether text can be a downloadable Go package, meaning that its first
+// element is a host name.
 func isPackage(text string) bool {
 	host, rest, _ := strings.Cut(text, "/")
 	return strings.Contains(host, ".") && rest != "" && !strings.ContainsAny(text, " \t")
 }
 
-// locked returns the source as a lock file in dir has it: paths below dir are relative, and an address has no password.
+// locked returns the source as recorded in a lock file in dir: paths under dir are
+// relative, and URLs have no credentials.
 func (s Source) locked(dir string) string {
 	switch s.kind {
 	case address:

@@ -11,11 +11,11 @@ import (
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
-// completeTimeout is how long a shell waits for the names of workers and pools.
+// completeTimeout is how long shell completion waits for worker and pool names.
 const completeTimeout = 2 * time.Second
 
-// complete returns a function that completes arguments with names that the cluster knows, and the first one also with the names of
-// clusters.
+// complete returns a completion function that offers names from the cluster. For the
+// first argument it also offers cluster names.
 func (q *Query) complete(names func(context.Context, gdask.Admin) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) (found []string, _ cobra.ShellCompDirective) {
 		q.others, q.timeout, q.endless = true, completeTimeout, false
@@ -23,7 +23,7 @@ func (q *Query) complete(names func(context.Context, gdask.Admin) ([]string, err
 		if ctx == nil {
 			ctx = context.Background()
 		}
-		_ = q.Ask(ctx, args, func(ctx context.Context, a gdask.Admin, _ []string) (err error) { // without a cluster there are no names
+		_ = q.Ask(ctx, args, func(ctx context.Context, a gdask.Admin, _ []string) (err error) { // no cluster means no completions
 			found, err = names(ctx, a)
 			return err
 		})
@@ -34,7 +34,7 @@ func (q *Query) complete(names func(context.Context, gdask.Admin) ([]string, err
 	}
 }
 
-// completeCluster completes the only argument of a command with the names of clusters.
+// completeCluster completes a command's only argument with cluster names.
 func completeCluster(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp

@@ -16,7 +16,7 @@ const (
 	ExitProblems  = 5
 )
 
-// Error is an error for which the command has an exit code of its own.
+// Error is an error with a specific exit code.
 type Error struct {
 	Code int
 	Err  error
@@ -24,12 +24,12 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Err.Error() }
 
-// Unwrap returns the cause.
+// Unwrap returns the underlying error.
 func (e *Error) Unwrap() error { return e.Err }
 
 func usagef(format string, args ...any) error { return &Error{ExitUsage, fmt.Errorf(format, args...)} }
 
-// ExitCodesHelp is the topic exit-codes of `gdask help`.
+// ExitCodesHelp returns the `gdask help exit-codes` topic.
 func ExitCodesHelp() *cobra.Command {
 	return &cobra.Command{
 		Use: "exit-codes", Short: "What the exit codes of gdask mean",

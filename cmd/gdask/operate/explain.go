@@ -34,11 +34,11 @@ func (p *Program) explainCommand() *cobra.Command {
 	return cmd
 }
 
-// explanation is what `gdask explain` says. The names of the JSON fields do not change.
+// explanation is the output of `gdask explain`. Its JSON field names are stable.
 type explanation struct {
 	Pools   []status.Pool     `json:"pools"`
 	Tasks   []taskExplanation `json:"tasks"`
-	Reasons []status.Reason   `json:"reasons"` // why the work is not faster; none when there are arguments
+	Reasons []status.Reason   `json:"reasons"` // bottlenecks; empty if arguments were given
 }
 
 type taskExplanation struct {
@@ -46,7 +46,7 @@ type taskExplanation struct {
 	Sentences []string `json:"sentences"`
 }
 
-// explain explains the pools with these names, and the tasks whose keys the other names are.
+// explain explains each name that is a pool, and treats the other names as task keys.
 func explain(ctx context.Context, a gdask.Admin, names []string) (*explanation, error) {
 	e := &explanation{Pools: []status.Pool{}, Tasks: []taskExplanation{}, Reasons: []status.Reason{}}
 	if len(names) == 0 {

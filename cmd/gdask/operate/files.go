@@ -36,7 +36,7 @@ func (p *Program) dumpCommand() *cobra.Command {
 	return cmd
 }
 
-// writtenFile is the result of commands that write a file, as JSON.
+// writtenFile is the JSON output of commands that write a file.
 type writtenFile struct {
 	File string `json:"file"`
 }
@@ -51,7 +51,7 @@ func (p *Program) reportCommand() *cobra.Command {
 			"about it that opens without a network: why the work was not faster, the charts and tables of the\n" +
 			"status page, profiles and the scheduler's log. With --last, write one about the past at once.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
-		if err := CheckOutput("--output", out); err != nil { // before somebody has recorded for hours
+		if err := CheckOutput("--output", out); err != nil { // fail now, not after hours of recording
 			return err
 		}
 		since := time.Now().Add(-last)
@@ -86,7 +86,7 @@ func (p *Program) reportCommand() *cobra.Command {
 	return cmd
 }
 
-// record has the scheduler keep more runs than it does by itself, and waits for d or Ctrl-C.
+// record makes the scheduler retain more task runs than usual, then waits for d or Ctrl-C.
 func (p *Program) record(ctx context.Context, a gdask.Admin, d time.Duration) error {
 	if _, err := a.StartTaskStream(ctx); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (p *Program) record(ctx context.Context, a gdask.Admin, d time.Duration) er
 	return nil
 }
 
-// CheckOutput returns an error if the directory of a file that a flag names does not exist.
+// CheckOutput returns an error if the directory of file, the value of flag, does not exist.
 func CheckOutput(flag, file string) error {
 	dir := filepath.Dir(file)
 	if info, err := os.Stat(dir); err == nil && info.IsDir() {
@@ -109,8 +109,8 @@ func CheckOutput(flag, file string) error {
 	return usagef("%s is %q, but there is no directory %s; make it, or name another file", flag, file, dir)
 }
 
-// waitWhileRunning waits for d, or without an end when d is 0. It returns early when ctx ends, and with an error when the cluster
-// does.
+// waitWhileRunning waits for d, or indefinitely if d is 0. It returns nil early if ctx is
+// done, and an error if the cluster shuts down.
 func waitWhileRunning(ctx context.Context, a gdask.Admin, d time.Duration) error {
 	if d > 0 {
 		var cancel context.CancelFunc

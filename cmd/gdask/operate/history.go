@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// maxListed is how many minutes and events are printed for people. JSON has all.
+// maxListed limits the minutes and events in text output. JSON output is not limited.
 const maxListed = 30
 
 func (p *Program) historyCommand() *cobra.Command {
@@ -44,7 +44,7 @@ func (p *Program) historyCommand() *cobra.Command {
 	return cmd
 }
 
-// keepKinds removes the runs of other kinds, if there are names.
+// keepKinds filters h to the named task prefixes. It does nothing if names is empty.
 func keepKinds(h *status.History, names []string) error {
 	if len(names) == 0 {
 		return nil
@@ -94,7 +94,7 @@ func historyText(h *status.History) string {
 	return text + runTable("KIND", kinds) + "\n" + runTable("WORKER", workers) + "\n" + runTable("MINUTE", minutes) + earlier(len(h.Minutes), "minute") + eventText(h.Events)
 }
 
-// compareNames puts 10 after 9, since most names of workers end with a number.
+// compareNames sorts 10 after 9, because most worker names end in a number.
 func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) }
 
 func earlier(n int, noun string) string {
@@ -116,7 +116,7 @@ func runTable(first string, all []status.NamedRuns) string {
 	return Table(rows)
 }
 
-// eventText lists the latest events, and of the earlier ones the deaths and changes.
+// eventText lists the latest events, plus earlier worker deaths and user-initiated changes.
 func eventText(events []status.Event) string {
 	if len(events) == 0 {
 		return ""

@@ -15,14 +15,14 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 )
 
-// Sources of log lines besides the names of workers.
+// Log sources other than individual workers.
 const (
 	schedulerLog = "scheduler"
 	workerLogs   = "workers"
 	clusterLog   = "cluster"
 )
 
-const followInterval = time.Second // between two requests of --follow
+const followInterval = time.Second // polling interval for --follow
 
 func (p *Program) logsCommand() *cobra.Command {
 	var q Query
@@ -47,7 +47,7 @@ func (p *Program) logsCommand() *cobra.Command {
 	return cmd
 }
 
-// logReader prints the logs that a command line asks for.
+// logReader prints the requested logs.
 type logReader struct {
 	program *Program
 	query   *Query
@@ -56,13 +56,13 @@ type logReader struct {
 	lines   int
 
 	shown   map[string][]gdask.LogLine // the latest lines of each log, oldest first
-	heading string                     // the log that was printed last
+	heading string                     // source of the most recently printed line
 }
 
-// logLine is a line as JSON. The names of the fields do not change.
+// logLine is a log line in JSON output. Its field names are stable.
 type logLine struct {
-	Source string `json:"source"` // scheduler, cluster or the name of a worker
-	Level  string `json:"level"`  // "" for what a process has printed
+	Source string `json:"source"` // "scheduler", "cluster" or a worker name
+	Level  string `json:"level"`  // empty for process output
 	Text   string `json:"text"`
 }
 
@@ -91,7 +91,7 @@ func (l *logReader) run(ctx context.Context, a gdask.Admin, sources []string) er
 	}
 }
 
-// namedLog has lines of one log, oldest first.
+// namedLog holds the lines of one log, oldest first.
 type namedLog struct {
 	source string
 	lines  []gdask.LogLine
@@ -121,7 +121,7 @@ func (l *logReader) read(ctx context.Context, a gdask.Admin, sources []string) (
 			more, err = l.readWorkers(ctx, a, workers)
 		default:
 			i := slices.IndexFunc(workers, func(w workerView) bool { return w.Name == source || w.Address == source })
-			if i < 0 { // it may have ended
+			if i < 0 { // the worker may have exited
 				workers = append(workers, workerView{})
 				i = len(workers) - 1
 				workers[i].Name = source
@@ -136,7 +136,7 @@ func (l *logReader) read(ctx context.Context, a gdask.Admin, sources []string) (
 	return logs, nil
 }
 
-// readWorkers reads the logs of workers that have joined, and the output of the others' processes.
+// readWorkers reads the logs of workers that have joined, and the process output of the others.
 func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []workerView) (logs []namedLog, err error) {
 	var joined []string
 	for _, w := range workers {
@@ -182,7 +182,7 @@ func withoutLevel(lines []string) []gdask.LogLine {
 	return out
 }
 
-// print prints the lines that are new, under a heading when there are several logs, as tail does.
+// print prints new lines. Like tail, it adds headings when there are several logs.
 func (l *logReader) print(logs []namedLog) error {
 	var text strings.Builder
 	all := []logLine{}
@@ -210,9 +210,10 @@ func (l *logReader) print(logs []namedLog) error {
 	return nil
 }
 
-// newLines returns the lines of now that follow those of before. Both are the latest lines of the same log, oldest first.
+// newLines returns the lines in now that come after those in before. Both are tails of
+// the same log, oldest first.
 func newLines(before, now []gdask.LogLine) []gdask.LogLine {
-	for n := min(len(before), len(now)); n > 0; n-- { // the largest overlap counts
+	for n := min(len(before), len(now)); n > 0; n-- { // prefer the largest overlap
 		if slices.Equal(before[len(before)-n:], now[:n]) {
 			return now[n:]
 		}

@@ -1,4 +1,5 @@
-// Package operate has the commands that look after a running cluster, such as `gdask status` and `gdask scale`.
+// Package operate implements the commands that manage a running cluster, such as `gdask
+// status` and `gdask scale`.
 package operate
 
 import (
@@ -13,16 +14,16 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// Program is what the commands need of the program that they belong to.
+// Program holds what the commands need from the enclosing program.
 type Program struct {
-	Out    io.Writer // for what the user asked for
-	Err    io.Writer // for messages
+	Out    io.Writer // command output
+	Err    io.Writer // diagnostics
 	Getenv func(name string) string
-	// Security returns the certificates and the token of the configuration for a command with these flags.
+	// Security returns the configured certificates and token for a command with the given flags.
 	Security func(flags *pflag.FlagSet) (security.Options, error)
 }
 
-// Commands returns all commands of this package.
+// Commands returns all commands in this package.
 func (p *Program) Commands() []*cobra.Command {
 	return []*cobra.Command{
 		p.statusCommand(), p.topCommand(), p.workersCommand(), p.historyCommand(), p.errorsCommand(),
@@ -31,14 +32,14 @@ func (p *Program) Commands() []*cobra.Command {
 	}
 }
 
-// WriteJSON writes one indented value.
+// WriteJSON writes v as indented JSON.
 func WriteJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
 }
 
-// print writes a text, or with --json the value that the text describes.
+// print writes text, or v if --json is set.
 func (q *Query) print(v any, text string) error {
 	if q.json {
 		return WriteJSON(q.program.Out, v)
@@ -47,8 +48,8 @@ func (q *Query) print(v any, text string) error {
 	return err
 }
 
-// command completes a command that asks a cluster and takes from least to most arguments besides its address, which errors call
-// names.
+// command sets up c to query a cluster. It accepts between least and most arguments in
+// addition to the address; names describes them in error messages.
 func (q *Query) command(p *Program, c *cobra.Command, least, most int, names string, run func(context.Context, gdask.Admin, []string) error) *cobra.Command {
 	q.AddTo(p, c)
 	c.Args, c.ValidArgsFunction = q.Arguments(least, most, names), completeCluster

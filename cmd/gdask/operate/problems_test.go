@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// A worker that dies again and again is mostly just starting.
+// A crash-looping worker spends most of its time starting.
 func TestRestartsOfWorkersThatAreStartingAreShown(t *testing.T) {
 	exit := status.Exit{Worker: "0", SecondsAgo: 5, Cause: "exit code 3"}
 	s := &status.Cluster{Exits: status.Exits{Count: 2, Latest: []status.Exit{exit, exit}}}

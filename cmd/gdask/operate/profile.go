@@ -43,7 +43,7 @@ func (p *Program) profileCommand() *cobra.Command {
 	return cmd
 }
 
-// profileView is what `gdask profile --json` prints. The names of the fields do not change.
+// profileView is the output of `gdask profile --json`. Its field names are stable.
 type profileView struct {
 	Samples   int64          `json:"samples"`
 	Functions []functionView `json:"functions"`

@@ -24,22 +24,22 @@ import (
 )
 
 const (
-	askTimeout   = 2 * time.Minute // for the answer of a scheduler
-	reachTimeout = 5 * time.Second // for the connection to it
+	askTimeout   = 2 * time.Minute // for the scheduler's response
+	reachTimeout = 5 * time.Second // for connecting to the scheduler
 )
 
-// Query has the flags of commands that ask a running cluster something.
+// Query holds the flags of commands that query a running cluster.
 type Query struct {
 	program *Program
-	flags   *pflag.FlagSet // of the command
+	flags   *pflag.FlagSet // the command's flags
 	file    string
 	timeout time.Duration
 	json    bool
-	endless bool // the command ends by itself or by Ctrl-C, so that the timeout is only for each request
-	others  bool // the command has arguments besides the address
+	endless bool // long-running command; the timeout applies to each request
+	others  bool // whether the command takes arguments other than the address
 }
 
-// AddTo adds the flags to a command.
+// AddTo adds the query flags to cmd.
 func (q *Query) AddTo(p *Program, cmd *cobra.Command) {
 	f := cmd.Flags()
 	q.program, q.flags = p, f
@@ -51,17 +51,18 @@ func (q *Query) addJSON(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&q.json, "json", false, "print JSON, whose field names do not change")
 }
 
-// hostPort matches host:port. A host is not a number, so that 1:10 is a range.
+// hostPort matches host:port. The host cannot be a plain number, so that 1:10 is parsed
+// as a range.
 var hostPort = regexp.MustCompile(`^(\[[0-9a-fA-F:.%]+\]|[A-Za-z0-9._-]*[A-Za-z._-][A-Za-z0-9._-]*|\d+(\.\d+){3}):\d{1,5}$`)
 
-// isAddress reports whether an argument is the address of a scheduler, and not the name of something.
+// isAddress reports whether arg is a scheduler address as opposed to a name.
 func isAddress(arg string) bool {
 	address, err := comm.ReadAddress(arg)
 	return strings.Contains(arg, "://") || err == nil && hostPort.MatchString(address)
 }
 
-// split returns the address from the arguments, and the others. A cluster's name counts as one if there is such a cluster on this
-// machine. The address is "" when the arguments have none.
+// split separates the address, if any, from the other arguments. The name of a cluster
+// running on this machine also counts as an address.
 func (q *Query) split(args []string) (address string, others []string) {
 	switch {
 	case q.file != "" || len(args) == 0:
@@ -72,15 +73,16 @@ func (q *Query) split(args []string) (address string, others []string) {
 	return "", args
 }
 
-// IsCluster reports whether an argument is the address of a scheduler or the name of a cluster on this machine.
+// IsCluster reports whether arg is a scheduler address or the name of a cluster on this machine.
 func IsCluster(arg string) bool {
 	return isAddress(arg) || isName(arg) && slices.Contains(clusterNames(), arg)
 }
 
-// isName is false for numbers, which are always workers or numbers of them.
+// isName reports whether arg is not a number. Numbers always refer to workers or worker counts.
 func isName(arg string) bool { return strings.Trim(arg, "-0123456789") != "" }
 
-// Arguments returns a check of the arguments: from least to most ones besides the address. Errors call them names.
+// Arguments returns a validator that accepts between least and most arguments in addition
+// to the address. names describes them in error messages.
 func (q *Query) Arguments(least, most int, names string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		q.others = most > 0
@@ -97,8 +99,9 @@ func (q *Query) Arguments(least, most int, names string) cobra.PositionalArgs {
 	}
 }
 
-// Ask connects a client to the cluster that the flags, the first argument or the environment name, or else to the only one of
-// this user on this machine. It calls f with the client and the other arguments.
+// Ask connects to the cluster specified by the flags, the first argument or the
+// environment, falling back to the user's only cluster on this machine. It calls f with
+// the client and the remaining arguments.
 func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, gdask.Admin, []string) error) (err error) {
 	given, others := q.split(args)
 	limited, cancel := context.WithTimeout(ctx, q.timeout)
@@ -125,7 +128,7 @@ func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, 
 	return q.explainTimeout(use, withoutRoute(f(use, c.Admin(), others)))
 }
 
-// explainTimeout returns an error with its own exit code when the time for the command is over.
+// explainTimeout gives err the ExitTimeout code if the command's deadline has passed.
 func (q *Query) explainTimeout(ctx context.Context, err error) error {
 	if err == nil || !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return err
@@ -133,18 +136,19 @@ func (q *Query) explainTimeout(ctx context.Context, err error) error {
 	return &Error{ExitTimeout, fmt.Errorf("no success within %v (--timeout): %w", q.timeout, err)}
 }
 
-// withoutRoute returns the scheduler's own words when an error is its answer: by which request the answer came says nothing to who
-// typed a command.
+// withoutRoute reduces an error returned by the scheduler to the scheduler's own message.
+// The request that caused it is of no use on the command line.
 func withoutRoute(err error) error {
 	for e := err; e != nil; e = errors.Unwrap(e) {
-		if answer, ok := e.(*wire.RemoteError); ok && answer.ExceptionText != "" { //nolint:errorlint // errors.As would find it in joined errors too
+		if answer, ok := e.(*wire.RemoteError); ok && answer.ExceptionText != "" { //nolint:errorlint // errors.As would also match inside joined errors
 			return errors.New(answer.ExceptionText)
 		}
 	}
 	return err
 }
 
-// Find returns the address of the scheduler that the arguments and flags name, and what clients need to connect to it.
+// Find returns the address of the scheduler specified by the arguments and flags, and the
+// security options for connecting to it.
 func (q *Query) Find(ctx context.Context, args []string) (string, security.Options, error) {
 	address, _ := q.split(args)
 	o, err := q.program.Security(q.flags)
@@ -154,8 +158,9 @@ func (q *Query) Find(ctx context.Context, args []string) (string, security.Optio
 	return q.findScheduler(ctx, address, o)
 }
 
-// findScheduler returns the address of a scheduler, and the options with what is known of it. It fails at once when nobody
-// listens there, while a client would try until its timeout.
+// findScheduler returns a scheduler's address and o extended with its known credentials.
+// Unlike a client, which retries until its timeout, it fails immediately if nothing is
+// listening.
 func (q *Query) findScheduler(ctx context.Context, given string, o security.Options) (string, security.Options, error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
@@ -176,7 +181,7 @@ func (q *Query) findScheduler(ctx context.Context, given string, o security.Opti
 		return "", o, err
 	}
 	conn, err := transport.Dial(ctx, rest)
-	if wire.IsFinal(err) { // it says what to do
+	if wire.IsFinal(err) { // the error already includes advice
 		return "", o, err
 	}
 	if err != nil && f.Path != "" {
@@ -188,10 +193,10 @@ func (q *Query) findScheduler(ctx context.Context, given string, o security.Opti
 	return address, o, conn.Close()
 }
 
-// locate returns what is known of the scheduler that the flags, an argument or the environment name, or else of the only
-// one of this user on this machine.
+// locate finds the scheduler specified by the flags, an argument or the environment,
+// falling back to the user's only scheduler on this machine.
 func (q *Query) locate(ctx context.Context, given string) (*schedulerfile.File, error) {
-	malformed := strings.Contains(given, ":") && !slices.Contains(clusterNames(), given) // as an address, it gets an error that says why
+	malformed := strings.Contains(given, ":") && !slices.Contains(clusterNames(), given) // parse it as an address for a better error
 	if q.file != "" || given == "" || isAddress(given) || malformed {
 		f, err := schedulerfile.Locate(ctx, given, q.file, q.program.Getenv)
 		if err != nil {
@@ -204,10 +209,10 @@ func (q *Query) locate(ctx context.Context, given string) (*schedulerfile.File, 
 	return choose(schedulerfile.Published(), given)
 }
 
-// choose returns the scheduler of the cluster with that name, or the only one when the name is "".
+// choose returns the scheduler of the named cluster, or the only scheduler if name is empty.
 func choose(running []*schedulerfile.File, name string) (*schedulerfile.File, error) {
 	var found []*schedulerfile.File
-	var list strings.Builder // of all
+	var list strings.Builder // all running clusters
 	for _, f := range running {
 		if name == "" || f.Cluster == name {
 			found = append(found, f)

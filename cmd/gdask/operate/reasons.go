@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// sentences returns the texts of the reasons with some levels.
+// sentences returns the text of each reason that has one of the given levels.
 func sentences(reasons []status.Reason, levels ...status.Level) (texts []string) {
 	for _, r := range reasons {
 		if slices.Contains(levels, r.Level) {
@@ -19,7 +19,8 @@ func sentences(reasons []status.Reason, levels ...status.Level) (texts []string)
 	return texts
 }
 
-// section returns sentences below a heading, and "" when there are none. They are wrapped for a terminal of that width, unless it is 0.
+// section formats sentences under a heading, or returns "" if there are none. Lines are
+// wrapped to width unless it is 0.
 func section(heading string, sentences []string, width int) string {
 	if len(sentences) == 0 {
 		return ""
@@ -44,7 +45,8 @@ func wrap(sentence string, width int) string {
 	return b.String() + line + "\n"
 }
 
-// printable keeps names and errors of tasks from giving orders to a terminal, and from breaking a table.
+// printable replaces control characters so that task names and errors cannot inject
+// terminal escape sequences or break a table.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {

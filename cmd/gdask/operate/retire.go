@@ -14,7 +14,8 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// closeReserve is how much of --timeout is left for the answer when workers have used up theirs.
+// closeReserve is the part of --timeout reserved for the response after the workers' own
+// timeout expires.
 const closeReserve = 5 * time.Second
 
 func (p *Program) retireCommand() *cobra.Command {
@@ -50,10 +51,10 @@ func (p *Program) retireCommand() *cobra.Command {
 	return cmd
 }
 
-// workerTimeout is how long workers may take when the whole command has --timeout.
+// workerTimeout returns the part of --timeout that workers may use.
 func (q *Query) workerTimeout() time.Duration { return max(q.timeout-closeReserve, q.timeout/2) }
 
-// checkWorkers returns an error for a worker that does not exist.
+// checkWorkers returns an error if any of the named workers does not exist.
 func checkWorkers(ctx context.Context, a gdask.Admin, names []string) error {
 	s, err := a.Status(ctx)
 	if err != nil {
@@ -95,7 +96,7 @@ func (p *Program) restartCommand() *cobra.Command {
 		}
 		if outcomes != nil {
 			err = errors.Join(err, q.print(struct {
-				Outcomes map[string]gdask.RestartOutcome `json:"outcomes"` // by the names that were given
+				Outcomes map[string]gdask.RestartOutcome `json:"outcomes"` // keyed by the given names
 			}{outcomes}, ""))
 		}
 		for _, name := range slices.Sorted(maps.Keys(outcomes)) {

@@ -65,7 +65,8 @@ func (p *Program) scaleCommand() *cobra.Command {
 	return cmd
 }
 
-// checkPoolNamed returns an error if a change does not say which one of several pools it is for. The example follows the name of a pool.
+// checkPoolNamed returns an error if name is empty and the cluster has several pools.
+// example is appended to a pool name in the message.
 func checkPoolNamed(pools []scaling.Pool, name, example string) error {
 	if name != "" || len(pools) < 2 {
 		return nil
@@ -77,7 +78,7 @@ func checkPoolNamed(pools []scaling.Pool, name, example string) error {
 	return usagef("the cluster has the pools %s; say which one, such as %s%s", strings.Join(names, ", "), names[0], example)
 }
 
-// printPools prints the state of the pools after a change, if JSON is asked for.
+// printPools prints the state of the pools after a change if --json is set.
 func (q *Query) printPools(ctx context.Context, a gdask.Admin) error {
 	if !q.json {
 		return nil
@@ -93,13 +94,14 @@ func (q *Query) printPools(ctx context.Context, a gdask.Admin) error {
 	return WriteJSON(q.program.Out, views)
 }
 
-// poolTarget is what one pool should have; the only pool of a cluster has the name "".
+// poolTarget is the target size of one pool. The name is empty for a cluster's only pool.
 type poolTarget struct {
 	pool   string
 	target scaling.Target
 }
 
-// parseTargets reads arguments such as 10, gpu=4 and gpu. The last one, and no argument at all, need cores or memory.
+// parseTargets parses arguments such as 10, gpu=4 and gpu. A bare pool name, or no
+// argument at all, requires cores or memory.
 func parseTargets(args []string, cores int, memory string) (targets []poolTarget, err error) {
 	all := scaling.Target{Cores: cores}
 	if memory != "" {
@@ -131,10 +133,10 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 	return targets, nil
 }
 
-const scaleInterval = 300 * time.Millisecond // between two looks at the pools
+const scaleInterval = 300 * time.Millisecond // polling interval for pools
 
-// awaitScale waits until the pools have as many workers as they should, and shows how far that is. before is their
-// state before they were scaled.
+// awaitScale waits for the pools to reach their targets, showing progress. before is
+// their state before scaling.
 func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolTarget, before []scaling.Pool) error {
 	d := progress.New(p.Err, time.Now())
 	defer func() { d.End(time.Now()) }()
@@ -164,8 +166,8 @@ func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolT
 	}
 }
 
-// scaleProgress counts the workers that had to start or end since the first call. started has the numbers of workers at
-// that time; the first call sets them.
+// scaleProgress counts the workers that have had to start or stop since the first call,
+// which records the initial worker counts in started.
 func scaleProgress(pools []scaling.Pool, targets []poolTarget, started map[string]int) (kinds []progress.Kind, reason string, done bool) {
 	done = true
 	for _, pool := range pools {
@@ -247,7 +249,7 @@ func (p *Program) adaptCommand() *cobra.Command {
 	return cmd
 }
 
-// parseRange reads [POOL=]MIN:MAX and returns the options with these limits.
+// parseRange parses [POOL=]MIN:MAX and returns o with those limits.
 func parseRange(arg string, o scaling.Adaptive) (pool string, _ scaling.Adaptive, err error) {
 	pool, limits, hasPool := strings.Cut(arg, "=")
 	if !hasPool {

@@ -29,7 +29,7 @@ func (p *Program) statusCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		s.Clients-- // this command
+		s.Clients-- // exclude this command
 		pools, err := a.Pools(ctx)
 		if err != nil {
 			return err
@@ -56,7 +56,7 @@ func (p *Program) statusCommand() *cobra.Command {
 	return cmd
 }
 
-// watchTasks shows the progress of tasks until ctx ends.
+// watchTasks shows task progress until ctx is done.
 func (p *Program) watchTasks(ctx context.Context, a gdask.Admin) error {
 	d := progress.New(p.Out, time.Now())
 	err := ShowTasks(ctx, a, d, false)
@@ -65,12 +65,12 @@ func (p *Program) watchTasks(ctx context.Context, a gdask.Admin) error {
 }
 
 const (
-	tasksInterval    = 500 * time.Millisecond // between two looks at the tasks of a cluster
-	lastTasksTimeout = 2 * time.Second        // for the last look
+	tasksInterval    = 500 * time.Millisecond // polling interval for tasks
+	lastTasksTimeout = 2 * time.Second        // for the final poll
 )
 
-// ShowTasks shows the progress of a cluster's tasks until ctx ends, which is no error. With all, it shows also kinds of tasks that
-// were forgotten before.
+// ShowTasks shows the progress of a cluster's tasks until ctx is done, and then returns
+// nil. If all is true, it includes task prefixes whose tasks were already forgotten.
 func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool) error {
 	k := taskKinds{all: all}
 	defer func() {
@@ -99,14 +99,14 @@ func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool
 	}
 }
 
-// taskKinds counts the tasks of a cluster by kind, in the order in which they have come.
+// taskKinds counts a cluster's tasks by prefix, in order of first appearance.
 type taskKinds struct {
 	kinds []progress.Kind
-	all   bool // also those that have no tasks any more
+	all   bool // include prefixes with no remaining tasks
 }
 
-// update returns the counts after a change. The scheduler lists only the largest kinds; those that
-// are not there any more count as done.
+// update returns the updated counts. The scheduler lists only the largest prefixes, so a
+// prefix that is no longer listed counts as done.
 func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
 	now := map[string]status.Prefix{}
 	for _, p := range prefixes {
@@ -131,7 +131,7 @@ func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
 	return next
 }
 
-// kindOf counts the tasks of a kind since the start of the scheduler, also forgotten ones.
+// kindOf counts a prefix's tasks since the scheduler started, including forgotten ones.
 func kindOf(p *status.Prefix) progress.Kind {
 	erred := p.Tasks["erred"]
 	done := int(p.Finished) + erred

@@ -28,7 +28,7 @@ func (p *Program) stopCommand() *cobra.Command {
 			return err
 		}
 		return q.print(struct {
-			Name    string `json:"name"` // "" when the scheduler was started alone
+			Name    string `json:"name"` // empty for a standalone scheduler
 			Address string `json:"address"`
 			Workers int    `json:"workers"`
 		}{s.Name, s.Address, len(s.Workers)},

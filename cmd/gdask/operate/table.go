@@ -13,18 +13,18 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Table returns rows in columns. The first row has the names of the columns.
+// Table formats rows as aligned columns. The first row is the header.
 func Table(rows [][]string) string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 	for _, r := range rows {
 		_, _ = fmt.Fprintln(w, strings.Join(r, "\t"))
 	}
-	_ = w.Flush() // a strings.Builder takes everything
+	_ = w.Flush() // writes to a strings.Builder cannot fail
 	return b.String()
 }
 
-// cut shortens lines that do not fit a terminal of that width, so that a row stays on its line. A width of 0 cuts nothing.
+// cut truncates lines to width so that rows do not wrap. A width of 0 disables truncation.
 func cut(text string, width int) string {
 	if width == 0 {
 		return text
@@ -40,7 +40,7 @@ func cut(text string, width int) string {
 	return b.String()
 }
 
-// widthOf returns the number of columns of a terminal, and 0 for other writers.
+// widthOf returns the width of w in columns, or 0 if w is not a terminal.
 func widthOf(w io.Writer) int {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -53,7 +53,7 @@ func widthOf(w io.Writer) int {
 	return width
 }
 
-// memoryOf writes an amount of bytes and its limit, if there is one.
+// memoryOf formats a byte count and its limit, if any.
 func memoryOf(used, limit int64) string {
 	if limit <= 0 {
 		return units.FormatBytes(used)

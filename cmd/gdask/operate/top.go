@@ -19,9 +19,9 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// Orders for a terminal.
+// Terminal escape sequences.
 const (
-	enterScreen = "\x1b[?1049h\x1b[?25l" // the second screen, without a cursor
+	enterScreen = "\x1b[?1049h\x1b[?25l" // alternate screen, hidden cursor
 	leaveScreen = "\x1b[?25h\x1b[?1049l"
 	toTop       = "\x1b[H"
 	clearLine   = "\x1b[K"
@@ -51,13 +51,13 @@ func (p *Program) topCommand() *cobra.Command {
 	})
 }
 
-// follow draws the state of a cluster each second, until ctx ends or somebody types q.
+// follow redraws the cluster state every second until ctx is done or the user presses q.
 func follow(ctx context.Context, screen *os.File, ask func(context.Context) (*status.Cluster, error)) error {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()
 	if before, err := term.MakeRaw(int(os.Stdin.Fd())); err == nil {
 		defer func() { _ = term.Restore(int(os.Stdin.Fd()), before) }()
-		go awaitQuit(os.Stdin, quit) // it ends with the process, since nothing interrupts a read from a terminal
+		go awaitQuit(os.Stdin, quit) // runs until the process exits; terminal reads cannot be interrupted
 	}
 	_, _ = screen.WriteString(enterScreen)
 	defer func() { _, _ = screen.WriteString(leaveScreen) }()
@@ -71,7 +71,7 @@ func follow(ctx context.Context, screen *os.File, ask func(context.Context) (*st
 		if err != nil {
 			return err
 		}
-		width, height, _ := term.GetSize(int(screen.Fd())) // 0 if it is unknown
+		width, height, _ := term.GetSize(int(screen.Fd())) // 0 if unknown
 		text := strings.TrimSuffix(topText(s, max(width-1, 0), height), "\n")
 		if _, err := screen.WriteString(toTop + strings.ReplaceAll(text, "\n", clearLine+"\r\n") + clearBelow); err != nil {
 			return err
@@ -95,7 +95,7 @@ func awaitQuit(keys io.Reader, quit func()) {
 	}
 }
 
-// topText fills a screen of that size. With 0 it has no limit.
+// topText renders a screen of the given size. A size of 0 means unlimited.
 func topText(s *status.Cluster, width, height int) string {
 	v := clusterView{Cluster: s}
 	head := fmt.Sprintf("%s  %s, %s, %.0f tasks a second, scheduler load %.0f%%\nTasks: %s\n",
@@ -114,7 +114,8 @@ func topText(s *status.Cluster, width, height int) string {
 	return strings.Join(lines[:min(len(lines), cmp.Or(height, len(lines)))], "")
 }
 
-// shareLines takes rows from the longest table until all fit, each with an empty line before it.
+// shareLines drops rows from the longest table until all tables fit, counting a blank
+// line before each.
 func shareLines(tables [][][]string, lines int) {
 	for {
 		used, longest := 0, 0
@@ -147,7 +148,7 @@ func kindRows(kinds []status.Prefix) [][]string {
 
 func workerRows(workers []status.Worker) [][]string {
 	rows := [][]string{{"WORKER", "STATE", "PER TASK", "CPU", "TASKS", "MANAGED", "UNMANAGED", "ON DISK"}}
-	// Small differences would have the rows change places each second.
+	// Ignore small differences, which would reorder the rows every second.
 	slowness := func(w status.Worker) int { return max(int(4*w.Slowdown), 4) }
 	for _, w := range slices.SortedStableFunc(slices.Values(workers), func(a, b status.Worker) int { return cmp.Compare(slowness(b), slowness(a)) }) {
 		state, slowdown := w.Status, "-"

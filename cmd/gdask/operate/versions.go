@@ -10,10 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// poolClass is a class of workers in a pool. The pool is "" for workers that were started by themselves.
+// poolClass identifies a worker class within a pool. The pool is empty for standalone workers.
 type poolClass struct{ pool, class string }
 
-// workerVersions has the names of the workers of each version of a class.
+// workerVersions holds worker names by class and version.
 type workerVersions map[poolClass]map[string][]string
 
 func versionsOf(s *status.Cluster, pools []scaling.Pool) workerVersions {
@@ -37,7 +37,8 @@ func versionsOf(s *status.Cluster, pools []scaling.Pool) workerVersions {
 	return all
 }
 
-// ofPool returns the versions that the workers of a pool have, such as " 1.2.0, 1.3.0"; "" when they are not known.
+// ofPool returns the versions of a pool's workers, such as " 1.2.0, 1.3.0", or "" if they
+// are unknown.
 func (v workerVersions) ofPool(pool string) string {
 	var all []string
 	for c, versions := range v {
@@ -52,10 +53,11 @@ func (v workerVersions) ofPool(pool string) string {
 	return " " + strings.Join(slices.Compact(all), ", ")
 }
 
-// maxNames is how many workers of a version are named.
+// maxNames is the maximum number of workers listed per version.
 const maxNames = 3
 
-// mixed returns a sentence for each pool whose workers have different versions of their class, as after an update of a plugin.
+// mixed returns a problem for each pool whose workers run different versions of their
+// class, such as after a plugin upgrade.
 func (v workerVersions) mixed() (problems []string) {
 	for c, versions := range v {
 		if len(versions) < 2 {

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// clusterView is what `gdask status` shows. The names of the JSON fields do not change.
+// clusterView is the output of `gdask status`. Its JSON field names are stable.
 type clusterView struct {
 	*status.Cluster
 	Problems []string `json:"problems"`
@@ -33,19 +33,19 @@ func newClusterView(s *status.Cluster, pools []scaling.Pool) *clusterView {
 	return v
 }
 
-// problemsOf returns what is wrong with the cluster.
+// problemsOf returns the cluster's problems.
 func problemsOf(s *status.Cluster) []string {
 	if s.Reasons != nil {
 		return sentences(s.Reasons, status.Problem)
 	}
-	var problems []string // of a scheduler of an earlier release
+	var problems []string // older schedulers do not report reasons
 	if n := s.Tasks["no-worker"]; n > 0 && len(s.Workers) > 0 {
 		problems = append(problems, fmt.Sprintf("%s cannot run on any worker that is there; `gdask explain KEY` says why", units.Count(n, "task")))
 	}
 	return append(problems, sentences(s.Problems(), status.Problem)...)
 }
 
-// text returns what people read, on a terminal of that width.
+// text formats the view for a terminal of the given width.
 func (v *clusterView) text(width int) string {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
@@ -72,7 +72,7 @@ func (v *clusterView) text(width int) string {
 	return cut(b.String(), width) + section("Problems", v.Problems, width) + section("Why it is not faster", sentences(v.Reasons, status.Slow, status.Note), width)
 }
 
-// tasks returns the numbers of tasks, without those that are 0.
+// tasks formats the non-zero task counts.
 func (v *clusterView) tasks() string {
 	var parts []string
 	for _, state := range []string{"processing", "queued", "waiting", "no-worker", "erred", "released"} {
@@ -96,14 +96,14 @@ func (v *clusterView) poolTable() string {
 	return Table(rows)
 }
 
-// workerView is a row of `gdask workers`. The names of the JSON fields do not change.
+// workerView is a row of `gdask workers`. Its JSON field names are stable.
 type workerView struct {
 	status.Worker
-	Pool   string `json:"pool"`   // "" for the only pool of a cluster, and for workers that were started by themselves
-	Reason string `json:"reason"` // why a worker does not run yet
+	Pool   string `json:"pool"`   // empty for a cluster's only pool and for standalone workers
+	Reason string `json:"reason"` // why the worker is not running yet
 }
 
-// newWorkerViews returns the workers that have joined, and those that their pool has asked for.
+// newWorkerViews returns the workers that have joined and those that a pool has requested.
 func newWorkerViews(s *status.Cluster, pools []scaling.Pool) []workerView {
 	views := make([]workerView, len(s.Workers))
 	for i, w := range s.Workers {
@@ -123,8 +123,8 @@ func newWorkerViews(s *status.Cluster, pools []scaling.Pool) []workerView {
 	return views
 }
 
-// exitsOf returns how often a worker that is gone has ended unexpectedly, and the latest of these
-// ends, as far as the scheduler lists them.
+// exitsOf returns the number of unexpected exits that the scheduler lists for a departed
+// worker, and the most recent one.
 func exitsOf(s *status.Cluster, name string) (n int, last *status.Exit) {
 	for i := range s.Exits.Latest {
 		if e := &s.Exits.Latest[i]; e.Worker == name {
@@ -137,7 +137,7 @@ func exitsOf(s *status.Cluster, name string) (n int, last *status.Exit) {
 
 func workerTable(workers []workerView) string {
 	rows := [][]string{{"NAME", "POOL", "STATE", "THREADS", "CPU", "MEMORY", "TASKS", "RESULTS", "ADDRESS", "VERSION", "RESTARTS"}}
-	var long []workerView // reasons that would make the column too wide
+	var long []workerView // workers whose reason is too long for the column
 	for _, w := range workers {
 		state := w.Status
 		if w.Unresponsive {
@@ -160,10 +160,10 @@ func workerTable(workers []workerView) string {
 	return Table(rows) + reasonText(long)
 }
 
-// maxReason is the length of a reason that fits into the table of workers.
+// maxReason is the longest reason that fits in the worker table.
 const maxReason = 40
 
-// reasonText returns reasons with the workers that they are about.
+// reasonText lists each reason with the workers it applies to.
 func reasonText(workers []workerView) string {
 	var reasons []string
 	names := map[string][]string{}
@@ -180,7 +180,7 @@ func reasonText(workers []workerView) string {
 	return b.String()
 }
 
-// decisionText returns the latest decisions about the number of a pool's workers.
+// decisionText formats a pool's latest scaling decisions.
 func decisionText(p *status.Pool) string {
 	var b strings.Builder
 	_, _ = fmt.Fprintf(&b, "%s: %d of %d workers run; scaling is %s\n", strings.TrimSpace("pool "+p.Name), p.Running, p.Desired, p.Scaling())
@@ -197,7 +197,7 @@ func decisionText(p *status.Pool) string {
 	return b.String()
 }
 
-// since writes a number of seconds in its two largest units, such as 3m20s or 2d4h.
+// since formats seconds using the two largest units, such as 3m20s or 2d4h.
 func since(seconds float64) string {
 	return units.FormatDuration(time.Duration(seconds * float64(time.Second)))
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// example is a cluster with two pools and every kind of problem.
+// example returns a cluster with two pools and every kind of problem.
 func example() (*status.Cluster, []scaling.Pool) {
 	exit := status.Exit{Worker: "cpu-0", SecondsAgo: 75, Cause: "ended by signal killed"}
 	s := &status.Cluster{
@@ -67,7 +67,7 @@ Problems:
 	}
 }
 
-// Programs read these names, so none may change or go.
+// Programs depend on these names, so none may be renamed or removed.
 func TestFieldsOfJSONStay(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
@@ -242,7 +242,7 @@ func TestProgressOfScaling(t *testing.T) {
 	}
 }
 
-// Tasks that are forgotten still count as done.
+// Forgotten tasks still count as done.
 func TestKindsOfTasksStay(t *testing.T) {
 	var k taskKinds
 	k.update([]status.Prefix{{Name: "add", Tasks: status.Tasks{"processing": 2, "memory": 1, "erred": 1}, Finished: 3}})
@@ -285,7 +285,7 @@ func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
 	if got := workerTable(newWorkerViews(s, pools)); !strings.Contains(got, "tcp://10.0.0.3:2  1.10.0   0") {
 		t.Errorf("got\n%s", got)
 	}
-	s.Workers[2].Class = "another" // two classes are no mixture
+	s.Workers[2].Class = "another" // different classes are not a version mismatch
 	if v := newClusterView(s, pools); strings.Contains(v.text(0), "different versions") {
 		t.Errorf("got\n%s", v.text(0))
 	}

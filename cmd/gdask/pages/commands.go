@@ -9,7 +9,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// commandOrder has the commands of each group in the order in which people need them. Others follow them.
+// commandOrder lists the commands of each group in the order users typically need them.
+// Unlisted commands come last.
 var commandOrder = strings.Fields(`run scheduler worker ssh
 	status workers explain logs profile report dump scale adapt retire restart programs env stop
 	plugin config version completion bench chaos`)
@@ -22,7 +23,7 @@ All commands have ` + "`--config file`" + `, a configuration file in YAML or JSO
 const aboutCompletion = "Print a script that completes commands, flags and names in a shell: bash, zsh, fish or powershell. " +
 	"`gdask completion SHELL --help` says how the shell loads it."
 
-// Commands returns the page about all commands and flags.
+// Commands returns the command reference page.
 func Commands(root *cobra.Command, exitCodes string) string {
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
@@ -63,10 +64,10 @@ func place(c *cobra.Command) int {
 type commandsPage struct {
 	*page
 	root   *cobra.Command
-	shared []*pflag.Flag // of most commands for running clusters
+	shared []*pflag.Flag // flags common to the commands that operate a cluster
 }
 
-// table lists the commands, each with a link to its section.
+// table lists the commands with links to their sections.
 func (c commandsPage) table(commands []*cobra.Command, groups []*cobra.Group) {
 	c.WriteString("\n| command | what it does |\n| --- | --- |\n")
 	row := func(command *cobra.Command, text string) {
@@ -85,9 +86,10 @@ func (c commandsPage) table(commands []*cobra.Command, groups []*cobra.Group) {
 	}
 }
 
-// withSubcommands returns a command, unless it does nothing itself, and those below it.
+// withSubcommands returns command and its subcommands. A command that only groups
+// subcommands is omitted.
 func withSubcommands(command *cobra.Command) (all []*cobra.Command) {
-	if command.Name() == "completion" { // whose commands are for one shell each
+	if command.Name() == "completion" { // skip the per-shell subcommands
 		return []*cobra.Command{command}
 	}
 	for _, c := range command.Commands() {
@@ -101,7 +103,8 @@ func withSubcommands(command *cobra.Command) (all []*cobra.Command) {
 	return all
 }
 
-// command adds the section of a command. One that operates a cluster has the shared flags, unless the section says that it does not.
+// command adds a command's section. If the command operates a cluster, the shared flags
+// are implied, and only missing ones are noted.
 func (c commandsPage) command(command *cobra.Command, operates bool) {
 	c.heading(3, command.CommandPath())
 	c.block("text", command.UseLine())
@@ -180,9 +183,9 @@ func sameFlag(f, other *pflag.Flag) bool {
 
 const aboutShared = "Which cluster"
 
-// sharedFlags returns the flags that most commands for running clusters have.
+// sharedFlags returns the flags common to most commands that operate a cluster.
 func sharedFlags(root *cobra.Command) (shared []*pflag.Flag) {
-	stop, _, err := root.Find([]string{"stop"}) // which has no others
+	stop, _, err := root.Find([]string{"stop"}) // stop has only the shared flags
 	if err != nil {
 		return nil
 	}
@@ -201,7 +204,7 @@ func (c commandsPage) sharedFlags() {
 	c.flags(c.shared)
 }
 
-// text adds a help text: paragraphs, and indented lines as they are.
+// text adds help text as paragraphs, keeping indented lines as code blocks.
 func (c commandsPage) text(help string) {
 	for part := range strings.SplitSeq(strings.Trim(help, "\n"), "\n\n") {
 		if strings.HasPrefix(part, "  ") {

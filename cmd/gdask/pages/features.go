@@ -10,39 +10,39 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Features are what core/docs/testdata/dask-features.yaml has.
+// Features is the content of core/docs/testdata/dask-features.yaml.
 type Features struct {
-	Differences []string // the most important ones
+	Differences []string // the most important differences
 	Sections    []FeatureSection
 }
 
-// FeatureSection has features of one subject.
+// FeatureSection groups the features of one topic.
 type FeatureSection struct {
 	Section  string
 	Features []Feature
 }
 
-// Feature is something that Dask or gdask does.
+// Feature is a feature of Dask or gdask.
 type Feature struct {
 	Name   string
 	Status string // one of the constants below
 	Note   string // how it differs, or why it is missing
-	Tests  string // names with spaces between them
+	Tests  string // space-separated test names
 }
 
-// The values of Feature.Status.
+// Values of Feature.Status.
 const (
 	Same        = "same"
 	Differs     = "differs"
 	Missing     = "missing"
 	OnlyInGdask = "only in gdask"
-	FaultOfDask = "fault of Dask" // which gdask does not have
+	FaultOfDask = "fault of Dask" // a Dask bug that gdask does not have
 )
 
-// statusOrder is that of the features of a section.
+// statusOrder is the sort order of features within a section.
 var statusOrder = []string{Differs, Missing, FaultOfDask, Same, OnlyInGdask}
 
-// ReadFeatures reads the file of features.
+// ReadFeatures parses the feature list.
 func ReadFeatures(text []byte) (f Features, err error) {
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
@@ -53,7 +53,7 @@ func ReadFeatures(text []byte) (f Features, err error) {
 const aboutFeatures = `gdask takes the place of Dask's scheduler, and speaks its protocol. [dask.md](dask.md) shows how to use it from Python. This page goes through what
 Dask's client, scheduler, workers and clusters do, in Dask's words.`
 
-// FeaturesPage returns the page about what differs from Dask.
+// FeaturesPage returns the page that lists the differences from Dask.
 func FeaturesPage(f Features) string {
 	p := newPage("What differs from Dask, and what is missing")
 	p.paragraph(aboutFeatures)
@@ -69,7 +69,8 @@ func FeaturesPage(f Features) string {
 	return p.String()
 }
 
-// features lists what needs a word, after the names of what is as in Dask.
+// features lists the features that match Dask in one paragraph, followed by an item for
+// each remaining feature.
 func (p *page) features(all []Feature) {
 	var same []string
 	for _, f := range all {

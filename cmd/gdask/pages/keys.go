@@ -11,14 +11,15 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-// keyGroup is a section of the page of keys.
+// keyGroup is a section of the key reference.
 type keyGroup struct {
 	title, text string
-	// keys are names of keys, or of mappings for all keys below them, in the order of the page. A key is in the first group that fits.
+	// keys lists the section's keys in page order. A mapping stands for all keys under
+	// it. Each key appears in the first group that matches.
 	keys string
 }
 
-// keyGroups are in the order in which people look for keys.
+// keyGroups lists the sections, most commonly needed first.
 var keyGroups = []keyGroup{
 	{"Workers: how many, what kind, how large", "", `cluster.n-workers cluster.threads-per-worker cluster.memory-limit worker-class cluster.processes
 		cluster.manager distributed.worker.resources cluster.name cluster.local-directory temporary-directory distributed.worker.lifetime`},
@@ -63,7 +64,8 @@ and ` + "`gdask config schema`" + ` a JSON Schema for editors.
 Keys below ` + "`distributed`" + ` and ` + "`temporary-directory`" + ` are Dask's. They count, too, where they stand in Dask's own files, and in variables that begin with ` + "`DASK_`" + `
 in place of ` + "`GDASK_`" + `.`
 
-// Keys returns the page about all keys. flags has the keys that flags set, by flag.
+// Keys returns the configuration key reference page. flags maps each flag to the keys
+// that it sets.
 func Keys(all []config.Description, flags map[string]string) (string, error) {
 	p, flagOf := newPage("All configuration keys"), flagsByKey(flags)
 	p.paragraph(aboutKeys)
@@ -102,7 +104,7 @@ func Keys(all []config.Description, flags map[string]string) (string, error) {
 	return p.String(), nil
 }
 
-// key adds an entry.
+// key adds the entry for a key.
 func (p *page) key(k config.Description, flag string, known map[string]bool) {
 	facts := []string{k.Type}
 	if k.Default != "" {
@@ -118,10 +120,11 @@ func (p *page) key(k config.Description, flag string, known map[string]bool) {
 	p.item("**"+code(k.Name)+"**: "+withCode(k.Meaning, known), strings.Join(append(facts, code(variable)), " · "))
 }
 
-// codeInText matches what may be a key, and other things that people type.
+// codeInText matches possible key names and other literals that users type.
 var codeInText = regexp.MustCompile(`""|--[a-z-]+(?:=[a-z0-9:]+)?|G?DASK_[A-Z_]+|[a-z][a-z-]*(?:\.[a-z-]+)+|[a-z]+-[a-z-]+`)
 
-// withCode marks the names of keys in a text, and other things that people type. What is marked already stays.
+// withCode formats key names and other literals in text as code, leaving existing code
+// spans unchanged.
 func withCode(text string, known map[string]bool) string {
 	parts := strings.Split(text, "`")
 	for i := 0; i < len(parts); i += 2 {
@@ -146,7 +149,7 @@ func flagsByKey(flags map[string]string) map[string]string {
 	return byKey
 }
 
-// withoutRepetitions leaves out keys that the page has once for several mappings.
+// withoutRepetitions removes keys that are documented once for several mappings.
 func withoutRepetitions(all []config.Description) (keys []config.Description) {
 	const worker, ofKind = "plugins.worker.NAME.", "plugins.KIND.NAME."
 	for _, k := range all {

@@ -1,4 +1,5 @@
-// Package pages writes the pages of the manual that are made from the program: its keys, its commands, and how it differs from Dask.
+// Package pages generates the manual pages for configuration keys, commands and
+// differences from Dask.
 package pages
 
 import (
@@ -6,13 +7,13 @@ import (
 	"unicode/utf8"
 )
 
-// lineLength is the most that a line of a page has, unless a word is longer.
+// lineLength is the maximum line length, unless a single word is longer.
 const lineLength = 120
 
-// generated tells people how to change a page.
+// generated is the notice at the top of every generated page.
 const generated = "<!-- Written by `make pages`: change the program's texts, not this page. -->\n"
 
-// page collects the text of a page.
+// page builds a Markdown page.
 type page struct{ strings.Builder }
 
 func newPage(title string) *page {
@@ -25,14 +26,14 @@ func (p *page) heading(level int, text string) {
 	p.WriteString("\n" + strings.Repeat("#", level) + " " + text + "\n")
 }
 
-// paragraph adds paragraphs, which empty lines separate.
+// paragraph adds one or more paragraphs separated by blank lines.
 func (p *page) paragraph(text string) {
 	for part := range strings.SplitSeq(text, "\n\n") {
 		p.WriteString("\n" + wrap(part, ""))
 	}
 }
 
-// item adds an entry of a list. Lines after the first begin below its text. Parts stand on lines of their own.
+// item adds a list item with a hanging indent. Each part starts on a new line.
 func (p *page) item(parts ...string) {
 	for i, part := range parts {
 		text := wrap(part, "  ")
@@ -50,13 +51,13 @@ func (p *page) block(language, text string) {
 	p.WriteString("\n```" + language + "\n" + strings.Trim(text, "\n") + "\n```\n")
 }
 
-// wrap breaks a text into lines with a margin. Code between backquotes stays on one line.
+// wrap breaks text into indented lines without splitting code spans.
 func wrap(text, margin string) string {
 	var b strings.Builder
 	line := margin
 	for _, word := range words(text) {
 		if length := utf8.RuneCountInString(line); length > len(margin) {
-			if length+1+utf8.RuneCountInString(word) > lineLength-1 { // there may be a \ at the end
+			if length+1+utf8.RuneCountInString(word) > lineLength-1 { // leave room for a trailing \
 				b.WriteString(line + "\n")
 				line = margin
 			} else {
@@ -68,7 +69,7 @@ func wrap(text, margin string) string {
 	return b.String() + line + "\n"
 }
 
-// words splits a text at its spaces, except for those in code.
+// words splits text at spaces outside code spans.
 func words(text string) (all []string) {
 	inCode := false
 	for field := range strings.FieldsSeq(text) {
@@ -82,7 +83,7 @@ func words(text string) (all []string) {
 	return all
 }
 
-// sentence begins a text with an upper case letter and ends it with a full stop.
+// sentence capitalizes text and ends it with a period.
 func sentence(text string) string {
 	first, size := utf8.DecodeRuneInString(text)
 	return strings.TrimSuffix(strings.ToUpper(string(first))+text[size:], ".") + "."
@@ -90,7 +91,7 @@ func sentence(text string) string {
 
 func code(text string) string { return "`" + text + "`" }
 
-// anchor is the name by which links find a heading.
+// anchor returns the link anchor for a heading.
 func anchor(heading string) string {
 	return strings.NewReplacer(" ", "-", ",", "", ":", "").Replace(strings.ToLower(heading))
 }

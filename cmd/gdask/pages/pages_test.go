@@ -37,7 +37,7 @@ func TestWhatPeopleTypeIsMarkedAsCode(t *testing.T) {
 	}
 }
 
-// TestEveryKeyHasItsPlace: somebody who adds a key must say where readers find it.
+// Every new key must be assigned to a section.
 func TestEveryKeyHasItsPlace(t *testing.T) {
 	if _, err := Keys([]config.Description{{Name: "cluster.host"}}, nil); err == nil || !strings.Contains(err.Error(), "there is no key cluster.n-workers") {
 		t.Errorf("error %v", err)

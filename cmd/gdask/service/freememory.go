@@ -9,25 +9,25 @@ import (
 )
 
 const (
-	// allocationInterval is the time between two looks at what the process allocates.
+	// allocationInterval is how often allocations are sampled.
 	allocationInterval = time.Second
-	// quietBytes are allocated in that time by a process without work.
+	// quietBytes is the most that an idle process allocates per interval.
 	quietBytes = 4 << 20
-	// worthFreeing is how many bytes must have been allocated since the last time to be
-	// worth a garbage collection.
+	// worthFreeing is how many bytes must be allocated before another garbage collection
+	// is worthwhile.
 	worthFreeing = 32 << 20
 )
 
-// allocations decides when memory should go back to the system: in the first quiet second
-// after some work. Left alone, the Go runtime keeps the garbage of the last work until there
-// is more work, which for a scheduler may be tomorrow.
+// allocations decides when to return memory to the OS: in the first quiet second after a
+// burst of work. Otherwise the Go runtime keeps the garbage until there is more work,
+// which for a scheduler may be the next day.
 type allocations struct {
-	last  uint64 // bytes that the process had allocated at the last look
-	freed uint64 // bytes that it had allocated when memory was last freed
+	last  uint64 // total bytes allocated at the last sample
+	freed uint64 // total bytes allocated when memory was last freed
 }
 
-// shouldFree is called once each allocationInterval, with the number of bytes that the
-// process has allocated since its start.
+// shouldFree reports whether to free memory now. It is called once per allocationInterval
+// with the total number of bytes allocated since the process started.
 func (a *allocations) shouldFree(total uint64) bool {
 	grown := total - a.last
 	a.last = total
@@ -38,8 +38,7 @@ func (a *allocations) shouldFree(total uint64) bool {
 	return true
 }
 
-// FreeMemoryWhenQuiet gives memory back to the system after each burst of work, until
-// stop is called.
+// FreeMemoryWhenQuiet returns memory to the OS after each burst of work, until stop is called.
 func FreeMemoryWhenQuiet(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

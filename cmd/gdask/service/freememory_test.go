@@ -9,13 +9,13 @@ func TestMemoryIsFreedOnlyAfterWork(t *testing.T) {
 	var a allocations
 	total := uint64(0)
 	for i, s := range []struct {
-		allocated uint64 // in this second
+		allocated uint64 // during this second
 		free      bool
 	}{
-		{10 * mib, false}, // start of the process
-		{0, false},        // not worth it yet
+		{10 * mib, false}, // process startup
+		{0, false},        // below the threshold
 		{500 * mib, false},
-		{200 * mib, false}, // still at work
+		{200 * mib, false}, // still busy
 		{1 * mib, true},
 		{1 * mib, false}, // nothing new
 		{3 * mib, false},

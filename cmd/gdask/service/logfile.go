@@ -1,5 +1,5 @@
-// Package service has what commands need that run for long: a log file, a pid file, and memory that
-// goes back to the system.
+// Package service provides support for long-running commands: log files, pid files, and
+// returning memory to the OS.
 package service
 
 import (
@@ -9,18 +9,19 @@ import (
 	"sync"
 )
 
-// LogFile is a file for log messages. It may be moved, removed or emptied while it is in use, as
-// logrotate does: the next message makes it again. So nobody has to tell this process.
+// LogFile is a log destination that can be moved, removed or truncated while in use, for
+// example by logrotate. The next write recreates the file, so the process does not need
+// to be signaled.
 type LogFile struct {
 	Path  string
-	Other io.Writer // gets the messages that cannot be written to the file
+	Other io.Writer // fallback for messages that cannot be written to the file
 
 	mu      sync.Mutex
-	file    *os.File // nil before the first message
-	failing bool     // the last message went to other, which also has the reason
+	file    *os.File // nil until the first write
+	failing bool     // the last write failed, and the error was reported to Other
 }
 
-// Write implements io.Writer. It does not fail.
+// Write implements io.Writer. It never returns an error.
 func (l *LogFile) Write(message []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -37,7 +38,7 @@ func (l *LogFile) Write(message []byte) (int, error) {
 	return len(message), nil
 }
 
-// open opens the file, unless what is open is still the file at the path.
+// open opens the file at Path unless that file is already open.
 func (l *LogFile) open() error {
 	if l.file != nil {
 		have, err := l.file.Stat()
@@ -45,7 +46,7 @@ func (l *LogFile) open() error {
 		if err == nil && nowErr == nil && os.SameFile(have, now) {
 			return nil
 		}
-		_ = l.file.Close() // it has another name now, or none
+		_ = l.file.Close() // it was renamed or removed
 		l.file = nil
 	}
 	f, err := os.OpenFile(l.Path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o640)

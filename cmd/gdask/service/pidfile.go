@@ -16,8 +16,9 @@ func AddPidFlag(f *pflag.FlagSet, file *string) {
 	f.StringVar(file, "pid-file", "", "write the process id to this `file`, and remove it at the end")
 }
 
-// WithPidFile writes the process id to a file, calls run and removes the file. With "" there is no
-// file. The process also cleans up when nobody reads its output any more.
+// WithPidFile writes the process ID to file, calls run and removes the file. If file is
+// empty, no file is written. The process also shuts down cleanly if the reader of its
+// output goes away.
 func WithPidFile(file string, run func() error) (err error) {
 	defer process.HangUpWithoutReader()()
 	if file == "" {

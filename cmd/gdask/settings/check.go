@@ -21,18 +21,19 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// Check returns all mistakes that would keep a cluster from starting, with those that Load has
-// found, in the order of the lines. If there are none, notes say what the user should know.
+// Check returns all errors that would prevent a cluster from starting, sorted by line and
+// including found, the errors from Load. If there are none, it returns notes for the
+// user.
 func (s *Settings) Check(ctx context.Context, found error) (notes []error, err error) {
 	o, optionsErr := s.ClusterOptions()
 	err = errors.Join(found, optionsErr)
 	if incomplete := s.loaded.IsWrong("distributed.comm.tls"); !incomplete {
 		err = errors.Join(err, s.CheckCertificates(security.Client, security.Scheduler, security.Worker))
 	} else if optionsErr == nil {
-		optionsErr = err // the rest needs the certificates
+		optionsErr = err // the remaining checks need the certificates
 	}
 	if optionsErr == nil {
-		python := graphplugin.New(graphplugin.Settings{}) // it starts no process; preloads may be Python's
+		python := graphplugin.New(graphplugin.Settings{}) // starts no process; needed for Python preloads
 		o.Scheduler.GraphReader = python
 		err = errors.Join(err, s.withoutFollowing(err, cluster.Check(ctx, o)), python.Close(ctx))
 	}
@@ -51,9 +52,9 @@ func (s *Settings) Check(ctx context.Context, found error) (notes []error, err e
 	return append(notes, s.TimeLimitNotes()...), errors.Join(memoryErr, portsErr)
 }
 
-// withoutFollowing returns the mistakes in err. When there are earlier ones, it leaves out those
-// without a place in a file: they are about defaults, which took the place of values that were
-// wrong.
+// withoutFollowing filters follow-on errors out of err. If there are earlier errors, it
+// drops those that have no file position, because they concern defaults that replaced
+// invalid values.
 func (s *Settings) withoutFollowing(earlier, err error) error {
 	if earlier == nil || err == nil {
 		return err
@@ -67,7 +68,7 @@ func (s *Settings) withoutFollowing(earlier, err error) error {
 	return errors.Join(errs...)
 }
 
-// memoryNotes tell limits that this machine cannot give to its workers, to one or to all together.
+// memoryNotes reports memory limits that exceed this machine's memory, individually or in total.
 func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error) {
 	keys, limits := []string{"cluster.memory-limit"}, map[string]string{}
 	if cluster.StartsHere(o.Manager) {
@@ -94,7 +95,7 @@ func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error
 	return notes, err
 }
 
-// portNotes tell ports that other processes have now.
+// portNotes reports ports that are currently in use.
 func (s *Settings) portNotes(o cluster.LocalOptions) (notes []error, err error) {
 	scheduler, err := o.SchedulerOptions()
 	if err != nil {
@@ -111,7 +112,7 @@ func (s *Settings) portNotes(o cluster.LocalOptions) (notes []error, err error) 
 	return notes, nil
 }
 
-// inUse reports whether another process listens at an address with a fixed port.
+// inUse reports whether address has a fixed port that another process is listening on.
 func inUse(address string) bool {
 	host, port, err := comm.SplitHostPort(address, comm.NoPort)
 	if err != nil || port == 0 {
@@ -124,5 +125,5 @@ func inUse(address string) bool {
 	return l.Close() != nil
 }
 
-// Print writes every key with its meaning, its value and where that came from.
+// Print writes every key with its description, value and source.
 func (s *Settings) Print(w io.Writer) error { return s.loaded.Print(w) }

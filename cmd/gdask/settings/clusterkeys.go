@@ -9,16 +9,17 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 )
 
-// deprecatedKeys are those of Dask's old keywords.
+// deprecatedKeys adds the keys for Dask's deprecated keyword arguments.
 func (s *Settings) deprecatedKeys(k *config.Keys) {
 	o := &s.Options
-	k.Text("cluster.ip", "deprecated: use cluster.host", &o.IP).Default(nil)                                                        //nolint:staticcheck // which this key sets
-	k.Int("cluster.diagnostics-port", "deprecated: use cluster.dashboard-address", &o.DiagnosticsPort).Default(nil).AtLeast(1)      //nolint:staticcheck // which this key sets
-	config.Var(k, "cluster.start", "deprecated: it has no effect", optionalBool, &o.Start).Default(nil)                             //nolint:staticcheck // which this key sets
-	config.Var(k, "cluster.dashboard", "deprecated: use cluster.worker-dashboard-address", optionalBool, &o.Dashboard).Default(nil) //nolint:staticcheck // which this key sets
+	k.Text("cluster.ip", "deprecated: use cluster.host", &o.IP).Default(nil)                                                        //nolint:staticcheck // set by this key
+	k.Int("cluster.diagnostics-port", "deprecated: use cluster.dashboard-address", &o.DiagnosticsPort).Default(nil).AtLeast(1)      //nolint:staticcheck // set by this key
+	config.Var(k, "cluster.start", "deprecated: it has no effect", optionalBool, &o.Start).Default(nil)                             //nolint:staticcheck // set by this key
+	config.Var(k, "cluster.dashboard", "deprecated: use cluster.worker-dashboard-address", optionalBool, &o.Dashboard).Default(nil) //nolint:staticcheck // set by this key
 }
 
-// knownOperations finds blocked operations that a Scheduler, Worker or Nanny does not have.
+// knownOperations returns a check that rejects blocked operations unknown to role, which
+// is Scheduler, Worker or Nanny.
 func knownOperations(role string) func(v any) string {
 	return func(v any) string {
 		if err := hook.CheckBlocked(role, v.([]string)); err != nil {
@@ -28,7 +29,7 @@ func knownOperations(role string) func(v any) string {
 	}
 }
 
-// clusterInPlaceOfClass finds kinds of clusters where worker classes belong.
+// clusterInPlaceOfClass rejects a cluster type given where a worker class is expected.
 func clusterInPlaceOfClass(v any) string {
 	if manager := cluster.ManagerOf(v.(string)); manager != "" {
 		return fmt.Sprintf("that is a kind of cluster and not a worker class: use --cluster=%s, or cluster.manager in a file", manager)
@@ -36,7 +37,7 @@ func clusterInPlaceOfClass(v any) string {
 	return ""
 }
 
-// dashboardKeys are those that say under which addresses people find the pages of the scheduler.
+// dashboardKeys adds the keys that determine the dashboard's URL.
 func (s *Settings) dashboardKeys(k *config.Keys) {
 	o := &s.Options.Scheduler
 	config.Var(k, "distributed.scheduler.http.prefix", `path below which all pages of the dashboard are, such as /foo; "" for none`, func(v any) (string, error) {

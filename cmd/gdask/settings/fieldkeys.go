@@ -9,8 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// Explain returns an error about options in the language of the user: with the file and line, and
-// the names of keys, variables or flags in place of the fields of Go.
+// Explain rewrites an option error in the user's terms. It adds the file and line, and
+// replaces Go field names with the names of keys, environment variables or flags.
 func (s *Settings) Explain(err error) error {
 	if err == nil {
 		return nil
@@ -18,8 +18,8 @@ func (s *Settings) Explain(err error) error {
 	return s.loaded.Explain(refusedConfig(err), s.keyOf)
 }
 
-// refusedConfig returns what a plugin has said about its configuration when it started, since each mistake has a line of its own. Other errors
-// stay as they are.
+// refusedConfig unwraps the configuration errors that a plugin reported at startup, so
+// that each can get its own line number. Other errors are returned unchanged.
 func refusedConfig(err error) error {
 	start, ok := errors.AsType[*process.StartError](err)
 	if !ok || start.Reason != process.ReasonConfig {
@@ -33,8 +33,8 @@ func refusedConfig(err error) error {
 	return err
 }
 
-// keyOf returns the configuration key that sets a field of cluster.LocalOptions, "" when there is
-// none. Names of keys stay as they are.
+// keyOf returns the configuration key that sets a field of cluster.LocalOptions, or "" if
+// there is none. Key names are returned unchanged.
 func (s *Settings) keyOf(n field.Name) string {
 	name := string(n)
 	if name == "" || strings.ToLower(name[:1]) == name[:1] {
@@ -45,7 +45,7 @@ func (s *Settings) keyOf(n field.Name) string {
 			name = "Security." + rest
 		}
 	}
-	switch name { // options that are made of several keys
+	switch name { // options derived from several keys
 	case "Scheduler.Listen":
 		return s.firstGiven("protocol", "cluster.host", "cluster.scheduler-port", "distributed.comm.default-scheme", "distributed.comm.require-encryption")
 	case "Host":
@@ -70,7 +70,7 @@ func (s *Settings) keyOf(n field.Name) string {
 		"Pools[": "pools.", "Plugins.Classes[": "plugins.worker.", "Plugins.Protocols[": "plugins.comm.", "Plugins.Managers[": "plugins.cluster.",
 	} {
 		member, ok := strings.CutPrefix(name, group)
-		if plugin, below, isConfig := strings.Cut(member, "].Config"); ok && isConfig { // the plugin knows the fields in it
+		if plugin, below, isConfig := strings.Cut(member, "].Config"); ok && isConfig { // the plugin defines these fields
 			return key + plugin + ".config" + below
 		}
 		if ok && strings.HasSuffix(member, "]") {
@@ -84,7 +84,7 @@ func (s *Settings) keyOf(n field.Name) string {
 	return s.keyTree.NameOf(fieldPointer(reflect.ValueOf(options).Elem(), strings.Split(path, ".")))
 }
 
-// firstGiven returns the first of the keys that the user has set, or the first one of all.
+// firstGiven returns the first key that the user set, or keys[0] if none is set.
 func (s *Settings) firstGiven(keys ...string) string {
 	for _, k := range keys {
 		if s.loaded.Given(k) {
@@ -94,8 +94,8 @@ func (s *Settings) firstGiven(keys ...string) string {
 	return keys[0]
 }
 
-// optionsOf returns the struct whose fields the keys set, and the rest of the name there. Pools and
-// plugins have one each, by name, as in Pools[gpu].Threads.
+// optionsOf returns the struct that holds the named field and the field's path within it.
+// Each pool and plugin has its own struct, as in Pools[gpu].Threads.
 func (s *Settings) optionsOf(name string) (options any, path string) {
 	group, rest, hasName := strings.Cut(name, "[")
 	if !hasName {
@@ -132,7 +132,7 @@ func (s *Settings) optionsOf(name string) (options any, path string) {
 	return nil, ""
 }
 
-// fieldPointer returns the address of a field of a struct; nil when there is none.
+// fieldPointer returns the address of a struct field, or nil if there is no such field.
 func fieldPointer(v reflect.Value, path []string) any {
 	for _, name := range path {
 		if v.Kind() == reflect.Pointer {

@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// sharedFlagKeys returns the configuration keys that the flags of several commands set, by
-// flag. "!" before a key means the opposite of the flag.
+// sharedFlagKeys maps the flags shared by several commands to the configuration keys they
+// set. A "!" prefix negates the flag's value.
 func sharedFlagKeys() map[string]string {
 	return map[string]string{
 		"worker-class": "worker-class", "protocol": "protocol", "log-level": "log-level",
@@ -30,8 +30,8 @@ func sharedFlagKeys() map[string]string {
 	}
 }
 
-// ClusterFlagKeys are the configuration keys of the flags of `gdask`. A certificate is for the
-// scheduler and the workers.
+// ClusterFlagKeys maps the flags of `gdask` to configuration keys. The certificate flags
+// apply to both the scheduler and the workers.
 func ClusterFlagKeys() map[string]string {
 	k := sharedFlagKeys()
 	k["tls-cert"] = "distributed.comm.tls.scheduler.cert distributed.comm.tls.worker.cert"
@@ -39,34 +39,34 @@ func ClusterFlagKeys() map[string]string {
 	return k
 }
 
-// SchedulerFlagKeys are the configuration keys of the flags of `gdask scheduler`.
+// SchedulerFlagKeys maps the flags of `gdask scheduler` to configuration keys.
 func SchedulerFlagKeys() map[string]string {
 	k := withTLSFlagKeys(sharedFlagKeys(), security.Scheduler)
-	delete(k, "dashboard") // which is about workers where a whole cluster starts
+	delete(k, "dashboard") // the key applies to a cluster's workers
 	k["preload"], k["preload-argv"] = "distributed.scheduler.preload", "distributed.scheduler.preload-argv"
 	return k
 }
 
-// WorkerFlagKeys are the configuration keys of the flags of `gdask worker`.
+// WorkerFlagKeys maps the flags of `gdask worker` to configuration keys.
 func WorkerFlagKeys() map[string]string {
 	k := withTLSFlagKeys(sharedFlagKeys(), security.Worker)
-	for _, own := range []string{"n-workers", "name", "dashboard-address", "dashboard"} { // here they concern the workers, not a cluster
+	for _, own := range []string{"n-workers", "name", "dashboard-address", "dashboard"} { // here these apply to workers, not a cluster
 		delete(k, own)
 	}
 	return k
 }
 
-// The functions below add flags that several commands have. The defaults are those of their
-// configuration keys, which the help texts repeat.
+// The functions below add flags shared by several commands. The defaults come from the
+// configuration keys and are repeated in the help text.
 
-// AddLogFlags adds those for log messages.
+// AddLogFlags adds the logging flags.
 func AddLogFlags(f *pflag.FlagSet) {
 	f.String("log-level", "", "log messages from this `level` on: trace, debug, info, warn, error or off (default warn)")
 	f.String("log-format", "", "`format` of log messages: text, or json for one object on each line (default text)")
 	f.String("log-file", "", "`file` for log messages, in place of standard error; it may be moved or removed at any time, as logrotate does")
 }
 
-// AddListenFlags adds those that say where to listen.
+// AddListenFlags adds the flags that set the listen address.
 func AddListenFlags(f *pflag.FlagSet) {
 	f.String("protocol", "", "`protocol` of connections: tcp, tls, ws, wss, unix, inproc or a comm plugin (default tcp, or tls with certificates)")
 	f.String("host", "", "`address` to listen on; with 0.0.0.0 other machines can connect, with certificates or the token that is printed then (default 127.0.0.1)")
@@ -77,7 +77,7 @@ func AddInterfaceFlag(f *pflag.FlagSet) {
 	f.String("interface", "", "network `interface` to listen on, such as eth0; in place of --host")
 }
 
-// AddSchedulerFlags adds those about the scheduler and its dashboard. port describes the default of
+// AddSchedulerFlags adds the scheduler and dashboard flags. port describes the default of
 // --port.
 func AddSchedulerFlags(f *pflag.FlagSet, port string) {
 	AddInterfaceFlag(f)
@@ -89,21 +89,21 @@ func AddSchedulerFlags(f *pflag.FlagSet, port string) {
 	f.String("worker-saturation", "", "`number` of tasks that a worker gets at a time, for each of its threads; inf for no limit (default 1.1)")
 }
 
-// AddTLSFlags adds the flags for the certificate of a scheduler or worker.
+// AddTLSFlags adds the certificate flags of a scheduler or worker.
 func AddTLSFlags(f *pflag.FlagSet) {
 	f.String("tls-ca-file", "", "PEM `file` with the certificates of the authorities that have signed those of the cluster")
 	f.String("tls-cert", "", "PEM `file` with the certificate for connections with TLS")
 	f.String("tls-key", "", "PEM `file` with the private key of the certificate (default the file of --tls-cert)")
 }
 
-// withTLSFlagKeys adds the keys of --tls-cert and --tls-key, which set the certificate of a role.
+// withTLSFlagKeys maps --tls-cert and --tls-key to the certificate keys of role.
 func withTLSFlagKeys(keys map[string]string, role security.Role) map[string]string {
 	keys["tls-cert"] = "distributed.comm.tls." + string(role) + ".cert"
 	keys["tls-key"] = "distributed.comm.tls." + string(role) + ".key"
 	return keys
 }
 
-// AddWorkerFlags adds those about what each worker is, has and does.
+// AddWorkerFlags adds the flags that configure each worker.
 func AddWorkerFlags(f *pflag.FlagSet) {
 	f.String("worker-class", "", "`name` of the worker class: subprocess, threadpool, python (for Dask's clients), dask (Dask's own workers) or a plugin (default subprocess)")
 	f.String("memory-limit", "", "memory `limit` of each worker: auto for an even share, 0 for none, a fraction of this machine such as 0.5, or an amount such as 2GiB (default auto)")
@@ -124,7 +124,7 @@ func AddPluginDirFlag(f *pflag.FlagSet) {
 	f.StringSlice("plugin-dir", nil, "`directory` to search for plugins before the usual ones; may be repeated")
 }
 
-// AddDeprecatedFlags adds flags whose use prints what took their place.
+// AddDeprecatedFlags adds deprecated flags, which print their replacement when used.
 func AddDeprecatedFlags(f *pflag.FlagSet) {
 	f.String("ip", "", "")
 	flagvalue.Int(f, "diagnostics-port", 0, "")
@@ -135,7 +135,7 @@ func AddDeprecatedFlags(f *pflag.FlagSet) {
 		"dashboard": "use --worker-dashboard-address, or --dashboard-address for that of the scheduler",
 	} {
 		if err := f.MarkDeprecated(flag, advice); err != nil {
-			panic(err) // a flag that was not added above
+			panic(err) // the flag was not added above
 		}
 	}
 }

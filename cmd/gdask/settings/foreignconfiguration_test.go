@@ -7,7 +7,8 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-// TestFilesOfDaskNeverKeepGdaskFromStarting has what people keep in ~/.config/dask, and a part of the warning; "" is none.
+// TestFilesOfDaskNeverKeepGdaskFromStarting maps typical ~/.config/dask files to part of
+// the expected warning, or "" for none.
 func TestFilesOfDaskNeverKeepGdaskFromStarting(t *testing.T) {
 	for file, warning := range map[string]string{
 		"distributed: {scheduler: {allowed-failures: 10}}\ndistributed: {worker: {memory: {spill: false}}}":             "",
@@ -58,7 +59,8 @@ distributed:
 	}
 }
 
-// TestServicesOfOthersAreNotConfiguration has the variables that Kubernetes makes for services, and Docker for links.
+// TestServicesOfOthersAreNotConfiguration uses the environment variables that Kubernetes
+// sets for services and Docker sets for links.
 func TestServicesOfOthersAreNotConfiguration(t *testing.T) {
 	for _, service := range []string{"GDASK", "GDASK_CLUSTER", "GDASK_SCHEDULER", "GDASK_SECURITY", "GDASK_N_WORKERS", "GDASK_CLUSTER__SCHEDULER", "GDASK_POOLS__GPU"} {
 		const address = "10.96.0.12"
@@ -67,7 +69,7 @@ func TestServicesOfOthersAreNotConfiguration(t *testing.T) {
 			service + "_PORT_8786_TCP=tcp://" + address + ":8786", service + "_PORT_8786_TCP_PROTO=tcp", service + "_PORT_8786_TCP_PORT=8786", service + "_PORT_8786_TCP_ADDR=" + address,
 			service + "_PORT_53_UDP=udp://" + address + ":53", service + "_NAME=/web/gdask", service + "_ENV_GO_VERSION=1.26",
 		}
-		if service != "GDASK_CLUSTER__SCHEDULER" { // that needs another sign, since it is a key of gdask
+		if service != "GDASK_CLUSTER__SCHEDULER" { // this is also a gdask key, so it needs more evidence
 			environ = append(environ, service+"X_PORT=tcp://"+address+":1")
 		}
 		s, err := Load(config.Sources{Env: environ, FlagKeys: ClusterFlagKeys()})

@@ -13,8 +13,8 @@ import (
 	worker "github.com/gdask/gdask/sdk/worker/options"
 )
 
-// keys returns all keys of the configuration, with what they mean and the options that they
-// set. The names below "distributed" are Dask's. Each meaning must be understood alone, since
+// keys returns all configuration keys with their descriptions and the options they set.
+// Keys under "distributed" use Dask's names. Each description must stand alone, because
 // `gdask config print` sorts the keys.
 func (s *Settings) keys() *config.Keys {
 	k := new(config.Keys)
@@ -32,7 +32,7 @@ func (s *Settings) keys() *config.Keys {
 	return k
 }
 
-// Names of plugins. Whether there is one is known only when plugins are searched.
+// Patterns for plugin names. Whether a plugin exists is not known until plugins are looked up.
 const (
 	pluginNamePattern = `^[a-z][a-z0-9-]{0,62}$`
 	classPattern      = `^([a-z][a-z0-9-]{0,62}|([A-Za-z_.]+\.)?(Worker|Nanny))$`
@@ -41,8 +41,8 @@ const (
 	protocolHint      = "use tcp, tls, ws, wss, unix, inproc or the name of a comm plugin: lower case letters, digits and -"
 )
 
-// noTilde finds paths that only a shell could complete. Without it, there would be a directory with
-// the name ~.
+// noTilde rejects paths that need shell expansion, which would otherwise create a
+// directory named ~.
 func noTilde(v any) string {
 	if path := v.(string); strings.HasPrefix(path, "~") || strings.HasPrefix(path, "$") {
 		return "write the whole path; only shells know what its beginning stands for"
@@ -50,10 +50,10 @@ func noTilde(v any) string {
 	return ""
 }
 
-// LogLevels are the words for the key log-level.
+// LogLevels returns the valid values of the log-level key.
 func LogLevels() []string { return []string{"trace", "debug", "info", "warn", "error", "off"} }
 
-// otherLogLevels are the names and numbers of Python's levels, and what other programs call them.
+// otherLogLevels maps Python's level names and numbers, and other common aliases, to log levels.
 var otherLogLevels = map[string]string{
 	"warning": "warn", "critical": "error", "fatal": "error", "err": "error", "information": "info", "verbose": "debug",
 	"10": "debug", "20": "info", "30": "warn", "40": "error", "50": "error",
@@ -115,18 +115,19 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	k.Text("cluster.local-directory", `directory for the files of workers; "" is temporary-directory`, &o.Worker.LocalDirectory).Check(noTilde)
 }
 
-// The functions below read the values of keys whose options have another form.
+// The functions below parse keys whose options use a different representation.
 
-// minWatchdog is the shortest time for the watchdog that makes sense: workers report
-// about once a second.
+// minWatchdog is the shortest useful watchdog interval, given that workers report about
+// once a second.
 const minWatchdog = 5 * time.Second
 
-// memoryMeasures are Dask's names for the ways to measure a worker's memory.
+// memoryMeasures returns Dask's names for the measures of a worker's memory.
 func memoryMeasures() []string {
 	return []string{"managed", "managed_total", "optimistic", "process", "spilled", "unmanaged", "unmanaged_old", "unmanaged_recent"}
 }
 
-// memoryMeasure reads one of memoryMeasures, also by the name that it had in earlier releases of Dask.
+// memoryMeasure parses one of memoryMeasures, also accepting the names from earlier Dask
+// releases.
 func memoryMeasure(v any) (string, error) {
 	text, err := config.Text(v)
 	switch text {
@@ -138,13 +139,13 @@ func memoryMeasure(v any) (string, error) {
 	return text, err
 }
 
-// scheme reads the name of a protocol, also when it is written as "tcp://".
+// scheme parses a protocol name, with or without a trailing "://".
 func scheme(v any) (string, error) {
 	text, err := config.Text(v)
 	return strings.ToLower(strings.TrimSuffix(text, "://")), err
 }
 
-// countSchema allows what workerCount reads.
+// countSchema returns the schema of the values that workerCount accepts.
 func countSchema() map[string]any {
 	s := config.AcceptsInt()
 	s["minimum"] = 0
@@ -215,7 +216,8 @@ func resourceAmount(v any) (float64, error) {
 	return f, err
 }
 
-// compression accepts the names that Dask knows. gdask has a single compression, "auto".
+// compression parses a compression setting. It accepts Dask's algorithm names, but gdask
+// has only one algorithm, "auto".
 func compression(v any) (string, error) {
 	text, err := config.Text(v)
 	switch text {
@@ -227,11 +229,11 @@ func compression(v any) (string, error) {
 	return "", config.Advice("use auto or none")
 }
 
-// reduceReplicas is Dask's name of the only policy of the memory manager.
+// reduceReplicas is Dask's name for the only policy that the memory manager supports.
 const reduceReplicas = "distributed.active_memory_manager.ReduceReplicas"
 
-// reducesReplicas says whether a list of policies has reduceReplicas. Its items are names, or
-// mappings with the key class.
+// reducesReplicas reports whether a list of policies includes reduceReplicas. Each item
+// is a name or a mapping with a "class" key.
 func reducesReplicas(v any) (bool, error) {
 	list, ok := v.([]any)
 	if names, isText := v.([]string); isText {

@@ -9,12 +9,12 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// classSettings are the settings of a plugin, and the file that may have the
-// configuration of the plugin itself.
+// classSettings holds a plugin's settings and the optional file with the plugin's own
+// configuration.
 type classSettings struct {
 	plugins.ClassSettings
 	configFile string
-	run        string // of comm plugins alone
+	run        string // comm protocols and cluster managers only
 }
 
 func (s *Settings) pluginKeys(k *config.Keys) {
@@ -51,7 +51,7 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 	k.Bool("distributed.worker.lifetime.restart", "start another worker in place of one whose lifetime is over", &l.Restart)
 }
 
-// keys are those of a plugin, whatever its kind.
+// keys adds the keys common to all plugin kinds.
 func (c *classSettings) keys(k *config.Keys) {
 	k.Text("cmd", `absolute path of the executable; "" searches for it by the plugin's name. For the worker class python, the Python of its workers, and of those of the class dask`, &c.Command).AbsolutePath()
 	k.List("args", "arguments of the executable", &c.Args)
@@ -70,8 +70,8 @@ func (c *classSettings) keys(k *config.Keys) {
 	k.Text("config-file", "JSON or YAML file with the configuration of the plugin itself, in place of config", &c.configFile)
 }
 
-// setClasses sets the options of the plugins below plugins.worker, plugins.comm and
-// plugins.cluster, and reads the files that have the configuration of plugins.
+// setClasses sets the options for the plugins under plugins.worker, plugins.comm and
+// plugins.cluster, and reads their configuration files.
 func (s *Settings) setClasses() error {
 	p := &s.Options.Plugins
 	p.Classes, p.Protocols = make(map[string]plugins.ClassSettings, len(s.classes)), make(map[string]plugins.ProtocolSettings, len(s.protocols))
@@ -92,8 +92,8 @@ func (s *Settings) setClasses() error {
 	return errors.Join(errs...)
 }
 
-// completeClass checks the settings of one plugin and reads the file with its configuration. key is that
-// of the plugin.
+// completeClass validates one plugin's settings and reads its configuration file. key is
+// the plugin's configuration key.
 func (s *Settings) completeClass(c *classSettings, key, name string) error {
 	var errs []error
 	if !pluginhandshake.ValidName(name) {

@@ -9,13 +9,14 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-// PluginSchema is the JSON schema that a plugin has for its configuration.
+// PluginSchema is the JSON schema of a plugin's configuration.
 type PluginSchema struct {
 	Kind, Name string
 	Config     json.RawMessage
 }
 
-// Describe returns what the manual says of all keys, also of those of the builtin cluster managers.
+// Describe returns the documentation of all keys, including the keys of the builtin
+// cluster managers.
 func Describe() ([]config.Description, error) {
 	described := newSettings().keys().Describe()
 	for _, m := range all.Managers() {
@@ -28,8 +29,8 @@ func Describe() ([]config.Description, error) {
 	return described, nil
 }
 
-// Schema returns a JSON Schema of configuration files. Below plugins.KIND.NAME.config it has those of the builtin cluster managers and of the given
-// plugins.
+// Schema returns the JSON Schema for configuration files. Under plugins.KIND.NAME.config
+// it includes the schemas of the builtin cluster managers and of the given plugins.
 func Schema(installed ...PluginSchema) ([]byte, error) {
 	text, err := newSettings().keys().Schema("Configuration of gdask")
 	if err != nil {
@@ -55,7 +56,7 @@ func Schema(installed ...PluginSchema) ([]byte, error) {
 	return append(text, '\n'), err
 }
 
-// addTo adds the plugin to the schema of all plugins of its kind.
+// addTo adds the plugin to the schema of its plugin kind.
 func (p PluginSchema) addTo(kind map[string]any) error {
 	config, err := decodeSchema(p.Config)
 	if err != nil {
@@ -63,14 +64,14 @@ func (p PluginSchema) addTo(kind map[string]any) error {
 	}
 	pointer := "#/properties/plugins/properties/" + p.Kind
 	relaxed := relaxer{root: config, pointer: pointer + "/properties/" + p.Name + "/allOf/1/properties/config"}.relax(config, "").(map[string]any)
-	relaxed["type"] = []string{"object", "string", "null"} // NAME=VALUE is a mapping, too
+	relaxed["type"] = []string{"object", "string", "null"} // a NAME=VALUE string is also a mapping
 	names, _ := kind["properties"].(map[string]any)
 	if names == nil {
 		names = map[string]any{}
 		kind["properties"] = names
 	}
 	names[p.Name] = map[string]any{"allOf": []any{
-		map[string]any{"$ref": pointer + "/additionalProperties"}, // what all plugins have
+		map[string]any{"$ref": pointer + "/additionalProperties"}, // keys common to all plugins
 		map[string]any{"properties": map[string]any{"config": relaxed}},
 	}}
 	return nil

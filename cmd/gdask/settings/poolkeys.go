@@ -15,23 +15,23 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// adaptSettings are the keys of automatic scaling, of a cluster or a pool.
+// adaptSettings holds the adaptive scaling keys of a cluster or pool.
 type adaptSettings struct {
 	enabled *bool
 	options scaling.Adaptive
 }
 
-// poolSettings are the keys below pools.NAME.
+// poolSettings holds the keys under pools.NAME.
 type poolSettings struct {
 	cluster.PoolOptions
 	adapt      adaptSettings
-	typedLimit string // the time limit as the user has written it
+	typedLimit string // the time limit as the user wrote it
 }
 
-// daskAdaptive has Dask's keys for the defaults of automatic scaling.
+// daskAdaptive is the mapping that holds Dask's adaptive scaling defaults.
 const daskAdaptive = "distributed.adaptive"
 
-// poolKeys are those of the workers that a cluster starts: by whom, how many, and in which groups.
+// poolKeys adds the keys for the cluster manager, scaling and worker pools.
 func (s *Settings) poolKeys(k *config.Keys) {
 	o := &s.Options
 	config.Var(k, "cluster.manager", `who starts the workers: local for this process, subprocess, ssh, slurm or kubernetes for other machines, or the name of a plugin; "" is local`, managerName, &o.Manager).
@@ -52,13 +52,15 @@ func (s *Settings) poolKeys(k *config.Keys) {
 	})
 }
 
-// managerName reads the name of a cluster manager, also Dask's for such a cluster, such as SubprocessCluster.
+// managerName parses a cluster manager name. It also accepts Dask's class names, such as
+// SubprocessCluster.
 func managerName(v any) (string, error) {
 	text, err := config.Text(v)
 	return cmp.Or(cluster.ManagerOf(text), strings.ToLower(text)), err
 }
 
-// className reads the name of a worker class. Only Dask's, such as Nanny, have upper case letters.
+// className parses a worker class name. Only Dask's names, such as Nanny, keep their
+// uppercase letters.
 func className(v any) (string, error) {
 	text, err := config.Text(v)
 	if _, isDasks := worker.Aliases()[text]; !isDasks && cluster.ManagerOf(text) == "" {
@@ -80,8 +82,7 @@ func (p *poolSettings) keys(k *config.Keys) {
 	p.adapt.keys(k, "adapt", "cluster.adapt")
 }
 
-// keys adds the keys of automatic scaling below a name. Those that are not set have the values of
-// the keys below other.
+// keys adds the adaptive scaling keys under name. Unset keys inherit from the keys under other.
 func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 	o, key := &a.options, name+"."
 	inherited := []*config.Key{
@@ -111,7 +112,7 @@ func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 	k.Short(name, "automatic scaling; 1:10 is short for minimum: 1 and maximum: 10, and false switches it off", adaptRange)
 }
 
-// workerLimit reads a greatest number of workers. 0 stands for none, which people write as inf.
+// workerLimit parses a maximum number of workers. It returns 0 for inf, meaning no limit.
 func workerLimit(v any) (int, error) {
 	if f, err := config.Number(v); err == nil && math.IsInf(f, 1) {
 		return 0, nil
@@ -123,7 +124,7 @@ func workerLimit(v any) (int, error) {
 	return n, err
 }
 
-// adaptRange reads what may stand in place of the keys of automatic scaling: a range such as 1:10,
+// adaptRange parses the shorthand for the adaptive scaling keys: a range such as 1:10,
 // true or false.
 func adaptRange(v any) (map[string]any, error) {
 	if _, ok := v.(map[string]any); ok {
@@ -148,7 +149,7 @@ func adaptRange(v any) (map[string]any, error) {
 	return m, nil
 }
 
-// setPools sets the options of automatic scaling and of the pools.
+// setPools sets the adaptive scaling and pool options.
 func (s *Settings) setPools() error {
 	o := &s.Options
 	adapt, err := s.adapt.choose("cluster.adapt", s.loaded, nil, o.Workers)
@@ -165,7 +166,7 @@ func (s *Settings) setPools() error {
 	return errors.Join(errs...)
 }
 
-// checkPoolFlags finds flags that would have no effect, because each pool has a value of its own.
+// checkPoolFlags rejects flags that would have no effect because every pool overrides them.
 func (s *Settings) checkPoolFlags() error {
 	var errs []error
 	for _, k := range []struct{ ofPool, ofCluster string }{
@@ -182,9 +183,9 @@ func (s *Settings) checkPoolFlags() error {
 	return errors.Join(errs...)
 }
 
-// choose returns the options of automatic scaling, nil when there is none. The key is that of the
-// settings; whether a pool without such keys adapts is as for the whole cluster. workers is the
-// number at the start.
+// choose returns the adaptive scaling options under key, or nil if adaptive scaling is
+// off. A pool that sets none of these keys follows the cluster. workers is the initial
+// number of workers.
 func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.Adaptive, workers int) (*scaling.Adaptive, error) {
 	on := ofCluster != nil || l.Given(key)
 	if a.enabled != nil {
@@ -206,7 +207,8 @@ func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.
 				givenLimit(l, key, ".minimum"+limit.name), limit.low, givenLimit(l, key, ".maximum"+limit.name), limit.high)
 		}
 	}
-	// A pool may have the number of workers of the cluster, which need not fit its own limits.
+	// A pool may inherit the cluster's worker count, which does not have to fit the
+	// pool's limits.
 	if n := strings.TrimSuffix(key, "adapt") + "n-workers"; l.Given(n) && o.Maximum > 0 && workers > o.Maximum {
 		return nil, field.Errorf("%s is %d, above %s, which is %d; lower it, or raise the other one",
 			field.Name(n), workers, givenLimit(l, key, ".maximum"), o.Maximum)
@@ -214,8 +216,8 @@ func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.
 	return &o, nil
 }
 
-// givenLimit returns the key that a limit of automatic scaling comes from: that of a pool, of the
-// cluster, or Dask's.
+// givenLimit returns the key that supplied an adaptive scaling limit: the pool's, the
+// cluster's or Dask's.
 func givenLimit(l *config.Loaded, key, limit string) field.Name {
 	for _, place := range []string{key, "cluster.adapt", daskAdaptive} {
 		if l.Given(place + limit) {

@@ -57,7 +57,7 @@ pools:
 func TestTimeLimitsAreReadAsSlurmWritesThem(t *testing.T) {
 	for text, c := range map[string]struct {
 		want time.Duration
-		note string // what the user is told; "" for nothing
+		note string // expected note, if any
 	}{
 		"04:00:00": {4 * time.Hour, ""}, "1-12": {36 * time.Hour, ""}, "1-12:00:00": {36 * time.Hour, ""}, "1-12:30": {36*time.Hour + 30*time.Minute, ""},
 		"90:00": {90 * time.Minute, ""}, `"90:00"`: {90 * time.Minute, ""}, "UNLIMITED": {0, ""}, "infinite": {0, ""}, "0": {0, ""}, "null": {0, ""}, "4h": {4 * time.Hour, ""},

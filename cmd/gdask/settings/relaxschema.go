@@ -14,19 +14,20 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-// relaxer makes a schema for files of a plugin's schema, which describes the JSON that the plugin gets. Files may have numbers in place of texts,
-// texts in place of numbers, and single values in place of lists: package plugins converts them. The result has only the keywords that it
-// understands, since an editor could refuse a right value by others.
+// relaxer converts a plugin's schema, which describes the JSON that the plugin receives,
+// into a schema for configuration files. Files may use numbers for strings, strings for
+// numbers, and single values for lists, because package plugins converts them. Unknown
+// keywords are dropped, since they could make an editor reject a valid value.
 type relaxer struct {
-	root    map[string]any // the schema of the plugin
-	pointer string         // where the result will be
+	root    map[string]any // the plugin's schema
+	pointer string         // JSON pointer to the result
 }
 
-// relax returns the schema for files. path is where the schema is in that of the plugin.
+// relax returns the relaxed form of schema v, which is located at path in the plugin's schema.
 func (r relaxer) relax(v any, path string) any {
 	s, ok := v.(map[string]any)
 	if !ok {
-		return v != false // true and false are schemas, too
+		return v != false // true and false are valid schemas
 	}
 	if ref, ok := s["$ref"].(string); ok {
 		return r.relaxReference(ref)
@@ -54,7 +55,7 @@ func (r relaxer) relax(v any, path string) any {
 		types, _ := out["allOf"].([]any)
 		out["allOf"] = append(r.relaxAll(all, path+"/allOf"), types...)
 	}
-	for _, keyword := range []string{"anyOf", "oneOf"} { // several may accept a relaxed value
+	for _, keyword := range []string{"anyOf", "oneOf"} { // a relaxed value may match several alternatives
 		if alternatives, ok := s[keyword].([]any); ok && out["anyOf"] == nil {
 			out["anyOf"] = r.relaxAll(alternatives, path+"/anyOf")
 		}
@@ -67,10 +68,11 @@ func (r relaxer) relax(v any, path string) any {
 	return out
 }
 
-// definitions are the keywords below which schemas are that others refer to.
+// definitions lists the keywords that hold referenced schemas.
 var definitions = []string{"definitions", "$defs"}
 
-// relaxReference returns a reference to the same place in the result. Others than those to definitions say nothing.
+// relaxReference rewrites a reference to point into the result. A reference to anything
+// but a definition becomes an empty schema.
 func (r relaxer) relaxReference(ref string) any {
 	for _, keyword := range definitions {
 		known, _ := r.root[keyword].(map[string]any)
@@ -98,12 +100,12 @@ func (r relaxer) relaxEach(s map[string]any, keyword, path string) map[string]an
 	return out
 }
 
-// escaped returns a name as references have it.
+// escaped escapes a name for use in a reference.
 func escaped(name string) string {
 	return url.PathEscape(strings.NewReplacer("~", "~0", "/", "~1").Replace(name))
 }
 
-// relaxObject relaxes what a schema says about the names in a mapping.
+// relaxObject relaxes the keywords that constrain an object's properties.
 func (r relaxer) relaxObject(out, s map[string]any, path string) {
 	patterns := r.relaxEach(s, "patternProperties", path)
 	if _, ok := s["properties"].(map[string]any); ok {
@@ -129,10 +131,10 @@ func (r relaxer) relaxObject(out, s map[string]any, path string) {
 	}
 }
 
-// otherSpelling matches names that users can write with - and with _.
+// otherSpelling matches names that can be written with either - or _.
 var otherSpelling = regexp.MustCompile(`^[A-Za-z0-9]+([-_][A-Za-z0-9]+)+$`)
 
-// relaxTypes allows what is converted to one of the types.
+// relaxTypes accepts any value that can be converted to one of types.
 func relaxTypes(out, s map[string]any, types []any) {
 	var forms []map[string]any
 	for _, t := range types {
@@ -170,7 +172,8 @@ func relaxTypes(out, s map[string]any, types []any) {
 	}
 }
 
-// relaxValues adds the values that YAML makes of words without quotation marks, and the texts of others.
+// relaxValues extends an enum with the unquoted YAML reading of each string and the
+// string form of each other value.
 func relaxValues(values []any) []any {
 	out := []any{nil}
 	for _, v := range values {

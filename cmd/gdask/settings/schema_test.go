@@ -39,7 +39,7 @@ func readSchema(t *testing.T, installed ...PluginSchema) (*jsonschema.Schema, ma
 	return s, document.(map[string]any)
 }
 
-// valid returns what the schema says about a file in YAML.
+// valid validates a YAML file against the schema.
 func valid(t *testing.T, s *jsonschema.Schema, text string) error {
 	t.Helper()
 	var v any
@@ -49,7 +49,7 @@ func valid(t *testing.T, s *jsonschema.Schema, text string) error {
 	return s.Validate(withoutInfinity(v))
 }
 
-// withoutInfinity writes infinite numbers as texts, because JSON has none.
+// withoutInfinity replaces infinite numbers with strings, because JSON cannot represent them.
 func withoutInfinity(v any) any {
 	switch x := v.(type) {
 	case map[string]any:
@@ -125,8 +125,8 @@ func TestTheSchemaRefusesMistakes(t *testing.T) {
 	}
 }
 
-// TestTheSchemaAcceptsWhatIsRead gives each key values of all kinds: an editor must not mark what
-// works.
+// TestTheSchemaAcceptsWhatIsRead tries values of every type on each key. An editor must
+// not flag a value that works.
 func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 	s, document := readSchema(t)
 	values := []string{

@@ -33,8 +33,8 @@ func (s *Settings) securityKeys(k *config.Keys) {
 	}
 }
 
-// setSecurity chooses the certificates for a cluster that this command starts. New ones are made in
-// ClusterOptions.
+// setSecurity selects the certificates for a cluster started by this command. Temporary
+// certificates are generated later, in ClusterOptions.
 func (s *Settings) setSecurity() error {
 	o := &s.Security
 	given := hasClusterCertificates(*o)
@@ -46,24 +46,27 @@ func (s *Settings) setSecurity() error {
 		o.RequireEncryption = *s.requireEncryption
 	}
 	s.Options.Security = *o
-	if !given { // those of clients alone are for other clusters
+	if !given { // client-only certificates are for other clusters
 		s.Options.Security.CAFile, s.Options.Security.Client = "", security.Certificate{}
 	}
 	return nil
 }
 
-// hasClusterCertificates reports whether certificates are meant for a scheduler and workers. Those
-// of clients alone are for connections to another cluster, and must not keep this command from
-// starting one.
+// hasClusterCertificates reports whether o has certificates for a scheduler and workers.
+// Client-only certificates are for connecting to another cluster and must not prevent
+// this command from starting one.
 func hasClusterCertificates(o security.Options) bool {
 	none := security.Certificate{}
 	return o.HasCertificates() && (o.Client == none || o.Scheduler != none || o.Worker != none)
 }
 
-// HasTemporaryCertificates reports whether a scheduler that this command starts makes certificates.
+// HasTemporaryCertificates reports whether a scheduler started by this command generates
+// certificates.
 func (s *Settings) HasTemporaryCertificates() bool { return s.temporaryCertificates }
 
-// RefuseTemporaryCertificates is for workers of a scheduler that has made no certificates, or whose file they do not see.
+// RefuseTemporaryCertificates returns an error if the security key is set. It is for
+// workers whose scheduler generated no certificates, or whose scheduler file they cannot
+// read.
 func (s *Settings) RefuseTemporaryCertificates(command string) error {
 	if !s.temporaryCertificates {
 		return nil
@@ -72,12 +75,12 @@ func (s *Settings) RefuseTemporaryCertificates(command string) error {
 		"name its --scheduler-file, or give certificates by --tls-ca-file, --tls-cert and --tls-key, or by the keys below distributed.comm.tls", field.Name("security"), command)
 }
 
-// CheckCertificates finds those that cannot be used before anything starts.
+// CheckCertificates validates the certificates of the given roles before anything starts.
 func (s *Settings) CheckCertificates(roles ...security.Role) error {
 	var errs []error
 	for _, role := range roles {
 		errs = append(errs, s.Security.CheckCertificate(role))
-		if len(roles) > 1 && role != security.Client { // the parts that this command starts connect to each other
+		if len(roles) > 1 && role != security.Client { // the components started by this command connect to each other
 			errs = append(errs, s.Security.CheckAuthority(role))
 		}
 	}

@@ -57,7 +57,7 @@ func TestPrintedConfigurationHasNoPrivateKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The certificate and its key may be one text.
+	// The certificate and its key may be in a single string.
 	text, err := json.Marshal(map[string]any{"distributed": map[string]any{"comm": map[string]any{"tls": map[string]any{
 		"worker": map[string]any{"key": o.Worker.Key}, "client": map[string]any{"cert": o.Client.Cert + o.Client.Key},
 	}}}})

@@ -1,5 +1,6 @@
-// Package settings turns what users of the gdask command write into the options of a cluster: keys
-// in files, variables and flags. What the options mean is decided in core/cluster.
+// Package settings converts the gdask command's configuration files, environment
+// variables and flags into cluster options. The options themselves are interpreted by
+// core/cluster.
 package settings
 
 import (
@@ -25,48 +26,50 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// peerTimeout is the default of distributed.comm.timeouts.tcp, as in Dask. In programs that
-// do not read configuration it is a minute.
+// peerTimeout is the default for distributed.comm.timeouts.tcp, the same as in Dask.
+// Programs that do not read configuration use one minute.
 const peerTimeout = 30 * time.Second
 
-// Settings are what configuration files, variables and flags say.
+// Settings holds the values from configuration files, environment variables and flags.
 type Settings struct {
-	// Options are those of a cluster, as the user has written them. `gdask scheduler` uses what
-	// concerns the scheduler, and `gdask worker` what concerns workers.
+	// Options holds the cluster options as the user specified them. `gdask scheduler` and
+	// `gdask worker` each use the part that applies to them.
 	Options cluster.LocalOptions
-	// Security is for connections to any cluster. That of Options is for one that this command
-	// starts.
+	// Security is used to connect to any cluster. Options.Security is for a cluster
+	// started by this command.
 	Security security.Options
-	// LogLevel is the least level of messages, and LogFile where they go; "" is standard error.
+	// LogLevel is the minimum log level. LogFile is the log destination, or "" for stderr.
 	LogLevel, LogFile string
 	LogFormat         string // text or json
-	// LockFile is where the lock file of plugins is, or would be. That of Options is "" when there is none.
+	// LockFile is the path of the plugin lock file, whether or not it exists.
+	// Options.Plugins.LockFile is set only if it exists.
 	LockFile string
-	// Python is the executable that reads graphs; "" searches for it.
+	// Python is the executable that reads graphs. If empty, it is looked up.
 	Python string
-	// Deprecated has a sentence for each deprecated key with what to use instead.
+	// Deprecated holds a warning for each deprecated key in use, naming its replacement.
 	Deprecated []string
-	// Unused has the mistakes in Dask's own files and variables, which are ignored.
+	// Unused holds the errors in Dask's own files and environment variables, whose values
+	// were ignored.
 	Unused error
 
 	keyTree *config.Keys
-	loaded  *config.Loaded // where the values came from
+	loaded  *config.Loaded // the source of each value
 	sources config.Sources
 
-	// Values of keys from which complete makes options.
+	// Raw key values from which complete derives options.
 	defaultProtocol              string
 	requireEncryption            *bool
 	temporaryCertificates        bool
 	temporaryDirectory           string
-	hostIsIP                     bool // Options.Host comes from the deprecated key cluster.ip
+	hostIsIP                     bool // Options.Host was set by the deprecated cluster.ip key
 	taskStreamLengths            [2]int
-	classes, protocols, managers map[string]*classSettings // plugins by name, of the kinds worker, comm and cluster
+	classes, protocols, managers map[string]*classSettings // worker, comm and cluster plugins by name
 	adapt                        adaptSettings
 	adaptiveDefaults             scaling.Adaptive
 	pools                        map[string]*poolSettings // by name
 }
 
-// newSettings has the defaults of each part.
+// newSettings returns the default settings.
 func newSettings() *Settings {
 	s := &Settings{
 		Options: cluster.LocalOptions{
@@ -82,14 +85,14 @@ func newSettings() *Settings {
 	return s
 }
 
-// Load reads the configuration and the flags of a command. With an error there are settings all the
-// same, if only some of them are wrong.
+// Load reads the configuration and a command's flags. If only some values are invalid, it
+// returns both the settings and an error.
 func Load(sources config.Sources) (*Settings, error) {
 	if err := makeAbsolute(sources.Flags, "plugin-dir"); err != nil {
 		return nil, err
 	}
 	var unused []error
-	for { // without values of Dask's configuration that do not fit the others
+	for { // retry without the Dask values that conflict with others
 		s, err := load(sources)
 		keys := len(sources.WithoutOfDask)
 		for _, e := range config.Split(err) {
@@ -111,7 +114,8 @@ func load(sources config.Sources) (s *Settings, err error) {
 	return s, s.Explain(errors.Join(err, s.setLockFile(sources), s.complete()))
 }
 
-// setLockFile sets the path of the lock file: beside the configuration file that the user has named last, or in the directory of his others.
+// setLockFile sets the lock file path: next to the last configuration file that the user
+// specified, or else in the user's configuration directory.
 func (s *Settings) setLockFile(sources config.Sources) error {
 	path := ""
 	if n := len(sources.Files); n > 0 {
@@ -132,28 +136,28 @@ func (s *Settings) setLockFile(sources config.Sources) error {
 	return nil
 }
 
-// complete sets the options that depend on several keys, or on values of another form.
+// complete sets the options that depend on several keys or need conversion.
 func (s *Settings) complete() error {
 	if err := s.replaceDeprecated(); err != nil {
 		return err
 	}
 	o := &s.Options
 	if o.Scheduler.ClientGrace == 0 {
-		o.Scheduler.ClientGrace = -1 // the option's 0 is its default
+		o.Scheduler.ClientGrace = -1 // zero would select the option's default
 	}
 	o.Scheduler.TaskStreamLength = max(s.taskStreamLengths[0], s.taskStreamLengths[1])
 	o.Worker.LocalDirectory = cmp.Or(o.Worker.LocalDirectory, s.temporaryDirectory)
 	return errors.Join(s.setSecurity(), s.checkAddresses(), s.setClasses(), s.setPools(), s.checkLogFile(), s.checkLifetime())
 }
 
-// replaceDeprecated moves the values of deprecated keys to those that took their place.
+// replaceDeprecated moves the values of deprecated keys to their replacements.
 func (s *Settings) replaceDeprecated() error {
 	o := &s.Options
-	if o.DiagnosticsPort != 0 && !s.loaded.Given("cluster.dashboard-address") { //nolint:staticcheck // as its key
-		o.Scheduler.DashboardAddress = "" // the default contradicts nobody
+	if o.DiagnosticsPort != 0 && !s.loaded.Given("cluster.dashboard-address") { //nolint:staticcheck // backs a deprecated key
+		o.Scheduler.DashboardAddress = "" // the default is not a conflict
 	}
 	err := o.ReplaceDeprecated(func(option field.Name, advice error) {
-		if !s.loaded.GivenByFlag(s.keyOf(option)) { // pflag warns of flags
+		if !s.loaded.GivenByFlag(s.keyOf(option)) { // pflag already warns about flags
 			s.Deprecated = append(s.Deprecated, field.Text(advice, s.keyOf))
 		}
 	})
@@ -161,7 +165,7 @@ func (s *Settings) replaceDeprecated() error {
 	return err
 }
 
-// checkLogFile finds a path at which there can be no file.
+// checkLogFile rejects a path at which no file can be created.
 func (s *Settings) checkLogFile() error {
 	if s.LogFile == "" {
 		return nil
@@ -175,7 +179,7 @@ func (s *Settings) checkLogFile() error {
 	return nil
 }
 
-// checkLifetime finds lifetimes that could be over at the start.
+// checkLifetime rejects a stagger that could make a lifetime expire at startup.
 func (s *Settings) checkLifetime() error {
 	if l := s.Options.Plugins.Lifetime; l.Stagger > l.Duration {
 		return field.Errorf("%s is %v, above %s, which is %v; lower it, or raise the other one",
@@ -184,8 +188,8 @@ func (s *Settings) checkLifetime() error {
 	return nil
 }
 
-// checkAddresses finds keys that make no address together, and a dashboard that could only get
-// another port than the user has asked for.
+// checkAddresses rejects keys that do not combine into a valid address, and a dashboard
+// port that conflicts with the scheduler's.
 func (s *Settings) checkAddresses() error {
 	o, err := s.withProtocol().SchedulerOptions()
 	if err != nil {
@@ -200,13 +204,13 @@ func (s *Settings) checkAddresses() error {
 		field.Name("cluster.dashboard-address"), port, field.Name("protocol"))
 }
 
-// portOf returns the port of host:port, "" when there is none.
+// portOf returns the port of host:port, or "" if there is none.
 func portOf(address string) string {
-	_, port, _ := net.SplitHostPort(address) // the keys of addresses report errors
+	_, port, _ := net.SplitHostPort(address) // the address keys report errors
 	return port
 }
 
-// withProtocol returns the options with the protocol that is meant when the key protocol is "".
+// withProtocol returns the options with the default protocol filled in.
 func (s *Settings) withProtocol() cluster.LocalOptions {
 	o := s.Options
 	if o.Protocol != "" || strings.Contains(o.Host, "://") {
@@ -219,8 +223,8 @@ func (s *Settings) withProtocol() cluster.LocalOptions {
 	return o
 }
 
-// ClusterOptions returns the options of a scheduler and its workers to which other programs
-// connect. They have new certificates if the key security asks for some.
+// ClusterOptions returns the options for a scheduler and workers that other programs
+// connect to. It generates certificates if the security key is set.
 func (s *Settings) ClusterOptions() (cluster.LocalOptions, error) {
 	o := s.withProtocol()
 	if o.Protocol == "inproc" || strings.HasPrefix(o.Host, "inproc:") {
@@ -235,8 +239,7 @@ func (s *Settings) ClusterOptions() (cluster.LocalOptions, error) {
 	return o, err
 }
 
-// makeAbsolute makes the paths of a flag absolute, since their configuration key accepts no
-// others.
+// makeAbsolute makes a flag's paths absolute, as its configuration key requires.
 func makeAbsolute(flags *pflag.FlagSet, name string) error {
 	if flags == nil {
 		return nil

@@ -22,13 +22,13 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// configured reads a file with that text.
+// configured loads a file with the given contents.
 func configured(t *testing.T, yaml string) (*Settings, error) {
 	t.Helper()
 	return Load(config.Sources{Files: []string{write(t, "c.yaml", yaml)}})
 }
 
-// options are what a file with that text comes to.
+// options returns the cluster options for a file with the given contents.
 func options(t *testing.T, yaml string) cluster.LocalOptions {
 	t.Helper()
 	s, err := configured(t, yaml)
@@ -38,7 +38,7 @@ func options(t *testing.T, yaml string) cluster.LocalOptions {
 	return s.Options
 }
 
-// write makes a file.
+// write creates a temporary file.
 func write(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
@@ -48,7 +48,7 @@ func write(t *testing.T, name, text string) string {
 	return path
 }
 
-// listen returns where the scheduler of a cluster with these options listens.
+// listen returns the scheduler's listen address for the given options.
 func listen(t *testing.T, o cluster.LocalOptions) string {
 	t.Helper()
 	s, err := o.SchedulerOptions()
@@ -58,7 +58,7 @@ func listen(t *testing.T, o cluster.LocalOptions) string {
 	return s.Listen[0]
 }
 
-// listensAt is listen for a file with that text.
+// listensAt is like listen for a file with the given contents.
 func listensAt(t *testing.T, yaml string) string {
 	t.Helper()
 	s, err := configured(t, yaml)
@@ -68,7 +68,7 @@ func listensAt(t *testing.T, yaml string) string {
 	return listen(t, s.withProtocol())
 }
 
-// A new option needs a key, or a reason here why it has none.
+// Every option needs either a key or an entry here that explains why it has none.
 func TestEveryOptionHasAKey(t *testing.T) {
 	reasons := map[string]string{
 		"Scheduler.Listen":               "made of protocol, cluster.host, cluster.interface and cluster.scheduler-port",
@@ -359,7 +359,7 @@ func TestAClusterWithoutWorkersIsWritten0(t *testing.T) {
 	}
 }
 
-// Dask's directory for files gives way to gdask's own.
+// cluster.local-directory takes precedence over Dask's temporary-directory.
 func TestDasksDirectoryGivesWayToGdasksOwn(t *testing.T) {
 	for want, yaml := range map[string]string{
 		"": "", "/scratch": "temporary-directory: /scratch", "/own": "{temporary-directory: /scratch, cluster: {local-directory: /own}}",

@@ -17,11 +17,13 @@ import (
 
 var (
 	bareNumber = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[0-9][0-9 '_.,]*$`) })
-	// minutesSeconds is 90:00 in Slurm. Other keys refuse it, since people also write hours and minutes so.
+	// minutesSeconds matches Slurm's 90:00 format. Other keys reject it because it could
+	// also mean hours and minutes.
 	minutesSeconds = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^([0-9]+):([0-5][0-9])$`) })
 )
 
-// readTimeLimit reads the time limit of a pool, also as Slurm writes it. A single number is seconds, as for all keys, but minutes in Slurm.
+// readTimeLimit parses a pool's time limit, also accepting Slurm's formats. A bare number
+// means seconds, as for all keys, although Slurm would read it as minutes.
 func (p *poolSettings) readTimeLimit(v any) (time.Duration, error) {
 	p.typedLimit = ""
 	text, err := config.Text(v)
@@ -36,14 +38,14 @@ func (p *poolSettings) readTimeLimit(v any) (time.Duration, error) {
 	return config.Duration(v)
 }
 
-// acceptsTimeLimit allows what readTimeLimit reads.
+// acceptsTimeLimit returns the schema of the values that readTimeLimit accepts.
 func acceptsTimeLimit() map[string]any {
 	schema := config.AcceptsType[time.Duration]()
 	schema["pattern"] = fmt.Sprint(schema["pattern"], "|^(UNLIMITED|unlimited|INFINITE|infinite)$")
 	return schema
 }
 
-// TimeLimitNotes tell time limits that people may have meant otherwise.
+// TimeLimitNotes returns a note for each ambiguous time limit.
 func (s *Settings) TimeLimitNotes() (notes []error) {
 	for _, name := range slices.Sorted(maps.Keys(s.pools)) {
 		p := s.pools[name]
@@ -54,7 +56,8 @@ func (s *Settings) TimeLimitNotes() (notes []error) {
 	return notes
 }
 
-// otherReading says how the time limit was read and how else it can be read; "" when it is clear.
+// otherReading describes how an ambiguous time limit was interpreted and what else it
+// could mean. It returns "" if the limit is unambiguous.
 func (p *poolSettings) otherReading() string {
 	if m := minutesSeconds().FindStringSubmatch(p.typedLimit); m != nil && len(m[1]) < 3 && p.TimeLimit < 24*time.Minute {
 		hours := m[1] + "h"
@@ -69,7 +72,8 @@ func (p *poolSettings) otherReading() string {
 	return fmt.Sprintf("%s has no unit and is read as %[1]s seconds, while Slurm would read %[1]s minutes; write %s or %[1]sm", p.typedLimit, withUnit(p.TimeLimit))
 }
 
-// withUnit writes a duration as people would: 4m for 240 seconds, and 90m for an hour and a half.
+// withUnit formats d in the largest unit that divides it: 4m for 240 seconds, and 90m for
+// an hour and a half.
 func withUnit(d time.Duration) string {
 	for _, u := range []struct {
 		length time.Duration

@@ -10,8 +10,8 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-// TestVariablesWithAnotherPurposeAreNoMistakes finds all variables that gdask sets or reads, since
-// only some are configuration.
+// TestVariablesWithAnotherPurposeAreNoMistakes scans for every environment variable that
+// gdask sets or reads, since only some of them are configuration.
 func TestVariablesWithAnotherPurposeAreNoMistakes(t *testing.T) {
 	name, found := regexp.MustCompile(`"(GDASK_[A-Z_]+[A-Z])"`), 0
 	err := fs.WalkDir(os.DirFS("../../.."), ".", func(path string, _ fs.DirEntry, err error) error {

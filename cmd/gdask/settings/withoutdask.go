@@ -14,8 +14,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// WithoutDask returns the settings without those values of Dask's own files and variables that have caused an error, and nil when there
-// are none: people need these files for other programs, and cannot always change them.
+// WithoutDask returns the settings without the values from Dask's files and environment
+// variables that caused err, or nil if there are none. Users need those files for other
+// programs and cannot always change them.
 func (s *Settings) WithoutDask(err error) *Settings {
 	if s == nil || err == nil {
 		return nil
@@ -34,24 +35,26 @@ func (s *Settings) WithoutDask(err error) *Settings {
 	if err != nil {
 		return nil
 	}
-	next.Unused = s.Explain(errors.Join(unused...)) // each one once
+	next.Unused = s.Explain(errors.Join(unused...)) // report each error once
 	return next
 }
 
-// notIn returns the keys that have not been left out yet. Without new ones, the same mistake would come back for ever.
+// notIn returns the keys that have not been dropped yet. Retrying without new keys would
+// repeat the same error forever.
 func notIn(leftOut, keys []string) []string {
 	return slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(leftOut, key) })
 }
 
-// droppable returns the keys of Dask's configuration that an error names. Encryption is given up only where nobody else can listen.
+// droppable returns the keys in err whose values come from Dask's configuration.
+// Encryption keys are dropped only if the cluster listens on loopback.
 func (s *Settings) droppable(err error) []string {
 	keys := s.loaded.DaskKeysIn(err, s.keyOf)
-	if len(keys) == 0 && namesListen(err) { // the protocol that Dask's configuration chooses, and not the user's host
+	if len(keys) == 0 && namesListen(err) { // blame Dask's choice of protocol, not the user's host
 		for _, key := range []string{"distributed.comm.default-scheme", "distributed.comm.require-encryption"} {
 			keys = append(keys, s.loaded.DaskKeysIn(field.Errorf("%s", field.Name(key)), s.keyOf)...)
 		}
 	}
-	if slices.ContainsFunc(keys, isCertificate) { // one is of no use without the others
+	if slices.ContainsFunc(keys, isCertificate) { // the TLS keys are only useful together
 		keys = append(keys, s.loaded.DaskKeysIn(field.Errorf("%s", field.Name("distributed.comm.tls")), s.keyOf)...)
 	}
 	isSecurity := func(key string) bool {
@@ -73,11 +76,11 @@ func namesListen(err error) (found bool) {
 	return found
 }
 
-// CheckPreloads finds preloads that workers of a Go class cannot run.
+// CheckPreloads rejects preloads that Go worker classes cannot run.
 func (s *Settings) CheckPreloads() error {
 	o := &s.Options
 	if class := cluster.WorkerClass(o.WorkerClass); class != "" && class != worker.Subprocess && class != worker.Threadpool || len(o.Pools) > 0 {
-		return nil // others may know them
+		return nil // other classes may support them
 	}
 	var errs []error
 	for key, p := range map[field.Name]hook.Preload{"distributed.worker.preload": o.Worker.Preload, "distributed.nanny.preload": o.Plugins.Nanny.Preload} {

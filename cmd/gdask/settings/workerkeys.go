@@ -22,7 +22,7 @@ func (s *Settings) workerKeys(k *config.Keys) {
 	k.Bytes(prefix+"transfer.message-bytes-limit", "most bytes that a worker requests from another worker at once", &o.Tuning.MessageBytes).AtLeast(1)
 }
 
-// notBool reads the key of an option that says the opposite.
+// notBool parses a boolean key whose option has the opposite meaning.
 func notBool(v any) (bool, error) {
 	b, err := config.Bool(v)
 	return !b, err

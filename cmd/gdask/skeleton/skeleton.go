@@ -1,4 +1,4 @@
-// Package skeleton writes the Go modules of new plugins.
+// Package skeleton generates Go modules for new plugins.
 package skeleton
 
 import (
@@ -17,31 +17,32 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// templates has the files of each kind of plugin. NAME and COMMANDS are replaced in them.
+// templates holds the files for each plugin kind. The placeholders NAME and COMMANDS are
+// substituted.
 //
 //go:embed templates
 var templates embed.FS
 
-// flags are those by which users of gdask choose a plugin, by its kind.
+// flags maps each plugin kind to the gdask flag that selects a plugin of that kind.
 var flags = map[string]string{
 	pluginhandshake.KindWorker: "worker-class", pluginhandshake.KindComm: "protocol", pluginhandshake.KindCluster: "cluster",
 }
 
-// HasKind reports whether there is a skeleton for a kind of plugins.
+// HasKind reports whether there is a skeleton for the plugin kind.
 func HasKind(kind string) bool { return flags[kind] != "" }
 
-// Flag returns the flag by which users of gdask choose a plugin, such as --worker-class=mine.
+// Flag returns the gdask flag that selects a plugin, such as --worker-class=mine.
 func Flag(kind, name string) string { return "--" + flags[kind] + "=" + name }
 
-// Module is the module of a new plugin.
+// Module describes the module of a new plugin.
 type Module struct {
-	Kind, Name string // of the plugin
-	Dir        string // in which the files will be
-	Path       string // of the module
-	Replace    string // the directory of a checkout of gdask to build against; "" for a release
+	Kind, Name string // plugin kind and name
+	Dir        string // output directory
+	Path       string // module path
+	Replace    string // gdask checkout to build against; empty to use a release
 }
 
-// Write writes all files, or none when one of them exists already.
+// Write writes the module's files. It writes nothing if any of them already exists.
 func (m *Module) Write() error {
 	files, err := m.files()
 	if err != nil {
@@ -69,7 +70,7 @@ func (m *Module) Write() error {
 	return nil
 }
 
-// files returns the texts of all files by their names.
+// files returns the contents of all files by name.
 func (m *Module) files() (map[string]string, error) {
 	dir := "templates/" + m.Kind
 	list, err := templates.ReadDir(dir)
@@ -95,7 +96,7 @@ func (m *Module) files() (map[string]string, error) {
 	return files, nil
 }
 
-// Commands are what the user should type next.
+// Commands returns the commands that the user should run next.
 func (m *Module) Commands() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "cd %s\n", Quoted(m.Dir))
@@ -107,12 +108,12 @@ func (m *Module) Commands() string {
 	return b.String()
 }
 
-// Indent puts blanks before each line.
+// Indent indents each line of text.
 func Indent(text string) string { return "    " + strings.ReplaceAll(text, "\n", "\n    ") }
 
-// moduleFiles are go.mod and go.sum for a checkout of gdask. They are copies of those of
-// its minimal plugin, which has the same dependencies, so that the module builds without
-// a network.
+// moduleFiles returns go.mod and go.sum for building against a gdask checkout. They are
+// copied from the checkout's minimal plugin, which has the same dependencies, so that the
+// module builds offline.
 func (m *Module) moduleFiles() (map[string]string, error) {
 	root, err := filepath.Abs(m.Replace)
 	if err != nil {
@@ -136,7 +137,7 @@ func (m *Module) moduleFiles() (map[string]string, error) {
 	return map[string]string{"go.mod": strings.Join(lines, "\n"), "go.sum": string(sum)}, nil
 }
 
-// Quoted is a path as go.mod and shells want it.
+// Quoted quotes a path for go.mod and shells, if necessary.
 func Quoted(path string) string {
 	if strings.ContainsAny(path, " \t'\"`(),") {
 		return strconv.Quote(path)
@@ -144,5 +145,5 @@ func Quoted(path string) string {
 	return path
 }
 
-// goVersion is the Go version of new modules: the oldest that the SDK builds with.
+// goVersion is the Go version for new modules: the oldest that the SDK supports.
 const goVersion = "1.26.0"

@@ -19,8 +19,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Decode sets cfg, a pointer to a struct, to its defaults and then to what data, a JSON object, has. The error joins a [field.Error] for
-// each mistake.
+// Decode sets cfg, a pointer to a struct, to its defaults and then decodes the JSON
+// object data into it. The error joins a [field.Error] for each invalid field.
 func Decode(data []byte, cfg any) error {
 	if err := setDefaults(cfg); err != nil {
 		return err
@@ -28,7 +28,8 @@ func Decode(data []byte, cfg any) error {
 	return DecodeInto(data, cfg)
 }
 
-// DecodeInto is [Decode] without the defaults: what data does not have stays as it is.
+// DecodeInto is like [Decode] but does not apply defaults. Fields missing from data are
+// left unchanged.
 func DecodeInto(data []byte, cfg any) error {
 	v := reflect.ValueOf(cfg)
 	if v.Kind() != reflect.Pointer || v.IsNil() {
@@ -53,12 +54,12 @@ func DecodeInto(data []byte, cfg any) error {
 	return errors.Join(r.mistakes...)
 }
 
-// reader sets Go values to those of a configuration, and collects the mistakes.
+// reader decodes a configuration into Go values and collects the errors.
 type reader struct{ mistakes []error }
 
 func (r *reader) fail(path string, err error) {
 	if secrets.IsSecret(path) {
-		err = errors.New("the value is not valid here") // the error may show it
+		err = errors.New("the value is not valid here") // the original error may reveal the secret
 	}
 	if path != "" {
 		err = &field.Error{Field: path, Err: err}
@@ -66,9 +67,9 @@ func (r *reader) fail(path string, err error) {
 	r.mistakes = append(r.mistakes, err)
 }
 
-// read sets v to the value of the field at the path.
+// read decodes the field at path into v.
 func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
-	if kindOf(data) == null { // as package json does it
+	if kindOf(data) == null { // same as encoding/json
 		if slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Map, reflect.Slice, reflect.Interface}, v.Kind()) {
 			v.SetZero()
 		}
@@ -114,12 +115,12 @@ func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
 	}
 }
 
-// readText has parse read a text or a number.
+// readText passes a JSON string or number to parse.
 func (r *reader) readText(path string, data json.RawMessage, what string, parse func(text string) error) {
 	text := string(data)
 	switch kindOf(data) {
 	case quoted:
-		_ = json.Unmarshal(data, &text) // it is valid
+		_ = json.Unmarshal(data, &text) // already validated
 	case list, mapping:
 		r.fail(path, fmt.Errorf("%s is not %s", shown(data), what))
 		return
@@ -139,7 +140,7 @@ func (r *reader) readStruct(path string, data json.RawMessage, v reflect.Value) 
 		return
 	}
 	object, known := objectOf(data), fieldsOf(v.Type())
-	given := map[string]string{} // by the name of the field, the name that was written
+	given := map[string]string{} // field name to the name as written
 	for _, written := range slices.Sorted(maps.Keys(object)) {
 		f := known.find(written)
 		if f == nil {
@@ -155,7 +156,7 @@ func (r *reader) readStruct(path string, data json.RawMessage, v reflect.Value) 
 	}
 }
 
-// unknown returns the error for a name that no field has.
+// unknown returns the error for a name that matches no field.
 func (known fields) unknown(name string) error {
 	var names []string
 	for _, f := range known {
@@ -175,7 +176,7 @@ func (r *reader) readMap(path string, data json.RawMessage, v reflect.Value) {
 		r.fail(path, fmt.Errorf("%s is not a mapping; write names with values, such as {NAME: VALUE}", shown(data)))
 		return
 	}
-	names := reflect.New(reflect.MapOf(v.Type().Key(), reflect.TypeFor[json.RawMessage]())) // package json reads the names
+	names := reflect.New(reflect.MapOf(v.Type().Key(), reflect.TypeFor[json.RawMessage]())) // let encoding/json parse the keys
 	if err := json.Unmarshal(data, names.Interface()); err != nil {
 		r.fail(path, errors.New("the names there must be whole numbers"))
 		return
@@ -190,7 +191,7 @@ func (r *reader) readMap(path string, data json.RawMessage, v reflect.Value) {
 	}
 }
 
-// readList also takes a single value, and a text with commas between the elements.
+// readList decodes a list. It also accepts a single value or a comma-separated string.
 func (r *reader) readList(path string, data json.RawMessage, v reflect.Value) {
 	if v.Type().Elem().Kind() == reflect.Uint8 {
 		if err := json.Unmarshal(data, v.Addr().Interface()); err != nil {
@@ -210,7 +211,7 @@ func (r *reader) readList(path string, data json.RawMessage, v reflect.Value) {
 		below.read("", item, v.Index(i))
 		for _, err := range below.mistakes {
 			if _, isField := errors.AsType[*field.Error](err); isField {
-				err = fmt.Errorf("element %d: %s", i+1, err) //nolint:errorlint // the path ends at the list, which has a line
+				err = fmt.Errorf("element %d: %s", i+1, err) //nolint:errorlint // the path must end at the list, which has a line number
 			}
 			r.fail(path, err)
 		}
@@ -235,7 +236,7 @@ func elements(data json.RawMessage) (items []json.RawMessage) {
 
 func objectOf(data json.RawMessage) map[string]json.RawMessage {
 	var object map[string]json.RawMessage
-	_ = json.Unmarshal(data, &object) // the caller knows that it is one
+	_ = json.Unmarshal(data, &object) // the caller checked that it is an object
 	return object
 }
 

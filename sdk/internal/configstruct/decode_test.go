@@ -24,7 +24,7 @@ type limits struct {
 	Wait  time.Duration `json:"wait"`
 }
 
-// ownJSON decodes itself, as types do that accept several forms.
+// ownJSON implements json.Unmarshaler, like types that accept several forms.
 type ownJSON struct{ Wait time.Duration }
 
 func (o *ownJSON) UnmarshalJSON(data []byte) error {
@@ -88,7 +88,7 @@ func TestValuesAreReadAsPeopleWriteThem(t *testing.T) {
 	} {
 		var got everything
 		err := DecodeInto([]byte(text), &got)
-		if strings.Contains(text, "small") { // the other field is read all the same
+		if strings.Contains(text, "small") { // the other field is still decoded
 			if err == nil || err.Error() != `small: "4k" is too large; give up to 255` {
 				t.Errorf("%s: %v", text, err)
 			}

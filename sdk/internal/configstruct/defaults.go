@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// setDefaults sets the fields of a struct, and of structs in it, to the values of their
-// default tags. cfg is a pointer to the struct.
+// setDefaults applies the default tags of a struct and its nested structs. cfg is a
+// pointer to the struct.
 func setDefaults(cfg any) error {
 	v := reflect.ValueOf(cfg).Elem()
 	if v.Kind() != reflect.Struct {
@@ -37,7 +37,7 @@ func setFields(v reflect.Value) error {
 }
 
 func setDefault(v reflect.Value, text string) error {
-	if d, ok := reflect.TypeAssert[*time.Duration](v.Addr()); ok { // authors may write negative ones
+	if d, ok := reflect.TypeAssert[*time.Duration](v.Addr()); ok { // defaults may be negative
 		if parsed, err := time.ParseDuration(text); err == nil {
 			*d = parsed
 			return nil
@@ -48,7 +48,8 @@ func setDefault(v reflect.Value, text string) error {
 	return errors.Join(r.mistakes...)
 }
 
-// defaultJSON returns the text of a default tag as JSON. Strings have no quotes there, and neither have texts such as 64KiB.
+// defaultJSON converts a default tag to JSON. In tags, strings and values such as 64KiB
+// are unquoted.
 func defaultJSON(t reflect.Type, text string) json.RawMessage {
 	if t.Kind() != reflect.String && json.Valid([]byte(text)) {
 		return json.RawMessage(text)

@@ -6,16 +6,17 @@ import (
 	"strings"
 )
 
-// structField is a field by the name that it has in a configuration.
+// structField is a struct field and its name in the configuration.
 type structField struct {
 	reflect.StructField
 	name  string
-	index []int // also through embedded structs
+	index []int // index path, including embedded structs
 }
 
 type fields []structField
 
-// fieldsOf returns the fields of a struct that package json knows, with those of embedded structs.
+// fieldsOf returns the fields of a struct that encoding/json would use, including
+// promoted fields.
 func fieldsOf(t reflect.Type) fields { return appendFields(nil, t, nil) }
 
 func appendFields(known fields, t reflect.Type, path []int) fields {
@@ -39,7 +40,7 @@ func appendFields(known fields, t reflect.Type, path []int) fields {
 	return known
 }
 
-// with adds a field. Of two with the same name, the one counts that is embedded less deeply.
+// with adds a field. If two fields have the same name, the less deeply embedded one wins.
 func (known fields) with(f structField) fields {
 	for i := range known {
 		if known[i].name == f.name {
@@ -52,16 +53,15 @@ func (known fields) with(f structField) fields {
 	return append(known, f)
 }
 
-// promoted returns whether json treats the fields of an embedded struct as those of the
-// outer one.
+// promoted reports whether encoding/json promotes the fields of embedded struct f.
 func promoted(f reflect.StructField) bool {
 	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 	isPointer := f.Type.Kind() == reflect.Pointer && f.Type.Elem().Kind() == reflect.Struct && f.IsExported()
 	return f.Anonymous && name == "" && (isPointer || f.Type.Kind() == reflect.Struct)
 }
 
-// find returns the field that a name means; nil when there is none. Capitals do not count, as in package json, and neither does the
-// difference between - and _.
+// find returns the field that matches name, or nil. As in encoding/json, case is ignored,
+// and so is the difference between - and _.
 func (known fields) find(name string) *structField {
 	var similar *structField
 	for i := range known {
@@ -75,10 +75,10 @@ func (known fields) find(name string) *structField {
 	return similar
 }
 
-// simple is the same for all spellings of a name.
+// simple normalizes the spelling of a name.
 func simple(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "-")) }
 
-// in returns the field of a struct. It makes the embedded structs on the way to it.
+// in returns the field within v, allocating embedded structs as needed.
 func (f *structField) in(v reflect.Value) reflect.Value {
 	for _, i := range f.index {
 		if v.Kind() == reflect.Pointer {

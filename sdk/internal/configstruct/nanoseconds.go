@@ -10,8 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// withNanoseconds returns a value for a type that decodes itself, probably with package json: in that, durations are nanoseconds, and
-// not texts such as "1m30s" or numbers of seconds, as people write them. Other values stay as they are, also wrong ones.
+// withNanoseconds prepares data for a type that decodes itself, most likely with
+// encoding/json, which expects durations in nanoseconds. It converts strings such as
+// "1m30s" and numbers of seconds. Other values, including invalid ones, are left
+// unchanged.
 func withNanoseconds(data []byte, t reflect.Type) []byte {
 	var v any
 	d := json.NewDecoder(bytes.NewReader(data))
@@ -26,13 +28,13 @@ func withNanoseconds(data []byte, t reflect.Type) []byte {
 	return converted
 }
 
-// convertDurations converts the durations in a value of the type. It returns whether there were any.
+// convertDurations converts the durations in a value of type t and reports whether it found any.
 func convertDurations(v *any, t reflect.Type) (changed bool) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 	switch value := (*v).(type) {
-	case string, json.Number: // a number has no unit, and is seconds
+	case string, json.Number: // a bare number means seconds
 		if t != reflect.TypeFor[time.Duration]() {
 			return false
 		}
@@ -40,7 +42,7 @@ func convertDurations(v *any, t reflect.Type) (changed bool) {
 			*v = int64(d)
 			return true
 		}
-		*v = fmt.Sprint(value) // which package json refuses
+		*v = fmt.Sprint(value) // make encoding/json reject it
 		return true
 	case []any:
 		if t.Kind() == reflect.Slice || t.Kind() == reflect.Array {
@@ -58,7 +60,8 @@ func convertDurations(v *any, t reflect.Type) (changed bool) {
 	return changed
 }
 
-// typeOfField returns the type of a field by its name in JSON, or that of the values of a map; nil when there is none.
+// typeOfField returns the type of the struct field with the given JSON name, or the
+// element type of a map. It returns nil if there is none.
 func typeOfField(t reflect.Type, name string) reflect.Type {
 	if t.Kind() == reflect.Map {
 		return t.Elem()

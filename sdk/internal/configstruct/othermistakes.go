@@ -9,8 +9,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// OtherMistakes returns those errors of a class that are about fields which users have set correctly. wrong has the fields that could not be
-// read: the class saw their defaults, so its other errors may only follow from that.
+// OtherMistakes returns the errors in err, reported by a class, that concern fields which
+// the user set and which were decoded successfully. wrong holds the errors of the fields
+// that failed to decode. The class saw their defaults, so its remaining errors may only
+// be consequences of that.
 func OtherMistakes(data []byte, wrong, err error) error {
 	var others []error
 	for _, e := range field.Errors(err) {
@@ -24,7 +26,7 @@ func OtherMistakes(data []byte, wrong, err error) error {
 	return errors.Join(others...)
 }
 
-// isGiven reports whether a configuration has the field at a path.
+// isGiven reports whether data sets the field at path.
 func isGiven(data json.RawMessage, path string) bool {
 	name, below, more := strings.Cut(path, ".")
 	object := objectOf(data)

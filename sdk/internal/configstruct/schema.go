@@ -1,5 +1,5 @@
-// Package configstruct makes a struct the configuration of a plugin class: json tags name the fields,
-// tags default:"..." have their defaults, and doc:"..." explains them.
+// Package configstruct uses a struct as the configuration of a plugin class. json tags
+// name the fields, default tags set their defaults, and doc tags describe them.
 package configstruct
 
 import (
@@ -11,24 +11,23 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// maxDepth is how many mappings within mappings a schema describes. A type may contain itself.
+// maxDepth limits the nesting depth of a schema, since a type can be recursive.
 const maxDepth = 8
 
-// Schema returns the JSON schema of a configuration struct; nil when it has no
-// fields.
+// Schema returns the JSON schema of a configuration struct, or nil if it has no fields.
 func Schema[C any]() json.RawMessage {
 	t := reflect.TypeFor[C]()
 	if t.Kind() != reflect.Struct || t.NumField() == 0 {
 		return nil
 	}
 	data, err := json.Marshal(typeSchema(t, maxDepth))
-	if err != nil { // only for types that json cannot name at all
+	if err != nil { // only for types that JSON cannot represent
 		return nil
 	}
 	return data
 }
 
-// property has the parts of JSON schema that Go types need.
+// property is the subset of JSON Schema needed to describe Go types.
 type property struct {
 	Type        string               `json:"type,omitempty"`
 	Format      string               `json:"format,omitempty"` // Duration or Bytes
@@ -39,7 +38,7 @@ type property struct {
 	Items       *property            `json:"items,omitempty"`
 }
 
-// Formats of texts by which `gdask config schema` knows what they may be.
+// String formats that `gdask config schema` recognizes.
 const (
 	Duration = "gdask-duration"
 	Bytes    = "gdask-bytes"
@@ -54,7 +53,7 @@ func typeSchema(t reflect.Type, depth int) *property {
 		return &property{Type: "string", Format: Duration}
 	case *units.Bytes:
 		return &property{Type: "string", Format: Bytes}
-	case json.Unmarshaler: // it may read anything
+	case json.Unmarshaler: // may accept anything
 		return &property{}
 	case encoding.TextUnmarshaler:
 		return &property{Type: "string"}

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// kind is what a value is in JSON.
+// kind is the type of a JSON value.
 type kind int
 
 const (
@@ -37,7 +37,7 @@ func kindOf(data json.RawMessage) kind {
 	return number
 }
 
-// shown returns a value for an error.
+// shown formats a value for an error message.
 func shown(data json.RawMessage) string {
 	switch kindOf(data) {
 	case list:
@@ -48,7 +48,7 @@ func shown(data json.RawMessage) string {
 	return string(data)
 }
 
-// readSingle sets a text, number or truth value.
+// readSingle decodes a string, number or boolean.
 func readSingle(data json.RawMessage, v reflect.Value) error {
 	switch k := kindOf(data); {
 	case v.Kind() == reflect.String:
@@ -71,14 +71,15 @@ func readSingle(data json.RawMessage, v reflect.Value) error {
 	return json.Unmarshal(data, v.Addr().Interface())
 }
 
-// readNumber sets a number, which may be a text: JSON has no infinity, and people write 4k.
+// readNumber decodes a number. It may be given as a string, because JSON has no infinity
+// and users write values like 4k.
 func readNumber(data json.RawMessage, v reflect.Value) error {
 	if json.Unmarshal(data, v.Addr().Interface()) == nil {
 		return nil
 	}
 	text := string(data)
 	if kindOf(data) == quoted {
-		_ = json.Unmarshal(data, &text) // it is valid
+		_ = json.Unmarshal(data, &text) // already validated
 	}
 	if v.CanFloat() {
 		f, err := units.ParseNumber(text)

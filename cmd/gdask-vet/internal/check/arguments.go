@@ -12,7 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/task/conversion"
 )
 
-// problem says why an argument would be refused for a parameter, or returns "".
+// problem returns the reason why e would be rejected for a parameter of type want, or ""
+// if it is accepted.
 func (a arguments) problem(e ast.Expr, want *typeInfo) string {
 	value := a.c.Info.Types[e]
 	switch {
@@ -38,7 +39,7 @@ func (a arguments) problem(e ast.Expr, want *typeInfo) string {
 	return a.typeProblem(value.Type, want)
 }
 
-// elementProblem is problem for the elements of a slice that is written down as []any{...}, and the like.
+// elementProblem is like problem for the elements of a slice literal such as []any{...}.
 func (a arguments) elementProblem(e ast.Expr, want *typeInfo) string {
 	list, ok := ast.Unparen(e).(*ast.CompositeLit)
 	if !ok {
@@ -61,7 +62,7 @@ func (a arguments) elementProblem(e ast.Expr, want *typeInfo) string {
 	return ""
 }
 
-// typeProblem does the same as problem, for values that are not constants.
+// typeProblem is like problem for non-constant values.
 func (a arguments) typeProblem(t types.Type, want *typeInfo) string {
 	if want.unknown() || types.IsInterface(t) || hasTypeParameter(t) {
 		return "" // an interface may hold a future
@@ -89,7 +90,8 @@ func (a arguments) typeProblem(t types.Type, want *typeInfo) string {
 	return ""
 }
 
-// resultOfFuture returns the type of a future's result. It returns nil for futures that package gdask does not know.
+// resultOfFuture returns the result type of a future. The result is nil for future types
+// defined outside package gdask.
 func resultOfFuture(t types.Type) (result types.Type, isFuture bool) {
 	if types.NewMethodSet(t).Lookup(nil, "TaskKey") == nil {
 		return nil, false
@@ -106,7 +108,8 @@ func resultOfFuture(t types.Type) (result types.Type, isFuture bool) {
 	return nil, true
 }
 
-// isActor reports whether the type is a gdask.Actor, which is an argument as it is and as the result of its task.
+// isActor reports whether t is a gdask.Actor, which can be passed directly or as the
+// result of its task.
 func isActor(t types.Type) bool {
 	name, ok := types.Unalias(t).(*types.Named)
 	return ok && name.Obj().Name() == "Actor" && isOf(name.Obj(), GdaskPath)
@@ -124,7 +127,8 @@ func elementType(t types.Type) types.Type {
 	return nil
 }
 
-// mayBeFuture reports whether a type is a future, or a container of futures, or an interface that may hold one.
+// mayBeFuture reports whether t is a future, a container of futures, or an interface that
+// may hold one.
 func mayBeFuture(t types.Type) bool {
 	for range maxElements {
 		if _, ok := resultOfFuture(t); ok || types.IsInterface(t) {
@@ -139,11 +143,11 @@ func mayBeFuture(t types.Type) bool {
 
 func isNumeric(v constant.Value) bool { return v.Kind() == constant.Int || v.Kind() == constant.Float }
 
-// holds reports whether a type of numbers can represent a constant exactly.
+// holds reports whether numeric kind k can represent v exactly.
 func holds(k reflect.Kind, v constant.Value) bool {
 	switch k {
 	case reflect.Float64:
-		return true // constants are rounded when they become a float64
+		return true // constants are rounded on conversion to float64
 	case reflect.Float32:
 		f, _ := constant.Float64Val(v)
 		return float64(float32(f)) == f
@@ -156,7 +160,7 @@ func holds(k reflect.Kind, v constant.Value) bool {
 	return constant.Compare(n, token.GEQ, low) && constant.Compare(n, token.LEQ, high)
 }
 
-// limits returns the smallest and the largest integer of a kind.
+// limits returns the minimum and maximum values of an integer kind.
 func limits(k reflect.Kind) (low, high constant.Value) {
 	switch k {
 	case reflect.Int8:

@@ -6,7 +6,7 @@ import (
 	"reflect"
 )
 
-// checkCall checks a call of a function or method of package gdask.
+// checkCall checks a call to a function or method of package gdask.
 func (c *checker) checkCall(call *ast.CallExpr) {
 	fn := calledGdask(c.Info, call)
 	if fn == nil {
@@ -39,7 +39,8 @@ func (c *checker) checkCall(call *ast.CallExpr) {
 	}
 }
 
-// functionOf returns the expression for the registered function that a call is about, and nil if there is none.
+// functionOf returns the expression for the registered function that call invokes, or nil
+// if there is none.
 func (c *checker) functionOf(call *ast.CallExpr, fn *types.Func) ast.Expr {
 	if recv := fn.Signature().Recv(); recv != nil && isFunctionType(recv.Type()) {
 		if method, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr); ok && !c.isMethodExpression(method) {
@@ -55,12 +56,12 @@ func (c *checker) functionOf(call *ast.CallExpr, fn *types.Func) ast.Expr {
 	return nil
 }
 
-// isMethodExpression recognizes (*Function[int]).Submit.
+// isMethodExpression reports whether s is a method expression such as (*Function[int]).Submit.
 func (c *checker) isMethodExpression(s *ast.SelectorExpr) bool {
 	return c.Info.Types[s.X].IsType()
 }
 
-// takesFutures is false for calls that are no tasks.
+// takesFutures reports whether fn creates tasks and therefore accepts futures as arguments.
 func takesFutures(fn *types.Func) bool {
 	switch fn.Name() {
 	case "Submit", "Map", "Delay":
@@ -69,12 +70,12 @@ func takesFutures(fn *types.Func) bool {
 	return false
 }
 
-// arguments checks those of one call.
+// arguments checks the arguments of one call.
 type arguments struct {
 	c         *checker
-	function  string // as the source has it
+	function  string // as written in the source
 	signature *Signature
-	futures   bool // may be among them
+	futures   bool // whether futures are allowed
 }
 
 func (a arguments) check(call *ast.CallExpr, args []ast.Expr) {
@@ -92,7 +93,8 @@ func (a arguments) report(e ast.Expr, i int, problem string) {
 	}
 }
 
-// checkCount reports a wrong number of arguments. A context among them is a likely reason.
+// checkCount checks the number of arguments. If one of them is a context, the report
+// names it as the likely cause.
 func (a arguments) checkCount(call *ast.CallExpr, args []ast.Expr) bool {
 	want, least := len(a.signature.Params), ""
 	if a.signature.Variadic {
@@ -115,7 +117,8 @@ func (a arguments) checkCount(call *ast.CallExpr, args []ast.Expr) bool {
 	return false
 }
 
-// checkMap checks the arguments of Map: slices, whose elements are the arguments of the single calls.
+// checkMap checks the arguments of Map, which are slices holding the arguments of the
+// individual calls.
 func (a arguments) checkMap(call *ast.CallExpr, args []ast.Expr) {
 	if !a.checkCount(call, args) {
 		return
@@ -127,7 +130,7 @@ func (a arguments) checkMap(call *ast.CallExpr, args []ast.Expr) {
 		column, isSlice := t.Underlying().(*types.Slice)
 		switch {
 		case types.IsInterface(t) || hasTypeParameter(t) || want.unknown():
-			slices++ // perhaps
+			slices++ // may be a slice at run time
 		case !isSlice || text(t) == want.Text:
 			a.report(e, i, a.problem(e, want))
 		default:
@@ -178,7 +181,8 @@ func (c *checker) checkAttribute(call *ast.CallExpr) {
 	}
 }
 
-// actorMember returns the type of an actor's object, and the name of the method or field that a call is about.
+// actorMember returns the type of the actor's object and the name of the method or field
+// that call refers to.
 func (c *checker) actorMember(call *ast.CallExpr) (object types.Type, name string, ok bool) {
 	if len(call.Args) < 3 {
 		return nil, "", false
@@ -191,7 +195,8 @@ func (c *checker) actorMember(call *ast.CallExpr) (object types.Type, name strin
 	return actor.TypeArgs().At(0), name, ok
 }
 
-// checkRegistration checks what gdask.Func and ActorFunc would refuse when the program starts.
+// checkRegistration reports registrations that gdask.Func or ActorFunc would reject at
+// program startup.
 func (c *checker) checkRegistration(call *ast.CallExpr) {
 	if len(call.Args) != 2 {
 		return
@@ -220,7 +225,7 @@ func (c *checker) checkRegistration(call *ast.CallExpr) {
 	}
 }
 
-// cannotTravel is true for what can be neither an argument nor a result.
+// cannotTravel reports whether t cannot be serialized as an argument or result.
 func cannotTravel(t types.Type) bool {
 	switch kindOf(t.Underlying()) {
 	case reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr:
@@ -229,7 +234,7 @@ func cannotTravel(t types.Type) bool {
 	return false
 }
 
-// checkResult compares the result of a function with the type argument of the call that names it.
+// checkResult checks a function's result type against the call's type argument.
 func (c *checker) checkResult(call *ast.CallExpr, name string, fn *types.Signature, want types.Type, caller string) {
 	results := fn.Results().Len()
 	if results > 0 && text(fn.Results().At(results-1).Type()) == text(types.Universe.Lookup("error").Type()) {
@@ -247,7 +252,7 @@ func (c *checker) checkResult(call *ast.CallExpr, name string, fn *types.Signatu
 	}
 }
 
-// typeArgument returns a type argument of a call, also one that the compiler has inferred.
+// typeArgument returns the i'th type argument of a call, whether explicit or inferred.
 func (c *checker) typeArgument(call *ast.CallExpr, i int) types.Type {
 	fun := ast.Unparen(call.Fun)
 	switch f := fun.(type) {

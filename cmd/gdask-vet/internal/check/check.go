@@ -1,4 +1,4 @@
-// Package check finds mistakes in source text that uses package gdask.
+// Package check statically checks source code that uses package gdask.
 package check
 
 import (
@@ -8,33 +8,33 @@ import (
 	"go/types"
 )
 
-// The paths of packages whose functions matter here.
+// Import paths of the packages whose calls are checked.
 const (
 	GdaskPath   = "github.com/gdask/gdask/sdk/gdask"
 	clusterPath = "github.com/gdask/gdask/core/cluster"
 	sdkPath     = "github.com/gdask/gdask/sdk"
 )
 
-// Package is a package as source text, with its types.
+// Package is a parsed and type-checked package.
 type Package struct {
 	Fset  *token.FileSet
 	Files []*ast.File
 	Types *types.Package
 	Info  *types.Info
-	// Imported has the functions of the packages that it imports, by their paths.
+	// Imported holds the registered functions of imported packages, keyed by import path.
 	Imported map[string]Functions
 }
 
-// Functions are the functions that a package has registered, by the names of its exported variables.
+// Functions holds a package's registered functions, keyed by exported variable name.
 type Functions map[string]*Signature
 
-// Mistake is a call that the program would refuse when it runs.
+// Mistake is a call that would be rejected at run time.
 type Mistake struct {
 	Pos  token.Pos
 	Text string
 }
 
-// Check returns the mistakes in a package, and the functions that other packages can call.
+// Check returns the mistakes in the package and the registered functions that it exports.
 func (p *Package) Check() ([]Mistake, Functions) {
 	c := &checker{Package: p, functions: findFunctions(p)}
 	for _, file := range p.Files {
@@ -68,10 +68,11 @@ func (c *checker) reportf(at token.Pos, format string, args ...any) {
 	c.mistakes = append(c.mistakes, Mistake{at, fmt.Sprintf(format, args...)})
 }
 
-// calledGdask returns the function or method of package gdask that a call is for, and nil for all others.
+// calledGdask returns the callee if it is a function or method of package gdask, and nil
+// otherwise.
 func calledGdask(info *types.Info, call *ast.CallExpr) *types.Func {
 	fun := ast.Unparen(call.Fun)
-	switch f := fun.(type) { // with type arguments
+	switch f := fun.(type) { // strip type arguments
 	case *ast.IndexExpr:
 		fun = ast.Unparen(f.X)
 	case *ast.IndexListExpr:
@@ -92,7 +93,7 @@ func calledGdask(info *types.Info, call *ast.CallExpr) *types.Func {
 	return nil
 }
 
-// isOf reports whether a function or type belongs to the package with the path.
+// isOf reports whether o belongs to the package with the given import path.
 func isOf(o types.Object, path string) bool {
 	return o.Pkg() != nil && packagePath(o.Pkg()) == path
 }

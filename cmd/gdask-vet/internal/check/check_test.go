@@ -19,16 +19,16 @@ import (
 	"github.com/gdask/gdask/sdk/task/conversion"
 )
 
-// sources checks the types of packages in source text.
+// sources type-checks packages from source.
 type sources struct {
 	t        *testing.T
 	fset     *token.FileSet
-	compiled types.Importer            // of gdask and the standard library
-	own      map[string]*types.Package // of testdata
+	compiled types.Importer            // for gdask and the standard library
+	own      map[string]*types.Package // testdata packages
 	imported map[string]Functions
 }
 
-// newSources finds the compiled packages that some packages need.
+// newSources locates the export data for the given packages and their dependencies.
 func newSources(t *testing.T, packages ...string) *sources {
 	t.Helper()
 	list := exec.Command("go", append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}"}, packages...)...)
@@ -75,7 +75,8 @@ func (s *sources) check(path string, files ...string) (*types.Package, []*ast.Fi
 	return p, parsed, info
 }
 
-// find looks for mistakes in a folder of testdata. The comments there say what it has to report: want `regular expression`.
+// find checks a testdata directory. Comments of the form want `regular expression` mark
+// the expected reports.
 func (s *sources) find(folder string) {
 	s.t.Helper()
 	files, err := filepath.Glob(filepath.Join("testdata", folder, "*.go"))
@@ -124,12 +125,13 @@ func (s *sources) wanted(files []*ast.File) map[string]*regexp.Regexp {
 
 func TestMistakesAreReportedAndNothingElse(t *testing.T) {
 	s := newSources(t, GdaskPath, clusterPath)
-	s.find("lib") // whose functions the program calls
+	s.find("lib") // the program calls its functions
 	s.find("program")
 	s.find("nomain")
 }
 
-// TestTheRuleIsThatOfRunningPrograms compares what the analyser knows of types with what package reflect says.
+// TestTheRuleIsThatOfRunningPrograms compares the analyzer's view of types with package
+// reflect's.
 func TestTheRuleIsThatOfRunningPrograms(t *testing.T) {
 	s := newSources(t, "errors", "fmt", "log/slog", "math/big", "net", "reflect", "time")
 	_, files, info := s.check(reflect.TypeFor[count]().PkgPath(), "sampletypes_test.go")

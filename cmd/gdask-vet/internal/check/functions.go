@@ -6,14 +6,14 @@ import (
 	"go/types"
 )
 
-// Signature describes a function that is registered with gdask.Func.
+// Signature describes a function registered with gdask.Func.
 type Signature struct {
-	Type     string // for people
+	Type     string // for diagnostics
 	Params   []*typeInfo
 	Variadic bool
 }
 
-// signatureOf returns the signature of a Go function, without its context.
+// signatureOf returns the signature of a Go function, omitting its context parameter.
 func signatureOf(t *types.Signature) *Signature {
 	s := &Signature{Type: shortText(t), Variadic: t.Variadic()}
 	for i := range t.Params().Len() {
@@ -34,14 +34,14 @@ func (s *Signature) accepts(i int) *typeInfo {
 	return s.Params[i]
 }
 
-// functions finds out which registered function an expression stands for.
+// functions resolves expressions to registered functions.
 type functions struct {
 	from     *Package
-	assigned map[types.Object][]ast.Expr // what variables get, if they are not parameters
-	open     map[types.Object]bool       // of variables that are being resolved
+	assigned map[types.Object][]ast.Expr // values assigned to non-parameter variables
+	open     map[types.Object]bool       // variables currently being resolved
 }
 
-// findFunctions collects the assignments to variables that are a *gdask.Function.
+// findFunctions collects the assignments to variables of type *gdask.Function.
 func findFunctions(p *Package) *functions {
 	f := &functions{from: p, assigned: map[types.Object][]ast.Expr{}, open: map[types.Object]bool{}}
 	later := map[types.Object][]ast.Expr{}
@@ -77,7 +77,8 @@ func findFunctions(p *Package) *functions {
 	return f
 }
 
-// valueFor returns what the variable with this index gets: nothing, an expression, or nil for a result of a call with several.
+// valueFor returns the value assigned to variable i: no element if there is no
+// initializer, the expression, or a nil element if it comes from a multi-value call.
 func valueFor(i, variables int, values []ast.Expr) []ast.Expr {
 	switch len(values) {
 	case 0:
@@ -88,7 +89,8 @@ func valueFor(i, variables int, values []ast.Expr) []ast.Expr {
 	return []ast.Expr{nil}
 }
 
-// isFunction reports whether a variable is a *gdask.Function. Fields of structs are left out: each struct may have another function there.
+// isFunction reports whether o is a variable of type *gdask.Function. Struct fields are
+// excluded because each instance may hold a different function.
 func isFunction(o types.Object) bool {
 	v, ok := o.(*types.Var)
 	return ok && !v.IsField() && isFunctionType(v.Type())
@@ -103,8 +105,8 @@ func isFunctionType(t types.Type) bool {
 	return ok && name.Obj().Name() == "Function" && isOf(name.Obj(), GdaskPath)
 }
 
-// resolve returns the signature of the function that an expression stands for. It returns nil when there may be several, or when
-// the function belongs to another program.
+// resolve returns the signature of the function that e refers to. It returns nil if there
+// are several candidates or the function belongs to another program.
 func (f *functions) resolve(e ast.Expr) *Signature {
 	switch e := ast.Unparen(e).(type) {
 	case *ast.Ident:
@@ -117,7 +119,7 @@ func (f *functions) resolve(e ast.Expr) *Signature {
 	return nil
 }
 
-// ofCall resolves gdask.Func and ActorFunc, and the method With.
+// ofCall resolves calls to gdask.Func, ActorFunc and the With method.
 func (f *functions) ofCall(call *ast.CallExpr) *Signature {
 	fn := calledGdask(f.from.Info, call)
 	if fn == nil {
@@ -139,7 +141,7 @@ func (f *functions) ofCall(call *ast.CallExpr) *Signature {
 	return nil
 }
 
-// ofVariable resolves a variable of this package or of one that it imports.
+// ofVariable resolves a variable in this package or an imported one.
 func (f *functions) ofVariable(o types.Object) *Signature {
 	if !isFunction(o) || f.open[o] {
 		return nil
@@ -160,7 +162,7 @@ func (f *functions) ofVariable(o types.Object) *Signature {
 	return found
 }
 
-// exported returns the functions that packages which import this one can call.
+// exported returns the registered functions that are visible to importing packages.
 func (f *functions) exported() Functions {
 	found := Functions{}
 	scope := f.from.Types.Scope()

@@ -6,13 +6,14 @@ import (
 	"regexp"
 )
 
-// directive is the comment by which staticcheck and others ignore mistakes.
+// directive matches the staticcheck-style comment that suppresses reports.
 var directive = regexp.MustCompile(`^//lint:(file-)?ignore (?:\S+,)?gdask(?:,\S+)? \S`)
 
-// section is a part of a file.
+// section is a range of positions in a file.
 type section struct{ from, to token.Pos }
 
-// ignoredIn returns the sections of a file that comments ignore: all of it, or what begins at the line of the comment or at the next one.
+// ignoredIn returns the sections of f that directives suppress: the whole file, or the
+// nodes that start on a directive's line or the next one.
 func ignoredIn(fset *token.FileSet, f *ast.File) (ignored []section) {
 	lines := map[int]bool{}
 	for _, group := range f.Comments {

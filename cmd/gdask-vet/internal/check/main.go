@@ -6,7 +6,8 @@ import (
 	"go/types"
 )
 
-// checkMain reports a program that starts a cluster of its own processes, which need Main to become workers.
+// checkMain reports a program that starts its own worker processes but does not call
+// Main, which they need to become workers.
 func (c *checker) checkMain() {
 	if c.Types.Name() != "main" || c.Types.Scope().Lookup("main") == nil {
 		return
@@ -36,7 +37,8 @@ func (c *checker) checkMain() {
 	}
 }
 
-// beginsMain recognizes the functions that make a worker of the program if it was started as one.
+// beginsMain reports whether o is one of the functions that run the worker when the
+// program is started as one.
 func beginsMain(o types.Object) bool {
 	f, ok := o.(*types.Func)
 	if !ok {
@@ -53,7 +55,7 @@ func beginsMain(o types.Object) bool {
 	return false
 }
 
-// constantText returns the value of a constant text.
+// constantText returns the value of a string constant.
 func (c *checker) constantText(e ast.Expr) (string, bool) {
 	v := c.Info.Types[e].Value
 	if v == nil || v.Kind() != constant.String {

@@ -10,21 +10,22 @@ import (
 	"github.com/gdask/gdask/sdk/task/conversion"
 )
 
-// typeInfo is what package conversion needs to know of a type. Unlike a types.Type it can be a fact, which other packages read. The
-// zero value stands for a type that is not known before the program runs, which becomes any other.
+// typeInfo describes a type for package conversion. Unlike types.Type, it can be exported
+// as a fact to other packages. The zero value represents a type that is unknown until run
+// time and converts to any other.
 type typeInfo struct {
 	Text     string // equal for identical types
-	Short    string // for people
-	Under    string // the text of the underlying type
+	Short    string // for diagnostics
+	Under    string // Text of the underlying type
 	HasName  bool
 	TypeKind reflect.Kind
-	Element  *typeInfo // of slices, arrays and maps
-	Methods  []string  // with their types, sorted
+	Element  *typeInfo // for slices, arrays and maps
+	Methods  []string  // names and types, sorted
 }
 
 var _ conversion.Type[*typeInfo] = (*typeInfo)(nil)
 
-// maxElements bounds the levels of lists in lists that are described, since a type may be a list of itself.
+// maxElements limits the nesting depth of element types, since a type can be recursive.
 const maxElements = 8
 
 func infoOf(t types.Type) *typeInfo { return describe(t, maxElements) }
@@ -51,10 +52,11 @@ func describe(t types.Type, levels int) *typeInfo {
 	return info
 }
 
-// shortText returns a type as people write it.
+// shortText formats a type as it appears in source code.
 func shortText(t types.Type) string { return types.TypeString(t, (*types.Package).Name) }
 
-// text returns the same text for identical types, whatever aliases their source uses.
+// text returns a canonical string for t. Identical types have the same string regardless
+// of aliases.
 func text(t types.Type) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Basic:
@@ -104,7 +106,7 @@ func tupleText(t *types.Tuple) string {
 	return strings.Join(texts, ",")
 }
 
-// packagePath leaves out the name of the test that a package is compiled for.
+// packagePath returns p's import path without the test variant suffix.
 func packagePath(p *types.Package) string {
 	path, _, _ := strings.Cut(p.Path(), " ")
 	return path
@@ -192,7 +194,7 @@ func (t *typeInfo) Elem() *typeInfo {
 
 func (t *typeInfo) unknown() bool { return t.TypeKind == reflect.Invalid }
 
-// AssignableTo implements conversion.Type by the rule of Go.
+// AssignableTo implements conversion.Type using Go's assignability rules.
 func (t *typeInfo) AssignableTo(to *typeInfo) bool {
 	switch {
 	case t.unknown() || to.unknown(), t.Text == to.Text:
