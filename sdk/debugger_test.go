@@ -22,7 +22,8 @@ import (
 
 var printedDirectory = regexp.MustCompile(` gdask --config=\S+/debug.yaml --plugin-dir=(\S+) --worker-class=tested\n$`)
 
-// startForDebugger starts the class as a debugger would. The variable is for the process that gdask starts then.
+// startForDebugger starts the class the way a debugger would. It returns the environment
+// variable to set for the proxy that gdask starts.
 func startForDebugger(t *testing.T) (cmd *exec.Cmd, variable string) {
 	t.Helper()
 	cmd, _, _ = child(t, nil, "debug")
@@ -70,7 +71,8 @@ func TestThePluginEndsWithTheOneInTheDebugger(t *testing.T) {
 	}
 }
 
-// A configuration or a lock file may have the checksum of the installed plugin, which is not that of the script in its place.
+// A configuration or lock file may pin the installed plugin's checksum, which differs
+// from the checksum of the script that replaces it.
 func TestTheCommandForTheDebuggerNamesTheChecksumOfItsScript(t *testing.T) {
 	debugged, variable := startForDebugger(t)
 	dir := filepath.Dir(strings.TrimPrefix(variable, attach.SocketEnv+"="))

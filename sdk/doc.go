@@ -1,8 +1,9 @@
-// Package sdk is what the main function of a gdask plugin calls. This worker class is a complete
-// plugin. It prints the name of each function that it runs:
+// Package sdk is the entry point for gdask plugins. A plugin is an executable whose main
+// function calls [Serve]. The following complete plugin implements a worker class that
+// prints the name of each function it runs:
 //
 //	type announced struct {
-//		Prefix string `json:"prefix" default:"running" doc:"what each line begins with"`
+//		Prefix string `json:"prefix" default:"running" doc:"prefix for each line"`
 //	}
 //
 //	func (a *announced) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
@@ -14,27 +15,28 @@
 //		sdk.Serve(worker.New("announced", func(a *announced) (worker.Executor, error) { return a, nil }))
 //	}
 //
-// `gdask plugin new announced` writes a module for it. The manual leads from there to a plugin that others install, in
-// core/docs/write-a-worker-class.md, write-a-protocol.md and write-a-cluster-manager.md. Packages [worker], [comm]
-// and [clustermanager] have the interfaces.
+// Run "gdask plugin new announced" to generate a module for it. For guides to writing and
+// publishing each kind of plugin, see write-a-worker-class.md, write-a-protocol.md and
+// write-a-cluster-manager.md in core/docs. The interfaces to implement are in packages
+// [worker], [comm] and [clustermanager].
 //
-// What happens to a worker plugin, in this order:
+// The lifecycle of a worker plugin is:
 //
-//  1. gdask executes the file, and Serve answers with a line on standard output.
-//     Print nothing before you call Serve.
-//  2. Configure gives the class its configuration.
-//  3. StartWorker is called, once for each worker. Most plugins have one for each
+//  1. gdask starts the executable, and Serve writes a handshake line to stdout. Do not
+//     print anything before calling Serve.
+//  2. Configure passes the class its configuration.
+//  3. StartWorker is called once for each worker. Most plugins run one worker per
 //     process.
-//  4. The workers get tasks from the scheduler. The program that has started the
-//     plugin only checks that the process answers.
-//  5. The workers are stopped: because that program asks, because it has ended, or by
+//  4. The workers receive tasks from the scheduler. The parent process only checks that
+//     the plugin is responsive.
+//  5. The workers are stopped when the parent requests it, when the parent exits, or on
 //     SIGTERM.
-//  6. Serve ends the process.
+//  6. Serve exits the process.
 //
-// [WorkerClass] has the details of steps 2 to 5, for plugins that do not use
-// worker.New.
+// Plugins that do not use worker.New can find the details of steps 2 through 5 in
+// [WorkerClass].
 package sdk
 
-// Version is the version of the SDK. It is shown to users. Whether a plugin fits to the
-// program that starts it is decided by the services that the plugin lists instead.
+// Version is the SDK version. It is informational only: compatibility between a plugin
+// and gdask is determined by the services that the plugin lists.
 const Version = "0.1.0"

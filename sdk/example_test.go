@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// announced prints the name of each function that it runs. Its fields are what users write under
+// announced prints the name of each function that it runs. Users set its fields under
 // plugins.worker.announced.config.
 type announced struct {
 	Prefix string `json:"prefix" default:"running" doc:"what each line begins with"`
@@ -19,7 +19,8 @@ func (a *announced) Execute(ctx context.Context, t worker.Task) (worker.Result, 
 	return t.Run(ctx)
 }
 
-// The main function of a worker class, whose executable has the name gdask-plugin-worker-announced.
+// This example is the main function of a worker class whose executable is named
+// gdask-plugin-worker-announced.
 func Example() {
 	sdk.Serve(worker.New("announced", func(a *announced) (worker.Executor, error) { return a, nil }))
 }

@@ -20,34 +20,35 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Plugin is a class that a process can serve: a *worker.Class, a WorkerClass, a *comm.Class or a *clustermanager.Class.
+// A Plugin is a class that a process can serve: a *worker.Class, a [WorkerClass], a
+// *comm.Class or a *clustermanager.Class.
 type Plugin interface {
-	// Kind is "worker", "comm", "cluster" or "graph".
+	// Kind returns the plugin kind: "worker", "comm", "cluster" or "graph".
 	Kind() string
-	// Name is what users call the class.
+	// Name returns the name that users select the class by.
 	Name() string
 }
 
-// Description is what a plugin says about itself: the JSON that "describe"
-// prints, and the answer to the Describe call.
+// A Description holds a plugin's metadata. It is printed as JSON by the "describe"
+// command and returned by the Describe RPC.
 type Description struct {
-	Kind         string          `json:"kind"`                    // "worker", ...
-	Name         string          `json:"name"`                    // what users call it
+	Kind         string          `json:"kind"`                    // plugin kind, such as "worker"
+	Name         string          `json:"name"`                    // name that users select it by
 	Version      string          `json:"version"`                 // semantic version of the plugin
-	SDKVersion   string          `json:"sdk_version,omitempty"`   // "" for other languages
-	Services     []string        `json:"services"`                // gRPC services, as gdask.worker.v1.Worker
-	Capabilities []string        `json:"capabilities,omitempty"`  // optional abilities
-	ConfigSchema json.RawMessage `json:"config_schema,omitempty"` // JSON schema; none when it takes no configuration
-	Runtimes     []string        `json:"runtimes,omitempty"`      // kinds of tasks that its workers can run, such as "go"
+	SDKVersion   string          `json:"sdk_version,omitempty"`   // empty for plugins in other languages
+	Services     []string        `json:"services"`                // gRPC services, such as gdask.worker.v1.Worker
+	Capabilities []string        `json:"capabilities,omitempty"`  // optional features
+	ConfigSchema json.RawMessage `json:"config_schema,omitempty"` // JSON schema, if it takes a configuration
+	Runtimes     []string        `json:"runtimes,omitempty"`      // task runtimes that its workers support, such as "go"
 }
 
-// Describe returns what the plugin says about itself.
+// Describe returns the description of p.
 func Describe(p Plugin) (Description, error) {
 	d, _, err := newService(p)
 	return d, err
 }
 
-// newService returns the description of a class and what its process serves.
+// newService returns a class's description and the service that its process provides.
 func newService(p Plugin) (Description, *pluginprocess.Service, error) {
 	if !pluginhandshake.ValidName(p.Name()) {
 		return Description{}, nil, fmt.Errorf("plugin name %q: want a lower-case letter and then up to 62 letters, digits and dashes", p.Name())
@@ -61,8 +62,8 @@ func newService(p Plugin) (Description, *pluginprocess.Service, error) {
 	return d, s, nil
 }
 
-// serviceOf returns what a class says about itself, and its service. That is nil when no kind has
-// such classes.
+// serviceOf returns a class's partial description and its service. The service is nil if
+// the class does not belong to any plugin kind.
 func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 	switch c := p.(type) {
 	case *comm.Class:
@@ -104,15 +105,15 @@ func serveWorkers(c WorkerClass) (Description, *pluginprocess.Service) {
 	}
 }
 
-// describe returns the description of a class whose kind has the gRPC service, without what
-// newService adds.
+// describe returns the description of a class that provides the given gRPC service,
+// without the fields that newService sets.
 func describe(service, version string, capabilities []string, schema json.RawMessage) Description {
 	return Description{
 		Version: version, Services: []string{pluginhandshake.PluginV1, service}, Capabilities: capabilities, ConfigSchema: schema,
 	}
 }
 
-// proto is the description as the Describe call returns it.
+// proto converts d to a Describe RPC response.
 func (d Description) proto() *pluginv1.DescribeResponse {
 	return &pluginv1.DescribeResponse{
 		Kind: d.Kind, Name: d.Name, Version: d.Version, SdkVersion: d.SDKVersion,

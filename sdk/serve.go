@@ -13,24 +13,26 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// Serve is the whole main function of a plugin. It serves the class until the process
-// that has started it asks for the end or has ended, or SIGTERM comes. Then it ends the
-// process: it does not return.
+// Serve runs a plugin and is typically the only call in its main function. It serves p
+// until the parent process requests shutdown or exits, or until SIGTERM is received, and
+// then exits the process. It never returns.
 //
-// The exit code is 0 after an end in order, 1 after a failure, and 2 when the
-// program was started by hand, or as another kind of plugin.
-// With the argument "describe" the program prints its Description as JSON. With "debug" it waits for gdask,
-// and prints the command that uses it: so authors start it in a debugger.
+// The exit code is 0 after a clean shutdown, 1 after a failure, and 2 if the program was
+// run directly or started as a different kind of plugin.
+//
+// With the argument "describe", the program prints its [Description] as JSON. With
+// "debug", it prints a gdask command that uses this process and waits for gdask to
+// connect, which lets you run the plugin under a debugger.
 func Serve(p Plugin) {
 	code, err := Main(p, os.Args[1:])
 	if err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, err)
 	}
-	os.Exit(code) //nolint:forbidigo // the only place of the SDK that ends a process: Serve is a main function
+	os.Exit(code) //nolint:forbidigo // Serve acts as main; this is the SDK's only exit
 }
 
-// Main is Serve for programs that end by themselves. It returns the exit code and
-// what to print on standard error.
+// Main is like [Serve], but returns instead of exiting. It returns the exit code and any
+// error to print to stderr.
 func Main(p Plugin, args []string) (code int, err error) {
 	description, service, err := newService(p)
 	if err != nil {
@@ -38,7 +40,7 @@ func Main(p Plugin, args []string) (code int, err error) {
 	}
 	_, _, child := ChildRequested()
 	switch {
-	case child: // the arguments are those of the program that started itself again
+	case child: // ignore the arguments, which are the parent's
 	case len(args) == 1 && args[0] == "describe":
 		return exitCode(printDescription(os.Stdout, description))
 	case len(args) == 1 && args[0] == "debug":
@@ -61,9 +63,10 @@ func Main(p Plugin, args []string) (code int, err error) {
 	}
 }
 
-// ChildRequested reports whether a process of this program has started it again, for one
-// of the program's own classes. Programs with such classes call it first in main, and then
-// Serve with the class of that kind and name. Main of package core/cluster does all that.
+// ChildRequested reports whether this program re-executed itself to serve one of its own
+// classes, and if so, which. A program that defines such classes should call it first in
+// main and then call [Serve] with the matching class. Main in package core/cluster does
+// this automatically.
 func ChildRequested() (kind, name string, ok bool) {
 	kind, name = os.Getenv(pluginhandshake.CookieEnv), os.Getenv(pluginhandshake.NameEnv)
 	return kind, name, kind != "" && name != ""
@@ -82,7 +85,7 @@ func printDescription(out io.Writer, d Description) error {
 	return enc.Encode(d)
 }
 
-// errStartedByHand says what the program is to somebody who started it by hand.
+// errStartedByHand returns the explanation shown to a user who runs the plugin directly.
 func errStartedByHand(p Plugin) error {
 	exe := filepath.Base(os.Args[0])
 	return errors.New(exe + " is a gdask " + p.Kind() + " plugin and is started by gdask, not by hand.\n" +

@@ -29,10 +29,10 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// mainEnv makes the test binary a program whose main function serves a class.
+// mainEnv makes the test binary serve a class instead of running tests.
 const mainEnv = "GDASK_TEST_MAIN"
 
-// testTimeout is how long the tests wait for anything.
+// testTimeout bounds every wait in these tests.
 const testTimeout = 2 * time.Minute
 
 type settings struct {
@@ -132,7 +132,7 @@ func TestDescribePrintsJSON(t *testing.T) {
 	}
 }
 
-// runningPlugin is a plugin process as gdask sees it.
+// runningPlugin is a plugin process from gdask's point of view.
 type runningPlugin struct {
 	t        *testing.T
 	cmd      *exec.Cmd
@@ -142,7 +142,8 @@ type runningPlugin struct {
 	ended    chan error
 }
 
-// startPlugin starts the class as gdask does, with further variables, and connects to it.
+// startPlugin starts the class the way gdask does, with additional environment variables,
+// and connects to it.
 func startPlugin(t *testing.T, env ...string) *runningPlugin {
 	t.Helper()
 	ours, theirs, err := lifeline.New()
@@ -183,8 +184,8 @@ func startPlugin(t *testing.T, env ...string) *runningPlugin {
 func (h *runningPlugin) plugin() pluginv1.PluginClient  { return pluginv1.NewPluginClient(h.conn) }
 func (h *runningPlugin) workers() workerv1.WorkerClient { return workerv1.NewWorkerClient(h.conn) }
 
-// exit waits for the end of the process and returns how it ended. Only then may a test
-// read its output.
+// exit waits for the process to exit and returns its status. Tests must not read its
+// output until then.
 func (h *runningPlugin) exit() string {
 	h.t.Helper()
 	select {
@@ -233,7 +234,7 @@ func TestCallsFromStartToShutdown(t *testing.T) {
 	}
 }
 
-// It also ends while a worker is being started.
+// The process exits even while a worker is starting.
 func TestTheProcessEndsWithItsParent(t *testing.T) {
 	for name, end := range map[string]func(h *runningPlugin){
 		"parent dies":  func(h *runningPlugin) { _ = h.lifeline.Close() },
@@ -248,11 +249,11 @@ func TestTheProcessEndsWithItsParent(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := watch.Recv(); err != nil { // it serves
+			if _, err := watch.Recv(); err != nil { // the plugin is now serving
 				t.Fatal(err)
 			}
 			joining := make(chan error, 1)
-			go func() { // a join that would take for ever
+			go func() { // this join would never complete
 				_, err := h.workers().Start(ctx, &workerv1.StartRequest{Scheduler: "tcp://127.0.0.1:1"})
 				joining <- err
 			}()

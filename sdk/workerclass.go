@@ -9,44 +9,45 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// WorkerClass is a worker class that starts its workers by itself, for instance a
-// program in another language. Most plugins use worker.New instead.
+// A WorkerClass is a worker class that starts its own workers, such as programs written
+// in another language. Most plugins use worker.New instead.
 //
-// gdask calls it in this order:
+// gdask calls the methods in this order:
 //
 //  1. Describe, when the process starts.
-//  2. Validate, at any time and any number of times. It must change nothing.
-//  3. Configure, before the first worker. It may come again, and then counts for
-//     workers that are started later.
+//  2. Validate, at any time and any number of times. It must have no side effects.
+//  3. Configure, before the first worker starts. It may be called again, and then applies
+//     to workers started afterward.
 //  4. StartWorker, once for each worker.
-//  5. Drain or Stop of each [RunningWorker] that has not ended by itself.
+//  5. Drain or Stop, on each [RunningWorker] that has not already exited.
 //
 // All methods may be called concurrently.
 type WorkerClass interface {
 	Plugin
-	// Describe returns the version, capabilities, runtimes and configuration schema.
-	// The SDK sets the other fields.
+	// Describe returns the class's version, capabilities, runtimes and configuration
+	// schema. The SDK fills in the other fields.
 	Describe() Description
-	// Validate checks a configuration, a JSON object. The error joins everything
-	// that is wrong, see [FieldErrorf].
+	// Validate checks a configuration, given as a JSON object. The returned error should
+	// join all problems found; see [FieldErrorf].
 	Validate(config []byte) error
-	// Configure keeps a configuration for the workers that are started afterwards.
-	// Empty data means the defaults.
+	// Configure stores the configuration for workers started afterward. An empty
+	// configuration selects the defaults.
 	Configure(config []byte) error
-	// StartWorker starts a worker and returns when it has joined the scheduler. ctx
-	// bounds only the start.
+	// StartWorker starts a worker and returns once it has joined the scheduler. The
+	// context applies only to startup.
 	StartWorker(ctx context.Context, o worker.StartOptions) (RunningWorker, error)
 }
 
-// RunningWorker is a worker of this process: a worker.Handle that can also be drained.
+// A RunningWorker is a worker started by this process. It is a worker.Handle that can
+// also be drained.
 type RunningWorker = service.Running
 
-// runtimeClass is a class of worker.New as a WorkerClass.
+// runtimeClass adapts a class created by worker.New to the WorkerClass interface.
 type runtimeClass struct{ *worker.Class }
 
 var _ WorkerClass = runtimeClass{}
 
-// Describe returns the class's own description.
+// Describe implements WorkerClass.
 func (c runtimeClass) Describe() Description {
 	d := c.Class.Describe()
 	return Description{
@@ -54,23 +55,24 @@ func (c runtimeClass) Describe() Description {
 	}
 }
 
-// StartWorker starts a worker of the class.
+// StartWorker implements WorkerClass.
 func (c runtimeClass) StartWorker(ctx context.Context, o worker.StartOptions) (RunningWorker, error) {
 	r, err := c.Start(ctx, o)
 	if err != nil {
-		return nil, err // not a nil *Running in an interface
+		return nil, err // avoid returning a typed nil
 	}
 	return r, nil
 }
 
-// loggingClass is a class whose workers can log to the program that has started the plugin.
+// loggingClass is implemented by classes whose workers can send their logs to the
+// plugin's parent process.
 type loggingClass interface {
 	SetDefaultLogger(l hclog.Logger)
 }
 
 var _ loggingClass = (*worker.Class)(nil)
 
-// setLogger has the workers of the class log there, if the class can.
+// setLogger makes the class's workers log to l, if the class supports it.
 func setLogger(p Plugin, l hclog.Logger) {
 	if c, ok := p.(loggingClass); ok {
 		c.SetDefaultLogger(l)

@@ -14,50 +14,50 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// DefaultWatchInterval is the default of Caller.WatchInterval.
+// DefaultWatchInterval is the default value of Caller.WatchInterval.
 const DefaultWatchInterval = 2 * time.Second
 
-// lossReportTimeout is how long the scheduler may take to notice that a worker is gone
-// whose connection broke.
+// lossReportTimeout is how long to wait, after a worker's connection breaks, for the
+// scheduler to detect that the worker is gone.
 const lossReportTimeout = 5 * time.Second
 
-// reachTimeout is for the first connection to a worker. When it is over, calls go
-// through the scheduler.
+// reachTimeout limits the first attempt to connect to a worker. If it expires, calls are
+// proxied through the scheduler.
 const reachTimeout = 3 * time.Second
 
-// Caller calls the methods of actors. It remembers which workers it can connect to, so
-// a process should have one for all calls.
+// A Caller calls actor methods. It caches which workers are reachable, so a process
+// should use one Caller for all calls.
 type Caller struct {
-	// Pool has the connections to workers and the scheduler.
+	// Pool holds the connections to the workers and the scheduler.
 	Pool *wire.Pool
-	// Scheduler is the contact address of the scheduler. It knows which workers are gone,
-	// and passes calls on to workers that this process cannot connect to.
+	// Scheduler is the scheduler's contact address. The scheduler reports lost workers
+	// and proxies calls to workers that this process cannot reach.
 	Scheduler string
-	// WatchInterval is the time after which the scheduler is asked whether the worker of a
-	// call is still there, and between two such questions; default DefaultWatchInterval.
+	// WatchInterval is how often a pending call checks with the scheduler that its worker
+	// is still alive. If zero, DefaultWatchInterval is used.
 	WatchInterval time.Duration
 
-	reachable sync.Map // from addresses of workers to whether this process can connect to them
+	reachable sync.Map // maps worker address to whether it can be dialed directly
 }
 
-// Call is one call of a method, or with Attribute the reading of a field.
+// A Call describes a method call or, if Attribute is set, a field read.
 type Call struct {
 	Ref       Ref
 	Method    string
 	Attribute bool
 	Args      []wire.Opaque
-	// Sig is the signature of the method at the caller; 0: the worker does not check it.
+	// Sig is the method's signature as seen by the caller. If zero, the worker does not
+	// check it.
 	Sig uint64
-	// Chain lists the actors whose methods wait for this call, outermost first.
+	// Chain lists the actors whose methods are blocked on this call, outermost first.
 	Chain []wire.Key
 }
 
-// Do makes a call and returns its encoded result. It never repeats a call, which may
-// change the actor.
+// Do performs a call and returns its encoded result. It never retries, because the call
+// may modify the actor.
 //
-// The error is a *CallError when the method has failed, and a *LostError when the actor
-// is gone. After any other error, also that of ctx, nobody knows whether the method has
-// run.
+// The error is a *CallError if the method failed, or a *LostError if the actor is gone.
+// After any other error, including a context error, the method may or may not have run.
 func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
 	m := call.message()
 	watched, cancel := context.WithCancelCause(ctx)
@@ -68,7 +68,7 @@ func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
 	if !c.canReach(watched, address) {
 		address, m = c.Scheduler, call.proxyMessage(m)
 	}
-	err := context.Cause(watched) // the actor may have been lost meanwhile
+	err := context.Cause(watched) // the actor may already have been reported lost
 	var o wire.Opaque
 	if err == nil {
 		o, err = c.Pool.CallOnce(watched, address, m)
@@ -82,8 +82,8 @@ func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
 	return call.result(o)
 }
 
-// canReach returns whether this process can connect to a worker. It tries once for each
-// worker, with a harmless request.
+// canReach reports whether this process can connect to a worker. It probes each worker
+// once, with a request that has no side effects.
 func (c *Caller) canReach(ctx context.Context, address string) bool {
 	if known, ok := c.reachable.Load(address); ok {
 		return known == true
@@ -99,15 +99,15 @@ func (c *Caller) canReach(ctx context.Context, address string) bool {
 	return reached
 }
 
-// isAddressError returns whether an address cannot be used here, such as one inside of
-// another process.
+// isAddressError reports whether err means that an address is unusable from this process,
+// such as another process's in-process address.
 func isAddressError(err error) bool {
 	_, ok := errors.AsType[*comm.AddressError](err)
 	return ok
 }
 
-// watch cancels a long call when the scheduler does not know the actor's worker any
-// more: a frozen worker never answers. stop ends the watch.
+// watch cancels a long-running call if the scheduler no longer knows the actor's worker,
+// since a frozen worker would never respond. Call stop to stop watching.
 func (c *Caller) watch(ctx context.Context, cancel context.CancelCauseFunc, r *Ref) (stop func() bool) {
 	interval := c.WatchInterval
 	if interval <= 0 {
@@ -134,8 +134,8 @@ func (c *Caller) watch(ctx context.Context, cancel context.CancelCauseFunc, r *R
 	}
 }
 
-// isAlive asks the scheduler whether the actor is still where the handle says. It
-// returns true when the scheduler does not answer.
+// isAlive asks the scheduler whether the actor is still on the worker named by r. It
+// returns true if the scheduler does not respond.
 func (c *Caller) isAlive(ctx context.Context, r *Ref) bool {
 	var holders wire.KeyAddresses
 	var o wire.Opaque
@@ -155,7 +155,8 @@ func (c *Caller) isAlive(ctx context.Context, r *Ref) bool {
 	return slices.ContainsFunc(holders, func(h wire.KeyAddress) bool { return slices.Contains(h.Addresses, r.Address) })
 }
 
-// explainFailure finds out whether a call has failed because the actor is gone.
+// explainFailure determines whether a call failed because the actor is gone, and returns
+// the error to report.
 func (c *Caller) explainFailure(ctx context.Context, call *Call, err error) error {
 	remote, answered := errors.AsType[*wire.RemoteError](err)
 	switch {
@@ -178,9 +179,9 @@ func (c *Caller) explainFailure(ctx context.Context, call *Call, err error) erro
 		call.Ref.Address, call.Method, call.Ref.Key, err)
 }
 
-// explainRefusal handles errors that the worker or the scheduler has returned instead
-// of the method. A worker without the actor is probably a new one at the address of the
-// handle.
+// explainRefusal handles errors that come from the worker or scheduler, not from the
+// method. A worker that does not have the actor is probably a new one that reused the
+// address.
 func (c *Caller) explainRefusal(ctx context.Context, call *Call, err *wire.RemoteError) error {
 	if !c.isAlive(ctx, &call.Ref) {
 		return &LostError{Key: call.Ref.Key, Address: call.Ref.Address, Err: err}

@@ -22,11 +22,11 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const worker, scheduler = "tcp://worker", "tcp://scheduler"
 
-// fakeNetwork connects callers to a worker and a scheduler, which answer as the test
-// says.
+// fakeNetwork connects callers to a worker and a scheduler whose responses are scripted
+// by the test.
 type fakeNetwork struct {
 	t      *testing.T
-	closed map[string]bool // hosts that cannot be reached
+	closed map[string]bool // unreachable hosts
 	answer map[string]func(o wire.Opaque) any
 
 	mu    sync.Mutex
@@ -67,7 +67,7 @@ func (n *fakeNetwork) serve(address string, nc net.Conn) {
 		if f := n.answer[address+" "+m.Name]; f != nil {
 			reply = f(m.Map)
 		}
-		if reply == nil { // it breaks
+		if reply == nil { // simulate a broken connection
 			return
 		}
 		if c.SendValue(reply) != nil {
@@ -178,7 +178,7 @@ func failure(text string) func(wire.Opaque) any {
 	return func(wire.Opaque) any { return wire.FailureOf(errors.New(text)) }
 }
 
-// Nobody knows whether the method has run.
+// The method may already have run.
 func TestCallIsNotRepeatedAfterABrokenConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNetwork{t: t, answer: map[string]func(wire.Opaque) any{

@@ -6,17 +6,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// StoppingText is in the errors of calls to a worker that is ending.
+// StoppingText appears in the errors returned for calls to a worker that is shutting down.
 const StoppingText = "worker: stopping"
 
-// LostText begins the errors about lost actors, in Dask's words.
+// LostText is the prefix of errors about lost actors. It matches Dask's message.
 const LostText = "Worker holding Actor was lost"
 
-// LostError says that the worker of an actor is gone, and the actor with it.
+// A LostError reports that an actor was lost along with its worker.
 type LostError struct {
 	Key     wire.Key
-	Address string // of the worker; "" when it is not known
-	Err     error  // what the caller has seen of the loss; may be nil
+	Address string // worker address, if known
+	Err     error  // error observed by the caller; may be nil
 }
 
 // Error implements error.
@@ -31,22 +31,22 @@ func (e *LostError) Error() string {
 	return text + "; create it anew"
 }
 
-// Unwrap returns what the caller has seen of the loss; it may be nil.
+// Unwrap returns e.Err, which may be nil.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// CallError is the error that a method has returned.
+// A CallError reports that an actor's method returned an error or panicked.
 type CallError struct {
 	Key       wire.Key
 	Method    string
 	Message   string
-	Stack     string      // of the method, when it has panicked
-	Exception wire.Opaque // the encoded error; a pickle from Python workers
+	Stack     string      // stack trace, if the method panicked
+	Exception wire.Opaque // encoded error; a pickle if it came from a Python worker
 
 	known []error
 }
 
-// Unwrap returns those errors that errors.Is and errors.As can find: what the method has
-// returned, as far as both processes know it.
+// Unwrap returns the errors that the method's error matched, limited to those registered
+// in both processes.
 func (e *CallError) Unwrap() []error { return e.known }
 
 // Error implements error.

@@ -8,25 +8,25 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// message returns the request in Dask's form. Fields that begin with gdask are added
-// for calls from Go, whose methods have a signature.
+// message returns the request in Dask's format. Calls from Go, which carry a signature,
+// add fields prefixed with "gdask".
 func (c *Call) message() *wire.UnknownMsg {
 	if c.Attribute {
-		m, _ := wire.NewRequest("actor_attribute", "actor", c.Ref.Key, "attribute", c.Method) // keys and texts always can be encoded
+		m, _ := wire.NewRequest("actor_attribute", "actor", c.Ref.Key, "attribute", c.Method) // keys and strings always encode
 		return m
 	}
 	body := &executeMessage{c}
-	o, _ := wire.BodyOpaque(body) // cannot fail: its parts are encoded already
+	o, _ := wire.BodyOpaque(body) // cannot fail: its parts are already encoded
 	return &wire.UnknownMsg{Name: "actor_execute", Map: o}
 }
 
-// proxyMessage asks the scheduler to pass m on to the worker.
+// proxyMessage returns a request for the scheduler to forward m to the worker.
 func (c *Call) proxyMessage(m *wire.UnknownMsg) *wire.UnknownMsg {
-	proxy, _ := wire.NewRequest("proxy", "worker", c.Ref.Address, "msg", m.Map) // m is encoded already
+	proxy, _ := wire.NewRequest("proxy", "worker", c.Ref.Address, "msg", m.Map) // m is already encoded
 	return proxy
 }
 
-// executeMessage encodes a call as the operation actor_execute.
+// executeMessage encodes a call as an actor_execute operation.
 type executeMessage struct{ *Call }
 
 // EachOpaque implements wire.Carrier.
@@ -65,7 +65,7 @@ func (e *executeMessage) MarshalMsg(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// result decodes the answer to a call.
+// result decodes the response to a call.
 func (c *Call) result(o wire.Opaque) (wire.Opaque, error) {
 	o, err := encodeReply(o)
 	if err != nil {
@@ -93,7 +93,7 @@ func (c *Call) result(o wire.Opaque) (wire.Opaque, error) {
 	return o, e
 }
 
-// encodeReply encodes an answer that came by reference, from this process.
+// encodeReply encodes a response that was passed by reference within this process.
 func encodeReply(o wire.Opaque) (wire.Opaque, error) {
 	if o.Ref == nil || o.Raw != nil {
 		return o, nil

@@ -8,15 +8,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// refMarker is in the encoding of every handle.
+// refMarker tags every encoded Ref.
 const refMarker = "gdask-actor"
 
-// Ref is a handle of an actor. It takes the place of the actor in arguments and
-// results.
+// A Ref is a handle to an actor. It stands in for the actor in arguments and results.
 type Ref struct {
-	Key     wire.Key // of the task that made the actor
-	Address string   // contact address of its worker
-	Type    string   // of the object, to show it to people
+	Key     wire.Key // key of the task that created the actor
+	Address string   // contact address of the actor's worker
+	Type    string   // name of the object's type, for display
 }
 
 // MarshalBinary implements encoding.BinaryMarshaler.

@@ -17,7 +17,7 @@ func TestHandleIsDecodedAsItWasEncoded(t *testing.T) {
 	if err := got.UnmarshalBinary(b); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
-	for i := range b { // cut off anywhere
+	for i := range b { // truncate at every position
 		if err := new(Ref).UnmarshalBinary(b[:i]); err == nil {
 			t.Errorf("%d of %d bytes are a handle", i, len(b))
 		}

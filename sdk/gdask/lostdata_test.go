@@ -27,7 +27,8 @@ func (s *safe) Look() any { return secretive{s.content} }
 
 func (s *safe) Put(any) int { s.content++; return s.content }
 
-// TestValuesThatWouldLoseDataAreRefusedEverywhere in one process as with several.
+// TestValuesThatWouldLoseDataAreRefusedEverywhere checks that single-process clusters
+// reject the same values as multi-process ones.
 func TestValuesThatWouldLoseDataAreRefusedEverywhere(t *testing.T) {
 	for kind, o := range clusterKinds {
 		t.Run(kind, func(t *testing.T) {

@@ -132,7 +132,8 @@ func TestTimesAreTheSameInWorkersOfAnotherTimeZone(t *testing.T) {
 	}
 }
 
-// TestRandomValuesPassThroughAWorkerProcess with another time zone and language than this one.
+// TestRandomValuesPassThroughAWorkerProcess uses a worker with a different time zone and
+// locale from this process.
 func TestRandomValuesPassThroughAWorkerProcess(t *testing.T) {
 	if inOtherZones(t) {
 		return
@@ -219,7 +220,7 @@ func throughDataset(ctx context.Context, c *gdask.Client, v any) (any, error) {
 	return shared[0].Result(ctx)
 }
 
-// TestValuesOnDiskKeepTheirTimeZones when workers have no room for them.
+// TestValuesOnDiskKeepTheirTimeZones checks that spilling a value preserves its time zones.
 func TestValuesOnDiskKeepTheirTimeZones(t *testing.T) {
 	if inOtherZones(t) {
 		return
@@ -243,7 +244,8 @@ func TestValuesOnDiskKeepTheirTimeZones(t *testing.T) {
 	}
 }
 
-// TestErrorsAreArguments as their text, with those that both processes know.
+// TestErrorsAreArguments checks that an error passed as an argument keeps its message and
+// matches the errors registered in both processes.
 func TestErrorsAreArguments(t *testing.T) {
 	for kind, o := range clusterKinds {
 		ctx := testContext(t, time.Minute)
@@ -256,7 +258,8 @@ func TestErrorsAreArguments(t *testing.T) {
 	}
 }
 
-// TestClientsFindTheErrorOfAResultThatCannotTravel with errors.As.
+// TestClientsFindTheErrorOfAResultThatCannotTravel checks that errors.As finds the error
+// for an unserializable result.
 func TestClientsFindTheErrorOfAResultThatCannotTravel(t *testing.T) {
 	for kind, o := range clusterKinds {
 		ctx := testContext(t, time.Minute)

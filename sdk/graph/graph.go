@@ -1,5 +1,5 @@
-// Package graph has the interface of graph readers. A graph reader makes tasks of a
-// graph that the scheduler cannot read, such as a pickle of a Python client.
+// Package graph defines the interface for graph readers. A graph reader converts a graph
+// that the scheduler cannot decode, such as a pickle from a Python client, into tasks.
 package graph
 
 import (
@@ -8,57 +8,56 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Reader reads the graphs of clients in another language.
+// A Reader decodes graphs submitted by clients written in another language.
 //
-// For each such graph that a client submits, this happens:
+// For each such graph:
 //
-//  1. The scheduler calls Read, and goes on with other work meanwhile.
-//  2. Read returns the tasks. The scheduler adds them as if a client had sent them
-//     one by one.
-//  3. If Read returns an error, the client's futures of this graph fail with it.
+//  1. The scheduler calls Read and continues with other work.
+//  2. If Read returns tasks, the scheduler adds them as if the client had sent them
+//     directly.
+//  3. If Read returns an error, the client's futures for the graph fail with that error.
 type Reader interface {
-	// Read returns the tasks of g, with their dependencies, annotations and order. It
-	// may be called concurrently. If the graph itself is the problem, the error is an
-	// *Error.
+	// Read returns the tasks in g, with their dependencies, annotations and order. It may
+	// be called concurrently. If the graph itself is invalid, the error is an *Error.
 	Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef, error)
 }
 
-// Error says that a graph cannot be read. It has the exception that the client's
-// futures raise.
+// An Error reports that a graph could not be read. It carries the exception that the
+// client's futures will raise.
 type Error struct {
-	// Text is the class and the text of the exception.
+	// Text is the exception's class and message.
 	Text string
-	// Exception and Traceback are pickles; Traceback may be empty.
+	// Exception and Traceback are pickled. Traceback may be empty.
 	Exception, Traceback []byte
-	// TracebackText is the traceback as text.
+	// TracebackText is the formatted traceback.
 	TracebackText string
 }
 
 // Error implements error.
 func (e *Error) Error() string { return "graph not readable: " + e.Text }
 
-// ShufflePlanner is a Reader that also prepares P2P shuffles of dataframes and arrays. What
-// is to be shuffled is in the run spec of the shuffle's barrier task, which the scheduler
-// cannot read.
+// ShufflePlanner is implemented by Readers that also plan P2P shuffles of dataframes and
+// arrays. A shuffle is described by the run spec of its barrier task, which the scheduler
+// cannot decode.
 type ShufflePlanner interface {
-	// NewShuffleRun decides which worker gets which output partition.
+	// NewShuffleRun assigns output partitions to workers.
 	NewShuffleRun(ctx context.Context, r *ShuffleRequest) (*ShuffleRun, error)
 }
 
-// ShuffleRequest describes a run of a shuffle that is to begin.
+// A ShuffleRequest describes a shuffle run that is about to start.
 type ShuffleRequest struct {
 	RunID          int64
 	BarrierRunSpec wire.Opaque
-	// Workers are the addresses of those that can get output partitions.
+	// Workers lists the addresses of the workers that can receive output partitions.
 	Workers []string
-	// PartitionWorkers are those of other runs with the same output tasks. The same partition
-	// goes to the same worker.
+	// PartitionWorkers holds the assignments of other runs that have the same output
+	// tasks, so that each partition is assigned to the same worker.
 	PartitionWorkers [][]byte
 }
 
-// ShuffleRun is the answer to a ShuffleRequest.
+// A ShuffleRun is the response to a ShuffleRequest.
 type ShuffleRun struct {
-	RunSpec          wire.Opaque // from which workers start their part
-	PartitionWorkers []byte      // which worker gets which partition; only the reader can read it
-	OutputWorkers    []string    // that get partitions
+	RunSpec          wire.Opaque // used by workers to start their part of the shuffle
+	PartitionWorkers []byte      // partition assignments; opaque except to the reader
+	OutputWorkers    []string    // workers that receive partitions
 }

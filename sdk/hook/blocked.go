@@ -9,22 +9,22 @@ import (
 	"github.com/gdask/gdask/sdk/helper/suggest"
 )
 
-// BlockedError is the answer to an operation that the configuration forbids. Python
-// clients get the ValueError that Dask raises.
+// A BlockedError is returned for an operation that is blocked by the configuration.
+// Python clients see the same ValueError that Dask raises.
 type BlockedError struct {
-	Op   string // the operation
-	Role string // Scheduler, Worker or Nanny
+	Op   string // blocked operation
+	Role string // "Scheduler", "Worker" or "Nanny"
 }
 
-// Error is the text that Dask has for this.
+// Error returns the same message as Dask.
 func (e *BlockedError) Error() string {
 	return fmt.Sprintf("The '%s' handler has been explicitly disallowed in %s, possibly due to security concerns.", e.Op, e.Role)
 }
 
-// Pickle is the exception for Python.
+// Pickle returns the error as a pickled Python exception.
 func (e *BlockedError) Pickle() []byte { return pickle.Error("ValueError", e.Error()) }
 
-// Blocked returns a *BlockedError if op is one of the blocked operations.
+// Blocked returns a *BlockedError if op is in blocked, and nil otherwise.
 func Blocked(op, role string, blocked []string) error {
 	if slices.Contains(blocked, op) {
 		return &BlockedError{op, role}
@@ -32,7 +32,7 @@ func Blocked(op, role string, blocked []string) error {
 	return nil
 }
 
-// operations are the names of what schedulers, workers and nannies answer, here or in Dask, by the role of the peer.
+// operations lists the operations that each role handles, in gdask or in Dask.
 var operations = map[string]string{
 	"Scheduler": `
 adapt adaptive_target add_keys amm_handler benchmark_hardware broadcast call_stack check_idle cluster_logs
@@ -60,8 +60,9 @@ close_gracefully connection_stream dump_state echo get_logs identity instantiate
 plugin_remove restart run terminate`,
 }
 
-// CheckBlocked finds names among blocked operations that a Scheduler, Worker or Nanny does not know. Otherwise a spelling mistake
-// would allow what somebody meant to forbid.
+// CheckBlocked returns an error if blocked names an operation that the role (Scheduler,
+// Worker or Nanny) does not have. Without this check, a typo would silently allow the
+// operation that it was meant to block.
 func CheckBlocked(role string, blocked []string) error {
 	known := strings.Fields(operations[role])
 	for _, op := range blocked {

@@ -7,10 +7,13 @@ import (
 	"time"
 )
 
-// Pager is a SchedulerPlugin with a page on the dashboard, below its name.
+// Pager is implemented by scheduler plugins that provide a dashboard page, which appears
+// under the plugin's name.
 type Pager interface {
-	// Page returns the content as HTML, without html, head and body. It gets the styles of the dashboard, and its scripts do not
-	// run. Page is called whenever somebody opens it, also while another method of the plugin runs. ctx ends after 3 s.
+	// Page returns the page's content as an HTML fragment, without html, head or body
+	// elements. The dashboard's styles apply to it, but its scripts are not run. Page is
+	// called on every page load, possibly concurrently with the plugin's other methods.
+	// The context expires after 3 seconds.
 	Page(ctx context.Context) (html string, err error)
 }
 
@@ -19,7 +22,7 @@ const (
 	maxPageSize = 4 << 20
 )
 
-// CallPage calls the method Page of a plugin, which may hang or panic.
+// CallPage calls a plugin's Page method, guarding against hangs and panics.
 func CallPage(ctx context.Context, page func(context.Context) (string, error)) (string, error) {
 	if page == nil {
 		return "", errors.New("the plugin has no method Page")

@@ -10,9 +10,9 @@ import (
 
 var errGoexit = errors.New("it ended its goroutine with runtime.Goexit; return an error instead")
 
-// Guard calls f, which is a user's code. A panic is returned as an error. If f does
-// not return before ctx ends, Guard returns an error and f runs on. what names the
-// code in errors.
+// Guard calls f, which is user code, and converts a panic into an error. If ctx is done
+// before f returns, Guard returns an error and leaves f running. The what argument
+// identifies the code in errors.
 func Guard(ctx context.Context, what string, f func(ctx context.Context) error) error {
 	ended := make(chan error, 1)
 	go func() {
@@ -30,7 +30,7 @@ func Guard(ctx context.Context, what string, f func(ctx context.Context) error) 
 		return withName(what, err)
 	case <-ctx.Done():
 	}
-	select { // f may have returned at the same moment
+	select { // f may have returned at the same time
 	case err := <-ended:
 		return withName(what, err)
 	default:

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// server only logs.
+// server is a Host that only logs.
 type server struct{ log hclog.Logger }
 
 func (s server) Address() string      { return "tcp://h:1" }
@@ -82,7 +82,7 @@ func TestPreloadsThatFailAreLogged(t *testing.T) {
 	})
 }
 
-// Where the Python package is installed, Dask's configuration names it for all workers.
+// When the Python package is installed, Dask's configuration lists this preload for all workers.
 func TestThePreloadOfPythonsWorkersIsNothingForOthers(t *testing.T) {
 	s, log := newServer()
 	p := Preload{Names: []string{"gdask_token"}}
@@ -123,7 +123,7 @@ func TestDecodePluginsRefusesOtherValues(t *testing.T) {
 	}
 }
 
-// Guard would wait for ever for a result that does not come.
+// Guard must not wait forever for a result that never arrives.
 func TestGuardReturnsWhenTheCodeEndsItsGoroutine(t *testing.T) {
 	err := Guard(context.Background(), "plugin p: setup", func(context.Context) error { runtime.Goexit(); return nil })
 	if err == nil || !strings.Contains(err.Error(), "plugin p: setup: it ended its goroutine") {
@@ -131,7 +131,7 @@ func TestGuardReturnsWhenTheCodeEndsItsGoroutine(t *testing.T) {
 	}
 }
 
-// A preload may print without end.
+// A preload may produce unlimited output.
 func TestOnlyTheEndOfAPreloadsOutputIsKept(t *testing.T) {
 	var few tail
 	_, _ = few.Write([]byte("no end"))

@@ -8,78 +8,76 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Host is the worker, nanny or scheduler in which a user's code runs.
+// A Host is the worker, nanny or scheduler in which user code runs.
 type Host interface {
-	// Address is the contact address.
+	// Address returns the host's contact address.
 	Address() string
-	// Logger gets lines that a client sees with get_logs.
+	// Logger returns the host's logger. Clients can read its output with get_logs.
 	Logger() hclog.Logger
 }
 
-// Worker is the worker in which a user's code runs.
+// Worker gives user code access to the worker it runs on.
 type Worker interface {
 	Host
 	Name() string
-	// Scheduler is the scheduler's contact address.
+	// Scheduler returns the scheduler's contact address.
 	Scheduler() string
-	// LocalDirectory is the worker's private directory, which is removed when the
-	// worker ends.
+	// LocalDirectory returns the worker's private directory, which is removed when the
+	// worker exits.
 	LocalDirectory() string
 	NThreads() int
-	// Status is the worker's status in Dask's words, such as running or paused.
+	// Status returns the worker's status using Dask's names, such as "running" or "paused".
 	Status() string
-	// Keys are the keys of the results that the worker has.
+	// Keys returns the keys of the results that the worker holds.
 	Keys() []wire.Key
-	// LogEvent sends an event to the scheduler, which keeps it and sends it to the
-	// clients that have subscribed to the topic. msg consists of text, numbers, slices
-	// and maps.
+	// LogEvent sends an event to the scheduler, which stores it and forwards it to the
+	// topic's subscribers. The message may consist of strings, numbers, slices and maps.
 	LogEvent(topic string, msg any) error
 }
 
-// Nanny is the nanny in which a user's code runs. It supervises one worker process.
+// Nanny gives user code access to the nanny it runs in. A nanny supervises one worker process.
 type Nanny interface {
 	Host
 	Name() string
 	Scheduler() string
-	// Worker is the contact address of the present worker, "" before the first one.
+	// Worker returns the current worker's contact address, or "" if none has started yet.
 	Worker() string
-	// Pid is the id of the worker's process, 0 before the first one.
+	// Pid returns the worker's process ID, or 0 if none has started yet.
 	Pid() int
-	// Setenv sets an environment variable for worker processes that are started from
-	// now on.
+	// Setenv sets an environment variable for worker processes started afterward.
 	Setenv(name, value string)
 	// Unsetenv undoes Setenv.
 	Unsetenv(name string)
 }
 
-// Scheduler is the scheduler in which a user's code runs.
+// Scheduler gives user code access to the scheduler it runs in.
 type Scheduler interface {
 	Host
 	ID() string
-	// Workers returns the contact addresses of all workers, sorted.
+	// Workers returns the sorted contact addresses of all workers.
 	Workers(ctx context.Context) ([]string, error)
-	// Identity returns what Dask's operation identity returns, as JSON: the scheduler
-	// and its workers.
+	// Identity returns a JSON description of the scheduler and its workers, like Dask's
+	// identity operation.
 	Identity(ctx context.Context) ([]byte, error)
-	// LogEvent keeps an event and sends it to the clients that have subscribed to the
-	// topic.
+	// LogEvent stores an event and sends it to the topic's subscribers.
 	LogEvent(topic string, msg any) error
 }
 
-// contextKey is the key of a [Host] in a context.
+// contextKey is the context key for the [Host].
 type contextKey struct{}
 
-// WithHost returns a context for calls of a user's code in h.
+// WithHost returns a copy of ctx that carries h, for calling user code.
 func WithHost(ctx context.Context, h Host) context.Context {
 	return context.WithValue(ctx, contextKey{}, h)
 }
 
-// HostFrom returns the worker, nanny or scheduler that has called a function with ctx; nil if
-// there is none or it is not an H.
+// HostFrom returns the worker, nanny or scheduler carried by ctx, or nil if there is none
+// or it is not an H.
 func HostFrom[H Host](ctx context.Context) H {
 	h, _ := ctx.Value(contextKey{}).(H)
 	return h
 }
 
-// HostKey returns the key of the [Host], for other implementations of context.Context.
+// HostKey returns the context key for the [Host], for use by custom context.Context
+// implementations.
 func HostKey() any { return contextKey{} }

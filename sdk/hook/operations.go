@@ -11,23 +11,23 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Fields of requests between gdask peers.
+// Request fields used between gdask peers.
 const (
-	CallField   = "gdask_call"   // of run: an encoded call, in place of Python's function
-	PluginField = "gdask_plugin" // of plugin_add: the encoded call that makes the plugin
-	GoField     = "gdask"        // of plugin_remove: the plugin is one of Go
-	WorkerField = "gdask_worker" // of register_nanny: the name of the worker
-	// PythonField of register_nanny says that a nanny of gdask takes plugins of Python, too. Those are in the same field of the
-	// answer.
+	CallField   = "gdask_call"   // run: encoded call, replacing the Python function
+	PluginField = "gdask_plugin" // plugin_add: encoded call that creates the plugin
+	GoField     = "gdask"        // plugin_remove: marks the plugin as a Go plugin
+	WorkerField = "gdask_worker" // register_nanny: worker name
+	// PythonField, in register_nanny, indicates that a gdask nanny also accepts Python
+	// plugins. The response lists them in the same field.
 	PythonField = "gdask_python"
-	// ProgramField has the ID of the program with the function. It is missing when that is
-	// in the process that gets the request.
+	// ProgramField holds the ID of the program that defines the function. It is omitted
+	// if the function is in the receiving process.
 	ProgramField = "gdask_program"
 )
 
-// Run answers Dask's operation run, which calls a registered function in h. ctx ends
-// with h. If the client does not wait for the result, the function runs in a
-// goroutine that spawn starts.
+// Run handles Dask's run operation by calling a registered function in h. The context
+// should last as long as h does. If the client is not waiting for the result, the
+// function runs in a goroutine started by spawn.
 func Run(ctx context.Context, h Host, reg *task.Registry, m wire.Opaque, spawn func(func())) any {
 	o, ok := m.Field(CallField)
 	if !ok {
@@ -58,8 +58,8 @@ func Run(ctx context.Context, h Host, reg *task.Registry, m wire.Opaque, spawn f
 	return answer("OK", result)
 }
 
-// callFunction calls a function of this program. The error of an unknown one says that schedulers
-// and nannies have no others.
+// callFunction calls one of this program's functions. If it is unknown to a scheduler or
+// nanny, the error explains that they cannot run functions from other programs.
 func callFunction(ctx context.Context, reg *task.Registry, call *task.Call) (any, error) {
 	v, err := reg.Call(ctx, call)
 	if _, unknown := errors.AsType[*task.UnknownFunctionError](err); !unknown {
@@ -100,7 +100,7 @@ func answer(status string, result wire.Opaque) wire.Opaque {
 	return wire.Opaque{Raw: raw, Frames: result.Frames}
 }
 
-// errorAnswer is Dask's answer when a user's code has failed.
+// errorAnswer returns the Dask response for a failure in user code.
 func errorAnswer(err error) any {
 	f := wire.FailureOf(err)
 	f.Status = "error"
@@ -114,7 +114,8 @@ func errorAnswer(err error) any {
 	return o
 }
 
-// AddPlugin answers Dask's operation plugin_add. The plugin is nil if it failed.
+// AddPlugin handles Dask's plugin_add operation. It returns the plugin, or nil on
+// failure, and the response.
 func AddPlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) (Plugin[H], any) {
 	name, constructor, err := pluginFields(m)
 	if err != nil {
@@ -129,7 +130,7 @@ func AddPlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) (Plugin[H]
 	return p, statusOK()
 }
 
-// RemovePlugin answers Dask's operation plugin_remove.
+// RemovePlugin handles Dask's plugin_remove operation.
 func RemovePlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) any {
 	o, _ := m.Field("name")
 	if err := s.Remove(ctx, o.Text()); err != nil {
@@ -139,7 +140,7 @@ func RemovePlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) any {
 	return statusOK()
 }
 
-// statusOK is Dask's answer to an operation without a result.
+// statusOK returns the Dask response for a successful operation with no result.
 func statusOK() map[string]any { return map[string]any{"status": "OK"} }
 
 func pluginFields(m wire.Opaque) (name string, constructor []byte, err error) {
@@ -155,9 +156,9 @@ func pluginFields(m wire.Opaque) (name string, constructor []byte, err error) {
 	return name, constructor, err
 }
 
-// DecodePlugins decodes the plugins that a worker or nanny is to install, from the
-// scheduler's answer to its registration: their names, and the encoded calls that
-// make them. They are in the order in which clients have registered them.
+// DecodePlugins decodes the plugins that a worker or nanny must install from the
+// scheduler's registration response. It returns their names and encoded constructor
+// calls, in the order in which clients registered them.
 func DecodePlugins(o wire.Opaque) (names []string, constructors [][]byte, err error) {
 	n, b, err := msgp.ReadMapHeaderBytes(o.Raw)
 	if err != nil {

@@ -7,130 +7,132 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// WorkerPlugin runs in every worker, also in those that join later. A client
-// registers the function that makes it.
+// A WorkerPlugin runs on every current and future worker. A client registers the function
+// that creates it.
 //
-// The calls come in this order, in each worker:
+// On each worker, the lifecycle is:
 //
-//  1. The function makes the plugin.
-//  2. Setup, before the worker takes its first task, or at once when it runs
-//     already. If Setup fails, the worker goes on without the plugin; the error
-//     goes to the client that registers it, or to the worker's log.
-//  3. Transition for each change of a task's state, if the plugin is a
+//  1. The registered function creates the plugin.
+//  2. Setup is called before the worker takes its first task, or immediately if the
+//     worker is already running. If Setup fails, the worker continues without the plugin,
+//     and the error is returned to the registering client or written to the worker's log.
+//  3. Transition is called for each task state change, if the plugin implements
 //     [WorkerTransition].
-//  4. Teardown, when the plugin is removed, before another one of its name is set
-//     up, and when the worker ends. It is not called after a Setup that failed.
+//  4. Teardown is called when the plugin is removed, before a replacement with the same
+//     name is set up, or when the worker shuts down. It is not called if Setup failed.
 //
-// Setup and Teardown may take as long as they need. Their context ends with the worker, or when the
-// client that waits for them has gone. At the worker's end, Teardown has 5 s.
+// Setup and Teardown have no time limit, except that Teardown gets 5 seconds during
+// worker shutdown. Their context is cancelled when the worker stops or the client waiting
+// for them disconnects.
 type WorkerPlugin interface {
 	Setup(ctx context.Context, w Worker) error
 	Teardown(ctx context.Context, w Worker) error
 }
 
-// WorkerTransition is a WorkerPlugin that is told the changes of its worker's
-// tasks. They come in order, but some time after they have happened.
+// WorkerTransition is implemented by worker plugins that observe their worker's task
+// state changes. Transitions are delivered in order, but asynchronously.
 type WorkerTransition interface {
 	Transition(key wire.Key, from, to string)
 }
 
-// NannyPlugin runs in the nanny of every worker that has one: in the process that
-// has started the worker's. It can set environment variables before the worker
-// starts.
+// A NannyPlugin runs in every nanny, the parent process of a supervised worker. It can
+// set environment variables before the worker starts.
 //
-// The calls come in this order, in each nanny:
+// In each nanny, the lifecycle is:
 //
-//  1. The function makes the plugin.
-//  2. Setup, before the worker's process is started, or at once when it runs
-//     already.
-//  3. Restart, if the plugin is a [NannyRestart] and the worker runs already.
-//  4. Teardown, when the plugin is removed, before another one of its name is set
-//     up, and when the worker has ended for good. The plugin stays when the
-//     worker's process is replaced.
+//  1. The registered function creates the plugin.
+//  2. Setup is called before the worker process starts, or immediately if it is already
+//     running.
+//  3. Restart is called if the plugin implements [NannyRestart] and the worker is already
+//     running.
+//  4. Teardown is called when the plugin is removed, before a replacement with the same
+//     name is set up, or when the worker stops permanently. The plugin survives restarts
+//     of the worker process.
 type NannyPlugin interface {
 	Setup(ctx context.Context, n Nanny) error
 	Teardown(ctx context.Context, n Nanny) error
 }
 
-// NannyRestart is a NannyPlugin that can have the worker restarted after Setup, for
-// instance because it has changed the environment.
+// NannyRestart is implemented by nanny plugins that may need the worker to be restarted
+// after Setup, for example because they changed its environment.
 type NannyRestart interface {
-	// Restart reports whether to restart the worker.
+	// Restart reports whether the worker should be restarted.
 	Restart() bool
 }
 
-// SchedulerPlugin runs in the scheduler. It is told what happens there if it has
-// the methods of the interfaces below.
+// A SchedulerPlugin runs in the scheduler. To be notified of events, it can implement
+// optional interfaces such as [Transitioner] and [WorkerAdder].
 //
-// The calls come in this order:
+// The lifecycle is:
 //
-//  1. The function that a client has registered makes the plugin.
-//  2. Start. If it fails, the plugin is not installed.
-//  3. UpdateGraph, Transition, AddWorker, RemoveWorker, AddClient, RemoveClient,
-//     LogEvent and Restart, in the order in which these things happen.
-//  4. BeforeClose, when the scheduler begins to close. Workers and clients are
-//     still connected.
-//  5. Close, when the scheduler closes or the plugin is removed. Nothing follows.
+//  1. The function registered by a client creates the plugin.
+//  2. Start is called. If it fails, the plugin is not installed.
+//  3. UpdateGraph, Transition, AddWorker, RemoveWorker, AddClient, RemoveClient, LogEvent
+//     and Restart are called in the order in which the events occur.
+//  4. BeforeClose is called when the scheduler starts to shut down, while workers and
+//     clients are still connected.
+//  5. Close is called when the scheduler shuts down or the plugin is removed. No calls
+//     follow it.
 //
-// The calls of one plugin come one at a time, and the scheduler does not wait for
-// those of step 3. A plugin that is much slower than the scheduler misses some.
+// Calls to a plugin are made one at a time. The scheduler does not wait for the calls in
+// step 3, so a plugin that falls far behind misses some events.
 type SchedulerPlugin interface {
 	Start(ctx context.Context, s Scheduler) error
 }
 
-// Closer is a SchedulerPlugin that cleans up.
+// Closer is implemented by scheduler plugins that need to clean up.
 type Closer interface {
 	Close(ctx context.Context) error
 }
 
-// BeforeCloser is a SchedulerPlugin with something to do before workers and clients
-// are disconnected.
+// BeforeCloser is implemented by scheduler plugins that need to act before workers and
+// clients are disconnected.
 type BeforeCloser interface {
 	BeforeClose(ctx context.Context) error
 }
 
-// GraphUpdater is a SchedulerPlugin that is told which tasks clients submit.
+// GraphUpdater is implemented by scheduler plugins that observe task submissions.
 type GraphUpdater interface {
 	UpdateGraph(client string, keys []wire.Key)
 }
 
-// Restarter is a SchedulerPlugin that is told when the cluster restarts: all tasks
-// were forgotten, and the workers are started again.
+// Restarter is implemented by scheduler plugins that observe cluster restarts, in which
+// all tasks are forgotten and all workers are restarted.
 type Restarter interface{ Restart() }
 
-// Transition is one change of a task's state.
+// A Transition describes a change in a task's state.
 type Transition struct {
 	Key      wire.Key
-	From, To string // Dask's names of the states
-	Stimulus string // id of what caused the change
+	From, To string // state names, as in Dask
+	Stimulus string // ID of the stimulus that caused the change
 	Time     time.Time
 }
 
-// Transitioner is a SchedulerPlugin that is told every change of a task's state.
+// Transitioner is implemented by scheduler plugins that observe every task state change.
 type Transitioner interface{ Transition(t Transition) }
 
-// WorkerAdder is a SchedulerPlugin that is told which workers join.
+// WorkerAdder is implemented by scheduler plugins that observe workers joining.
 type WorkerAdder interface{ AddWorker(address string) }
 
-// WorkerRemover is a SchedulerPlugin that is told which workers leave.
+// WorkerRemover is implemented by scheduler plugins that observe workers leaving.
 type WorkerRemover interface{ RemoveWorker(address string) }
 
-// ClientAdder is a SchedulerPlugin that is told which clients connect.
+// ClientAdder is implemented by scheduler plugins that observe clients connecting.
 type ClientAdder interface{ AddClient(id string) }
 
-// ClientRemover is a SchedulerPlugin that is told which clients disconnect.
+// ClientRemover is implemented by scheduler plugins that observe clients disconnecting.
 type ClientRemover interface{ RemoveClient(id string) }
 
-// EventLogger is a SchedulerPlugin that is told which events are logged. msg is
-// msgpack, perhaps with pickles inside.
+// EventLogger is implemented by scheduler plugins that observe logged events. The message
+// is encoded as msgpack and may contain pickles.
 type EventLogger interface {
 	LogEvent(topic string, msg wire.Opaque)
 }
 
-// Downscaler is a SchedulerPlugin that can protect workers when the cluster scales
-// down. It must answer within a second, and may be called while another of its
-// methods runs.
+// Downscaler is implemented by scheduler plugins that protect workers from being removed
+// when the cluster scales down. Its method must return within a second, and may be called
+// concurrently with the plugin's other methods.
 type Downscaler interface {
-	// ValidWorkersDownscaling returns those of the workers that may be closed.
+	// ValidWorkersDownscaling returns the subset of workers that may be shut down.
 	ValidWorkersDownscaling(workers []string) []string
 }

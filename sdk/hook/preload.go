@@ -16,26 +16,25 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 )
 
-// Preload has functions and executables that run when a worker, nanny or scheduler
-// starts, and again when it ends.
+// Preload lists functions and executables to run when a worker, nanny or scheduler
+// starts, and again when it stops.
 //
-// A function is a registered one. Its parameters are a context for [HostFrom], the
-// phase ("setup" or "teardown"), and the arguments as a []string; it may have fewer.
-// An executable gets the phase and the arguments. Its environment has the role and
-// the addresses in variables named GDASK_PRELOAD_*.
+// A function must be registered. It may take a context for [HostFrom], the phase ("setup"
+// or "teardown"), and the arguments as a []string, or fewer parameters. An executable
+// receives the phase and the arguments on its command line, and the role and addresses in
+// GDASK_PRELOAD_* environment variables.
 //
-// One that fails or takes too long is logged; the worker, nanny or scheduler starts
-// nevertheless.
+// A preload that fails or times out is logged, but does not prevent startup.
 type Preload struct {
 	Names []string `json:"names,omitempty"`
 	Args  []string `json:"args,omitempty"`
-	// Limit is how long each one may take at the start; 0 means 30 s.
+	// Limit is the timeout for each preload during setup. Zero means 30 seconds.
 	Limit time.Duration `json:"limit,omitempty"`
 }
 
 const (
 	defaultPreloadLimit = 30 * time.Second
-	teardownLimit       = 5 * time.Second // for all preloads together
+	teardownLimit       = 5 * time.Second // total for all preloads
 )
 
 // Setup runs all preloads in order.
@@ -45,7 +44,7 @@ func (p Preload) Setup(ctx context.Context, role string, h Host, reg *task.Regis
 	}
 }
 
-// SetupLimit is Limit, or what stands for 0.
+// SetupLimit returns Limit, or the default if Limit is zero.
 func (p Preload) SetupLimit() time.Duration {
 	if p.Limit <= 0 {
 		return defaultPreloadLimit
@@ -53,7 +52,7 @@ func (p Preload) SetupLimit() time.Duration {
 	return p.Limit
 }
 
-// Teardown runs all preloads in the opposite order.
+// Teardown runs all preloads in reverse order.
 func (p Preload) Teardown(role string, h Host, reg *task.Registry) {
 	ctx, cancel := context.WithTimeout(context.Background(), teardownLimit)
 	defer cancel()
@@ -62,15 +61,16 @@ func (p Preload) Teardown(role string, h Host, reg *task.Registry) {
 	}
 }
 
-// preloadRun is one call of a function or executable.
+// preloadRun is a single invocation of a preload function or executable.
 type preloadRun struct {
 	name, phase, role string
 	server            Host
 	reg               *task.Registry
 }
 
-// pythonToken is a Python module that the Python package adds to the preloads in Dask's configuration. Processes in Go skip it, since they can
-// show the token of a cluster without it.
+// pythonToken is the module that the gdask Python package adds to the preloads in Dask's
+// configuration. Go processes skip it, because they can present the cluster's token
+// without it.
 const pythonToken = "gdask_token"
 
 func (p Preload) runOne(ctx context.Context, r preloadRun, limit time.Duration) {
@@ -90,7 +90,7 @@ func (p Preload) runOne(ctx context.Context, r preloadRun, limit time.Duration) 
 	}
 }
 
-// function calls a registered function with as much as it takes.
+// function calls a registered preload function with as many arguments as it accepts.
 func (r preloadRun) function(ctx context.Context, argv []string) error {
 	f := r.reg.Lookup(r.name)
 	given := []any{r.phase, argv}
@@ -105,7 +105,7 @@ func (r preloadRun) function(ctx context.Context, argv []string) error {
 	return err
 }
 
-// Check returns an error if one of the preloads is neither a function of the registry nor an executable.
+// Check returns an error if any preload is neither a registered function nor an executable.
 func (p Preload) Check(reg *task.Registry) error {
 	for _, name := range p.Names {
 		if name == pythonToken || reg != nil && reg.Lookup(name) != nil {
@@ -125,7 +125,7 @@ func findProgram(name string) (path string, err error) {
 	return path, err
 }
 
-// program runs an executable and logs what it prints.
+// program runs a preload executable and logs its output.
 func (r preloadRun) program(ctx context.Context, argv []string) error {
 	path, err := findProgram(r.name)
 	if err != nil {
@@ -147,16 +147,16 @@ func (r preloadRun) program(ctx context.Context, argv []string) error {
 	return err
 }
 
-// tail keeps the end of what a program prints.
+// tail is a writer that keeps the last maxOutput bytes written to it.
 type tail struct {
 	last []byte
 	cut  bool
 }
 
-// maxOutput is how many bytes of a program's output are kept.
+// maxOutput is the number of bytes of a program's output that are kept.
 const maxOutput = 16 << 10
 
-// Write implements io.Writer; it never fails.
+// Write implements io.Writer. It never returns an error.
 func (t *tail) Write(p []byte) (int, error) {
 	t.last = append(t.last, p...)
 	if n := len(t.last) - maxOutput; n > 0 {
@@ -166,7 +166,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// text returns what was kept, without a first line whose beginning is lost.
+// text returns the retained output, dropping the first line if it was truncated.
 func (t *tail) text() string {
 	if i := bytes.IndexByte(t.last, '\n'); t.cut && i >= 0 {
 		return string(t.last[i+1:])

@@ -15,20 +15,19 @@ type Plugin[H Host] interface {
 	Teardown(ctx context.Context, h H) error
 }
 
-// Set has the plugins that are installed in one worker or nanny. Its methods may be
-// called concurrently; one plugin at a time is set up or torn down, which may take long.
+// A Set holds the plugins installed in one worker or nanny. It is safe for concurrent
+// use, but only one plugin is set up or torn down at a time, which can take a while.
 type Set[H Host] struct {
 	server H // the worker or nanny
 	reg    *task.Registry
 
 	changing mutex    // held while a plugin is set up or torn down
-	lock     mutex    // guards the rest; held for short times
-	names    []string // in the order in which the plugins were installed
+	lock     mutex    // guards the fields below; held only briefly
+	names    []string // in installation order
 	plugins  map[string]Plugin[H]
 }
 
-// NewSet returns an empty set for a worker or nanny. The functions that make plugins are those
-// of reg.
+// NewSet returns an empty Set for a worker or nanny. Plugin constructors are looked up in reg.
 func NewSet[H Host](server H, reg *task.Registry) *Set[H] {
 	if reg == nil {
 		reg = task.NewRegistry()
@@ -36,8 +35,8 @@ func NewSet[H Host](server H, reg *task.Registry) *Set[H] {
 	return &Set[H]{server: server, reg: reg, changing: make(mutex, 1), lock: make(mutex, 1), plugins: map[string]Plugin[H]{}}
 }
 
-// Add makes a plugin and sets it up. constructor is the call that makes it, as
-// [task.Call.Pack] encodes it. An installed plugin of the same name is torn down first.
+// Add creates a plugin and sets it up, first tearing down any installed plugin with the
+// same name. The constructor is a call encoded by [task.Call.Pack].
 func (s *Set[H]) Add(ctx context.Context, name string, constructor []byte) (Plugin[H], error) {
 	if err := s.beginChange(ctx); err != nil {
 		return nil, fmt.Errorf("plugin %s: %w", name, err)
@@ -64,8 +63,7 @@ func (s *Set[H]) Add(ctx context.Context, name string, constructor []byte) (Plug
 	return p, nil
 }
 
-// NewPlugin makes a plugin. constructor is the call that makes it, as [task.Call.Pack]
-// encodes it.
+// NewPlugin creates a plugin by running constructor, a call encoded by [task.Call.Pack].
 func NewPlugin[P any](ctx context.Context, reg *task.Registry, name string, constructor []byte) (P, error) {
 	var none P
 	call, err := task.Unpack(constructor)
@@ -87,7 +85,7 @@ func NewPlugin[P any](ctx context.Context, reg *task.Registry, name string, cons
 	return p, nil
 }
 
-// Remove tears down a plugin. An unknown name is an error.
+// Remove tears down the named plugin. It returns an error if the plugin is not installed.
 func (s *Set[H]) Remove(ctx context.Context, name string) error {
 	if err := s.beginChange(ctx); err != nil {
 		return fmt.Errorf("plugin %s: %w", name, err)
@@ -100,7 +98,7 @@ func (s *Set[H]) Remove(ctx context.Context, name string) error {
 	return err
 }
 
-// remove tears down a plugin if there is one of that name. The caller holds changing.
+// remove tears down the named plugin, if it is installed. The caller must hold s.changing.
 func (s *Set[H]) remove(ctx context.Context, name string) (found bool, err error) {
 	if err := s.lock.acquire(ctx); err != nil {
 		return false, fmt.Errorf("plugin %s: %w", name, err)
@@ -116,7 +114,7 @@ func (s *Set[H]) remove(ctx context.Context, name string) (found bool, err error
 		func(ctx context.Context) error { return p.Teardown(ctx, s.server) })
 }
 
-// Close tears down all plugins, the newest first.
+// Close tears down all plugins in reverse order of installation.
 func (s *Set[H]) Close(ctx context.Context) error {
 	if err := s.beginChange(ctx); err != nil {
 		return err
@@ -134,8 +132,8 @@ func (s *Set[H]) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Each calls f for every plugin, in the order in which they were installed. None of them is torn
-// down meanwhile. It does not wait for those that are being set up.
+// Each calls f for every plugin, in installation order. No plugin is torn down while Each
+// runs. It does not wait for plugins that are still being set up.
 func (s *Set[H]) Each(ctx context.Context, f func(name string, p Plugin[H])) error {
 	if err := s.lock.acquire(ctx); err != nil {
 		return err
@@ -154,7 +152,7 @@ func (s *Set[H]) beginChange(ctx context.Context) error {
 	return nil
 }
 
-// mutex can be waited for with a context.
+// mutex is a lock whose acquisition can be cancelled by a context.
 type mutex chan struct{}
 
 func (m mutex) acquire(ctx context.Context) error {

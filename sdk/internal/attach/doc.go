@@ -1,10 +1,12 @@
-// Package attach lets gdask use a plugin that its author has started in a debugger.
+// Package attach lets gdask use a plugin that is running under a debugger.
 //
-// That process, which calls [Serve], prints a command for gdask. The directory in it has a script that
-// gdask finds and starts like any plugin. The script is the plugin's own executable once more. It
-// does the handshake, sees when gdask ends, and passes all calls on by [Forward]. So gdask need not know
-// that the code runs elsewhere, and does not take a process for frozen that stands at a breakpoint.
+// The debugged process calls [Serve], which prints a gdask command line. That command
+// points to a directory with a script, which gdask discovers and starts like any other
+// plugin. The script runs a second instance of the plugin's executable as a proxy: it
+// performs the handshake, detects when gdask exits, and relays all calls with [Forward].
+// As a result, gdask need not know that the code runs elsewhere, and does not mistake a
+// process stopped at a breakpoint for a frozen one.
 //
-// Only processes of the same user can connect: the socket is in a private directory, and both ends
-// ask the kernel who the other one is.
+// Only processes of the same user can connect: the socket is in a private directory, and
+// both ends verify the peer's credentials with the kernel.
 package attach

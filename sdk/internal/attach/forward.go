@@ -28,11 +28,12 @@ import (
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 )
 
-// services are those of the kinds of plugins.
+// services lists the gRPC service for each plugin kind.
 var services = []*grpc.ServiceDesc{&workerv1.Worker_ServiceDesc, &commv1.Comm_ServiceDesc, &clusterv1.Cluster_ServiceDesc}
 
-// Forward is [pluginprocess.Serve] for a process that passes all calls on to the one in the debugger. It
-// fails when that has ended, since gdask then starts another one or says why it cannot. The socket is the value of [SocketEnv].
+// Forward is like [pluginprocess.Serve], but relays all calls to the debugged process
+// listening on socket, the value of [SocketEnv]. It returns an error if that process
+// exits, so that gdask starts another or reports why it cannot.
 func Forward(socket string, s *pluginprocess.Service) error {
 	lost := make(chan error, 1)
 	if err := forwardTo(socket, s, func() { lost <- errEnded }); err != nil {
@@ -50,10 +51,10 @@ func Forward(socket string, s *pluginprocess.Service) error {
 
 var errEnded = errors.New("the plugin has ended in its debugger")
 
-// forwardTo changes the service of this process, so that the process in the debugger does the work. ended is
-// called if that ends before it is asked to.
+// forwardTo modifies s to delegate its work to the debugged process. It calls ended if
+// that process exits unexpectedly.
 func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
-	if err := os.Unsetenv(SocketEnv); err != nil { // plugins that this one starts are others
+	if err := os.Unsetenv(SocketEnv); err != nil { // must not be inherited by plugins that this one starts
 		return err
 	}
 	c, err := connect(socket)
@@ -71,7 +72,7 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 		select {
 		case c := <-first:
 			return c, nil
-		default: // the session ends with its connection
+		default: // the session does not survive its connection
 			return nil, errEnded
 		}
 	}
@@ -82,7 +83,7 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 	}
 	client := pluginv1.NewPluginClient(conn)
 	s.Config = &configuration{s.Config, client}
-	if s.AwaitUnused != nil { // other processes cannot keep a debugger's plugin
+	if s.AwaitUnused != nil { // other processes cannot keep a debugged plugin alive
 		s.AwaitUnused = func() {}
 	}
 	s.Stop = func(ctx context.Context, reason string) error {
@@ -106,9 +107,9 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 	return nil
 }
 
-// connect connects to the process in the debugger, and gives it the environment of this one.
+// connect connects to the debugged process and sends it this process's environment.
 func connect(socket string) (net.Conn, error) {
-	c, err := net.DialTimeout("unix", socket, greetingTimeout) //nolint:noctx // it has a timeout
+	c, err := net.DialTimeout("unix", socket, greetingTimeout) //nolint:noctx // DialTimeout has a timeout
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +121,7 @@ func connect(socket string) (net.Conn, error) {
 		_, err = c.Write(append(line, '\n'))
 	}
 	if err == nil {
-		_, err = io.ReadFull(c, make([]byte, 1)) // a process that stands at a breakpoint answers later
+		_, err = io.ReadFull(c, make([]byte, 1)) // no deadline: the process may be stopped at a breakpoint
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -128,7 +129,8 @@ func connect(socket string) (net.Conn, error) {
 	return c, nil
 }
 
-// configuration is checked here, where the errors keep the names of fields, and used there.
+// configuration validates the config locally, where errors retain their field names, and
+// then sends it to the debugged process.
 type configuration struct {
 	service.Configurable
 	client pluginv1.PluginClient
@@ -143,8 +145,9 @@ func (c *configuration) Configure(config []byte) error {
 	return err
 }
 
-// forwarding is a service whose calls go on to another process. Messages pass as they are: to the type
-// Empty, all their fields are unknown, and those are kept.
+// forwarding returns a service that proxies the methods of d to another process. Messages
+// pass through unchanged: decoding them as Empty makes every field unknown, and unknown
+// fields are preserved.
 func forwarding(d *grpc.ServiceDesc, to *grpc.ClientConn) *grpc.ServiceDesc {
 	names := make([]string, 0, len(d.Methods)+len(d.Streams))
 	for _, m := range d.Methods {
@@ -164,7 +167,7 @@ func forwarding(d *grpc.ServiceDesc, to *grpc.ClientConn) *grpc.ServiceDesc {
 	return forwarded
 }
 
-// forward passes one request on, and all answers to it.
+// forward relays one request and all of its responses.
 func forward(in grpc.ServerStream, to *grpc.ClientConn, d *grpc.StreamDesc, method string) error {
 	var request emptypb.Empty
 	if err := in.RecvMsg(&request); err != nil {
@@ -174,7 +177,7 @@ func forward(in grpc.ServerStream, to *grpc.ClientConn, d *grpc.StreamDesc, meth
 	if err != nil {
 		return err
 	}
-	if err := out.SendMsg(&request); err != nil && !errors.Is(err, io.EOF) { // after EOF, RecvMsg says why
+	if err := out.SendMsg(&request); err != nil && !errors.Is(err, io.EOF) { // on EOF, RecvMsg returns the real error
 		return err
 	}
 	if err := out.CloseSend(); err != nil {

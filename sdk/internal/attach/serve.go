@@ -29,22 +29,24 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// SocketEnv names the socket of the process in the debugger, for the one that gdask starts.
+// SocketEnv is the environment variable that passes the debugged process's socket to the
+// proxy that gdask starts.
 const SocketEnv = "GDASK_ATTACH_SOCKET"
 
 const (
-	stopTimeout     = 10 * time.Second // for what a gdask that has ended leaves behind
+	stopTimeout     = 10 * time.Second // for cleaning up after gdask exits
 	greetingTimeout = 10 * time.Second
 	maxGreeting     = 1 << 20
 )
 
-// flags are those by which users of gdask choose a plugin, by its kind.
+// flags maps each plugin kind to the gdask flag that selects a plugin of that kind.
 var flags = map[string]string{
 	pluginhandshake.KindWorker: "worker-class", pluginhandshake.KindComm: "protocol", pluginhandshake.KindCluster: "cluster",
 }
 
-// Serve serves a plugin to each gdask that is started with the command on out, until SIGINT or SIGTERM.
-// newService makes what one process of the plugin has.
+// Serve writes a gdask command line to out and serves the plugin to every gdask started
+// with it, until SIGINT or SIGTERM. It calls newService for each session to create the
+// state that a plugin process would normally hold.
 func Serve(out io.Writer, newService func() (*pluginprocess.Service, error)) error {
 	if runtime.GOOS == "windows" {
 		return errors.New("gdask cannot use a plugin in a debugger on Windows, since that takes a shell script; debug it in WSL")
@@ -87,13 +89,15 @@ func Serve(out io.Writer, newService func() (*pluginprocess.Service, error)) err
 	return errors.Join(err, dir.Close())
 }
 
-// workerTTL is the variable that keeps a scheduler from giving up a worker that stands at a breakpoint.
+// workerTTL is the environment variable that stops the scheduler from removing a worker
+// that is paused at a breakpoint.
 const workerTTL = "GDASK_DISTRIBUTED__SCHEDULER__WORKER_TTL"
 
-// configFile has the checksum of the script. Without it, gdask refuses the script where the plugin itself is installed and has another one.
+// configFile pins the script's checksum. Without it, gdask would reject the script if the
+// plugin is also installed with a different checksum.
 const configFile = "debug.yaml"
 
-// listen makes the socket, and the script that gdask finds.
+// listen creates the socket and the script that gdask discovers as the plugin.
 func listen(dir string, about *pluginv1.DescribeResponse) (net.Listener, error) {
 	executable, err := os.Executable()
 	if err != nil {
@@ -109,14 +113,15 @@ func listen(dir string, about *pluginv1.DescribeResponse) (net.Listener, error) 
 	if err != nil {
 		return nil, err
 	}
-	return net.Listen("unix", socket) //nolint:noctx // it does not wait
+	return net.Listen("unix", socket) //nolint:noctx // Listen does not block
 }
 
-// quote returns a word of a shell.
+// quote quotes s as a single shell word.
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
-// serveSession serves one gdask, and then ends what that has started. own are the names of variables that this
-// process was started with.
+// serveSession serves one gdask process and then stops everything that it started. The
+// own set holds the names of the environment variables that this process was started
+// with.
 func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newService func() (*pluginprocess.Service, error)) {
 	logger := hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr})
 	defer func() { _ = c.Close() }()
@@ -135,12 +140,12 @@ func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newServi
 	pluginv1.RegisterPluginServer(server, &service.PluginServer{
 		Description: s.Description, Class: s.Config, StopAll: s.Stop,
 		SetLevel:   func(level string) { logger.SetLevel(hclog.LevelFromString(level)) },
-		StopServer: func() {}, // the session ends with its connection
+		StopServer: func() {}, // the session stops when its connection closes
 	})
 	s.Register(server, logger)
 	defer context.AfterFunc(ctx, server.Stop)()
 	logger.Info("gdask uses the plugin")
-	_ = server.Serve(newSingleListener(c)) // it ends with the connection
+	_ = server.Serve(newSingleListener(c)) // returns when the connection closes
 	server.Stop()
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
@@ -150,8 +155,8 @@ func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newServi
 	logger.Info("gdask has ended")
 }
 
-// greet checks who has connected, and takes over the variables that gdask gives the plugin, except this
-// process's own ones. They are the first line, as a JSON list.
+// greet verifies the peer's credentials and reads the plugin's environment, sent as a
+// JSON list on the first line. It sets each variable unless it is in own.
 func greet(c net.Conn, own map[string]bool) error {
 	if _, _, err := (peercred.Credentials{}).ServerHandshake(c); err != nil {
 		return err
@@ -176,16 +181,16 @@ func greet(c net.Conn, own map[string]bool) error {
 			return err
 		}
 	}
-	if _, err := c.Write([]byte{accepted}); err != nil { // only then gRPC begins
+	if _, err := c.Write([]byte{accepted}); err != nil { // gRPC starts only after this byte
 		return err
 	}
 	return c.SetDeadline(time.Time{})
 }
 
-// accepted is the answer to the greeting.
+// accepted is the reply to the greeting.
 const accepted = '+'
 
-// singleListener returns one connection, and then waits for its end.
+// singleListener accepts a single connection and then blocks until it is closed.
 type singleListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -219,7 +224,7 @@ func (l *singleListener) Close() error {
 // Addr implements net.Listener.
 func (l *singleListener) Addr() net.Addr { return l.addr }
 
-// endingConn is a connection whose end is noticed: gRPC closes it then.
+// endingConn calls end when it is closed, which gRPC does when the connection breaks.
 type endingConn struct {
 	net.Conn
 	end func()

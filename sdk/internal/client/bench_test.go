@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// BenchmarkTask measures the client's own work for one task: submit it, handle the message
-// that it has finished, and release it.
+// BenchmarkTask measures the client's per-task overhead: submitting a task, handling its
+// completion message, and releasing it.
 func BenchmarkTask(b *testing.B) {
 	c := &Client{keys: newKeyStates()}
 	const batch = 1024

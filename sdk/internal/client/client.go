@@ -1,8 +1,8 @@
-// Package client is the client's side of the wire protocol: it submits tasks,
-// follows their keys, and fetches results from the workers that hold them.
+// Package client implements the client side of the wire protocol. It submits tasks,
+// tracks the state of their keys, and fetches results from the workers that hold them.
 //
-// It knows nothing of Go functions or types: calls and results are opaque bytes.
-// Any number of goroutines may use one [Client].
+// It treats calls and results as opaque bytes and knows nothing about Go functions or
+// types. A [Client] is safe for concurrent use by multiple goroutines.
 package client
 
 import (
@@ -23,42 +23,46 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Settings of a client. Transports is required, the rest has defaults.
+// Settings configures a Client. Only Transports is required.
 type Settings struct {
-	// Transports are the protocols that the client may dial, with its certificates and token.
+	// Transports holds the comm protocols that the client may dial, along with its
+	// certificates and token.
 	Transports *comm.Set
-	// InProcessAddress is where the same scheduler can be reached without a socket, because it runs in this process; "" if not.
-	// Its workers may run elsewhere, so values are still encoded.
+	// InProcessAddress, if not empty, reaches the same scheduler without a socket because
+	// it runs in this process. Values are still encoded, since its workers may run
+	// elsewhere.
 	InProcessAddress string
-	// Name becomes part of the client's id; "" leaves it out.
+	// Name, if not empty, is included in the client's ID.
 	Name string
-	// Worker is the address of the worker whose task uses the client, "" for other
-	// clients. When that worker is lost, the scheduler ends the client's session.
+	// Worker is the address of the worker whose task created the client, or "" outside
+	// tasks. The scheduler closes the client's session if that worker is lost.
 	Worker string
-	// Logger gets warnings about the connection; nil discards them.
+	// Logger receives warnings about the connection. If nil, they are discarded.
 	Logger hclog.Logger
-	// Wire has the limits of connections.
+	// Wire holds the connection limits.
 	Wire wire.Settings
-	// Heartbeat is the interval of heartbeats until the scheduler asks for another
-	// one; default 5 s.
+	// Heartbeat is the heartbeat interval until the scheduler requests a different one.
+	// The default is 5 seconds.
 	Heartbeat time.Duration
-	// MissedHeartbeats is how many heartbeats the scheduler may leave without an
-	// answer before the client gives the connection up; default 4.
+	// MissedHeartbeats is the number of unanswered heartbeats that the client tolerates
+	// before closing the connection. The default is 4.
 	MissedHeartbeats int
-	// ReconnectTimeout is how long the client tries to reconnect after it lost the
-	// scheduler, before its futures fail; default 30 s, and 5 min when the scheduler restarts on purpose. Negative: it does not try.
+	// ReconnectTimeout is how long the client tries to reconnect to a lost scheduler
+	// before failing its futures. The default is 30 seconds, or 5 minutes during a
+	// planned scheduler restart. A negative value disables reconnecting.
 	ReconnectTimeout time.Duration
-	// FetchCheckInterval is how often a client that waits for a worker's data asks
-	// the scheduler whether that worker still has it; default 2 s.
+	// FetchCheckInterval is how often a client that is waiting for data from a worker
+	// checks with the scheduler that the worker still has it. The default is 2 seconds.
 	FetchCheckInterval time.Duration
 	// SchedulerFile is the scheduler file that the address came from, if any.
 	SchedulerFile string
-	// Report gets sentences for the user about programs that are being sent; nil discards them.
+	// Report receives user-facing messages about program uploads. If nil, they are discarded.
 	Report func(text string)
-	// CallsRefused gets calls of one function that the client has refused before it sent them, if the program has not fetched
-	// their errors within a moment. reason is that of the first call. Nil discards them.
+	// CallsRefused, if not nil, is called for calls to a function that the client
+	// rejected without sending, unless the program retrieves their errors promptly. The
+	// reason is the first call's error.
 	CallsRefused func(function string, calls int, reason error)
-	// ConnectionLimit is the number of open connections to workers; default 512.
+	// ConnectionLimit is the maximum number of open connections to workers. The default is 512.
 	ConnectionLimit int
 }
 
@@ -82,37 +86,37 @@ func (s Settings) withDefaults() Settings {
 	return s
 }
 
-// Client submits tasks to one scheduler.
+// A Client submits tasks to one scheduler.
 type Client struct {
 	id       string
-	address  string // of the scheduler, for people
-	dialled  string // where this client connects to the scheduler
+	address  string // scheduler address, for display
+	dialled  string // scheduler address that is actually dialed
 	settings Settings
 	pool     *wire.Pool
 	actors   *actor.Caller
 	programs *delivery.Sender
-	// byReference says that values are not encoded.
+	// byReference is set if values are passed without encoding.
 	byReference bool
 
-	ctx        context.Context // ends when the client closes
+	ctx        context.Context // cancelled when the client closes
 	cancel     context.CancelFunc
 	background sync.WaitGroup // goroutines that Close waits for
 	callbacks  callbacks
 	refused    refusedCalls
 
 	mu      sync.Mutex // guards the fields below
-	err     error      // why the client cannot be used any more; nil while it can
+	err     error      // why the client is unusable; nil while it is usable
 	link    schedulerLink
 	keys    keyStates
 	topics  map[string][]*Subscription
 	cluster clusterInfo
 
-	usedPrograms []string // that submitted tasks have named, but for the empty one
-	tasksOutlive bool     // some tasks may be needed when this client has closed
+	usedPrograms []string // non-empty program IDs used by submitted tasks
+	tasksOutlive bool     // whether some tasks may be needed after the client closes
 }
 
-// Dial connects to the scheduler at address. ctx limits the time for that; the
-// client lives until Close.
+// Dial connects to the scheduler at address. The context applies only to connecting; the
+// client remains open until Close is called.
 func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	if s.Transports == nil {
 		return nil, errors.New("client: Settings.Transports is empty; give the transports that may be dialled")
@@ -124,7 +128,7 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	}
 	first, err := c.connect(ctx)
 	if err != nil {
-		if h, ok := errors.AsType[*wire.HandshakeError](err); ok { // its own words are about the same address
+		if h, ok := errors.AsType[*wire.HandshakeError](err); ok { // its message would repeat the address
 			err = h.Err
 		}
 		return nil, fmt.Errorf("client: cannot open a session with the scheduler at %s: %w", address, err)
@@ -148,24 +152,24 @@ func newID(name string) string {
 	return "Client-" + name + strings.ToLower(rand.Text())
 }
 
-// ID is the name under which the scheduler knows this client.
+// ID returns the ID that identifies the client to the scheduler.
 func (c *Client) ID() string { return c.id }
 
-// Address is the scheduler's address as it was dialled.
+// Address returns the scheduler address that was passed to Dial.
 func (c *Client) Address() string { return c.address }
 
-// ByReference reports whether the whole cluster runs in this process, so that values
-// are passed on as they are and not encoded.
+// ByReference reports whether the whole cluster runs in this process, in which case
+// values are passed by reference instead of being encoded.
 func (c *Client) ByReference() bool { return c.byReference }
 
-// Pool has the client's connections for single requests.
+// Pool returns the connection pool that the client uses for requests.
 func (c *Client) Pool() *wire.Pool { return c.pool }
 
-// Actors makes calls of actors in this client's name.
+// Actors returns the Caller that makes actor calls on behalf of this client.
 func (c *Client) Actors() *actor.Caller { return c.actors }
 
-// Go runs f in a goroutine that Close waits for. It returns false, and does not run
-// f, when the client is closed.
+// Go runs f in a goroutine that Close waits for. If the client is closed, it returns
+// false without running f.
 func (c *Client) Go(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -176,16 +180,16 @@ func (c *Client) Go(f func()) bool {
 	return true
 }
 
-// Err is why the client cannot be used any more, or nil.
+// Err returns the reason the client is no longer usable, or nil.
 func (c *Client) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
 }
 
-// Close ends the client: futures without a result fail with [ErrClosed], and the
-// scheduler forgets what only this client wanted. ctx limits the time for telling
-// the scheduler. Closing twice does nothing.
+// Close closes the client. Pending futures fail with [ErrClosed], and the scheduler
+// releases the keys that only this client wanted. The context limits the time spent
+// notifying the scheduler. Subsequent calls do nothing.
 func (c *Client) Close(ctx context.Context) error {
 	c.ReportRefusedCalls()
 	leaveErr := c.leavePrograms(ctx)
@@ -212,8 +216,8 @@ func (c *Client) Close(ctx context.Context) error {
 	return nil
 }
 
-// failLocked makes err the error of the client and of all futures that are not
-// done. The caller holds c.mu.
+// failLocked fails the client and all of its pending futures with err. The caller must
+// hold c.mu.
 func (c *Client) failLocked(err error) {
 	c.err, c.link.current, c.link.unconfirmed = err, nil, unconfirmed{}
 	c.link.changed.Notify()

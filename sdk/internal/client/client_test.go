@@ -116,7 +116,7 @@ func TestCancelAndSubmitAgain(t *testing.T) {
 	}
 	again := c.Submit(Graph{Tasks: tasks("a")})
 	receive[*wire.UpdateGraph](t, s)
-	fs[0].Release() // belongs to the cancelled submission: sends nothing
+	fs[0].Release() // from the cancelled submission, so it sends nothing
 	s.send(t, f.inMemory("a"))
 	if err := again[0].Exception(t.Context()); err != nil {
 		t.Error(err)
@@ -194,7 +194,7 @@ func TestASmallResultComesWithTheMessageThatItIsThere(t *testing.T) {
 	m, value := f.inMemory("a"), encodedInt(7)
 	m.Value = &value
 	s.send(t, m)
-	o, err := fs[0].Result(t.Context()) // nobody would answer a request
+	o, err := fs[0].Result(t.Context()) // would hang if it sent a request
 	if n, _, _ := msgp.ReadInt64Bytes(o.Raw); err != nil || n != 7 {
 		t.Errorf("result %v, %v", o, err)
 	}

@@ -15,29 +15,31 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Errors of requests to the scheduler.
+// Errors returned by scheduler requests.
 var (
-	// ErrNotFound: there is no queue, dataset or metadata of that name.
+	// ErrNotFound means that the named queue, dataset or metadata does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrExists: there is a dataset of that name already.
+	// ErrExists means that a dataset with the same name already exists.
 	ErrExists = errors.New("exists already")
-	// ErrNotHeld: this client does not hold the lock or lease that it releases. It was
-	// released before, or the scheduler took it away because it considered the client lost.
+	// ErrNotHeld means that the client tried to release a lock or lease that it does not
+	// hold. Either it was already released, or the scheduler revoked it because it
+	// considered the client lost.
 	ErrNotHeld = errors.New("client: not held")
 )
 
-// lateAnswerTimeout is how long after its deadline a request still waits for the
-// scheduler's answer, so that an item or a lock that is on its way is not lost.
+// lateAnswerTimeout is how long a request keeps waiting for a response after its
+// deadline, so that an item or lock that is already in flight is not lost.
 const lateAnswerTimeout = time.Second
 
-// releaseTimeout is how long the client tries to release a lock or lease in the background.
+// releaseTimeout is how long the client keeps trying to release a lock or lease in the
+// background.
 const releaseTimeout = 10 * time.Second
 
-// errorsByClass maps classes of Python exceptions to the errors that they stand for here.
+// errorsByClass maps Python exception classes to the equivalent Go errors.
 var errorsByClass = map[string]error{"builtins.KeyError": ErrNotFound, "builtins.TimeoutError": context.DeadlineExceeded}
 
-// withKnownError makes err match the error that stands for the class of its remote
-// exception.
+// withKnownError wraps a remote exception so that it matches the Go equivalent of its
+// class, if there is one.
 func withKnownError(err error) error {
 	remote, ok := errors.AsType[*wire.RemoteError](err)
 	if !ok {
@@ -49,8 +51,7 @@ func withKnownError(err error) error {
 	return err
 }
 
-// callNow makes a request about a queue, lock or the like that the scheduler answers at
-// once.
+// callNow sends a coordination request that the scheduler responds to immediately.
 func (c *Client) callNow(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
 	if ctx.Err() != nil {
 		return wire.Opaque{}, context.Cause(ctx)
@@ -59,13 +60,13 @@ func (c *Client) callNow(ctx context.Context, op string, fields ...any) (wire.Op
 	return o, explainCall(ctx, err)
 }
 
-// callAndWait makes a request that the scheduler may answer later, at most when ctx ends.
+// callAndWait sends a request that may block on the scheduler until ctx is done.
 func (c *Client) callAndWait(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
 	return c.withDeadline(ctx, fields, func(ctx context.Context, fields []any) (wire.Opaque, error) { return c.Call(ctx, op, fields...) })
 }
 
-// callForLock asks for something that others may hold. With wait it waits until that is
-// free; otherwise the answer is false if it is not.
+// callForLock tries to acquire a lock or lease and reports whether it succeeded. If wait
+// is true, it blocks until one is available.
 func (c *Client) callForLock(ctx context.Context, wait bool, op string, fields ...any) (bool, error) {
 	if wait {
 		return readBool(c.callAndWait(ctx, op, fields...))
@@ -73,8 +74,8 @@ func (c *Client) callForLock(ctx context.Context, wait bool, op string, fields .
 	return readBool(c.callNow(ctx, op, append(fields, "timeout", 0)...))
 }
 
-// timeoutError is the error of a request that the scheduler answered with "time is
-// over". This may come a moment before ctx ends.
+// timeoutError returns the error for a request that timed out on the scheduler, which can
+// happen just before ctx expires.
 func timeoutError(ctx context.Context, what string) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("client: %s: %w", what, context.Cause(ctx))
@@ -82,7 +83,7 @@ func timeoutError(ctx context.Context, what string) error {
 	return fmt.Errorf("client: %s: %w", what, context.DeadlineExceeded)
 }
 
-// readBool reads the answer to a request, if there is one.
+// readBool decodes a response as a bool, or passes err through.
 func readBool(o wire.Opaque, err error) (bool, error) {
 	if err != nil {
 		return false, err
@@ -91,7 +92,7 @@ func readBool(o wire.Opaque, err error) (bool, error) {
 	return ok, err
 }
 
-// readInt reads the answer to a request, if there is one.
+// readInt decodes a response as an int, or passes err through.
 func readInt(o wire.Opaque, err error) (int, error) {
 	if err != nil {
 		return 0, err
@@ -100,7 +101,7 @@ func readInt(o wire.Opaque, err error) (int, error) {
 	return n, err
 }
 
-// sendOp sends a message that has no struct of its own. There is no answer.
+// sendOp sends a one-way message that has no dedicated struct type.
 func (c *Client) sendOp(op string, fields ...any) error {
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
@@ -115,10 +116,10 @@ func (c *Client) sendOp(op string, fields ...any) error {
 	return nil
 }
 
-// randomName returns a name that is not in use.
+// randomName returns a unique name with the given prefix.
 func randomName(kind string) string { return kind + "-" + strings.ToLower(rand.Text()) }
 
-// nameOrRandom returns name, or a random one when name is "".
+// nameOrRandom returns name, or a random name if it is empty.
 func nameOrRandom(kind, name string) string {
 	if name == "" {
 		return randomName(kind)
@@ -126,8 +127,8 @@ func nameOrRandom(kind, name string) string {
 	return name
 }
 
-// acquire is callAndWait for requests that take an item away from others. When
-// the caller does not wait any more, the scheduler takes the item back.
+// acquire is like callAndWait, for requests that consume an item. If the caller stops
+// waiting, the scheduler reclaims the item.
 func (c *Client) acquire(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
 	if c.link.peer.GDask == 0 {
 		return c.callAndWait(ctx, op, fields...)
@@ -145,9 +146,9 @@ func (c *Client) acquire(ctx context.Context, op string, fields ...any) (wire.Op
 	})
 }
 
-// withDeadline adds this client's id, and the time until the deadline of ctx, to the
-// fields of a request. The scheduler watches the deadline; the request itself only ends a
-// little later, or when ctx is cancelled.
+// withDeadline adds the client's ID and the time remaining on ctx to the request's
+// fields. The scheduler enforces the deadline; the request itself is abandoned only
+// slightly later, or when ctx is cancelled.
 func (c *Client) withDeadline(ctx context.Context, fields []any, call func(context.Context, []any) (wire.Opaque, error)) (wire.Opaque, error) {
 	if ctx.Err() != nil {
 		return wire.Opaque{}, context.Cause(ctx)
@@ -170,8 +171,8 @@ func (c *Client) withDeadline(ctx context.Context, fields []any, call func(conte
 	return o, explainCall(ctx, err)
 }
 
-// explainCall adds to the error of a request what callers look for: why ctx has ended, or a
-// known error.
+// explainCall wraps a request's error so that it matches what callers test for: the
+// context's cause, or a known error.
 func explainCall(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("%w (%w)", context.Cause(ctx), err)
@@ -179,9 +180,9 @@ func explainCall(ctx context.Context, err error) error {
 	return withKnownError(err)
 }
 
-// release releases a lock or lease. The error is [ErrNotHeld] when the scheduler refuses.
-// When it does not answer before ctx ends, the client goes on trying in the background:
-// ctx often ends together with the work that needed the lock.
+// release releases a lock or lease. It returns [ErrNotHeld] if the scheduler refuses. If
+// ctx is done before the scheduler responds, the client keeps trying in the background,
+// because ctx is often cancelled along with the work that needed the lock.
 func (c *Client) release(ctx context.Context, op string, fields ...any) error {
 	_, err := c.callNow(ctx, op, fields...)
 	if err == nil {
@@ -194,14 +195,14 @@ func (c *Client) release(ctx context.Context, op string, fields ...any) error {
 	return fmt.Errorf("client: no answer to %s yet; the client tries again for up to %v: %w", op, releaseTimeout, err)
 }
 
-// releaseInBackground releases a lock or lease after a request without an answer. The
-// scheduler may have granted what was asked for, or may not have received the release. It
-// tries several times, since a release may arrive before the request that it follows.
+// releaseInBackground releases a lock or lease after a request got no response: the
+// scheduler may have granted an acquire, or missed a release. It retries several times,
+// because the release can overtake the request that preceded it.
 func (c *Client) releaseInBackground(ctx context.Context, op string, fields ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
-		return // the scheduler releases everything of a client that ends
+		return // the scheduler releases everything a closed client holds
 	}
 	c.background.Go(func() {
 		bound, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
@@ -218,12 +219,12 @@ func (c *Client) releaseInBackground(ctx context.Context, op string, fields ...a
 // onClose calls f when the client closes, unless stop is called first.
 func (c *Client) onClose(f func()) (stop func() bool) { return context.AfterFunc(c.ctx, f) }
 
-// ctxMutex is a mutex whose Lock ends with a context.
+// ctxMutex is a mutex whose Lock can be cancelled by a context.
 type ctxMutex chan struct{}
 
 func newCtxMutex() ctxMutex { return make(ctxMutex, 1) }
 
-// Lock returns an error when ctx ends before the mutex is free.
+// Lock acquires the mutex, or returns an error if ctx is done first.
 func (t ctxMutex) Lock(ctx context.Context) error {
 	select {
 	case t <- struct{}{}:

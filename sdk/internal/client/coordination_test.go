@@ -15,8 +15,8 @@ func endedContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// Programs often release a lease because their context has ended. The client then tells the
-// scheduler in the background.
+// Programs often release a lease because their context is done. The client must then
+// notify the scheduler in the background.
 func TestReleaseAfterTheContextHasEnded(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, _ := f.dial(Settings{})
@@ -58,8 +58,8 @@ func TestLeaseGrantedAfterTheCallerGaveUpIsReleased(t *testing.T) {
 	back.answer <- nil
 }
 
-// The first request of a semaphore or queue makes it known to the scheduler. Goroutines that
-// wait for that must not wait longer than their own contexts allow.
+// A semaphore or queue is registered with the scheduler by its first request. Other
+// goroutines waiting for that request must honor their own contexts.
 func TestWaitingForTheFirstRequestEndsWithTheContext(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, _ := f.dial(Settings{})
@@ -134,7 +134,7 @@ func TestClosingASubscriptionEndsAllWaits(t *testing.T) {
 	}
 }
 
-// Several goroutines take futures from one Completed.
+// Several goroutines take futures from the same Completed.
 func TestAllWaitsEndWhenNoFutureIsLeft(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, stream := f.dial(Settings{})
@@ -174,14 +174,14 @@ func TestAllWaitsEndWhenNoFutureIsLeft(t *testing.T) {
 	}
 }
 
-// When the connection breaks before the answer, a second request could put the item twice.
+// If the connection breaks before the response, a retry could enqueue the item twice.
 func TestPutIsNotRepeated(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, _ := f.dial(Settings{})
 	q := c.Queue("q", 0)
 	put := make(chan error, 1)
 	go func() { put <- q.Put(t.Context(), Entry{Value: encodedInt(1)}) }()
-	f.request("queue_create").answer <- wire.Opaque{Raw: []byte{0xc0}} // the connection is kept
+	f.request("queue_create").answer <- wire.Opaque{Raw: []byte{0xc0}} // leaves a pooled connection
 	cut := f.request("queue_put")
 	f.mu.Lock()
 	for _, nc := range f.conns {

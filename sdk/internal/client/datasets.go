@@ -9,23 +9,24 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Dataset is published under a name. The scheduler keeps the results of Keys. Data is for
-// Python clients, which need more than keys to build a collection.
+// A Dataset is a set of results published under a name. The scheduler keeps the results
+// of Keys alive. Data is for Python clients, which need more than the keys to rebuild a
+// collection.
 type Dataset struct {
 	Keys []wire.Key
 	Data wire.Opaque
 }
 
-// flushStream returns an id for a request that the scheduler must not handle before the
-// messages that this client has sent so far.
+// flushStream returns an ID that makes the scheduler delay a request until it has handled
+// every message that this client has sent so far.
 func (c *Client) flushStream() (uid string, err error) {
 	uid = randomName("flush")
 	return uid, c.sendOp("publish_flush_batched_send", "uid", uid)
 }
 
-// Publish keeps a dataset at the scheduler until Unpublish, also when this client is
-// closed. When the name is in use, override replaces that dataset; without it the error
-// is [ErrExists].
+// Publish stores a dataset on the scheduler until Unpublish is called, even after this
+// client closes. If the name is in use, Publish replaces the dataset if override is set
+// and returns [ErrExists] otherwise.
 func (c *Client) Publish(ctx context.Context, name string, d Dataset, override bool) error {
 	uid, err := c.flushStream()
 	if err != nil {
@@ -33,7 +34,7 @@ func (c *Client) Publish(ctx context.Context, name string, d Dataset, override b
 	}
 	_, err = c.Call(ctx, "publish_put", "name", name, "keys", d.Keys, "data", d.Data,
 		"override", override, "client", c.id, "uid", uid)
-	if err = withKnownError(err); errors.Is(err, ErrNotFound) { // the scheduler answers with a KeyError, as Dask does
+	if err = withKnownError(err); errors.Is(err, ErrNotFound) { // like Dask, the scheduler reports this as a KeyError
 		return fmt.Errorf("client: dataset %s: %w; override it, or unpublish it first", name, ErrExists)
 	}
 	return err
@@ -49,7 +50,7 @@ func (c *Client) Unpublish(ctx context.Context, name string) error {
 	return err
 }
 
-// Datasets returns the names of all datasets, sorted.
+// Datasets returns the sorted names of all datasets.
 func (c *Client) Datasets(ctx context.Context) ([]string, error) {
 	o, err := c.Call(ctx, "publish_list")
 	if err != nil {
@@ -63,7 +64,7 @@ func (c *Client) Datasets(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// Dataset returns the dataset with that name, or [ErrNotFound].
+// Dataset returns the named dataset, or [ErrNotFound].
 func (c *Client) Dataset(ctx context.Context, name string) (Dataset, error) {
 	o, err := c.Call(ctx, "publish_get", "name", name)
 	if err != nil {
@@ -84,14 +85,13 @@ func (c *Client) Dataset(ctx context.Context, name string) (Dataset, error) {
 	return d, err
 }
 
-// SetMetadata sets a value in the scheduler's tree of metadata. path leads to its place.
+// SetMetadata stores value at path in the scheduler's metadata tree.
 func (c *Client) SetMetadata(ctx context.Context, value wire.Opaque, path ...string) error {
 	_, err := c.Call(ctx, "set_metadata", "keys", path, "value", value)
 	return withKnownError(err)
 }
 
-// Metadata returns the value at a path, or [ErrNotFound]. A path that ends inside the tree
-// gives a map.
+// Metadata returns the value at path, or [ErrNotFound]. A subtree is returned as a map.
 func (c *Client) Metadata(ctx context.Context, path ...string) (wire.Opaque, error) {
 	o, err := c.Call(ctx, "get_metadata", "keys", path)
 	if err = withKnownError(err); errors.Is(err, ErrNotFound) {

@@ -9,8 +9,9 @@ import (
 	"sync"
 )
 
-// describeProcess tells people which program a client belongs to, such as "taxi (process 71 of ada@login)". It has no arguments,
-// which may be secret.
+// describeProcess returns a human-readable description of the client's process, such as
+// "taxi (process 71 of ada@login)". It omits the command-line arguments, which may
+// contain secrets.
 var describeProcess = sync.OnceValue(func() string {
 	who := strconv.Itoa(os.Getuid())
 	if u, err := user.Current(); err == nil {

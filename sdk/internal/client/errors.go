@@ -12,53 +12,54 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ErrClosed is the error of futures whose client was closed.
+// ErrClosed is returned for futures whose client has been closed.
 var ErrClosed = errors.New("client: closed; submit through a new client")
 
-// ErrReleased is the error of futures that were released.
+// ErrReleased is returned for futures that have been released.
 var ErrReleased = errors.New("client: the future was released; release it after reading its result")
 
-// TaskError is the error that a task's function returned, or its panic.
+// A TaskError reports that a task's function returned an error or panicked.
 type TaskError struct {
-	// Key is that of the task that failed. It may be one that the future's own task depends on.
+	// Key identifies the task that failed, which may be a dependency of the future's own task.
 	Key wire.Key
-	// Message is the text of the error.
+	// Message is the error message.
 	Message string
-	// Stack is the stack of the panic, or Python's traceback; "" when there is none.
+	// Stack is the panic stack trace or Python traceback, if any.
 	Stack string
-	// Exception is the encoded error: from Python workers a pickle.
+	// Exception is the encoded error. Python workers send a pickle.
 	Exception wire.Opaque
 
 	known []error
 }
 
-// Error is the message after the task's key, and for a panic the place in the code. When the function has returned the error of another
-// task as it is, that names the task that failed.
+// Error returns the task's key and the message, plus the source location for a panic. If
+// the function returned another task's error unchanged, only the task that originally
+// failed is named.
 func (e *TaskError) Error() string {
 	for _, known := range e.known {
 		if _, ofTask := errors.AsType[*TaskError](known); ofTask && known.Error() == e.Message {
 			return e.Message
 		}
 	}
-	message := strings.TrimPrefix(e.Message, "task: ") // the name of the package says nothing here
+	message := strings.TrimPrefix(e.Message, "task: ") // the package prefix is redundant here
 	if place := panicPlace(e.Stack); place != "" {
 		return fmt.Sprintf("task %s: %s (%s)", e.Key, message, place)
 	}
 	return fmt.Sprintf("task %s: %s", e.Key, message)
 }
 
-// panicPlace returns the file and line where the code of a stack has panicked; "" when the stack is
-// not one of a panic in Go.
+// panicPlace returns the file and line of the panic in a stack trace, or "" if it is not
+// the trace of a Go panic.
 func panicPlace(stack string) string {
-	_, frames, _ := strings.Cut("\n"+stack, "\npanic(") // workers leave out what is above
-	_, frames, _ = strings.Cut(frames, "\n\t")          // the file of panic itself
+	_, frames, _ := strings.Cut("\n"+stack, "\npanic(") // workers strip the frames above this one
+	_, frames, _ = strings.Cut(frames, "\n\t")          // skip the location of panic itself
 	for {
-		_, next, _ := strings.Cut(frames, "\n") // two lines for each function: its name, then its place
+		_, next, _ := strings.Cut(frames, "\n") // each frame is two lines: function, then location
 		function, rest, ok := strings.Cut(next, "\n\t")
 		if !ok {
 			return ""
 		}
-		if frames = rest; !strings.HasPrefix(function, "runtime.") { // which panics for wrong indices and the like
+		if frames = rest; !strings.HasPrefix(function, "runtime.") { // skip runtime frames, such as bounds checks
 			place, _, _ := strings.Cut(rest, "\n")
 			place, _, _ = strings.Cut(place, " +0x")
 			return place
@@ -66,24 +67,24 @@ func panicPlace(stack string) string {
 	}
 }
 
-// Unwrap returns those errors that errors.Is and errors.As can find: what the function has
-// returned, as far as both processes know it.
+// Unwrap returns the errors that the function's error matched, limited to those
+// registered in both processes.
 func (e *TaskError) Unwrap() []error { return e.known }
 
-// KilledWorkerError is the error of a task whose workers died more often than the
-// scheduler's option allowed-failures permits.
+// A KilledWorkerError reports that workers died while running a task more times than the
+// scheduler's allowed-failures option permits.
 type KilledWorkerError struct {
 	Task *TaskError
-	// Attempts are the workers that died while they ran the task, in that order. Only
-	// schedulers of gdask report them.
+	// Attempts lists the workers that died while running the task, in order. Only gdask
+	// schedulers report it.
 	Attempts []WorkerDeath
 }
 
-// WorkerDeath says how a worker ended that ran a task: its name and address, the exit code
-// or signal, whether it was out of memory, and its last log lines.
+// WorkerDeath describes a worker that died while running a task: its name and address,
+// its exit code or signal, whether it ran out of memory, and its last log lines.
 type WorkerDeath = wire.WorkerDeath
 
-// Error is the scheduler's message. It names the task and the last worker.
+// Error returns the scheduler's message, which names the task and the last worker.
 func (e *KilledWorkerError) Error() string {
 	if strings.Contains(e.Task.Message, e.Task.Key.String()) {
 		return e.Task.Message
@@ -91,18 +92,18 @@ func (e *KilledWorkerError) Error() string {
 	return e.Task.Error()
 }
 
-// Unwrap returns Task.
+// Unwrap returns e.Task.
 func (e *KilledWorkerError) Unwrap() error { return e.Task }
 
-// CancelledError is the error of a future that was cancelled, by this client or another
-// one, or whose key the scheduler does not know any more.
+// A CancelledError reports that a future was cancelled, by this client or another, or
+// that the scheduler no longer knows its key.
 type CancelledError struct {
 	Key    wire.Key
 	Reason string // such as "user" or "lost dependencies"
-	Msg    string // more about the reason, or ""
+	Msg    string // additional detail, if any
 }
 
-// Error names the key and the reason.
+// Error returns a message with the key and the reason.
 func (e *CancelledError) Error() string {
 	text := fmt.Sprintf("%s cancelled for reason: %s", e.Key, e.Reason)
 	if e.Msg != "" {
@@ -111,13 +112,13 @@ func (e *CancelledError) Error() string {
 	return text
 }
 
-// FuturesCancelledError is the error of waiting for futures that were cancelled.
+// A FuturesCancelledError reports that some of the futures being waited for were cancelled.
 type FuturesCancelledError struct {
 	ByReason map[string][]wire.Key
 	errs     []error
 }
 
-// Error says how many futures were cancelled for each reason, and names the first ten.
+// Error returns the number of futures cancelled for each reason and lists the first ten.
 func (e *FuturesCancelledError) Error() string {
 	var text strings.Builder
 	text.WriteString("futures were cancelled")
@@ -138,22 +139,22 @@ func (e *FuturesCancelledError) Error() string {
 // Unwrap returns the [*CancelledError] of each future.
 func (e *FuturesCancelledError) Unwrap() []error { return e.errs }
 
-// ConnectionError is the error of futures whose client lost its scheduler and could not
-// reconnect in time.
+// A ConnectionError reports that a future's client lost its connection to the scheduler
+// and could not reconnect in time.
 type ConnectionError struct {
 	Address string
-	Err     error // why the connection broke and the last attempt to reconnect failed
+	Err     error // why the connection broke and why the last reconnect attempt failed
 }
 
-// Error names the scheduler and the reason.
+// Error returns a message with the scheduler's address and the cause.
 func (e *ConnectionError) Error() string {
 	return fmt.Sprintf("lost the scheduler %s: %v", e.Address, e.Err)
 }
 
-// Unwrap returns Err.
+// Unwrap returns e.Err.
 func (e *ConnectionError) Unwrap() error { return e.Err }
 
-// exceptionText returns the text of an exception whose sender did not give it as text.
+// exceptionText returns a message for an exception that was sent without one.
 func exceptionText(o wire.Opaque) string {
 	if err, ok := o.Ref.(error); ok {
 		return err.Error()

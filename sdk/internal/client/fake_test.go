@@ -17,18 +17,18 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testTimeout is how long the tests wait for anything.
+// testTimeout bounds every wait in these tests.
 const testTimeout = 30 * time.Second
 
-// fakeScheduler is a scheduler, and a worker at the same address, whose answers come from
-// the test.
+// fakeScheduler acts as both a scheduler and a worker at the same address. The test
+// supplies its responses.
 type fakeScheduler struct {
 	t       *testing.T
 	set     *comm.Set
 	l       *comm.Listener
 	wg      sync.WaitGroup
-	streams chan *fakeStream // one for each connection of a client
-	calls   chan fakeCall    // requests that wait for an answer
+	streams chan *fakeStream // one per client connection
+	calls   chan fakeCall    // requests awaiting a response
 
 	mu    sync.Mutex
 	conns []net.Conn
@@ -38,8 +38,8 @@ type fakeScheduler struct {
 type fakeStream struct {
 	id       string
 	conn     *wire.Conn
-	received chan wire.Msg // without heartbeats
-	silent   chan struct{} // when closed, heartbeats get no answer
+	received chan wire.Msg // excludes heartbeats
+	silent   chan struct{} // close to stop replying to heartbeats
 }
 
 type fakeCall struct {
@@ -98,7 +98,7 @@ func (f *fakeScheduler) serve(nc net.Conn) {
 			return
 		}
 		if len(in.Msgs) == 0 {
-			continue // the "OK" after an answer to get_data
+			continue // the "OK" that acknowledges a get_data response
 		}
 		if r, ok := in.Msgs[0].(*wire.RegisterClient); ok {
 			f.stream(c, r.Client)
@@ -148,7 +148,7 @@ func (s *fakeStream) send(t *testing.T, ms ...wire.Msg) {
 	}
 }
 
-// receive waits for the next message, which must have the type M.
+// receive waits for the next message, which must be of type M.
 func receive[M wire.Msg](t *testing.T, s *fakeStream) M {
 	t.Helper()
 	for {
@@ -164,7 +164,7 @@ func receive[M wire.Msg](t *testing.T, s *fakeStream) M {
 	}
 }
 
-// request waits for the next request, which must be for the operation op.
+// request waits for the next request, which must be for op.
 func (f *fakeScheduler) request(op string) fakeCall {
 	f.t.Helper()
 	select {
@@ -182,7 +182,7 @@ func (f *fakeScheduler) request(op string) fakeCall {
 func (f *fakeScheduler) dial(s Settings) (*Client, *fakeStream) {
 	f.t.Helper()
 	s.Transports = f.set
-	s.FetchCheckInterval = cmp.Or(s.FetchCheckInterval, time.Hour) // or it asks what a test does not expect on a busy machine
+	s.FetchCheckInterval = cmp.Or(s.FetchCheckInterval, time.Hour) // avoid unexpected requests on a slow machine
 	c, err := Dial(f.t.Context(), f.l.ContactAddress(), s)
 	if err != nil {
 		f.t.Fatal(err)
@@ -195,7 +195,7 @@ func (f *fakeScheduler) dial(s Settings) (*Client, *fakeStream) {
 	return c, <-f.streams
 }
 
-// tasks returns task definitions with these keys.
+// tasks returns task definitions with the given keys.
 func tasks(names ...string) []wire.TaskDef {
 	defs := make([]wire.TaskDef, len(names))
 	for i, n := range names {
@@ -206,7 +206,7 @@ func tasks(names ...string) []wire.TaskDef {
 
 func encodedInt(n int64) wire.Opaque { return wire.Opaque{Raw: msgp.AppendInt64(nil, n)} }
 
-// futures are pointers to futures.
+// pointers returns a pointer to each element of fs.
 func pointers(fs []Future) []*Future {
 	out := make([]*Future, len(fs))
 	for i := range fs {

@@ -8,39 +8,39 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Future stands for the result of a task. Several futures of one key share its
-// state. When the last of them is released, the scheduler may forget the result.
+// A Future represents the result of a task. All futures for a key share its state. Once
+// the last one is released, the scheduler may drop the result.
 type Future struct {
 	c        *Client
 	state    *keyState
 	released atomic.Bool
 }
 
-// Key names the task.
+// Key returns the task's key.
 func (f *Future) Key() wire.Key { return f.state.key }
 
-// Client is the client that the future belongs to.
+// Client returns the client that the future belongs to.
 func (f *Future) Client() *Client { return f.c }
 
-// Status is the last status that the scheduler reported.
+// Status returns the status most recently reported by the scheduler.
 func (f *Future) Status() Status {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
 	return f.state.status
 }
 
-// Done reports whether the task finished, failed or was cancelled.
+// Done reports whether the task has finished, failed or been cancelled.
 func (f *Future) Done() bool { return f.Status().done() }
 
-// Typename is the type of the result, or "" before the task has finished.
+// Typename returns the name of the result's type, or "" if the task has not finished.
 func (f *Future) Typename() string {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
 	return f.state.resultType
 }
 
-// Wait blocks until the future is done. The only error is the end of ctx; see
-// Exception for that of the task.
+// Wait blocks until the future is done. It fails only if ctx is done first; use Exception
+// to get the task's error.
 func (f *Future) Wait(ctx context.Context) error {
 	c, s := f.c, f.state
 	c.mu.Lock()
@@ -61,9 +61,9 @@ func (f *Future) Wait(ctx context.Context) error {
 	return nil
 }
 
-// Exception waits until the future is done and returns why it has no result: a
-// [*TaskError], a [*KilledWorkerError], a [*CancelledError] or a
-// [*ConnectionError]. It returns nil when there is a result.
+// Exception waits until the future is done and returns nil if it has a result. Otherwise
+// it returns a [*TaskError], [*KilledWorkerError], [*CancelledError] or
+// [*ConnectionError].
 func (f *Future) Exception(ctx context.Context) error {
 	if err := f.Wait(ctx); err != nil {
 		return err
@@ -73,7 +73,7 @@ func (f *Future) Exception(ctx context.Context) error {
 	return knownToCaller(f.state.err)
 }
 
-// Release says that the result is not needed any more. Releasing twice does nothing.
+// Release signals that the result is no longer needed. Subsequent calls do nothing.
 func (f *Future) Release() {
 	if f.released.Swap(true) {
 		return
@@ -83,7 +83,7 @@ func (f *Future) Release() {
 	f.c.mu.Unlock()
 }
 
-// ReleaseAll releases many futures, and takes the lock only once for those of one client.
+// ReleaseAll releases fs, taking the lock only once for consecutive futures of the same client.
 func ReleaseAll(fs []Future) {
 	var c *Client
 	for i := range fs {
@@ -105,9 +105,8 @@ func ReleaseAll(fs []Future) {
 	}
 }
 
-// AddDoneCallback calls a function once the future is done, whether or not it has a
-// result. All such functions of one client run one after the other, in a goroutine
-// of their own.
+// AddDoneCallback arranges for call to run when the future is done, whether or not it
+// succeeded. A client runs its callbacks one at a time on a dedicated goroutine.
 func (f *Future) AddDoneCallback(call func()) {
 	c, s := f.c, f.state
 	c.mu.Lock()
@@ -119,12 +118,12 @@ func (f *Future) AddDoneCallback(call func()) {
 	s.waiters = &waiterEntry{waiter: &waiter{call: call}, next: s.waiters}
 }
 
-// releaseLocked is Release for a caller that holds c.mu.
+// releaseLocked is like Release, but the caller must hold c.mu.
 func (c *Client) releaseLocked(s *keyState) {
 	if s.futures--; s.futures > 0 {
 		return
 	}
-	if s.status != Erred && s.status != Cancelled { // from now on the scheduler may drop the result
+	if s.status != Erred && s.status != Cancelled { // the scheduler may now drop the result
 		s.value = nil
 		c.complete(s, Cancelled, ErrReleased)
 	}
@@ -133,13 +132,13 @@ func (c *Client) releaseLocked(s *keyState) {
 	}
 	s.inTable = false
 	c.keys.table.Remove(s)
-	s.workers = nil // the table allocates states in blocks, which may live on
+	s.workers = nil // the table allocates states in blocks, which may outlive s
 	c.keys.released = append(c.keys.released, s.key)
 	signal(c.keys.wakeReleases)
 }
 
-// sendReleases tells the scheduler of released keys. Keys that were released in the
-// meantime go into one message.
+// sendReleases notifies the scheduler of released keys, batching those released since the
+// last message.
 func (c *Client) sendReleases() {
 	for {
 		select {
@@ -153,9 +152,9 @@ func (c *Client) sendReleases() {
 	}
 }
 
-// flushReleases tells the scheduler of released keys now. It must be called before
-// keys are submitted or asked for, since these may be among them. The caller holds
-// c.mu.
+// flushReleases immediately notifies the scheduler of released keys. It must be called
+// before submitting or requesting keys, which may have just been released. The caller
+// must hold c.mu.
 func (c *Client) flushReleases() {
 	if len(c.keys.released) == 0 {
 		return
@@ -164,8 +163,8 @@ func (c *Client) flushReleases() {
 	c.keys.released = nil
 }
 
-// SubmitError returns the error of a future whose task was never sent to the
-// scheduler, and nil for all other futures.
+// SubmitError returns the future's error if its task was never sent to the scheduler, and
+// nil otherwise.
 func (f *Future) SubmitError() error {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
@@ -175,12 +174,12 @@ func (f *Future) SubmitError() error {
 	return nil
 }
 
-// callbacks runs the functions given to AddDoneCallback one after the other, in a
-// goroutine that ends when there is nothing left to call.
+// callbacks runs the functions passed to AddDoneCallback one at a time, on a goroutine
+// that exits when the queue is empty.
 type callbacks struct {
 	mu     sync.Mutex
 	queue  []func()
-	idle   chan struct{} // closed when the goroutine ends; nil when there is none
+	idle   chan struct{} // closed when the goroutine exits; nil if none is running
 	closed bool
 }
 
@@ -216,8 +215,8 @@ func (cb *callbacks) run(idle chan struct{}) {
 	}
 }
 
-// close refuses new functions and waits for those in the queue. When a callback
-// closes its own client, that wait lasts until ctx ends.
+// close rejects new callbacks and waits for the queued ones. If a callback closes its own
+// client, this blocks until ctx is done.
 func (cb *callbacks) close(ctx context.Context) {
 	cb.mu.Lock()
 	cb.closed = true

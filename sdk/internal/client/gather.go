@@ -14,8 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// One request to a worker asks for at most so many keys, and for results of at most
-// so many bytes together.
+// Limits on the number of keys and total result size in one request to a worker.
 const (
 	maxFetchKeys  = 4096
 	maxFetchBytes = 64 << 20
@@ -33,7 +32,7 @@ func (f *Future) Result(ctx context.Context) (wire.Opaque, error) {
 	return out[0].Value, knownToCaller(out[0].Err)
 }
 
-// cached returns the result or the error when the client has it already.
+// cached returns the result or error if the client already has it.
 func (f *Future) cached() (_ wire.Opaque, known bool, _ error) {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
@@ -46,16 +45,16 @@ func (f *Future) cached() (_ wire.Opaque, known bool, _ error) {
 	return wire.Opaque{}, false, nil
 }
 
-// Outcome is the result of one future, or its error.
+// An Outcome is the result or error of one future.
 type Outcome struct {
 	Value wire.Opaque
 	Err   error
 }
 
-// Gather waits for futures of this client and fetches their results, in order. With
-// failFast it returns the first error of a future. Otherwise these errors are in the
-// outcomes, and Gather itself fails only when ctx ends. When a worker is lost, Gather
-// waits until its results were computed again.
+// Gather waits for fs, which must belong to c, and fetches their results in order. If
+// failFast is set, it returns the first future's error that it sees. Otherwise those
+// errors are reported in the outcomes, and Gather fails only if ctx is done. If a worker
+// is lost, Gather waits for its results to be recomputed.
 func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Outcome, error) {
 	g := &gathering{c: c, futures: fs, outcomes: make([]Outcome, len(fs)), fetched: make([]bool, len(fs)), remaining: make([]int, len(fs))}
 	for i := range fs {
@@ -91,17 +90,17 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 	}
 }
 
-// gathering is the state of one call of Gather.
+// gathering holds the state of one call to Gather.
 type gathering struct {
 	c          *Client
 	futures    []*Future
 	outcomes   []Outcome
-	fetched    []bool // by index of futures
+	fetched    []bool // parallel to futures
 	remaining  []int  // indexes of futures that have no outcome yet
 	mu         sync.Mutex
-	missing    []int         // indexes of futures whose workers did not send the result
-	refused    map[int]error // why workers cannot send a result, by index
-	unreadable error         // of the last future whose result no worker can send
+	missing    []int         // indexes of futures whose workers did not return the result
+	refused    map[int]error // why a worker refused to send a result, by index
+	unreadable error         // error for the last result that no worker could send
 }
 
 func (g *gathering) remainingFutures() []*Future {
@@ -115,20 +114,20 @@ func (g *gathering) remainingFutures() []*Future {
 	return fs
 }
 
-// fetchBatch is the content of one request for data.
+// fetchBatch describes a single request for data.
 type fetchBatch struct {
 	address string
-	indexes []int // of gathering.futures
+	indexes []int // indexes into gathering.futures
 	bytes   int64
 }
 
-// planFetches sets the outcomes that the client knows already and returns the
-// requests for the results of the other futures that are done.
+// planFetches records the outcomes that the client already knows, and returns the
+// requests needed to fetch the other finished results.
 func (g *gathering) planFetches(failFast bool) ([]*fetchBatch, error) {
 	g.c.mu.Lock()
 	defer g.c.mu.Unlock()
 	var batches []*fetchBatch
-	open := map[string]*fetchBatch{} // by worker: the last one, which may have room
+	open := map[string]*fetchBatch{} // latest batch for each worker, which may have room
 	remaining := g.remaining[:0]
 	for _, i := range g.remaining {
 		s := g.futures[i].state
@@ -152,7 +151,7 @@ func (g *gathering) planFetches(failFast bool) ([]*fetchBatch, error) {
 }
 
 func addToBatch(batches []*fetchBatch, open map[string]*fetchBatch, s *keyState, i int) []*fetchBatch {
-	address := "" // the scheduler fetches it when no worker is known
+	address := "" // fetch through the scheduler if no worker is known
 	if len(s.workers) > 0 {
 		address = s.workers[i%len(s.workers)]
 	}
@@ -167,7 +166,7 @@ func addToBatch(batches []*fetchBatch, open map[string]*fetchBatch, s *keyState,
 	return batches
 }
 
-// fetchAll makes the requests, 16 at a time.
+// fetchAll sends the requests, up to 16 concurrently.
 func (g *gathering) fetchAll(ctx context.Context, batches []*fetchBatch) {
 	g.missing = nil
 	if len(batches) == 1 {
@@ -197,7 +196,7 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 		g.c.settings.Logger.Debug("cannot fetch results", "worker", b.address, "keys", len(keys), "error", err)
 	}
 	if refusal, ok := errors.AsType[*wire.RemoteError](err); ok {
-		if len(b.indexes) > 1 { // one of them cannot be sent, but which?
+		if len(b.indexes) > 1 { // retry individually to find the result that cannot be sent
 			for i := range b.indexes {
 				g.fetch(ctx, &fetchBatch{address: b.address, indexes: b.indexes[i : i+1]})
 			}
@@ -247,9 +246,9 @@ func valuesByKey(data wire.DataMap) map[wire.Key]wire.Opaque {
 	return m
 }
 
-// fetchByScheduler asks the scheduler for results that the workers did not send. By
-// that the scheduler also learns which results are lost, and computes them again.
-// Their futures are not done any more.
+// fetchByScheduler asks the scheduler for the results that workers did not return. This
+// also lets the scheduler discover lost results and recompute them, in which case their
+// futures are no longer done.
 func (g *gathering) fetchByScheduler(ctx context.Context) error {
 	keys := make([]wire.Key, len(g.missing))
 	versions := make([]uint32, len(g.missing))
@@ -262,7 +261,7 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if errors.Is(err, syscall.EMFILE) { // this process has too many open files, so no result can come
+	if errors.Is(err, syscall.EMFILE) { // out of file descriptors, so no fetch can succeed
 		return err
 	}
 	values := valuesByKey(data)
@@ -273,7 +272,7 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 		s := g.futures[j].state
 		if v, ok := values[keys[i]]; ok {
 			g.outcomes[j], g.fetched[j] = Outcome{Value: v}, true
-		} else if why := g.refused[j]; why != nil && s.version == versions[i] { // the scheduler has asked again, also other workers
+		} else if why := g.refused[j]; why != nil && s.version == versions[i] { // the scheduler already retried, including other workers
 			g.unreadable = fmt.Errorf("client: the result of %s cannot be read: %w", s.key, why)
 			g.outcomes[j], g.fetched[j] = Outcome{Err: g.unreadable}, true
 		} else if s.version == versions[i] && s.status == Finished && s.inTable {
@@ -286,11 +285,11 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 	return nil
 }
 
-// errWorkerGone ends a request to a worker that does not have the data any more.
+// errWorkerGone cancels a request to a worker that no longer has the data.
 var errWorkerGone = errors.New("client: the scheduler says that the worker is gone")
 
-// fetch asks one worker for results, and asks again while that worker is busy. An
-// empty address means the scheduler.
+// fetch requests results from one worker, retrying while it is busy. If address is empty,
+// it fetches them through the scheduler.
 func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet) (wire.DataMap, error) {
 	if address == "" {
 		return c.gatherByScheduler(ctx, keys)
@@ -313,8 +312,8 @@ func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet) (w
 	}
 }
 
-// watchFetch asks the scheduler whether a worker that has not answered yet still has
-// the data, and cancels the request when it has not. A frozen worker never answers.
+// watchFetch polls the scheduler while a fetch is pending, and cancels the fetch if the
+// worker no longer has the data. Otherwise a frozen worker would block it forever.
 func (c *Client) watchFetch(ctx context.Context, cancel context.CancelCauseFunc, address string, key wire.Key) {
 	for ctx.Err() == nil {
 		holders, err := c.WhoHas(ctx, []wire.Key{key})
@@ -328,7 +327,8 @@ func (c *Client) watchFetch(ctx context.Context, cancel context.CancelCauseFunc,
 	}
 }
 
-// forgetWorker no longer asks a worker for results, since it has left the cluster or does not answer. The scheduler fetches them then.
+// forgetWorker stops fetching from a worker that has left the cluster or is unresponsive.
+// Its results are fetched through the scheduler instead.
 func (c *Client) forgetWorker(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -348,7 +348,7 @@ func isHolder(holders wire.KeyAddresses, address string) bool {
 	return false
 }
 
-// gatherByScheduler has the scheduler fetch results from the workers.
+// gatherByScheduler asks the scheduler to fetch results from the workers.
 func (c *Client) gatherByScheduler(ctx context.Context, keys []wire.Key) (wire.DataMap, error) {
 	m, err := wire.NewRequest("gather", "keys", keys)
 	if err != nil {

@@ -7,17 +7,17 @@ import (
 	"sync"
 )
 
-// leases are what a MultiLock or Semaphore holds, each under an ID that this client has made.
+// leases tracks the leases held by a MultiLock or Semaphore, each under a client-generated ID.
 type leases struct {
 	c         *Client
 	releaseOp string
-	fields    []any // of a release; the ID follows
+	fields    []any // fields of a release request, followed by the ID
 
 	mu  sync.Mutex
 	ids []string // oldest first
 }
 
-// acquire makes the request for a lease with that ID, see callForLock.
+// acquire requests a lease with the given ID; see callForLock.
 func (l *leases) acquire(ctx context.Context, wait bool, id, op string, fields ...any) (bool, error) {
 	ok, err := l.c.callForLock(ctx, wait, op, fields...)
 	if err != nil {
@@ -32,7 +32,8 @@ func (l *leases) acquire(ctx context.Context, wait bool, id, op string, fields .
 	return ok, nil
 }
 
-// releaseOldest releases the oldest lease. When there is none, notHeld says what to do.
+// releaseOldest releases the oldest lease. If there is none, it returns ErrNotHeld with
+// notHeld as the detail.
 func (l *leases) releaseOldest(ctx context.Context, notHeld string) error {
 	l.mu.Lock()
 	if len(l.ids) == 0 {

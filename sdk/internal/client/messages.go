@@ -14,7 +14,7 @@ import (
 
 var errSessionEnded = errors.New("the scheduler ended the session")
 
-// read handles the messages of a connection until it ends.
+// read handles messages from n until the connection closes.
 func (c *Client) read(n *connection) error {
 	for {
 		in, err := n.conn.Recv()
@@ -28,7 +28,7 @@ func (c *Client) read(n *connection) error {
 	}
 }
 
-// handleBatch takes the lock once for all messages that arrived together.
+// handleBatch handles messages that arrived together, taking the lock only once.
 func (c *Client) handleBatch(ms []wire.Msg) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +72,7 @@ func (c *Client) handle(m wire.Msg) error {
 		return fmt.Errorf("the scheduler reports: %s", m.Message)
 	case *wire.CloseStream:
 		return errSessionEnded
-	default: // newer schedulers may send messages that this client does not know
+	default: // ignore unknown messages from newer schedulers
 		switch m.Op() {
 		case wantedOp:
 			return c.sendProgram(m)
@@ -92,7 +92,7 @@ func (c *Client) keyInMemory(m *wire.KeyInMemory) {
 	if m.Value != nil {
 		s.value = m.Value
 	}
-	if s.status == Finished { // only the workers have changed
+	if s.status == Finished { // only the set of workers changed
 		s.version++
 		return
 	}

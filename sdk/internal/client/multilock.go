@@ -5,18 +5,18 @@ import (
 	"fmt"
 )
 
-// MultiLock takes several locks together, so that clients cannot block each other.
+// A MultiLock acquires several locks atomically, so that clients cannot deadlock.
 type MultiLock struct {
 	names []string
 	held  leases
 }
 
-// MultiLock returns a lock of all these names together.
+// MultiLock returns a MultiLock for the given names.
 func (c *Client) MultiLock(names ...string) *MultiLock {
 	return &MultiLock{names: names, held: leases{c: c, releaseOp: "multi_lock_release", fields: []any{"id"}}}
 }
 
-// Lock takes n of the locks, 0 means all. It waits until they are free.
+// Lock acquires n of the locks, or all of them if n is 0, blocking until they are available.
 func (m *MultiLock) Lock(ctx context.Context, n int) error {
 	ok, err := m.lock(ctx, n, true)
 	if err == nil && !ok {
@@ -25,7 +25,7 @@ func (m *MultiLock) Lock(ctx context.Context, n int) error {
 	return err
 }
 
-// TryLock takes n of the locks, 0 means all, if they are free. It does not wait.
+// TryLock is like Lock, but reports whether it succeeded instead of waiting.
 func (m *MultiLock) TryLock(ctx context.Context, n int) (bool, error) { return m.lock(ctx, n, false) }
 
 func (m *MultiLock) lock(ctx context.Context, n int, wait bool) (bool, error) {
@@ -36,7 +36,7 @@ func (m *MultiLock) lock(ctx context.Context, n int, wait bool) (bool, error) {
 	return m.held.acquire(ctx, wait, id, "multi_lock_acquire", "locks", m.names, "id", id, "num_locks", n)
 }
 
-// Unlock releases the locks of the oldest successful Lock or TryLock.
+// Unlock releases the locks acquired by the oldest successful Lock or TryLock.
 func (m *MultiLock) Unlock(ctx context.Context) error {
 	return m.held.releaseOldest(ctx, fmt.Sprintf("locks %q; unlock as often as lock succeeded", m.names))
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Plan returns the tasks that the wanted keys need, in the order in which they should
-// run. The order is depth first, so that intermediate results can be dropped early. Of
-// several inputs the one that needs the most memory comes first. isKnown reports whether
-// a key exists already, so that it needs no task. Cycles and unknown keys are errors.
+// Plan returns the tasks needed to compute the wanted keys, in execution order. The order
+// is depth-first, so that intermediate results can be dropped early, and visits the input
+// that needs the most memory first. The isKnown function reports whether a key already
+// exists and so needs no task. Plan returns an error for cycles and unknown keys.
 func Plan(tasks []wire.TaskDef, wanted []wire.Key, isKnown func(wire.Key) bool) ([]wire.TaskDef, error) {
 	p := planner{tasks: tasks, isKnown: isKnown, index: make(map[wire.Key]int, len(tasks)), heldResults: make([]int, len(tasks)), state: make([]uint8, len(tasks))}
 	for i := range tasks {
@@ -37,7 +37,7 @@ func Plan(tasks []wire.TaskDef, wanted []wire.Key, isKnown func(wire.Key) bool) 
 	return out, err
 }
 
-// The states of a task while walk runs.
+// Task states during walk.
 const (
 	unseen = iota
 	open   // its inputs are being visited
@@ -48,7 +48,7 @@ type planner struct {
 	tasks       []wire.TaskDef
 	isKnown     func(wire.Key) bool
 	index       map[wire.Key]int
-	heldResults []int // by task: how many results are in memory at the same time to compute it
+	heldResults []int // peak number of results in memory while computing each task
 	state       []uint8
 }
 
@@ -59,8 +59,8 @@ type frame struct {
 	next   int
 }
 
-// walk visits the roots and all their inputs, each task after its own inputs. It does not
-// recurse, since graphs may be deep.
+// walk visits the roots and their transitive inputs in post-order. It is iterative
+// because graphs can be deep.
 func (p *planner) walk(roots []int, visit func(task int, inputs []int)) error {
 	stack := []frame{{task: -1, inputs: roots}}
 	for len(stack) > 0 {
@@ -92,8 +92,8 @@ func (p *planner) walk(roots []int, visit func(task int, inputs []int)) error {
 	return nil
 }
 
-// indexesOf returns the tasks with the given keys. dependent is the task that needs them,
-// or "" when the user does.
+// indexesOf returns the indexes of the tasks with the given keys. The dependent is the
+// task that needs them, or "" if the user requested them.
 func (p *planner) indexesOf(keys []wire.Key, dependent wire.Key) ([]int, error) {
 	out := make([]int, 0, len(keys))
 	for _, k := range keys {
@@ -112,8 +112,8 @@ func (p *planner) indexesOf(keys []wire.Key, dependent wire.Key) ([]int, error) 
 	return out, nil
 }
 
-// estimateMemory sets heldResults of a task. Its inputs are computed one after the other,
-// those that need the most first.
+// estimateMemory computes heldResults for a task, assuming that its inputs are computed
+// sequentially, in decreasing order of memory use.
 func (p *planner) estimateMemory(task int, inputs []int) {
 	needs := make([]int, len(inputs))
 	for i, d := range inputs {
@@ -127,7 +127,7 @@ func (p *planner) estimateMemory(task int, inputs []int) {
 	p.heldResults[task] = most
 }
 
-// cycleError names the keys of the cycle that task i is part of.
+// cycleError returns an error that lists the keys in the cycle containing task i.
 func (p *planner) cycleError(stack []frame, i int) error {
 	var names []string
 	for _, f := range stack {

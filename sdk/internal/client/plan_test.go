@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// defsOf makes tasks from texts such as "z<-x,y", the task z with the inputs x and y.
+// defsOf builds tasks from specs such as "z<-x,y", meaning task z with inputs x and y.
 func defsOf(texts ...string) []wire.TaskDef {
 	defs := make([]wire.TaskDef, len(texts))
 	for i, text := range texts {
@@ -48,10 +48,10 @@ func TestPlanOrdersDepthFirst(t *testing.T) {
 	for want, got := range map[string]string{
 		"a b c":         planOf(t, defsOf("c<-b", "b<-a", "a"), "c"),
 		"x0 y0 x1 y1 z": planOf(t, defsOf("x0", "x1", "y0<-x0", "y1<-x1", "z<-y0,y1"), "z"),
-		"b1 b2 b a c":   planOf(t, defsOf("a", "b1", "b2", "b<-b1,b2", "c<-a,b"), "c"), // the demanding input first
-		"b a":           planOf(t, defsOf("a", "b", "c<-a"), "b", "a"),                 // tasks that nobody needs are left out
+		"b1 b2 b a c":   planOf(t, defsOf("a", "b1", "b2", "b<-b1,b2", "c<-a,b"), "c"), // most expensive input first
+		"b a":           planOf(t, defsOf("a", "b", "c<-a"), "b", "a"),                 // unneeded tasks are omitted
 		"a":             planOf(t, defsOf("a<-future"), "a"),
-		"a b":           planOf(t, defsOf("a", "a<-b", "b<-a"), "b"), // of two tasks with one key the first counts
+		"a b":           planOf(t, defsOf("a", "a<-b", "b<-a"), "b"), // the first of two duplicate keys wins
 	} {
 		if got != want {
 			t.Errorf("order %q, want %q", got, want)
@@ -59,7 +59,7 @@ func TestPlanOrdersDepthFirst(t *testing.T) {
 	}
 }
 
-// A tree of 64 leaves needs at most 8 results in memory at the same time.
+// A tree with 64 leaves needs at most 8 results in memory at a time.
 func TestPlanKeepsFewResultsInMemory(t *testing.T) {
 	var texts []string
 	level := 64

@@ -24,7 +24,8 @@ func (c *Client) newProgramSender() *delivery.Sender {
 	}
 }
 
-// sendProgram answers the scheduler's question for a program in the background. The caller holds c.mu.
+// sendProgram responds in the background to the scheduler's request for a program. The
+// caller must hold c.mu.
 func (c *Client) sendProgram(m wire.Msg) error {
 	whole, err := wire.MapOf(m)
 	wanted := new(delivery.Wanted)
@@ -40,7 +41,7 @@ func (c *Client) sendProgram(m wire.Msg) error {
 	return nil
 }
 
-// notePrograms remembers the programs of a graph's tasks. The caller holds c.mu.
+// notePrograms records the programs used by a graph's tasks. The caller must hold c.mu.
 func (c *Client) notePrograms(g *Graph) {
 	c.noteProgram(g.Program)
 	for i := range g.Tasks {
@@ -56,8 +57,8 @@ func (c *Client) noteProgram(id string) {
 	}
 }
 
-// leavePrograms gives the scheduler the programs of tasks that are needed after this client has closed, if
-// there are workers that need them.
+// leavePrograms uploads to the scheduler the programs of tasks that outlive this client,
+// if any worker needs them.
 func (c *Client) leavePrograms(ctx context.Context) error {
 	c.mu.Lock()
 	programs := c.usedPrograms

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// offered waits for an offer of a program and accepts it.
+// offered waits for a program offer and accepts it.
 func (f *fakeScheduler) offered() *delivery.Offer {
 	f.t.Helper()
 	r := f.request("program_offer")
@@ -59,7 +59,7 @@ func TestProgramsOfTasksThatOutliveTheirClient(t *testing.T) {
 		go func() { closed <- c.Close(t.Context()) }()
 		for _, want := range []string{"one", "two"} {
 			if !outlives {
-				break // another request would make the next one of this test fail
+				break // an extra request would fail the test's next expectation
 			}
 			if o := f.offered(); o.Program != want || !o.Leaving {
 				t.Errorf("the client offers %+v, want %s", o, want)

@@ -11,9 +11,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Entry is an item of a queue or the value of a variable: a future or encoded data.
+// An Entry is a queue item or a variable's value. It holds either a future or encoded data.
 type Entry struct {
-	Future *Future // nil when the entry is Value
+	Future *Future // nil if the entry holds Value
 	Value  wire.Opaque
 }
 
@@ -27,7 +27,7 @@ func (e *Entry) field() (string, any, error) {
 	return "key", e.Future.Key(), nil
 }
 
-// Queue is a queue for all clients that use the same name.
+// A Queue is a FIFO queue shared by all clients that use the same name.
 type Queue struct {
 	c        *Client
 	name     string
@@ -39,13 +39,14 @@ type Queue struct {
 	closed  bool
 }
 
-// Queue returns the queue with that name; "" makes a new one. The first request creates
-// it at the scheduler. A limit above 0 is the number of items that it can hold.
+// Queue returns the queue with the given name, or with a random name if it is empty. The
+// queue is created on the scheduler on first use. If limit is positive, the queue holds
+// at most that many items.
 func (c *Client) Queue(name string, limit int) *Queue {
 	return &Queue{c: c, name: nameOrRandom("queue", name), limit: limit, creating: newCtxMutex()}
 }
 
-// Name is the queue's name.
+// Name returns the queue's name.
 func (q *Queue) Name() string { return q.name }
 
 var errQueueClosed = errors.New("client: queue was closed; make a new one")
@@ -69,7 +70,8 @@ func (q *Queue) create(ctx context.Context) error {
 	return nil
 }
 
-// isCreated reports whether the queue exists. A closed queue is an error.
+// isCreated reports whether the queue has been created. It returns an error if the queue
+// is closed.
 func (q *Queue) isCreated() (created bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -79,7 +81,7 @@ func (q *Queue) isCreated() (created bool, err error) {
 	return q.created, nil
 }
 
-// Put appends an item. It waits until there is room.
+// Put appends an item, blocking until there is room.
 func (q *Queue) Put(ctx context.Context, e Entry) error {
 	if err := q.create(ctx); err != nil {
 		return err
@@ -92,8 +94,8 @@ func (q *Queue) Put(ctx context.Context, e Entry) error {
 	return err
 }
 
-// Get takes the first item. It waits until there is one. No item is lost when ctx ends
-// at the same time.
+// Get removes and returns the first item, blocking until one is available. No item is
+// lost if ctx is done just as it arrives.
 func (q *Queue) Get(ctx context.Context) (Entry, error) {
 	if err := q.create(ctx); err != nil {
 		return Entry{}, err
@@ -105,8 +107,8 @@ func (q *Queue) Get(ctx context.Context) (Entry, error) {
 	return q.receive(o)
 }
 
-// GetBatch takes n items and waits until there are as many. With n = 0 it takes all
-// that are there.
+// GetBatch removes and returns n items, blocking until that many are available. If n is
+// 0, it returns all queued items.
 func (q *Queue) GetBatch(ctx context.Context, n int) ([]Entry, error) {
 	if err := q.create(ctx); err != nil {
 		return nil, err
@@ -132,7 +134,8 @@ func (q *Queue) GetBatch(ctx context.Context, n int) ([]Entry, error) {
 	return es, nil
 }
 
-// receive decodes an item. It confirms a future, which the scheduler keeps until then.
+// receive decodes an item. If it is a future, receive acknowledges it; the scheduler
+// keeps the result alive until then.
 func (q *Queue) receive(o wire.Opaque) (Entry, error) {
 	e, _, err := q.c.decodeEntry(o)
 	if err != nil {
@@ -144,7 +147,7 @@ func (q *Queue) receive(o wire.Opaque) (Entry, error) {
 	return e, err
 }
 
-// Len returns the number of items.
+// Len returns the number of items in the queue.
 func (q *Queue) Len(ctx context.Context) (int, error) {
 	if err := q.create(ctx); err != nil {
 		return 0, err
@@ -152,8 +155,8 @@ func (q *Queue) Len(ctx context.Context) (int, error) {
 	return readInt(q.c.callNow(ctx, "queue_qsize", "name", q.name))
 }
 
-// Close says that this client does not use the queue any more. The scheduler deletes the
-// queue, with its items, when no client uses it. Closing twice does nothing.
+// Close releases this client's use of the queue. The scheduler deletes the queue and its
+// items once no client uses it. Subsequent calls do nothing.
 func (q *Queue) Close() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -165,7 +168,7 @@ func (q *Queue) Close() error {
 	return q.c.sendOp("queue_release", "name", q.name)
 }
 
-// decodeEntry decodes an item. Of a key it makes a future of this client.
+// decodeEntry decodes an item, converting a key into a future that belongs to c.
 func (c *Client) decodeEntry(o wire.Opaque) (e Entry, token string, err error) {
 	kind, _ := o.Field("type")
 	value, _ := o.Field("value")

@@ -9,8 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The value of "a" cannot be encoded: its worker answers each request for it with that error, and the scheduler goes on to say that the worker
-// has the result.
+// The value of "a" cannot be encoded: its worker fails every request for it, while the
+// scheduler keeps reporting that the worker has the result.
 func TestResultsThatCannotBeSentAreErrors(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, s := f.dial(Settings{})

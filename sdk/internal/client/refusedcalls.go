@@ -9,14 +9,16 @@ import (
 )
 
 const (
-	// firstReport is how long a program has to ask for the error of a refused call, before it is reported.
+	// firstReport is how long a program has to retrieve a rejected call's error before it
+	// is reported.
 	firstReport = time.Second
-	// maxReportInterval is the longest time between two reports of calls of one function.
+	// maxReportInterval caps the interval between reports for the same function.
 	maxReportInterval = 10 * time.Minute
 )
 
-// refusedCalls reports calls that the client has refused before it sent them, since nobody may ask for their futures. A program
-// that fetches the error within a moment is not told twice.
+// refusedCalls reports calls that the client rejected without sending, because their
+// futures might never be checked. Errors that the program retrieves promptly are not
+// reported.
 type refusedCalls struct {
 	report func(function string, calls int, reason error) // [Settings].CallsRefused
 
@@ -24,34 +26,36 @@ type refusedCalls struct {
 	byFunction map[string]*refusals
 }
 
-// refusals are the calls of one function that were refused since the last report.
+// refusals tracks the calls to one function that were rejected since the last report.
 type refusals struct {
 	calls  int
-	reason error // of the first one
+	reason error // error of the first call
 	known  *atomic.Bool
 	timer  *time.Timer
-	after  time.Duration // how long the next ones wait; grows with each report
+	after  time.Duration // delay before the next report; grows with each report
 }
 
-// refusedError is the error of a refused call in the state of its key. Callers get the reason alone, see knownToCaller.
+// refusedError is stored in the key state of a rejected call. Callers see only the
+// reason; see knownToCaller.
 type refusedError struct {
 	reason error
-	known  *atomic.Bool // the program has seen the error of this call, or of another one that is reported with it
+	known  *atomic.Bool // whether the program has seen an error from this batch of calls
 }
 
 func (e *refusedError) Error() string { return e.reason.Error() }
 func (e *refusedError) Unwrap() error { return e.reason }
 
-// knownToCaller returns an error as callers get it, and notes that the program knows it.
+// knownToCaller returns the error to give to the caller, and records that the program has
+// seen it.
 func knownToCaller(err error) error {
-	if refused, ok := err.(*refusedError); ok { //nolint:errorlint // nothing wraps it
+	if refused, ok := err.(*refusedError); ok { //nolint:errorlint // it is never wrapped
 		refused.known.Store(true)
 		return refused.reason
 	}
 	return err
 }
 
-// add notes a refused call. It returns the error for the state of its key.
+// add records a rejected call and returns the error to store in its key state.
 func (r *refusedCalls) add(function string, reason error) error {
 	if r.report == nil {
 		return reason
@@ -74,7 +78,7 @@ func (r *refusedCalls) add(function string, reason error) error {
 	return &refusedError{reason: reason, known: f.known}
 }
 
-// reportFunction reports the calls of a function, unless the program knows of them.
+// reportFunction reports a function's rejected calls, unless the program has seen their error.
 func (r *refusedCalls) reportFunction(function string) {
 	r.mu.Lock()
 	f := r.byFunction[function]
@@ -93,7 +97,7 @@ func (r *refusedCalls) reportFunction(function string) {
 	}
 }
 
-// reportAll reports the calls of all functions.
+// reportAll reports the rejected calls of every function.
 func (r *refusedCalls) reportAll() {
 	r.mu.Lock()
 	functions := make([]string, 0, len(r.byFunction))
@@ -106,8 +110,9 @@ func (r *refusedCalls) reportAll() {
 	}
 }
 
-// RefuseCalls returns failed futures of calls that cannot be submitted because of err, one for each key. If the program does not
-// ask for the error within a moment, [Settings].CallsRefused gets it.
+// RefuseCalls returns one failed future per key, for calls that cannot be submitted
+// because of err. Unless the program retrieves the error promptly, it is passed to
+// [Settings].CallsRefused.
 func (c *Client) RefuseCalls(function string, err error, keys ...wire.Key) []Future {
 	err = c.refused.add(function, err)
 	futures := make([]Future, len(keys))
@@ -117,5 +122,6 @@ func (c *Client) RefuseCalls(function string, err error, keys ...wire.Key) []Fut
 	return futures
 }
 
-// ReportRefusedCalls calls [Settings].CallsRefused at once for all refused calls whose errors the program does not know.
+// ReportRefusedCalls immediately calls [Settings].CallsRefused for all rejected calls
+// whose errors the program has not seen.
 func (c *Client) ReportRefusedCalls() { c.refused.reportAll() }

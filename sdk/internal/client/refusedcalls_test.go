@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// refusing returns a client that is not connected, and the reports of its refused calls.
+// refusing returns an unconnected client and a record of its reports about rejected calls.
 func refusing() (*Client, *[]string) {
 	var reports []string
 	c := &Client{keys: newKeyStates()}
@@ -34,7 +34,7 @@ func TestRefusedCallsAreReportedUnlessTheProgramAsks(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c, reports := refusing()
 			fs := c.RefuseCalls("add", broken, "\xa1a", "\xa1b")
-			if err := fetch(&fs[1]); err != broken && name != "nobody" { //nolint:errorlint // callers get the error itself
+			if err := fetch(&fs[1]); err != broken && name != "nobody" { //nolint:errorlint // callers must get the unwrapped error
 				t.Errorf("%s returned %v", name, err)
 			}
 			<-time.After(2 * firstReport)

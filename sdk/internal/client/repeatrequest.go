@@ -13,11 +13,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// noticeTimeout is how long after a request has failed the client may take to notice that the scheduler is gone.
+// noticeTimeout is how long the client waits, after a request fails, to detect that the
+// scheduler is gone.
 const noticeTimeout = 2 * time.Second
 
-// repeat makes a request, and makes it again when the scheduler has ended meanwhile and another one goes on with the session. With once,
-// it does so only if the first one has surely not handled the request.
+// repeat sends a request, and retries it if the scheduler exits and a new one resumes the
+// session. If once is set, it retries only if the old scheduler definitely did not handle
+// the request.
 func (c *Client) repeat(ctx context.Context, once bool, ask func() (wire.Opaque, error)) (wire.Opaque, error) {
 	for {
 		c.mu.Lock()
@@ -37,7 +39,8 @@ func (c *Client) repeat(ctx context.Context, once bool, ask func() (wire.Opaque,
 	}
 }
 
-// isLost reports whether the connection for a request has ended, or could not be made.
+// isLost reports whether err means that the request's connection broke or could not be
+// established.
 func isLost(err error) bool {
 	if _, answered := errors.AsType[*wire.RemoteError](err); answered {
 		return false
@@ -50,22 +53,23 @@ func isLost(err error) bool {
 	})
 }
 
-// isNotSent reports whether there was no connection for a request.
+// isNotSent reports whether err means that the request was never sent because dialing failed.
 func isNotSent(err error) bool {
 	failed, ok := errors.AsType[*net.OpError](err)
 	return ok && failed.Op == "dial"
 }
 
-// endedOnPurpose reports whether the scheduler has said at the end of a session that it has handled all that it has answered, and
-// nothing else.
+// endedOnPurpose reports whether the scheduler closed the session with a restart notice,
+// which guarantees that it handled only the requests that it responded to.
 func (c *Client) endedOnPurpose(session int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.link.restarted == session
 }
 
-// awaitNextSession returns true once the client is connected again after the session with that number. It returns false when the
-// session has not ended, or when no other one follows before ctx ends.
+// awaitNextSession waits for the client to reconnect after the given session and reports
+// whether it did. It returns false if that session is still alive, or if no new one
+// starts before ctx is done.
 func (c *Client) awaitNextSession(ctx context.Context, session int) bool {
 	noticed := time.NewTimer(noticeTimeout)
 	defer noticed.Stop()

@@ -8,14 +8,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// CopiesError names results that could not be copied or moved: they are not in memory, or
-// no worker could take them.
+// A CopiesError lists results that could not be copied or moved, because they are not in
+// memory or no worker could accept them.
 type CopiesError struct {
-	Op   string // replicate or rebalance
+	Op   string // "replicate" or "rebalance"
 	Keys []wire.Key
 }
 
-// Error names the first of the keys.
+// Error returns a message that lists the first few keys.
 func (e *CopiesError) Error() string {
 	names := make([]string, 0, 5)
 	for _, k := range e.Keys[:min(len(e.Keys), 5)] {
@@ -25,15 +25,15 @@ func (e *CopiesError) Error() string {
 		e.Op, len(e.Keys), strings.Join(names, ", "))
 }
 
-// Replication says how many copies of a result there must be, and where.
+// Replication specifies how many replicas of a result to keep, and where.
 type Replication struct {
-	N               int      // copies; 0 means one on every worker
+	N               int      // number of replicas; 0 means one on every worker
 	Workers         []string // addresses, names or hosts; nil means all
-	BranchingFactor int      // copies that are made of one copy at the same time; 0 means 2
+	BranchingFactor int      // concurrent copies from each replica; 0 means 2
 }
 
-// Replicate copies results, or deletes copies, until there are as many of each as r says.
-// From then on the scheduler keeps that number.
+// Replicate creates or deletes replicas until each result has the number given by r. The
+// scheduler then maintains that number.
 func (c *Client) Replicate(ctx context.Context, keys []wire.Key, r Replication) error {
 	fields := []any{"keys", keys}
 	if r.N != 0 {
@@ -52,8 +52,8 @@ func (c *Client) Replicate(ctx context.Context, keys []wire.Key, r Replication) 
 	return checkCopied("replicate", o)
 }
 
-// Rebalance moves results from workers that use much memory to workers that use little.
-// Nil keys mean all results, nil workers all workers.
+// Rebalance moves results from workers with high memory use to workers with low memory
+// use. A nil keys or workers slice means all of them.
 func (c *Client) Rebalance(ctx context.Context, keys []wire.Key, workers []string) error {
 	var fields []any
 	if keys != nil {
@@ -69,7 +69,7 @@ func (c *Client) Rebalance(ctx context.Context, keys []wire.Key, workers []strin
 	return checkCopied("rebalance", o)
 }
 
-// checkCopied returns a *CopiesError when the scheduler's answer is not OK.
+// checkCopied returns a *CopiesError if the response's status is not OK.
 func checkCopied(op string, o wire.Opaque) error {
 	if status, ok := o.Field("status"); !ok || status.Text() == "OK" {
 		return nil
@@ -83,7 +83,7 @@ func checkCopied(op string, o wire.Opaque) error {
 	return &CopiesError{Op: op, Keys: keys}
 }
 
-// WhoHas returns the addresses of the workers that have the results of keys.
+// WhoHas returns the addresses of the workers that hold each key's result.
 func (c *Client) WhoHas(ctx context.Context, keys []wire.Key) (wire.KeyAddresses, error) {
 	o, err := c.Call(ctx, "who_has", "keys", keys)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// callForValue is Call for answers that are wanted as maps, slices and scalars.
+// callForValue is like Call, but decodes the response into maps, slices and scalars.
 func (c *Client) callForValue(ctx context.Context, op string, fields ...any) (any, error) {
 	o, err := c.Call(ctx, op, fields...)
 	if err != nil {
@@ -22,8 +22,8 @@ func (c *Client) callForValue(ctx context.Context, op string, fields ...any) (an
 	return v, nil
 }
 
-// Call makes a request to the scheduler and returns the encoded answer. fields are names and
-// values in turn.
+// Call sends a request to the scheduler and returns the encoded response. The fields are
+// alternating names and values.
 func (c *Client) Call(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
 	if onlyOnce[op] {
 		return c.CallOnce(ctx, op, fields...)
@@ -31,17 +31,18 @@ func (c *Client) Call(ctx context.Context, op string, fields ...any) (wire.Opaqu
 	return c.callUsing(ctx, false, c.pool.CallRaw, op, fields...)
 }
 
-// CallOnce is Call for requests that must not be handled twice. When the connection
-// breaks before the answer, it returns an error, and nobody knows whether the scheduler
-// has handled the request. A scheduler that restarts on purpose says so, and the next one gets the request.
+// CallOnce is like Call, for requests that must not be handled twice. If the connection
+// breaks before the response arrives, it returns an error, and the request may or may not
+// have been handled. The exception is a planned scheduler restart, after which the
+// request is sent to the new scheduler.
 func (c *Client) CallOnce(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
 	return c.callUsing(ctx, true, c.pool.CallOnce, op, fields...)
 }
 
-// onlyOnce are the operations for which Call uses CallOnce.
+// onlyOnce is the set of operations for which Call uses CallOnce.
 var onlyOnce = map[string]bool{"queue_put": true, "queue_create": true, "run_function": true}
 
-// sharesTasks are the operations after which tasks may be needed when this client has closed.
+// sharesTasks is the set of operations that can make tasks outlive this client.
 var sharesTasks = map[string]bool{"publish_put": true, "queue_put": true, "variable_set": true}
 
 func (c *Client) callUsing(ctx context.Context, once bool, ask func(context.Context, string, wire.Msg) (wire.Opaque, error), op string, fields ...any) (wire.Opaque, error) {
@@ -61,7 +62,7 @@ func (c *Client) callUsing(ctx context.Context, once bool, ask func(context.Cont
 	return encodeReference(o)
 }
 
-// encodeReference encodes an answer that was passed as a Go value, inside this process.
+// encodeReference encodes a response that was passed in-process as a Go value.
 func encodeReference(o wire.Opaque) (wire.Opaque, error) {
 	if o.Ref == nil || o.Raw != nil {
 		return o, nil

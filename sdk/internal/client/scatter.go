@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Item is one value to scatter.
+// An Item is a value to scatter.
 type Item struct {
 	Key      wire.Key
 	Value    wire.Opaque
@@ -21,12 +21,12 @@ type Item struct {
 	Typename string
 }
 
-// AllWorkers as a number of copies means one on every worker.
+// AllWorkers is a replica count that means one on every worker.
 const AllWorkers = math.MaxInt
 
-// Scatter sends each value to as many workers as there are to be copies, tells the
-// scheduler, which keeps that number of copies, and returns the futures. Nil workers
-// means all that run. Without any running worker Scatter waits for one.
+// Scatter sends each item to the given number of workers, registers it with the
+// scheduler, which maintains that number of replicas, and returns the futures. If workers
+// is nil, all running workers are eligible. If none is running, Scatter waits for one.
 func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, copies int) ([]Future, error) {
 	if len(items) == 0 {
 		return nil, nil
@@ -64,8 +64,8 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 	return futures, nil
 }
 
-// releaseUnconfirmed releases keys that the scheduler may have registered for this
-// client although its answer did not arrive.
+// releaseUnconfirmed releases keys that the scheduler may have registered for this client
+// even though its response never arrived.
 func (c *Client) releaseUnconfirmed(keys []wire.Key) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,8 +77,8 @@ func (c *Client) releaseUnconfirmed(keys []wire.Key) {
 	c.flushReleases()
 }
 
-// waitForTargets returns the running workers among the wanted ones, sorted by address.
-// It waits until there is one.
+// waitForTargets waits until at least one of the wanted workers is running, and returns
+// the sorted addresses of those that are.
 func (c *Client) waitForTargets(ctx context.Context, wanted []string) ([]string, error) {
 	for {
 		v, err := c.callForValue(ctx, "ncores_running")
@@ -99,7 +99,8 @@ func (c *Client) waitForTargets(ctx context.Context, wanted []string) ([]string,
 	}
 }
 
-// assignWorkers returns the indexes of the items that each worker gets, by address.
+// assignWorkers returns a map from each worker's address to the indexes of the items that
+// it should receive.
 func (c *Client) assignWorkers(items []Item, targets []string, copies int) map[string][]int {
 	c.mu.Lock()
 	next := c.keys.scattered
@@ -115,11 +116,11 @@ func (c *Client) assignWorkers(items []Item, targets []string, copies int) map[s
 	return holders
 }
 
-// sendItems sends the items to all workers at the same time.
+// sendItems sends the items to their workers concurrently.
 func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string][]int) error {
 	errs := make(chan error, len(holders))
 	for address, index := range holders {
-		go func() { // its end is waited for below
+		go func() { // awaited below
 			m := &wire.UpdateData{Data: make(wire.DataMap, len(index))}
 			for i, j := range index {
 				m.Data[i] = wire.DataItem{Key: items[j].Key, Value: items[j].Value}
@@ -138,7 +139,7 @@ func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string
 	return errors.Join(all...)
 }
 
-// reportHolders tells the scheduler which workers have which items.
+// reportHolders reports to the scheduler which workers hold each item.
 func (c *Client) reportHolders(ctx context.Context, items []Item, holders map[string][]int) error {
 	who := make(wire.KeyAddresses, len(items))
 	sizes := make(wire.KeySizes, len(items))

@@ -12,8 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The connections break while a value in shared memory is on its way to a worker, and once more when only the scheduler has not heard of
-// it. Both get everything again.
+// The connections break twice: while a shared-memory value is in flight to a worker, and
+// again before the scheduler is notified. Both requests are resent in full.
 func TestScatterOverConnectionsThatBreak(t *testing.T) {
 	text := bytes.Repeat([]byte("text"), 1<<18)
 	value, err := task.EncodeValue(text)
@@ -41,7 +41,7 @@ func TestScatterOverConnectionsThatBreak(t *testing.T) {
 	}
 	toScheduler := f.request("update_data")
 	f.breakConnections()
-	toScheduler.answer <- nil // does not arrive
+	toScheduler.answer <- nil // never delivered
 	f.request("update_data").answer <- map[string]any{"status": "OK"}
 	if err := <-done; err != nil {
 		t.Error(err)

@@ -6,7 +6,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The scheduler may have registered the keys although its answer is an error.
+// The scheduler may have registered the keys even though it returned an error.
 func TestFailedScatterReleasesItsKeys(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, s := f.dial(Settings{})

@@ -8,8 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
-// WriteSchedulerFile writes the scheduler's identity as JSON, from which clients and
-// workers read its address. A client has only one such file.
+// WriteSchedulerFile writes the scheduler's identity as JSON, so that clients and workers
+// can read its address. A client can have only one scheduler file.
 func (c *Client) WriteSchedulerFile(ctx context.Context, path string) error {
 	c.mu.Lock()
 	was := c.cluster.file

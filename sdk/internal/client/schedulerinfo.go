@@ -8,39 +8,40 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// clusterInfo is what the client knows of the cluster.
+// clusterInfo holds the client's view of the cluster.
 type clusterInfo struct {
 	info Info
-	file string // the scheduler file that the client's address came from, or that it has written
+	file string // scheduler file that the client read or wrote
 }
 
 // Info is a summary of the cluster.
 type Info struct {
-	Workers int   // running ones
-	Threads int   // tasks that can run at the same time
-	Memory  int64 // limit of all workers together in bytes; 0 when one has no limit
+	Workers int   // running workers
+	Threads int   // number of tasks that can run concurrently
+	Memory  int64 // total memory limit in bytes; 0 if any worker is unlimited
 
-	DashboardLink string // "" when the scheduler has no dashboard
+	DashboardLink string // "" if the scheduler has no dashboard
 }
 
-// Info returns the summary as of the last answer of the scheduler; see [Client.WatchCluster].
+// Info returns the summary from the scheduler's most recent response; see [Client.WatchCluster].
 func (c *Client) Info() Info {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cluster.info
 }
 
-// SchedulerInfo asks the scheduler about the cluster. The answer is what Dask calls the
-// scheduler's identity, as nested maps.
+// SchedulerInfo returns the scheduler's identity, as Dask calls it: a description of the
+// cluster as nested maps.
 func (c *Client) SchedulerInfo(ctx context.Context) (map[string]any, error) {
 	return c.identity(ctx, -1)
 }
 
-// WatchCluster asks the scheduler at once for the summary that [Client.Info] returns, and again with each heartbeat until the client
-// closes. ctx limits the first request alone.
+// WatchCluster refreshes the summary returned by [Client.Info], immediately and then at
+// every heartbeat interval until the client closes. The context applies only to the first
+// request.
 func (c *Client) WatchCluster(ctx context.Context) {
-	_, _ = c.identity(ctx, 0) // the next one may succeed
-	//nolint:contextcheck // it goes on until the client closes
+	_, _ = c.identity(ctx, 0) // the next refresh may succeed
+	//nolint:contextcheck // runs until the client closes
 	c.Go(func() {
 		for wait.Sleep(c.ctx, c.settings.Heartbeat) == nil {
 			ctx, cancel := context.WithTimeout(c.ctx, c.settings.Heartbeat)
@@ -50,7 +51,7 @@ func (c *Client) WatchCluster(ctx context.Context) {
 	})
 }
 
-// identity asks for the scheduler's identity with up to n workers, -1 for all.
+// identity requests the scheduler's identity, listing up to n workers, or all if n is -1.
 func (c *Client) identity(ctx context.Context, n int) (map[string]any, error) {
 	v, err := c.callForValue(ctx, "identity", "n_workers", n)
 	if err != nil {
@@ -67,7 +68,8 @@ func (c *Client) identity(ctx context.Context, n int) (map[string]any, error) {
 	return m, nil
 }
 
-// summarize adds up the running workers. An identity without workers has the sums for all.
+// summarize computes totals for the running workers. If the identity lists no workers, it
+// uses the scheduler's own totals.
 func summarize(identity map[string]any) Info {
 	workers, _ := identity["workers"].(map[string]any)
 	var info Info
@@ -106,8 +108,8 @@ func toInt(v any) int64 {
 	return 0
 }
 
-// WaitForWorkers waits until at least n workers run. It asks the scheduler ten times a
-// second.
+// WaitForWorkers blocks until at least n workers are running, polling the scheduler every
+// 100 ms.
 func (c *Client) WaitForWorkers(ctx context.Context, n int) error {
 	if n < 1 {
 		return fmt.Errorf("client: cannot wait for %d workers; give 1 or more", n)

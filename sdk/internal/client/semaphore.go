@@ -4,18 +4,20 @@ import (
 	"context"
 )
 
-// Semaphore has a number of leases for all clients that use the same name. With one lease
-// it is a lock. Any number of goroutines may use one value.
+// A Semaphore is a fixed number of leases shared by all clients that use the same name. A
+// semaphore with one lease is a lock. It is safe for concurrent use by multiple
+// goroutines.
 type Semaphore struct {
 	c           *Client
 	name        string
 	limit       int
-	registering ctxMutex // guards registered, and is held during the requests that change it
+	registering ctxMutex // guards registered; held during requests that change it
 	registered  bool
 	held        leases
 }
 
-// Semaphore returns the semaphore with that name and number of leases. "" makes a new one.
+// Semaphore returns the semaphore with the given name and number of leases. If name is
+// empty, a random name is used.
 func (c *Client) Semaphore(name string, limit int) *Semaphore {
 	name = nameOrRandom("semaphore", name)
 	return &Semaphore{
@@ -24,7 +26,7 @@ func (c *Client) Semaphore(name string, limit int) *Semaphore {
 	}
 }
 
-// Name is the semaphore's name.
+// Name returns the semaphore's name.
 func (s *Semaphore) Name() string { return s.name }
 
 func (s *Semaphore) register(ctx context.Context) error {
@@ -35,13 +37,13 @@ func (s *Semaphore) register(ctx context.Context) error {
 	if s.registered {
 		return nil
 	}
-	// Without lease_timeout the scheduler uses its own default.
+	// Omit lease_timeout so that the scheduler uses its default.
 	_, err := s.c.callNow(ctx, "semaphore_register", "name", s.name, "max_leases", s.limit)
 	s.registered = err == nil
 	return err
 }
 
-// Acquire takes a lease. It waits until one is free.
+// Acquire acquires a lease, blocking until one is available.
 func (s *Semaphore) Acquire(ctx context.Context) error {
 	ok, err := s.acquire(ctx, true)
 	if err == nil && !ok {
@@ -50,7 +52,7 @@ func (s *Semaphore) Acquire(ctx context.Context) error {
 	return err
 }
 
-// TryAcquire takes a lease if one is free. It does not wait.
+// TryAcquire tries to acquire a lease without waiting and reports whether it succeeded.
 func (s *Semaphore) TryAcquire(ctx context.Context) (bool, error) { return s.acquire(ctx, false) }
 
 func (s *Semaphore) acquire(ctx context.Context, wait bool) (bool, error) {
@@ -66,12 +68,12 @@ func (s *Semaphore) Release(ctx context.Context) error {
 	return s.held.releaseOldest(ctx, s.name+" has no lease here; release as often as acquire succeeded")
 }
 
-// Value returns how many leases are taken, by all clients together.
+// Value returns the number of leases currently held across all clients.
 func (s *Semaphore) Value(ctx context.Context) (int, error) {
 	return readInt(s.c.callNow(ctx, "semaphore_value", "name", s.name))
 }
 
-// Close deletes the semaphore for all clients, even if leases are taken.
+// Close deletes the semaphore for all clients, even if leases are still held.
 func (s *Semaphore) Close(ctx context.Context) error {
 	if err := s.registering.Lock(ctx); err != nil {
 		return err

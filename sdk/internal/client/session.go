@@ -10,24 +10,23 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// schedulerLink is the client's connection to its scheduler, which is replaced
-// when it breaks.
+// schedulerLink tracks the client's connection to the scheduler across reconnects.
 type schedulerLink struct {
 	peer        wire.Peer
-	inProcess   bool        // the scheduler runs in this process
-	current     *connection // nil while the connection is lost
+	inProcess   bool        // whether the scheduler runs in this process
+	current     *connection // nil while disconnected
 	unconfirmed unconfirmed
-	newInterval chan float64  // heartbeat intervals that the scheduler asked for, in seconds
+	newInterval chan float64  // heartbeat intervals requested by the scheduler, in seconds
 	sessions    int           // number of connections so far
-	restarted   int           // the last of these at whose end the scheduler has said that another one follows
-	changed     wait.Notifier // of current, sessions and Client.err
+	restarted   int           // last session in which the scheduler announced a restart
+	changed     wait.Notifier // notified when current, sessions or Client.err changes
 }
 
 // connection is one connection to the scheduler.
 type connection struct {
 	conn     *wire.Conn
 	stream   *wire.Stream
-	received chan struct{} // capacity 1: something arrived since the last heartbeat
+	received chan struct{} // capacity 1; signals traffic since the last heartbeat
 }
 
 // connect dials the scheduler and registers the client.
@@ -51,7 +50,7 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 
 func (c *Client) register(conn *wire.Conn) error {
 	m := &wire.RegisterClient{Client: c.id, Worker: c.settings.Worker}
-	if conn.Peer().GDask > 0 { // Dask's scheduler refuses fields that it does not know
+	if conn.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
 		m.Process = describeProcess()
 	}
 	if err := conn.Send(m); err != nil {
@@ -77,11 +76,10 @@ func (c *Client) register(conn *wire.Conn) error {
 	return nil
 }
 
-// run reads from the connection, and from those that replace it, until the client
-// closes or cannot reconnect.
+// run reads from n, reconnecting as needed, until the client closes or cannot reconnect.
 func (c *Client) run(n *connection) {
 	for {
-		// Close knows only the connection that was current when it was called.
+		// Close only closes the connection that was current when it was called.
 		stop := context.AfterFunc(c.ctx, func() { _ = n.conn.Close() })
 		cause := c.read(n)
 		stop()
@@ -89,7 +87,7 @@ func (c *Client) run(n *connection) {
 		if c.ctx.Err() != nil || c.Err() != nil {
 			return
 		}
-		if errors.Is(cause, errSessionEnded) { // the scheduler stops: reconnecting makes no sense
+		if errors.Is(cause, errSessionEnded) { // the scheduler is shutting down, so do not reconnect
 			c.fail(cause)
 			return
 		}
@@ -105,7 +103,7 @@ func (c *Client) run(n *connection) {
 		c.link.unconfirmed.connectionLost()
 		c.link.changed.Notify()
 		c.mu.Unlock()
-		c.pool.Forget(c.dialled) // those connections have ended, too
+		c.pool.Forget(c.dialled) // pooled connections are dead too
 		c.settings.Logger.Warn("lost the connection to the scheduler; reconnecting", "address", c.address, "timeout", timeout, "error", cause)
 		next, err := c.reconnect(timeout)
 		if err != nil {
@@ -116,7 +114,7 @@ func (c *Client) run(n *connection) {
 	}
 }
 
-// fail ends the client because the scheduler is lost.
+// fail fails the client after the scheduler is permanently lost.
 func (c *Client) fail(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,13 +123,13 @@ func (c *Client) fail(cause error) {
 	}
 }
 
-// Defaults of Settings.ReconnectTimeout.
+// Defaults for Settings.ReconnectTimeout.
 const (
 	lostTimeout    = 30 * time.Second
-	restartTimeout = 5 * time.Minute // for a scheduler that has said that it restarts; as long as its workers wait
+	restartTimeout = 5 * time.Minute // after an announced restart; workers wait just as long
 )
 
-// reconnect tries to connect until the timeout is over.
+// reconnect retries connecting until the timeout expires.
 func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 	if timeout < 0 {
 		return nil, errors.New("reconnecting is switched off")
@@ -153,8 +151,8 @@ func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 	}
 }
 
-// resume makes n the current connection. It first sends what the scheduler may
-// have missed, then says which keys this client wants and asks for their state.
+// resume makes n the current connection. It resends the messages that the scheduler may
+// have missed, then declares the keys that this client wants and requests their state.
 func (c *Client) resume(n *connection) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,14 +183,14 @@ func (c *Client) resume(n *connection) {
 	c.settings.Logger.Info("reconnected to the scheduler", "address", c.address, "keys", len(keys))
 }
 
-// send sends messages now, or after the next reconnect. The caller holds c.mu, so
-// messages about one key keep their order.
+// send sends messages immediately, or after the next reconnect if disconnected. The
+// caller must hold c.mu, which keeps the messages for each key in order.
 func (c *Client) send(ms ...wire.Msg) {
 	if c.err != nil {
 		return
 	}
-	// Other schedulers do not answer heartbeats, and a scheduler in this process
-	// loses no messages.
+	// Confirmation needs a scheduler that replies to heartbeats, which only gdask's does.
+	// An in-process scheduler never loses messages.
 	if c.link.peer.GDask > 0 && !c.link.inProcess {
 		c.link.unconfirmed.add(c.id, ms)
 	} else if c.link.current == nil {
@@ -207,15 +205,15 @@ func (c *Client) send(ms ...wire.Msg) {
 	}
 }
 
-// sendHeartbeat needs a connection and a caller that holds c.mu.
+// sendHeartbeat sends a heartbeat. The client must be connected and the caller must hold c.mu.
 func (c *Client) sendHeartbeat() {
 	c.link.unconfirmed.heartbeatSent()
 	c.link.current.stream.Send(&wire.HeartbeatClient{})
 }
 
-// heartbeats sends heartbeats and notices a scheduler that is connected but does
-// not answer. It counts missed answers and not time, so that it does not blame the
-// scheduler when this process itself was suspended.
+// heartbeats sends heartbeats and detects a scheduler that is connected but unresponsive.
+// It counts missed replies instead of elapsed time, so that suspending this process does
+// not look like a scheduler failure.
 func (c *Client) heartbeats() {
 	t := time.NewTicker(c.settings.Heartbeat)
 	defer t.Stop()
@@ -232,8 +230,8 @@ func (c *Client) heartbeats() {
 	}
 }
 
-// heartbeat sends one heartbeat. It returns how many in a row had no answer, and
-// closes the connection when these are too many.
+// heartbeat sends one heartbeat and returns the number of consecutive missed replies. It
+// closes the connection if there are too many.
 func (c *Client) heartbeat(missed int) int {
 	c.mu.Lock()
 	n := c.link.current

@@ -28,7 +28,7 @@ func TestLostResultIsWaitedForAgain(t *testing.T) {
 		out, err = c.Gather(t.Context(), fs, true)
 		done <- err
 	}()
-	f.request("get_data").answer <- dataReply("a", 1) // b is gone
+	f.request("get_data").answer <- dataReply("a", 1) // b is missing
 	gather := f.request("gather")
 	gather.answer <- map[string]any{"status": "error", "keys": []any{"b"}}
 	if m := receive[*wire.ReportKey](t, s); m.Key != wire.StrKey("b") {
@@ -66,13 +66,13 @@ func TestResultOfAFrozenWorkerComesFromTheScheduler(t *testing.T) {
 	s.send(t, f.inMemory("a"), f.inMemory("b"))
 	go func() {
 		calls := map[string]fakeCall{}
-		for range 2 { // in any order, since the client may ask the scheduler before it has connected to the worker
+		for range 2 { // in either order: the client may ask the scheduler before it connects to the worker
 			call := <-f.calls
 			calls[call.msg.Op()] = call
 		}
 		calls["who_has"].answer <- map[string]any{}
 		f.request("gather").answer <- dataReply("a", 3)
-		calls["get_data"].answer <- nil                 // the worker is frozen until then
+		calls["get_data"].answer <- nil                 // the worker was frozen until now
 		f.request("gather").answer <- dataReply("b", 4) // the worker is not asked again
 	}()
 	for i := range fs {
@@ -82,7 +82,7 @@ func TestResultOfAFrozenWorkerComesFromTheScheduler(t *testing.T) {
 	}
 }
 
-// withoutFiles is a protocol over which a process without free files connects no more.
+// withoutFiles is a transport that simulates running out of file descriptors.
 type withoutFiles struct {
 	comm.Transport
 	now atomic.Bool
@@ -166,7 +166,7 @@ func TestClientReconnectsToASilentScheduler(t *testing.T) {
 	}
 }
 
-// TestCloseWhileReconnecting closes clients at different moments of a reconnect.
+// TestCloseWhileReconnecting closes clients at various points during a reconnect.
 func TestCloseWhileReconnecting(t *testing.T) {
 	f := newFakeScheduler(t)
 	var drain sync.WaitGroup
@@ -195,7 +195,7 @@ func TestCloseWhileReconnecting(t *testing.T) {
 			runtime.Gosched()
 		}
 		if err := c.Close(t.Context()); err != nil {
-			t.Log(err) // there may be no connection to say so to the scheduler
+			t.Log(err) // there may be no connection to notify the scheduler on
 		}
 	}
 }

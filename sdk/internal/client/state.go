@@ -8,8 +8,8 @@ import (
 // Status is the state of a future's task.
 type Status uint8
 
-// The states. Lost means that the result was in memory, was lost with its worker,
-// and is being computed again.
+// Task states. Lost means that the result was lost along with its worker and is being
+// recomputed.
 const (
 	Pending Status = iota
 	Finished
@@ -18,19 +18,19 @@ const (
 	Lost
 )
 
-// String is Dask's word for the status.
+// String returns Dask's name for the status.
 func (s Status) String() string {
 	return [...]string{"pending", "finished", "error", "cancelled", "lost"}[s]
 }
 
 func (s Status) done() bool { return s == Finished || s == Erred || s == Cancelled }
 
-// keyStates is what the client knows of the keys that it has futures of.
+// keyStates tracks the keys for which the client has futures.
 type keyStates struct {
 	table        *keytable.Table[keyState]
-	released     []wire.Key    // keys without futures, which the scheduler does not know yet
-	wakeReleases chan struct{} // capacity 1: has an item when there are released keys
-	scattered    int           // values scattered so far; the next one goes to the next worker
+	released     []wire.Key    // released keys not yet reported to the scheduler
+	wakeReleases chan struct{} // capacity 1; signals that released is not empty
+	scattered    int           // values scattered so far, for round-robin placement
 }
 
 func newKeyStates() keyStates {
@@ -40,44 +40,44 @@ func newKeyStates() keyStates {
 	}
 }
 
-// keyState is what the client knows of one key. All futures of the key share it.
-// Client.mu guards its fields.
+// keyState is the client's view of one key, shared by all futures for that key. Its
+// fields are guarded by Client.mu.
 type keyState struct {
 	key        wire.Key
-	futures    int32 // that were not released
+	futures    int32 // number of unreleased futures
 	status     Status
 	inTable    bool
-	neverSent  bool   // failed before anything was sent
-	version    uint32 // counts changes of the status
+	neverSent  bool   // the task failed before it was sent
+	version    uint32 // incremented on each status change
 	nbytes     int64
 	workers    []string
 	resultType string
 	err        error
-	value      *wire.Opaque  // the result, when the scheduler sent it along
-	doneSignal chan struct{} // made by the first Future.Wait, closed when the key is done
+	value      *wire.Opaque  // result, if the scheduler sent it inline
+	doneSignal chan struct{} // created by the first Future.Wait; closed when the key is done
 	waiters    *waiterEntry
 }
 
-// waiterEntry puts a waiter on the list of one key.
+// waiterEntry links a waiter into one key's list of waiters.
 type waiterEntry struct {
 	waiter *waiter
-	index  int // of the key among the waiter's futures
+	index  int // index of the key among the waiter's futures
 	next   *waiterEntry
 }
 
-// waiter waits for several futures. It does one of three things: it calls a function, it
-// reports each future to a Completed, or it wakes a Wait. Client.mu guards its fields.
+// A waiter waits for one or more futures. It either runs a callback, reports each future
+// to a Completed, or wakes a call to Wait. Its fields are guarded by Client.mu.
 type waiter struct {
 	call      func()
 	completed *doneQueue
 
-	pending  int // futures that are not done
+	pending  int // number of futures that are not done
 	failFast bool
-	failed   bool          // a future has no result
+	failed   bool          // whether any future finished without a result
 	wake     chan struct{} // capacity 1
 }
 
-// complete gives a key its final status and tells the waiters. The caller holds c.mu.
+// complete sets a key's final status and notifies its waiters. The caller must hold c.mu.
 func (c *Client) complete(s *keyState, to Status, err error) {
 	s.status, s.err = to, err
 	s.version++
@@ -108,7 +108,7 @@ func (c *Client) notify(e *waiterEntry, to Status) {
 	}
 }
 
-// signal wakes the goroutine that receives from c, a channel of capacity 1. It never blocks.
+// signal wakes the receiver on c without blocking. The channel must have capacity 1.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -116,8 +116,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// reset takes a final status back, because the task runs again. The caller holds
-// Client.mu.
+// reset reverts a final status because the task is being rerun. The caller must hold Client.mu.
 func (s *keyState) reset(to Status) {
 	s.status, s.err, s.workers, s.value = to, nil, nil, nil
 	s.version++

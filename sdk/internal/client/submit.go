@@ -8,24 +8,24 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Graph is a group of tasks that are submitted together.
+// A Graph is a set of tasks that are submitted together.
 type Graph struct {
-	// Tasks must not be changed after Submit.
+	// Tasks must not be modified after Submit.
 	Tasks []wire.TaskDef
-	// Program is that of the tasks that name none.
+	// Program is the default for tasks that do not specify a program.
 	Program string
-	// Wanted are the keys whose futures Submit returns; nil means those of all tasks.
+	// Wanted lists the keys for which Submit returns futures. If nil, all tasks are wanted.
 	Wanted []wire.Key
 	// SubmittingTask is the key of the task that submits the graph, or "".
 	SubmittingTask wire.Key
-	// FifoTimeout is a time in seconds; 0 means 0.1. Graphs that are submitted within
-	// this time after another one get the same priority.
+	// FifoTimeout is the interval, in seconds, within which successive graphs get the
+	// same priority. Zero means 0.1.
 	FifoTimeout float64
 }
 
-// Submit sends a graph and returns its futures, in order. It sends nothing when the
-// client has futures of all the keys already. When the client is closed or has lost
-// its scheduler, the futures have failed.
+// Submit sends a graph and returns its futures in order. It sends nothing if the client
+// already has futures for all the keys. If the client is closed or has lost its
+// scheduler, the returned futures have already failed.
 func (c *Client) Submit(g Graph) []Future {
 	n := len(g.Wanted)
 	if g.Wanted == nil {
@@ -55,7 +55,7 @@ func (c *Client) Submit(g Graph) []Future {
 	return futures
 }
 
-// refuseGraph returns the n futures of a graph for Dask's own scheduler.
+// refuseGraph returns n failed futures for a graph submitted to a Dask scheduler.
 func (c *Client) refuseGraph(g *Graph, n int) []Future {
 	keys := make([]wire.Key, n)
 	for i := range keys {
@@ -67,8 +67,8 @@ func (c *Client) refuseGraph(g *Graph, n int) []Future {
 	return c.RefuseCalls(keys[0].Prefix(), errPythonScheduler, keys...)
 }
 
-// errPythonScheduler is the error of tasks for Dask's own scheduler. It understands only graphs
-// of pickled Python objects.
+// errPythonScheduler is returned for tasks submitted to a Dask scheduler, which only
+// accepts graphs of pickled Python objects.
 var errPythonScheduler = errors.New("client: the scheduler is Dask's own, which cannot run Go functions; start `gdask scheduler` in its place: " +
 	"clients and workers of Dask can use it too")
 
@@ -79,8 +79,8 @@ func (g *Graph) key(i int) wire.Key {
 	return g.Wanted[i]
 }
 
-// newState makes the state of a key that is unknown or was cancelled. Futures of the
-// cancelled one keep their own state. The caller holds c.mu.
+// newState creates the state for a key that is unknown or was cancelled. Existing futures
+// for a cancelled key keep their old state. The caller must hold c.mu.
 func (c *Client) newState(k wire.Key) *keyState {
 	if c.err != nil {
 		return failedState(k, c.err)
@@ -110,8 +110,8 @@ func (c *Client) sendGraph(g Graph) {
 	c.send(m)
 }
 
-// FuturesOf returns futures of keys that the scheduler knows already, such as
-// published or scattered ones.
+// FuturesOf returns futures for keys that the scheduler already knows, such as published
+// or scattered ones.
 func (c *Client) FuturesOf(keys []wire.Key) []Future {
 	futures := make([]Future, len(keys))
 	c.mu.Lock()
@@ -135,12 +135,12 @@ func (c *Client) FuturesOf(keys []wire.Key) []Future {
 	return futures
 }
 
-// fireAndForget is the id of a client that exists in every scheduler. It wants the
-// tasks that must run although nobody reads their results.
+// fireAndForget is the ID of a pseudo-client that every scheduler has. It keeps tasks
+// alive that must run even though their results are never read.
 const fireAndForget = "fire-and-forget"
 
-// FireAndForget has the scheduler run the task of f to its end, even when all its
-// futures are released.
+// FireAndForget makes the scheduler run f's task to completion even if all of its futures
+// are released.
 func (c *Client) FireAndForget(f *Future) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -150,15 +150,15 @@ func (c *Client) FireAndForget(f *Future) {
 	}
 }
 
-// failedState is the state of a key whose task could not be submitted because of err.
+// failedState returns the state for a key whose task could not be submitted because of err.
 func failedState(k wire.Key, err error) *keyState {
 	return &keyState{key: k, futures: 1, status: Erred, err: err, neverSent: true}
 }
 
-// errNoClient is the error of futures that were decoded and not bound to a client.
+// errNoClient is returned for decoded futures that have not been bound to a client.
 var errNoClient = errors.New("client: the future was decoded from data and belongs to no client; bind it to one")
 
-// FutureWithoutClient returns a future that was decoded from data: it has a key only.
+// FutureWithoutClient returns a decoded future, which has a key but no client.
 func FutureWithoutClient(k wire.Key) *Future {
 	return &Future{c: &Client{}, state: failedState(k, fmt.Errorf("%w: %s", errNoClient, k))}
 }
@@ -166,8 +166,8 @@ func FutureWithoutClient(k wire.Key) *Future {
 // HasClient reports whether the future belongs to a client.
 func (f *Future) HasClient() bool { return f.c.pool != nil }
 
-// Cancel cancels futures. Their tasks, and all that depend on them, are stopped when
-// no other client wants them, and with force in any case.
+// Cancel cancels futures. Their tasks and all dependents are cancelled too if no other
+// client wants them, or unconditionally if force is set.
 func (c *Client) Cancel(futures []*Future, force bool) {
 	const reason = "user"
 	keys := make([]wire.Key, 0, len(futures))
@@ -185,7 +185,7 @@ func (c *Client) Cancel(futures []*Future, force bool) {
 	}
 }
 
-// Retry runs failed tasks again, together with the tasks that made them fail.
+// Retry reruns failed tasks, along with any dependencies that caused them to fail.
 func (c *Client) Retry(ctx context.Context, keys []wire.Key) error {
 	_, err := c.Call(ctx, "retry", "keys", keys, "client", c.id)
 	return err

@@ -8,14 +8,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// newStream returns the stream to the scheduler.
+// newStream returns a stream to the scheduler over conn.
 func (c *Client) newStream(conn *wire.Conn) *wire.Stream {
 	s := wire.NewStream(conn)
 	s.OnTooLarge(c.tooLarge)
 	return s
 }
 
-// tooLarge fails the tasks of a graph that the scheduler would refuse.
+// tooLarge handles a message that exceeds the scheduler's size limit. For a graph, it
+// fails the graph's tasks.
 func (c *Client) tooLarge(m wire.Msg, err error) {
 	g, ok := m.(*wire.UpdateGraph)
 	if !ok {
@@ -36,7 +37,7 @@ func (c *Client) tooLarge(m wire.Msg, err error) {
 	}
 }
 
-// describeLargest names the largest task of a graph, and its largest argument.
+// describeLargest describes a graph's largest task and that task's largest argument.
 func describeLargest(tasks []wire.TaskDef) string {
 	if len(tasks) == 0 {
 		return "a graph without tasks"

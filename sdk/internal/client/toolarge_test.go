@@ -10,8 +10,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A task that the scheduler would refuse fails alone: others that were submitted with it arrive,
-// and the connection lives on.
+// A task that is too large for the scheduler fails on its own: tasks submitted with it
+// still arrive, and the connection stays open.
 func TestTooLargeTaskFailsAtOnce(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, s := f.dial(Settings{Wire: wire.Settings{Limits: wire.Limits{MaxHeaderBytes: 10_000}}})
@@ -33,7 +33,7 @@ func TestTooLargeTaskFailsAtOnce(t *testing.T) {
 	}
 }
 
-// A result that no worker can send is an error, and does not keep others from coming.
+// A result that no worker can send is an error, but does not block other results.
 func TestResultThatCannotBeSentIsAnError(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, s := f.dial(Settings{})
@@ -41,7 +41,7 @@ func TestResultThatCannotBeSentIsAnError(t *testing.T) {
 	s.send(t, f.inMemory("a"), f.inMemory("large"))
 	go func() {
 		refusal := wire.FailureOf(errors.New("the value is too large"))
-		f.request("get_data").answer <- refusal // both
+		f.request("get_data").answer <- refusal // request for both keys
 		f.request("get_data").answer <- dataReply("a", 7)
 		f.request("get_data").answer <- refusal
 		f.request("gather").answer <- &wire.GetDataReply{Status: "error"}

@@ -13,21 +13,21 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxQueuedEvents is the number of events that a subscription keeps for its reader.
-// When there are more, the oldest are dropped.
+// maxQueuedEvents is the number of events that a subscription buffers. Beyond that, the
+// oldest are dropped.
 const maxQueuedEvents = 10_000
 
-// ErrUnsubscribed is the error of Next when the subscription was closed.
+// ErrUnsubscribed is returned by Next after the subscription is closed.
 var ErrUnsubscribed = errors.New("client: subscription was closed")
 
-// TopicEvent is one event of a topic.
+// A TopicEvent is an event published to a topic.
 type TopicEvent struct {
 	Topic string
 	Time  time.Time
 	Msg   wire.Opaque
 }
 
-// Subscription receives the events of one topic. It goes on after a reconnect.
+// A Subscription receives the events of one topic. It survives reconnects.
 type Subscription struct {
 	c       *Client
 	topic   string
@@ -37,7 +37,7 @@ type Subscription struct {
 	closed  bool
 }
 
-// Subscribe starts to receive the events of a topic, until the subscription is closed.
+// Subscribe returns a subscription that receives a topic's events until it is closed.
 func (c *Client) Subscribe(topic string) (*Subscription, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,7 +55,7 @@ func (c *Client) Subscribe(topic string) (*Subscription, error) {
 	return s, nil
 }
 
-// Close ends the subscription. Closing twice does nothing.
+// Close cancels the subscription. Subsequent calls do nothing.
 func (s *Subscription) Close() {
 	c := s.c
 	c.mu.Lock()
@@ -74,8 +74,8 @@ func (s *Subscription) Close() {
 	c.send(&wire.UnsubscribeTopic{Topic: s.topic, Client: c.id})
 }
 
-// Next waits for the next event. When several goroutines wait, each event goes to one
-// of them.
+// Next blocks until the next event arrives. If several goroutines are waiting, each event
+// is delivered to only one.
 func (s *Subscription) Next(ctx context.Context) (TopicEvent, error) {
 	for {
 		if e, ok, err := s.pop(); ok || err != nil {
@@ -89,8 +89,8 @@ func (s *Subscription) Next(ctx context.Context) (TopicEvent, error) {
 	}
 }
 
-// pop returns the first event, if there is one, or an error when there will be none. It
-// also wakes another waiting goroutine when that one has something to return.
+// pop returns the first buffered event, if any, or an error if no more will arrive. It
+// also wakes another waiting goroutine if there is an event or error left for it.
 func (s *Subscription) pop() (e TopicEvent, ok bool, err error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -111,14 +111,14 @@ func (s *Subscription) pop() (e TopicEvent, ok bool, err error) {
 	return e, ok, err
 }
 
-// Dropped returns how many events were dropped because the reader was too slow.
+// Dropped returns the number of events dropped because the reader was too slow.
 func (s *Subscription) Dropped() int {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return s.dropped
 }
 
-// queueEvent gives an event to the topic's subscriptions. The caller holds c.mu.
+// queueEvent delivers an event to its topic's subscriptions. The caller must hold c.mu.
 func (c *Client) queueEvent(m *wire.Event) {
 	subs := c.topics[m.Topic]
 	if len(subs) == 0 {
@@ -139,7 +139,7 @@ func (c *Client) queueEvent(m *wire.Event) {
 	}
 }
 
-// decodeEvent decodes an event, which travels as [time in seconds, message].
+// decodeEvent decodes an event, which is encoded as [time in seconds, message].
 func decodeEvent(topic string, o wire.Opaque) (TopicEvent, error) {
 	o, err := encodeReference(o)
 	if err != nil {
@@ -154,8 +154,8 @@ func decodeEvent(topic string, o wire.Opaque) (TopicEvent, error) {
 	return TopicEvent{Topic: topic, Time: time.Unix(int64(whole), int64(part*1e9)), Msg: parts[1]}, err
 }
 
-// LogEvent publishes a message under topics. The scheduler has handled this client's
-// earlier messages, such as subscriptions, by then.
+// LogEvent publishes msg to the given topics. The scheduler handles it after this
+// client's earlier messages, including subscriptions.
 func (c *Client) LogEvent(msg wire.Opaque, topics ...string) error {
 	names, err := wire.OpaqueOf(topics)
 	if err != nil {
@@ -170,7 +170,7 @@ func (c *Client) LogEvent(msg wire.Opaque, topics ...string) error {
 	return nil
 }
 
-// Events returns the events of a topic that the scheduler remembers, oldest first.
+// Events returns the events that the scheduler has retained for a topic, oldest first.
 func (c *Client) Events(ctx context.Context, topic string) ([]TopicEvent, error) {
 	o, err := c.Call(ctx, "events", "topic", topic)
 	if err != nil {
@@ -189,8 +189,8 @@ func (c *Client) Events(ctx context.Context, topic string) ([]TopicEvent, error)
 	return out, nil
 }
 
-// resubscribe subscribes again after a reconnect, since the scheduler may have forgotten
-// this client. The caller holds c.mu.
+// resubscribe renews all subscriptions after a reconnect, since the scheduler may have
+// forgotten this client. The caller must hold c.mu.
 func (c *Client) resubscribe() {
 	for topic := range c.topics {
 		c.send(&wire.SubscribeTopic{Topic: topic, Client: c.id})

@@ -29,8 +29,8 @@ func nextText(t *testing.T, s *Subscription) string {
 	return e.Msg.Text()
 }
 
-// The client subscribes again after a reconnect. A second subscription to the same topic needs
-// no message to the scheduler.
+// The client resubscribes after a reconnect. A second subscription to the same topic
+// sends nothing to the scheduler.
 func TestSubscriptionsGoOnAfterAReconnect(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, s := f.dial(Settings{})
@@ -64,7 +64,7 @@ func TestSubscriptionsGoOnAfterAReconnect(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	a.Close()
-	for m := range s.received { // unconfirmed messages of the first connection come first
+	for m := range s.received { // skip messages resent from the first connection
 		if m, ok := m.(*wire.UnsubscribeTopic); ok && m.Topic == "x" {
 			return
 		}

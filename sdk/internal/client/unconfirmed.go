@@ -6,23 +6,23 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxUnconfirmed is the number of messages after which the client sends a
-// heartbeat, whose answer confirms them. So it never has to keep many.
+// maxUnconfirmed is the number of messages after which the client sends an extra
+// heartbeat to have them confirmed. This keeps the backlog small.
 const maxUnconfirmed = 64
 
-// unconfirmed holds the messages that the scheduler may not have received. A
-// connection that breaks loses whatever was on its way, so these messages are
-// sent again after a reconnect. The scheduler answers heartbeats in order with
-// everything else: an answer confirms all messages sent before that heartbeat.
+// unconfirmed holds messages that the scheduler may not have received. Messages in flight
+// are lost when a connection breaks, so they are resent after a reconnect. The scheduler
+// handles heartbeats in order with other messages, so a heartbeat's reply confirms
+// everything sent before it.
 type unconfirmed struct {
 	messages       []wire.Msg
-	heartbeats     []int // unanswered ones, oldest first: the number of messages sent before each
+	heartbeats     []int // len(messages) at each unanswered heartbeat, oldest first
 	sentEarlier    int   // messages[:sentEarlier] were sent on a connection that was lost
 	sinceHeartbeat int   // messages sent since the last heartbeat
 }
 
-// add keeps messages until they are confirmed. It skips those that every
-// reconnect sends anew: heartbeats, and which keys this client wants.
+// add retains messages until they are confirmed. It skips those that are regenerated on
+// every reconnect: heartbeats and messages about the keys that this client wants.
 func (u *unconfirmed) add(clientID string, messages []wire.Msg) {
 	for _, m := range messages {
 		switch m := m.(type) {
@@ -38,13 +38,13 @@ func (u *unconfirmed) add(clientID string, messages []wire.Msg) {
 	}
 }
 
-// heartbeatSent remembers which messages the answer will confirm.
+// heartbeatSent records which messages the heartbeat's reply will confirm.
 func (u *unconfirmed) heartbeatSent() {
 	u.heartbeats = append(u.heartbeats, len(u.messages))
 	u.sinceHeartbeat = 0
 }
 
-// heartbeatAnswered drops the messages that the oldest heartbeat confirms.
+// heartbeatAnswered drops the messages confirmed by the oldest heartbeat.
 func (u *unconfirmed) heartbeatAnswered() {
 	if len(u.heartbeats) == 0 {
 		return
@@ -57,21 +57,20 @@ func (u *unconfirmed) heartbeatAnswered() {
 	u.messages = slices.Delete(u.messages, 0, n)
 }
 
-// connectionLost forgets the heartbeats, which nobody will answer any more.
+// connectionLost discards the outstanding heartbeats, which will never get a reply.
 func (u *unconfirmed) connectionLost() {
 	u.heartbeats, u.sentEarlier = nil, len(u.messages)
 }
 
-// harmfulTwice reports whether the scheduler would do something wrong if it
-// received m twice. Such messages are lost rather than repeated.
+// harmfulTwice reports whether m is not idempotent. Such messages are dropped instead of resent.
 func harmfulTwice(m wire.Msg) bool {
 	_, event := m.(*wire.LogEvent)
 	return event || m.Op() == "queue_release"
 }
 
-// resendUnconfirmed sends the messages again on a new connection. The scheduler
-// may have received some of them: tasks that it knows are left as they are.
-// The caller holds c.mu.
+// resendUnconfirmed resends the unconfirmed messages on a new connection. The scheduler
+// may already have received some of them; it leaves known tasks unchanged. The caller
+// must hold c.mu.
 func (c *Client) resendUnconfirmed() {
 	messages, sentEarlier := c.link.unconfirmed.messages, c.link.unconfirmed.sentEarlier
 	c.link.unconfirmed = unconfirmed{}
@@ -97,14 +96,14 @@ func (c *Client) resendUnconfirmed() {
 	}
 }
 
-// isPending reports whether a future of this client waits for the key.
+// isPending reports whether any of this client's futures is waiting for k.
 func (c *Client) isPending(k wire.Key) bool {
 	s := c.keys.table.Get(k)
 	return s != nil && !s.status.done()
 }
 
-// wantedByOthers returns the keys that messages ask for in the name of another
-// client, as [Client.FireAndForget] does.
+// wantedByOthers returns the keys that messages request on behalf of another client, as
+// [Client.FireAndForget] does.
 func wantedByOthers(messages []wire.Msg, clientID string) map[wire.Key]bool {
 	keys := map[wire.Key]bool{}
 	for _, m := range messages {

@@ -85,17 +85,16 @@ func TestConfirmedMessagesAreNotSentAgain(t *testing.T) {
 	}
 }
 
-// The client loses its connection twice. Each time it sends what was not confirmed, and
-// nothing else.
+// The client loses its connection twice, and each time resends only the unconfirmed messages.
 func TestUnconfirmedMessagesAreSentAgainInOrder(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, s := f.dial(Settings{Heartbeat: time.Hour})
-	close(s.silent) // the test itself answers heartbeats
+	close(s.silent) // the test replies to heartbeats itself
 	c.Submit(Graph{Tasks: tasks("confirmed")})
 	c.mu.Lock()
 	c.sendHeartbeat()
 	c.mu.Unlock()
-	c.Submit(Graph{Tasks: tasks("a")}) // after the heartbeat, so the answer does not confirm it
+	c.Submit(Graph{Tasks: tasks("a")}) // sent after the heartbeat, so its reply does not confirm this
 	s.send(t, &wire.AdjustHeartbeatInterval{Interval: 3600})
 	for answered := false; !answered; runtime.Gosched() {
 		c.mu.Lock()
@@ -103,7 +102,7 @@ func TestUnconfirmedMessagesAreSentAgainInOrder(t *testing.T) {
 		c.mu.Unlock()
 	}
 	c.mu.Lock()
-	c.sendHeartbeat() // gets no answer
+	c.sendHeartbeat() // gets no reply
 	c.send(&wire.ClientDesiresKeys{Keys: keys("b"), Client: "other"})
 	c.mu.Unlock()
 	released := c.Submit(Graph{Tasks: tasks("c")})
@@ -124,7 +123,7 @@ func TestUnconfirmedMessagesAreSentAgainInOrder(t *testing.T) {
 	}
 }
 
-// opAndKey returns the operation and the first key of a message.
+// opAndKey returns a message's operation and first key.
 func opAndKey(m wire.Msg) string {
 	var ks []wire.Key
 	switch m := m.(type) {
@@ -174,8 +173,8 @@ func TestKeysWantedByOthersAreSentAgain(t *testing.T) {
 	receive[*wire.ClientReleasesKeys](t, s)
 }
 
-// Only messages that went out before the connection broke count: those that waited for a
-// connection are sent in any case.
+// This applies only to messages sent before the connection broke. Messages queued while
+// disconnected are always sent.
 func TestMessagesHarmfulTwiceAreNotSentAgain(t *testing.T) {
 	f := newFakeScheduler(t)
 	c, s := f.dial(Settings{Heartbeat: time.Hour})
@@ -194,7 +193,7 @@ func TestMessagesHarmfulTwiceAreNotSentAgain(t *testing.T) {
 	receive[*wire.UpdateGraph](t, s)
 	_ = s.conn.Close()
 	s = <-f.streams
-	receive[*wire.UpdateGraph](t, s) // the first message that is sent again
+	receive[*wire.UpdateGraph](t, s) // first resent message
 	fs[0].Release()
 
 	c.mu.Lock()

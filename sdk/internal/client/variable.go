@@ -5,22 +5,22 @@ import (
 	"fmt"
 )
 
-// Variable is a value for all clients that use the same name. It stays until it is
-// deleted, also when all of them are closed.
+// A Variable is a value shared by all clients that use the same name. It persists until
+// deleted, even after all clients have closed.
 type Variable struct {
 	c    *Client
 	name string
 }
 
-// Variable returns the variable with that name; "" makes a new one.
+// Variable returns the variable with the given name, or with a random name if it is empty.
 func (c *Client) Variable(name string) *Variable {
 	return &Variable{c: c, name: nameOrRandom("variable", name)}
 }
 
-// Name is the variable's name.
+// Name returns the variable's name.
 func (v *Variable) Name() string { return v.name }
 
-// Set sets the variable.
+// Set stores e in the variable.
 func (v *Variable) Set(ctx context.Context, e Entry) error {
 	name, value, err := e.field()
 	if err != nil {
@@ -30,7 +30,7 @@ func (v *Variable) Set(ctx context.Context, e Entry) error {
 	return err
 }
 
-// Get returns the variable's value. It waits until there is one.
+// Get returns the variable's value, blocking until it is set.
 func (v *Variable) Get(ctx context.Context) (Entry, error) {
 	o, err := v.c.callAndWait(ctx, "variable_get", "name", v.name)
 	if err != nil {

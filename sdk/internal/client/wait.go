@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// addWaiter starts to wait for futures. Those that are done already count at once.
-// The caller holds c.mu.
+// addWaiter registers w on each of fs. Futures that are already done are counted
+// immediately. The caller must hold c.mu.
 func (c *Client) addWaiter(fs []*Future, w *waiter) {
 	for _, f := range fs {
 		if !f.state.status.done() {
@@ -31,7 +31,7 @@ func (c *Client) addWaiter(fs []*Future, w *waiter) {
 	}
 }
 
-// removeWaiter ends the waiting for futures that are not done. The caller holds c.mu.
+// removeWaiter unregisters w from the futures that are still pending. The caller must hold c.mu.
 func (c *Client) removeWaiter(fs []*Future, w *waiter) {
 	if w.pending == 0 {
 		return
@@ -48,9 +48,9 @@ func (c *Client) removeWaiter(fs []*Future, w *waiter) {
 	w.pending = 0
 }
 
-// Wait blocks until all futures, which must be of this client, are done. With
-// failFast it also returns when the first one has failed. Failures of tasks are not
-// errors here; only the end of ctx is.
+// Wait blocks until all of fs, which must belong to c, are done, or until the first one
+// fails if failFast is set. Task failures are not reported; Wait returns an error only if
+// ctx is done.
 func (c *Client) Wait(ctx context.Context, fs []*Future, failFast bool) error {
 	w := &waiter{failFast: failFast, wake: make(chan struct{}, 1)}
 	c.mu.Lock()
@@ -72,9 +72,8 @@ func (c *Client) Wait(ctx context.Context, fs []*Future, failFast bool) error {
 	return nil
 }
 
-// CancelledOrLost returns an error when futures were cancelled, a
-// [*FuturesCancelledError], or lost with the scheduler. Futures whose own task
-// failed are not errors here.
+// CancelledOrLost returns a [*FuturesCancelledError] if any of fs were cancelled, or the
+// client's error if they failed because the scheduler was lost. It ignores task failures.
 func (c *Client) CancelledOrLost(fs []*Future) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,25 +98,25 @@ func (c *Client) CancelledOrLost(fs []*Future) error {
 	return nil
 }
 
-// Completed returns futures of one client in the order in which they are done. More may be
-// added at any time. Any number of goroutines may use one value.
+// Completed yields one client's futures in the order in which they complete. More can be
+// added at any time. It is safe for concurrent use by multiple goroutines.
 type Completed struct {
 	c     *Client
-	added map[*waiter]*addedFutures // one for each Add
-	count int                       // futures that were added and not taken
+	added map[*waiter]*addedFutures // one entry per call to Add
+	count int                       // number of futures added but not yet taken
 	queue *doneQueue
 }
 
-// addedFutures are the futures of one call of Add.
+// addedFutures holds the futures from one call to Add.
 type addedFutures struct {
 	futures []*Future
 	owner   any
-	left    int // futures that were not taken
+	left    int // number of futures not yet taken
 }
 
-// doneQueue has futures that are done and were not taken. The client's keys refer to
-// it, and not to the whole Completed: so the garbage collector can release futures that
-// the program has forgotten.
+// doneQueue holds completed futures that have not been taken. Key states refer to it
+// instead of the whole Completed, so that the garbage collector can release futures that
+// the program has dropped.
 type doneQueue struct {
 	futures []doneFuture
 	wake    chan struct{} // capacity 1
@@ -133,18 +132,18 @@ func (q *doneQueue) add(w *waiter, index int) {
 	signal(q.wake)
 }
 
-// CompletedFuture is a future that is done: the one with this index in a call of Add.
+// A CompletedFuture identifies a completed future by its index in a call to Add.
 type CompletedFuture struct {
-	Owner any // as it was given to Add
+	Owner any // owner passed to Add
 	Index int
 }
 
-// NewCompleted returns a Completed without futures.
+// NewCompleted returns an empty Completed.
 func (c *Client) NewCompleted() *Completed {
 	return &Completed{c: c, added: map[*waiter]*addedFutures{}, queue: &doneQueue{wake: make(chan struct{}, 1)}}
 }
 
-// Add adds futures. Take returns them by their index, together with owner.
+// Add adds futures. Take identifies each one by owner and its index in fs.
 func (d *Completed) Add(fs []*Future, owner any) {
 	if len(fs) == 0 {
 		return
@@ -157,15 +156,15 @@ func (d *Completed) Add(fs []*Future, owner any) {
 	d.c.addWaiter(fs, w)
 }
 
-// Count returns how many futures were added and not taken.
+// Count returns the number of futures that have been added but not yet taken.
 func (d *Completed) Count() int {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
 	return d.count
 }
 
-// Take removes and returns futures that are done, at most limit of them; 0 means all. It
-// does not wait.
+// Take removes and returns up to limit completed futures, or all of them if limit is 0.
+// It does not block.
 func (d *Completed) Take(limit int) []CompletedFuture {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
@@ -183,19 +182,19 @@ func (d *Completed) Take(limit int) []CompletedFuture {
 	}
 	d.queue.futures = d.queue.futures[n:]
 	d.count -= n
-	if len(d.queue.futures) > 0 || d.count == 0 { // other goroutines may be waiting, too
+	if len(d.queue.futures) > 0 || d.count == 0 { // wake any other waiting goroutine
 		signal(d.queue.wake)
 	}
 	return taken
 }
 
-// Wait waits until a future is done. It returns false when no future is left.
+// Wait blocks until a future has completed. It returns false if no futures remain.
 func (d *Completed) Wait(ctx context.Context) (bool, error) {
 	for {
 		d.c.mu.Lock()
 		done, count := len(d.queue.futures), d.count
 		if count == 0 {
-			signal(d.queue.wake) // other goroutines may be waiting, too
+			signal(d.queue.wake) // wake any other waiting goroutine
 		}
 		d.c.mu.Unlock()
 		if done > 0 || count == 0 {

@@ -1,8 +1,8 @@
-// Package pluginclass has what the classes of all kinds of plugins share: a name, a version, and a
-// configuration that is checked, kept and decoded.
+// Package pluginclass implements what classes of every plugin kind have in common: a
+// name, a version, and a configuration that is validated, stored and decoded.
 //
-// The package of each kind has a type Class around a [Core]. Its methods stand there, so that
-// authors of plugins find them.
+// The package for each kind wraps a [Core] in its own Class type and declares the methods
+// there, so that plugin authors can find them.
 package pluginclass
 
 import (
@@ -15,12 +15,12 @@ import (
 	"github.com/gdask/gdask/sdk/internal/configstruct"
 )
 
-// Core makes what a class is for, such as the protocol of a comm plugin, with the configuration of
-// the class. It is safe for concurrent use.
+// Core builds a class's implementation, such as a comm plugin's protocol, from the
+// class's configuration. It is safe for concurrent use.
 type Core[T any] struct {
-	what     string // it is, for errors, such as "comm protocol"
+	what     string // description for errors, such as "comm protocol"
 	name     string
-	version  string // set by the options of the class, before it is used
+	version  string // set by the class's options before first use
 	schema   json.RawMessage
 	makeWith func(config []byte) (T, error)
 
@@ -28,10 +28,11 @@ type Core[T any] struct {
 	config []byte
 }
 
-// New returns the core of a class. C is the struct of its configuration, see package configstruct.
-// what says in errors what the class is, such as "comm protocol".
+// New returns a Core for a class whose configuration struct is C; see package
+// configstruct. The what argument describes the class in errors, such as "comm protocol".
 //
-// build gets a configuration of its own each time. It is also called to check one.
+// Each call to build receives a fresh configuration. It is also called to validate a
+// configuration.
 func New[C, T any](what, name string, build func(cfg *C) (T, error)) *Core[T] {
 	makeWith := func(config []byte) (made T, err error) {
 		cfg, none := new(C), made
@@ -47,26 +48,27 @@ func New[C, T any](what, name string, build func(cfg *C) (T, error)) *Core[T] {
 	return &Core[T]{what: what, name: name, schema: configstruct.Schema[C](), makeWith: makeWith}
 }
 
-// Name returns the name by which users choose the class.
+// Name returns the name that users select the class by.
 func (c *Core[T]) Name() string { return c.name }
 
-// SetVersion sets the semantic version of the class.
+// SetVersion sets the class's semantic version.
 func (c *Core[T]) SetVersion(v string) { c.version = v }
 
-// Version returns the semantic version of the class, "0.0.0" when it has none.
+// Version returns the class's semantic version, or "0.0.0" if none is set.
 func (c *Core[T]) Version() string { return cmp.Or(c.version, "0.0.0") }
 
-// Schema returns the JSON schema of the configuration; nil when the class takes none.
+// Schema returns the JSON schema of the configuration, or nil if the class takes none.
 func (c *Core[T]) Schema() json.RawMessage { return c.schema }
 
-// Validate checks a configuration, a JSON object. The error joins everything that is wrong. It has a [field.Error] for each field that is
-// wrong.
+// Validate checks a configuration, given as a JSON object. The returned error joins all
+// problems found, including a [field.Error] for each invalid field.
 func (c *Core[T]) Validate(config []byte) error {
 	_, err := c.makeWith(config)
 	return err
 }
 
-// Configure keeps a configuration for [Core.Make]. Empty data means the defaults.
+// Configure validates a configuration and stores it for [Core.Make]. An empty
+// configuration selects the defaults.
 func (c *Core[T]) Configure(config []byte) error {
 	if err := c.Validate(config); err != nil {
 		return err
@@ -77,7 +79,7 @@ func (c *Core[T]) Configure(config []byte) error {
 	return nil
 }
 
-// Make makes what the class is for, with the configuration that Configure has kept.
+// Make builds the implementation using the configuration stored by Configure.
 func (c *Core[T]) Make() (T, error) {
 	c.mu.Lock()
 	config := c.config
@@ -89,5 +91,5 @@ func (c *Core[T]) Make() (T, error) {
 	return made, err
 }
 
-// MakeDefault is Make with the defaults of the configuration.
+// MakeDefault is like Make, but uses the default configuration.
 func (c *Core[T]) MakeDefault() (T, error) { return c.makeWith(nil) }

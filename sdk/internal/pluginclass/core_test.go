@@ -36,7 +36,7 @@ type config struct {
 	Plain   uint
 }
 
-// newCore returns the core of a class that makes its own configuration.
+// newCore returns a Core whose implementation is its own configuration.
 func newCore() *Core[*config] {
 	return New("worker class", "c", func(cfg *config) (*config, error) { return cfg, nil })
 }
@@ -130,7 +130,7 @@ func TestWrongConfigurationsAreRefused(t *testing.T) {
 	}
 }
 
-// The function of a class may change its configuration.
+// A class's build function may modify its configuration.
 func TestEachCallGetsAConfigurationOfItsOwn(t *testing.T) {
 	var seen []*config
 	c := New("worker class", "c", func(cfg *config) (any, error) {
@@ -142,7 +142,7 @@ func TestEachCallGetsAConfigurationOfItsOwn(t *testing.T) {
 	if err := c.Configure(text); err != nil {
 		t.Fatal(err)
 	}
-	copy(text, "XXXXXXXXXXXXXXXX") // the caller may use its memory again
+	copy(text, "XXXXXXXXXXXXXXXX") // the caller may reuse its buffer
 	for range 2 {
 		if made, err := c.Make(); made != nil || err != nil {
 			t.Fatal(made, err)
@@ -154,7 +154,7 @@ func TestEachCallGetsAConfigurationOfItsOwn(t *testing.T) {
 	if _, err := c.Make(); err != nil {
 		t.Fatal(err)
 	}
-	if len(seen) != 5 { // two of them are checks
+	if len(seen) != 5 { // two of these are validations
 		t.Fatalf("got %+v", seen)
 	}
 	if first, second, third := seen[1], seen[2], seen[4]; first == second || len(second.Names) != 1 || len(third.Names) != 2 || third.Names[1] != "b" {
@@ -179,7 +179,8 @@ func TestWrongDefaultIsAnError(t *testing.T) {
 	}
 }
 
-// The class may find more than package configstruct, but what it says about defaults may follow from other mistakes.
+// The class can find errors that package configstruct cannot, but its errors about
+// default values may only be a consequence of other errors.
 func TestMistakesThatOnlyTheClassFindsAreReportedWithTheOthers(t *testing.T) {
 	c := New("worker class", "c", func(cfg *config) (any, error) {
 		var errs []error

@@ -15,22 +15,22 @@ import (
 	clusterv1 "github.com/gdask/gdask/sdk/proto/gdask/cluster/v1"
 )
 
-// ClusterServer serves gdask.cluster.v1.Cluster.
+// ClusterServer implements the gdask.cluster.v1.Cluster service.
 type ClusterServer struct {
 	clusterv1.UnimplementedClusterServer
 	class *clustermanager.Class
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	manager clustermanager.Manager
 	stopped bool
 }
 
-// NewClusterServer returns a server for the manager of a class.
+// NewClusterServer returns a server for the class's cluster manager.
 func NewClusterServer(class *clustermanager.Class) *ClusterServer {
 	return &ClusterServer{class: class}
 }
 
-// get returns the manager, which the first call makes.
+// get returns the manager, creating it on first use.
 func (c *ClusterServer) get() (clustermanager.Manager, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,7 +50,8 @@ func (c *ClusterServer) get() (clustermanager.Manager, error) {
 	return c.manager, nil
 }
 
-// optional returns the manager as one of the optional interfaces.
+// optional returns the manager as the optional interface T, or an error if it does not
+// implement T.
 func optional[T any](c *ClusterServer, what string) (T, error) {
 	m, err := c.get()
 	t, ok := m.(T)
@@ -64,7 +65,7 @@ func unsupported(what string) error {
 	return failure(codes.Unimplemented, ReasonUnsupported, fmt.Errorf("the cluster manager has no %s", what))
 }
 
-// answer returns the answer to a call of the manager, or its error.
+// answer returns response, or converts the manager's error to a gRPC error.
 func answer[T any](response T, err error) (T, error) {
 	var none T
 	switch {
@@ -89,7 +90,7 @@ func (c *ClusterServer) Submit(ctx context.Context, r *clusterv1.SubmitRequest) 
 	return answer(&clusterv1.SubmitResponse{}, m.Submit(ctx, r.Pool.Value(), jobs))
 }
 
-// List returns the jobs of a pool.
+// List returns the jobs in a pool.
 func (c *ClusterServer) List(ctx context.Context, r *clusterv1.ListRequest) (*clusterv1.ListResponse, error) {
 	m, err := c.get()
 	if err != nil {
@@ -103,7 +104,7 @@ func (c *ClusterServer) List(ctx context.Context, r *clusterv1.ListRequest) (*cl
 	return answer(out, err)
 }
 
-// Cancel ends jobs.
+// Cancel cancels jobs.
 func (c *ClusterServer) Cancel(ctx context.Context, r *clusterv1.CancelRequest) (*clusterv1.CancelResponse, error) {
 	m, err := c.get()
 	if err != nil {
@@ -112,7 +113,7 @@ func (c *ClusterServer) Cancel(ctx context.Context, r *clusterv1.CancelRequest) 
 	return answer(&clusterv1.CancelResponse{}, m.Cancel(ctx, r.Pool, r.Jobs, time.Duration(r.GraceMs)*time.Millisecond))
 }
 
-// Check finds out whether the system would accept the pool's jobs.
+// Check verifies that the underlying system would accept the pool's jobs.
 func (c *ClusterServer) Check(ctx context.Context, r *clusterv1.CheckRequest) (*clusterv1.CheckResponse, error) {
 	m, err := optional[clustermanager.Checker](c, "check")
 	if err != nil {
@@ -121,7 +122,7 @@ func (c *ClusterServer) Check(ctx context.Context, r *clusterv1.CheckRequest) (*
 	return answer(&clusterv1.CheckResponse{}, m.Check(ctx, r.Pool.Value()))
 }
 
-// Render returns what would be submitted for a job.
+// Render returns the script or manifest that would be submitted for a job.
 func (c *ClusterServer) Render(ctx context.Context, r *clusterv1.RenderRequest) (*clusterv1.RenderResponse, error) {
 	m, err := optional[clustermanager.Renderer](c, "script or manifest to show")
 	if err != nil {
@@ -141,7 +142,7 @@ func (c *ClusterServer) Logs(ctx context.Context, r *clusterv1.LogsRequest) (*cl
 	return answer(&clusterv1.LogsResponse{Lines: lines}, err)
 }
 
-// Watch sends a message whenever List would have news.
+// Watch sends a message whenever the result of List may have changed.
 func (c *ClusterServer) Watch(_ *clusterv1.WatchRequest, out grpc.ServerStreamingServer[clusterv1.WatchResponse]) error {
 	m, err := optional[clustermanager.Watcher](c, "notice of changes")
 	if err != nil {
@@ -160,7 +161,7 @@ func (c *ClusterServer) Watch(_ *clusterv1.WatchRequest, out grpc.ServerStreamin
 		ended <- m.Watch(ctx, func() {
 			select {
 			case news <- struct{}{}:
-			default: // news is waiting already
+			default: // a notification is already pending
 			}
 		})
 	}()

@@ -13,26 +13,26 @@ import (
 	commv1 "github.com/gdask/gdask/sdk/proto/gdask/comm/v1"
 )
 
-// CommServer serves gdask.comm.v1.Comm.
+// CommServer implements the gdask.comm.v1.Comm service.
 type CommServer struct {
 	commv1.UnimplementedCommServer
 	class  *comm.Class
 	logger hclog.Logger
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	socket  *pluginsocket.Server
 	stopped bool
 }
 
-// NewCommServer returns a server for the protocol of a class.
+// NewCommServer returns a server for the class's protocol.
 func NewCommServer(class *comm.Class) *CommServer {
 	return &CommServer{class: class, logger: hclog.NewNullLogger()}
 }
 
-// SetLogger sets where connections are reported that fail. It must be called before Serve.
+// SetLogger sets the logger for connection failures. It must be called before Serve.
 func (c *CommServer) SetLogger(l hclog.Logger) { c.logger = l }
 
-// Serve makes the socket by which processes get connections.
+// Serve creates the socket through which other processes obtain connections.
 func (c *CommServer) Serve(_ context.Context, r *commv1.ServeRequest) (*commv1.ServeResponse, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,7 +52,7 @@ func (c *CommServer) Serve(_ context.Context, r *commv1.ServeRequest) (*commv1.S
 	return &commv1.ServeResponse{}, nil
 }
 
-// AwaitUnused returns when nobody uses the protocol any more.
+// AwaitUnused blocks until the protocol is no longer in use.
 func (c *CommServer) AwaitUnused() {
 	c.mu.Lock()
 	socket := c.socket
@@ -63,7 +63,8 @@ func (c *CommServer) AwaitUnused() {
 	}
 }
 
-// StopAll closes the socket and all that was made by it. Connections that were handed over stay.
+// StopAll closes the socket and everything created through it, except for connections
+// that were handed off.
 func (c *CommServer) StopAll(ctx context.Context, _ string) error {
 	c.mu.Lock()
 	c.stopped = true

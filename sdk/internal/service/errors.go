@@ -1,5 +1,6 @@
-// Package service has the gRPC services of a plugin process: the one of all plugins
-// and those of the kinds. They call the class that the plugin's author wrote.
+// Package service implements the gRPC services of a plugin process: the service common to
+// all plugins, and one for each plugin kind. The services delegate to the plugin author's
+// class.
 package service
 
 import (
@@ -14,23 +15,23 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Reasons that are sent with an error, so that gdask can tell them apart.
+// Reasons attached to errors so that gdask can distinguish them.
 const (
-	ReasonConfig   = "CONFIG"   // the configuration is wrong
-	ReasonStart    = "START"    // the worker could not join
-	ReasonStop     = "STOP"     // the worker did not end in time
+	ReasonConfig   = "CONFIG"   // the configuration is invalid
+	ReasonStart    = "START"    // the worker failed to join
+	ReasonStop     = "STOP"     // the worker did not stop in time
 	ReasonClosing  = "CLOSING"  // the plugin is shutting down
 	ReasonPanic    = "PANIC"    // the class panicked
-	ReasonNotFound = "NOTFOUND" // there is no worker with the id
+	ReasonNotFound = "NOTFOUND" // no worker has the given ID
 
-	ReasonManager     = "MANAGER"     // a method of the cluster manager has failed
-	ReasonUnsupported = "UNSUPPORTED" // the cluster manager does not have the method
+	ReasonManager     = "MANAGER"     // a cluster manager method failed
+	ReasonUnsupported = "UNSUPPORTED" // the cluster manager does not implement the method
 )
 
-// Domain is the domain of the reasons.
+// Domain is the gRPC error domain of the reasons.
 const Domain = "gdask"
 
-// failure returns err as a gRPC error with a reason.
+// failure converts err to a gRPC error with the given reason.
 func failure(code codes.Code, reason string, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		code = codes.DeadlineExceeded
@@ -42,8 +43,8 @@ func failure(code codes.Code, reason string, err error) error {
 	return st.Err()
 }
 
-// RecoverUnary makes a panic of the class an error with the stack, so that it does
-// not end the process.
+// RecoverUnary is an interceptor that converts a panic in the class into an error with a
+// stack trace, so that it does not crash the process.
 func RecoverUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (reply any, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -53,7 +54,7 @@ func RecoverUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next gr
 	return next(ctx, req)
 }
 
-// RecoverStream is RecoverUnary for streams.
+// RecoverStream is like RecoverUnary, for streaming calls.
 func RecoverStream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 	defer func() {
 		if p := recover(); p != nil {

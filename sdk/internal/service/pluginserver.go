@@ -11,39 +11,39 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// Configurable is a class that takes a configuration, a JSON object.
+// Configurable is implemented by classes that accept a configuration as a JSON object.
 type Configurable interface {
-	// Validate checks a configuration without keeping it.
+	// Validate checks a configuration without storing it.
 	Validate(json []byte) error
-	// Configure keeps a configuration for what is started afterwards.
+	// Configure stores a configuration for anything started afterward.
 	Configure(json []byte) error
 }
 
-// PluginServer serves gdask.plugin.v1.Plugin, which all plugins have.
+// PluginServer implements the gdask.plugin.v1.Plugin service, which is common to all plugins.
 type PluginServer struct {
 	pluginv1.UnimplementedPluginServer
-	// Description is the answer to Describe.
+	// Description is the response to Describe.
 	Description *pluginv1.DescribeResponse
-	// Class takes the configuration.
+	// Class receives the configuration.
 	Class Configurable
-	// SetLevel sets the lowest level that is logged.
+	// SetLevel sets the minimum log level.
 	SetLevel func(level string)
-	// StopAll stops everything that the plugin runs within ctx's time.
+	// StopAll stops everything that the plugin is running, within ctx's deadline.
 	StopAll func(ctx context.Context, reason string) error
-	// StopServer stops the gRPC server, and with it the process, once the answer to
-	// Shutdown has been sent. It does not wait.
+	// StopServer stops the gRPC server, and thus the process, once the response to
+	// Shutdown has been sent. It does not block.
 	StopServer func()
 
 	mu sync.Mutex // held during Configure
 }
 
-// Describe returns what the plugin says about itself.
+// Describe returns the plugin's description.
 func (p *PluginServer) Describe(context.Context, *pluginv1.DescribeRequest) (*pluginv1.DescribeResponse, error) {
 	return p.Description, nil
 }
 
-// Validate checks a configuration. The answer lists everything that is wrong with
-// it; an error of the call means that it was not checked.
+// Validate checks a configuration and lists any problems in the response. An error means
+// that the check could not be performed.
 func (p *PluginServer) Validate(_ context.Context, r *pluginv1.ValidateRequest) (*pluginv1.ValidateResponse, error) {
 	out := &pluginv1.ValidateResponse{}
 	for _, e := range field.Errors(p.Class.Validate(r.ConfigJson)) {
@@ -65,8 +65,8 @@ func (p *PluginServer) Configure(_ context.Context, r *pluginv1.ConfigureRequest
 	return &pluginv1.ConfigureResponse{}, nil
 }
 
-// Shutdown stops everything that runs, and then the process. Work that does not end
-// within the grace is an error, and is killed with the process.
+// Shutdown stops all running work and then the process. Work that does not stop within
+// the grace period is reported as an error and dies with the process.
 func (p *PluginServer) Shutdown(ctx context.Context, r *pluginv1.ShutdownRequest) (*pluginv1.ShutdownResponse, error) {
 	defer p.StopServer()
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(r.GraceMs)*time.Millisecond)

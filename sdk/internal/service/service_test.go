@@ -24,10 +24,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeWorker is a worker that does what the test says.
+// fakeWorker is a worker controlled by the test.
 type fakeWorker struct {
 	name    string
-	stop    func(ctx context.Context) error // nil: ends at once
+	stop    func(ctx context.Context) error // if nil, the worker exits immediately
 	changes chan string
 
 	once  sync.Once
@@ -64,7 +64,7 @@ func (f *fakeWorker) Stop(ctx context.Context, _ string) error {
 
 func (f *fakeWorker) Drain(ctx context.Context) error { return f.Stop(ctx, "drain") }
 
-// Watch yields what the test sends until the worker ends.
+// Watch yields the statuses sent by the test until the worker exits.
 func (f *fakeWorker) Watch(context.Context) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for {
@@ -80,7 +80,7 @@ func (f *fakeWorker) Watch(context.Context) iter.Seq[string] {
 	}
 }
 
-// waitForever is a call that ends with its context only.
+// waitForever blocks until ctx is done.
 func waitForever(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 
 func starterOf(f *fakeWorker) Starter {
@@ -91,7 +91,7 @@ func startRequest() *workerv1.StartRequest {
 	return &workerv1.StartRequest{Scheduler: "tcp://127.0.0.1:1", Name: "asked"}
 }
 
-// checkError compares the code, the reason and the text of an error.
+// checkError checks an error's code, reason and message.
 func checkError(t *testing.T, err error, code codes.Code, reason, text string) {
 	t.Helper()
 	st := status.Convert(err)
@@ -106,7 +106,7 @@ func checkError(t *testing.T, err error, code codes.Code, reason, text string) {
 	}
 }
 
-// watcher collects the events of a Watch.
+// watcher collects the events from a Watch call.
 type watcher struct {
 	grpc.ServerStream
 	ctx context.Context
@@ -129,7 +129,7 @@ func (w *watcher) Send(r *workerv1.WatchResponse) error {
 	return nil
 }
 
-// seen waits until all goroutines are blocked and returns the events so far.
+// seen waits until all goroutines are blocked and returns the events received so far.
 func (w *watcher) seen() string {
 	synctest.Wait()
 	w.mu.Lock()
@@ -174,7 +174,7 @@ func TestWatchReportsEachStateOfAWorker(t *testing.T) {
 			t.Error(err)
 		}
 		for range 2 {
-			if err := <-done; err != nil { // watchers end with the plugin
+			if err := <-done; err != nil { // Watch returns when the plugin shuts down
 				t.Error(err)
 			}
 		}
@@ -263,8 +263,7 @@ func TestFailedStartsAreReportedWithTheirReason(t *testing.T) {
 	}
 }
 
-// A worker that has joined although its start was cancelled is stopped before
-// Shutdown is answered.
+// A worker that joins after its start was cancelled is stopped before Shutdown returns.
 func TestShutdownCancelsStarts(t *testing.T) {
 	for name, obeys := range map[string]bool{"start ends with its context": true, "start ignores its context": false} {
 		t.Run(name, func(t *testing.T) {
@@ -316,7 +315,7 @@ func TestShutdownIsAnsweredWithinItsGrace(t *testing.T) {
 	})
 }
 
-// slowWatcher receives the end of a worker only when take is closed.
+// slowWatcher does not receive a worker's exit event until take is closed.
 type slowWatcher struct {
 	watcher
 	take chan struct{}
@@ -329,9 +328,8 @@ func (l *slowWatcher) Send(r *workerv1.WatchResponse) error {
 	return l.watcher.Send(r)
 }
 
-// gdask closes the connection when it has the answer to Shutdown, so the end of each
-// worker must have been sent before. If gdask does not read, the answer is late by no
-// more than the grace period.
+// gdask closes the connection once Shutdown returns, so every worker's exit must be sent
+// first. If gdask is not reading, the response is delayed by at most the grace period.
 func TestTheEndOfWorkersIsSentBeforeTheAnswerToShutdown(t *testing.T) {
 	for name, frozen := range map[string]bool{"slow": false, "frozen": true} {
 		t.Run(name, func(t *testing.T) {
@@ -457,7 +455,7 @@ func TestAPanicInAStreamIsAnErrorWithTheStack(t *testing.T) {
 	}
 }
 
-// lateWatch is a worker whose last state comes after its end.
+// lateWatch is a worker that reports its last status after it has exited.
 type lateWatch struct {
 	*fakeWorker
 	last chan struct{}

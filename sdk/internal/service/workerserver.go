@@ -13,35 +13,34 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// lateStopTimeout is for the stop of a worker that joined after its start was
-// cancelled.
+// lateStopTimeout limits the time to stop a worker that joined after its start was cancelled.
 const lateStopTimeout = 10 * time.Second
 
-// Starter starts a worker and returns when it has joined the scheduler. ctx bounds
-// only the start.
+// A Starter starts a worker and returns once it has joined the scheduler. The context
+// applies only to startup.
 type Starter func(ctx context.Context, o worker.StartOptions) (Running, error)
 
-// Running is a worker that has joined.
+// Running is a worker that has joined the scheduler.
 type Running interface {
 	worker.Handle
-	// Drain retires the worker and returns when it has ended.
+	// Drain retires the worker and waits for it to exit.
 	Drain(ctx context.Context) error
 }
 
-// WorkerServer serves gdask.worker.v1.Worker.
+// WorkerServer implements the gdask.worker.v1.Worker service.
 type WorkerServer struct {
 	workerv1.UnimplementedWorkerServer
 	start Starter
 	table *workerTable
 }
 
-// NewWorkerServer returns a server whose workers start starts.
+// NewWorkerServer returns a server that uses start to start workers.
 func NewWorkerServer(start Starter) *WorkerServer {
 	return &WorkerServer{start: start, table: new(workerTable)}
 }
 
-// Start starts one worker and returns when it has joined the scheduler. The start is
-// cancelled when the plugin shuts down or gdask cancels the call.
+// Start starts a worker and returns once it has joined the scheduler. Startup is aborted
+// if the plugin shuts down or gdask cancels the call.
 func (w *WorkerServer) Start(ctx context.Context, r *workerv1.StartRequest) (*workerv1.StartResponse, error) {
 	if r.Scheduler == "" {
 		return nil, failure(codes.InvalidArgument, ReasonStart, errors.New("start: no scheduler address"))
@@ -56,7 +55,7 @@ func (w *WorkerServer) Start(ctx context.Context, r *workerv1.StartRequest) (*wo
 	if err != nil {
 		return nil, failure(codes.Unavailable, ReasonClosing, err)
 	}
-	defer w.table.failUnfinished(e) // the class may panic
+	defer w.table.failUnfinished(e) // in case the class panics
 	run, err := w.start(joining, options)
 	if err != nil {
 		w.table.setExited(e, err)
@@ -68,23 +67,23 @@ func (w *WorkerServer) Start(ctx context.Context, r *workerv1.StartRequest) (*wo
 	if err := w.table.setJoined(e, run); err != nil {
 		return nil, failure(codes.Unavailable, ReasonClosing, errors.Join(err, w.stopLate(ctx, run)))
 	}
-	if err := ctx.Err(); err != nil { // gdask does not get the answer and would not know this worker
+	if err := ctx.Err(); err != nil { // gdask will not get the response, so the worker would be orphaned
 		return nil, failure(codes.Canceled, ReasonStart, errors.Join(err, w.stopLate(ctx, run)))
 	}
 	return &workerv1.StartResponse{Id: e.id, Address: run.Address(), Name: run.Name()}, nil
 }
 
-// stopLate stops a worker that joined after its start was cancelled. ctx may have
-// ended.
+// stopLate stops a worker that joined after its start was cancelled, even if ctx is
+// already done.
 func (w *WorkerServer) stopLate(ctx context.Context, run Running) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lateStopTimeout)
 	defer cancel()
 	return run.Stop(ctx, "joined too late")
 }
 
-// Watch sends the state of each worker and then every change, until gdask cancels
-// the call or the plugin has shut down. If gdask reads slowly, it misses states in
-// between, but never the last one.
+// Watch sends the state of each worker, followed by every change, until gdask cancels the
+// call or the plugin shuts down. A slow reader may miss intermediate states, but never
+// the final one.
 func (w *WorkerServer) Watch(_ *workerv1.WatchRequest, out grpc.ServerStreamingServer[workerv1.WatchResponse]) error {
 	defer w.table.addWatcher()()
 	seen := make(map[string]workerv1.WorkerState)
@@ -115,7 +114,7 @@ func (w *WorkerServer) Watch(_ *workerv1.WatchRequest, out grpc.ServerStreamingS
 	}
 }
 
-// Drain retires one worker and returns when it has ended.
+// Drain retires a worker and waits for it to exit.
 func (w *WorkerServer) Drain(ctx context.Context, r *workerv1.DrainRequest) (*workerv1.DrainResponse, error) {
 	e := w.table.find(r.Id)
 	if e == nil {
@@ -131,7 +130,7 @@ func (w *WorkerServer) Drain(ctx context.Context, r *workerv1.DrainRequest) (*wo
 	return &workerv1.DrainResponse{}, nil
 }
 
-// Stop ends one worker. An unknown id is no error: that worker has ended already.
+// Stop stops a worker. An unknown ID is not an error, because that worker has already exited.
 func (w *WorkerServer) Stop(ctx context.Context, r *workerv1.StopRequest) (*workerv1.StopResponse, error) {
 	e := w.table.find(r.Id)
 	if e == nil {
@@ -146,7 +145,7 @@ func (w *WorkerServer) Stop(ctx context.Context, r *workerv1.StopRequest) (*work
 	return &workerv1.StopResponse{}, nil
 }
 
-// List returns the workers that have not ended.
+// List returns the workers that have not exited.
 func (w *WorkerServer) List(context.Context, *workerv1.ListRequest) (*workerv1.ListResponse, error) {
 	infos, _, _ := w.table.snapshot()
 	out := &workerv1.ListResponse{}
@@ -158,12 +157,12 @@ func (w *WorkerServer) List(context.Context, *workerv1.ListRequest) (*workerv1.L
 	return out, nil
 }
 
-// StopAll stops all workers and refuses new ones.
+// StopAll stops all workers and rejects new ones.
 func (w *WorkerServer) StopAll(ctx context.Context, reason string) error {
 	return w.table.stopAll(ctx, reason)
 }
 
-// withTimeoutMs is ctx with a limit in milliseconds; 0 means none.
+// withTimeoutMs returns ctx with a timeout of ms milliseconds, or no timeout if ms is 0.
 func withTimeoutMs(ctx context.Context, ms int64) (context.Context, context.CancelFunc) {
 	if ms <= 0 {
 		return context.WithCancel(ctx)

@@ -12,11 +12,12 @@ import (
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 )
 
-// maxExited is how many ended workers are remembered for Watch.
+// maxExited is the number of exited workers retained for Watch.
 const maxExited = 256
 
-// workerEntry is one worker of the process. The table's lock guards its fields. worker is
-// set once, before find returns the entry, and can be read without the lock afterwards.
+// workerEntry tracks one worker in the process. Its fields are guarded by the table's
+// lock, except that worker is set once, before find can return the entry, and may then be
+// read without the lock.
 type workerEntry struct {
 	id            string
 	cancelStart   context.CancelCauseFunc
@@ -25,22 +26,22 @@ type workerEntry struct {
 	state         workerv1.WorkerState
 	err           string
 	worker        Running
-	joinedTooLate bool // it joined while the plugin shut down; Start stops it
+	joinedTooLate bool // joined during shutdown; Start will stop it
 }
 
-// workerTable has the workers of the process.
+// workerTable tracks the workers in the process.
 type workerTable struct {
 	mu       sync.Mutex
-	entries  []*workerEntry // in the order of their start
+	entries  []*workerEntry // in start order
 	lastID   int
-	closed   bool          // no further workers are accepted
-	watchers int           // calls of Watch
-	changed  wait.Notifier // of the other fields and the entries
+	closed   bool          // whether new workers are rejected
+	watchers int           // number of active Watch calls
+	changed  wait.Notifier // notified when the other fields or the entries change
 }
 
 var errClosing = errors.New("start: the plugin is shutting down")
 
-// add adds a worker that is being started.
+// add adds an entry for a worker that is starting.
 func (t *workerTable) add(name string, cancelStart context.CancelCauseFunc) (*workerEntry, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -54,8 +55,8 @@ func (t *workerTable) add(name string, cancelStart context.CancelCauseFunc) (*wo
 	return e, nil
 }
 
-// failUnfinished marks a worker as exited if its start has neither succeeded nor
-// failed, which is so after a panic.
+// failUnfinished marks a worker as exited if its start neither succeeded nor failed,
+// which happens after a panic.
 func (t *workerTable) failUnfinished(e *workerEntry) {
 	t.mu.Lock()
 	starting := e.state == workerv1.WorkerState_WORKER_STATE_STARTING
@@ -65,15 +66,15 @@ func (t *workerTable) failUnfinished(e *workerEntry) {
 	}
 }
 
-// setJoined marks a worker as running and follows it until its end. It returns
-// errClosing when the plugin is shutting down.
+// setJoined marks a worker as running and tracks it until it exits. It returns errClosing
+// if the plugin is shutting down.
 func (t *workerTable) setJoined(e *workerEntry, run Running) error {
-	name, address := run.Name(), run.Address() // calls the class, so not with the lock held
+	name, address := run.Name(), run.Address() // calls into the class, so do not hold the lock
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e.worker, e.name, e.addr = run, name, address
 	e.state = workerv1.WorkerState_WORKER_STATE_RUNNING
-	go t.follow(e, run) // ends with the worker
+	go t.follow(e, run) // returns when the worker exits
 	t.changed.Notify()
 	if t.closed {
 		e.joinedTooLate = true
@@ -82,15 +83,15 @@ func (t *workerTable) setJoined(e *workerEntry, run Running) error {
 	return nil
 }
 
-// statusWatcher is a worker that reports its status, in Dask's words.
+// statusWatcher is implemented by workers that report their status, using Dask's status names.
 type statusWatcher interface {
 	Watch(ctx context.Context) iter.Seq[string]
 }
 
-// follow keeps the state of a worker up to date until it has ended.
+// follow keeps a worker's state up to date until it exits.
 func (t *workerTable) follow(e *workerEntry, run Running) {
 	if s, ok := run.(statusWatcher); ok {
-		for status := range s.Watch(context.Background()) { // ends with the worker
+		for status := range s.Watch(context.Background()) { // stops when the worker exits
 			t.setState(e, stateOf(status))
 		}
 	}
@@ -98,8 +99,8 @@ func (t *workerTable) follow(e *workerEntry, run Running) {
 	t.setExited(e, run.Err())
 }
 
-// noteEnd marks a worker as exited if it has ended. The goroutine that follows the worker does so
-// too, but perhaps only after gdask has asked for the next list.
+// noteEnd marks a worker as exited if it is done. The follow goroutine does the same, but
+// possibly not before gdask's next List call.
 func (t *workerTable) noteEnd(e *workerEntry) {
 	select {
 	case <-e.worker.Done():
@@ -118,7 +119,7 @@ func stateOf(status string) workerv1.WorkerState {
 	return workerv1.WorkerState_WORKER_STATE_RUNNING
 }
 
-// setState changes the state of a worker that has not ended.
+// setState updates the state of a worker that has not exited.
 func (t *workerTable) setState(e *workerEntry, s workerv1.WorkerState) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,7 +129,7 @@ func (t *workerTable) setState(e *workerEntry, s workerv1.WorkerState) {
 	}
 }
 
-// setExited marks a worker as exited. Of those, only the newest ones are kept.
+// setExited marks a worker as exited and prunes the oldest exited workers.
 func (t *workerTable) setExited(e *workerEntry, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -155,7 +156,7 @@ func (t *workerTable) setExited(e *workerEntry, err error) {
 	t.changed.Notify()
 }
 
-// find returns a worker that has joined and not ended, or nil.
+// find returns the worker with the given ID if it has joined and not exited, or nil.
 func (t *workerTable) find(id string) *workerEntry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -167,7 +168,7 @@ func (t *workerTable) find(id string) *workerEntry {
 	return nil
 }
 
-// snapshot returns all workers and a channel that is closed at the next change.
+// snapshot returns the state of all workers and a channel that is closed on the next change.
 func (t *workerTable) snapshot() (infos []*workerv1.WorkerInfo, changed <-chan struct{}, closed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -177,7 +178,7 @@ func (t *workerTable) snapshot() (infos []*workerv1.WorkerInfo, changed <-chan s
 	return infos, t.changed.Next(), t.closed && t.runningLocked() == 0
 }
 
-// runningLocked counts the workers that have not ended.
+// runningLocked counts the workers that have not exited.
 func (t *workerTable) runningLocked() (n int) {
 	for _, e := range t.entries {
 		if e.state != workerv1.WorkerState_WORKER_STATE_EXITED {
@@ -187,7 +188,7 @@ func (t *workerTable) runningLocked() (n int) {
 	return n
 }
 
-// addWatcher counts a call of Watch until remove is called.
+// addWatcher registers a Watch call until remove is called.
 func (t *workerTable) addWatcher() (remove func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -200,9 +201,9 @@ func (t *workerTable) addWatcher() (remove func()) {
 	}
 }
 
-// stopAll refuses new workers, cancels starts, and stops the workers that have
-// joined. It returns when all have ended and every call of Watch has sent that, or
-// when ctx ends, since gdask may have stopped reading.
+// stopAll rejects new workers, cancels pending starts, and stops the workers that have
+// joined. It returns once they have all exited and every Watch call has reported it, or
+// when ctx is done, since gdask may have stopped reading.
 func (t *workerTable) stopAll(ctx context.Context, reason string) error {
 	t.mu.Lock()
 	t.closed = true
@@ -227,11 +228,11 @@ func (t *workerTable) stopAll(ctx context.Context, reason string) error {
 	if err := t.waitForNone(ctx, t.runningLocked, "stopped, and yet have not ended"); err != nil {
 		return err
 	}
-	_ = t.waitForNone(ctx, func() int { return t.watchers }, "watched") // no error: the workers have ended
+	_ = t.waitForNone(ctx, func() int { return t.watchers }, "watched") // not an error: the workers have exited
 	return nil
 }
 
-// joinedLocked returns the workers that have joined and not ended.
+// joinedLocked returns the workers that have joined and not exited.
 func (t *workerTable) joinedLocked() (runs []Running) {
 	for _, e := range t.entries {
 		if e.worker != nil && e.state != workerv1.WorkerState_WORKER_STATE_EXITED {
@@ -241,8 +242,8 @@ func (t *workerTable) joinedLocked() (runs []Running) {
 	return runs
 }
 
-// joiningLocked counts the workers that are being started, or that Start still has
-// to stop because they joined too late.
+// joiningLocked counts the workers that are starting, or that joined too late and have
+// yet to be stopped by Start.
 func (t *workerTable) joiningLocked() (n int) {
 	for _, e := range t.entries {
 		if e.state == workerv1.WorkerState_WORKER_STATE_STARTING || e.joinedTooLate {
@@ -252,8 +253,8 @@ func (t *workerTable) joiningLocked() (n int) {
 	return n
 }
 
-// waitForNone waits until countLocked returns 0. what says what is counted, for the
-// error.
+// waitForNone waits until countLocked returns 0. The what argument describes the counted
+// workers in the error.
 func (t *workerTable) waitForNone(ctx context.Context, countLocked func() int, what string) error {
 	for {
 		t.mu.Lock()

@@ -1,4 +1,4 @@
-// Package stdstreams reads what a program writes to its own os.Stdout and os.Stderr.
+// Package stdstreams captures what a program writes to its own os.Stdout and os.Stderr.
 package stdstreams
 
 import (
@@ -12,25 +12,26 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// Redirection is a stream of this process, replaced by a pipe. What is written there still reaches
-// the original stream, too.
+// A Redirection replaces one of the process's standard streams with a pipe. Everything
+// written to the pipe is also copied to the original stream.
 type Redirection struct {
 	stream   **os.File
 	original *os.File
-	in       *os.File // the pipe's end for writing
+	in       *os.File // write end of the pipe
 	out      *process.OutputPipe
 	reading  sync.WaitGroup
 }
 
-// maxLineBytes is the length at which long lines are cut.
+// maxLineBytes is the length at which long lines are split.
 const maxLineBytes = 64 << 10
 
-// redirections are those of this process. The keys are the pipes. Closed ones stay, because somebody may
-// have kept the pipe.
+// redirections maps each pipe to its Redirection. Closed entries are kept, because other
+// code may still refer to the pipe.
 var redirections sync.Map
 
-// Redirect replaces a stream, &os.Stdout or &os.Stderr, until Close is called. handle gets each line
-// with its newline, one after the other. Lines of more than 64 KiB come in pieces.
+// Redirect replaces a stream, &os.Stdout or &os.Stderr, until Close is called. It calls
+// handle sequentially for each line, including the newline. Lines longer than 64 KiB are
+// split.
 func Redirect(stream **os.File, handle func(line string)) (*Redirection, error) {
 	out, in, err := os.Pipe()
 	if err != nil {
@@ -55,31 +56,32 @@ func Redirect(stream **os.File, handle func(line string)) (*Redirection, error) 
 	return r, nil
 }
 
-// Close brings the original stream back and waits until all lines are handled.
+// Close restores the original stream and waits until all lines have been handled.
 func (r *Redirection) Close() {
-	if *r.stream == r.in { // the program may have replaced it, too
+	if *r.stream == r.in { // the program may have replaced it again
 		*r.stream = r.original
 	}
-	_ = r.in.Close() // ends the goroutine that reads
+	_ = r.in.Close() // stops the reading goroutine
 	r.reading.Wait()
 }
 
-// Original returns the original stream when w is a redirected one, else w. Who prints what came out of
-// a redirected stream writes there: in the pipe it would be handled again, without end.
+// Original returns the original stream if w is redirected, and w otherwise. Code that
+// prints captured output must write to the original, or the output would be captured
+// again in an infinite loop.
 func Original(w io.Writer) io.Writer {
 	if f, ok := w.(*os.File); ok {
 		if r, ok := redirections.Load(f); ok {
-			return Original(r.(*Redirection).original) //nolint:forcetypeassert // the map has no other values
+			return Original(r.(*Redirection).original) //nolint:forcetypeassert // the map only holds this type
 		}
 	}
 	return w
 }
 
-// AwaitHandled returns when the lines that were written to redirected streams before the call are
-// handled, or after the limit.
+// AwaitHandled waits up to limit for all lines already written to redirected streams to
+// be handled.
 func AwaitHandled(limit time.Duration) {
 	redirections.Range(func(_, r any) bool {
-		r.(*Redirection).out.AwaitRead(limit) //nolint:forcetypeassert // the map has no other values
+		r.(*Redirection).out.AwaitRead(limit) //nolint:forcetypeassert // the map only holds this type
 		return true
 	})
 }
