@@ -12,13 +12,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxDepth bounds the nesting of values.
+// maxDepth limits how deeply values may be nested.
 const maxDepth = 64
 
 var errTooDeep = errors.New("msgpack value nested deeper than 64 levels")
 
-// Decode reads one msgpack value for people: maps get text keys, whatever their
-// keys were, bytes become base64, infinities and NaN become text.
+// Decode decodes one msgpack value for display. Map keys of any type are converted to
+// strings, bytes to base64, and infinities and NaN to strings.
 func Decode(raw []byte) (any, error) {
 	v, rest, err := decode(raw, 0)
 	if err == nil && len(rest) > 0 {
@@ -89,7 +89,7 @@ func mapping(b []byte, depth int) (any, []byte, error) {
 	return out, b, nil
 }
 
-// keyText is the text of a map's key, mostly that of a task's key.
+// keyText decodes a map key, usually a task key, as a string.
 func keyText(b []byte, depth int) (string, []byte, error) {
 	if k, rest, err := wire.ParseKey(b); err == nil {
 		return k.String(), rest, nil

@@ -1,5 +1,4 @@
-// Package dump writes the state of a cluster to files that people and Dask's own
-// tools read.
+// Package dump writes cluster state to files that users and Dask's tools can read.
 package dump
 
 import (
@@ -15,11 +14,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// suffixes are the endings of file names by format, as Dask has them.
+// suffixes maps each format to the file extension that Dask uses for it.
 var suffixes = map[string]string{"msgpack": ".msgpack.gz", "yaml": ".yaml", "json": ".json"}
 
-// FileName is the name that a dump gets: with the format's suffix when it lacks it.
-// An empty format is the one that the suffix says, or msgpack.
+// FileName returns the file name and format of a dump, appending the format's extension
+// to path if it is missing. An empty format is inferred from the extension and defaults
+// to msgpack.
 func FileName(path, format string) (name, found string, err error) {
 	if format == "" {
 		for f, s := range suffixes {
@@ -41,7 +41,7 @@ func FileName(path, format string) (name, found string, err error) {
 	return path, format, nil
 }
 
-// Write writes one msgpack value in a format.
+// Write writes the msgpack value raw to w in the given format.
 func Write(w io.Writer, format string, raw []byte) error {
 	if format == "msgpack" {
 		z := gzip.NewWriter(w)
@@ -65,7 +65,7 @@ func Write(w io.Writer, format string, raw []byte) error {
 	return errors.Join(err, b.Flush())
 }
 
-// Create writes a dump to a file in a directory. The file appears when it is complete.
+// Create atomically writes a dump to the named file in dir.
 func Create(dir *os.Root, name, format string, raw []byte) (err error) {
 	f, err := dir.OpenFile(name+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

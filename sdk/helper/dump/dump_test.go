@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// sample is {("x", 1): {"a": [1, "b", nil, inf, bytes]}}.
+// sample returns the encoding of {("x", 1): {"a": [1, "b", nil, inf, bytes]}}.
 func sample() []byte {
 	b := msgp.AppendMapHeader(nil, 1)
 	b = append(b, wire.TupleKey(wire.StrKey("x"), wire.IntKey(1))...)
@@ -74,7 +74,7 @@ func TestCreateLeavesNothingHalf(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = root.Close() }()
-	if err := Create(root, "d.json", "json", []byte{0x91}); err == nil { // a list without its element
+	if err := Create(root, "d.json", "json", []byte{0x91}); err == nil { // truncated list
 		t.Error("a broken value was written")
 	}
 	if left, _ := os.ReadDir(dir); len(left) != 0 {

@@ -5,22 +5,24 @@ import (
 	"strings"
 )
 
-// Error is what is wrong with one field of a plugin's configuration. Authors of plugins make it by sdk.FieldErrorf.
+// Error describes a problem with one field of a plugin's configuration. Plugin authors
+// create it with sdk.FieldErrorf.
 type Error struct {
-	Field string // its name in the configuration, with dots between those of mappings, as in limits.files
+	Field string // dotted path in the configuration, such as limits.files
 	Err   error
 }
 
 func (e *Error) Error() string { return e.Field + ": " + e.Err.Error() }
 func (e *Error) Unwrap() error { return e.Err }
 
-// Errors returns everything that an error says about a configuration. What concerns no single field has the name "". Texts that were put
-// before errors about fields are left out, since the name says where they are.
+// Errors flattens a configuration error into a list of field errors. An error that is not
+// about a specific field has an empty Field. Prefixes added by wrapping a field error are
+// dropped, since the field name already gives the location.
 func Errors(err error) []*Error {
 	if err == nil {
 		return nil
 	}
-	switch e := err.(type) { //nolint:errorlint // this unwraps
+	switch e := err.(type) { //nolint:errorlint // this code does the unwrapping
 	case *Error:
 		errs := Errors(e.Err)
 		for i := range errs {

@@ -1,6 +1,7 @@
-// Package field has errors about options that each user reads in his own language. They name the fields of Go, such as
-// Scheduler.LogLength. Who has set the option in a file, or by a variable or flag, reads the name of that instead: package core/config
-// exchanges the names by [Text].
+// Package field provides option errors that refer to each option the way the user set it.
+// By default they name Go fields, such as Scheduler.LogLength. For an option set in a
+// file, an environment variable or a flag, package core/config substitutes that name
+// using [Text].
 package field
 
 import (
@@ -9,10 +10,11 @@ import (
 	"strings"
 )
 
-// Name is the name of a field, seen from the options that somebody gives, such as Workers or Scheduler.LogLength.
+// Name is a field path relative to the options struct that the user passes, such as
+// Workers or Scheduler.LogLength.
 type Name string
 
-// Errorf returns an error like fmt.Errorf. Arguments of the type Name are the names that [Text] can exchange.
+// Errorf is like fmt.Errorf, except that [Text] can substitute arguments of type Name.
 func Errorf(format string, args ...any) error { return &fieldError{format, args} }
 
 type fieldError struct {
@@ -36,7 +38,7 @@ func (e *fieldError) text(nameOf func(Name) string) string {
 	return fmt.Errorf(e.format, args...).Error()
 }
 
-// Unwrap returns the errors among the arguments.
+// Unwrap returns the arguments that are errors.
 func (e *fieldError) Unwrap() []error {
 	var errs []error
 	for _, a := range e.args {
@@ -47,7 +49,8 @@ func (e *fieldError) Unwrap() []error {
 	return errs
 }
 
-// Within returns the error for options that are the field parent of others: names begin with that then. nil stays nil.
+// Within prefixes the field names in err with parent, for options that are nested in
+// another struct. It returns nil if err is nil.
 func Within(parent Name, err error) error {
 	if err == nil {
 		return nil
@@ -67,8 +70,9 @@ func (e *within) text(nameOf func(Name) string) string {
 	return Text(e.err, func(n Name) string { return nameOf(e.parent + "." + n) })
 }
 
-// At returns the error as one of the field n, which its text does not name. Where users read a file and a line before an error, these are
-// those of n if no field in the text has any.
+// At associates err with the field n without changing its message. If the error is
+// reported with a file and line, and no field in the message has a position, the position
+// of n is used.
 func At(n Name, err error) error { return &at{n, err} }
 
 type at struct {
@@ -81,11 +85,11 @@ func (e *at) Unwrap() error { return e.err }
 
 func (e *at) text(nameOf func(Name) string) string {
 	text := Text(e.err, nameOf)
-	nameOf(e.field) // after those in the text
+	nameOf(e.field) // last, so that fields in the message take precedence
 	return text
 }
 
-// Text returns the text of an error, with what nameOf returns in place of the names of fields.
+// Text returns the message of err with each field name replaced by the result of nameOf.
 func Text(err error, nameOf func(Name) string) string {
 	if e, ok := err.(interface {
 		text(func(Name) string) string
@@ -93,7 +97,7 @@ func Text(err error, nameOf func(Name) string) string {
 		return e.text(nameOf)
 	}
 	var inner []error
-	switch e := err.(type) { //nolint:errorlint // this unwraps
+	switch e := err.(type) { //nolint:errorlint // this code does the unwrapping
 	case interface{ Unwrap() error }:
 		inner = []error{e.Unwrap()}
 	case interface{ Unwrap() []error }:

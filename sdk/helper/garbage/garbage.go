@@ -1,4 +1,4 @@
-// Package garbage keeps Go from collecting the garbage of a small process all the time.
+// Package garbage reduces the frequency of garbage collection in processes with a small heap.
 package garbage
 
 import (
@@ -6,19 +6,22 @@ import (
 	"sync"
 )
 
-// Minimum is how much garbage a process may have after [AllowMinimum], in bytes. Go begins to collect a little earlier.
+// Minimum is the number of bytes of garbage that may accumulate after [AllowMinimum]. The
+// runtime starts collecting slightly earlier.
 const Minimum = 16 << 20
 
 var (
 	once sync.Once
-	// reserved is never used, so it takes no memory of the machine. Go counts it as a part of the heap, and lets as much garbage
-	// arise as the heap has bytes in use.
-	reserved []byte //nolint:unused // it only has to exist
+	// reserved is a heap ballast. It is never touched, so it uses no physical memory, but
+	// the runtime counts it as live heap and allows the same amount of garbage between
+	// collections.
+	reserved []byte //nolint:unused // ballast
 )
 
-// AllowMinimum has Go collect garbage only when there is about [Minimum] of it, or more. By default a process that uses little memory
-// collects whenever it has 4 MB: a scheduler or worker with many short tasks then spends a third of its time on that. It does
-// nothing when the user has set GOGC or GOMEMLIMIT.
+// AllowMinimum delays garbage collection until at least about [Minimum] bytes of garbage
+// have accumulated. By default, a process with a small heap collects every 4 MB, which
+// takes a third of the time of a scheduler or worker that handles many short tasks.
+// AllowMinimum does nothing if GOGC or GOMEMLIMIT is set.
 func AllowMinimum() {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
 		once.Do(func() { reserved = make([]byte, Minimum) })

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// block keeps the compiler from leaving the allocation out.
+// block prevents the compiler from optimizing the allocation away.
 var block []byte
 
-// collections returns how often garbage was collected while so many bytes of it arose.
+// collections allocates the given number of bytes and returns how many GC cycles ran.
 func collections(bytes int) uint32 {
 	var before, after runtime.MemStats
 	runtime.GC()

@@ -1,19 +1,19 @@
-// Package heap provides priority queues. Unlike container/heap it does not convert items
-// to interfaces, which the scheduler would notice.
+// Package heap provides priority queues. Unlike container/heap, it does not box items in
+// interfaces, which would slow down the scheduler.
 package heap
 
-// Heap is a priority queue. New and NewIndexed create one.
+// Heap is a priority queue. Create one with New or NewIndexed.
 type Heap[T any] struct {
-	items    []T // a binary heap
+	items    []T // binary heap
 	less     func(a, b T) bool
-	setIndex func(item T, index int) // nil if nobody needs the indexes
+	setIndex func(item T, index int) // nil if indexes are not tracked
 }
 
-// New returns an empty heap whose first item is the least one.
+// New returns an empty min-heap ordered by less.
 func New[T any](less func(a, b T) bool) Heap[T] { return Heap[T]{less: less} }
 
-// NewIndexed does the same for items that can be removed. The heap calls setIndex
-// whenever the index of an item changes, which is what Remove needs.
+// NewIndexed is like New, but calls setIndex whenever an item's index changes, so that
+// the caller can pass the index to Remove.
 func NewIndexed[T any](less func(a, b T) bool, setIndex func(item T, index int)) Heap[T] {
 	return Heap[T]{less: less, setIndex: setIndex}
 }
@@ -21,14 +21,15 @@ func NewIndexed[T any](less func(a, b T) bool, setIndex func(item T, index int))
 // Len returns the number of items.
 func (h *Heap[T]) Len() int { return len(h.items) }
 
-// Items returns all items; only the first one has a defined place. The slice is valid
-// until the heap changes, and must not be changed.
+// Items returns all items, with the minimum first and the rest in unspecified order. The
+// slice must not be modified and is valid only until the heap changes.
 func (h *Heap[T]) Items() []T { return h.items }
 
-// First returns the least item. The heap must not be empty.
+// First returns the minimum item. The heap must not be empty.
 func (h *Heap[T]) First() T { return h.items[0] }
 
-// Fill replaces all items. The heap keeps and reorders the slice.
+// Fill replaces the contents of the heap with items. The heap takes ownership of the
+// slice and reorders it.
 func (h *Heap[T]) Fill(items []T) {
 	h.items = items
 	if h.setIndex != nil {
@@ -41,20 +42,20 @@ func (h *Heap[T]) Fill(items []T) {
 	}
 }
 
-// Push adds an item.
+// Push adds x to the heap.
 func (h *Heap[T]) Push(x T) {
 	h.items = append(h.items, x)
 	h.up(len(h.items)-1, x)
 }
 
-// Pop removes and returns the least item. The heap must not be empty.
+// Pop removes and returns the minimum item. The heap must not be empty.
 func (h *Heap[T]) Pop() T {
 	first := h.items[0]
 	h.Remove(0)
 	return first
 }
 
-// Remove removes the item with this index.
+// Remove removes the item at the given index.
 func (h *Heap[T]) Remove(index int) {
 	var zero T
 	end := len(h.items) - 1
@@ -85,8 +86,9 @@ func (h *Heap[T]) upTo(top, i int, x T) {
 	h.place(i, x)
 }
 
-// down places x at index top or at one of its descendants. It goes to the end of the heap
-// and then back up: x mostly comes from there, so this needs half of the comparisons.
+// down places x at index top or at one of its descendants. It descends all the way to a
+// leaf and then sifts up, which halves the number of comparisons because x usually comes
+// from the bottom of the heap.
 func (h *Heap[T]) down(top int, x T) {
 	i := top
 	for child := 2*i + 1; child < len(h.items); child = 2*i + 1 {

@@ -13,7 +13,7 @@ func newItems() Heap[*item] {
 	return NewIndexed(func(a, b *item) bool { return a.value < b.value }, func(x *item, i int) { x.index = i })
 }
 
-// popAll empties the heap and checks that the values come in order.
+// popAll drains the heap and checks that the values are sorted.
 func popAll(t *testing.T, h *Heap[*item], want int) {
 	t.Helper()
 	values := []int{}
@@ -38,7 +38,7 @@ func TestItemsArePoppedInOrderAfterAnyChanges(t *testing.T) {
 			items = append(items, x)
 			h.Push(x)
 		}
-		for range size / 3 { // remove some from the middle, by index
+		for range size / 3 { // remove random items by index
 			i := rng.IntN(len(items))
 			h.Remove(items[i].index)
 			items = slices.Delete(items, i, i+1)

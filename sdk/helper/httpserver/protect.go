@@ -13,19 +13,21 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// Protect refuses requests that web pages of others make, in the browser of somebody who can reach the server.
+// Protect rejects requests that third-party web pages make through the browser of a user
+// who can reach the server.
 //
-// A foreign site can have its own name resolved to the address of the server, so that browsers let its pages read
-// everything (DNS rebinding). So the server answers only requests for IP addresses, localhost, the name of this machine and
-// hosts. The answer to others names key, the key of the configuration for more hosts.
+// In a DNS rebinding attack, a site resolves its own name to the server's address so that
+// browsers let it read the responses. To prevent this, the Host header must be an IP
+// address, localhost, this machine's hostname, or one of hosts. Other requests get an
+// error that names key, the configuration key for allowing more hosts.
 func Protect(next http.Handler, key string, hosts ...string) http.Handler {
-	known := []string{"", "localhost"} // HTTP/1.0 has no name
+	known := []string{"", "localhost"} // HTTP/1.0 has no Host header
 	if name, err := os.Hostname(); err == nil {
 		short, _, _ := strings.Cut(name, ".")
 		known = append(known, normal(name), normal(short))
 	}
 	for _, h := range hosts {
-		if address, err := comm.ReadAddress(h); err == nil { // people copy links
+		if address, err := comm.ReadAddress(h); err == nil { // users often paste a full URL
 			_, h = comm.Split(address, "")
 			h, _, _ = strings.Cut(h, "/")
 		}
@@ -47,11 +49,13 @@ func Protect(next http.Handler, key string, hosts ...string) http.Handler {
 	})
 }
 
-// isBehindHTTPSProxy reports whether a browser has sent a request by HTTPS to a proxy, such as that of JupyterHub. The proxy has
-// shown a certificate for the name then, so the name is not one that a foreign site has resolved to this server.
+// isBehindHTTPSProxy reports whether a browser sent r over HTTPS to a proxy such as
+// JupyterHub's. In that case the proxy presented a certificate for the host name, which
+// rules out DNS rebinding.
 //
-// A page can set the headers of proxies itself. It cannot set those by which the browser tells that it uses HTTPS: Sec-Fetch-Site is only sent
-// there and to localhost, and websockets have the Origin of their page.
+// A page can forge the proxy headers, but not the browser headers that indicate HTTPS:
+// Sec-Fetch-Site is sent only over HTTPS and to localhost, and WebSocket requests carry
+// the page's Origin.
 func isBehindHTTPSProxy(r *http.Request) bool {
 	h := r.Header
 	proxySaysSo := strings.HasPrefix(h.Get("X-Forwarded-Proto"), "https") || h.Get("X-Scheme") == "https" || h.Get("X-Forwarded-Context") != "" ||
@@ -59,14 +63,14 @@ func isBehindHTTPSProxy(r *http.Request) bool {
 	return proxySaysSo && (h.Get("Sec-Fetch-Site") != "" || strings.EqualFold(h.Get("Origin"), "https://"+r.Host))
 }
 
-// isForeignRead reports whether a page of another site has asked for something. Links to pages are allowed, since
-// the other site cannot read what they lead to.
+// isForeignRead reports whether r is a cross-origin request. Top-level navigation is
+// allowed, since the linking site cannot read the response.
 func isForeignRead(r *http.Request) bool {
 	h := r.Header
 	switch h.Get("Sec-Fetch-Site") {
 	case "same-origin", "none":
 		return false
-	case "": // a program, or a browser that does not trust the connection
+	case "": // not a browser, or a connection that the browser considers insecure
 		origin := h.Get("Origin")
 		u, err := url.Parse(origin)
 		return origin != "" && (err != nil || !strings.EqualFold(u.Host, r.Host))
@@ -82,5 +86,5 @@ func withoutPort(host string) string {
 	return strings.Trim(host, "[]")
 }
 
-// normal returns the one form that equal host names have.
+// normal returns the canonical form of a host name.
 func normal(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }

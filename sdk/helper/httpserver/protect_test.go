@@ -19,8 +19,8 @@ func TestForeignPagesAreRefused(t *testing.T) {
 	}
 	for _, c := range []struct {
 		why, method, host string
-		headers           string // "Name: value" between semicolons
-		refusal           string // "" when the request is allowed
+		headers           string // semicolon-separated "Name: value" pairs
+		refusal           string // empty if the request is allowed
 	}{
 		{why: "IP address", host: "10.1.2.3:8787"},
 		{why: "IPv6", host: "[::1]:8787"},

@@ -1,5 +1,6 @@
-// Package httpserver has what the HTTP servers of a cluster have in common: time limits, and protection from
-// web pages of others that are open in a browser on this machine or in its network.
+// Package httpserver provides the behavior shared by a cluster's HTTP servers: timeouts,
+// and protection against third-party web pages open in a browser on the same machine or
+// network.
 package httpserver
 
 import (
@@ -12,27 +13,30 @@ import (
 	"github.com/gdask/gdask/sdk/helper/waitingconns"
 )
 
-// PageListener is a listener of a protocol whose connections begin as requests of HTTP. It can serve
-// pages at the same port.
+// PageListener is a listener for a protocol whose connections start with an HTTP request.
+// It can serve regular HTTP on the same port.
 type PageListener interface {
 	net.Listener
-	// ServePages says what answers requests that open no connection of the protocol.
+	// ServePages sets the handler for requests that do not open a protocol connection.
 	ServePages(pages http.Handler)
-	// Encrypted reports whether the connections have TLS, so that browsers must use https.
+	// Encrypted reports whether connections use TLS, in which case browsers must use https.
 	Encrypted() bool
 }
 
-// LivePath ends the address of the websocket by which pages get their updates. It opens no connection of a protocol.
+// LivePath is the path suffix of the WebSocket that delivers live updates to web pages.
+// Requests for it do not open a protocol connection.
 const LivePath = "/json/live"
 
-// Pages are handlers by path, such as /models/, which stands for all paths below it, too.
+// Pages maps paths to handlers. A path such as /models/ also matches everything below it.
 type Pages = map[string]http.Handler
 
-// maxConns is how many connections of a server may be open, without websockets. One more closes the connection whose
-// last request, or whose wait for one, began first.
+// maxConns limits a server's open connections, not counting WebSockets. When it is
+// exceeded, the server closes the connection that has been idle, or on its current
+// request, the longest.
 const maxConns = 500
 
-// New returns a server that ends connections which are slow or silent for long, or while there are many others.
+// New returns a server that closes slow and idle connections, and evicts the oldest when
+// too many are open.
 func New(handler http.Handler) *http.Server {
 	open := &waitingconns.Conns{Max: maxConns}
 	return &http.Server{
@@ -46,7 +50,7 @@ func New(handler http.Handler) *http.Server {
 			if state == http.StateHijacked || state == http.StateClosed {
 				open.Remove(c)
 			} else {
-				open.Add(c) // also those with a request: their peers may not read the answer
+				open.Add(c) // including active ones, whose peer may never read the response
 			}
 		},
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
@@ -55,13 +59,14 @@ func New(handler http.Handler) *http.Server {
 
 type connKey struct{}
 
-// Conn returns the connection of a request to a server that New has made, and nil for other requests.
+// Conn returns the connection that r arrived on, or nil if the server was not created by New.
 func Conn(r *http.Request) net.Conn {
 	c, _ := r.Context().Value(connKey{}).(net.Conn)
 	return c
 }
 
-// Forwarded reports whether a proxy has forwarded a request, and for whom. Some proxies do not say so.
+// Forwarded reports whether r was forwarded by a proxy, and on behalf of which peer. Not
+// all proxies identify themselves.
 func Forwarded(r *http.Request) (peer string, forwarded bool) {
 	h := r.Header
 	peer = cmp.Or(h.Get("X-Forwarded-For"), h.Get("X-Real-Ip"), h.Get("Forwarded"))

@@ -31,7 +31,7 @@ func testManyConnections(t *testing.T, request string) {
 		began <- true
 		_, _ = io.ReadAll(r.Body) // fails when the connection is closed
 	}))
-	s.ReadHeaderTimeout, s.ReadTimeout = 0, 0 // which would close them later
+	s.ReadHeaderTimeout, s.ReadTimeout = 0, 0 // so that timeouts do not close the connections
 	ended := make(chan error)
 	go func() { ended <- s.Serve(l) }()
 	var conns []net.Conn
@@ -45,7 +45,7 @@ func testManyConnections(t *testing.T, request string) {
 			t.Fatal(err)
 		}
 		if conns = append(conns, c); request != "" {
-			<-began // so that the first is the oldest
+			<-began // ensure that the first connection is the oldest
 		}
 	}
 	_ = conns[0].SetReadDeadline(time.Now().Add(20 * time.Second))

@@ -1,7 +1,7 @@
-// Package keytable maps task keys to values that live in the table itself. It
-// takes the place of a map where a million keys are held: the index has no
-// pointers, so the garbage collector passes over it, and values lie side by side
-// in the order in which they were added.
+// Package keytable implements a hash table from task keys to values stored inline. It
+// replaces a map where there may be millions of keys: the index contains no pointers, so
+// the garbage collector does not scan it, and values are laid out contiguously in
+// insertion order.
 package keytable
 
 import (
@@ -11,28 +11,28 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// slabSize is how many values are allocated at once. A slab is given back when
-// all its values have been removed and nobody points to any.
+// slabSize is the number of values allocated at a time. A slab is freed once all of its
+// values have been removed and are no longer referenced.
 const slabSize = 32
 
-// minEntries is the size of the smallest index; it is a power of two.
+// minEntries is the minimum index size. It must be a power of two.
 const minEntries = 16
 
-// Table maps keys to values. It has one owner at a time. Pointers to values stay
-// good after their removal; the memory of a value is not used for another.
+// Table maps keys to values. It is not safe for concurrent use. A pointer to a value
+// remains valid after the value is removed, because its memory is never reused.
 type Table[V any] struct {
 	key     func(*V) wire.Key
 	seed    maphash.Seed
-	entries []entry // probed linearly; the length is a power of two
-	shift   uint    // of a hash to its first entry
+	entries []entry // linear probing; length is a power of two
+	shift   uint    // right shift that maps a hash to its first probe position
 	n       int
-	slabs   []*slab[V] // nil where free
-	free    []uint32   // numbers of slabs that may be used again
-	current uint32     // the slab that new values go to
-	used    uint32     // values of it that are taken
+	slabs   []*slab[V] // nil for freed slabs
+	free    []uint32   // slab numbers available for reuse
+	current uint32     // slab that new values are allocated from
+	used    uint32     // slots used in the current slab
 }
 
-// entry is where a value is, if at is not 0.
+// entry records the location of a value. It is empty if at is 0.
 type entry struct{ hash, at uint32 }
 
 type slab[V any] struct {
@@ -40,17 +40,17 @@ type slab[V any] struct {
 	live   int
 }
 
-// New makes an empty table of values that know their keys.
+// New returns an empty table. The key function extracts the key from a value.
 func New[V any](key func(*V) wire.Key) *Table[V] {
 	t := &Table[V]{key: key, seed: maphash.MakeSeed(), used: slabSize}
 	t.resize(minEntries)
 	return t
 }
 
-// Len is the number of keys.
+// Len returns the number of keys.
 func (t *Table[V]) Len() int { return t.n }
 
-// Get returns the value of a key, or nil.
+// Get returns the value for k, or nil if there is none.
 func (t *Table[V]) Get(k wire.Key) *V {
 	if at := t.entries[t.find(t.hash(k), k)].at; at != 0 {
 		return t.value(at)
@@ -58,8 +58,8 @@ func (t *Table[V]) Get(k wire.Key) *V {
 	return nil
 }
 
-// Add returns a new value for a key, which takes the place of an earlier one.
-// The caller gives the value its key before it uses the table again.
+// Add allocates a new value for k, replacing any existing one. The caller must store the
+// key in the value before using the table again.
 func (t *Table[V]) Add(k wire.Key) *V {
 	if 4*(t.n+1) > 3*len(t.entries) {
 		t.resize(2 * len(t.entries))
@@ -75,7 +75,7 @@ func (t *Table[V]) Add(k wire.Key) *V {
 	return t.value(e.at)
 }
 
-// Remove takes a value out; it reports false when its key has no or another value.
+// Remove removes v. It returns false if the key of v is absent or maps to a different value.
 func (t *Table[V]) Remove(v *V) bool {
 	k := t.key(v)
 	i := t.find(t.hash(k), k)
@@ -91,7 +91,8 @@ func (t *Table[V]) Remove(v *V) bool {
 	return true
 }
 
-// All yields the values in no particular order. The table must not change meanwhile.
+// All returns an iterator over the values in unspecified order. The table must not be
+// modified during iteration.
 func (t *Table[V]) All() iter.Seq[*V] {
 	return func(yield func(*V) bool) {
 		for _, e := range t.entries {
@@ -102,9 +103,9 @@ func (t *Table[V]) All() iter.Seq[*V] {
 	}
 }
 
-// Part yields about n values from a place on, and where the next part begins: 0
-// after the last one. The first part begins at 0. When the table has changed
-// between parts, some values may be missed and others come twice.
+// Part returns an iterator over about n values starting at the cursor from, and the
+// cursor of the next part. Iteration starts at 0 and is complete when next is 0. If the
+// table is modified between calls, values may be skipped or repeated.
 func (t *Table[V]) Part(from, n int) (part iter.Seq[*V], next int) {
 	from = min(max(from, 0), len(t.entries))
 	end := min(from+max(n, 1), len(t.entries))
@@ -125,7 +126,7 @@ func (t *Table[V]) hash(k wire.Key) uint32 { return uint32(maphash.String(t.seed
 
 func (t *Table[V]) value(at uint32) *V { return &t.slabs[at/slabSize].values[at%slabSize] }
 
-// find is the index of a key's entry, or of the free one where it belongs.
+// find returns the index of the entry for k, or of the empty entry where k would be inserted.
 func (t *Table[V]) find(h uint32, k wire.Key) int {
 	mask := len(t.entries) - 1
 	for i := int(h >> t.shift); ; i = (i + 1) & mask {
@@ -136,7 +137,8 @@ func (t *Table[V]) find(h uint32, k wire.Key) int {
 	}
 }
 
-// removeEntry frees an entry and moves later ones that a search would no longer find.
+// removeEntry clears entry i and shifts back any later entries that probing could no
+// longer reach.
 func (t *Table[V]) removeEntry(i int) {
 	mask := len(t.entries) - 1
 	for j := (i + 1) & mask; t.entries[j].at != 0; j = (j + 1) & mask {
@@ -149,7 +151,7 @@ func (t *Table[V]) removeEntry(i int) {
 	t.entries[i] = entry{}
 }
 
-// resize rebuilds the index with a number of entries.
+// resize rebuilds the index with size entries.
 func (t *Table[V]) resize(size int) {
 	old := t.entries
 	t.entries, t.shift = make([]entry, size), 32
@@ -168,7 +170,7 @@ func (t *Table[V]) resize(size int) {
 	}
 }
 
-// allocate returns the place of a new value. Place 0 means none and is never used.
+// allocate returns the location for a new value. Location 0 is reserved to mark empty entries.
 func (t *Table[V]) allocate() uint32 {
 	if t.used == slabSize {
 		t.nextSlab()
@@ -200,7 +202,7 @@ func (t *Table[V]) freeValue(at uint32) {
 	}
 }
 
-// release gives back a slab without values.
+// release frees slab n if it holds no live values.
 func (t *Table[V]) release(n uint32) {
 	if int(n) < len(t.slabs) && t.slabs[n] != nil && t.slabs[n].live == 0 {
 		t.slabs[n] = nil

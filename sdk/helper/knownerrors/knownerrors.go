@@ -1,6 +1,6 @@
-// Package knownerrors lets errors.Is and errors.As find errors that come from another process.
-// Errors travel as text. Beside it travel the names of those errors that both processes know,
-// with their data if they have fields.
+// Package knownerrors makes errors.Is and errors.As work across process boundaries. An
+// error is sent as a string, along with the names of the registered errors in its chain
+// and their encoded fields, if any.
 package knownerrors
 
 import (
@@ -17,32 +17,33 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// ErrNotHandled says that the scheduler ended before it handled a request, so the next one can be asked.
+// ErrNotHandled indicates that the scheduler stopped before handling a request, so the
+// request can be retried with the next scheduler.
 var ErrNotHandled = errors.New("the scheduler ended before it handled the request")
 
-// maxData is the size of an error's fields above which only its text travels.
+// maxData limits the encoded size of an error's fields. Above it, only the message is sent.
 const maxData = 64 << 10
 
-// kind is one known error, or one type of them.
+// kind describes a registered error value or error type.
 type kind struct {
 	name   string
-	encode func(err error) (data []byte, found bool) // looks for the error in err
+	encode func(err error) (data []byte, found bool) // searches the chain of err
 	decode func(data []byte) (error, error)
 }
 
 var (
 	mu sync.RWMutex // guards kinds
-	// kinds only grows. It begins with errors of the standard library and of gdask itself.
+	// kinds is append-only. It is seeded with errors from the standard library and gdask.
 	kinds = []kind{
 		value("context.Canceled", context.Canceled), value("context.DeadlineExceeded", context.DeadlineExceeded),
 		value("fs.ErrExist", fs.ErrExist), value("fs.ErrNotExist", fs.ErrNotExist), value("fs.ErrPermission", fs.ErrPermission),
 		value("io.EOF", io.EOF), value("io.ErrUnexpectedEOF", io.ErrUnexpectedEOF),
-		value("gdask.ErrUnreadable", sharedmemory.ErrUnreadable), // by which a worker sees why a function has failed in a program host
+		value("gdask.ErrUnreadable", sharedmemory.ErrUnreadable), // lets a worker detect why a function failed in a program host
 		value("gdask.ErrNotHandled", ErrNotHandled),
 	}
 )
 
-// value is the kind of one error.
+// value returns the kind for a sentinel error.
 func value(name string, err error) kind {
 	return kind{
 		name:   name,
@@ -51,8 +52,8 @@ func value(name string, err error) kind {
 	}
 }
 
-// Register adds an error that errors.Is shall find. The name must be the same in all
-// processes, and new.
+// Register registers a sentinel error for use with errors.Is. The name must be unique and
+// the same in every process.
 func Register(name string, err error) error {
 	if err == nil {
 		return fmt.Errorf("the error %q is nil", name)
@@ -60,7 +61,7 @@ func Register(name string, err error) error {
 	return add(value(name, err))
 }
 
-// RegisterType adds a type of errors that errors.As shall find.
+// RegisterType registers an error type for use with errors.As.
 func RegisterType[E error](name string, encode func(E) ([]byte, error), decode func([]byte) (E, error)) error {
 	return add(kind{
 		name: name,
@@ -89,7 +90,7 @@ func add(k kind) error {
 	return nil
 }
 
-// find returns the kind with that name.
+// find returns the kind with the given name.
 func find(name string) (kind, bool) {
 	mu.RLock()
 	defer mu.RUnlock()
@@ -100,8 +101,8 @@ func find(name string) (kind, bool) {
 	return kinds[i], true
 }
 
-// Encode returns the names of the known errors in err, with their data: an encoded msgpack
-// map. It returns nil when there are none. It calls methods of err, which may panic.
+// Encode returns a msgpack map from the names of the registered errors in err's chain to
+// their data, or nil if there are none. It calls methods of err, which may panic.
 func Encode(err error) []byte {
 	mu.RLock()
 	all := kinds
@@ -120,7 +121,7 @@ func Encode(err error) []byte {
 	return append(msgp.AppendMapHeader(nil, n), found...)
 }
 
-// Join returns what a and b have found together.
+// Join merges two results of [Encode].
 func Join(a, b []byte) []byte {
 	var all []byte
 	n := uint32(0)
@@ -140,7 +141,7 @@ func Join(a, b []byte) []byte {
 	return append(msgp.AppendMapHeader(nil, n), all...)
 }
 
-// each calls f for the names in found, up to what cannot be read.
+// each calls f for each entry in found, stopping at the first malformed one.
 func each(found []byte, f func(name string, data []byte)) {
 	if len(found) == 0 {
 		return
@@ -158,8 +159,8 @@ func each(found []byte, f func(name string, data []byte)) {
 	}
 }
 
-// Decode returns the errors that [Encode] has found, without those that this process does not
-// know, and without what cannot be read.
+// Decode returns the errors in a result of [Encode]. It skips errors that are not
+// registered in this process or cannot be decoded.
 func Decode(found []byte) []error {
 	var errs []error
 	each(found, func(name string, data []byte) {
@@ -172,7 +173,7 @@ func Decode(found []byte) []error {
 	return errs
 }
 
-// decode calls the decoder of a user's type, which may panic.
+// decode calls a user-supplied decoder, recovering from panics.
 func decode(k kind, data []byte) (err, failed error) {
 	defer func() {
 		if p := recover(); p != nil {

@@ -1,6 +1,6 @@
-// Package lifeline tells a child process when its parent has ended. Each of them has
-// one end of a pair of sockets. When the parent ends, in whatever way, the kernel closes
-// its end, and the child reads end of file.
+// Package lifeline lets a child process detect that its parent has exited. Each holds one
+// end of a socket pair. However the parent exits, the kernel closes its end and the child
+// reads EOF.
 package lifeline
 
 import (
@@ -12,8 +12,9 @@ import (
 	"syscall"
 )
 
-// Open returns the child's end. value is that of the environment variable
-// GDASK_LIFELINE; if it is empty, the parent has made no lifeline and the file is nil.
+// Open returns the child's end of the lifeline, given the value of the GDASK_LIFELINE
+// environment variable. If value is empty, the parent did not create a lifeline and Open
+// returns a nil file.
 func Open(value string) (*os.File, error) {
 	if value == "" {
 		return nil, nil
@@ -25,16 +26,17 @@ func Open(value string) (*os.File, error) {
 	return open(fd)
 }
 
-// IgnoreBrokenPipes makes a write to a parent that has ended fail. Otherwise a log line would end this process by SIGPIPE before it has
-// cleaned up. Programs that it starts are not affected, as they would be by signal.Ignore.
+// IgnoreBrokenPipes makes writes to an exited parent return an error. Otherwise, writing
+// a log line would kill this process with SIGPIPE before it could clean up. Unlike
+// signal.Ignore, it does not affect child processes.
 func IgnoreBrokenPipes() (stop func()) {
 	ch := make(chan os.Signal, 1) // never read
 	signal.Notify(ch, syscall.SIGPIPE)
 	return func() { signal.Stop(ch) }
 }
 
-// Wait returns true when the parent has ended or has closed its end, and false when f
-// was closed here. It ignores what the parent writes.
+// Wait blocks until the lifeline is closed, discarding anything the parent writes. It
+// returns true if the parent exited or closed its end, and false if f was closed locally.
 func Wait(f io.Reader) (gone bool) {
 	buf := make([]byte, 64)
 	for {

@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// open fails, since only processes on unix systems make lifelines.
+// open always fails, because lifelines exist only on Unix.
 func open(int) (*os.File, error) {
 	return nil, errors.New("lifeline: not available on this system")
 }

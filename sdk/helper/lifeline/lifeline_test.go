@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// pair returns the parent's end and the number of the plugin's end.
+// pair returns the parent's end and the file descriptor of the plugin's end.
 func pair(t *testing.T) (parent *os.File, fd int) {
 	t.Helper()
 	parent, plugin, err := New()
@@ -18,7 +18,7 @@ func pair(t *testing.T) (parent *os.File, fd int) {
 		t.Fatal(err)
 	}
 	defer plugin.Close()
-	if fd, err = syscall.Dup(int(plugin.Fd())); err != nil { // Open takes it over
+	if fd, err = syscall.Dup(int(plugin.Fd())); err != nil { // Open takes ownership of fd
 		t.Fatal(err)
 	}
 	return parent, fd

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// New makes a lifeline. The parent keeps one end and gives the other one to the child
-// process. Both are closed in all programs that the parent starts otherwise.
+// New creates a lifeline. The parent keeps one end and passes the other to the child
+// process. Both ends are close-on-exec, so other children do not inherit them.
 func New() (parent, child *os.File, err error) {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
@@ -24,8 +24,7 @@ func New() (parent, child *os.File, err error) {
 	return os.NewFile(uintptr(fds[0]), "lifeline"), os.NewFile(uintptr(fds[1]), "lifeline"), nil
 }
 
-// open makes the file non-blocking, so that Close ends a Read, and closes it in
-// programs that the child starts.
+// open makes fd non-blocking, so that Close interrupts a Read, and marks it close-on-exec.
 func open(fd int) (*os.File, error) {
 	var st syscall.Stat_t
 	if err := syscall.Fstat(fd, &st); err != nil {

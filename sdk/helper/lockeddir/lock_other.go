@@ -4,8 +4,8 @@ package lockeddir
 
 import "os"
 
-// lockFile creates the file. This system has no locks that end with their process, so a
-// file that exists counts as locked.
+// lockFile creates the lock file. This platform has no locks that are released on process
+// exit, so an existing file is treated as locked.
 func lockFile(path string, flag int) (*os.File, error) {
 	if flag != os.O_CREATE {
 		return nil, errLocked
@@ -17,11 +17,11 @@ func lockFile(path string, flag int) (*os.File, error) {
 	return f, err
 }
 
-// MakePrivate makes a directory. On this system each user has a temporary directory of his
-// own, so nothing is checked.
+// MakePrivate creates a directory. Temporary directories are per user on this platform,
+// so permissions are not checked.
 func MakePrivate(path string) error { return os.MkdirAll(path, 0o700) }
 
-// CheckPrivate returns an error if there is no directory.
+// CheckPrivate returns an error if path is not a directory.
 func CheckPrivate(path string) error {
 	_, err := os.ReadDir(path)
 	return err

@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFile opens a file, creates it if flag is os.O_CREATE, and locks it until it is
-// closed or this process ends. It writes the process id into the file, for people who
-// look. It never waits: when another process has the lock, the error is errLocked.
+// lockFile opens a file, creating it if flag is os.O_CREATE, and locks it until it is
+// closed or the process exits. It writes the PID to the file as a debugging aid. It does
+// not block: if another process holds the lock, it returns errLocked.
 func lockFile(path string, flag int) (*os.File, error) {
-	// In a directory of all users the file may be another one's link or pipe.
+	// In a world-writable directory, the path could be another user's symlink or FIFO.
 	f, err := os.OpenFile(path, flag|os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
@@ -40,7 +40,7 @@ func lock(f *os.File) error {
 	if err != nil {
 		return err
 	}
-	// Another process may have removed the file, and made a new one, before we locked it.
+	// Another process may have removed or replaced the file before we locked it.
 	named, err := os.Lstat(f.Name())
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(locked, named) {
 		return errLocked
@@ -52,11 +52,12 @@ func lock(f *os.File) error {
 	return err
 }
 
-// MakePrivate makes a directory that no other user can enter. If it exists, MakePrivate
-// checks that this is so: everybody can guess the paths of directories in /tmp.
+// MakePrivate creates a directory that other users cannot access. If the directory
+// already exists, MakePrivate verifies that it is private, since paths in /tmp are
+// predictable.
 func MakePrivate(path string) error {
 	var err error
-	for range 100 { // others may remove it whenever it is empty
+	for range 100 { // other processes may remove it whenever it is empty
 		if err = os.MkdirAll(path, 0o700); err == nil {
 			err = CheckPrivate(path)
 		}
@@ -67,8 +68,9 @@ func MakePrivate(path string) error {
 	return err
 }
 
-// CheckPrivate returns an error if there is no directory, one that other users can enter, or one in which this user can make nothing. In a
-// user namespace, that may be another user's with the same id there.
+// CheckPrivate returns an error unless path is a directory that the current user can
+// write to and other users cannot access. The write check matters in a user namespace,
+// where another user's directory can appear to have our UID.
 func CheckPrivate(path string) error {
 	st, err := os.Lstat(path)
 	if err != nil {

@@ -1,7 +1,7 @@
-// Package lockeddir makes private directories for processes, and removes those of
-// processes that have ended without removing theirs. Beside each directory is a file
-// that its process has locked. The system releases the lock when the process ends,
-// however it ends. [Lock] is for processes that take turns.
+// Package lockeddir creates private per-process directories and removes the ones left
+// behind by processes that have exited. Each directory has a sibling lock file held by
+// its owner, and the operating system releases the lock however the owner exits. [Lock]
+// provides mutual exclusion between processes.
 package lockeddir
 
 import (
@@ -19,23 +19,23 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// Dir is a directory that belongs to this process.
+// Dir is a directory owned by this process.
 type Dir struct {
 	path string
 	lock *os.File // nil after Close
 }
 
-// errLocked is the error for a file that another process has locked.
+// errLocked is returned when another process holds the lock on a file.
 var errLocked = errors.New("the file is locked by a living process")
 
-// Make makes a directory in parent. Its name is the prefix and six random letters, and
-// that of its lock file ends with lockSuffix as well. The lock file is made first and
-// removed last, so that RemoveAbandoned finds every directory.
+// Make creates a directory in parent, named prefix followed by six random characters. Its
+// lock file has the same name plus lockSuffix. The lock file is created first and removed
+// last, so that RemoveAbandoned can find every directory.
 func Make(parent, prefix, lockSuffix string) (*Dir, error) {
 	for range 100 {
 		path := filepath.Join(parent, prefix+randomLetters())
 		lock, err := lockFile(path+lockSuffix, os.O_CREATE)
-		if errors.Is(err, errLocked) { // by the owner of this name, or by RemoveAbandoned
+		if errors.Is(err, errLocked) { // the name is in use, or RemoveAbandoned holds the lock
 			continue
 		}
 		if err != nil {
@@ -50,11 +50,11 @@ func Make(parent, prefix, lockSuffix string) (*Dir, error) {
 	return nil, fmt.Errorf("%s: no free name for a directory", parent)
 }
 
-// Path is the path of the directory.
+// Path returns the directory's path.
 func (d *Dir) Path() string { return d.path }
 
-// Close removes the directory with everything in it. If that fails, the lock file stays,
-// and RemoveAbandoned tries again. Close is safe to call twice.
+// Close removes the directory and its contents. If that fails, it leaves the lock file so
+// that RemoveAbandoned can retry. It is safe to call Close more than once.
 func (d *Dir) Close() error {
 	if d.lock == nil {
 		return nil
@@ -68,11 +68,11 @@ func (d *Dir) Close() error {
 	return err
 }
 
-// lockPause is the time between two attempts of Lock.
+// lockPause is the retry interval for Lock.
 const lockPause = 20 * time.Millisecond
 
-// Lock waits until no other process has the lock at path. It makes the private directory of the lock. unlock or the end of
-// this process releases it.
+// Lock blocks until it acquires the lock at path, creating the private parent directory
+// if necessary. The lock is released when unlock is called or the process exits.
 func Lock(ctx context.Context, path string) (unlock func(), err error) {
 	for {
 		if err := MakePrivate(filepath.Dir(path)); err != nil {
@@ -81,11 +81,11 @@ func Lock(ctx context.Context, path string) (unlock func(), err error) {
 		f, err := lockFile(path, os.O_CREATE)
 		if err == nil {
 			return func() {
-				_ = os.Remove(path) // before others can lock this file
+				_ = os.Remove(path) // remove while still holding the lock
 				_ = f.Close()
 			}, nil
 		}
-		if !errors.Is(err, errLocked) && !errors.Is(err, fs.ErrNotExist) { // or the directory was removed meanwhile
+		if !errors.Is(err, errLocked) && !errors.Is(err, fs.ErrNotExist) { // the directory may have just been removed
 			return nil, err
 		}
 		if wait.Sleep(ctx, lockPause) != nil {
@@ -94,16 +94,16 @@ func Lock(ctx context.Context, path string) (unlock func(), err error) {
 	}
 }
 
-// UserPaths returns paths for a directory of this user in one that all users share, such as /tmp: the name
-// with the user's id, and a few with a further number. Another user can make a directory of the first name. The
-// first that [MakePrivate] accepts is to be used.
+// UserPaths returns candidate paths for a per-user directory in a shared parent such as
+// /tmp: name followed by the UID, then a few numbered alternatives in case another user
+// has taken that path. Callers should use the first path that [MakePrivate] accepts.
 func UserPaths(parent, name string) []string {
 	first := filepath.Join(parent, name+"-"+strconv.Itoa(os.Getuid()))
 	return []string{first, first + "-2", first + "-3"}
 }
 
-// RemoveAbandoned removes the directories that Make has made with the same arguments, if
-// their processes have ended.
+// RemoveAbandoned removes directories created by Make with the same arguments whose
+// owning processes have exited.
 func RemoveAbandoned(parent, prefix, lockSuffix string) error {
 	entries, err := os.ReadDir(parent)
 	if err != nil {
@@ -117,7 +117,7 @@ func RemoveAbandoned(parent, prefix, lockSuffix string) error {
 		}
 		lock, err := lockFile(filepath.Join(parent, e.Name()), 0)
 		if err != nil {
-			continue // its process lives, or it belongs to another user
+			continue // still in use, or owned by another user
 		}
 		errs = append(errs, (&Dir{path: filepath.Join(parent, name), lock: lock}).Close())
 	}

@@ -42,11 +42,11 @@ func TestOnlyDirectoriesOfEndedProcessesAreRemoved(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(dead.Path(), "storage", "1"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(killedEarly.Path()); err != nil { // as before Make has made it, or in Close
+	if err := os.Remove(killedEarly.Path()); err != nil { // simulate a crash during Make or Close
 		t.Fatal(err)
 	}
 	for _, d := range []*Dir{dead, killedEarly} {
-		if err := d.lock.Close(); err != nil { // as the system does at the end of a process
+		if err := d.lock.Close(); err != nil { // simulate process exit
 			t.Fatal(err)
 		}
 	}
@@ -100,7 +100,7 @@ func TestDirectoriesCanBeMadeWhileAbandonedOnesAreRemoved(t *testing.T) {
 	}
 }
 
-// A file that was removed after it was opened protects nothing.
+// Locking a file that was unlinked after it was opened excludes no other process.
 func TestRemovedFilesCannotBeLocked(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
 	f, err := os.Create(path)
@@ -121,7 +121,7 @@ func TestRemovedFilesCannotBeLocked(t *testing.T) {
 	}
 }
 
-// The last process that uses a parent removes it, while others begin.
+// The last process to use a parent directory removes it, possibly while others are starting.
 func TestParentsMayBeRemovedMeanwhile(t *testing.T) {
 	parent := filepath.Join(t.TempDir(), "parent")
 	var wg sync.WaitGroup
@@ -132,7 +132,7 @@ func TestParentsMayBeRemovedMeanwhile(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				_ = os.Remove(parent) // somebody else may have done it
+				_ = os.Remove(parent) // may already be gone
 			}
 		})
 	}
@@ -160,15 +160,15 @@ func TestParentsThatOthersCanEnterAreRefused(t *testing.T) {
 	}
 }
 
-// In a directory of all users, another one can put a link beside a directory. What it points to must not be opened:
-// that has effects, such as for devices.
+// In a shared directory, another user can plant a symlink as a lock file. It must not be
+// followed, because opening some files, such as devices, has side effects.
 func TestLinksAreNoLockFiles(t *testing.T) {
 	parent := t.TempDir()
 	target, link := filepath.Join(t.TempDir(), "target"), filepath.Join(parent, "x-abcdef.lock")
 	if err := errors.Join(os.WriteFile(target, nil, 0o600), os.Symlink(target, link)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := lockFile(link, 0); !errors.Is(err, syscall.ELOOP) && !errors.Is(err, syscall.EMLINK) { // EMLINK in FreeBSD
+	if _, err := lockFile(link, 0); !errors.Is(err, syscall.ELOOP) && !errors.Is(err, syscall.EMLINK) { // FreeBSD returns EMLINK
 		t.Errorf("got %v", err)
 	}
 }
@@ -194,10 +194,10 @@ func TestALockIsForOneAtATime(t *testing.T) {
 	unlock()
 }
 
-// otherDirectoryEnv names a directory that only looks as if it belonged to this process's user.
+// otherDirectoryEnv names a directory that appears to be owned by the current user but is not.
 const otherDirectoryEnv = "TEST_OTHER_DIRECTORY"
 
-// In a user namespace, all users without an id there have the same one.
+// In a user namespace, all unmapped users share the same UID.
 func TestADirectoryOfAnotherUserWithTheSameIDIsNotPrivate(t *testing.T) {
 	if dir := os.Getenv(otherDirectoryEnv); dir != "" {
 		if err := MakePrivate(dir); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), dir) {

@@ -1,5 +1,5 @@
-// Package logs keeps the newest lines of a log for those who ask for them over
-// the network, as Dask's servers do.
+// Package logs retains recent log lines so that they can be fetched over the network, as
+// Dask's servers do.
 package logs
 
 import (
@@ -16,23 +16,24 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// DefaultLength is how many lines are kept where nobody sets another number.
+// DefaultLength is the default number of lines to retain.
 const DefaultLength = 10_000
 
-// Line is one line of a log.
+// Line is a single log entry.
 type Line struct {
 	Time   time.Time
 	Logger string
-	Level  string // as Python's logging calls it: INFO, WARNING or ERROR
-	Text   string // the message and its arguments
+	Level  string // Python logging level name: INFO, WARNING or ERROR
+	Text   string // message and arguments
 }
 
-// String formats the line like Dask.
+// String formats the line in Dask's log format.
 func (l Line) String() string {
 	return l.Time.Format("2006-01-02 15:04:05,000") + " - " + l.Logger + " - " + l.Level + " - " + l.Text
 }
 
-// LevelOf returns the level of a line that was formatted by [Line.String], "" for other text.
+// LevelOf returns the level of a line formatted by [Line.String], or "" if the line is
+// not in that format.
 func LevelOf(line string) string {
 	if parts := strings.SplitN(line, " - ", 4); len(parts) == 4 {
 		return parts[2]
@@ -40,14 +41,14 @@ func LevelOf(line string) string {
 	return ""
 }
 
-// Logger passes everything on to another logger and keeps the newest lines from
-// level info on, whatever the level of the other one.
+// Logger wraps another logger and retains the most recent lines at info level and above,
+// regardless of the wrapped logger's level.
 type Logger struct {
 	hclog.Logger
 	recent *recent
 }
 
-// recent is shared by a Logger and all that are derived from it.
+// recent is the buffer shared by a Logger and the loggers derived from it.
 type recent struct {
 	name   string
 	onLine func(Line)
@@ -57,21 +58,20 @@ type recent struct {
 
 var _ hclog.Logger = (*Logger)(nil)
 
-// New returns a logger that writes to another one and keeps as many lines as
-// length says. Lines show name. A function onLine that is not nil is called with each line.
+// New returns a Logger that wraps to and retains up to length lines, labeled with name.
+// If onLine is not nil, it is called for each line.
 func New(to hclog.Logger, name string, length int, onLine func(Line)) *Logger {
 	return &Logger{to, &recent{name: name, onLine: onLine, lines: ring.New[Line](length)}}
 }
 
-// Newest returns the newest n lines, newest first. All are returned when n is 0
-// or less.
+// Newest returns the n most recent lines, newest first. If n <= 0, it returns all lines.
 func (l *Logger) Newest(n int) []Line {
 	l.recent.mu.Lock()
 	defer l.recent.mu.Unlock()
 	return l.recent.lines.Newest(n)
 }
 
-// Lines returns all kept lines as text, newest first.
+// Lines returns all retained lines as strings, newest first.
 func (l *Logger) Lines() []string {
 	text := []string{}
 	for _, line := range l.Newest(0) {
@@ -80,12 +80,12 @@ func (l *Logger) Lines() []string {
 	return text
 }
 
-// Reply answers the operation get_logs: pairs of level and text, newest first.
-// The request's field n limits their number.
+// Reply handles the get_logs operation. It returns (level, line) pairs, newest first,
+// limited by the request's n field.
 func (l *Logger) Reply(request wire.Opaque) any {
 	n := 0
 	if o, ok := request.Field("n"); ok {
-		n, _, _ = msgp.ReadIntBytes(o.Raw) // nil asks for all
+		n, _, _ = msgp.ReadIntBytes(o.Raw) // nil means all lines
 	}
 	rows := []any{}
 	for _, line := range l.Newest(n) {
@@ -96,33 +96,33 @@ func (l *Logger) Reply(request wire.Opaque) any {
 
 // Log implements [hclog.Logger], as do the methods below.
 func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
-	if level >= hclog.Info { // first: who has seen a line in the log may ask for it
+	if level >= hclog.Info { // retain first, so a line can be fetched as soon as it is visible in the log
 		l.recent.add(level, msg, slices.Concat(l.ImpliedArgs(), args))
 	}
 	l.Logger.Log(level, msg, args...)
 }
 
-// Info logs at that level.
+// Info logs a message at info level.
 func (l *Logger) Info(msg string, args ...any) { l.Log(hclog.Info, msg, args...) }
 
-// Warn logs at that level.
+// Warn logs a message at warn level.
 func (l *Logger) Warn(msg string, args ...any) { l.Log(hclog.Warn, msg, args...) }
 
-// Error logs at that level.
+// Error logs a message at error level.
 func (l *Logger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
-// With returns a logger that adds the arguments to each line.
+// With returns a logger that adds args to every line.
 func (l *Logger) With(args ...any) hclog.Logger { return &Logger{l.Logger.With(args...), l.recent} }
 
-// Named returns a logger whose name is extended.
+// Named returns a logger with name appended to the current name.
 func (l *Logger) Named(name string) hclog.Logger { return &Logger{l.Logger.Named(name), l.recent} }
 
-// ResetNamed returns a logger of another name.
+// ResetNamed returns a logger with the current name replaced by name.
 func (l *Logger) ResetNamed(name string) hclog.Logger {
 	return &Logger{l.Logger.ResetNamed(name), l.recent}
 }
 
-// Text returns a message with its arguments, which alternate names and values.
+// Text formats msg followed by args, which are alternating keys and values.
 func Text(msg string, args []any) string {
 	var text strings.Builder
 	text.WriteString(msg)

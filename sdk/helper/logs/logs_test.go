@@ -65,7 +65,7 @@ type writerFunc func(b []byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// Otherwise nobody could wait for a line and then ask for it.
+// A caller that waits for a line to be written must then be able to fetch it.
 func TestLinesAreKeptBeforeTheyAreWritten(t *testing.T) {
 	var l *logs.Logger
 	kept := -1

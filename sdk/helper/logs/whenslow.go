@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// WhenSlow calls say once after a while, unless the function that it returns is called before. That
-// one returns when say does not run any more, and must be called.
+// WhenSlow calls say once after the given delay, unless done is called first. The caller
+// must call done, which waits for any call to say to return.
 func WhenSlow(after time.Duration, say func()) (done func()) {
 	ended := make(chan struct{})
 	var running sync.WaitGroup

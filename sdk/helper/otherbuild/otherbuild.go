@@ -1,5 +1,5 @@
-// Package otherbuild makes other programs of an executable, as if it had been built again after a
-// change. It is for tests, benchmarks and gdask chaos.
+// Package otherbuild creates variants of an executable, simulating a rebuild after a code
+// change. It is used by tests, benchmarks and gdask chaos.
 package otherbuild
 
 import (
@@ -7,14 +7,15 @@ import (
 	"os"
 )
 
-// Copy copies an executable to path and writes change behind it. The copy does the same as the
-// original, but is another program, and so are copies with different changes.
+// Copy copies executable to path and appends change to it. The copy behaves like the
+// original but is identified as a different program, as are copies with different
+// changes.
 func Copy(executable, path, change string) error {
 	content, err := os.ReadFile(executable)
 	if err != nil {
 		return fmt.Errorf("make another build: %w", err)
 	}
-	content = append(content, change...) // behind all that the system reads
+	content = append(content, change...) // the loader ignores trailing bytes
 	if err := os.WriteFile(path, content, 0o700); err != nil {
 		return fmt.Errorf("make another build: %w", err)
 	}

@@ -1,2 +1,2 @@
-// Package peeruid tells which user has opened the other end of a connection on this machine.
+// Package peeruid identifies the user at the other end of a local connection.
 package peeruid

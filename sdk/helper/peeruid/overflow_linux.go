@@ -10,11 +10,11 @@ import (
 
 const (
 	defaultOverflowUID = 65534
-	allUsers           = 1<<32 - 1 // how many ids there are; the last number is none
+	allUsers           = 1<<32 - 1 // number of valid UIDs; the maximum value is reserved
 )
 
-// standsForMany reports whether the kernel may have told this id for users that have none in the namespace of
-// this process; see user_namespaces(7).
+// standsForMany reports whether uid may be the overflow UID, which the kernel reports for
+// all users that are not mapped in this process's namespace. See user_namespaces(7).
 func standsForMany(uid int) bool {
 	overflow := defaultOverflowUID
 	if text, err := os.ReadFile("/proc/sys/kernel/overflowuid"); err == nil {
@@ -26,11 +26,12 @@ func standsForMany(uid int) bool {
 		return false
 	}
 	users, err := os.ReadFile("/proc/self/uid_map")
-	return !errors.Is(err, fs.ErrNotExist) && !mapsAllUsers(string(users)) // without the file there are no namespaces
+	return !errors.Is(err, fs.ErrNotExist) && !mapsAllUsers(string(users)) // the file is absent on kernels without user namespaces
 }
 
-// mapsAllUsers reports whether each user has an id of his own in a namespace, as in the first one. Each line of its map
-// has the first id there, the first one outside, and how many follow.
+// mapsAllUsers reports whether a uid_map maps every user, as in the initial namespace.
+// Each line holds the first UID inside the namespace, the first UID outside it, and the
+// length of the range.
 func mapsAllUsers(users string) bool {
 	mapped := 0
 	for line := range strings.Lines(users) {

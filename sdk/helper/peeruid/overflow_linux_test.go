@@ -10,9 +10,9 @@ import (
 func TestOnlyTheFirstNamespaceKnowsAllUsers(t *testing.T) {
 	for users, want := range map[string]bool{
 		"         0          0 4294967295\n": true,
-		"":                                   false, // no user is mapped yet
+		"":                                   false, // no mapping yet
 		"0 1000 1\n":                         false, // unshare --map-root-user
-		"0 100000 65536\n":                   false, // of a container
+		"0 100000 65536\n":                   false, // container
 		"0 1 4294967294\n":                   false,
 		"0 0 1000\n1000 5000 4294966295\n":   true,
 	} {
@@ -22,7 +22,7 @@ func TestOnlyTheFirstNamespaceKnowsAllUsers(t *testing.T) {
 	}
 }
 
-// namespaceEnv has the process of this test say whether its own user id is its own.
+// namespaceEnv makes the test binary print the result of IsOwn for its own UID.
 const namespaceEnv = "TEST_USER_NAMESPACE"
 
 func TestMain(m *testing.M) {
@@ -41,19 +41,19 @@ func TestAnIDForManyUsersProvesNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		command string // what starts the process
+		command string // wrapper command
 		own     bool
 	}{
 		{"env", true},
-		{"unshare --user", false}, // no user has an id there
+		{"unshare --user", false}, // all users are unmapped
 		{"unshare --user --map-root-user", true},
-		{"setpriv --reuid=65534 --clear-groups", true}, // nobody, as in the first namespace
+		{"setpriv --reuid=65534 --clear-groups", true}, // user "nobody" in the initial namespace
 	} {
 		words := append(strings.Fields(c.command), exe)
 		child := exec.Command(words[0], words[1:]...)
 		child.Env = append(os.Environ(), namespaceEnv+"=1")
 		out, err := child.CombinedOutput()
-		if err != nil { // other users and namespaces are not for everybody
+		if err != nil { // switching users or namespaces may need privileges
 			t.Logf("%s: %v %s", c.command, err, out)
 			continue
 		}

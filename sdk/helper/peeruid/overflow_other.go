@@ -2,5 +2,5 @@
 
 package peeruid
 
-// standsForMany is false: this system has no user namespaces.
+// standsForMany returns false, since this platform has no user namespaces.
 func standsForMany(int) bool { return false }

@@ -2,8 +2,9 @@ package peeruid
 
 import "os"
 
-// IsOwn reports whether a user id that the kernel has told is that of this process, or of root. -1 is for systems that
-// do not tell it. In a user namespace one id stands for all users without an id of their own there, and proves nobody.
+// IsOwn reports whether a UID reported by the kernel belongs to the current user or root.
+// It also accepts -1, used on platforms that do not report UIDs. In a user namespace it
+// rejects the overflow UID, which all unmapped users share.
 func IsOwn(uid int) bool {
 	return uid <= 0 || uid == os.Getuid() && !standsForMany(uid)
 }

@@ -11,8 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Of returns the user id of the process at the other end, as of the time when it
-// connected or began to listen.
+// Of returns the UID that the peer process had when it called connect or listen.
 func Of(c net.Conn) (int, error) {
 	peer, err := credentials(c)
 	if err != nil {
@@ -21,17 +20,17 @@ func Of(c net.Conn) (int, error) {
 	return int(peer.Uid), nil
 }
 
-// IsRelative reports whether that process is the parent of this one, or its child.
+// IsRelative reports whether the peer process is the parent or a child of this process.
 func IsRelative(c net.Conn) bool {
 	peer, err := credentials(c)
-	if err != nil || peer.Pid <= 0 { // 0: it is in another container
+	if err != nil || peer.Pid <= 0 { // 0 means the peer is in another container
 		return false
 	}
 	if int(peer.Pid) == os.Getppid() {
 		return true
 	}
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(int(peer.Pid)) + "/stat")
-	afterName := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // the state, and then the parent
+	afterName := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // state, then parent PID
 	return err == nil && len(afterName) > 1 && afterName[1] == strconv.Itoa(os.Getpid())
 }
 

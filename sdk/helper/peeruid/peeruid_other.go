@@ -7,15 +7,15 @@ import (
 	"net"
 )
 
-// Of returns -1: the user is unknown on this system. Other users are kept out by the permissions of
-// the socket's directory.
+// Of returns -1, since the peer's user cannot be determined on this platform. Permissions
+// on the socket's directory keep other users out.
 func Of(net.Conn) (int, error) { return -1, nil }
 
-// IsRelative is false: the process is unknown on this system.
+// IsRelative returns false, since the peer process cannot be determined on this platform.
 func IsRelative(net.Conn) bool { return false }
 
-// OfTCP returns -1 for a peer on this machine, whose user is unknown on this system. It is an error if the
-// peer is on another machine.
+// OfTCP returns -1 for a local peer, since its user cannot be determined on this
+// platform, and an error for a remote peer.
 func OfTCP(c net.Conn) (int, error) {
 	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok && a.IP.IsLoopback() {
 		return -1, nil

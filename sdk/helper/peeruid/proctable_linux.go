@@ -12,11 +12,12 @@ import (
 	"strings"
 )
 
-// ownerInTable reads the user of a socket from the tables in /proc, which takes long if there are many sockets.
+// ownerInTable looks up a socket's owner in the /proc tables. It is slow when there are
+// many sockets.
 func ownerInTable(own, peer netip.AddrPort) (int, error) {
 	for _, name := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		f, err := os.Open(name)
-		if errors.Is(err, os.ErrNotExist) { // there may be no IPv6
+		if errors.Is(err, os.ErrNotExist) { // IPv6 may be disabled
 			continue
 		}
 		if err != nil {
@@ -31,13 +32,13 @@ func ownerInTable(own, peer netip.AddrPort) (int, error) {
 	return 0, errElsewhere
 }
 
-// readOwner finds a socket in a table of the system.
+// readOwner returns the owner of a socket listed in a /proc/net table.
 func readOwner(table io.Reader, own, peer netip.AddrPort) (int, error) {
 	const address, peerAddress, state, user, inode = 1, 2, 3, 7, 9 // columns
 	lines := bufio.NewScanner(table)
 	for lines.Scan() {
 		f := strings.Fields(lines.Text())
-		// 01 is an established connection. One that no process has open any more has no inode.
+		// State 01 is ESTABLISHED. The inode is 0 if no process has the socket open.
 		if len(f) > inode && f[state] == "01" && f[inode] != "0" && parseAddress(f[address]) == own && parseAddress(f[peerAddress]) == peer {
 			return strconv.Atoi(f[user])
 		}
@@ -48,8 +49,8 @@ func readOwner(table io.Reader, own, peer netip.AddrPort) (int, error) {
 	return 0, errElsewhere
 }
 
-// parseAddress reads an address such as 0100007F:2252, whose IP is in 32-bit numbers of this processor.
-// That of something else is invalid.
+// parseAddress parses an address such as 0100007F:2252, where the IP consists of 32-bit
+// words in native byte order. It returns an invalid address for malformed input.
 func parseAddress(text string) netip.AddrPort {
 	ip, port, _ := strings.Cut(text, ":")
 	b, err1 := hex.DecodeString(ip)
@@ -64,7 +65,7 @@ func parseAddress(text string) netip.AddrPort {
 	return plain(netip.AddrPortFrom(addr, uint16(n)))
 }
 
-// plain returns an address in the one form that equal addresses have.
+// plain returns the canonical form of an address.
 func plain(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
 }

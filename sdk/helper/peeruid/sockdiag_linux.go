@@ -10,17 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errNoAnswer says that the kernel does not answer questions about single sockets, as in some containers.
+// errNoAnswer indicates that the kernel does not support queries for individual sockets,
+// as in some containers.
 var errNoAnswer = errors.New("the kernel does not answer by sock_diag")
 
-// askOwner asks the kernel for the user of the open socket with these addresses, by the protocol sock_diag(7).
+// askOwner uses sock_diag(7) to look up the owner of the open socket with the given addresses.
 func askOwner(own, peer netip.AddrPort) (int, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return 0, errNoAnswer
 	}
 	defer func() { _ = unix.Close(fd) }()
-	timeout := unix.Timeval{Sec: 1} // the kernel answers at once, if at all
+	timeout := unix.Timeval{Sec: 1} // the kernel replies immediately or not at all
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
 		return 0, errNoAnswer
 	}
@@ -28,7 +29,7 @@ func askOwner(own, peer netip.AddrPort) (int, error) {
 	if !errors.Is(err, syscall.ENOENT) {
 		return uid, err
 	}
-	if !knowsTCP.Load() { // this end of the connection exists
+	if !knowsTCP.Load() { // probe with our own end, which is known to exist
 		_, _ = askSocket(fd, peer, own)
 	}
 	if !knowsTCP.Load() {
@@ -37,19 +38,20 @@ func askOwner(own, peer netip.AddrPort) (int, error) {
 	return 0, errElsewhere
 }
 
-// knowsTCP says that the kernel has told about a TCP socket. A kernel that cannot do so answers as if there were
-// none.
+// knowsTCP is set once the kernel has returned a TCP socket. A kernel without TCP support
+// in sock_diag reports every socket as not found.
 var knowsTCP atomic.Bool
 
-// Parts of the messages of sock_diag. Their numbers are those of this processor, but for addresses and ports.
+// Layout of sock_diag messages. Integers are in native byte order, except for addresses
+// and ports.
 const (
 	headerSize  = unix.SizeofNlMsghdr
 	requestSize = headerSize + 56 // struct inet_diag_req_v2
 	answerSize  = headerSize + 72 // struct inet_diag_msg
-	established = 1               // state of a socket
+	established = 1               // socket state
 )
 
-// askSocket returns the user of one socket. The error is ENOENT if there is none.
+// askSocket returns the owner of a socket, or ENOENT if the socket does not exist.
 func askSocket(fd int, own, peer netip.AddrPort) (int, error) {
 	if err := unix.Sendto(fd, appendQuestion(nil, own, peer), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return 0, errNoAnswer
@@ -68,20 +70,21 @@ func askSocket(fd int, own, peer netip.AddrPort) (int, error) {
 	}
 	knowsTCP.Store(true)
 	answer := b[headerSize:answerSize]
-	// Without such a connection the kernel may return a socket that listens. A closed one has no inode.
+	// If there is no such connection, the kernel may return a listening socket. A closed
+	// socket has no inode.
 	if answer[1] != established || number.Uint32(answer[68:]) == 0 {
 		return 0, syscall.ENOENT
 	}
 	return int(number.Uint32(answer[64:])), nil
 }
 
-// appendQuestion appends a request for the socket with these addresses.
+// appendQuestion appends a request for the socket with the given addresses.
 func appendQuestion(b []byte, own, peer netip.AddrPort) []byte {
 	number := binary.NativeEndian
 	b = number.AppendUint32(b, requestSize)
 	b = number.AppendUint16(b, unix.SOCK_DIAG_BY_FAMILY)
 	b = number.AppendUint16(b, unix.NLM_F_REQUEST)
-	b = append(b, make([]byte, 8)...) // sequence number and port of the sender
+	b = append(b, make([]byte, 8)...) // sequence number and sender's port ID
 	family := byte(unix.AF_INET6)
 	if own.Addr().Is4() {
 		family = unix.AF_INET

@@ -6,11 +6,11 @@ import (
 	"net/netip"
 )
 
-// errElsewhere is the error for a connection whose other end no process of this machine has open.
+// errElsewhere is returned when no local process has the other end of the connection open.
 var errElsewhere = errors.New("the other end is not on this machine, or in another container")
 
-// OfTCP returns the user id of the process at the other end of a TCP connection. It is an error
-// if that is on another machine.
+// OfTCP returns the UID of the process at the other end of a TCP connection. It returns
+// an error if the peer is on another machine.
 func OfTCP(c net.Conn) (int, error) {
 	local, ok1 := c.LocalAddr().(*net.TCPAddr)
 	remote, ok2 := c.RemoteAddr().(*net.TCPAddr)
@@ -22,19 +22,21 @@ func OfTCP(c net.Conn) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	// A socket that is being closed counts as that of root. It was not when uid was read if it is still open.
+	// A closing socket is reported as owned by root. If the socket is still open now, it
+	// was not closing when uid was read.
 	if _, err := findOwner(own, peer); err != nil {
 		return 0, err
 	}
-	// If the peer has reset the connection, the socket may be that of the next one with the same port, while what
-	// the peer has sent can still be read. Writing nothing fails then.
+	// If the peer reset the connection, the socket we found may belong to a new
+	// connection from the same port, while the old peer's data is still readable. An
+	// empty write fails in that case.
 	if _, err := c.Write(nil); err != nil {
 		return 0, errElsewhere
 	}
 	return uid, nil
 }
 
-// findOwner returns the user of the open socket of this machine with these addresses.
+// findOwner returns the owner of the open local socket with the given addresses.
 func findOwner(own, peer netip.AddrPort) (int, error) {
 	uid, err := askOwner(own, peer)
 	if !errors.Is(err, errNoAnswer) {

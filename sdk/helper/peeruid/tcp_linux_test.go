@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// connect returns both ends of a connection to a new listener at the address.
+// connect listens on address, dials it, and returns both ends of the connection.
 func connect(tb testing.TB, address string) (client, server net.Conn) {
 	tb.Helper()
 	ln, err := net.Listen("tcp", address)
@@ -33,7 +33,7 @@ func TestUserOfATCPConnection(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
 		ln, err := net.Listen("tcp", address)
 		if err != nil {
-			if strings.HasPrefix(address, "[") { // this machine has no IPv6
+			if strings.HasPrefix(address, "[") { // IPv6 is unavailable
 				continue
 			}
 			t.Fatal(err)
@@ -43,7 +43,7 @@ func TestUserOfATCPConnection(t *testing.T) {
 		if uid, err := OfTCP(server); err != nil || uid != os.Getuid() {
 			t.Errorf("%s: user %d, %v", address, uid, err)
 		}
-		_ = client.Close() // the system does not know the user any more
+		_ = client.Close() // the kernel no longer knows the owner
 		if uid, err := OfTCP(server); err == nil {
 			t.Errorf("%s: user %d of a closed connection", address, uid)
 		}
@@ -52,7 +52,7 @@ func TestUserOfATCPConnection(t *testing.T) {
 
 func TestOwnersInTheSystemsTable(t *testing.T) {
 	if parseAddress("0100007F:0001").Addr() != netip.AddrFrom4([4]byte{127, 0, 0, 1}) {
-		return // the table below is from another kind of processor
+		return // the table below assumes a little-endian CPU
 	}
 	const table = `  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 0100007F:2252 00000000:0000 0A 00000000:00000000 00:00000000 00000000     7        0 11 1 0 100 0 0 10 0
@@ -63,7 +63,7 @@ func TestOwnersInTheSystemsTable(t *testing.T) {
    5: 0000000000000000FFFF00000100007F:0004 0000000000000000FFFF00000100007F:2252 01 00000000:00000000 00:00000000 00000000  1002        0 14 1 0 20 4 30 10 -1
 `
 	scheduler := netip.MustParseAddrPort("127.0.0.1:8786")
-	for port, want := range map[uint16]int{1: 1001, 4: 1002, 2: -1, 3: -1, 5: -1} { // -1: closed or elsewhere
+	for port, want := range map[uint16]int{1: 1001, 4: 1002, 2: -1, 3: -1, 5: -1} { // -1 means closed or remote
 		uid, err := readOwner(strings.NewReader(table), netip.AddrPortFrom(scheduler.Addr(), port), scheduler)
 		if errors.Is(err, errElsewhere) {
 			uid = -1
@@ -74,11 +74,11 @@ func TestOwnersInTheSystemsTable(t *testing.T) {
 	}
 }
 
-// Both ways to ask must agree, since the second is for systems without the first.
+// The /proc lookup is the fallback for sock_diag, so the two must agree.
 func TestBothWaysToAskTheKernelAgree(t *testing.T) {
 	client, _ := connect(t, "127.0.0.1:0")
 	own, server := client.LocalAddr().(*net.TCPAddr).AddrPort(), client.RemoteAddr().(*net.TCPAddr).AddrPort()
-	other := netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), server.Port()) // the listener had this port, too
+	other := netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), server.Port()) // same port as the listener
 	for name, ask := range map[string]func(own, peer netip.AddrPort) (int, error){"sock_diag": askOwner, "/proc": ownerInTable} {
 		uid, err := ask(own, server)
 		if errors.Is(err, errNoAnswer) {
@@ -103,7 +103,8 @@ func BenchmarkOfTCP(b *testing.B) {
 	}
 }
 
-// dialAgainFromTheSamePort connects, sends something, resets the connection and connects again from the same port.
+// dialAgainFromTheSamePort connects, sends data, resets the connection, and reconnects
+// from the same port.
 func dialAgainFromTheSamePort(t *testing.T, ln net.Listener) net.Conn {
 	t.Helper()
 	for {
@@ -117,7 +118,7 @@ func dialAgainFromTheSamePort(t *testing.T, ln net.Listener) net.Conn {
 			t.Fatal(err)
 		}
 		next, err := (&net.Dialer{LocalAddr: port}).DialContext(t.Context(), "tcp", ln.Addr().String())
-		if errors.Is(err, syscall.EADDRINUSE) { // another process has got the port
+		if errors.Is(err, syscall.EADDRINUSE) { // another process took the port
 			reset, err := ln.Accept()
 			if err != nil {
 				t.Fatal(err)
@@ -132,7 +133,8 @@ func dialAgainFromTheSamePort(t *testing.T, ln net.Listener) net.Conn {
 	}
 }
 
-// Somebody can connect, send a request, and reset the connection. Then this user's next connection may have the same port.
+// An attacker can connect, send a request and reset the connection, after which the
+// current user's next connection may reuse the port.
 func TestTheNextConnectionOfAPortVouchesForNoOther(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -149,7 +151,7 @@ func TestTheNextConnectionOfAPortVouchesForNoOther(t *testing.T) {
 	if uid, err := OfTCP(server); err == nil {
 		t.Errorf("the connection that was reset counts as that of user %d", uid)
 	}
-	if n, err := server.Read(make([]byte, 10)); n == 0 { // this is why it matters
+	if n, err := server.Read(make([]byte, 10)); n == 0 { // data sent before the reset is normally still readable
 		t.Logf("this system drops what was sent before: %v", err)
 	}
 }

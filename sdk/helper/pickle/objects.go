@@ -9,26 +9,29 @@ import (
 	"strings"
 )
 
-// The objects of NumPy and Arrow that a pickle may have beside plain values.
+// This file handles the NumPy and Arrow objects that a pickle may contain in addition to
+// plain values.
 
-// Array is an array of NumPy.
+// Array is a NumPy array.
 type Array struct {
-	Type  string // of its elements, such as <f8
+	Type  string // element type, such as <f8
 	Shape []int
-	// Order has the dimensions in the order of Data: the last one changes fastest there.
+	// Order lists the dimensions in the order they are laid out in Data, with the last
+	// varying fastest.
 	Order []int
 	Data  []byte
 }
 
-// Table is an IPC stream of Arrow. sdk/python/gdask_program/tables.py pickles tables as calls that read one.
+// Table is an Arrow IPC stream. sdk/python/gdask_program/tables.py pickles a table as a
+// call that reads such a stream.
 type Table []byte
 
 type (
-	dtype  struct{ order, kind string } // of a number of NumPy, such as < and f8
-	method string                       // of operator.methodcaller
+	dtype  struct{ order, kind string } // NumPy byte order and type code, such as < and f8
+	method string                       // method name passed to operator.methodcaller
 )
 
-// The functions that make these objects.
+// Python functions that construct the supported objects.
 const (
 	makeType     class = "numpy.dtype"
 	makeNumber   class = "numpy._core.multiarray.scalar"
@@ -39,18 +42,20 @@ const (
 	methodCaller class = "operator.methodcaller"
 )
 
-// knownClass refuses other classes at once, so that the error names the outermost object and not one of its parts.
+// knownClass rejects unsupported classes early, so that the error names the outermost
+// object instead of one of its parts.
 func knownClass(module, name any) (class, error) {
 	m, _ := module.(string)
 	n, _ := name.(string)
-	c := class(strings.Replace(m, "numpy.core.", "numpy._core.", 1) + "." + n) // NumPy 1 has the former
+	c := class(strings.Replace(m, "numpy.core.", "numpy._core.", 1) + "." + n) // NumPy 1 uses numpy.core
 	if !slices.Contains([]class{makeType, makeNumber, makeEmpty, makeArray, arrayClass, openStream, methodCaller}, c) {
 		return c, unreadableObject(c)
 	}
 	return c, nil
 }
 
-// classesOf are the classes that users know, by the functions that pickles call for them.
+// classesOf maps the internal constructors that appear in pickles to the class names that
+// users know.
 var classesOf = map[class]class{
 	"pyarrow.lib._restore_array": "pyarrow.Array", "pyarrow.lib.chunked_array": "pyarrow.ChunkedArray",
 	"pyarrow.lib._reconstruct_table": "pyarrow.Table inside of a pickle", "pyarrow.lib._reconstruct_record_batch": "pyarrow.RecordBatch inside of a pickle",
@@ -69,7 +74,7 @@ func unreadableObject(v any) error {
 	return errDamaged
 }
 
-// call returns what a function returns.
+// call emulates calling f with args.
 func call(f, args any) (any, error) {
 	tuple, ok := args.(*list)
 	if !ok || len(tuple.items) == 0 {
@@ -86,7 +91,7 @@ func call(f, args any) (any, error) {
 			return t.number(a[1])
 		}
 	case f == makeEmpty && a[0] == arrayClass:
-		return &Array{}, nil // build fills it
+		return &Array{}, nil // filled in by build
 	case f == makeArray && isData && len(a) >= 4:
 		array := &Array{Data: data}
 		return array, array.describe(a[1], a[2], a[3] == "F", a[4:])
@@ -102,7 +107,7 @@ func call(f, args any) (any, error) {
 	return nil, unreadableObject(f)
 }
 
-// build gives an object what the pickle says of it after the call that has made it.
+// build implements the BUILD opcode, which sets the state of a newly constructed object.
 func build(v, with any) (any, error) {
 	var more []any
 	if tuple, ok := with.(*list); ok {
@@ -113,13 +118,14 @@ func build(v, with any) (any, error) {
 		return t, nil
 	}
 	if a, ok := v.(*Array); ok && len(more) == 5 {
-		a.Data, _ = more[4].([]byte) // Python objects are in a list, and their type is refused
+		a.Data, _ = more[4].([]byte) // object arrays have a list here, but their dtype is rejected
 		return a, a.describe(more[2], more[1], more[3] == true, nil)
 	}
 	return nil, errors.New("it has an object with attributes")
 }
 
-// describe sets all fields but Data. If there are axes, they say which dimension of the shape each one of the array is.
+// describe sets every field except Data. If axes is given, it maps each dimension of the
+// array to a dimension of shape.
 func (a *Array) describe(typ, shape any, fortran bool, axes []any) error {
 	t, isType := typ.(*dtype)
 	lengths, isShape := integers(shape)
@@ -183,7 +189,7 @@ func (t *dtype) number(content any) (any, error) {
 	return nil, fmt.Errorf("it is or has a number of NumPy's type %s", TypeName(t.order+t.kind))
 }
 
-// TypeName returns a type of NumPy such as <c16 for people.
+// TypeName returns a human-readable form of a NumPy type string such as <c16.
 func TypeName(typ string) string {
 	kinds := map[byte]string{'c': "complex", 'M': "datetime64", 'm': "timedelta64", 'O': "Python objects", 'U': "texts", 'S': "bytes", 'V': "records"}
 	kind := strings.TrimLeft(typ, "<>|")

@@ -12,16 +12,18 @@ import (
 )
 
 const (
-	maxDepth   = 512     // of values in each other
-	maxMsgpack = 1 << 31 // bytes; a pickle can name the same list again and again
+	maxDepth   = 512     // nesting limit
+	maxMsgpack = 1 << 31 // output limit in bytes; a pickle can reference the same list many times
 )
 
-// AppendFunc appends an [*Array] or a [Table], for which msgpack has no form.
+// AppendFunc appends an [*Array] or a [Table], which have no msgpack representation.
 type AppendFunc func(b []byte, v any) ([]byte, error)
 
-// AppendMsgpack appends a pickled value as msgpack: None, a bool, a number, also one of NumPy, a text, bytes, an array of NumPy, a
-// table of Arrow, or a list, tuple or dict of these. buffers are those that were beside the pickle. It calls nothing that the
-// pickle names, and returns an error for everything else.
+// AppendMsgpack converts a pickled value to msgpack and appends it to b. It supports
+// None, bools, numbers (including NumPy scalars), strings, bytes, NumPy arrays, Arrow
+// tables, and lists, tuples and dicts of these, and returns an error for anything else.
+// buffers holds the pickle's out-of-band buffers. No code named in the pickle is
+// executed.
 func AppendMsgpack(b, pickled []byte, buffers [][]byte, other AppendFunc) ([]byte, error) {
 	v, err := load(pickled, buffers)
 	if err != nil {
@@ -30,18 +32,19 @@ func AppendMsgpack(b, pickled []byte, buffers [][]byte, other AppendFunc) ([]byt
 	return other.appendValue(b, v, maxDepth)
 }
 
-// The other values of a pickle are nil, bool, int64, uint64, float64, string, []byte and those of objects.go.
+// In addition to these types, a loaded value can be nil, bool, int64, uint64, float64,
+// string, []byte or one of the types in objects.go.
 type (
-	list  struct{ items []any } // or a tuple
-	dict  struct{ items []any } // each key with its value behind it
-	class string                // or a function, with its module
+	list  struct{ items []any } // list or tuple
+	dict  struct{ items []any } // alternating keys and values
+	class string                // module-qualified class or function name
 	mark  struct{}
 )
 
 type loader struct {
 	stack   []any
 	memo    map[uint32]any
-	buffers [][]byte // that no instruction has taken yet
+	buffers [][]byte // out-of-band buffers not yet consumed
 }
 
 func load(pickled []byte, buffers [][]byte) (any, error) {
@@ -61,7 +64,7 @@ func load(pickled []byte, buffers [][]byte) (any, error) {
 	}
 }
 
-// do carries out an instruction that is not the last one.
+// do executes any opcode other than STOP.
 func (l *loader) do(op byte, arg []byte) error {
 	if v, ok := constant(op, arg); ok {
 		l.stack = append(l.stack, v)
@@ -101,7 +104,7 @@ func (l *loader) do(op byte, arg []byte) error {
 
 var errDamaged = errors.New("the pickle is damaged")
 
-// constant returns the value of an instruction that needs no others.
+// constant returns the value pushed by an opcode that takes nothing from the stack.
 func constant(op byte, arg []byte) (v any, ok bool) {
 	switch op {
 	case '(':
@@ -132,7 +135,7 @@ func constant(op byte, arg []byte) (v any, ok bool) {
 	return nil, false
 }
 
-// long returns an int of up to 64 bits.
+// long decodes an integer of up to 64 bits.
 func long(arg []byte) (v any, ok bool) {
 	n := littleEndian(arg[:min(len(arg), 8)])
 	switch {
@@ -162,7 +165,7 @@ func (l *loader) pop() (any, error) {
 	return v, nil
 }
 
-// take removes the n latest values; with n < 0 those since the latest mark.
+// take pops the top n values, or all values above the last mark if n < 0.
 func (l *loader) take(n int) ([]any, error) {
 	from, keep := len(l.stack)-n, len(l.stack)-n
 	if n < 0 {
@@ -180,7 +183,7 @@ func (l *loader) take(n int) ([]any, error) {
 	return taken, nil
 }
 
-// extend adds values to the list or dict before them.
+// extend pops values and adds them to the list or dict below them on the stack.
 func (l *loader) extend(op byte) error {
 	n := map[byte]int{'a': 1, 's': 2}[op]
 	if n == 0 {
@@ -201,7 +204,7 @@ func (l *loader) extend(op byte) error {
 	return nil
 }
 
-// make replaces values by one that is made of them.
+// make pops the operands of op and pushes the value constructed from them.
 func (l *loader) make(op byte) error {
 	n, known := map[byte]int{0x85: 1, 0x86: 2, 0x87: 3, 't': -1, 0x93: 2, 'R': 2, 'b': 2}[op]
 	if !known {
@@ -224,7 +227,8 @@ func (l *loader) make(op byte) error {
 	return err
 }
 
-// unreadable returns an error that names the latest class, whose object an unknown instruction probably makes.
+// unreadable returns the error for an unsupported opcode. It names the topmost class on
+// the stack, which the opcode probably instantiates.
 func (l *loader) unreadable(op byte) error {
 	for _, v := range slices.Backward(l.stack) {
 		if c, ok := v.(class); ok {

@@ -9,8 +9,10 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// tlsProvider returns what go-plugin serves with when the parent wants TLS, and nil otherwise. go-plugin would make a certificate by itself,
-// but one that parents in other languages cannot use. Since it leaves that of others out of the handshake, this adds it.
+// tlsProvider returns the TLS provider for go-plugin, or nil if the parent did not
+// request TLS. go-plugin can generate its own certificate, but parents written in other
+// languages cannot use it. Because go-plugin omits a custom certificate from the
+// handshake line, tlsProvider intercepts the line and adds it.
 func tlsProvider() (provider func() (*tls.Config, error), restore func(), err error) {
 	parent := os.Getenv(pluginhandshake.ClientCertEnv)
 	if parent == "" {
@@ -29,7 +31,7 @@ func tlsProvider() (provider func() (*tls.Config, error), restore func(), err er
 		return nil, nil, fmt.Errorf("pipe for the handshake: %w", err)
 	}
 	stdout := os.Stdout
-	os.Stdout = w // until go-plugin has printed the line, and replaces it
+	os.Stdout = w // go-plugin replaces it after printing the handshake
 	printed := make(chan struct{})
 	go func() {
 		defer close(printed)
@@ -43,11 +45,11 @@ func tlsProvider() (provider func() (*tls.Config, error), restore func(), err er
 	}, nil
 }
 
-// printWithCertificate copies the handshake to standard output with the certificate of this process.
+// printWithCertificate copies the handshake line to stdout, adding this process's certificate.
 func printWithCertificate(in *bufio.Reader, stdout *os.File, certificate []byte) {
 	text, err := in.ReadString('\n')
 	if err != nil {
-		return // go-plugin has failed, and logs why
+		return // go-plugin failed and logs the reason
 	}
 	if line, err := pluginhandshake.ParseLine(text); err == nil {
 		line.Certificate = certificate

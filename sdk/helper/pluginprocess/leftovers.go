@@ -9,21 +9,20 @@ import (
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
-// leftovers are the directories that a killed parent cannot remove: the private one
-// of this process and, with the last process that ends, the parent's run directory
-// and its lock file. There is also the file of its scheduler, which has the token and
-// certificates. The next process that starts plugins would remove them, but there may
-// never be one.
+// leftovers tracks the files that a killed parent cannot clean up: this process's private
+// directory, the parent's run directory and lock file (removed by the last child to
+// exit), and the parent's scheduler file, which contains the token and certificates. The
+// next process to start plugins would remove them, but there may never be one.
 type leftovers struct {
-	dir    string // of this process
-	parent int    // process id
+	dir    string // this process's private directory
+	parent int    // parent PID
 }
 
 func newLeftovers() leftovers {
 	return leftovers{dir: os.Getenv(process.RunDirEnv), parent: os.Getppid()}
 }
 
-// remove removes the directories unless the parent still runs.
+// remove deletes the leftovers unless the parent is still running.
 func (l leftovers) remove() {
 	if !filepath.IsAbs(l.dir) || !l.orphaned(orphanTimeout) {
 		return
@@ -33,13 +32,13 @@ func (l leftovers) remove() {
 		return
 	}
 	run := filepath.Dir(l.dir)
-	if os.Remove(run) == nil { // it fails while other plugins still have directories there
+	if os.Remove(run) == nil { // fails while other plugins still have directories there
 		_ = os.Remove(run + process.LockSuffix)
 	}
 }
 
-// orphaned reports whether the parent has died. The lifeline is closed a moment
-// before the process gets another parent, so this waits for that, at most for the timeout.
+// orphaned reports whether the parent has died. The lifeline closes shortly before the
+// process is reparented, so orphaned waits up to timeout for the parent PID to change.
 func (l leftovers) orphaned(timeout time.Duration) bool {
 	const interval = 5 * time.Millisecond
 	tick := time.NewTicker(interval)

@@ -21,35 +21,36 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// Times for the end of a plugin process.
+// Shutdown timeouts for a plugin process.
 const (
-	orphanStopTimeout = 1500 * time.Millisecond // for the workers, after the parent has ended
-	orphanKillTimeout = 1900 * time.Millisecond // then the whole process group is killed
-	termStopTimeout   = 10 * time.Second        // for the workers, after SIGTERM
-	answerDelay       = 200 * time.Millisecond  // for the answer to Shutdown to be sent
+	orphanStopTimeout = 1500 * time.Millisecond // for workers to stop after the parent exits
+	orphanKillTimeout = 1900 * time.Millisecond // until the whole process group is killed
+	termStopTimeout   = 10 * time.Second        // for workers to stop after SIGTERM
+	answerDelay       = 200 * time.Millisecond  // for the Shutdown response to be sent
 
-	orphanTimeout       = 200 * time.Millisecond // to get another parent after the lifeline was closed
-	sharedOrphanTimeout = 20 * time.Millisecond  // the same when the parent may wait for this process to end
+	orphanTimeout       = 200 * time.Millisecond // for reparenting after the lifeline closes
+	sharedOrphanTimeout = 20 * time.Millisecond  // likewise, when the parent may be waiting for this process
 )
 
-// lifecycle runs the gRPC server of a plugin process, and ends the process's
-// workers and then the server when one of these comes:
+// lifecycle runs the gRPC server of a plugin process. It stops the process's workers and
+// then the server when:
 //
 //   - the parent calls Shutdown;
-//   - the parent has ended, which closes the lifeline; a comm plugin then waits until nobody else uses it;
-//   - SIGTERM.
+//   - the parent exits, closing the lifeline (a comm plugin first waits until it has no
+//     other users); or
+//   - the process receives SIGTERM.
 type lifecycle struct {
 	service  Service
 	logger   hclog.Logger
 	server   *grpc.Server
-	ready    chan struct{} // closed when server is set
-	stderr   *os.File      // the true one, for what the service prints
-	restored sync.Once     // os.Stdout and os.Stderr were pointed at stderr
+	ready    chan struct{} // closed once server is set
+	stderr   *os.File      // original stderr, for the service's output
+	restored sync.Once     // redirects os.Stdout and os.Stderr to stderr
 
-	mu       sync.Mutex // guards the rest
+	mu       sync.Mutex // guards the fields below
 	stopping bool
-	answered bool          // Shutdown was called and has stopped the workers
-	stopped  chan struct{} // closed when all workers have ended
+	answered bool          // a Shutdown call has stopped the workers
+	stopped  chan struct{} // closed once all workers have stopped
 	err      error         // set before stopped is closed
 }
 
@@ -57,8 +58,8 @@ func newLifecycle(s Service, logger hclog.Logger) *lifecycle {
 	return &lifecycle{service: s, logger: logger, stderr: os.Stderr, ready: make(chan struct{}), stopped: make(chan struct{})}
 }
 
-// newServer makes the gRPC server. Without TLS it accepts only clients of this
-// user and of root. A panic in a call is the error of that call.
+// newServer creates the gRPC server. Without TLS, it accepts connections only from the
+// current user and root. A panic in a handler is returned as the call's error.
 func (l *lifecycle) newServer(opts []grpc.ServerOption) *grpc.Server {
 	if os.Getenv(pluginhandshake.ClientCertEnv) == "" {
 		opts = append(opts, grpc.Creds(peercred.Credentials{}))
@@ -72,16 +73,16 @@ func (l *lifecycle) newServer(opts []grpc.ServerOption) *grpc.Server {
 	return l.server
 }
 
-// restoreOutput points os.Stdout and os.Stderr at the true standard error before
-// the first call. After the handshake go-plugin replaces both by a stream to the
-// parent, whose last lines are lost when the process dies; the parent logs standard
-// error and keeps its last lines.
+// restoreOutput redirects os.Stdout and os.Stderr to the original stderr before the first
+// call. After the handshake, go-plugin replaces both with a stream to the parent, which
+// loses the last lines if the process dies. The original stderr is logged by the parent,
+// which also retains its last lines.
 func (l *lifecycle) restoreOutput(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	l.restored.Do(func() { os.Stdout, os.Stderr = l.stderr, l.stderr })
 	return next(ctx, req)
 }
 
-// register adds the service of all plugins and that of its kind.
+// register registers the common plugin service and the service for this plugin kind.
 func (l *lifecycle) register(s *grpc.Server) {
 	pluginv1.RegisterPluginServer(s, &service.PluginServer{
 		Description: l.service.Description,
@@ -93,7 +94,7 @@ func (l *lifecycle) register(s *grpc.Server) {
 	l.service.Register(s, l.logger)
 }
 
-// stopWorkers stops all workers. Further calls wait for the first one.
+// stopWorkers stops all workers. Subsequent calls wait for the first to complete.
 func (l *lifecycle) stopWorkers(ctx context.Context, reason string) error {
 	l.mu.Lock()
 	first := !l.stopping
@@ -111,8 +112,9 @@ func (l *lifecycle) stopWorkers(ctx context.Context, reason string) error {
 	}
 }
 
-// stopAfterAnswer stops the server when the answer to Shutdown has been sent. A
-// gdask parent closes the lifeline then, which ends the process sooner.
+// stopAfterAnswer stops the server once the Shutdown response has had time to be sent. A
+// gdask parent closes the lifeline on receiving the response, so the process usually
+// exits sooner.
 func (l *lifecycle) stopAfterAnswer() {
 	l.mu.Lock()
 	l.answered = true
@@ -120,10 +122,9 @@ func (l *lifecycle) stopAfterAnswer() {
 	time.AfterFunc(answerDelay, l.server.Stop)
 }
 
-// watchLifeline ends the process when the parent has closed the lifeline. If that is
-// because the parent died, nobody else cleans up: the workers are stopped, the parent's
-// directory is removed, and the process group is killed. The goroutine ends with
-// the process.
+// watchLifeline shuts the process down when the lifeline closes. If the parent died, no
+// other process will clean up, so watchLifeline stops the workers, removes the parent's
+// directory and kills the process group. Its goroutine runs until the process exits.
 func (l *lifecycle) watchLifeline(line *os.File) {
 	directories := newLeftovers()
 	go func() {
@@ -152,11 +153,12 @@ func (l *lifecycle) watchLifeline(line *os.File) {
 	}()
 }
 
-// endWhenUnused ends a process that others may use, too, after its parent has closed the lifeline.
+// endWhenUnused shuts down a shared process once it has no more users. It is called after
+// the lifeline closes.
 func (l *lifecycle) endWhenUnused(directories leftovers) {
 	l.service.AwaitUnused()
 	l.stopWithin(orphanStopTimeout, "nobody uses it")
-	if directories.orphaned(sharedOrphanTimeout) { // nobody else ends what this process has started
+	if directories.orphaned(sharedOrphanTimeout) { // no parent is left to kill our children
 		directories.remove()
 		process.KillOwnGroup()
 	}
@@ -169,8 +171,8 @@ func killSelf() {
 	}
 }
 
-// stopOnTerm stops the workers and the server after SIGTERM, and the server at once
-// after a second one.
+// stopOnTerm stops the workers and then the server on SIGTERM. A second SIGTERM stops the
+// server immediately.
 func (l *lifecycle) stopOnTerm() (stop func()) {
 	ch := make(chan os.Signal, 2)
 	signal.Notify(ch, syscall.SIGTERM)
@@ -187,7 +189,7 @@ func (l *lifecycle) stopOnTerm() (stop func()) {
 	return func() { signal.Stop(ch) }
 }
 
-// stopWithin stops the workers and logs if that takes too long.
+// stopWithin stops the workers and logs a warning if they do not stop within timeout.
 func (l *lifecycle) stopWithin(timeout time.Duration, reason string) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -196,7 +198,7 @@ func (l *lifecycle) stopWithin(timeout time.Duration, reason string) {
 	}
 }
 
-// finish stops workers that still run after the server has stopped.
+// finish stops any workers that are still running after the server has stopped.
 func (l *lifecycle) finish() error {
 	ctx, cancel := context.WithTimeout(context.Background(), orphanStopTimeout)
 	defer cancel()

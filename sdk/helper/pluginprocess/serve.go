@@ -1,6 +1,6 @@
-// Package pluginprocess runs the process of a plugin from its start to its end: it serves a gRPC
-// service to the process that has started this one, and ends what runs here when that one asks for
-// it or has ended. The scheduler of a cluster.SubprocessCluster has such a process, too.
+// Package pluginprocess manages the lifecycle of a plugin process. It serves a gRPC
+// service to the parent process and shuts down when the parent asks it to or exits. The
+// scheduler process of a cluster.SubprocessCluster also uses it.
 package pluginprocess
 
 import (
@@ -19,28 +19,28 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// Service is what a process serves.
+// Service defines what a plugin process serves.
 type Service struct {
-	// Description says what it is. Its kind is the one for which the process was started.
+	// Description describes the plugin. Its kind is the plugin kind that the process was
+	// started as.
 	Description *pluginv1.DescribeResponse
-	// Config gets the configuration before anything runs.
+	// Config receives the configuration before anything runs.
 	Config service.Configurable
-	// Register adds the service of its kind. What it logs goes to the parent.
+	// Register registers the service for the plugin kind. The logger's output goes to the
+	// parent.
 	Register func(*grpc.Server, hclog.Logger)
-	// Stop ends what runs here, such as workers, or listeners and relayed connections.
+	// Stop stops everything the plugin is running, such as workers, listeners and relayed
+	// connections.
 	Stop func(ctx context.Context, reason string) error
-	// AwaitUnused returns when no other process needs this one. It is nil for a process that ends
-	// with its parent.
+	// AwaitUnused blocks until no other process needs this one. It is nil if the process
+	// should exit with its parent.
 	AwaitUnused func()
 }
 
-// Serve serves for the process that has started this one:
-//
-//  1. Keep standard output for the handshake.
-//  2. Open the lifeline, so that this process ends with its parent.
-//  3. Serve with go-plugin, which prints the handshake line, until [lifecycle] stops
-//     the server.
-//  4. Stop what still runs.
+// Serve serves s to the parent process. It first reserves stdout for the handshake and
+// opens the lifeline, so that this process exits with its parent. It then runs go-plugin,
+// which prints the handshake line and serves until [lifecycle] stops the server. Finally,
+// it stops anything that is still running.
 func Serve(s Service) error {
 	restore, err := claimStdout()
 	if err != nil {
@@ -76,10 +76,10 @@ func Serve(s Service) error {
 	return l.finish()
 }
 
-// forgetStart closes the file that this process was executed from, and removes the variables that
-// are meant for it alone. Otherwise programs that it starts would take themselves for this plugin.
-// The kind of the plugin stays: workers look at it to know whether they have a process of their
-// own.
+// forgetStart closes the file that this process was executed from and unsets the
+// environment variables meant only for it, so that its children do not mistake themselves
+// for this plugin. The plugin kind stays set, because workers use it to detect whether
+// they run in a dedicated process.
 func forgetStart() {
 	process.CloseExecutable()
 	_ = os.Unsetenv(process.PluginNameEnv)
@@ -100,7 +100,7 @@ func (g *grpcPlugin) GRPCServer(_ *plugin.GRPCBroker, s *grpc.Server) error {
 	return nil
 }
 
-// GRPCClient is never called: the parent process makes its own clients.
+// GRPCClient is never called, because the parent process creates its own clients.
 func (g *grpcPlugin) GRPCClient(context.Context, *plugin.GRPCBroker, *grpc.ClientConn) (any, error) {
 	return nil, errors.New("the plugin side has no client")
 }

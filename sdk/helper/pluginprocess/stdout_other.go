@@ -2,5 +2,5 @@
 
 package pluginprocess
 
-// claimStdout does nothing: file descriptor 1 cannot be redirected on this system.
+// claimStdout is a no-op, because file descriptor 1 cannot be redirected on this platform.
 func claimStdout() (restore func(), err error) { return func() {}, nil }

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// claimStdout keeps standard output for the handshake line. Everything that writes
-// to file descriptor 1, such as a C library, gets to standard error. os.Stdout is
-// the true standard output until go-plugin has written the line and replaces it.
+// claimStdout reserves stdout for the handshake line. Anything that writes to file
+// descriptor 1, such as a C library, is redirected to stderr. os.Stdout refers to the
+// original stdout until go-plugin prints the handshake and replaces it.
 func claimStdout() (restore func(), err error) {
 	saved, err := unix.FcntlInt(1, unix.F_DUPFD_CLOEXEC, 10)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package printer writes the lines of many processes to one terminal.
+// Package printer multiplexes the output of many processes onto one terminal.
 package printer
 
 import (
@@ -11,30 +11,30 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// Limits for what worker processes print.
+// Limits on worker process output.
 const (
-	maxPrinted   = 1 << 20         // bytes that wait to be written
-	printTimeout = 5 * time.Second // how long workers wait for the writer; then lines are left out
-	flushTimeout = 2 * time.Second // for the last lines
+	maxPrinted   = 1 << 20         // bytes buffered for writing
+	printTimeout = 5 * time.Second // how long workers block on the writer before lines are dropped
+	flushTimeout = 2 * time.Second // how long Flush waits
 )
 
-// Printer writes the lines of several processes to one writer, such as a terminal. Each line is
-// written as a whole, and those of one worker keep their order. Workers that print faster than the
-// writer writes have to wait, up to printTimeout.
+// Printer writes lines from several processes to one writer, such as a terminal. Lines
+// are never interleaved, and each worker's lines stay in order. A worker that prints
+// faster than the writer can keep up blocks for up to printTimeout.
 type Printer struct {
 	out io.Writer
 
-	mu      sync.Mutex    // guards the rest
-	lines   []byte        // that wait to be written
-	omitted int           // lines that were left out after these
-	taken   wait.Notifier // by write, when it begins to write the waiting lines
-	idle    chan struct{} // closed when everything is written; nil while nothing is written
+	mu      sync.Mutex    // guards the fields below
+	lines   []byte        // buffered output
+	omitted int           // number of lines dropped after the buffered output
+	taken   wait.Notifier // notified when write takes the buffered output
+	idle    chan struct{} // closed once all output is written; nil if no write is in progress
 }
 
 // New returns a Printer that writes to out.
 func New(out io.Writer) *Printer { return &Printer{out: out} }
 
-// Print has lines written, with the name of their worker before each, if there is one.
+// Print queues lines for writing, each prefixed with the worker's name unless name is empty.
 func (p *Printer) Print(name string, lines []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,8 +54,9 @@ func (p *Printer) Print(name string, lines []string) {
 	}
 }
 
-// awaitRoom waits until there is room for lines and reports whether there is. After a timeout, the
-// next calls do not wait until something was written again. The caller holds p.mu, which is unlocked during the wait.
+// awaitRoom waits for buffer space and reports whether any is available. After a timeout,
+// later calls do not wait until the writer makes progress. The caller must hold p.mu,
+// which is released while waiting.
 func (p *Printer) awaitRoom() bool {
 	if len(p.lines) < maxPrinted {
 		return true
@@ -78,7 +79,7 @@ func (p *Printer) awaitRoom() bool {
 	return true
 }
 
-// write writes until no line waits, and then closes idle.
+// write drains the buffer and then closes idle.
 func (p *Printer) write(idle chan struct{}) {
 	defer close(idle)
 	var lines []byte
@@ -96,11 +97,11 @@ func (p *Printer) write(idle chan struct{}) {
 		}
 		p.taken.Notify()
 		p.mu.Unlock()
-		_, _ = p.out.Write(lines) // like fmt.Print, it has nowhere to report an error
+		_, _ = p.out.Write(lines) // there is nowhere to report the error
 	}
 }
 
-// Flush returns when all lines are written, or when ctx ends or flushTimeout is over.
+// Flush blocks until all lines are written, ctx is done, or flushTimeout elapses.
 func (p *Printer) Flush(ctx context.Context) {
 	p.mu.Lock()
 	idle := p.idle

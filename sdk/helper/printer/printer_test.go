@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// terminal takes what is written to it, unless it is stopped.
+// terminal records writes and can be made to block.
 type terminal struct {
-	stopped chan struct{} // until this is closed; nil: it is not stopped
+	stopped chan struct{} // if not nil, writes block until it is closed
 	mu      sync.Mutex
 	writes  []string
 }

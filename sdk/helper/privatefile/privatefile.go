@@ -1,4 +1,4 @@
-// Package privatefile writes and opens files that only this user may read or change.
+// Package privatefile writes and opens files that only the current user can access.
 package privatefile
 
 import (
@@ -12,13 +12,14 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// Write makes or replaces a file. Other processes see the old content or all of the new one. The directory becomes private, too.
+// Write atomically creates or replaces a file. The parent directory is created if
+// necessary and must also be private.
 func Write(path string, write func(io.Writer) error) error {
 	directory := filepath.Dir(path)
 	if err := lockeddir.MakePrivate(directory); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(directory, "new-*"+filepath.Ext(path)) // with the mode 0600
+	f, err := os.CreateTemp(directory, "new-*"+filepath.Ext(path)) // mode 0600
 	if err != nil {
 		return err
 	}
@@ -31,7 +32,7 @@ func Write(path string, write func(io.Writer) error) error {
 	return nil
 }
 
-// Open opens a file. The error says so if another user may have read or changed it.
+// Open opens a file. It returns an error if another user could have read or modified it.
 func Open(path string) (f *os.File, size int64, err error) {
 	if err := lockeddir.CheckPrivate(filepath.Dir(path)); err != nil {
 		return nil, 0, err

@@ -7,7 +7,8 @@ import (
 	"os"
 )
 
-// OpenExecutable opens an executable. On this system nothing tells who else can change it.
+// OpenExecutable opens an executable. This platform provides no way to check who else can
+// modify it.
 func OpenExecutable(path string, _ bool) (*os.File, error) {
 	st, err := os.Stat(path)
 	if err != nil {

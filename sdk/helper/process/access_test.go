@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tree makes directories with an executable at below/bin/x, and returns both.
+// tree creates an executable at below/bin/x and returns the paths of below and the executable.
 func tree(t *testing.T) (below, path string) {
 	t.Helper()
 	below = filepath.Join(t.TempDir(), "below")
@@ -19,7 +19,7 @@ func tree(t *testing.T) (below, path string) {
 	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
 	must(t, os.WriteFile(path, []byte("#!/bin/sh\n"), 0o700))
 	for _, p := range []string{below, filepath.Dir(path), path} {
-		must(t, os.Chmod(p, 0o755)) // whatever the umask is
+		must(t, os.Chmod(p, 0o755)) // override the umask
 	}
 	return below, path
 }
@@ -31,14 +31,14 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// Another user must not be able to change the file or anything on the way to it.
+// Other users must not be able to modify the file or any component of its path.
 func TestExecutablesThatOthersCanExchangeAreRefused(t *testing.T) {
 	const other = 12345
 	for name, tt := range map[string]struct {
-		root         bool // only root can do this
+		root         bool // requires root
 		change       func(below, path string) error
-		want         string // in the error; "" when the file is accepted
-		withChecksum string // the same when its checksum is compared, on Linux
+		want         string // expected error substring; empty if the file is accepted
+		withChecksum string // like want, but with a checksum on Linux
 	}{
 		"private":                 {false, func(string, string) error { return nil }, "", ""},
 		"file for everybody":      {false, func(_, path string) error { return os.Chmod(path, 0o777) }, "bin/x may be changed by every user (mode 0777); run chmod o-w", "every user"},
@@ -91,7 +91,7 @@ func TestExecutablesThatOthersCanExchangeAreRefused(t *testing.T) {
 	}
 }
 
-// Many systems give each user a group, and let it change what he makes.
+// Many systems give each user a private group and make new files writable by it.
 func TestAGroupWithoutOtherMembersMayChangeFiles(t *testing.T) {
 	passwd := "root:x:0:0::/root:/bin/sh\nann:x:1000:1000::/home/ann:/bin/sh\nbob:x:1001:100::/home/bob:/bin/sh\n"
 	group := "root:x:0:\nann:x:1000:\nusers:x:100:\nstaff:x:50:\nteam:x:60:ann,bob\nalone:x:70:ann,root\n"
@@ -100,11 +100,11 @@ func TestAGroupWithoutOtherMembersMayChangeFiles(t *testing.T) {
 		want     bool
 	}{
 		{0, 1000, true}, {1000, 1000, true}, {100, 1000, false}, {50, 1000, true}, {60, 1000, false}, {70, 1000, true},
-		{80, 1000, false},   // unknown
-		{2000, 2000, true},  // as in a container without names
-		{3000, 2000, true},  // of the owner of this program, as for root in a checkout of somebody else
-		{50, 2000, false},   // a server knows the users, and perhaps further members
-		{1000, 2000, false}, // of another user
+		{80, 1000, false},   // unknown group
+		{2000, 2000, true},  // container without user names
+		{3000, 2000, true},  // program owner's group, e.g. root in another user's checkout
+		{50, 2000, false},   // a directory service may list more members
+		{1000, 2000, false}, // another user's group
 	} {
 		if got := hasOnlyMembers(tt.gid, tt.uid, []int{0, tt.uid, 3000}, passwd, group); got != tt.want {
 			t.Errorf("group %d and user %d: %v", tt.gid, tt.uid, got)

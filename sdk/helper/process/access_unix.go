@@ -13,16 +13,16 @@ import (
 	"syscall"
 )
 
-// OpenExecutable opens an executable that no other user can have put there or can change. Like ssh
-// with its files, it asks that of the file, and of each directory and symbolic link on the way to it.
-// The directories do not matter when the caller compares the checksum of the open file and executes that,
-// which only Linux can.
+// OpenExecutable opens an executable after verifying that no other user can have planted
+// or can modify it. Like ssh, it checks the file and every directory and symlink leading
+// to it. The directories are skipped if the caller verifies the checksum of the open file
+// and executes that descriptor, which is possible only on Linux.
 //
-// Root is trusted, and so is everybody who can exchange this program itself: then a plugin gives him nothing
-// new. So plugins beside gdask work in a checkout that belongs to another user, as in containers that
-// build one.
+// Root is trusted, as is any user who can replace the running program, since a plugin
+// gives them no additional access. This allows plugins next to the gdask binary to run
+// from a checkout owned by another user, as is common in build containers.
 func OpenExecutable(path string, hasChecksum bool) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would block until somebody writes
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // opening a FIFO would block until it has a writer
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func OpenExecutable(path string, hasChecksum bool) (*os.File, error) {
 }
 
 func checkAccess(f *os.File, fileOnly bool) error {
-	name, err := filepath.EvalSymlinks(f.Name()) // for messages
+	name, err := filepath.EvalSymlinks(f.Name()) // for error messages
 	if err != nil {
 		return err
 	}
@@ -56,14 +56,15 @@ func checkAccess(f *os.File, fileOnly bool) error {
 	return nil
 }
 
-// trust says whose files may be executed.
+// trust lists the users whose files may be executed.
 type trust struct {
 	users       []int
-	directories []string // of this program, which are not checked
+	directories []string // ancestors of the running program, exempt from checks
 }
 
-// trustOwnProgram trusts this user, root, and the owners of the directories that this program is in: they could exchange
-// it, and run code as this user anyway.
+// trustOwnProgram trusts the current user, root, and the owners of the directories
+// containing the running program, who could already run code as the current user by
+// replacing it.
 func trustOwnProgram() trust {
 	t := trust{users: []int{0, os.Getuid()}}
 	path, err := os.Executable()
@@ -82,14 +83,15 @@ func trustOwnProgram() trust {
 	return t
 }
 
-// check returns an error if a file or directory can be changed by users who are not trusted.
+// check returns an error if an untrusted user can modify the file or directory.
 func (t trust) check(path string, st fs.FileInfo) error {
 	mode := st.Mode()
 	owner, ok := st.Sys().(*syscall.Stat_t)
 	switch {
 	case !ok || !slices.Contains(t.users, int(owner.Uid)):
 		return fmt.Errorf("%s belongs to user %d, not to you or root; run chown on it, or copy the plugin to a directory of yours", path, OwnerUID(st))
-	case mode&fs.ModeSymlink != 0, mode.IsDir() && mode&fs.ModeSticky != 0: // others cannot change it, or nothing that is ours in it
+	// Other users cannot alter a symlink, or our entries in a sticky directory.
+	case mode&fs.ModeSymlink != 0, mode.IsDir() && mode&fs.ModeSticky != 0:
 		return nil
 	case mode.Perm()&0o002 != 0:
 		return fmt.Errorf("%s may be changed by every user (mode %04o); run chmod o-w %s", path, mode.Perm(), path)
@@ -99,10 +101,10 @@ func (t trust) check(path string, st fs.FileInfo) error {
 	return nil
 }
 
-// maxLinks is how many symbolic links may be on the way to a file, as in Linux.
+// maxLinks limits the number of symlinks followed while resolving a path, as on Linux.
 const maxLinks = 40
 
-// checkPath checks each directory and symbolic link that leads to the file at path.
+// checkPath checks every directory and symlink leading to path.
 func (t trust) checkPath(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -110,7 +112,7 @@ func (t trust) checkPath(path string) error {
 	}
 	directory, left, links := "/", strings.Split(path, "/"), 0
 	for len(left) > 0 {
-		next := filepath.Join(directory, left[0]) // the directory itself for "" and "."
+		next := filepath.Join(directory, left[0]) // "" and "." resolve to the directory itself
 		left = left[1:]
 		st, err := os.Lstat(next)
 		if err != nil {

@@ -2,5 +2,6 @@
 
 package process
 
-// HangUpWithoutReader does nothing: on these systems, a write that nobody reads only fails.
+// HangUpWithoutReader is a no-op. On this platform, a write to a broken pipe just returns
+// an error.
 func HangUpWithoutReader() (stop func()) { return func() {} }

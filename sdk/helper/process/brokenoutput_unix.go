@@ -9,21 +9,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HangUpWithoutReader sends this process a hang-up (SIGHUP) when nobody reads its output any more,
-// until stop is called. It is for processes that must clean up: by default, Go ends a process at once when it
-// writes to standard output or standard error and nobody reads that any more, as after the end of
-// `gdask | tee log` or of an SSH session without a terminal. With nohup the process goes on.
+// HangUpWithoutReader turns a broken stdout or stderr into a SIGHUP until stop is called,
+// giving the process a chance to clean up. By default, a Go program exits immediately if
+// it writes to either stream after the reader has gone, for example when the tee in
+// `gdask | tee log` exits or an SSH session without a terminal closes. Under nohup, the
+// process keeps running.
 func HangUpWithoutReader() (stop func()) {
 	broken := make(chan os.Signal, 1)
 	signal.Notify(broken, unix.SIGPIPE)
-	go func() { // ends when the channel is closed
+	go func() { // exits when the channel is closed
 		for range broken {
-			if !hasReader(1) || !hasReader(2) { // otherwise it was a connection
+			if !hasReader(1) || !hasReader(2) { // otherwise the SIGPIPE came from a connection
 				_ = unix.Kill(os.Getpid(), unix.SIGHUP)
 				break
 			}
 		}
-		for range broken { // one hang-up is enough, but the next broken line must not end the process
+		for range broken { // send only one SIGHUP, but keep catching SIGPIPE
 		}
 	}()
 	return func() {
@@ -32,7 +33,7 @@ func HangUpWithoutReader() (stop func()) {
 	}
 }
 
-// hasReader reports whether what is written to a file descriptor can still be read.
+// hasReader reports whether the read end of fd is still open.
 func hasReader(fd int32) bool {
 	files := []unix.PollFd{{Fd: fd}}
 	n, err := unix.Poll(files, 0)

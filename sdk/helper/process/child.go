@@ -5,9 +5,9 @@ import (
 	"strconv"
 )
 
-// CloseExecutable is for the child: it closes the file from which the parent executed this
-// process, if it did so, and gives the process its name back, which ps and top show.
-// Without that it would be the number of the file descriptor. Programs call it once, early in main.
+// CloseExecutable closes the file descriptor that the parent executed this process from,
+// if any. It also restores the process name, which ps and top would otherwise show as the
+// descriptor number. A child process should call it once, early in main.
 func CloseExecutable() {
 	if fd, err := strconv.Atoi(os.Getenv(ExecFDEnv)); err == nil && fd > 2 {
 		_ = os.NewFile(uintptr(fd), "exec").Close()

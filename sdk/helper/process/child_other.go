@@ -2,10 +2,10 @@
 
 package process
 
-// KillOwnGroup does nothing, since this system has no process groups.
+// KillOwnGroup is a no-op, since this platform has no process groups.
 func KillOwnGroup() {}
 
-// KillDaemons does nothing, since this system does not show who has started a process.
+// KillDaemons is a no-op, since descendants cannot be identified on this platform.
 func KillDaemons() {}
 
 func nameProcess(string) {}

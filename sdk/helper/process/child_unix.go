@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// KillOwnGroup is for the child: it kills this process and every process that it has started.
-// It does nothing if another process leads the process group, which may then hold more.
+// KillOwnGroup kills the calling child process and all of its descendants. It does
+// nothing unless the caller is the process group leader, since the group could otherwise
+// contain unrelated processes.
 func KillOwnGroup() {
 	if unix.Getpgrp() == os.Getpid() {
 		KillDaemons()
@@ -18,11 +19,11 @@ func KillOwnGroup() {
 	}
 }
 
-// KillDaemons is for a child whose parent may have ended: it kills what this process has started in
-// sessions of its own. See [Command].EndDaemons.
+// KillDaemons kills the caller's descendants that run in separate sessions. It is for
+// child processes whose parent may have exited. See [Command].EndDaemons.
 func KillDaemons() { killDescendants(os.Getenv(DescendantEnv)) }
 
-// nameProcess sets the name that ps and top show.
+// nameProcess sets the name shown by ps and top.
 func nameProcess(argv0 string) {
 	_ = os.WriteFile("/proc/self/comm", []byte(filepath.Base(argv0)), 0)
 }

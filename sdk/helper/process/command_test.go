@@ -27,7 +27,7 @@ func TestTheOutputOfACommand(t *testing.T) {
 	}
 }
 
-// A wrapper around a program must not leave that behind.
+// Killing a wrapper must also kill the program it wraps.
 func TestACommandIsKilledWithItsChildren(t *testing.T) {
 	late := errors.New("no answer")
 	for name, c := range map[string]struct {

@@ -12,13 +12,15 @@ import (
 	"syscall"
 )
 
-// maxErrorText is how many bytes of standard error the error of [Output] has.
+// maxErrorText limits how many bytes of stderr [Output] includes in an error.
 const maxErrorText = 2000
 
-// Output runs a command and returns its standard output. The command has a process group of its own, which is killed as a whole when ctx
-// ends, and also when the command has ended before the processes that it has started.
+// Output runs a command and returns its stdout. The command runs in its own process
+// group, which is killed when ctx is done or the command exits, so that no children are
+// left behind.
 //
-// The error has what the command has written to standard error. If it could not be started, or ctx has ended, errors.Is finds the cause.
+// A returned error includes the command's stderr. If the command failed to start or ctx
+// is done, the error wraps the cause.
 func Output(ctx context.Context, cmd *exec.Cmd) ([]byte, error) {
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, outputTimeout
@@ -38,7 +40,7 @@ func Output(ctx context.Context, cmd *exec.Cmd) ([]byte, error) {
 		case <-ended:
 		}
 	}()
-	waitWithoutReaping(cmd.Process.Pid) // until it is reaped, its id cannot be that of another process
+	waitWithoutReaping(cmd.Process.Pid) // the PID cannot be reused until the process is reaped
 	close(ended)
 	<-watched
 	signalGroup(cmd.Process.Pid, os.Kill)

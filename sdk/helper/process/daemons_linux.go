@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// Processes that a child has started in sessions of their own are not in its process group, and the
-// system gives them another parent when theirs ends. What they keep is the environment: a variable
-// with an id that no other child has.
+// A descendant that starts a new session leaves the child's process group and is
+// reparented when its parent exits. It still inherits the environment, so we find it by
+// an environment variable holding an ID unique to each child.
 
-// searchTimeout is how long the end of a child waits for the search. A process that hangs in a
-// driver may delay it.
+// searchTimeout limits how long cleanup after a child's exit waits for the search, which
+// can block on a process stuck in a driver.
 const searchTimeout = 5 * time.Second
 
-// newDescendantID returns the value of DescendantEnv for a new child.
+// newDescendantID returns a unique DescendantEnv value for a new child.
 func newDescendantID() string { return rand.Text() }
 
-// killDescendants kills all processes that have the id in their environment, except for this one.
+// killDescendants kills every other process that has id in its environment.
 func killDescendants(id string) {
 	if id == "" {
 		return
@@ -31,7 +31,7 @@ func killDescendants(id string) {
 	}
 }
 
-// daemons searches for the descendants of all children that end at the same time together.
+// daemons batches the searches for children that exit at the same time.
 var daemons descendantSearches
 
 type descendantSearches struct {
@@ -40,19 +40,20 @@ type descendantSearches struct {
 	next    *descendantSearch
 }
 
-// descendantSearch looks for processes with these ids.
+// descendantSearch is a single search for processes with any of the given IDs.
 type descendantSearch struct {
 	ids  map[string]bool
 	done chan struct{}
 }
 
-// kill adds the id to the next search. The channel is closed when that has ended.
+// kill adds id to the next search and returns a channel that is closed when the search
+// completes.
 func (d *descendantSearches) kill(id string) <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.next == nil {
 		d.next = &descendantSearch{ids: map[string]bool{}, done: make(chan struct{})}
-		go d.run() // ends with the search
+		go d.run() // exits when the search completes
 	}
 	d.next.ids[id] = true
 	return d.next.done
@@ -66,7 +67,7 @@ func (d *descendantSearches) run() {
 	d.next = nil
 	d.mu.Unlock()
 	defer close(s.done)
-	const rounds = 10 // a process may have started another one during the last round
+	const rounds = 10 // a process may have forked during the previous round
 	for n, end := 0, time.Now().Add(searchTimeout); n < rounds && time.Now().Before(end); {
 		switch found, starting := s.killAll(); {
 		case found:
@@ -79,17 +80,18 @@ func (d *descendantSearches) run() {
 	}
 }
 
-// startingPause is how long a search waits for processes whose environment is not there yet.
+// startingPause is how long a search waits for processes whose environment is not yet visible.
 const startingPause = 5 * time.Millisecond
 
-// killAll looks at all processes once. It reports whether it has killed one, and whether there are some that it cannot judge yet.
+// killAll scans all processes once. It reports whether it killed any, and whether any
+// could not be classified yet.
 func (s *descendantSearch) killAll() (found, starting bool) {
 	proc, err := os.Open("/proc")
 	if err != nil {
 		return false, false
 	}
 	defer func() { _ = proc.Close() }()
-	names, _ := proc.Readdirnames(-1) // what it has read before an error counts
+	names, _ := proc.Readdirnames(-1) // use partial results on error
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
 		if err != nil || pid == os.Getpid() {
@@ -99,12 +101,12 @@ func (s *descendantSearch) killAll() (found, starting bool) {
 			starting = starting || empty && isStarting(pid)
 			continue
 		}
-		p, err := os.FindProcess(pid) // from here on, it is this process and no later one with its id
+		p, err := os.FindProcess(pid) // the handle is immune to PID reuse
 		if err != nil {
 			continue
 		}
 		if id, _ := descendantID(pid); !s.ids[id] {
-			starting = true // it has ended, or begins to execute another file
+			starting = true // it exited or is in the middle of an exec
 		} else if p.Kill() == nil {
 			found = true
 		}
@@ -113,14 +115,16 @@ func (s *descendantSearch) killAll() (found, starting bool) {
 	return found, starting
 }
 
-// isStarting reports whether a process without an environment has just begun to execute a file. For a moment, which is long on a busy
-// machine, Linux shows no environment then, and its end in memory is 0. That is so for processes of the system, too, but they have no memory.
+// isStarting reports whether a process with an empty environment is in the middle of an
+// exec. During that window, which can be long on a busy machine, Linux shows no
+// environment and reports env_end as 0. The same is true of kernel threads, but they have
+// no memory.
 func isStarting(pid int) bool {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return false
 	}
-	const memory, endOfEnvironment = 23 - 3, 51 - 3 // as proc(5) counts; the third field is the first one after the name
+	const memory, endOfEnvironment = 23 - 3, 51 - 3 // proc(5) field numbers; field 3 is the first after the name
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) <= endOfEnvironment || string(fields[memory]) == "0" {
 		return false
@@ -129,11 +133,12 @@ func isStarting(pid int) bool {
 		return true
 	}
 	_, empty := descendantID(pid)
-	return !empty // it has one since
+	return !empty // the environment has appeared since the first read
 }
 
-// descendantID returns the id in the environment of a process; "" when it has none, has ended or
-// belongs to another user. empty is true when it has no environment at all.
+// descendantID returns the ID in a process's environment, or "" if it has none, has
+// exited or belongs to another user. empty reports whether the whole environment is
+// empty.
 func descendantID(pid int) (id string, empty bool) {
 	environ, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
 	if err != nil {

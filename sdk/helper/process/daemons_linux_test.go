@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// startWithDaemon starts a process that has a daemon, and returns the daemon's id.
+// startWithDaemon starts a process that spawns a daemon, and returns the daemon's PID.
 func startWithDaemon(t *testing.T, endDaemons bool) (p *Process, daemon int) {
 	t.Helper()
 	c := command("daemon")
@@ -48,7 +48,7 @@ func TestDaemonsEndWithTheProcessThatHasStartedThem(t *testing.T) {
 		}
 		end(p)
 		exit(t, p)
-		awaitGrandchild(t, daemon) // the system needs a moment to end a killed process
+		awaitGrandchild(t, daemon) // a killed process takes a moment to exit
 	}
 	if !alive(othersDaemon) || !alive(survivor) {
 		t.Error("the daemon of another process has ended")
@@ -65,13 +65,13 @@ func BenchmarkKillDescendants(b *testing.B) {
 
 func TestProcessesWithoutAnEnvironmentDoNotDelayTheSearch(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "/bin/sleep", "100")
-	cmd.Env = []string{} // not nil, which would be that of this process
+	cmd.Env = []string{} // nil would inherit our environment
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = cmd.Wait() }()
 	defer func() { _ = cmd.Process.Kill() }()
-	for isStarting(cmd.Process.Pid) { // ends soon
+	for isStarting(cmd.Process.Pid) { // only briefly true
 		<-time.After(time.Millisecond)
 	}
 	if _, empty := descendantID(cmd.Process.Pid); !empty {

@@ -2,7 +2,7 @@
 
 package process
 
-// newDescendantID returns "", since only Linux shows the environment of processes.
+// newDescendantID returns "", since only Linux exposes the environment of other processes.
 func newDescendantID() string { return "" }
 
 func killDescendants(string) {}

@@ -1,13 +1,14 @@
-// Package process starts child processes and makes sure that they end, together with every
-// process that they start: workers, plugins and program hosts. Each one has
+// Package process starts child processes, such as workers, plugins and program hosts, and
+// ensures that they exit along with all of their descendants. Each child has:
 //
-//   - a process group of its own, which is killed as a whole;
-//   - a lifeline: a socket on file descriptor 3 that is closed when this process ends,
-//     in whatever way. The child then ends by itself, see package lifeline;
-//   - an environment that is built here, and no standard input unless somebody gives it one;
-//   - its output in the parent's log, and the last lines of it in the report of its exit.
+//   - its own process group, which is killed as a unit;
+//   - a lifeline, a socket on file descriptor 3 that closes when this process exits for
+//     any reason, prompting the child to exit (see package lifeline);
+//   - an environment built by this package, and no stdin unless the caller provides one;
+//   - its output forwarded to the parent's log, with the last lines included in its exit
+//     report.
 //
-// [Output] runs a command and returns what that has printed.
+// [Output] runs a command and returns its output.
 //
-// Package supervise starts such a process again when it has ended.
+// Package supervise restarts these processes when they exit.
 package process

@@ -9,16 +9,16 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 )
 
-// ErrParentEnded is the cause of a context that ended with the parent process.
+// ErrParentEnded is the cause of a context that was cancelled because the parent process exited.
 var ErrParentEnded = errors.New("the process that started this one has ended")
 
-// orphanTimeout is how long a process whose parent has ended may take to end. It is longer than a
-// worker's nanny waits for a scheduler that is gone, since a process that is killed leaves its
+// orphanTimeout is how long an orphaned process has to exit. It exceeds the time a
+// worker's nanny waits for an unreachable scheduler, because a killed process leaves its
 // directories behind.
 const orphanTimeout = 4 * time.Second
 
-// EndWithParent is for the child: it returns a context that ends when the parent has ended, or has
-// closed its end of the lifeline. The process is killed when it has not ended soon after that.
+// EndWithParent returns a context that is cancelled when the parent exits or closes its
+// end of the lifeline. The calling process is killed if it does not exit soon afterward.
 func EndWithParent(ctx context.Context, line *os.File) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	watched := make(chan struct{})

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// parentVariables are the names of the variables that every process gets from its parent.
+// parentVariables returns the environment variables that every child inherits.
 func parentVariables() []string {
 	return []string{
 		"PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "TZ", "TMPDIR", "XDG_RUNTIME_DIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME",
@@ -14,10 +14,10 @@ func parentVariables() []string {
 	}
 }
 
-// Environment returns the environment of a process that is another program: a few variables
-// of the parent that every program needs, those with the prefixes LC_, SSL_CERT_ and
-// GDASK_ (except secrets), those that passthrough names, and the process's own.
-// Nothing else of the parent's environment gets to it.
+// Environment returns a minimal environment for a child that is a different program. It
+// contains a few basic variables from parent, variables prefixed with LC_, SSL_CERT_ or
+// GDASK_ (except secrets), the variables named in passthrough, and own. Nothing else is
+// inherited.
 func Environment(parent, passthrough []string, own map[string]string) []string {
 	names := append(parentVariables(), passthrough...)
 	return build(parent, own, func(name string) bool {
@@ -26,15 +26,15 @@ func Environment(parent, passthrough []string, own map[string]string) []string {
 	})
 }
 
-// FullEnvironment returns the environment of a process that does a part of the parent's work: the
-// same program, or one whose functions a worker calls. It has all variables of the parent, except
-// those for the start of the parent alone, and on top the process's own.
+// FullEnvironment returns the environment for a child that does part of the parent's
+// work: either the same program, or one whose functions a worker calls. It contains all
+// of parent except the per-process startup variables, overlaid with own.
 func FullEnvironment(parent []string, own map[string]string) []string {
 	return build(parent, own, func(string) bool { return true })
 }
 
-// WithDefaults adds variables that the environment does not have. Of a variable
-// that is in several sets the first one counts.
+// WithDefaults returns environ with any missing variables added from sets. Earlier sets
+// take precedence.
 func WithDefaults(environ []string, sets ...map[string]string) []string {
 	have := make(map[string]bool, len(environ))
 	for _, kv := range environ {
@@ -53,8 +53,7 @@ func WithDefaults(environ []string, sets ...map[string]string) []string {
 	return out
 }
 
-// build returns the parent's variables that keep selects and the process's own ones,
-// sorted by name.
+// build returns the variables of parent selected by keep, overlaid with own and sorted by name.
 func build(parent []string, own map[string]string, keep func(name string) bool) []string {
 	vars := make(map[string]string)
 	for _, kv := range parent {
@@ -70,8 +69,8 @@ func build(parent []string, own map[string]string, keep func(name string) bool) 
 	return env
 }
 
-// isSecret reports whether the name suggests that the value is a secret. Other programs
-// get theirs with their configuration, not by their environment.
+// isSecret reports whether name looks like the name of a secret. Other programs receive
+// their secrets through their configuration, not the environment.
 func isSecret(name string) bool {
 	for _, word := range []string{"SECRET", "TOKEN", "PASSWORD", "PASSPHRASE", "CREDENTIAL", "PRIVATE", "_KEY"} {
 		if strings.Contains(name, word) {
@@ -81,7 +80,7 @@ func isSecret(name string) bool {
 	return false
 }
 
-// WithOverrides sets variables, which replace those of the same name.
+// WithOverrides returns environ with the variables in set added or replaced.
 func WithOverrides(environ []string, set map[string]string) []string {
 	out := make([]string, 0, len(environ)+len(set))
 	for _, kv := range environ {

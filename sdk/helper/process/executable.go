@@ -12,19 +12,19 @@ import (
 	"strings"
 )
 
-// ErrChecksum is the cause when a file does not have the checksum of the configuration.
+// ErrChecksum indicates that a file does not match its configured checksum.
 var ErrChecksum = errors.New("checksum mismatch")
 
-// executable is what to execute, by its path or as an open file. An open file
-// cannot be exchanged after its checksum was taken.
+// executable identifies a program by path or by open file. An open file cannot be swapped
+// after its checksum has been verified.
 type executable struct {
-	path  string   // for the system call
+	path  string   // passed to exec
 	name  string   // argv[0]
-	file  *os.File // handed to the process as descriptor 4; nil when executed by path
+	file  *os.File // passed to the process as descriptor 4; nil if executed by path
 	close func()
 }
 
-// openExecutable opens the file to execute and compares its checksum.
+// openExecutable opens the command's executable and verifies its checksum.
 func openExecutable(c Command) (executable, error) {
 	switch {
 	case c.File != nil:
@@ -51,15 +51,15 @@ func openExecutable(c Command) (executable, error) {
 	return executableFromFile(f, c.Path, func() { _ = f.Close() }), nil
 }
 
-// isScript reports whether an interpreter executes a file. Many scripts find other files beside them by their own path, which $0 has only when
-// they are executed by it.
+// isScript reports whether f starts with a shebang. Many scripts locate sibling files
+// through $0, which holds their real path only if they are executed by path.
 func isScript(f io.ReaderAt) bool {
 	beginning := make([]byte, 2)
 	_, err := f.ReadAt(beginning, 0)
 	return err == nil && string(beginning) == "#!"
 }
 
-// verify returns an error when the file does not have the checksum.
+// verify returns an error if the checksum of f is not want.
 func verify(f io.Reader, path, want string) error {
 	got, err := digest(f)
 	if err != nil {
@@ -71,8 +71,8 @@ func verify(f io.Reader, path, want string) error {
 	return nil
 }
 
-// Checksum returns the checksum of a file as the configuration has it: "sha256:"
-// and 64 hexadecimal digits.
+// Checksum returns the checksum of a file in the format used in the configuration:
+// "sha256:" followed by 64 hexadecimal digits.
 func Checksum(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {

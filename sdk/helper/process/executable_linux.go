@@ -6,18 +6,18 @@ import (
 	"strconv"
 )
 
-// executesOpenFiles says that what is executed is the file that was checked.
+// executesOpenFiles is true because Linux can execute the same open file that was checked.
 const executesOpenFiles = true
 
-// executableFromFile has the open file executed, whatever is at its path by then.
-// The process gets it as descriptor 4, because the interpreter of a script has to
-// open it again.
+// executableFromFile returns an executable that runs f even if the file at path has been
+// replaced. The process inherits f as descriptor 4, because a script's interpreter needs
+// to reopen it.
 func executableFromFile(f *os.File, path string, closeFile func()) executable {
 	return executable{path: "/proc/self/fd/" + strconv.Itoa(execFD), name: path, file: f, close: closeFile}
 }
 
-// ownExecutable is the running program, even when its file has been replaced since
-// its start.
+// ownExecutable returns the running program, even if its file has been replaced since it
+// started.
 func ownExecutable() (executable, error) {
 	self := "/proc/self/exe"
 	path, err := os.Executable()

@@ -7,17 +7,17 @@ import (
 	"os"
 )
 
-// executesOpenFiles says that another file may be executed than the one that was checked.
+// executesOpenFiles is false because the executed file may differ from the one that was checked.
 const executesOpenFiles = false
 
-// executableFromFile executes by path, since this system cannot execute an open
-// file. Somebody who may write to the directory can exchange the file after its
-// checksum was taken.
+// executableFromFile returns an executable that runs by path, since this platform cannot
+// execute an open file. A user with write access to the directory can swap the file after
+// its checksum has been verified.
 func executableFromFile(_ *os.File, path string, closeFile func()) executable {
 	return executable{path: path, name: path, close: closeFile}
 }
 
-// ownExecutable is the file that the program was started from.
+// ownExecutable returns the file that the program was started from.
 func ownExecutable() (executable, error) {
 	path, err := os.Executable()
 	if err != nil {

@@ -18,16 +18,18 @@ import (
 	"unicode/utf8"
 )
 
-// headLength is how much of a file ExecutableProblem reads. A first line that names an interpreter is shorter.
+// headLength is the number of bytes that ExecutableProblem reads. It is enough for any
+// shebang line.
 const headLength = 4 << 10
 
-// ExecutableProblem says why the system does not execute a file, in words for the user: the system's own errors are the same for many causes,
-// and blame the file where its interpreter is missing. environ is the environment that the process would get. The result is "" if nothing is
-// wrong with the file itself.
+// ExecutableProblem returns a user-facing explanation of why a file cannot be executed,
+// or "" if the file itself is fine. The operating system returns the same error for many
+// causes, and reports a missing interpreter as a missing file. environ is the environment
+// that the process would run with.
 func ExecutableProblem(path string, environ []string) string {
 	f, err := os.Open(path)
 	if err != nil {
-		return "" // the error of the start says so, too
+		return "" // the exec error already reports this
 	}
 	defer func() { _ = f.Close() }()
 	head := make([]byte, headLength)
@@ -53,15 +55,15 @@ func ExecutableProblem(path string, environ []string) string {
 	return fmt.Sprintf("it is not a program of %s/%s or any other system; build it or copy it again", runtime.GOOS, runtime.GOARCH)
 }
 
-// isText reports whether the beginning of a file is text.
+// isText reports whether head looks like the start of a text file.
 func isText(head []byte) bool {
 	for len(head) > 0 && !utf8.FullRune(head[max(0, len(head)-utf8.UTFMax+1):]) {
-		head = head[:len(head)-1] // it may end within a character
+		head = head[:len(head)-1] // head may end in the middle of a rune
 	}
 	return utf8.Valid(head) && bytes.IndexByte(head, 0) < 0
 }
 
-// scriptProblem says why the interpreter of a script cannot be used.
+// scriptProblem explains why a script's interpreter cannot be run.
 func scriptProblem(head string, environ []string) string {
 	line, _, _ := strings.Cut(strings.TrimPrefix(head, "#!"), "\n")
 	words := strings.Fields(line)
@@ -87,7 +89,7 @@ func scriptProblem(head string, environ []string) string {
 	return fmt.Sprintf("its interpreter %s is not on its PATH; install it, or name its whole path in the first line", words[1+program])
 }
 
-// onPath reports whether a program is found by the PATH of an environment.
+// onPath reports whether name can be found in the PATH of environ.
 func onPath(name string, environ []string) bool {
 	path := ""
 	for _, kv := range environ {
@@ -95,7 +97,7 @@ func onPath(name string, environ []string) bool {
 			path = v
 		}
 	}
-	if path == "" || strings.Contains(name, "/") { // env has a PATH of its own then
+	if path == "" || strings.Contains(name, "/") { // env uses a default PATH, or does not search at all
 		return true
 	}
 	return slices.ContainsFunc(filepath.SplitList(path), func(dir string) bool {
@@ -104,7 +106,7 @@ func onPath(name string, environ []string) bool {
 	})
 }
 
-// binaryProblem says why a program for some system does not run on this one.
+// binaryProblem explains why a binary built for the given platform cannot run on this machine.
 func binaryProblem(f io.ReaderAt, system, machine string) string {
 	if system != runtime.GOOS || machine != runtime.GOARCH {
 		return fmt.Sprintf("it was built for %s/%s, and this machine is %s/%s; get it for this one (in Go: GOOS=%[3]s GOARCH=%[4]s go build)",
@@ -127,7 +129,7 @@ func binaryProblem(f io.ReaderAt, system, machine string) string {
 	return ""
 }
 
-// builtFor returns the system and the machine of a program, in Go's words.
+// builtFor returns the platform that a binary was built for, as GOOS and GOARCH values.
 func builtFor(head []byte) (system, machine string, ok bool) {
 	if s, m, ok := elfTarget(head); ok {
 		return s, m, true
@@ -143,7 +145,7 @@ func builtFor(head []byte) (system, machine string, ok bool) {
 		case macho.Magic32, macho.Magic64:
 			return "darwin", nameOf(order.Uint32(head[4:]), machoMachines), true
 		case macho.MagicFat:
-			if order.Uint32(head[4:]) < 20 { // Java's classes have the same number, and their version here
+			if order.Uint32(head[4:]) < 20 { // Java class files share this magic number but have a version here
 				return "darwin", fatMachine(), true
 			}
 		}
@@ -151,7 +153,7 @@ func builtFor(head []byte) (system, machine string, ok bool) {
 	return "", "", false
 }
 
-// fatMachine is the machine of a program for several: the system chooses.
+// fatMachine returns the architecture to report for a universal binary.
 func fatMachine() string {
 	if runtime.GOOS == "darwin" {
 		return runtime.GOARCH
@@ -166,10 +168,11 @@ var (
 	}
 	elfSystems    = map[byte]string{byte(elf.ELFOSABI_FREEBSD): "freebsd", byte(elf.ELFOSABI_NETBSD): "netbsd", byte(elf.ELFOSABI_OPENBSD): "openbsd", byte(elf.ELFOSABI_SOLARIS): "solaris"}
 	machoMachines = map[uint32]string{uint32(macho.CpuAmd64): "amd64", uint32(macho.CpuArm64): "arm64", uint32(macho.Cpu386): "386", uint32(macho.CpuArm): "arm"}
-	peMachines    = map[uint16]string{0x8664: "amd64", 0xaa64: "arm64", 0x14c: "386", 0x1c4: "arm"} // IMAGE_FILE_MACHINE_ of package debug/pe
+	peMachines    = map[uint16]string{0x8664: "amd64", 0xaa64: "arm64", 0x14c: "386", 0x1c4: "arm"} // IMAGE_FILE_MACHINE_* in debug/pe
 )
 
-// nameOf returns Go's word for a machine, or its number in the file.
+// nameOf returns the GOARCH name for a machine type, or a description with its number if
+// it is unknown.
 func nameOf[N comparable](number N, names map[N]string) string {
 	if name, ok := names[number]; ok {
 		return name
@@ -194,7 +197,7 @@ func elfTarget(head []byte) (system, machine string, ok bool) {
 		}
 	}
 	system, other := elfSystems[head[elf.EI_OSABI]]
-	if !other { // Linux and others have the same number
+	if !other { // Linux shares the generic OS ABI value with other systems
 		system = "linux"
 		if runtime.GOOS != "darwin" {
 			system = runtime.GOOS
@@ -203,7 +206,7 @@ func elfTarget(head []byte) (system, machine string, ok bool) {
 	return system, machine, true
 }
 
-// peMachine returns the machine of a program for Windows.
+// peMachine returns the architecture of a Windows binary.
 func peMachine(head []byte) string {
 	const headerAt, machineAt = 0x3c, 4
 	if len(head) < headerAt+4 {
@@ -216,19 +219,20 @@ func peMachine(head []byte) string {
 	return nameOf(binary.LittleEndian.Uint16(head[at:]), peMachines)
 }
 
-// refusedError is the error of a start that the system has refused, with the true cause.
+// refusedError is an exec failure with a message that explains the actual cause.
 type refusedError struct {
 	text string
-	err  error // of the system
+	err  error // underlying system error
 }
 
 func (e *refusedError) Error() string { return e.text }
 func (e *refusedError) Unwrap() error { return e.err }
 
-// lacks are the errors of starts that would fail with any file.
+// lacks lists the exec errors that are unrelated to the file's contents.
 var lacks = []error{syscall.EAGAIN, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE, syscall.E2BIG, syscall.ETXTBSY}
 
-// RefusedError returns the error of a failed start with what is wrong with the file, if that is the cause.
+// RefusedError wraps an exec error, explaining what is wrong with the file if the file is
+// the cause.
 func RefusedError(path string, environ []string, err error) error {
 	if slices.ContainsFunc(lacks, func(lack error) bool { return errors.Is(err, lack) }) {
 		return fmt.Errorf("execute %s: %w", path, err)

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// elfHeader is the beginning of a program for Linux or FreeBSD.
+// elfHeader returns the header of a Linux or FreeBSD binary.
 func elfHeader(machine uint16, system byte) string {
 	h := make([]byte, 64)
 	copy(h, "\x7fELF\x02\x01\x01")
@@ -24,7 +24,7 @@ func elfHeader(machine uint16, system byte) string {
 	return string(h)
 }
 
-// peHeader is the beginning of a program for Windows.
+// peHeader returns the header of a Windows binary.
 func peHeader(machine uint16) string {
 	h := make([]byte, 256)
 	copy(h, "MZ")
@@ -66,7 +66,7 @@ func TestAFileThatTheSystemRefusesHasItsTrueCause(t *testing.T) {
 }
 
 func TestProgramsOfOtherSystemsAreRecognised(t *testing.T) {
-	macho := "\xcf\xfa\xed\xfe\x0c\x00\x00\x01" // 64 bits, arm64
+	macho := "\xcf\xfa\xed\xfe\x0c\x00\x00\x01" // 64-bit, arm64
 	for head, want := range map[string]string{
 		elfHeader(62, 9): "freebsd/amd64", elfHeader(183, 12): "openbsd/arm64", elfHeader(21, 9): "freebsd/ppc64le",
 		peHeader(0x8664): "windows/amd64", macho: "darwin/arm64", "\xca\xfe\xba\xbe\x00\x00\x00\x02": "darwin/" + fatMachine(),

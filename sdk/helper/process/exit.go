@@ -7,40 +7,40 @@ import (
 	"syscall"
 )
 
-// Reason says why a process did not start or has ended.
+// Reason describes why a process failed to start or exited.
 type Reason string
 
-// Reasons.
+// Possible values of Reason.
 const (
-	ReasonSpawn     Reason = "spawn"     // the file could not be executed
-	ReasonChecksum  Reason = "checksum"  // the file does not have the checksum that was asked for
-	ReasonHandshake Reason = "handshake" // it did not begin with the handshake that was expected
-	ReasonVersion   Reason = "version"   // it has no version of the handshake, or of its services, that its parent knows
-	ReasonTimeout   Reason = "timeout"   // the handshake did not come in time
-	ReasonConfig    Reason = "config"    // it refused its configuration
-	ReasonStart     Reason = "start"     // it could not begin its work, such as a worker that cannot join its scheduler
-	ReasonGaveUp    Reason = "gave-up"   // its work ended with an error, while the process still ran
-	ReasonExit      Reason = "exit"      // it ended by itself with an exit code
-	ReasonPanic     Reason = "panic"     // it ended with a Go panic
-	ReasonSignal    Reason = "signal"    // a signal ended it that its parent did not send
-	ReasonOOM       Reason = "oom"       // it exceeded its memory limit
-	ReasonFrozen    Reason = "frozen"    // the system kept it stopped, and it was killed
-	ReasonShutdown  Reason = "shutdown"  // it was asked to end
+	ReasonSpawn     Reason = "spawn"     // file could not be executed
+	ReasonChecksum  Reason = "checksum"  // file did not match the expected checksum
+	ReasonHandshake Reason = "handshake" // process did not send the expected handshake
+	ReasonVersion   Reason = "version"   // no handshake or service version in common with the parent
+	ReasonTimeout   Reason = "timeout"   // handshake timed out
+	ReasonConfig    Reason = "config"    // process rejected its configuration
+	ReasonStart     Reason = "start"     // startup failed, e.g. a worker could not join its scheduler
+	ReasonGaveUp    Reason = "gave-up"   // work failed while the process was still running
+	ReasonExit      Reason = "exit"      // process exited on its own with an exit code
+	ReasonPanic     Reason = "panic"     // process exited with a Go panic
+	ReasonSignal    Reason = "signal"    // terminated by a signal that the parent did not send
+	ReasonOOM       Reason = "oom"       // memory limit exceeded
+	ReasonFrozen    Reason = "frozen"    // killed after the system kept it suspended
+	ReasonShutdown  Reason = "shutdown"  // process was asked to stop
 )
 
-// Exit is how a process ended.
+// Exit describes how a process exited.
 type Exit struct {
-	Code     int    // exit code; -1 when a signal ended it
-	Signal   string // name of that signal, such as "killed"; "" none
-	MaxRSS   int64  // the most memory that it had resident, in bytes; 0 when unknown
-	Panicked bool   // it printed a Go panic
-	// OOMKilled says that somebody else than the parent killed the process, and that the system has killed processes for lack of memory
-	// since this one started.
+	Code     int    // exit code; -1 if terminated by a signal
+	Signal   string // name of the terminating signal, such as "killed", if any
+	MaxRSS   int64  // peak resident memory in bytes; 0 if unknown
+	Panicked bool   // whether the process printed a Go panic
+	// OOMKilled is true if the process was killed by something other than its parent, and
+	// the OOM killer has run since the process started.
 	OOMKilled bool
-	Stderr    []string // the last lines that it printed, oldest first
+	Stderr    []string // last lines of output, oldest first
 }
 
-// String is the exit as text, such as "exit code 3" or "signal: killed".
+// String returns a description such as "exit code 3" or "signal: killed".
 func (e Exit) String() string {
 	if e.Signal != "" {
 		return "signal: " + e.Signal
@@ -48,7 +48,7 @@ func (e Exit) String() string {
 	return fmt.Sprintf("exit code %d", e.Code)
 }
 
-// Reason is the reason as far as the exit itself shows it.
+// Reason returns the reason that can be inferred from the exit alone.
 func (e Exit) Reason() Reason {
 	switch {
 	case e.Panicked:
@@ -59,9 +59,10 @@ func (e Exit) Reason() Reason {
 	return ReasonExit
 }
 
-// OutOfMemory reports whether the process has probably ended for lack of memory: the Go runtime
-// got no more, or somebody else than the parent killed the process when it had taken nine tenths
-// of limit or more. limit is in bytes; 0 means that there was none, or that the parent has killed it.
+// OutOfMemory reports whether the process probably ran out of memory: either the Go
+// runtime failed to allocate, or something other than the parent killed it after it had
+// used at least 90% of limit. limit is in bytes; pass 0 if there was no limit or if the
+// parent killed the process.
 func (e Exit) OutOfMemory(limit int64) bool {
 	if e.OOMKilled {
 		return true
@@ -77,17 +78,17 @@ func (e Exit) OutOfMemory(limit int64) bool {
 	return false
 }
 
-// StartError says why a process did not start.
+// StartError describes why a process failed to start.
 type StartError struct {
-	Name   string // what it is, such as `plugin "mycustom"`
+	Name   string // description of the process, such as `plugin "mycustom"`
 	Reason Reason
 	Err    error
-	Pid    int      // 0 when the process failed before or during its handshake
-	Exit   *Exit    // how the process ended; nil when it did not end by itself after its handshake
-	Stderr []string // the last lines that it printed, oldest first
+	Pid    int      // 0 if the process failed before or during the handshake
+	Exit   *Exit    // nil unless the process exited on its own after the handshake
+	Stderr []string // last lines of output, oldest first
 }
 
-// Error has the name of the process, the cause, and the last lines that it printed.
+// Error returns the process name, the cause and the last lines of output.
 func (e *StartError) Error() string {
 	return fmt.Sprintf("start %s: %v", e.Name, e.Err) + QuoteLines(e.Stderr)
 }
@@ -95,11 +96,12 @@ func (e *StartError) Error() string {
 // Unwrap returns the cause.
 func (e *StartError) Unwrap() error { return e.Err }
 
-// maxQuotedLines is how many lines QuoteLines quotes.
+// maxQuotedLines is the maximum number of lines that QuoteLines includes.
 const maxQuotedLines = 8
 
-// QuoteLines returns the end of an error message with up to eight of the last lines that a
-// process has printed, or with the first ones of its panic; "" when it has printed nothing.
+// QuoteLines returns an error message suffix quoting the last eight lines of a process's
+// output, or the start of its panic if there is one. It returns "" if there was no
+// output.
 func QuoteLines(lines []string) string {
 	if len(lines) == 0 {
 		return ""

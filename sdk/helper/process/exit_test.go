@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// The reason comes first, and the stacks of all goroutines after it.
+// A panic prints its cause first, followed by the stacks of all goroutines.
 func TestTheBeginningOfAPanicIsKept(t *testing.T) {
 	text := strings.Repeat("at work\n", 100) + "runtime: may need to increase max user processes (ulimit -u)\nfatal error: newosproc\n" +
 		strings.Repeat("goroutine 7 [running]:\n", 1000) + "the end\n"

@@ -15,16 +15,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LeaveFirstProcess is for programs that may be process 1 of a container; they call it first of all. Linux gives process 1 every process
-// whose parent has ended, and each one that nobody waits for takes an entry of the container's limit of processes for ever.
+// LeaveFirstProcess should be called first thing by programs that may run as PID 1 in a
+// container. Linux reparents orphaned processes to PID 1, and each one that is not reaped
+// permanently counts against the container's process limit.
 //
-// In process 1, LeaveFirstProcess starts the program again as a child and never returns: it waits for all processes that it gets,
-// passes signals on to the child, and ends with its exit code. Elsewhere it returns at once, such as below another init.
+// As PID 1, LeaveFirstProcess re-executes the program as a child and never returns. It
+// acts as init: it reaps orphans, forwards signals to the child, and exits with the
+// child's exit code. In any other process, such as one started by a real init, it returns
+// immediately.
 //
-// Waiting for these processes in the program itself would take the exit codes of those that the program, or a package that it
-// uses, has started and waits for.
+// Reaping in the program itself would steal the exit status of children that the program
+// or its dependencies are waiting for.
 //
-// It also returns if the program has sockets or locked files already, since a second process could not have the same.
+// LeaveFirstProcess also returns if the program already holds sockets or file locks,
+// since a second process could not acquire them.
 func LeaveFirstProcess() {
 	if os.Getpid() != 1 {
 		return
@@ -41,25 +45,25 @@ func LeaveFirstProcess() {
 			"start the container with an init, as docker run --init does\n", withLimit(err))
 		return
 	}
-	for _, fd := range files[3:] { // the other ends must see when the child closes them
+	for _, fd := range files[3:] { // so that peers see EOF when the child closes them
 		if fd != noFile {
 			_ = unix.Close(int(fd))
 		}
 	}
 	go func() {
 		for s := range signals {
-			_ = unix.Kill(child, s.(syscall.Signal)) // it may have ended
+			_ = unix.Kill(child, s.(syscall.Signal)) // the child may have exited
 		}
 	}()
 	debug.FreeOSMemory()
-	os.Exit(collectUntilEnd(child)) //nolint:forbidigo // the child is the program
+	os.Exit(collectUntilEnd(child)) //nolint:forbidigo // the real program runs in the child
 }
 
-// noFile stands for a file that a new process does not get.
+// noFile marks a descriptor that the new process does not inherit.
 const noFile = ^uintptr(0)
 
-// inheritedFiles returns the files that process 1 has got at its start, by their numbers. unique says that the program has opened
-// something since then that only one process can have.
+// inheritedFiles returns the descriptors that PID 1 inherited, indexed by number. unique
+// reports whether the program has since opened something that only one process can hold.
 func inheritedFiles() (files []uintptr, unique bool) {
 	files = []uintptr{0, 1, 2}
 	entries, err := os.ReadDir("/proc/self/fd")
@@ -73,8 +77,8 @@ func inheritedFiles() (files []uintptr, unique bool) {
 		}
 		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
 		switch {
-		case err != nil: // it was that of the directory
-		case flags&unix.FD_CLOEXEC != 0: // as Go opens all files
+		case err != nil: // the descriptor used to read the directory
+		case flags&unix.FD_CLOEXEC != 0: // opened by Go, which always sets this flag
 			unique = unique || isUnique(e.Name())
 		default:
 			for len(files) <= fd {
@@ -86,16 +90,17 @@ func inheritedFiles() (files []uintptr, unique bool) {
 	return files, unique
 }
 
-// isUnique reports whether an open file is a socket, or locked.
+// isUnique reports whether a descriptor is a socket or a locked file.
 func isUnique(fd string) bool {
-	target, _ := os.Readlink("/proc/self/fd/" + fd) // both fail for what was closed meanwhile
+	target, _ := os.Readlink("/proc/self/fd/" + fd) // both reads fail if it has just been closed
 	info, _ := os.ReadFile("/proc/self/fdinfo/" + fd)
 	return strings.HasPrefix(target, "socket:") || bytes.Contains(info, []byte("\nlock:"))
 }
 
-// catchAllSignals returns the signals that are for the program. Those that it was to ignore from its start stay ignored.
+// catchAllSignals returns a channel of the signals to forward to the child. Signals that
+// were ignored at startup stay ignored.
 func catchAllSignals() <-chan os.Signal {
-	own := []syscall.Signal{ // of Go, of terminals, which stop the child by themselves, and for what a process itself does wrong
+	own := []syscall.Signal{ // runtime signals, faults, and job control, which reaches the child directly
 		unix.SIGCHLD, unix.SIGURG, unix.SIGPIPE, unix.SIGPROF, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU,
 		unix.SIGSEGV, unix.SIGBUS, unix.SIGFPE, unix.SIGILL, unix.SIGTRAP, unix.SIGSYS,
 	}
@@ -109,7 +114,8 @@ func catchAllSignals() <-chan os.Signal {
 	return signals
 }
 
-// startAgain starts this program as a child with the same files. It stays in the process group, so that a terminal treats both alike.
+// startAgain re-executes this program as a child with the same descriptors. The child
+// stays in this process group, so that the terminal treats both alike.
 func startAgain(files []uintptr) (pid int, err error) {
 	exe, err := ownExecutable()
 	if err != nil {
@@ -118,7 +124,8 @@ func startAgain(files []uintptr) (pid int, err error) {
 	return syscall.ForkExec(exe.path, os.Args, &syscall.ProcAttr{Env: os.Environ(), Files: files})
 }
 
-// collectUntilEnd waits for all children until one has ended, and returns its exit code as shells report it.
+// collectUntilEnd reaps processes until child exits, and returns its exit code as a shell
+// would report it.
 func collectUntilEnd(child int) int {
 	for {
 		var status unix.WaitStatus

@@ -60,14 +60,14 @@ func leaveOrphans() (code int, err error) {
 	}
 	for i := range 50 {
 		child := exec.Command("sh", "-c", fmt.Sprintf("(true & sleep 0.01 & exit) & exit %d", i))
-		_ = child.Run() // the state tells more
+		_ = child.Run() // ProcessState is checked below
 		if got := child.ProcessState.ExitCode(); got != i {
 			return 0, fmt.Errorf("a child ended with %v, want exit code %d", child.ProcessState, i)
 		}
 	}
 	for deadline := time.Now().Add(testTimeout); ; <-time.After(10 * time.Millisecond) {
 		orphans, err := childrenOfProcess1()
-		if err != nil || len(orphans) == 1 { // this process
+		if err != nil || len(orphans) == 1 { // only this process
 			return 5, err
 		}
 		if time.Now().After(deadline) {
@@ -76,11 +76,11 @@ func leaveOrphans() (code int, err error) {
 	}
 }
 
-// childrenOfProcess1 returns what /proc/PID/stat says of them.
+// childrenOfProcess1 returns the /proc/PID/stat contents of each child of PID 1.
 func childrenOfProcess1() (children []string, err error) {
 	files, err := filepath.Glob("/proc/[0-9]*/stat")
 	for _, f := range files {
-		stat, _ := os.ReadFile(f) // it may have ended
+		stat, _ := os.ReadFile(f) // the process may have exited
 		if _, state, found := strings.Cut(string(stat), ") "); found && strings.HasPrefix(state[1:], " 1 ") {
 			children = append(children, string(stat))
 		}

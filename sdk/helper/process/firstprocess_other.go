@@ -2,5 +2,5 @@
 
 package process
 
-// LeaveFirstProcess does nothing: only Linux has containers.
+// LeaveFirstProcess is a no-op, since only Linux has containers.
 func LeaveFirstProcess() {}

@@ -10,22 +10,24 @@ import (
 	"strings"
 )
 
-// trustsGroup reports whether all members of a group are trusted. Many systems give each user a group of his
-// own, which may then change what he makes.
+// trustsGroup reports whether every member of a group is trusted. Many systems give each
+// user a private group and make new files writable by it.
 func (t trust) trustsGroup(gid int) bool {
-	if runtime.GOOS == "darwin" { // its users are not in the files
+	if runtime.GOOS == "darwin" { // macOS does not list users in /etc/passwd
 		return hasOnlyMembers(gid, os.Getuid(), t.users, "", "")
 	}
-	passwd, _ := os.ReadFile("/etc/passwd") // without the files, the numbers count
+	passwd, _ := os.ReadFile("/etc/passwd") // if the files are missing, only IDs are compared
 	group, _ := os.ReadFile("/etc/group")
 	return hasOnlyMembers(gid, os.Getuid(), t.users, string(passwd), string(group))
 }
 
-// hasOnlyMembers reports whether all members of a group are among the users. The texts are those of /etc/passwd and
-// /etc/group. If this user or the group is not in them, a server knows its members, or the process is in
-// a container without names. Then only groups with the number of one of the users count as theirs.
+// hasOnlyMembers reports whether every member of group gid is in users. passwd and group
+// are the contents of /etc/passwd and /etc/group. If the current user or the group is not
+// listed there, either membership comes from a directory service or the process runs in a
+// container without user names. In that case, the group is trusted only if gid equals one
+// of the trusted UIDs.
 func hasOnlyMembers(gid, uid int, users []int, passwd, group string) bool {
-	if gid == 0 { // root's, also when system accounts are in it
+	if gid == 0 { // root's group, even if it includes system accounts
 		return true
 	}
 	var names []string

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 )
 
-// modeEnv is the environment variable with the mode of child.
+// modeEnv is the environment variable that selects the child's mode.
 const modeEnv = "PROCESS_TEST_MODE"
 
 func TestMain(m *testing.M) {
@@ -28,10 +28,10 @@ func TestMain(m *testing.M) {
 // firstProcess is a program that a test runs as process 1 of a container.
 type firstProcess struct {
 	run  func() (code int, err error)
-	code int // with which it must end
+	code int // expected exit code
 }
 
-// firstProcesses are these programs, on systems that have containers, by their modes.
+// firstProcesses maps modes to programs on platforms that support containers.
 var firstProcesses map[string]firstProcess
 
 func runFirst(p firstProcess) int {
@@ -58,7 +58,7 @@ func child(mode string) int {
 		panic("boom")
 	case "grandchild", "daemon":
 		cmd := exec.Command("sleep", "1000")
-		if mode == "daemon" { // what has started it ends at once, as when programs become daemons
+		if mode == "daemon" { // the intermediate shell exits immediately, as in a double fork
 			cmd = exec.Command("sh", "-c", "setsid sleep 1000 >/dev/null 2>&1 </dev/null & echo $!")
 			cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 			if err := cmd.Run(); err != nil {

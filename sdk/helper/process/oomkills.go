@@ -9,16 +9,17 @@ import (
 	"sync"
 )
 
-// oomCounters returns the files that may say how many processes Linux has killed for lack of memory, the best one first. Only
-// Linux has such files.
+// oomCounters returns the files that may contain an OOM kill count, most specific first.
+// They exist only on Linux.
 var oomCounters = sync.OnceValue(func() []string { return oomCountersOf(readText("/proc/self/cgroup")) })
 
-// oomCountersOf returns these files for a process in some control groups: those of its own group or, within a container, of the one that the
-// container sees as the first. The last file counts for the whole machine, where other containers are, too.
+// oomCountersOf returns the counter files for a process with the given /proc/self/cgroup
+// contents: first its own cgroup's, then the root cgroup's as seen from inside a
+// container. The last file covers the whole machine, including other containers.
 func oomCountersOf(cgroups string) []string {
 	const root = "/sys/fs/cgroup"
 	var own []string
-	for line := range strings.Lines(cgroups) { // such as 0::/user.slice or, in version 1, 4:memory:/docker/1a2b
+	for line := range strings.Lines(cgroups) { // e.g. 0::/user.slice, or 4:memory:/docker/1a2b in cgroup v1
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		switch {
 		case len(fields) < 3:
@@ -31,20 +32,20 @@ func oomCountersOf(cgroups string) []string {
 	return append(own, root+"/memory.events", root+"/memory/memory.oom_control", "/proc/vmstat")
 }
 
-// readText returns the content of a file, or "" if there is none.
+// readText returns the contents of a file, or "" if it cannot be read.
 func readText(path string) string {
 	content, _ := os.ReadFile(path)
 	return string(content)
 }
 
-// countOOMKills returns how many processes the system has killed for lack of memory so far.
+// countOOMKills returns the number of OOM kills so far.
 func countOOMKills() (n int) {
 	for _, path := range oomCounters() {
 		content, err := os.ReadFile(path)
 		if err != nil {
 			continue
 		}
-		if _, count, found := bytes.Cut(content, []byte("\noom_kill ")); found { // kernels before 4.13 do not count
+		if _, count, found := bytes.Cut(content, []byte("\noom_kill ")); found { // added in Linux 4.13
 			_, _ = fmt.Sscan(string(count), &n)
 			return n
 		}

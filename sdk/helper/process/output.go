@@ -13,35 +13,38 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Limits for what a process prints.
+// Limits on process output.
 const (
-	maxLine           = 64 << 10 // bytes of a line that are logged
-	maxLastLines      = 64       // lines that are kept for the report of the exit
-	maxLastLineLength = 2 << 10  // bytes that are kept of each
-	// linesBeforePanic are kept too, since the Go runtime gives some reasons there. The first of a panic stay, whatever follows.
+	maxLine           = 64 << 10 // bytes logged per line
+	maxLastLines      = 64       // lines retained for the exit report
+	maxLastLineLength = 2 << 10  // bytes retained per line
+	// The lines just before a panic are retained because the Go runtime sometimes prints
+	// the cause there. The first lines of a panic are never evicted.
 	linesBeforePanic = 3
 	firstPanicLines  = 16
 )
 
-// output reads what a process prints. Log entries in hclog's JSON go to the logger with
-// their level. Other lines are printed, or logged when there is no print.
+// output consumes the output of a process. Log entries in hclog's JSON format go to the
+// logger at their original level. Other lines are passed to print, or logged if print is
+// nil.
 type output struct {
 	logger hclog.Logger
 	print  func(lines []string) // may be nil
-	lines  []string             // that print gets next; only the reader uses them
+	lines  []string             // next batch for print; used only by the reading goroutine
 
-	mu        sync.Mutex // guards the rest
-	lastLines []string   // the last lines, oldest first
+	mu        sync.Mutex // guards the fields below
+	lastLines []string   // oldest first
 	panicked  bool
 }
 
-// ReadOutput reads the output of processes until its end, as that of a [Command] is read: log entries go to the logger, and other lines to
-// printLines. When that is nil, they are logged for debugging.
+// ReadOutput reads process output until EOF, handling it like the output of a [Command]:
+// log entries go to l and other lines to printLines. If printLines is nil, those lines
+// are logged at debug level.
 func ReadOutput(in io.Reader, l hclog.Logger, printLines func(lines []string)) {
 	(&output{logger: l, print: printLines}).read(in)
 }
 
-// read handles the lines of in until its end.
+// read processes lines from in until EOF.
 func (o *output) read(in io.Reader) {
 	r := bufio.NewReaderSize(in, maxLine)
 	for {
@@ -60,7 +63,7 @@ func (o *output) read(in io.Reader) {
 			o.logger.Debug("the rest of this line was too long to log", "limit", maxLine)
 		}
 		if next, _ := r.Peek(r.Buffered()); bytes.IndexByte(next, '\n') < 0 {
-			o.printLines() // the next call reads, and may have to wait
+			o.printLines() // flush, since the next read may block
 		}
 		if err != nil {
 			return
@@ -68,7 +71,7 @@ func (o *output) read(in io.Reader) {
 	}
 }
 
-// printLines prints the lines that came together.
+// printLines flushes the current batch of lines.
 func (o *output) printLines() {
 	if len(o.lines) > 0 {
 		o.print(o.lines)
@@ -78,11 +81,11 @@ func (o *output) printLines() {
 
 func trimEnd(line []byte) string { return strings.TrimRight(string(line), "\r\n") }
 
-// handleLine logs or prints a line, and keeps it for the report of the exit.
+// handleLine logs or prints a line and retains it for the exit report.
 func (o *output) handleLine(text string) (printed bool) {
 	if e, ok := parseEntry([]byte(text)); ok {
 		o.keep(e.text(), false)
-		o.printLines() // those before the entry
+		o.printLines() // flush earlier lines first
 		o.logger.Log(e.level, e.message, e.pairs...)
 		return false
 	}
@@ -92,9 +95,9 @@ func (o *output) handleLine(text string) (printed bool) {
 	return o.handleText(text)
 }
 
-// handleText prints a line that is no JSON entry. Some are logged all the same: those that
-// begin with their level, as in "[WARN] text", the lines after the begin of a panic, as errors,
-// and what was to be an entry, for debugging.
+// handleText prints a line that is not a JSON log entry. Some lines are logged instead:
+// lines with a level prefix such as "[WARN]" at that level, lines after the start of a
+// panic as errors, and malformed entries at debug level.
 func (o *output) handleText(text string) (printed bool) {
 	for _, l := range []hclog.Level{hclog.Trace, hclog.Debug, hclog.Info, hclog.Warn, hclog.Error} {
 		if rest, ok := strings.CutPrefix(text, "["+strings.ToUpper(l.String())+"]"); ok {
@@ -114,7 +117,7 @@ func (o *output) handleText(text string) (printed bool) {
 	return false
 }
 
-// keep adds to the last lines.
+// keep appends text to the retained lines.
 func (o *output) keep(text string, panics bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -138,7 +141,7 @@ func (o *output) sawPanic() bool {
 	return o.panicked
 }
 
-// tail returns the last lines, oldest first, and those with which a panic has begun.
+// tail returns the retained lines, oldest first, including the start of any panic.
 func (o *output) tail() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -149,14 +152,14 @@ func startsPanic(text string) bool {
 	return strings.HasPrefix(text, "panic: ") || strings.HasPrefix(text, "fatal error: ")
 }
 
-// entry is one log entry of hclog's JSON form.
+// entry is a log entry parsed from hclog's JSON format.
 type entry struct {
 	level   hclog.Level
 	message string
 	pairs   []any
 }
 
-// text is the entry as one line of text.
+// text formats the entry as a single line.
 func (e entry) text() string {
 	var b strings.Builder
 	b.WriteString("[" + strings.ToUpper(e.level.String()) + "] " + e.message)
@@ -167,8 +170,8 @@ func (e entry) text() string {
 	return b.String()
 }
 
-// parseEntry parses hclog's JSON. An entry has a message and a level, which are
-// strings.
+// parseEntry parses a line in hclog's JSON format. A valid entry has string-valued
+// message and level fields.
 func parseEntry(line []byte) (entry, bool) {
 	if len(line) == 0 || line[0] != '{' {
 		return entry{}, false

@@ -7,30 +7,30 @@ import (
 	"time"
 )
 
-// OutputPipe is the reading end of a pipe with output of a process. It knows how much of that was
-// handled. Make it with [NewOutputPipe].
+// OutputPipe is the read end of a process's output pipe. It tracks how much of the output
+// has been handled. Create one with [NewOutputPipe].
 type OutputPipe struct {
 	file *os.File
-	late int // bytes that were read after the deadline; only Read uses it
+	late int // bytes read after the deadline; used only by Read
 
-	mu      sync.Mutex // guards the rest
-	changed sync.Cond  // of handled and ended
+	mu      sync.Mutex // guards the fields below
+	changed sync.Cond  // signaled when handled or ended changes
 	read    int64      // bytes
-	handled int64      // bytes; the reader asks for more only when it has handled the others
+	handled int64      // bytes; each Read call implies that all earlier data was handled
 	ended   bool
 	readiness
 }
 
 var _ io.Reader = (*OutputPipe)(nil)
 
-// NewOutputPipe returns a reader for the pipe. The caller closes the file.
+// NewOutputPipe returns a reader for the pipe. The caller is responsible for closing file.
 func NewOutputPipe(file *os.File) *OutputPipe {
 	p := &OutputPipe{file: file}
 	p.changed.L = &p.mu
 	return p
 }
 
-// Read implements io.Reader. A further call means that the caller has handled all bytes it got before.
+// Read implements io.Reader. Each call marks all previously returned bytes as handled.
 func (p *OutputPipe) Read(b []byte) (n int, err error) {
 	p.mu.Lock()
 	p.handled = p.read
@@ -46,20 +46,20 @@ func (p *OutputPipe) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// maxPipe is how many bytes a pipe holds, at most.
+// maxPipe is the capacity of a pipe in bytes.
 const maxPipe = 64 << 10
 
-// AwaitRead returns when everything that is in the pipe now was handled, or after the limit. On
-// Windows it does not wait.
+// AwaitRead blocks until everything currently in the pipe has been handled or limit
+// elapses. On Windows it returns immediately.
 func (p *OutputPipe) AwaitRead(limit time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	enough := p.read + maxPipe // what comes after that was printed later
+	enough := p.read + maxPipe // anything beyond this was written after the call
 	unhandled := func() bool {
 		return !p.ended && p.handled < enough && (p.handled < p.read || p.isReadable())
 	}
 	if !unhandled() {
-		return // without a timer, since this is asked for every result of a program host
+		return // avoid the timer, since this runs for every program host result
 	}
 	timedOut := false
 	defer time.AfterFunc(limit, func() {

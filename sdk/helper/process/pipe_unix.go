@@ -11,9 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readCounted reads and counts in one step, so that AwaitRead finds each byte either in the
-// pipe or counted. After the deadline it reads what the pipe has, without a wait: on a busy machine the
-// time may pass before anybody has read.
+// readCounted reads and updates the count atomically, so that AwaitRead sees every byte
+// as either in the pipe or counted. After the deadline it still drains the pipe without
+// blocking, because on a busy machine the deadline can pass before the reader gets to
+// run.
 func (p *OutputPipe) readCounted(b []byte) (n int, err error) {
 	raw, err := p.file.SyscallConn()
 	if err != nil {
@@ -50,8 +51,8 @@ func (p *OutputPipe) readCounted(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// readiness asks whether a pipe has something to read. It is made once, since that is asked for
-// every result of a program host.
+// readiness holds the state for polling a pipe. It is reused because the pipe is polled
+// for every program host result.
 type readiness struct {
 	conn  syscall.RawConn
 	poll  func(fd uintptr)
@@ -59,7 +60,7 @@ type readiness struct {
 	yes   bool
 }
 
-// isReadable reports whether there is something in the pipe. The caller holds p.mu.
+// isReadable reports whether the pipe has unread data. The caller must hold p.mu.
 func (p *OutputPipe) isReadable() bool {
 	r := &p.readiness
 	if r.poll == nil {
@@ -75,6 +76,6 @@ func (p *OutputPipe) isReadable() bool {
 		}
 	}
 	r.yes = false
-	_ = r.conn.Control(r.poll) // fails when the pipe is closed
+	_ = r.conn.Control(r.poll) // fails if the pipe is closed
 	return r.yes
 }

@@ -11,78 +11,80 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Command says what to start, and how. Only Logger is required.
+// Command describes a process to start. Only Logger is required.
 type Command struct {
-	// Name is what the process is, for messages, such as `plugin "mycustom"`.
+	// Name describes the process in messages, such as `plugin "mycustom"`.
 	Name string
-	// Path is the executable; "" means the one of this process.
+	// Path is the path of the executable. If empty, the current executable is used.
 	Path string
-	// File is the open executable, for callers who have checked its content themselves. It
-	// is executed in place of what is at Path by now; only systems other than Linux execute
-	// by path. It stays open, so that it can be started again.
+	// File is the open executable, for callers that have verified its contents
+	// themselves. On Linux it is executed instead of whatever is currently at Path; other
+	// platforms execute by path. The file is left open so that it can be started again.
 	File *os.File
-	// Checksum is "sha256:" with 64 hexadecimal digits; "" means that the file at Path is not
-	// checked.
+	// Checksum is "sha256:" followed by 64 hexadecimal digits. If empty, the file at Path
+	// is not verified.
 	Checksum string
-	// CheckAccess refuses a file at Path that other users can change or exchange, see [OpenExecutable].
+	// CheckAccess rejects the file at Path if other users can modify or replace it. See
+	// [OpenExecutable].
 	CheckAccess bool
-	// Argv0 is the name that ps shows and that the process gets before its arguments; "" is Path.
+	// Argv0 is the process's argv[0], as shown by ps. It defaults to Path.
 	Argv0 string
-	// Args are the arguments, without the program's name.
+	// Args holds the arguments, not including the program name.
 	Args []string
-	// Env is the whole environment, see [Environment].
+	// Env is the complete environment. See [Environment].
 	Env []string
-	// EndDaemons also ends, with the process, what it has started in sessions of its own. Linux
-	// alone can find such processes, unless they were started with an empty environment.
+	// EndDaemons kills descendants in separate sessions when the process exits. It works
+	// only on Linux, and misses descendants that were started with an empty environment.
 	EndDaemons bool
-	// WithoutTerminal starts the process in a session of its own, so that neither it nor what it starts can ask the user at
-	// the terminal of this process.
+	// WithoutTerminal starts the process in a new session, so that neither it nor its
+	// descendants can prompt on this process's terminal.
 	WithoutTerminal bool
-	// Stdin is what the process reads as its standard input; nil is nothing. The caller closes it.
+	// Stdin is the process's stdin, or nil for none. The caller is responsible for closing it.
 	Stdin *os.File
-	// Stdout reads standard output until its end. With nil it is treated like standard error.
+	// Stdout consumes the process's stdout until EOF. If nil, stdout is handled like stderr.
 	Stdout func(io.Reader)
-	// Logger gets the process's log entries, which are lines in the JSON of hclog, with their
-	// level.
+	// Logger receives the process's log entries (lines in hclog's JSON format) at their
+	// original level.
 	Logger hclog.Logger
-	// Print gets the other lines, without their ends, and together those that came together.
-	// There is one call after the other. Print may block, which in time blocks a process that
-	// prints more. With nil the lines are logged for debugging.
+	// Print receives all other lines, without line endings and batched as they arrive.
+	// Calls are never concurrent. Print may block, which eventually blocks the process if
+	// it keeps writing. If nil, the lines are logged at debug level.
 	Print func(lines []string)
 }
 
-// outputTimeout is how long the output of an ended process is still read. What it
-// wrote is available at once; but a child that left the process group may keep the
-// pipes open for ever.
+// outputTimeout is how long to keep reading after a process exits. Its own output is
+// available immediately, but a child that left the process group could hold the pipes
+// open indefinitely.
 const outputTimeout = 200 * time.Millisecond
 
-// Process is a started process.
+// Process represents a started process.
 type Process struct {
 	cmd    *exec.Cmd
 	output *output
 	stderr *OutputPipe
 	done   chan struct{}
 	exit   Exit // set before done is closed
-	// descendantID is in the environment of all that the process starts; "" when that may live on.
+	// descendantID is set in the environment of every descendant. It is empty if
+	// descendants may outlive the process.
 	descendantID string
-	// oomKills is countOOMKills before the start.
+	// oomKills is the result of countOOMKills just before the process started.
 	oomKills int
 
-	mu       sync.Mutex // guards the rest
-	killed   bool       // by this process
-	reaped   bool       // from now on the id may belong to another process
+	mu       sync.Mutex // guards the fields below
+	killed   bool       // whether we killed it
+	reaped   bool       // once true, the PID may be reused
 	lifeline *os.File   // our end; nil once closed
 }
 
-// pipe is one pipe with output of the process, and what reads it.
+// pipe pairs an output pipe with the function that consumes it.
 type pipe struct {
 	*OutputPipe
 	read func(io.Reader)
 }
 
-// waitForExit reads the output of the process until it ends, kills its group, and
-// reaps it. The order matters: until it is reaped, its id is also the number of its
-// process group and cannot be given to another process.
+// waitForExit reads the process's output until it exits, then kills its group and reaps
+// it. The order matters: the PID is also the process group ID, and it is safe from reuse
+// only until the process is reaped.
 func (p *Process) waitForExit(pipes []pipe) {
 	var outputs sync.WaitGroup
 	for _, out := range pipes {
@@ -93,7 +95,7 @@ func (p *Process) waitForExit(pipes []pipe) {
 	p.mu.Lock()
 	isOOM := !p.killed && oomKills > p.oomKills
 	signalGroup(p.Pid(), os.Kill)
-	_ = p.cmd.Wait() // ProcessState says more than the error
+	_ = p.cmd.Wait() // ProcessState has more detail than the error
 	p.reaped = true
 	p.closeLifelineLocked()
 	p.mu.Unlock()
@@ -112,11 +114,11 @@ func (p *Process) waitForExit(pipes []pipe) {
 	close(p.done)
 }
 
-// Pid is the id of the process and of its process group.
+// Pid returns the process ID, which is also the process group ID.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-// Done is closed when the process has ended and been reaped, its group killed, and its
-// output read.
+// Done returns a channel that is closed once the process has exited and been reaped, its
+// group has been killed, and its output has been read.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
 // HasEnded reports whether Done is closed.
@@ -129,18 +131,17 @@ func (p *Process) HasEnded() bool {
 	}
 }
 
-// Exit says how the process ended. It is valid once Done is closed.
+// Exit returns how the process exited. It is valid only after Done is closed.
 func (p *Process) Exit() Exit { return p.exit }
 
-// LastLines returns the last lines that the process has printed so far, oldest first.
+// LastLines returns the most recent lines of output, oldest first.
 func (p *Process) LastLines() []string { return p.output.tail() }
 
-// AwaitOutput returns when Print and Logger have got all lines that the process had printed
-// before the call, or after the limit.
+// AwaitOutput blocks until Print and Logger have received every line written before the
+// call, or until limit elapses.
 func (p *Process) AwaitOutput(limit time.Duration) { p.stderr.AwaitRead(limit) }
 
-// Signal sends a signal to the whole process group. After the end of the process
-// it does nothing.
+// Signal sends sig to the whole process group. It does nothing after the process has exited.
 func (p *Process) Signal(sig os.Signal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -150,11 +151,10 @@ func (p *Process) Signal(sig os.Signal) {
 	}
 }
 
-// Kill kills the process group. It does not wait; Done tells when the process has ended.
+// Kill kills the process group. It does not wait for the process to exit; use Done for that.
 func (p *Process) Kill() { p.Signal(os.Kill) }
 
-// CloseLifeline tells the process that it is no longer needed, as the end of this
-// process would.
+// CloseLifeline tells the process that it is no longer needed, as if this process had exited.
 func (p *Process) CloseLifeline() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

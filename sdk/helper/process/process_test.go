@@ -21,10 +21,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// testTimeout is how long the tests wait for anything.
+// testTimeout bounds every wait in these tests.
 const testTimeout = 20 * time.Second
 
-// command returns how to start this test binary in one of the modes of child.
+// command returns a Command that runs this test binary in the given child mode.
 func command(mode string) Command {
 	return Command{Name: "the child", Env: append(os.Environ(), modeEnv+"="+mode), Logger: hclog.NewNullLogger()}
 }
@@ -42,7 +42,7 @@ func start(t *testing.T, c Command) *Process {
 	return p
 }
 
-// exit waits until the process has ended.
+// exit waits for the process to exit.
 func exit(t *testing.T, p *Process) Exit {
 	t.Helper()
 	select {
@@ -54,10 +54,10 @@ func exit(t *testing.T, p *Process) Exit {
 	}
 }
 
-// shortDir is a private directory with a short path.
+// shortDir returns a private directory with a short path.
 func shortDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("/tmp", "gp") //nolint:usetesting // names of sockets must be short
+	dir, err := os.MkdirTemp("/tmp", "gp") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func TestTheSystemKillsAProcessForLackOfMemory(t *testing.T) {
 		}
 	}
 	for name, tt := range map[string]struct {
-		kills string // in the end; 9 at the beginning
+		kills string // final OOM kill count; starts at 9
 		kill  func(*Process)
 		want  bool
 	}{
@@ -169,7 +169,7 @@ func TestTheProcessEndsWithItsLifeline(t *testing.T) {
 	if e := exit(t, p); e.Code != 0 {
 		t.Errorf("ended with %+v", e)
 	}
-	p.Signal(unix.SIGTERM) // reaches nobody
+	p.Signal(unix.SIGTERM) // no-op after exit
 }
 
 func TestAFrozenProcessIsKilledWithItsChildren(t *testing.T) {
@@ -200,7 +200,7 @@ func TestAFrozenProcessIsKilledWithItsChildren(t *testing.T) {
 	}
 }
 
-// awaitGrandchild waits for the end of a process. It is not our child, so there is no event for that.
+// awaitGrandchild waits for a process to exit. It polls, since the process is not our child.
 func awaitGrandchild(t *testing.T, pid int) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -215,7 +215,7 @@ func awaitGrandchild(t *testing.T, pid int) {
 	}
 }
 
-// alive reports whether the process runs.
+// alive reports whether the process is running.
 func alive(pid int) bool {
 	if unix.Kill(pid, 0) != nil {
 		return false
@@ -224,7 +224,7 @@ func alive(pid int) bool {
 	return err != nil || !strings.Contains(string(stat), ") Z ")
 }
 
-// script writes an executable that prints the text.
+// script writes an executable that prints text.
 func script(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte("#!/bin/sh\necho "+text+"\n"), 0o700); err != nil {
@@ -232,7 +232,7 @@ func script(t *testing.T, path, text string) {
 	}
 }
 
-// Somebody who may write to the directory can exchange the file in between.
+// A user with write access to the directory can swap the file between verification and exec.
 func TestExecutesTheFileWhoseChecksumWasTaken(t *testing.T) {
 	dir := t.TempDir()
 	good, bad := filepath.Join(dir, "good"), filepath.Join(dir, "bad")
@@ -254,7 +254,7 @@ func TestExecutesTheFileWhoseChecksumWasTaken(t *testing.T) {
 		t.Errorf("the other file: %v", err)
 	}
 	if runtime.GOOS != "linux" {
-		return // other systems execute by path
+		return // other platforms execute by path
 	}
 	if err := os.Rename(bad, good); err != nil {
 		t.Fatal(err)
@@ -276,7 +276,7 @@ func TestAnOpenFileCanBeStartedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if runtime.GOOS == "linux" { // other systems execute by path
+	if runtime.GOOS == "linux" { // other platforms execute by path
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
@@ -290,8 +290,7 @@ func TestAnOpenFileCanBeStartedAgain(t *testing.T) {
 	}
 }
 
-// A child that is being started elsewhere has our open files for a moment, even those that
-// it does not inherit.
+// A concurrently forked child briefly holds our open files, even the close-on-exec ones.
 func TestAFileThatIsBeingWrittenIsExecutedALittleLater(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "program")
 	script(t, path, "ready")
@@ -340,7 +339,7 @@ func TestAwaitOutputReturnsWhenWhatWasPrintedIsHandled(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := NewOutputPipe(r)
-	p.AwaitRead(testTimeout) // nothing was printed
+	p.AwaitRead(testTimeout) // no output yet
 	lines, proceed := make(chan string, 10), make(chan struct{})
 	o := &output{logger: hclog.NewNullLogger(), print: func(all []string) { lines <- all[0]; <-proceed }}
 	var reading sync.WaitGroup
@@ -363,25 +362,25 @@ func TestAwaitOutputReturnsWhenWhatWasPrintedIsHandled(t *testing.T) {
 	if _, err := w.WriteString("a line\n"); err != nil {
 		t.Fatal(err)
 	}
-	p.AwaitRead(time.Millisecond) // its limit ends the wait
+	p.AwaitRead(time.Millisecond) // times out
 	<-lines
 	close(proceed)
 	_, _ = w.WriteString("the begin of a line")
-	p.AwaitRead(testTimeout) // a line without an end is as handled as it can be
+	p.AwaitRead(testTimeout) // a partial line counts as handled
 	_ = w.Close()
 	reading.Wait()
 	p.AwaitRead(testTimeout)
 	_ = r.Close()
 }
 
-// On a busy machine the time for the last lines of a process may pass before anybody has read them.
+// On a busy machine, the deadline can pass before a process's last lines have been read.
 func TestWhatWasPrintedIsReadAfterTheDeadline(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _, _ = r.Close(), w.Close() }()
-	_, _ = w.WriteString("panic: the cause\nlast line\n") // and the pipe stays open
+	_, _ = w.WriteString("panic: the cause\nlast line\n") // the pipe stays open
 	if err := r.SetReadDeadline(time.Now().Add(-time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -405,7 +404,7 @@ func BenchmarkAwaitOutput(b *testing.B) {
 	}
 }
 
-// Wrappers look for other programs beside them.
+// Wrapper scripts locate other programs relative to their own path.
 func TestScriptsKnowTheirPath(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "wrapper")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\necho \"$0\"\n"), 0o700); err != nil {

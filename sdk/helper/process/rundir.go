@@ -14,24 +14,24 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 )
 
-// LockSuffix is the end of the name of a run directory's lock file, which is beside it.
+// LockSuffix is appended to a run directory's path to form the path of its lock file.
 const LockSuffix = ".pid"
 
-// SocketPathLength is how long the path of a socket may be below a run directory. The longest
-// one is go-plugin's, with up to ten digits for each of its numbers.
+// SocketPathLength is the maximum length of a socket path relative to a run directory.
+// The longest path is go-plugin's, whose random numbers have up to ten digits each.
 const SocketPathLength = len("/p99999/plugin-dir4294967295/plugin4294967295")
 
-// RunDir is a private directory of this process, for the sockets of its children.
+// RunDir is a private directory that holds the sockets of this process's children.
 type RunDir struct {
 	*lockeddir.Dir
-	lastProcess atomic.Int64 // number of the newest process directory
+	lastProcess atomic.Int64 // number of the most recent process directory
 }
 
-// RunDirBases returns the directories in which NewRunDir may make a run directory: gdask
-// in the user's runtime directory (XDG_RUNTIME_DIR), some in /tmp, which always have a
-// short path, and one in the user's cache directory. Other users can take the names in /tmp.
-// Where nobody can write to /tmp, as in some containers, TMPDIR takes its place. Otherwise it does
-// not count: processes with another TMPDIR, such as jobs, would not find those of this one.
+// RunDirBases returns the candidate parent directories for NewRunDir: gdask in the user's
+// runtime directory (XDG_RUNTIME_DIR), several paths in /tmp, and one in the user's cache
+// directory. The /tmp paths are always short, but other users can take them. TMPDIR is
+// used only if /tmp is not writable, as in some containers, because processes with a
+// different TMPDIR, such as jobs, would not find the directory.
 func RunDirBases(runtimeDir string) (bases []string) {
 	if filepath.IsAbs(runtimeDir) && !belongsToOther(runtimeDir) {
 		bases = append(bases, filepath.Join(runtimeDir, "gdask"))
@@ -53,22 +53,25 @@ func RunDirBases(runtimeDir string) (bases []string) {
 	return bases
 }
 
-// belongsToOther reports whether a directory is another user's, as the runtime directory is after sudo -E. That user could
-// exchange what is made there, and could not use his own gdask directory any more.
+// belongsToOther reports whether dir is owned by another user, as the runtime directory
+// is after sudo -E. That user could replace anything we create there, and would be locked
+// out of their own gdask directory.
 func belongsToOther(dir string) bool {
 	st, err := os.Stat(dir)
 	return err == nil && OwnerUID(st) >= 0 && OwnerUID(st) != os.Getuid()
 }
 
-// machineID tells machines apart that share the user's home directory. It is short, as paths of sockets must be.
+// machineID distinguishes machines that share a home directory. It is short because
+// socket paths are limited in length.
 func machineID() string {
-	name, _ := os.Hostname() // without one, all machines without one share the directory
+	name, _ := os.Hostname() // machines without a hostname share one directory
 	hash := sha256.Sum256([]byte(name))
 	return hex.EncodeToString(hash[:4])
 }
 
-// existingFirst sorts the bases: those that are there come first. So the processes of a user agree on one, also when
-// another user had taken the first name and gives it back.
+// existingFirst moves the bases that already exist to the front. This keeps a user's
+// processes agreeing on one base even if another user takes the first name and later
+// frees it.
 func existingFirst(bases []string) []string {
 	var existing, others []string
 	for _, base := range bases {
@@ -81,8 +84,9 @@ func existingFirst(bases []string) []string {
 	return append(existing, others...)
 }
 
-// UserDir returns the private directory that all processes of this user on this machine share: the
-// first of the bases that exists and, if there is none, the first that can be made.
+// UserDir returns the private directory shared by all of the current user's processes on
+// this machine. It is the first base that exists or, failing that, the first that can be
+// created.
 func UserDir(bases ...string) (string, error) {
 	var errs []error
 	for _, base := range existingFirst(bases) {
@@ -95,7 +99,8 @@ func UserDir(bases ...string) (string, error) {
 	return "", noRunDir(errs)
 }
 
-// noRunDir returns the error for when there is no place for a run directory. errs has the reason for each place that was tried.
+// noRunDir returns the error reported when no base is usable. errs holds the failure for
+// each base.
 func noRunDir(errs []error) error {
 	err := fmt.Errorf("no directory for sockets: set XDG_RUNTIME_DIR to one with a short path to which this user (id %d) can write", os.Getuid())
 	for _, cause := range errs {
@@ -104,8 +109,9 @@ func noRunDir(errs []error) error {
 	return err
 }
 
-// NewRunDir makes a run directory in that of the bases which UserDir returns, or in the next one if it
-// cannot. It also removes the run directories there whose processes have ended without removing them.
+// NewRunDir creates a run directory in the base that UserDir would return, falling back
+// to the remaining bases. It also removes run directories left there by processes that
+// have exited.
 func NewRunDir(bases ...string) (*RunDir, error) {
 	var errs []error
 	for _, base := range existingFirst(bases) {
@@ -118,7 +124,7 @@ func NewRunDir(bases ...string) (*RunDir, error) {
 	return nil, noRunDir(errs)
 }
 
-// checkBase returns an error if the paths of sockets would be too long in the run directories of a base.
+// checkBase returns an error if socket paths under base would be too long.
 func checkBase(base string) error { return checkSocketPath(base + "/abcdef") }
 
 func makeBase(base string) error {
@@ -142,7 +148,7 @@ func newRunDir(base string) (*RunDir, error) {
 	return &RunDir{Dir: dir}, nil
 }
 
-// MakeProcessDir makes a directory for one child process.
+// MakeProcessDir creates a directory for one child process.
 func (d *RunDir) MakeProcessDir() (string, error) {
 	path := filepath.Join(d.Path(), "p"+strconv.FormatInt(d.lastProcess.Add(1), 10))
 	if err := os.Mkdir(path, 0o700); err != nil {
@@ -151,7 +157,7 @@ func (d *RunDir) MakeProcessDir() (string, error) {
 	return path, nil
 }
 
-// maxSocketPath returns how long the path of a unix socket may be.
+// maxSocketPath returns the maximum length of a Unix socket path.
 func maxSocketPath() int {
 	if runtime.GOOS == "linux" {
 		return 107
@@ -159,8 +165,7 @@ func maxSocketPath() int {
 	return 103
 }
 
-// checkSocketPath returns an error if the path of a run directory is too long for the
-// sockets in it.
+// checkSocketPath returns an error if socket paths in the run directory dir would be too long.
 func checkSocketPath(dir string) error {
 	if n, limit := len(dir)+SocketPathLength, maxSocketPath(); n > limit {
 		return fmt.Errorf("run directory %s: socket paths in it may have %d bytes, the limit is %d; choose one that is %d bytes shorter: %w",

@@ -67,9 +67,9 @@ func TestRunDirectoriesAreInTheUsersRuntimeDirectoryOrInTmp(t *testing.T) {
 	}
 }
 
-// sudo may keep the variable with the user's directory.
+// sudo may preserve the invoking user's XDG_RUNTIME_DIR.
 func TestTheRuntimeDirectoryOfAnotherUserIsNotUsed(t *testing.T) {
-	other := "/" // root's
+	other := "/" // owned by root
 	if os.Getuid() == 0 {
 		other = shortDir(t)
 		must(t, os.Chown(other, 12345, -1))
@@ -79,12 +79,12 @@ func TestTheRuntimeDirectoryOfAnotherUserIsNotUsed(t *testing.T) {
 	}
 }
 
-// Another user can make a directory of any name in /tmp, and remove it again.
+// Another user can create a directory with any name in /tmp and later remove it.
 func TestAllProcessesFindTheSameDirectoryWhateverOthersDo(t *testing.T) {
 	temp := shortDir(t)
 	bases := []string{temp + "/a", temp + "/b", temp + "/c"}
 	must(t, os.Mkdir(bases[0], 0o700))
-	must(t, os.Chmod(bases[0], 0o755)) // as good as another user's
+	must(t, os.Chmod(bases[0], 0o755)) // rejected just like another user's directory
 	if os.Getuid() == 0 {
 		must(t, os.Chown(bases[0], 12345, -1))
 	}
@@ -97,7 +97,7 @@ func TestAllProcessesFindTheSameDirectoryWhateverOthersDo(t *testing.T) {
 			t.Fatalf("%v, %v", d, err)
 		}
 		must(t, d.Close())
-		must(t, os.RemoveAll(bases[0])) // now the first name is free
+		must(t, os.RemoveAll(bases[0])) // frees the first name
 	}
 }
 

@@ -6,18 +6,19 @@ import (
 	"syscall"
 )
 
-// startedByNohup says that hang-ups were ignored when this process started: nohup or a parent wants
-// it to outlive its terminal. What it starts ignores them, too, as long as nobody here catches
-// them.
+// startedByNohup is true if SIGHUP was ignored at startup, meaning that nohup or the
+// parent wants this process to outlive its terminal. Children inherit that disposition as
+// long as we do not catch the signal.
 var startedByNohup = signal.Ignored(syscall.SIGHUP)
 
-// EndSignals returns the signals that ask a process to end in order: an interrupt, SIGTERM and,
-// unless nohup has started it, a hang-up, which comes when its terminal or SSH session closes.
+// EndSignals returns the signals that request a graceful shutdown: SIGINT, SIGTERM and,
+// unless the process was started by nohup, SIGHUP, which is sent when the terminal or SSH
+// session closes.
 func EndSignals() []os.Signal {
 	return append([]os.Signal{os.Interrupt, syscall.SIGTERM}, hangUps()...)
 }
 
-// hangUps has SIGHUP unless this process ignores it. Catching it would end that.
+// hangUps returns SIGHUP unless it is being ignored, since catching it would undo that.
 func hangUps() []os.Signal {
 	if startedByNohup {
 		return nil
@@ -25,10 +26,11 @@ func hangUps() []os.Signal {
 	return []os.Signal{syscall.SIGHUP}
 }
 
-// LeaveHangUpsToParent keeps a hang-up from ending this process, whose parent gets it too and ends
-// this one in order. Programs that it starts are not affected, as they would be by signal.Ignore.
+// LeaveHangUpsToParent prevents SIGHUP from terminating this process. The parent receives
+// the signal too and shuts this process down gracefully. Unlike signal.Ignore, it does
+// not affect child processes.
 func LeaveHangUpsToParent() {
-	if c := hangUps(); len(c) > 0 { // without signals, Notify would catch all
+	if c := hangUps(); len(c) > 0 { // Notify with no signals would catch all of them
 		signal.Notify(make(chan os.Signal, 1), c...)
 	}
 }

@@ -10,19 +10,19 @@ import (
 	"os/exec"
 )
 
-// errUnix is the error of every start on this system. It has no process groups, so that
-// nothing would guarantee the end of child processes.
+// errUnix is returned by every attempt to start a process. Without process groups, there
+// is no way to guarantee that child processes exit.
 var errUnix = errors.New("worker and plugin processes need a unix system; use worker class threadpool in this process")
 
-// Start fails on this system.
+// Start always fails on this platform.
 func Start(c Command) (*Process, error) {
 	return nil, &StartError{Name: c.Name, Reason: ReasonSpawn, Err: errUnix}
 }
 
-// Output fails on this system.
+// Output always fails on this platform.
 func Output(context.Context, *exec.Cmd) ([]byte, error) { return nil, errUnix }
 
-// OwnerUID returns -1, since the owner of a file is unknown on this system.
+// OwnerUID returns -1, since file ownership is not available on this platform.
 func OwnerUID(fs.FileInfo) int { return -1 }
 
 func waitWithoutReaping(int) {}
@@ -31,5 +31,5 @@ func signalGroup(int, os.Signal) {}
 
 func exitFrom(*os.ProcessState) Exit { return Exit{Code: -1} }
 
-// CanMake returns true, since this system does not tell.
+// CanMake returns true, since access cannot be checked on this platform.
 func CanMake(string) bool { return true }

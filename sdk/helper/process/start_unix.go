@@ -21,14 +21,14 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 )
 
-// File descriptors of a child process, after the standard ones.
+// File descriptors passed to a child in addition to stdin, stdout and stderr.
 const (
 	lifelineFD = 3
 	execFD     = 4
 )
 
-// Start checks the file and executes it. The process runs until it ends by itself or is
-// killed. The error is a *StartError.
+// Start verifies the executable and starts it. The process runs until it exits or is
+// killed. Any error is of type *StartError.
 func Start(c Command) (*Process, error) {
 	exe, err := openExecutable(c)
 	if err == nil {
@@ -45,8 +45,8 @@ func Start(c Command) (*Process, error) {
 	return nil, &StartError{Name: c.Name, Reason: reason, Err: withLimit(err)}
 }
 
-// execute executes the file in a process group of its own. Our ends of the pipes are
-// closed on exec, so that no other child inherits them.
+// execute starts exe in a new process group. Our ends of the pipes are close-on-exec, so
+// other children do not inherit them.
 func (c Command) execute(exe executable) (_ *Process, err error) {
 	files := &pipeEnds{}
 	defer func() { files.close(err) }()
@@ -79,7 +79,8 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 		cmd := &exec.Cmd{
 			Path: exe.path, Args: append([]string{cmp.Or(c.Argv0, exe.name)}, c.Args...), Env: append(slices.Clip(c.Env), LifelineEnv+"="+strconv.Itoa(lifelineFD)),
 			Stdout: stdoutW, Stderr: stderrW, ExtraFiles: []*os.File{theirs},
-			SysProcAttr: &syscall.SysProcAttr{Setpgid: !c.WithoutTerminal, Setsid: c.WithoutTerminal}, // a session begins with a group, too
+			// A new session also creates a new process group.
+			SysProcAttr: &syscall.SysProcAttr{Setpgid: !c.WithoutTerminal, Setsid: c.WithoutTerminal},
 		}
 		if c.Stdin != nil {
 			cmd.Stdin = c.Stdin
@@ -98,7 +99,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 	return p, nil
 }
 
-// withLimit adds which limit has prevented a start, if it was one.
+// withLimit annotates err with a hint if it was caused by a resource limit.
 func withLimit(err error) error {
 	switch {
 	case errors.Is(err, unix.EAGAIN):
@@ -111,14 +112,15 @@ func withLimit(err error) error {
 	return err
 }
 
-// How often a start is tried while the file is busy, and the pause in between.
+// Number of attempts and retry interval for starting a busy executable.
 const (
 	busyTries = 100
 	busyPause = 5 * time.Millisecond
 )
 
-// startCommand starts a command. A file that was written a moment ago is busy for as long as
-// another child, which was being started meanwhile, has it open: until that is executed.
+// startCommand starts a command, retrying on ETXTBSY. A file that was just written stays
+// busy if a concurrently forked child inherited the descriptor, until that child calls
+// exec.
 func startCommand(command func() *exec.Cmd) (*exec.Cmd, error) {
 	for try := 1; ; try++ {
 		cmd := command()
@@ -130,8 +132,8 @@ func startCommand(command func() *exec.Cmd) (*exec.Cmd, error) {
 	}
 }
 
-// pipeEnds are the files that connect parent and child. Once the child has been
-// executed, the parent closes the child's ends; if that failed, also its own.
+// pipeEnds holds the files that connect parent and child. The parent closes the child's
+// ends after the exec, and its own ends too if the exec failed.
 type pipeEnds struct{ parent, child []*os.File }
 
 func (p *pipeEnds) keep(f *os.File) { p.parent = append(p.parent, f) }
@@ -159,19 +161,19 @@ func (p *pipeEnds) close(err error) {
 	}
 }
 
-// signalGroup sends a signal to a process group. Its leader must not have been reaped yet:
-// the id may belong to another process afterwards.
+// signalGroup sends sig to a process group. The leader must not have been reaped, since
+// its PID could then be reused.
 func signalGroup(pid int, sig os.Signal) {
 	s, ok := sig.(syscall.Signal)
 	if !ok {
 		return
 	}
 	if err := unix.Kill(-pid, s); errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EPERM) {
-		_ = unix.Kill(pid, s) // darwin returns EPERM for a group in which all have ended
+		_ = unix.Kill(pid, s) // macOS returns EPERM if every process in the group has exited
 	}
 }
 
-// exitFrom reads how a process ended.
+// exitFrom converts a ProcessState to an Exit.
 func exitFrom(st *os.ProcessState) Exit {
 	if st == nil {
 		return Exit{Code: -1}
@@ -189,7 +191,7 @@ func exitFrom(st *os.ProcessState) Exit {
 	return e
 }
 
-// OwnerUID returns the user id of a file's owner, or -1 if it is unknown.
+// OwnerUID returns the UID of a file's owner, or -1 if it is unknown.
 func OwnerUID(st fs.FileInfo) int {
 	if sys, ok := st.Sys().(*syscall.Stat_t); ok {
 		return int(sys.Uid)
@@ -197,7 +199,7 @@ func OwnerUID(st fs.FileInfo) int {
 	return -1
 }
 
-// CanMake reports whether this user can write to a directory, or can make it if there is none.
+// CanMake reports whether the current user can write to dir, or create it if it does not exist.
 func CanMake(dir string) bool {
 	for errors.Is(unix.Access(dir, unix.F_OK), unix.ENOENT) && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// waitWithoutReaping returns when the process has ended. It does not reap it, so
-// that the id, which is also that of the process group, is not given away.
+// waitWithoutReaping blocks until the process exits. It does not reap the process, so the
+// PID, which is also the process group ID, cannot be reused.
 func waitWithoutReaping(pid int) {
 	kq, err := unix.Kqueue()
 	if err != nil {
@@ -22,7 +22,7 @@ func waitWithoutReaping(pid int) {
 	for {
 		_, err := unix.Kevent(kq, ev[:], ev[:], nil)
 		if !errors.Is(err, unix.EINTR) {
-			return // it has ended, perhaps before the call
+			return // exited, possibly before this call
 		}
 	}
 }

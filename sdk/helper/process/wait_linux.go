@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// waitWithoutReaping returns when the process has ended. It does not reap it, so
-// that the id, which is also that of the process group, is not given away.
+// waitWithoutReaping blocks until the process exits. It does not reap the process, so the
+// PID, which is also the process group ID, cannot be reused.
 func waitWithoutReaping(pid int) {
 	for {
 		err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil)

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// Function has the samples of one function, wherever it was called.
+// Function holds the samples of one function, aggregated over all call sites.
 type Function struct {
 	Name, File string
-	Own        int64 // samples that have found the function itself
-	Total      int64 // samples that have found it, or what it had called
+	Own        int64 // samples in the function itself
+	Total      int64 // samples in the function or its callees
 }
 
-// Functions returns all functions, those that took the most time themselves first.
+// Functions returns all functions in descending order of self time.
 func (t *Tree) Functions() []Function {
 	rows := map[string]*Function{}
 	t.addFunctions(rows, map[string]bool{})
@@ -27,7 +27,8 @@ func (t *Tree) Functions() []Function {
 	return all
 }
 
-// addFunctions adds up the samples of each function. callers are those that have not returned, so that recursive ones count once.
+// addFunctions sums the samples of each function. callers holds the functions on the
+// current stack, so that recursive calls are counted once.
 func (t *Tree) addFunctions(rows map[string]*Function, callers map[string]bool) {
 	for _, c := range t.children {
 		name, file, _ := c.Describe()

@@ -6,25 +6,27 @@ import (
 	"strconv"
 )
 
-// Goroutines are some goroutines of this process that are at the same place.
+// Goroutines is a group of goroutines with identical stacks.
 type Goroutines struct {
 	Count int
-	Label string    // the value of the label that was asked for; "" when they do not have it
-	Stack []uintptr // program counters, those of the innermost call first; valid until the next call of Read
+	Label string    // value of the requested label, or "" if it is not set
+	Stack []uintptr // program counters, innermost first; valid until the next Read
 }
 
-// Reader finds out what the goroutines of this process do. They are stopped for a moment only, however many there are.
+// Reader samples the goroutines of this process. It stops the world only briefly,
+// regardless of their number.
 type Reader struct {
-	label  []byte // as the text has it
+	label  []byte // label key as it appears in the profile text
 	text   bytes.Buffer
 	all    []Goroutines
 	stacks []uintptr
 }
 
-// NewReader returns a reader that tells the values of a label, see [pprof.SetGoroutineLabels].
+// NewReader returns a Reader that reports the values of the given label. See
+// [pprof.SetGoroutineLabels].
 func NewReader(label string) *Reader { return &Reader{label: []byte(strconv.Quote(label) + `:"`)} }
 
-// Read returns all goroutines. It takes some microseconds for each.
+// Read returns all goroutines. It takes a few microseconds per goroutine.
 func (r *Reader) Read() ([]Goroutines, error) {
 	r.text.Reset()
 	if err := pprof.Lookup("goroutine").WriteTo(&r.text, 1); err != nil {
@@ -42,7 +44,7 @@ func (r *Reader) Read() ([]Goroutines, error) {
 	return r.all, nil
 }
 
-// readStack reads a line such as "2 @ 0x47b0ce 0x4f1c2a".
+// readStack parses a line such as "2 @ 0x47b0ce 0x4f1c2a".
 func (r *Reader) readStack(line []byte) {
 	count, counters, _ := bytes.Cut(line, []byte(" @ "))
 	n, err := strconv.Atoi(string(count))
@@ -58,7 +60,8 @@ func (r *Reader) readStack(line []byte) {
 	r.all = append(r.all, Goroutines{Count: n, Stack: r.stacks[start:len(r.stacks):len(r.stacks)]})
 }
 
-// readLabel reads the value in a line such as `# labels: {"name":"value", "other":"x"}`.
+// readLabel extracts the label's value from a line such as `# labels: {"name":"value",
+// "other":"x"}`.
 func (r *Reader) readLabel(line []byte) string {
 	_, value, _ := bytes.Cut(line, r.label)
 	value, _, _ = bytes.Cut(value, []byte(`"`))

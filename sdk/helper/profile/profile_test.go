@@ -15,7 +15,7 @@ import (
 
 func nameOf(pc uintptr) string { return runtime.FuncForPC(pc - 1).Name() }
 
-// waitHere waits until c is closed.
+// waitHere blocks until c is closed.
 func waitHere(c chan struct{}) { <-c }
 
 func TestGoroutinesAreFoundWithTheirLabels(t *testing.T) {
@@ -44,7 +44,7 @@ func TestGoroutinesAreFoundWithTheirLabels(t *testing.T) {
 		if t.Context().Err() != nil || found["7"] > 1 {
 			t.Fatalf("got %v", found)
 		}
-		runtime.Gosched() // they have not begun
+		runtime.Gosched() // the goroutines have not started yet
 	}
 }
 
@@ -57,7 +57,7 @@ func TestSamplesAreChosenByTimeAndGroup(t *testing.T) {
 	}
 	s := profile.NewSamples(5, func(stack []uintptr) []profile.Call { return calls[stack[0]] })
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
-	s.Add(at(0), 100, "old", []uintptr{1}) // makes room for the last one
+	s.Add(at(0), 100, "old", []uintptr{1}) // evicted by the last sample
 	s.Add(at(1), 1, "sum", []uintptr{1})
 	s.Add(at(2), 2, "sum", []uintptr{2})
 	s.Add(at(3), 50, "sum", []uintptr{3})

@@ -10,15 +10,15 @@ import (
 	"github.com/gdask/gdask/sdk/helper/ring"
 )
 
-// Call is a function that has been called and has not returned yet.
+// Call is a stack frame.
 type Call struct {
-	Function string // with its package, such as "example.com/x.(*Server).Run"
+	Function string // package-qualified name, such as "example.com/x.(*Server).Run"
 	File     string
-	Line     int // at which it was
+	Line     int // line being executed
 }
 
-// Calls returns the functions that were called in a stack, the innermost call first, without those of the runtime in which the goroutine was. waits says that it
-// waited there.
+// Calls returns the frames of a stack, innermost first, omitting the runtime frames at
+// the top. waits reports whether the goroutine was blocked.
 func Calls(stack []uintptr) (calls []Call, waits bool) {
 	frames := runtime.CallersFrames(stack)
 	for more := true; more; {
@@ -35,7 +35,7 @@ func Calls(stack []uintptr) (calls []Call, waits bool) {
 	return calls, waits
 }
 
-// CallsIfBusy returns the functions that were called in a stack, and none when the goroutine waited.
+// CallsIfBusy is like Calls, but returns nil if the goroutine was blocked.
 func CallsIfBusy(stack []uintptr) []Call {
 	calls, waits := Calls(stack)
 	if waits {
@@ -44,36 +44,37 @@ func CallsIfBusy(stack []uintptr) []Call {
 	return calls
 }
 
-// Samples are the latest stacks that were found. Equal ones take little memory.
+// Samples holds the most recently sampled stacks. Identical stacks share memory.
 type Samples struct {
 	calls   func(stack []uintptr) []Call
 	samples ring.Ring[sample]
 	size    int
-	stacks  map[uint64]*foundStack // by the hash of their program counters
+	stacks  map[uint64]*foundStack // keyed by hash of the program counters
 }
 
 type sample struct {
 	time  int64 // Unix nanoseconds
-	count int64 // goroutines with this stack
+	count int64 // number of goroutines with this stack
 	group string
 	stack *foundStack
 }
 
-// foundStack has the innermost call first.
+// foundStack holds the frames of a stack, innermost first.
 type foundStack struct{ calls []Call }
 
-// NewSamples returns Samples that keep at most n stacks. calls returns the part of a stack that is of interest, the innermost call first; stacks for
-// which it returns none do not count.
+// NewSamples returns a Samples that retains at most n stacks. calls returns the relevant
+// frames of a stack, innermost first. Stacks for which it returns no frames are ignored.
 func NewSamples(n int, calls func(stack []uintptr) []Call) *Samples {
 	return &Samples{calls: calls, samples: ring.New[sample](n), size: n, stacks: map[uint64]*foundStack{}}
 }
 
-// Add adds count goroutines that belong to a group and have the same stack: program counters as [runtime.Callers] returns them.
+// Add records count goroutines in group with the given stack, which holds program
+// counters as returned by [runtime.Callers].
 func (s *Samples) Add(now time.Time, count int, group string, stack []uintptr) {
 	id := hash(stack)
 	found := s.stacks[id]
 	if found == nil {
-		if len(s.stacks) >= s.size { // most of them are in no sample any more
+		if len(s.stacks) >= s.size { // most are no longer referenced by any sample
 			clear(s.stacks)
 		}
 		found = &foundStack{s.calls(stack)}
@@ -95,7 +96,8 @@ func hash(stack []uintptr) uint64 {
 	return h.Sum64()
 }
 
-// Tree returns the samples of a group that were taken between two times. A zero time is no limit, and "" stands for all groups.
+// Tree returns a profile of the samples taken for group between start and stop. A zero
+// time means no bound, and an empty group matches all groups.
 func (s *Samples) Tree(start, stop time.Time, group string) *Tree {
 	first, last := int64(math.MinInt64), int64(math.MaxInt64)
 	if !start.IsZero() {

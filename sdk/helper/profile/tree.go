@@ -1,5 +1,6 @@
-// Package profile says in which functions programs spend their time. A profile counts how often a program was found in each function, in the form of
-// Dask's profiles, so that those of Go and Python can be added up.
+// Package profile records where programs spend their time. A profile counts the samples
+// taken in each function. It uses Dask's profile format, so that Go and Python profiles
+// can be merged.
 package profile
 
 import (
@@ -14,22 +15,22 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxDepth is the depth of calls that is read. Dask's workers record 100.
+// maxDepth limits the call depth of a decoded profile. Dask workers record 100 levels.
 const maxDepth = 1000
 
 var errTooDeep = errors.New("the profile has more than 1000 calls inside of each other")
 
-// Tree is a function in a profile, with the functions that it has called. The root stands for the
-// whole program.
+// Tree is a node in a profile: a function and its callees. The root represents the whole
+// program.
 type Tree struct {
 	identifier  string
-	description []byte // msgpack of a map with filename, name, line_number and line
-	count       int64  // number of samples that have found the function
+	description []byte // msgpack map with filename, name, line_number and line
+	count       int64  // number of samples that include the function
 	names       []string
-	children    map[string]*Tree // by identifier; names has their order
+	children    map[string]*Tree // keyed by identifier; names gives the order
 }
 
-// New returns a profile without samples.
+// New returns an empty profile.
 func New() *Tree { return &Tree{identifier: "root", description: describe("", "", 0)} }
 
 func describe(file, function string, line int) []byte {
@@ -40,7 +41,8 @@ func describe(file, function string, line int) []byte {
 	return msgp.AppendString(msgp.AppendString(b, "line"), "")
 }
 
-// add adds samples of one stack, whose innermost call is the first. If the outermost function has no name of its own, it gets that of the group.
+// add records count samples of a stack, given innermost first. If the outermost function
+// is anonymous, it is named after the group.
 func (t *Tree) add(group string, calls []Call, count int64) {
 	t.count += count
 	for i := range slices.Backward(calls) {
@@ -61,7 +63,8 @@ func (t *Tree) add(group string, calls []Call, count int64) {
 // Count returns the number of samples.
 func (t *Tree) Count() int64 { return t.count }
 
-// Describe returns the name of the function without its package, its file, and a line in it where it was found. They are "" and 0 for the root.
+// Describe returns the function's unqualified name, its file, and a line at which it was
+// sampled. It returns zero values for the root.
 func (t *Tree) Describe() (name, file string, line int) {
 	description := wire.Opaque{Raw: t.description}
 	text := func(field string) string {
@@ -69,11 +72,11 @@ func (t *Tree) Describe() (name, file string, line int) {
 		return value.Text()
 	}
 	number, _ := description.Field("line_number")
-	line, _, _ = msgp.ReadIntBytes(number.Raw) // 0 when a worker sends something else
+	line, _, _ = msgp.ReadIntBytes(number.Raw) // 0 if a worker sends a non-integer
 	return text("name"), text("filename"), line
 }
 
-// Callees returns the functions that this one has called, those with the most samples first.
+// Callees returns the functions called by t, in descending order of samples.
 func (t *Tree) Callees() []*Tree {
 	all := make([]*Tree, len(t.names))
 	for i, name := range t.names {
@@ -83,7 +86,7 @@ func (t *Tree) Callees() []*Tree {
 	return all
 }
 
-// child returns the function with that identifier. It adds one if there is none.
+// child returns the callee with the given identifier, adding it if necessary.
 func (t *Tree) child(identifier string, description []byte) *Tree {
 	c := t.children[identifier]
 	if c == nil {
@@ -97,7 +100,7 @@ func (t *Tree) child(identifier string, description []byte) *Tree {
 	return c
 }
 
-// Add adds the samples of another profile.
+// Add merges the samples of other into t.
 func (t *Tree) Add(other *Tree) {
 	t.count += other.count
 	for _, name := range other.names {
@@ -106,10 +109,11 @@ func (t *Tree) Add(other *Tree) {
 	}
 }
 
-// Subtract removes the samples of another profile, as far as this one has them. Those that have found no function go as well.
+// Subtract removes the samples of other from t, stopping at zero. It also drops samples
+// that are not attributed to any function.
 func (t *Tree) Subtract(other *Tree) { t.count = t.subtractCallees(other) }
 
-// subtractCallees returns the samples that are left in them.
+// subtractCallees subtracts other from the callees of t and returns their remaining samples.
 func (t *Tree) subtractCallees(other *Tree) (left int64) {
 	t.names = slices.DeleteFunc(t.names, func(name string) bool {
 		c := t.children[name]
@@ -124,8 +128,9 @@ func (t *Tree) subtractCallees(other *Tree) (left int64) {
 	return left
 }
 
-// Below returns the profile as if a function with this name had called all others, unless that is so already. Functions in files
-// that are hidden count as a part of their callers.
+// Below returns the profile nested under a single top-level function with the given name,
+// unless it already has that shape. Functions in hidden files are folded into their
+// callers.
 func (t *Tree) Below(name string, hidden func(file string) bool) *Tree {
 	root, top := New(), New()
 	top.addCallees(t, hidden)
@@ -157,7 +162,7 @@ func (t *Tree) addCallees(other *Tree, hidden func(file string) bool) {
 	}
 }
 
-// Decode reads a profile that a worker has sent.
+// Decode decodes a profile sent by a worker.
 func Decode(o wire.Opaque) (*Tree, error) {
 	t := New()
 	if _, err := t.decode(o.Raw, 0); err != nil {
@@ -204,7 +209,7 @@ func (t *Tree) decodeChildren(b []byte, depth int) ([]byte, error) {
 	return b, err
 }
 
-// MarshalMsg implements msgp.Marshaler, so that a profile can be an answer.
+// MarshalMsg implements msgp.Marshaler, so that a profile can be sent as a response.
 func (t *Tree) MarshalMsg(b []byte) ([]byte, error) {
 	b = msgp.AppendMapHeader(b, 4)
 	b = msgp.AppendString(b, "description")

@@ -16,7 +16,7 @@ func TestAPartOfAProfileGetsTheNameOfItsKind(t *testing.T) {
 	all, part := New(), New()
 	all.add("", stack("inc", "call"), 5)
 	all.add("", stack("dec", "call"), 3)
-	part.add("", stack("inc", "call"), 6) // it was asked for a moment later
+	part.add("", stack("inc", "call"), 6) // sampled slightly later
 	all.Subtract(part)
 	hidden := func(file string) bool { return file == "call" }
 	named := part.Below("load", hidden)

@@ -13,23 +13,24 @@ import (
 )
 
 const (
-	// barInterval is the least time between two frames on a terminal, and lineInterval that between two lines elsewhere.
+	// barInterval is the minimum time between frames on a terminal, and lineInterval the
+	// minimum time between lines on other writers.
 	barInterval  = 100 * time.Millisecond
 	lineInterval = 5 * time.Second
 )
 
-// Display shows the progress of tasks on one writer. Its methods may be called at the same time.
+// Display shows task progress on a writer. It is safe for concurrent use.
 type Display struct {
 	w       io.Writer
-	size    func() (width, height int) // of the terminal; nil when w is none
+	size    func() (width, height int) // terminal size; nil if w is not a terminal
 	started time.Time
 
 	mu      sync.Mutex
 	kinds   []Kind
 	shownAt time.Time
-	line    string // the last one, when w is no terminal
-	bars    int    // lines above the cursor that the next frame replaces
-	partial []byte // of a line that was written to the display
+	line    string // last line written, if w is not a terminal
+	bars    int    // lines above the cursor that the next frame overwrites
+	partial []byte // incomplete line buffered by Write
 }
 
 // New returns a display that draws bars if w is a terminal, and otherwise writes a line every few seconds.
@@ -50,7 +51,8 @@ func New(w io.Writer, now time.Time) *Display {
 // IsTerminal reports whether the display draws bars.
 func (d *Display) IsTerminal() bool { return d.size != nil }
 
-// Show shows the state of the tasks, unless something was shown just before. The slice must not be changed afterwards.
+// Show updates the task counts and redraws, unless the last draw was too recent. The
+// caller must not modify kinds afterward.
 func (d *Display) Show(kinds []Kind, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -60,7 +62,7 @@ func (d *Display) Show(kinds []Kind, now time.Time) {
 		interval = barInterval
 	}
 	from := d.shownAt
-	if from.IsZero() && d.size == nil { // what is fast needs no lines but the last one
+	if from.IsZero() && d.size == nil { // short runs print only the final line
 		from = d.started
 	}
 	if len(kinds) > 0 && now.Sub(from) >= interval {
@@ -68,7 +70,7 @@ func (d *Display) Show(kinds []Kind, now time.Time) {
 	}
 }
 
-// End shows the last state, which stays. Nothing may follow.
+// End draws the final state and leaves it on screen. The display must not be used afterward.
 func (d *Display) End(now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -81,7 +83,7 @@ func (d *Display) End(now time.Time) {
 	}
 }
 
-// draw writes a frame or a line. The caller holds d.mu.
+// draw writes a frame or a line. The caller must hold d.mu.
 func (d *Display) draw(now time.Time) {
 	d.shownAt = now
 	if d.size == nil {
@@ -95,14 +97,15 @@ func (d *Display) draw(now time.Time) {
 	d.frame(nil, now)
 }
 
-// Escape sequences of terminals.
+// ANSI escape sequences.
 const (
 	cursorUp   = "\x1b[%dA"
-	eraseLine  = "\x1b[K" // from the cursor on
+	eraseLine  = "\x1b[K" // from the cursor to the end of the line
 	eraseBelow = "\x1b[J"
 )
 
-// frame replaces the bars by a text and new bars, in one call of Write so that nothing flickers. The caller holds d.mu.
+// frame overwrites the bars with above, followed by new bars. It uses a single Write to
+// avoid flicker. The caller must hold d.mu.
 func (d *Display) frame(above []byte, now time.Time) {
 	var b bytes.Buffer
 	if d.bars > 0 {
@@ -115,7 +118,7 @@ func (d *Display) frame(above []byte, now time.Time) {
 	width, height := d.size()
 	var lines []string
 	if len(d.kinds) > 0 {
-		lines = Bars(d.kinds, now.Sub(d.started), width-1, height-1) // a full line could begin the next one
+		lines = Bars(d.kinds, now.Sub(d.started), width-1, height-1) // a full-width line could wrap
 	}
 	for _, line := range lines {
 		b.WriteString(line + eraseLine + "\n")
@@ -125,7 +128,8 @@ func (d *Display) frame(above []byte, now time.Time) {
 	_, _ = d.w.Write(b.Bytes()) // there is nowhere to report an error
 }
 
-// Write writes whole lines above the bars, so that others can write to the same terminal. It keeps the last line until its end has come.
+// Write prints complete lines above the bars, so that other output can share the
+// terminal. It buffers a trailing partial line until its newline arrives.
 func (d *Display) Write(p []byte) (int, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -139,7 +143,7 @@ func (d *Display) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// writeAbove writes whole lines. The caller holds d.mu.
+// writeAbove writes complete lines above the bars. The caller must hold d.mu.
 func (d *Display) writeAbove(lines []byte) {
 	if d.size == nil {
 		_, _ = d.w.Write(lines)

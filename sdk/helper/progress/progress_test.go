@@ -42,7 +42,7 @@ add      [############               ]  450/1000
 	}
 }
 
-// screen shows what a terminal would, for the sequences that displays use.
+// screen emulates a terminal for the escape sequences that Display uses.
 func screen(t *testing.T, output string) string {
 	t.Helper()
 	lines, row, column := []string{""}, 0, 0

@@ -1,4 +1,5 @@
-// Package progress shows how far tasks are: as bars that change in place on a terminal, and as lines elsewhere.
+// Package progress displays task progress, as bars that update in place on a terminal and
+// as plain lines elsewhere.
 package progress
 
 import (
@@ -10,21 +11,21 @@ import (
 	"unicode/utf8"
 )
 
-// Kind counts the tasks of one kind.
+// Kind holds the task counts for one task prefix.
 type Kind struct {
 	Name  string
 	Total int
-	Done  int // also those that have failed
-	Erred int // those that have failed
+	Done  int // completed tasks, including failures
+	Erred int // failed tasks
 }
 
 const (
-	maxBar = 40 // columns of a bar at most
-	minBar = 5  // narrower ones are left out
+	maxBar = 40 // maximum bar width in columns
+	minBar = 5  // narrower bars are omitted
 )
 
-// Bars returns a line for each kind that fits into a terminal of that size. When there are too many kinds, the last line counts
-// the others.
+// Bars returns one line per task prefix, fitted to a terminal of the given size. If there
+// are too many prefixes, the last line aggregates the rest.
 func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
 	kinds = limit(kinds, max(1, height))
 	names, numbers, nameWidth, numberWidth := make([]string, len(kinds)), make([]string, len(kinds)), 0, 0
@@ -47,7 +48,7 @@ func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
 	return lines
 }
 
-// limit joins the last kinds when there are more than n. Unfinished ones come first then.
+// limit reduces kinds to n entries by moving unfinished ones to the front and merging the tail.
 func limit(kinds []Kind, n int) []Kind {
 	if len(kinds) <= n {
 		return kinds
@@ -61,7 +62,7 @@ func limit(kinds []Kind, n int) []Kind {
 	return append(kinds[:n-1], others)
 }
 
-// bar draws the successful part as # and the failed one as x.
+// bar draws successful tasks as # and failed tasks as x.
 func (k *Kind) bar(width int) string {
 	done := width * k.Done / max(k.Total, 1)
 	erred := width * k.Erred / max(k.Total, 1)
@@ -79,7 +80,7 @@ func (k *Kind) numbers() string {
 	return text
 }
 
-// Line returns all kinds on one line, for files and pipes.
+// Line formats all task prefixes on one line, for files and pipes.
 func Line(kinds []Kind, elapsed time.Duration) string {
 	parts := make([]string, len(kinds))
 	for i, k := range kinds {
@@ -95,7 +96,7 @@ func round(d time.Duration) time.Duration {
 	return d.Round(time.Second)
 }
 
-// shorten cuts a text that is too long, and marks the place.
+// shorten truncates text to width, ending it with an ellipsis.
 func shorten(text string, width int) string {
 	if utf8.RuneCountInString(text) <= width {
 		return text

@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// ReadOrCreateFile returns the text of a file. If there is none, it makes one with a random text that
-// only this user can read. Several processes may do so at once; all get the same text.
+// ReadOrCreateFile returns the contents of a file. If the file does not exist, it is
+// created with a random string and made readable only by the current user. Processes that
+// call it concurrently all get the same string.
 func ReadOrCreateFile(path string) (string, error) {
 	b, err := os.ReadFile(path)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -25,7 +26,7 @@ func ReadOrCreateFile(path string) (string, error) {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return "", err
 	}
-	if err := os.Link(f.Name(), path); err != nil && !errors.Is(err, fs.ErrExist) { // complete from its first moment on
+	if err := os.Link(f.Name(), path); err != nil && !errors.Is(err, fs.ErrExist) { // publish the file atomically
 		return "", err
 	}
 	b, err = os.ReadFile(path)

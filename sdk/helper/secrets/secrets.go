@@ -1,4 +1,4 @@
-// Package secrets keeps passwords and the like out of what is printed and dumped.
+// Package secrets redacts passwords and other secrets from output and dumps.
 package secrets
 
 import (
@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// names is what the names of secret values contain, as a regular expression.
+// names is a regular expression for substrings that mark a name as secret.
 const names = `password|passwd|secret|token|credential|authorization|cookie|(?:api|access|private)[-_]?key`
 
 var (
@@ -14,34 +14,36 @@ var (
 	tlsKeys     = regexp.MustCompile(`(?i)(?:^|[._-])tls[._-](?:.*[._-])?key$`) // tls.scheduler.key, tls_client_key
 )
 
-// Redacted stands for a secret.
+// Redacted is the placeholder that replaces a secret.
 const Redacted = "<redacted>"
 
-// IsSecret reports whether the value of a key is secret. The names of the mappings that it is in come before
-// its own name, with dots: a key below "tls" is a private one. Of the others only the last name counts. The path of
-// a file with a secret, such as token-file, is none.
+// IsSecret reports whether the key at the given dotted path holds a secret. Only the last
+// element of the path is considered, except that a key nested under "tls" is treated as a
+// private key. Keys that hold the path to a secret, such as token-file, are not secret.
 func IsSecret(path string) bool {
 	name := path[strings.LastIndexByte(path, '.')+1:]
 	return secretNames.MatchString(name) && !strings.HasSuffix(name, "-file") || tlsKeys.MatchString(path)
 }
 
-// secretTexts are secrets inside of a text, and what is written in their place.
+// secretTexts lists patterns for secrets embedded in strings, with their replacements.
 var secretTexts = []struct {
 	pattern *regexp.Regexp
 	text    string
 }{
 	{regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|$)`), Redacted},
-	{regexp.MustCompile(`(://[^\s/?#:@]*:)[^\s/?#]*@`), "${1}" + Redacted + "@"},                                   // redis://user:password@host
-	{regexp.MustCompile(`(://[^\s/?#:@]*:)(?:[^\s/?#,]*[^\s/?#,\d][^\s/?#,]*)[/?#]\S*@`), "${1}" + Redacted + "@"}, // the same with a slash in it; host:80/@ has none
-	{regexp.MustCompile(`(?i)(https?://)[^\s/?#:@]+@`), "${1}" + Redacted + "@"},                                   // https://token@host
-	// password=x, Pwd=x y; and "password": "x". What follows an unquoted value up to the next space is hidden, too.
+	{regexp.MustCompile(`(://[^\s/?#:@]*:)[^\s/?#]*@`), "${1}" + Redacted + "@"}, // redis://user:password@host
+	// Matches a password that contains a slash, but not host:80/@.
+	{regexp.MustCompile(`(://[^\s/?#:@]*:)(?:[^\s/?#,]*[^\s/?#,\d][^\s/?#,]*)[/?#]\S*@`), "${1}" + Redacted + "@"},
+	{regexp.MustCompile(`(?i)(https?://)[^\s/?#:@]+@`), "${1}" + Redacted + "@"}, // https://token@host
+	// Matches password=x, Pwd=x y; and "password": "x". An unquoted value is redacted up
+	// to the next space.
 	{regexp.MustCompile(`(?i)((?:` + names + `|;\s*pwd)[\w.-]*(?:\s*=\s*|["']\s*:\s*))(?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^;\n]*(;)|\S+)`),
 		"${1}" + Redacted + "${2}"},
 	{regexp.MustCompile(`(?i)(^|\s)(--?[\w-]*(?:` + names + `)[\w-]*\s+)\S+`), "${1}${2}" + Redacted}, // --password x
 }
 
-// RedactText returns a text with the secrets in it redacted: passwords in connection strings, URLs and
-// command lines, and private keys in PEM.
+// RedactText redacts the secrets in text: passwords in connection strings, URLs and
+// command lines, and PEM private keys.
 func RedactText(text string) string {
 	for _, s := range secretTexts {
 		text = s.pattern.ReplaceAllString(text, s.text)
@@ -49,11 +51,11 @@ func RedactText(text string) string {
 	return text
 }
 
-// Redact returns v with the secrets inside of its mappings, lists and texts redacted. What
-// it changes are copies.
+// Redact returns v with the secrets in its maps, slices and strings redacted. It does not
+// modify v.
 func Redact(v any) any { return redact("", v) }
 
-// redact is Redact for what is in the mapping at path.
+// redact implements Redact for the value at path.
 func redact(path string, v any) any {
 	switch x := v.(type) {
 	case string:

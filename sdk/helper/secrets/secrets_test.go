@@ -38,7 +38,7 @@ func TestSecretsInsideOfTextsAreRedacted(t *testing.T) {
 		"serve --token hush --port 1":               "serve --token " + r + " --port 1",
 		"cert\n-----BEGIN EC PRIVATE KEY-----\nhush\n-----END EC PRIVATE KEY-----\nmore": "cert\n" + r + "\nmore",
 		"-----BEGIN PRIVATE KEY-----\nhush":                                              r,
-		// without secrets
+		// No secrets.
 		"tcp://host:8786": "tcp://host:8786", "http://host:80/a@b": "http://host:80/a@b", "ssh://git@host/x": "ssh://git@host/x",
 		"/home/me/tokens": "/home/me/tokens", "-----BEGIN CERTIFICATE-----\nx": "-----BEGIN CERTIFICATE-----\nx", "a=b; c=d": "a=b; c=d",
 	} {

@@ -10,30 +10,34 @@ import (
 	"time"
 )
 
-// Garbage collection finds out which memory is free. Go starts one after it has allocated much itself. That says nothing about
-// shared memory, which is used again without an allocation, nor about a process that has become idle and still has the memory of
-// its last values. So this package starts collections, too.
+// Unused memory is found by the garbage collector, which the runtime triggers based on
+// its own allocations. That misses shared memory, which is reused without allocating, and
+// idle processes that still hold the memory of their last values. This package therefore
+// triggers collections too.
 
 const (
-	// checkInterval is the time between two looks at what could be given back.
+	// checkInterval is the interval between checks for memory to release.
 	checkInterval = time.Second
-	// minTaken is how much memory callers get at least between two collections, unless they stop.
+	// minTaken is the minimum number of bytes handed out between collections while
+	// callers are active.
 	minTaken = 64 << 20
-	// scanFactor is how many bytes of shared memory are worth as much as one byte of other memory that a collection reads.
+	// scanFactor limits the cost of collections: one must cover at least 1 byte of shared
+	// memory for every scanFactor bytes that it scans.
 	scanFactor = 4
 )
 
-// collector decides when to start a garbage collection. The lock of the pool guards it.
+// collector decides when to trigger a garbage collection. It is guarded by the pool's lock.
 type collector struct {
-	inUseBytes int // of the segments in inUse
-	taken      int // bytes that callers got since the last collection
+	inUseBytes int // total size of the segments in inUse
+	taken      int // bytes handed out since the last collection
 	collecting bool
-	quiet      uint        // checks since callers last got memory
-	check      *time.Timer // runs while the process has segments
+	quiet      uint        // number of checks since memory was last handed out
+	check      *time.Timer // active while the process has segments
 }
 
-// countTaken is called when callers get memory. It starts a collection once they got as much as was in use
-// after the last one, which is also Go's rule for its own memory.
+// countTaken records that memory was handed out. Like the Go runtime, it triggers a
+// collection once the amount handed out matches what was in use after the previous
+// collection.
 func (p *pool) countTaken(size int) {
 	p.inUseBytes += size
 	p.taken += size
@@ -47,40 +51,42 @@ func (p *pool) countTaken(size int) {
 	}
 }
 
-// isWorthCollecting compares an amount of shared memory with the work of a collection.
+// isWorthCollecting reports whether size bytes of shared memory justify the cost of a
+// collection.
 func isWorthCollecting(size int) bool {
 	scanned := []metrics.Sample{{Name: "/gc/scan/total:bytes"}}
 	metrics.Read(scanned)
 	return uint64(size) >= scanned[0].Value.Uint64()/scanFactor
 }
 
-// FreeOSMemory is debug.FreeOSMemory, and also gives back shared memory that would be kept to be used again. For some seconds no such
-// memory is kept.
+// FreeOSMemory is like debug.FreeOSMemory, but also releases the shared memory cached for
+// reuse and suspends caching for a few seconds.
 func FreeOSMemory() {
 	FreeUnused()
 	debug.FreeOSMemory()
 	waitForFinalizers()
 }
 
-// FreeUnused gives back shared memory that is kept to be used again. For two seconds, none is kept any more. It does not look for unused
-// memory, so it takes no time when there is none.
+// FreeUnused releases the shared memory cached for reuse and suspends caching for two
+// seconds. It does not run a collection, so it is cheap when nothing is cached.
 func FreeUnused() {
 	process.mu.Lock()
 	defer process.mu.Unlock()
 	process.keepNothing()
 }
 
-// keepNothing is FreeUnused for callers that hold the lock.
+// keepNothing implements FreeUnused. The caller must hold p.mu.
 func (p *pool) keepNothing() {
 	p.scarceUntil = time.Now().Add(2 * checkInterval)
 	p.trimFree()
 }
 
-// maxFinalizerWait is the longest time that FreeOSMemory waits for finalizers. Those of other packages may block.
+// maxFinalizerWait limits how long FreeOSMemory waits for finalizers, since other
+// packages' finalizers may block.
 const maxFinalizerWait = 100 * time.Millisecond
 
-// waitForFinalizers waits until the finalizers have run that a garbage collection has found. They give unused shared memory back, which
-// would otherwise still be measured as memory of this process.
+// waitForFinalizers waits for the queued finalizers to run. They release unused shared
+// memory, which would otherwise still count toward this process's memory usage.
 func waitForFinalizers() {
 	m := []metrics.Sample{{Name: "/gc/finalizers/queued:finalizers"}, {Name: "/gc/finalizers/executed:finalizers"}}
 	metrics.Read(m)
@@ -106,7 +112,8 @@ func (p *pool) collect() {
 	p.collecting = false
 }
 
-// checkUnused gives memory back. When nobody has taken memory for 1, 2, 4, 8 ... s, it first has to find out what is unused.
+// checkUnused releases cached memory. After 1, 2, 4, 8, ... seconds without an
+// allocation, it also triggers a collection to find unused segments.
 func (p *pool) checkUnused() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,22 +9,23 @@ import (
 )
 
 const (
-	// copyStep is how many bytes are copied at a time. Go cannot interrupt a copy, so all
-	// goroutines would wait for its end when a garbage collection begins, and new memory takes long
-	// to fill. Smaller copies are slower, because Go then reads the old content of the memory, too.
+	// copyStep is the number of bytes copied at a time. A copy cannot be preempted and
+	// new memory is slow to fill, so a large copy would stall every goroutine when a
+	// garbage collection starts. Smaller copies are slower, because the runtime then also
+	// reads the old contents of the destination.
 	copyStep = 1 << 20
-	// maxCopiers is how many goroutines copy a value. Most machines can copy no faster with more.
+	// maxCopiers limits the goroutines that copy one value. More do not help on most machines.
 	maxCopiers = 4
 )
 
-// Copy returns a copy of b in shared memory, which cannot be changed. It never takes more memory
-// than the process may have: where there is no room for both, the copy takes the place of b's own
-// memory. If that is impossible, Copy returns ErrUnsupported.
+// Copy returns an immutable copy of b in shared memory. It never exceeds the process's
+// memory limit: if there is no room for both, the copy replaces the pages of b. If that
+// is not possible, Copy returns ErrUnsupported.
 func Copy(b []byte) ([]byte, error) { return CopyPart(b, len(b)) }
 
-// CopyPart is Copy for one part of a value whose parts are copied one after the other. whole is the
-// size of the value. There must be room for copies of all parts, since none is freed before the last
-// one is copied.
+// CopyPart is like Copy for one of several parts of a value that are copied in sequence.
+// whole is the size of the entire value. There must be room for copies of all parts,
+// since none is freed until the last has been copied.
 func CopyPart(b []byte, whole int) ([]byte, error) {
 	if !CanShare() {
 		return nil, ErrUnsupported
@@ -63,10 +64,10 @@ func CopyPart(b []byte, whole int) ([]byte, error) {
 	})
 }
 
-// inParallel calls f for parts of n bytes, on several processors. One alone copies half as fast as
-// two do, most of all to new memory.
+// inParallel calls f concurrently on chunks of an n-byte range. Two CPUs copy twice as
+// fast as one, especially into new memory.
 func inParallel(n int, f func(from, to int) error) error {
-	var next atomic.Int64 // where the next part begins
+	var next atomic.Int64 // offset of the next chunk
 	var failed atomic.Pointer[error]
 	work := func() {
 		for failed.Load() == nil {

@@ -1,6 +1,6 @@
 //go:build !race && (amd64 || arm64)
 
-// The race detector's own memory changes while a value moves.
+// Excluded under the race detector, whose own memory use changes while a value is moved.
 
 package sharedmemory
 
@@ -11,14 +11,14 @@ import (
 	"testing"
 )
 
-// Who watches the memory of a worker would end it if a value counted twice while it moves, even for
-// a moment.
+// A worker's memory monitor would kill it if a value were counted twice during a move,
+// even briefly.
 func TestAMovingValueCountsOnce(t *testing.T) {
 	giveAllBack(t)
 	const size = 64 << 20
 	others, value := ofAnotherProcess(t, size), pattern(size)
 	charged := func() int64 {
-		elsewhere := CountedElsewhere(os.Getpid()) // first, so that it is never too much
+		elsewhere := CountedElsewhere(os.Getpid()) // read first, so it is never overestimated
 		status, err := os.ReadFile("/proc/self/status")
 		if err != nil {
 			t.Error(err)
@@ -26,7 +26,7 @@ func TestAMovingValueCountsOnce(t *testing.T) {
 		return bytesOf(status, "VmRSS:") - elsewhere
 	}
 	allowNoMore(t)
-	debug.FreeOSMemory() // otherwise garbage goes while the value moves
+	debug.FreeOSMemory() // otherwise garbage is freed during the move
 	before, most := charged(), int64(0)
 	moved, watched := make(chan struct{}), make(chan struct{})
 	go func() {

@@ -16,25 +16,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// disk has files for values that do not fit into memory; nil: there are none.
+// disk stores values that do not fit in memory. It is nil if no disk is configured.
 var disk atomic.Pointer[Disk]
 
-// UseDisk says where the process may have files for values that do not fit into its memory. Nil
-// ends that; files that are in use stay.
+// UseDisk sets where the process stores values that do not fit in memory. Passing nil
+// disables this; files already in use are unaffected.
 func UseDisk(d *Disk) { disk.Store(d) }
 
-// maxRoomWait is how long a value waits for room, such as for the end of a task.
+// maxRoomWait is how long an allocation waits for space to be freed, for example by a
+// task finishing.
 var maxRoomWait = 10 * time.Second
 
-// AllocateAnywhere returns n bytes of undefined content for a value that comes from elsewhere, and
-// may be larger than what this process has left. Its memory is then that of a file on disk, whose
-// pages the system writes there and drops when it needs room. So it is if the process would have
-// no room for another value of that size: a task may make one while others still read this one,
-// which cannot go to disk meanwhile. The error is a [*NoRoomError] if the disk is full as well.
-// Where memory cannot be shared, it is ordinary memory.
+// AllocateAnywhere returns n uninitialized bytes for an incoming value that may exceed
+// the process's available memory. In that case the memory is backed by a file on disk,
+// which the kernel pages out as needed. A file is also used if there would be no room for
+// a second value of the same size, because a task may produce one while this value is
+// still being read and cannot be spilled. If the disk is full too, the error is a
+// [*NoRoomError]. If shared memory is unavailable, AllocateAnywhere returns ordinary
+// memory.
 func AllocateAnywhere(n int) ([]byte, error) { return AllocatePart(n, n) }
 
-// AllocatePart is AllocateAnywhere for a part of a value. whole is the size of the value.
+// AllocatePart is like AllocateAnywhere for one part of a value. whole is the size of the
+// entire value.
 func AllocatePart(n, whole int) ([]byte, error) {
 	d := disk.Load()
 	if d == nil || isOff() || HasRoom(2*min(whole, math.MaxInt/4)) {
@@ -54,8 +57,8 @@ func AllocatePart(n, whole int) ([]byte, error) {
 	}
 }
 
-// Grow returns b with room for n more bytes. It is for encoding large values,
-// which takes as much memory again: see AllocateAnywhere.
+// Grow returns b with capacity for n more bytes, allocating with AllocateAnywhere. It is
+// intended for encoding large values, which doubles their memory use.
 func Grow(b []byte, n int) ([]byte, error) {
 	if n <= cap(b)-len(b) {
 		return b, nil
@@ -68,7 +71,7 @@ func Grow(b []byte, n int) ([]byte, error) {
 	return grown[:copy(grown, b)], err
 }
 
-// minAnywhere is the size in bytes of the smallest buffer that Grow looks for anywhere.
+// minAnywhere is the smallest buffer size, in bytes, for which Grow uses AllocateAnywhere.
 const minAnywhere = 1 << 20
 
 func allocate(n int) ([]byte, error) {
@@ -102,8 +105,8 @@ func (p *pool) allocateOnDisk(d *Disk, n int) ([]byte, error) {
 	return p.use(s)[:n:n], nil
 }
 
-// newFile returns a file without a name, whose blocks are reserved: writing into its pages would
-// end the process when the disk is full.
+// newFile returns an unlinked file with preallocated blocks. Without preallocation,
+// writing to its pages on a full disk would crash the process.
 func newFile(dir string, size int64) (file int, err error) {
 	var system unix.Statfs_t
 	if err := unix.Statfs(dir, &system); err != nil {
@@ -113,7 +116,7 @@ func newFile(dir string, size int64) (file int, err error) {
 		return -1, fmt.Errorf("%s is in memory: choose a local directory on a disk", dir)
 	}
 	path := filepath.Join(dir, fmt.Sprintf("received-%d-%d", os.Getpid(), files.Add(1)))
-	// Nobody may write into it while processes map it, except for this file.
+	// Mode 0400 ensures that only this descriptor can write to the file while it is mapped.
 	if file, err = unix.Open(path, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o400); err != nil {
 		return -1, &os.PathError{Op: "create", Path: path, Err: err}
 	}
@@ -123,5 +126,5 @@ func newFile(dir string, size int64) (file int, err error) {
 	return file, nil
 }
 
-// files counts the files, whose names must differ.
+// files is a counter for generating unique file names.
 var files atomic.Int64

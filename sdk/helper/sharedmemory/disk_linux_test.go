@@ -15,11 +15,11 @@ import (
 	"time"
 )
 
-// useDisk has values without room go to disk until the test ends. used is how many bytes they take
-// there.
+// useDisk stores values that do not fit in memory on disk for the duration of the test.
+// used counts the bytes on disk.
 func useDisk(t *testing.T) (used *atomic.Int64) {
 	t.Helper()
-	dir, err := os.MkdirTemp(".", "disk-") //nolint:usetesting // the directory for temporary files may be in memory
+	dir, err := os.MkdirTemp(".", "disk-") //nolint:usetesting // the temp directory may be a tmpfs
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,12 +63,12 @@ func TestWithRoomAReceivedValueIsInMemory(t *testing.T) {
 	}
 }
 
-// A task may make a value of the same size while others still read the received one.
+// A task may produce a value of the same size while the received one is still being read.
 func TestAReceivedValueLeavesRoomForAnotherOne(t *testing.T) {
 	const size = 128 << 20
 	giveAllBack(t)
 	FreeOSMemory()
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(size * 5 / 4)) // HasRoom allows a quarter more
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(size * 5 / 4)) // HasRoom allows 25% more
 	if !HasRoom(size) {
 		t.Fatal("there is no room for one")
 	}
@@ -97,7 +97,7 @@ func TestAValueWithoutAnyRoomIsRefused(t *testing.T) {
 	}
 }
 
-// The encoded form of a large list is as large as the list, and both are there for a moment.
+// Encoding a large list briefly holds both the list and an encoding of the same size.
 func TestWithoutRoomABufferGrowsOnDisk(t *testing.T) {
 	used := useDisk(t)
 	allowNoMore(t)
@@ -115,7 +115,7 @@ func TestWithoutRoomABufferGrowsOnDisk(t *testing.T) {
 	}
 }
 
-// A process that reads much memory of others still has room for its own.
+// Mapping other processes' memory must not use up this process's own limit.
 func TestMemoryOfOthersLeavesRoom(t *testing.T) {
 	FreeOSMemory()
 	runtime.GC()

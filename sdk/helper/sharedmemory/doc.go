@@ -1,20 +1,25 @@
-// Package sharedmemory has memory that several processes of one machine read at the same pages, so that
-// large values need not be sent.
+// Package sharedmemory lets processes on the same machine map the same pages, so that
+// large values do not have to be sent.
 //
-// The memory of a value belongs to the process that made it: [Allocate] and [Copy]. Others get a file by any unix
-// socket ([Open]) and map it ([Map]). They can read it as long as they want, even after the owner has ended, and nobody can
-// change it. The kernel frees the memory when the last process that has it ends, however it ends.
+// A value's memory is owned by the process that created it with [Allocate] or [Copy].
+// Other processes receive a file descriptor from [Open] over any Unix socket and pass it
+// to [Map]. The memory is then immutable, and stays readable even after the owner exits.
+// The kernel frees it when the last process that holds it exits for any reason.
 //
-// The pages of a file on disk are shared in the same way: a process maps a file that nobody may write into, and passes it on by [Open].
-// The kernel reads them when they are needed, and drops them when memory is scarce. So reading such memory can fail; see [ReadError].
+// Files on disk are shared the same way: a process maps a read-only file and passes it on
+// with [Open]. The kernel loads its pages on demand and evicts them under memory
+// pressure, so reading such memory can fail; see [ReadError].
 //
-// All of it looks like any other Go memory: it is freed when nothing refers to it any more. The owner keeps freed memory for
-// some seconds and uses it again, since new memory costs several times as much as copying into memory that was in use.
+// Shared memory behaves like any other Go memory and is freed once it is unreachable. The
+// owner keeps freed memory for a few seconds to reuse it, since faulting in new memory
+// costs several times as much as copying into used memory.
 //
-// Only 64-bit Linux has this. Elsewhere all functions return [ErrUnsupported], and values are sent.
+// Only 64-bit Linux is supported. On other platforms, functions return [ErrUnsupported]
+// and values are sent instead.
 //
-// Files take the place of memory that Go has allocated, which works with the Go releases that the tests run with, and is not promised for
-// later ones. [SwitchOff] and the variable [Env] are for the day on which that ends.
+// The implementation maps files over memory allocated by the Go runtime. This works with
+// the Go releases we test, but is not guaranteed for later ones. [SwitchOff] and the
+// [Env] environment variable are escape hatches in case it breaks.
 package sharedmemory
 
 import (
@@ -29,11 +34,11 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Env is the environment variable that switches shared memory off, when it is false, in a process and in those that it starts. It is also that
-// of a configuration key.
+// Env is the environment variable that, when set to false, disables shared memory in a
+// process and its children. It also sets the corresponding configuration key.
 const Env = "GDASK_CLUSTER__SHARED_MEMORY"
 
-// isOff reports whether somebody has switched shared memory off.
+// isOff reports whether shared memory is disabled.
 func isOff() bool { return switchedOff.Load() || offByVariable() }
 
 var switchedOff atomic.Bool
@@ -42,23 +47,24 @@ var offByVariable = sync.OnceValue(func() bool {
 	return slices.Contains([]string{"false", "no", "off", "0"}, strings.ToLower(strings.TrimSpace(os.Getenv(Env))))
 })
 
-// SwitchOff has this process, and those that it starts from now on, send all values and map no files. It comes before they have any.
+// SwitchOff disables shared memory in this process and in any children it starts later,
+// so that they send all values and map no files. It must be called before any memory is
+// shared.
 func SwitchOff() {
 	switchedOff.Store(true)
-	_ = os.Setenv(Env, "false") // it fails for other names alone
+	_ = os.Setenv(Env, "false") // fails only for invalid names
 }
 
-// fileName is what the system shows as the name of the memory.
+// fileName is the memfd name shown by the operating system.
 const fileName = "gdask"
 
-// ErrUnsupported says that this system, or this process, cannot share memory.
+// ErrUnsupported indicates that this platform or process cannot share memory.
 var ErrUnsupported = errors.New("shared memory is not available")
 
-// NoRoomError is the error of a value that fits neither into the memory of this process nor on its
-// disk.
+// NoRoomError is returned when a value fits neither in this process's memory nor on disk.
 type NoRoomError struct {
-	Size, Limit int64 // in bytes; Limit is that of Go's memory in this process
-	Err         error // of the disk
+	Size, Limit int64 // in bytes; Limit is this process's Go memory limit
+	Err         error // disk error
 }
 
 // Error implements error.
@@ -67,17 +73,17 @@ func (e *NoRoomError) Error() string {
 		"raise the memory limit, free disk space, or divide the value", units.FormatBytes(e.Size), units.FormatBytes(e.Limit), e.Err)
 }
 
-// Unwrap returns the error of the disk.
+// Unwrap returns the disk error.
 func (e *NoRoomError) Unwrap() error { return e.Err }
 
-// Disk is a place for files, for a process whose memory is limited.
+// Disk provides file-backed storage for a process with limited memory.
 type Disk struct {
-	Room    int64                                     // bytes that the process may take; 0: see HasRoom
-	Reserve func(bytes int64) (dir string, err error) // is called before a file is made there
-	Free    func(bytes int64)                         // is called when nobody in this process uses the file any more
+	Room    int64                                     // bytes of memory the process may use; if 0, see HasRoom
+	Reserve func(bytes int64) (dir string, err error) // called before a file is created
+	Free    func(bytes int64)                         // called once this process no longer uses the file
 }
 
-// DiskAt returns a directory in which files may take any space.
+// DiskAt returns a Disk that stores files in dir with no size limit.
 func DiskAt(dir string) *Disk {
 	return &Disk{Reserve: func(int64) (string, error) { return dir, nil }, Free: func(int64) {}}
 }

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writeFile returns the path of a new file on disk that nobody may write into.
+// writeFile creates a read-only file on disk and returns its path.
 func writeFile(t *testing.T, content []byte) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "value")
@@ -34,7 +34,7 @@ func mapPath(t *testing.T, path string) ([]byte, error) {
 	return Map(file)
 }
 
-// The pages count for no process, since the system can drop them.
+// File-backed pages are not charged to any process, since the kernel can evict them.
 func TestFilesOnDiskAreShared(t *testing.T) {
 	want := pattern(32<<20 + 17)
 	path := writeFile(t, want)
@@ -68,7 +68,7 @@ func TestFilesThatCanBeWrittenAreRefused(t *testing.T) {
 	}
 }
 
-// A file that has become shorter is like a disk with an error.
+// Truncating the file simulates a disk error.
 func TestReadErrorsDoNotEndTheProcess(t *testing.T) {
 	path := writeFile(t, pattern(1<<20))
 	mapped, err := mapPath(t, path)

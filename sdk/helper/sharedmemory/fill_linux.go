@@ -12,13 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fillStep is how many bytes Fill reads before it writes them into a file, so that they are still in the processor's cache.
+// fillStep is the number of bytes that Fill reads before each write. It is small enough
+// for the data to stay in the CPU cache.
 const fillStep = 512 << 10
 
 var fillBuffers = sync.Pool{New: func() any { return new([fillStep]byte) }}
 
-// Fill reads from r until b is full, as io.ReadFull does. b may be any memory. If it is new memory of Allocate, the bytes are written
-// into its file. That takes half as long as the first access to each of its pages.
+// Fill reads from r until b is full, like io.ReadFull. b may be any memory. If it is
+// fresh memory from Allocate, Fill writes to the backing file, which is twice as fast as
+// faulting in each page.
 func Fill(b []byte, r io.Reader) error {
 	file, at := -1, 0
 	if len(b) >= fillStep {
@@ -28,7 +30,7 @@ func Fill(b []byte, r io.Reader) error {
 		_, err := io.ReadFull(r, b)
 		return err
 	}
-	defer runtime.KeepAlive(b) // otherwise the file could be used for something else meanwhile
+	defer runtime.KeepAlive(b) // prevent the file from being reused while we write
 	buffer := fillBuffers.Get().(*[fillStep]byte)
 	defer fillBuffers.Put(buffer)
 	for len(b) > 0 {
@@ -45,7 +47,8 @@ func Fill(b []byte, r io.Reader) error {
 	return nil
 }
 
-// fileOfNew returns the file of b, and where b begins in it, if nobody has used the memory before. Otherwise the file is -1.
+// fileOfNew returns the file backing b and the offset of b within it, if the memory has
+// never been used. Otherwise file is -1.
 func (p *pool) fileOfNew(b []byte) (file, at int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -60,8 +63,10 @@ func (p *pool) fileOfNew(b []byte) (file, at int) {
 	return s.file, int(addressOf(b) - s.start)
 }
 
-// countPages reads a byte of each page, so that Linux counts the pages as memory of this process. It maps several at each first access
-// that reads, but only one at each that writes. The race detector would take more memory than the pages have.
+// countPages reads one byte of each page so that Linux counts the pages toward this
+// process's memory. A read fault maps several pages at a time, whereas a write fault maps
+// only one. Race detection is disabled because it would use more memory than the pages
+// themselves.
 //
 //go:norace
 func countPages(b []byte) {

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// newMemory returns memory that nobody has used before.
+// newMemory returns shared memory that has never been used.
 func newMemory(tb testing.TB, size int) []byte {
 	tb.Helper()
 	for {
@@ -25,11 +25,11 @@ func newMemory(tb testing.TB, size int) []byte {
 		if file, _ := process.fileOfNew(b); file >= 0 {
 			return b
 		}
-		defer runtime.KeepAlive(b) // so that the next one is another
+		defer runtime.KeepAlive(b) // force the next allocation to use a different segment
 	}
 }
 
-// zeros is an endless file.
+// zeros is an infinite reader of zero bytes.
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) {
@@ -56,9 +56,10 @@ func TestFillReadsIntoAnyMemory(t *testing.T) {
 	}
 }
 
-// The first access to a page takes longer than writing it. But all pages must count for the process, which has a limit.
+// Faulting in a page is slower than writing it, but every page must still count toward
+// the process's memory limit.
 func TestFillTakesFewPageFaultsAndItsMemoryCounts(t *testing.T) {
-	runtime.LockOSThread() // whose faults are counted, and not those of garbage collection
+	runtime.LockOSThread() // count only this thread's faults, not the GC's
 	defer runtime.UnlockOSThread()
 	usage := func() (faults, resident int64) {
 		var u unix.Rusage
@@ -81,13 +82,13 @@ func TestFillTakesFewPageFaultsAndItsMemoryCounts(t *testing.T) {
 	if n, pages := faultsAfter-faults, int64(size/unix.Getpagesize()); n > pages/2 {
 		t.Errorf("%d page faults for %d pages", n, pages)
 	}
-	if n := residentAfter - resident; n < size*9/10 { // Linux counts in steps
+	if n := residentAfter - resident; n < size*9/10 { // Linux updates the counter in batches
 		t.Errorf("%d bytes count of %d", n, size)
 	}
 	runtime.KeepAlive(b)
 }
 
-// BenchmarkFill compares Fill with io.ReadFull for new memory.
+// BenchmarkFill compares Fill with io.ReadFull on fresh memory.
 func BenchmarkFill(b *testing.B) {
 	readFull := func(p []byte, r io.Reader) error {
 		_, err := io.ReadFull(r, p)

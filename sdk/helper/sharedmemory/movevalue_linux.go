@@ -16,17 +16,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A process that holds a value of more than half of its memory limit has no room for a copy. There,
-// Copy moves the value: it copies some pages, maps those of the copy in the place of the old ones,
-// and goes on with the next. So the memory never grows by more than that.
+// A process holding a value larger than half its memory limit has no room for a copy. In
+// that case Copy moves the value: it copies a chunk of pages, maps the copy over the
+// original pages, and repeats. Memory usage never grows by more than the chunks in
+// flight.
 //
-// Whoever still has the old slice reads the same bytes at the same address. He may also write
-// there, which changes the memory of this process alone. Only a write at the same moment as the
-// copy can be lost, and that would be a data race without this, too.
+// Code that still holds the old slice sees the same bytes at the same address. It may
+// even write to them, which affects only this process. A write can be lost only if it is
+// concurrent with the copy, which would be a data race anyway.
 
-// HasRoom reports whether the process can take n more bytes. Workers set Go's memory limit a little
-// below the size at which they write values to disk. A quarter more than that is still safe, and
-// much of what is there may be garbage. Disk.Room holds also when a worker has raised that limit for its tasks.
+// HasRoom reports whether the process can allocate n more bytes. Workers set the Go
+// memory limit slightly below their spill threshold. Exceeding it by 25% is still safe,
+// and much of the heap may be garbage. Disk.Room applies even if a worker has raised the
+// limit for its tasks.
 func HasRoom(n int) bool {
 	m := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(m)
@@ -38,15 +40,16 @@ func HasRoom(n int) bool {
 	return int64(used)+int64(n)-elsewhere.Load() <= room
 }
 
-// elsewhere is how much of what Go counts as its memory takes none of this process: memory of other
-// processes, files on disk, and what was replaced by a copy.
+// elsewhere is the number of bytes that the Go runtime counts as its own but that use
+// none of this process's memory: other processes' segments, files on disk, and pages
+// replaced by a copy.
 var elsewhere atomic.Int64
 
-// isAllocated reports whether b is memory that Go has allocated, and will free. It is not if it
-// belongs to the program's file or to C.
+// isAllocated reports whether b is on the Go heap, as opposed to static data or memory
+// allocated by C.
 func isAllocated(b []byte) (yes bool) {
 	defer func() {
-		if recover() != nil { // AddCleanup panics for memory that Go does not know
+		if recover() != nil { // AddCleanup panics for non-Go memory
 			yes = false
 		}
 	}()
@@ -55,15 +58,16 @@ func isAllocated(b []byte) (yes bool) {
 	return c != runtime.Cleanup{}
 }
 
-// bytesBefore returns how many bytes of b's first page are before b. A file can only be mapped
-// where its pages begin.
+// bytesBefore returns the offset of b within its first page. Files can be mapped only at
+// page boundaries.
 func bytesBefore(b []byte) int { return int(addressOf(b)) & (os.Getpagesize() - 1) }
 
-// takeOver copies b into a new segment, which takes the place of b's memory. c is where the copy
-// can be read. Where b begins and ends inside of a page, that page stays, since it has other data,
-// too. After an error, b has its content, and the segment has not.
+// takeOver copies b into the new segment s and maps the segment over the memory of b. c
+// is the slice through which the copy is read. Partial pages at either end of b are not
+// replaced, since they also hold other data. On error, b is intact and the segment's
+// contents are undefined.
 func (s *segment) takeOver(b, c []byte) error {
-	reader, err := s.openLocked() // as long as somebody uses b, so that the segment is not used again before
+	reader, err := s.openLocked() // the lock prevents reuse of the segment while b is live
 	if err != nil {
 		return err
 	}
@@ -93,11 +97,11 @@ func (s *segment) takeOver(b, c []byte) error {
 	return nil
 }
 
-// replacedMemory has pages of Go's memory that were replaced by pages of a copy. They become
-// ordinary memory again when nothing refers to them any more.
+// replacedMemory tracks Go heap pages that have been replaced by the pages of a copy.
+// They revert to ordinary memory once they are unreachable.
 type replacedMemory struct {
 	mu    sync.Mutex
-	sizes map[uintptr]int // by the address of the first page
+	sizes map[uintptr]int // keyed by address of the first page
 }
 
 var replaced = replacedMemory{sizes: map[uintptr]int{}}
@@ -109,7 +113,7 @@ func (r *replacedMemory) add(pages []byte) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	size, known := r.sizes[addressOf(pages)] // the program may have used them for several values
+	size, known := r.sizes[addressOf(pages)] // the program may have reused the pages for several values
 	r.sizes[addressOf(pages)] = max(size, len(pages))
 	elsewhere.Add(int64(max(size, len(pages)) - size))
 	if !known {

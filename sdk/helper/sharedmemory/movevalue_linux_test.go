@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allowNoMore leaves no room for copies until the test ends.
+// allowNoMore leaves no room for copies for the duration of the test.
 func allowNoMore(t *testing.T) {
 	t.Helper()
 	FreeOSMemory()
@@ -27,7 +27,8 @@ func allowNoMore(t *testing.T) {
 	})
 }
 
-// giveAllBack ends all use of memory that tests have left, since others measure the process.
+// giveAllBack releases memory left by earlier tests, which would skew measurements of the
+// process.
 func giveAllBack(t *testing.T) {
 	t.Helper()
 	collect(t, "nothing is left", func() bool {
@@ -38,10 +39,10 @@ func giveAllBack(t *testing.T) {
 	})
 	process.mu.Lock()
 	defer process.mu.Unlock()
-	process.scarceUntil = time.Time{} // they also need memory that is kept
+	process.scarceUntil = time.Time{} // later tests also need caching enabled
 }
 
-// peak returns by how much f makes the process larger than it was, at most.
+// peak returns the process's peak memory growth while f runs.
 func peak(t *testing.T, f func()) int64 {
 	t.Helper()
 	read := func(field string) int64 {
@@ -51,7 +52,7 @@ func peak(t *testing.T, f func()) int64 {
 		}
 		return bytesOf(status, field)
 	}
-	if err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0); err != nil { // the highest size is the present one again
+	if err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0); err != nil { // reset the peak RSS
 		t.Fatal(err)
 	}
 	before := read("VmRSS:")
@@ -72,7 +73,7 @@ func TestWithoutRoomForACopyTheValueMoves(t *testing.T) {
 	if checksum(copied) != want || checksum(old) != want || !bytes.Equal(whole[:5], pattern(5)) {
 		t.Error("the copy, the value or what is before it has another content")
 	}
-	old[size/2]++ // as a program may that uses its memory again
+	old[size/2]++ // the program may reuse its buffer
 	if copied[size/2] == old[size/2] {
 		t.Error("a write into the old memory has changed the copy")
 	}
@@ -86,7 +87,7 @@ func TestWithoutRoomForACopyTheValueMoves(t *testing.T) {
 	runtime.KeepAlive(whole)
 }
 
-// ofAnotherProcess returns memory that this process has mapped, and has not made.
+// ofAnotherProcess returns memory that this process has mapped but does not own.
 func ofAnotherProcess(t *testing.T, size int) []byte {
 	t.Helper()
 	file, err := unix.MemfdCreate(fileName, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
@@ -109,7 +110,7 @@ func ofAnotherProcess(t *testing.T, size int) []byte {
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
-// Tasks may read a value while it moves.
+// Tasks may read a value while it is being moved.
 func TestAMovingValueCanBeRead(t *testing.T) {
 	const size = 40 << 20
 	b := pattern(size)
@@ -141,7 +142,7 @@ func TestAMovingValueCanBeRead(t *testing.T) {
 	readers.Wait()
 }
 
-// The memory of a moved value is Go's again when nobody refers to it.
+// The pages of a moved value return to the Go heap once they are unreachable.
 func TestTheMemoryOfAMovedValueIsGivenBack(t *testing.T) {
 	allowNoMore(t)
 	before := segments()
@@ -156,7 +157,7 @@ func TestTheMemoryOfAMovedValueIsGivenBack(t *testing.T) {
 		defer replaced.mu.Unlock()
 		return len(replaced.sizes) == 0 && segments() <= before
 	})
-	for range 10 { // Go uses it again
+	for range 10 { // let the runtime reuse the pages
 		if b := make([]byte, 8<<20); bytes.Count(b, []byte{0}) != len(b) {
 			t.Fatal("new memory is not clear")
 		}
@@ -165,7 +166,7 @@ func TestTheMemoryOfAMovedValueIsGivenBack(t *testing.T) {
 
 var ofTheProgram [1 << 20]byte
 
-// Only memory that garbage collection will free can be replaced.
+// Only memory on the Go heap can be replaced.
 func TestOtherMemoryDoesNotMove(t *testing.T) {
 	allowNoMore(t)
 	if _, err := Copy(ofTheProgram[:]); !errors.Is(err, ErrUnsupported) {

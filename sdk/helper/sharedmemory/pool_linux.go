@@ -13,15 +13,18 @@ import (
 )
 
 const (
-	// keepTime is how long unused memory is kept to be used again. Without that, a transfer every few seconds would always need new
-	// memory, which can cost ten times as much as the transfer.
+	// keepTime is how long unused memory is cached for reuse. Without the cache, a
+	// transfer every few seconds would always need new memory, which can cost ten times
+	// as much as the transfer itself.
 	keepTime = 15 * time.Second
-	// mostSegments keeps the process below the 65,530 mappings that Linux allows. A segment needs up to four.
+	// mostSegments keeps the process below Linux's limit of 65,530 mappings. Each segment
+	// needs up to four.
 	mostSegments = 4096
 )
 
-// maxSegments returns how many segments the process may have. Each is an open file, and connections need files, too. Beyond that,
-// values are copied and sent.
+// maxSegments returns the segment limit for this process. Each segment is an open file,
+// and descriptors must be left for connections. Above the limit, values are copied and
+// sent.
 var maxSegments = sync.OnceValue(func() int {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {
@@ -30,22 +33,23 @@ var maxSegments = sync.OnceValue(func() int {
 	return int(min(mostSegments, limit.Cur/4))
 })
 
-// pool has all segments of the process.
+// pool tracks all of the process's segments.
 type pool struct {
 	mu     sync.Mutex
-	inUse  []*segment         // by their start
-	free   map[int][]*segment // own ones, by size; processes may still read them
-	pages  map[int][][]byte   // of segments of others that were unmapped, by size
-	count  int                // of segments in inUse and free
+	inUse  []*segment         // sorted by start address
+	free   map[int][]*segment // our own segments by size; other processes may still be reading them
+	pages  map[int][][]byte   // pages of unmapped foreign segments, by size
+	count  int                // number of segments in inUse and free
 	freeAt time.Time          // when pages were last added
-	// scarceUntil is when memory may be kept again; see FreeOSMemory.
+	// scarceUntil is when caching resumes. See FreeOSMemory.
 	scarceUntil time.Time
 	collector
 }
 
 var process = pool{free: map[int][]*segment{}, pages: map[int][][]byte{}}
 
-// Allocate returns n bytes of shared memory. Their content is undefined. Nobody can write into them any more after Open.
+// Allocate returns n uninitialized bytes of shared memory. They become read-only once
+// passed to Open.
 func Allocate(n int) ([]byte, error) {
 	if !CanShare() {
 		return nil, ErrUnsupported
@@ -62,8 +66,9 @@ func Allocate(n int) ([]byte, error) {
 	return process.use(s)[:n:n], nil
 }
 
-// Open returns a file by which another process can map the memory of b, and where b begins in it. The caller closes the file after it
-// was sent. From then on nobody can write into the memory. Open returns ErrUnsupported if b is other memory.
+// Open returns a file descriptor that another process can use to map b, and the offset of
+// b in the file. The memory becomes read-only. The caller must close the descriptor after
+// sending it. Open returns ErrUnsupported if b is not shared memory.
 func Open(b []byte) (file, offset int, err error) {
 	process.mu.Lock()
 	defer process.mu.Unlock()
@@ -84,8 +89,10 @@ func Open(b []byte) (file, offset int, err error) {
 	return file, offset, err
 }
 
-// Map returns the memory that another process has opened, or the content of a file on disk that nobody may write into. It cannot be
-// changed. If this process has too many files or mappings, or may not share memory, it gets a copy. Map takes over the file.
+// Map returns the contents of a descriptor from another process's Open, or of a read-only
+// file on disk. The result must not be modified. Map returns a copy if this process has
+// too many files or mappings, or if shared memory is disabled. It takes ownership of
+// file.
 func Map(file int) ([]byte, error) {
 	size, err := checkFile(file)
 	if err != nil {
@@ -98,7 +105,8 @@ func Map(file int) ([]byte, error) {
 	return b, errors.Join(err, unix.Close(file))
 }
 
-// mapFile returns nil if the process has too many segments or mappings, or may have none.
+// mapFile maps file. It returns nil if shared memory is disabled or the process has too
+// many segments or mappings.
 func (p *pool) mapFile(file, size int) []byte {
 	if isOff() {
 		return nil
@@ -118,7 +126,8 @@ func (p *pool) mapFile(file, size int) []byte {
 	return p.use(s)[:size:size]
 }
 
-// Contains reports whether an address is in shared memory. It is for the errors of functions that write there.
+// Contains reports whether address is in shared memory. It is used to explain faults in
+// functions that write to it.
 func Contains(address uintptr) bool {
 	process.mu.Lock()
 	defer process.mu.Unlock()
@@ -126,7 +135,7 @@ func Contains(address uintptr) bool {
 	return found
 }
 
-// takeFree returns a segment that nobody uses.
+// takeFree returns an unused segment.
 func (p *pool) takeFree(size int) (*segment, error) {
 	if s := p.takeAgain(size); s != nil {
 		return s, nil
@@ -134,7 +143,7 @@ func (p *pool) takeFree(size int) (*segment, error) {
 	return p.takeNew(size, false)
 }
 
-// takeAgain returns a segment that was in use before, or nil if there is none.
+// takeAgain returns a cached segment, or nil if none is available.
 func (p *pool) takeAgain(size int) *segment {
 	free := p.free[size]
 	for i, s := range slices.Backward(free) {
@@ -170,7 +179,7 @@ func (p *pool) takePages(size int) []byte {
 	return pages
 }
 
-// use returns the pages of a segment, which comes back when nothing refers to them any more.
+// use returns a segment's pages. The segment returns to the pool once they are unreachable.
 func (p *pool) use(s *segment) []byte {
 	pages := s.pages
 	s.pages, s.start = nil, addressOf(pages)
@@ -184,7 +193,8 @@ func (p *pool) use(s *segment) []byte {
 	return pages
 }
 
-// find returns the position in inUse of the segment that has an address, or where it would be.
+// find returns the index in inUse of the segment containing address, or the index where
+// it would be inserted.
 func (p *pool) find(address uintptr) (int, bool) {
 	return slices.BinarySearchFunc(p.inUse, address, func(s *segment, address uintptr) int {
 		switch {
@@ -197,10 +207,10 @@ func (p *pool) find(address uintptr) (int, bool) {
 	})
 }
 
-// takeBack gets the pages of a segment that has no user in this process.
+// takeBack reclaims a segment that this process no longer uses.
 func (p *pool) takeBack(s *segment, pages []byte) {
 	own := s.own() && s.freeDisk == nil
-	if !own { // it was only read, or is on disk; without the lock, since the file may be removed, and then the system frees its blocks now
+	if !own { // foreign or on disk; close after unlocking, since freeing an unlinked file's blocks is slow
 		defer func() { _ = s.close() }()
 	}
 	p.mu.Lock()
@@ -225,7 +235,7 @@ func (p *pool) takeBack(s *segment, pages []byte) {
 	}
 }
 
-// trimFree gives memory back that was not used for some time. The lock is held.
+// trimFree releases memory that has been unused for keepTime. The caller must hold p.mu.
 func (p *pool) trimFree() {
 	now, keepTime := time.Now(), keepTime
 	if now.Before(p.scarceUntil) {
@@ -237,7 +247,7 @@ func (p *pool) trimFree() {
 				return false
 			}
 			giveBack(s.pages)
-			_ = s.close() // others that read the memory keep it
+			_ = s.close() // existing readers keep their mappings
 			p.count--
 			return true
 		})

@@ -5,11 +5,12 @@ import (
 	"runtime/debug"
 )
 
-// ErrUnreadable is in all errors of [ReadError].
+// ErrUnreadable is wrapped by every error that [ReadError] returns.
 var ErrUnreadable = errors.New("a value on disk cannot be read")
 
-// CatchReadError calls f, which reads memory that may belong to a file on disk. If that fails, it returns what [ReadError] says.
-// Without it, the process would end.
+// CatchReadError calls f, which may read memory backed by a file on disk. If the read
+// faults, CatchReadError returns the result of [ReadError] instead of crashing the
+// process.
 func CatchReadError(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -22,7 +23,7 @@ func CatchReadError(f func() error) (err error) {
 				return
 			}
 		}
-		panic(r) //nolint:forbidigo // it was another one
+		panic(r) //nolint:forbidigo // unrelated panic
 	}()
 	return f()
 }

@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ReadError returns why the memory at an address cannot be read. That is possible where it belongs to a file on disk: the disk may
-// have an error, or somebody has made the file shorter. It is nil for memory that can be read.
+// ReadError returns the reason that the memory at address is unreadable, or nil if it is
+// readable. Memory backed by a file on disk becomes unreadable if the disk fails or the
+// file is truncated.
 func ReadError(address uintptr) error {
 	process.mu.Lock()
 	i, found := process.find(address)
@@ -20,10 +21,10 @@ func ReadError(address uintptr) error {
 	}
 	s := process.inUse[i]
 	offset := int64(address - s.start)
-	file, err := unix.FcntlInt(uintptr(s.file), unix.F_DUPFD_CLOEXEC, 0) // the pages may become unused, and a disk may take long
+	file, err := unix.FcntlInt(uintptr(s.file), unix.F_DUPFD_CLOEXEC, 0) // the segment may be freed during a slow read
 	process.mu.Unlock()
 	if err != nil {
-		return nil // too many open files: the fault counts as a write
+		return nil // out of descriptors; treat the fault as a write
 	}
 	defer func() { _ = unix.Close(file) }()
 	n, err := unix.Pread(file, make([]byte, 1), offset)

@@ -11,9 +11,10 @@ import (
 	"time"
 )
 
-// CountedElsewhere returns how many bytes of the resident memory of a process must not count for it: shared memory that other
-// processes have made, its own where it has that at two addresses, and pages of files, such as values on disk, which belong to the
-// system's cache and are dropped when memory is scarce. It is 0 for a process that has ended.
+// CountedElsewhere returns the number of resident bytes that should not be charged to a
+// process: shared memory created by other processes, second mappings of its own segments,
+// and file-backed pages such as values on disk, which belong to the page cache and are
+// evicted under memory pressure. It returns 0 if the process has exited.
 func CountedElsewhere(pid int) int64 {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -24,13 +25,15 @@ func CountedElsewhere(pid int) int64 {
 		return ofFiles
 	}
 	mapped, own := lastMapped.of(pid, shared)
-	return ofFiles + max(0, min(shared, mapped)-own) // Linux counts shared memory once for each address
+	return ofFiles + max(0, min(shared, mapped)-own) // Linux counts shared memory once per mapping
 }
 
-// mappedAge is how long the mappings of a process are taken to be the same while its resident shared memory is.
+// mappedAge is how long a process's mappings are cached while its resident shared memory
+// is unchanged.
 const mappedAge = time.Second
 
-// mappedCache has the latest results of mappedBytes, which takes milliseconds for a process with Python's libraries.
+// mappedCache caches the results of mappedBytes, which takes milliseconds for a process
+// with Python libraries loaded.
 type mappedCache struct {
 	mu    sync.Mutex
 	byPid map[int]mapped
@@ -44,7 +47,7 @@ type mapped struct {
 var lastMapped = mappedCache{byPid: map[int]mapped{}}
 
 func (c *mappedCache) of(pid int, resident int64) (all, own int64) {
-	if pid == os.Getpid() { // which has few, and measures itself right after it has changed them
+	if pid == os.Getpid() { // we have few mappings, and measure right after changing them
 		return mappedBytes(pid)
 	}
 	c.mu.Lock()
@@ -59,7 +62,7 @@ func (c *mappedCache) of(pid int, resident int64) (all, own int64) {
 	return m.all, m.own
 }
 
-// bytesOf returns a field of a status file, which has kilobytes.
+// bytesOf returns a field of a /proc status file, converted from kilobytes to bytes.
 func bytesOf(status []byte, field string) (n int64) {
 	if _, line, found := bytes.Cut(status, []byte(field)); found {
 		_, _ = fmt.Sscan(string(line), &n)
@@ -67,15 +70,15 @@ func bytesOf(status []byte, field string) (n int64) {
 	return n << 10
 }
 
-// mappedBytes returns the sizes of all mappings of segments in a process, and of the segments that it has made. Only these can be
-// written there.
+// mappedBytes returns the total size of a process's segment mappings, and the size of the
+// segments it created, which are the only writable ones.
 func mappedBytes(pid int) (all, own int64) {
 	list, err := os.Open(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
 		return 0, 0
 	}
 	defer func() { _ = list.Close() }()
-	counted := map[string]bool{} // by inode
+	counted := map[string]bool{} // keyed by inode
 	for lines := bufio.NewScanner(list); lines.Scan(); {
 		if !strings.Contains(lines.Text(), "/memfd:"+fileName+" ") {
 			continue

@@ -2,5 +2,5 @@
 
 package sharedmemory
 
-// CountedElsewhere returns 0, since there is no shared memory.
+// CountedElsewhere returns 0, since this platform has no shared memory.
 func CountedElsewhere(int) int64 { return 0 }

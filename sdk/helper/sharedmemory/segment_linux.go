@@ -13,36 +13,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// segment is one file in memory, and where this process has it.
+// segment is an in-memory file and its mappings in this process.
 //
-// The kernel counts the readers: each holds a shared lock of the file, which ends with its last mapping or with the
-// message that carries the file. So the owner sees when it may use the segment again, even if a reader was killed.
+// The kernel tracks readers: each holds a shared lock on the file, which is released with
+// the reader's last mapping or with the message carrying the descriptor. The owner can
+// therefore tell when the segment is safe to reuse, even if a reader was killed.
 type segment struct {
 	file  int
 	size  int
-	start uintptr // of the pages that callers get
-	pages []byte  // these, while no caller uses them; garbage collection could not free them otherwise
+	start uintptr // address of the pages returned to callers
+	pages []byte  // set only while unused, since a reference would keep them from being collected
 
-	elsewhere bool // it takes no memory of this process: another one has made it, or it is on disk
+	elsewhere bool // owned by another process or on disk, so not counted as our memory
 
-	// Only the owner has these:
-	window    []byte    // the same memory a second time, to write into it
-	writable  bool      // callers may write into pages
-	sealed    bool      // the file has its seals, since others may have it
-	freeSince time.Time // when the last caller had no more use for it
-	freeDisk  func()    // for a file on disk, which is not used again; else nil
+	// The remaining fields are used only by the owner.
+	window    []byte    // second, writable mapping of the same memory
+	writable  bool      // whether callers may write to pages
+	sealed    bool      // whether the file has been sealed for sharing
+	freeSince time.Time // when the segment last became unused
+	freeDisk  func()    // set only for files on disk, which are never reused
 }
 
-// seals keep others from making a segment shorter, which would kill its readers, and from writing into it.
+// seals prevent other processes from writing to a segment or truncating it, which would
+// crash its readers.
 const seals = unix.F_SEAL_SHRINK | unix.F_SEAL_GROW | unix.F_SEAL_FUTURE_WRITE | unix.F_SEAL_SEAL
 
-// CanShare reports whether this process can share memory: nobody has switched that off, and the kernel has the seals. Linux has them from
-// 5.1 on.
+// CanShare reports whether this process can share memory. Sharing must be enabled, and
+// the kernel must support the required seals (Linux 5.1 or later).
 func CanShare() bool { return !isOff() && hasSeals() }
 
 var hasSeals = sync.OnceValue(func() bool { return canSeal(seals) })
 
-// canSeal reports whether the kernel knows some seals.
+// canSeal reports whether the kernel supports the given seals.
 func canSeal(seals int) bool {
 	file, err := unix.MemfdCreate(fileName, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
@@ -52,9 +54,9 @@ func canSeal(seals int) bool {
 	return errors.Join(err, unix.Close(file)) == nil
 }
 
-// newSegment makes a segment of this process. One that is to take the place of other memory is only
-// mapped to read at first: what can be written counts for the process, see CountedElsewhere, and
-// the other memory counts still.
+// newSegment creates a segment owned by this process. A segment that replaces other
+// memory is initially mapped read-only, because writable mappings are charged to the
+// process (see CountedElsewhere) and the memory being replaced still counts.
 func newSegment(size int, pages []byte, replaces bool) (_ *segment, err error) {
 	file, err := unix.MemfdCreate(fileName, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
@@ -89,7 +91,7 @@ func (s *segment) mapAll() (err error) {
 	return mapOver(s.pages, s.file, unix.PROT_READ|unix.PROT_WRITE)
 }
 
-// close ends the use of the file. The pages must be mapped elsewhere before.
+// close releases the file. The pages must already have been remapped.
 func (s *segment) close() error {
 	var err error
 	if s.window != nil {
@@ -110,11 +112,11 @@ func (s *segment) hasReaders() bool {
 	if unix.Flock(s.file, unix.LOCK_EX|unix.LOCK_NB) != nil {
 		return true
 	}
-	_ = unix.Flock(s.file, unix.LOCK_UN) // it cannot fail for a lock that this process has
+	_ = unix.Flock(s.file, unix.LOCK_UN) // cannot fail for a lock we hold
 	return false
 }
 
-// allow lets callers write into pages, or forbids it.
+// allow makes pages writable or read-only.
 func (s *segment) allow(writing bool, pages []byte) error {
 	if s.writable == writing {
 		return nil
@@ -130,9 +132,9 @@ func (s *segment) allow(writing bool, pages []byte) error {
 	return nil
 }
 
-// openForReader opens the file once more, for a process that is to read it.
+// openForReader returns a new descriptor to send to a reader.
 func (s *segment) openForReader() (int, error) {
-	if !s.own() { // the new number stands for the same opened file, with its lock
+	if !s.own() { // a duplicate shares the open file description and its lock
 		return unix.FcntlInt(uintptr(s.file), unix.F_DUPFD_CLOEXEC, 0)
 	}
 	if !s.sealed && s.freeDisk == nil {
@@ -144,8 +146,8 @@ func (s *segment) openForReader() (int, error) {
 	return s.openLocked()
 }
 
-// openLocked opens the file once more. Its lock lasts until the last mapping of what was opened has
-// ended.
+// openLocked reopens the file with a shared lock, which is held until the last mapping of
+// the new descriptor is removed.
 func (s *segment) openLocked() (int, error) {
 	file, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", s.file), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -157,7 +159,7 @@ func (s *segment) openLocked() (int, error) {
 	return file, nil
 }
 
-// checkFile returns the size of a file that is to be mapped, or an error if the file could harm its reader.
+// checkFile returns the size of a file, or an error if the file is not safe to map.
 func checkFile(file int) (size int, err error) {
 	var status unix.Stat_t
 	if err := unix.Fstat(file, &status); err != nil {
@@ -173,13 +175,13 @@ func checkFile(file int) (size int, err error) {
 	return int(status.Size), nil
 }
 
-// isReadOnly reports whether a file on disk belongs to this user, and nobody may open it to write.
-// The process that made it can still do harm, but needs no file for that.
+// isReadOnly reports whether a file on disk is owned by the current user and has no write
+// permissions. Its creator could still do harm, but has other ways to do that anyway.
 func isReadOnly(status *unix.Stat_t) bool {
 	return status.Mode&unix.S_IFMT == unix.S_IFREG && status.Mode&0o222 == 0 && int(status.Uid) == os.Geteuid()
 }
 
-// readFile returns a copy of a file.
+// readFile returns a copy of a file's contents.
 func readFile(file, size int) ([]byte, error) {
 	b := make([]byte, size)
 	for at := 0; at < size; {
@@ -195,7 +197,7 @@ func readFile(file, size int) ([]byte, error) {
 	return b, nil
 }
 
-// mapOver maps a file in the place of some pages. File -1 stands for new memory of this process alone.
+// mapOver maps file over pages. If file is -1, it maps private anonymous memory.
 func mapOver(pages []byte, file, protection int) error {
 	if file < 0 {
 		return mapAt(pages, protection, unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_NORESERVE, file, 0)
@@ -203,8 +205,7 @@ func mapOver(pages []byte, file, protection int) error {
 	return mapAt(pages, protection, unix.MAP_SHARED, file, 0)
 }
 
-// mapPrivately maps a part of a file in the place of some pages. This process can write there,
-// which does not change the file.
+// mapPrivately maps part of file over pages, copy-on-write.
 func mapPrivately(pages []byte, file, offset int) error {
 	return mapAt(pages, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_NORESERVE, file, offset)
 }

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// collect runs garbage collections until done.
+// collect runs the garbage collector until done returns true.
 func collect(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); !done(); runtime.GC() {
@@ -40,7 +40,7 @@ func pattern(n int) []byte {
 	return b
 }
 
-// share returns the memory of b as another process would have it.
+// share returns b as another process would map it.
 func share(t *testing.T, b []byte) []byte {
 	t.Helper()
 	file, offset, err := Open(b)
@@ -54,9 +54,9 @@ func share(t *testing.T, b []byte) []byte {
 	return m[offset:][:len(b)]
 }
 
-// Memory that is taken again and again counts for garbage collection, although Go has not allocated it.
+// Reused memory must trigger garbage collections even though the runtime did not allocate it.
 func TestMemoryThatIsUsedAgainLeadsToCollections(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // Go itself starts none
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // disable automatic collections
 	const size, times = 16 << 20, 200
 	inUse := func() (bytes int, collecting bool) {
 		process.mu.Lock()
@@ -79,7 +79,7 @@ func TestMemoryThatIsUsedAgainLeadsToCollections(t *testing.T) {
 }
 
 func writeFails(b []byte) (failed bool) {
-	defer runtime.KeepAlive(b) // Contains knows memory only while somebody has it
+	defer runtime.KeepAlive(b) // Contains only finds memory that is still reachable
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if e, ok := recover().(interface{ Addr() uintptr }); ok {
@@ -102,7 +102,7 @@ func TestReadersHaveTheSamePagesAndCannotWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	again := share(t, share(t, copied)) // a reader passes it on
+	again := share(t, share(t, copied)) // forwarded by a reader
 	for name, b := range map[string][]byte{"made": made, "copied": copied, "again": again} {
 		if !bytes.Equal(b, want) {
 			t.Error(name, "has another content")
@@ -140,7 +140,7 @@ func TestMemoryIsUsedAgainWhenNobodyReadsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := segmentOf(b)
-	reader, _, err := Open(b) // as if it was on its way to a process
+	reader, _, err := Open(b) // simulate a descriptor in flight
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func TestMemoryIsUsedAgainWhenNobodyReadsIt(t *testing.T) {
 	if segmentOf(c) != first {
 		t.Error("memory that nobody reads was not used again")
 	}
-	c[0] = 1 // which Allocate allows
+	c[0] = 1 // memory from Allocate is writable
 	runtime.KeepAlive(b)
 }
 
@@ -181,15 +181,15 @@ func TestUnusedMemoryIsGivenBack(t *testing.T) {
 		defer process.mu.Unlock()
 		return process.count == 0 && len(process.pages) == 0
 	})
-	for range 20 { // Go uses its memory again
+	for range 20 { // let the runtime reuse the pages
 		b := make([]byte, 2<<20)
 		b[len(b)/2] = 1
 	}
 }
 
-// Unused memory that is not given back yet would still count as used.
+// Unused memory counts as used until it is released.
 func TestFreedMemoryIsGivenBackAtOnce(t *testing.T) {
-	FreeOSMemory() // what other tests have left
+	FreeOSMemory() // clean up after other tests
 	for range 20 {
 		before := segments()
 		func() {
@@ -222,7 +222,7 @@ func TestUnusedMemoryIsGivenBackWithoutACollection(t *testing.T) {
 		return len(process.free[1<<20])
 	}
 	process.mu.Lock()
-	process.scarceUntil = time.Time{} // other tests have set it
+	process.scarceUntil = time.Time{} // set by other tests
 	process.mu.Unlock()
 	collect(t, "nobody uses it", func() bool { return unused() > 0 })
 	if FreeUnused(); unused() > 0 {
@@ -230,14 +230,15 @@ func TestUnusedMemoryIsGivenBackWithoutACollection(t *testing.T) {
 	}
 }
 
-// segments returns how many the process has.
+// segments returns the number of segments in this process.
 func segments() int {
 	process.mu.Lock()
 	defer process.mu.Unlock()
 	return process.count
 }
 
-// What a garbage collection has found must not count until the next one, or a worker would pause for it.
+// Memory freed by one collection must not count until the next, or the worker would pause
+// unnecessarily.
 func TestMemoryIsNotKeptWhileItIsScarce(t *testing.T) {
 	b, err := Allocate(1 << 20)
 	if err != nil {
@@ -245,7 +246,7 @@ func TestMemoryIsNotKeptWhileItIsScarce(t *testing.T) {
 	}
 	clear(b)
 	process.mu.Lock()
-	process.check.Stop() // it would give the memory back a second later
+	process.check.Stop() // the timer would release the memory a second later
 	process.scarceUntil = time.Now().Add(time.Hour)
 	before := process.count
 	process.mu.Unlock()
@@ -295,7 +296,7 @@ func TestHostileFilesAreRefused(t *testing.T) {
 	}
 }
 
-// A reader that was killed does not keep the owner from using its memory again.
+// A killed reader must not prevent the owner from reusing the memory.
 func TestAKilledReaderReleasesTheMemory(t *testing.T) {
 	if os.Getenv("SHAREDMEMORY_READER") != "" {
 		if _, err := Map(3); err != nil {

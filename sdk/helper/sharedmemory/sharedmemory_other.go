@@ -20,7 +20,7 @@ func AllocatePart(n, _ int) ([]byte, error) { return make([]byte, n), nil }
 // AllocateAnywhere returns ordinary memory.
 func AllocateAnywhere(n int) ([]byte, error) { return make([]byte, n), nil }
 
-// Grow is slices.Grow.
+// Grow calls slices.Grow.
 func Grow(b []byte, n int) ([]byte, error) { return slices.Grow(b, n), nil }
 
 // HasRoom returns true.
@@ -29,7 +29,7 @@ func HasRoom(int) bool { return true }
 // UseDisk does nothing.
 func UseDisk(*Disk) {}
 
-// Fill is io.ReadFull.
+// Fill calls io.ReadFull.
 func Fill(b []byte, r io.Reader) error {
 	_, err := io.ReadFull(r, b)
 	return err
@@ -53,7 +53,7 @@ func Contains(uintptr) bool { return false }
 // ReadError returns nil.
 func ReadError(uintptr) error { return nil }
 
-// FreeOSMemory is debug.FreeOSMemory.
+// FreeOSMemory calls debug.FreeOSMemory.
 func FreeOSMemory() { debug.FreeOSMemory() }
 
 // FreeUnused does nothing.

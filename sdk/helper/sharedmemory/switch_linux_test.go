@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// offEnv has a process of a test use all functions of the package without shared memory.
+// offEnv makes a test subprocess exercise the package with shared memory disabled.
 const offEnv = "TEST_SHARED_MEMORY_IS_OFF"
 
 func TestSharedMemoryCanBeSwitchedOff(t *testing.T) {
@@ -33,7 +33,7 @@ func TestSharedMemoryCanBeSwitchedOff(t *testing.T) {
 	}
 }
 
-// useWithoutSharing checks that no file is mapped, whatever is called.
+// useWithoutSharing checks that no function maps a file.
 func useWithoutSharing(t *testing.T) {
 	t.Helper()
 	const size = 1 << 20
@@ -90,7 +90,7 @@ func TestSegmentsAreWholePages(t *testing.T) {
 	}
 }
 
-// With large pages, the memory for a segment begins within what Go has allocated.
+// With large pages, a segment starts partway into the Go allocation.
 func TestMemoryWithLargePagesIsFreed(t *testing.T) {
 	const page = 64 << 10
 	freed := make(chan int)

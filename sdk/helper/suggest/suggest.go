@@ -1,10 +1,11 @@
-// Package suggest finds the spelling that was probably meant.
+// Package suggest suggests corrections for misspelled names.
 package suggest
 
 import "strings"
 
-// Closest returns the candidate nearest to the word, "" when none is near: more than
-// a third of the letters would have to change, or than one of a short word. Case, "-" and "_" do not count.
+// Closest returns the candidate most similar to word. It returns "" if more than a third
+// of the letters would have to change, or more than one letter of a short word. Case and
+// the difference between "-" and "_" are ignored.
 func Closest(word string, candidates []string) string {
 	plain := fold(word)
 	allowed := max(2, len(plain)/3)
@@ -17,13 +18,13 @@ func Closest(word string, candidates []string) string {
 			best, found = d, c
 		}
 	}
-	if best >= max(len(plain), 1) { // nothing of the word would be left
+	if best >= max(len(plain), 1) { // every letter would change
 		return ""
 	}
 	return found
 }
 
-// DidYouMean is a sentence for the end of an error, or "".
+// DidYouMean returns a suggestion to append to an error message, or "" if there is none.
 func DidYouMean(word string, candidates []string) string {
 	if c := Closest(word, candidates); c != "" {
 		return "; did you mean \"" + c + "\"?"
@@ -35,8 +36,8 @@ func fold(s string) string {
 	return strings.ReplaceAll(strings.ToLower(s), "_", "-")
 }
 
-// distance is the number of single letters to insert, delete, replace or swap
-// with their neighbour, limit when it is at least that.
+// distance returns the edit distance between a and b, counting insertions, deletions,
+// substitutions and adjacent transpositions. The result is capped at limit.
 func distance(a, b string, limit int) int {
 	if d := len(a) - len(b); d >= limit || -d >= limit {
 		return limit

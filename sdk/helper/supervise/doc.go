@@ -1,13 +1,13 @@
-// Package supervise keeps a child process running: that of a worker, a plugin or a program
-// host. It ends a process that the system keeps stopped, starts another one after an unexpected exit, waiting
-// longer each time, and gives up when that happens too often.
+// Package supervise keeps a child process, such as a worker, plugin or program host,
+// running. It kills a process that stays suspended, restarts it with exponential backoff
+// after an unexpected exit, and gives up if it exits too often.
 //
-// One goroutine for each [Supervisor] does all of this. Everybody else sends it
-// requests (Stop, Kill, Restart) and reads snapshots, so that no lock is held
-// while a process is called.
+// Each [Supervisor] does this in a single goroutine. Other goroutines send it requests
+// (Stop, Kill, Restart) and read snapshots, so no lock is held during a call to the
+// process.
 //
-// The supervisor acts on the end of processes, others, such as the scheduler, on the loss of
-// connections. Neither calls the other.
+// The supervisor reacts to process exits, while components such as the scheduler react to
+// lost connections. Neither calls the other.
 //
-// [EndProcess] and [WaitFrozen] are of use without a Supervisor, too.
+// [EndProcess] and [WaitFrozen] can also be used without a Supervisor.
 package supervise

@@ -8,23 +8,22 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// ExitError says how and why a process ended.
+// ExitError describes how and why a process exited.
 type ExitError struct {
-	Name     string         // what it was, such as `plugin "mycustom"`
-	Address  string         // where its work could be reached; "" when it had no address
-	Pid      int            // 0 when it did not start
-	Reason   process.Reason // why it ended
-	Code     int            // exit code; -1 when a signal ended it
-	Signal   string         // name of that signal; "" none
-	OOM      bool           // it probably ended for lack of memory
-	Stderr   []string       // the last lines that it printed, oldest first
-	Restart  bool           // it is going to be started again
-	Expected bool           // it was asked to end, or its work was done
-	Err      error          // the error that the process itself has reported, or nil
+	Name     string         // description of the process, such as `plugin "mycustom"`
+	Address  string         // address it was serving on, if any
+	Pid      int            // 0 if it never started
+	Reason   process.Reason // why it exited
+	Code     int            // exit code; -1 if terminated by a signal
+	Signal   string         // name of the terminating signal, if any
+	OOM      bool           // whether it probably ran out of memory
+	Stderr   []string       // last lines of output, oldest first
+	Restart  bool           // whether it will be restarted
+	Expected bool           // whether it was asked to stop or had finished its work
+	Err      error          // error reported by the process itself, if any
 }
 
-// Error says in one sentence what happened, followed by the last lines that the
-// process printed.
+// Error returns a one-line summary followed by the process's last lines of output.
 func (e *ExitError) Error() string {
 	var b strings.Builder
 	b.WriteString(e.Name)
@@ -41,7 +40,7 @@ func (e *ExitError) Error() string {
 	return b.String() + process.QuoteLines(e.Stderr)
 }
 
-// Unwrap returns the error that the process itself has reported.
+// Unwrap returns the error reported by the process itself.
 func (e *ExitError) Unwrap() error { return e.Err }
 
 func (e *ExitError) cause() string {
@@ -62,24 +61,24 @@ func (e *ExitError) cause() string {
 	return fmt.Sprintf("exit code %d", e.Code)
 }
 
-// PermanentError is what Launch returns when another attempt would fail as well.
-// The supervisor then ends with this error, whatever its policy says.
+// PermanentError is returned by Launch when retrying would not help. The supervisor stops
+// with this error regardless of its policy.
 type PermanentError struct{ Err error }
 
-// Error is the text of the cause.
+// Error returns the message of the underlying error.
 func (e *PermanentError) Error() string { return e.Err.Error() }
 
-// Unwrap returns the cause.
+// Unwrap returns the underlying error.
 func (e *PermanentError) Unwrap() error { return e.Err }
 
-// describeExit describes an unexpected exit. The process has been closed.
+// describeExit builds the ExitError for an unexpected exit. p must already be closed.
 func (s *Supervisor) describeExit(p Instance, why exitReason) *ExitError {
 	exit := p.Exit()
 	e := &ExitError{
 		Name: s.settings.Name, Address: p.Address(), Pid: p.Pid(), Reason: why.cause,
 		Code: exit.Code, Signal: exit.Signal, Stderr: exit.Stderr, Err: why.err, Expected: why.clean,
 	}
-	if why.err != nil && why.killed && e.Reason == "" { // we killed it: its exit says nothing about the cause
+	if why.err != nil && why.killed && e.Reason == "" { // we killed it, so its exit status is meaningless
 		e.Reason, e.Code, e.Signal = process.ReasonGaveUp, -1, ""
 	}
 	if e.Reason == "" {
@@ -87,13 +86,13 @@ func (s *Supervisor) describeExit(p Instance, why exitReason) *ExitError {
 	}
 	limit := s.settings.MemoryLimit
 	if e.Reason != process.ReasonSignal {
-		limit = 0 // this process has killed it
+		limit = 0 // we killed it
 	}
 	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(limit)
 	return e
 }
 
-// failedStart describes a start that failed.
+// failedStart builds the ExitError for a failed start.
 func failedStart(name string, err error) *ExitError {
 	e := &ExitError{Name: name, Reason: process.ReasonStart, Code: -1, Err: err}
 	failure, ok := errors.AsType[*process.StartError](err)
@@ -107,9 +106,9 @@ func failedStart(name string, err error) *ExitError {
 	return e
 }
 
-// diedWhileStarting reports whether a start failed because the process ended by
-// itself after its handshake. A task may have ended it, since a worker that has
-// joined gets tasks at once; so this counts like any other exit.
+// diedWhileStarting reports whether a start failed because the process exited on its own
+// after the handshake. A worker receives tasks as soon as it registers, so a task may be
+// to blame, and this counts as an ordinary exit.
 func diedWhileStarting(err error) bool {
 	failure, ok := errors.AsType[*process.StartError](err)
 	return ok && failure.Exit != nil

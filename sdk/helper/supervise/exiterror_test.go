@@ -43,8 +43,8 @@ func TestExitErrorText(t *testing.T) {
 	}
 }
 
-// The process is ended afterwards, and the way in which that happens is not the cause. If
-// the process dies by itself, the report has its exit.
+// The supervisor kills the process after its work fails, and must not report that as the
+// cause. If the process dies on its own, the report includes its exit status.
 func TestTheReportOfFailedWorkHasItsError(t *testing.T) {
 	for _, dies := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// This is also so for a frozen process, which has to be killed.
+// This also applies to a frozen process that has to be killed.
 func TestExpectedExitsAreReportedFirst(t *testing.T) {
 	for name, c := range map[string]struct {
 		hangs bool
@@ -56,7 +56,7 @@ func TestExpectedExitsAreReportedFirst(t *testing.T) {
 				if e := asked; len(e) > 0 && (e[0].Pid != 1 || e[0].Address != "tcp://127.0.0.1:1" || !e[0].Expected) {
 					t.Errorf("reported %+v", e[0])
 				}
-				_ = s.Stop(timeout(t, time.Minute), "the test is over") // an error of those that ended badly
+				_ = s.Stop(timeout(t, time.Minute), "the test is over") // fails in the cases with an unclean exit
 			})
 		})
 	}
@@ -85,7 +85,7 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
-// Slurm sends SIGTERM to all processes of a job: to the worker and to the one that supervises it.
+// Slurm sends SIGTERM to every process in a job, including both the worker and its supervisor.
 func TestAProcessThatIsEndedWithItsSupervisorIsNotStartedAgain(t *testing.T) {
 	for _, signal := range []string{"", "terminated"} {
 		synctest.Test(t, func(t *testing.T) {

@@ -18,19 +18,19 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// fakeProcess is a process that does what its fields say, and records its calls.
+// fakeProcess is a configurable Instance that records its calls.
 type fakeProcess struct {
 	pid      int
 	done     chan struct{}
 	ended    chan struct{}
 	endErr   error
-	stops    atomic.Uint64                       // counts stops and continuations, so it is odd while the process is stopped
-	shutdown func(ctx context.Context) error     // nil: ends cleanly
-	signal   func(f *fakeProcess, sig os.Signal) // nil: dies of TERM
-	stderr   []string                            // of its exit
-	maxRSS   int64                               // of its exit
-	begun    time.Time                           // for the notes
-	mu       sync.Mutex                          // guards the rest
+	stops    atomic.Uint64                       // counts suspends and resumes; odd while suspended
+	shutdown func(ctx context.Context) error     // if nil, the process exits cleanly
+	signal   func(f *fakeProcess, sig os.Signal) // if nil, SIGTERM terminates the process
+	stderr   []string                            // reported by Exit
+	maxRSS   int64                               // reported by Exit
+	begun    time.Time                           // reference time for recorded calls
+	mu       sync.Mutex                          // guards the fields below
 	exit     process.Exit
 	dead     bool
 	recorded []string
@@ -52,7 +52,7 @@ func (f *fakeProcess) calls() []string {
 	return slices.Clone(f.recorded)
 }
 
-// exitWith ends the process with an exit code or by a signal. Only the first call counts.
+// exitWith makes the process exit with a code or signal. Only the first call has any effect.
 func (f *fakeProcess) exitWith(code int, sig string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -64,7 +64,7 @@ func (f *fakeProcess) exitWith(code int, sig string) {
 	close(f.done)
 }
 
-// endWork ends the work, while the process still runs.
+// endWork stops the work but leaves the process running.
 func (f *fakeProcess) endWork(err error) {
 	f.endErr = err
 	close(f.ended)
@@ -105,22 +105,21 @@ func (f *fakeProcess) Close() {
 	f.exitWith(-1, "killed")
 }
 
-// waitForever is a call that is never answered.
+// waitForever simulates a call that never gets a response.
 func waitForever(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-// ignoreSignals ignores signals.
 func ignoreSignals(*fakeProcess, os.Signal) {}
 
-// hang makes a process that answers no call and ignores SIGTERM.
+// hang makes the process ignore all calls and SIGTERM.
 func hang(f *fakeProcess) { f.shutdown, f.signal = waitForever, ignoreSignals }
 
-// stop has the system stop the process, as SIGSTOP does.
+// stop suspends the process, like SIGSTOP.
 func (f *fakeProcess) stop() { f.stops.Store(f.stops.Load() | 1) }
 
-// wake lets the process go on. Only that is recorded.
+// wake resumes the process. The call is recorded only if the process was suspended.
 func (f *fakeProcess) wake() {
 	if n := f.stops.Load(); n%2 == 1 {
 		f.record("goes on")
@@ -128,11 +127,11 @@ func (f *fakeProcess) wake() {
 	}
 }
 
-// fakeLauncher starts fake processes and keeps the supervisor's reports about them. The
-// ids of the processes are 1, 2 and so on.
+// fakeLauncher starts fake processes, with PIDs counting from 1, and collects the
+// supervisor's reports about them.
 type fakeLauncher struct {
-	setup          func(n int, f *fakeProcess) // changes the process before it runs; nil none
-	failStart      func(n int) error           // failures the start; nil none
+	setup          func(n int, f *fakeProcess) // optional; configures the process before it runs
+	failStart      func(n int) error           // optional; makes the start fail
 	launched       chan *fakeProcess
 	mu             sync.Mutex
 	starts         int
@@ -147,7 +146,7 @@ func newFakeLauncher() *fakeLauncher {
 	return &fakeLauncher{launched: make(chan *fakeProcess, 100), processes: map[int]*fakeProcess{}}
 }
 
-// stopOf says whether the system has stopped one of the fake processes.
+// stopOf reports whether a fake process is suspended.
 func (n *fakeLauncher) stopOf(pid int) (number uint64, stopped bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -194,7 +193,7 @@ func (n *fakeLauncher) settings() Settings {
 	}
 }
 
-// unexpectedExits returns the reports of unexpected exits so far.
+// unexpectedExits returns the unexpected exits reported so far.
 func (n *fakeLauncher) unexpectedExits() []*ExitError {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -216,7 +215,7 @@ func (n *fakeLauncher) start(t *testing.T, set Settings) *Supervisor {
 	return s
 }
 
-// checkNear fails the test if got differs from want by more than jitter does.
+// checkNear fails the test if got differs from want by more than the jitter.
 func checkNear(t *testing.T, what string, got, want time.Duration) {
 	t.Helper()
 	if got < want*8/10 || got > want*12/10 {
@@ -224,7 +223,7 @@ func checkNear(t *testing.T, what string, got, want time.Duration) {
 	}
 }
 
-// advance lets fake time pass, and waits until all goroutines are blocked.
+// advance advances the fake clock and waits until all goroutines are blocked.
 func advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
@@ -240,7 +239,7 @@ func stop(t *testing.T, s *Supervisor) {
 	}
 }
 
-// checkState compares the supervisor's snapshot.
+// checkState checks the supervisor's snapshot.
 func checkState(t *testing.T, s *Supervisor, want State, pid, restarts int) {
 	t.Helper()
 	address := fmt.Sprintf("tcp://127.0.0.1:%d", pid)

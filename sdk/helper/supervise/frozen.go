@@ -7,21 +7,24 @@ import (
 	"time"
 )
 
-// FrozenAfter is how long the system must have kept a process stopped until that counts as frozen.
+// FrozenAfter is how long a process must stay suspended to be considered frozen.
 const FrozenAfter = 30 * time.Second
 
-// checksUntilFrozen is how many checks in a row must find a process stopped. Checks are counted, and not the time
-// alone, since this process may have been stopped together with the other one.
+// checksUntilFrozen is the number of consecutive checks that must find a process
+// suspended. Elapsed time alone is not enough, since this process may have been suspended
+// along with it.
 const checksUntilFrozen = 30
 
-// WaitFrozen returns an error when p has frozen, and nil when p or ctx ends before. A process is frozen when the
-// system has kept it stopped for the time, as after SIGSTOP; 0 means [FrozenAfter]. Nothing else
-// proves it: a healthy process can be silent for long, because it computes, sleeps, or waits for a core.
+// WaitFrozen returns an error if p freezes, or nil if p exits or ctx is done first. A
+// process is frozen once it has been suspended, as by SIGSTOP, for the given duration
+// (default [FrozenAfter]). Unresponsiveness is not enough, since a healthy process can
+// spend a long time computing, sleeping or waiting for a CPU.
 func WaitFrozen(ctx context.Context, p Process, after time.Duration) error {
 	return thisSystem.waitFrozen(ctx, p.Pid, p.Done(), after)
 }
 
-// silentError says what was seen of a process that does not go on. It is a [context.DeadlineExceeded].
+// silentError describes a process that is making no progress. It matches
+// [context.DeadlineExceeded].
 type silentError struct{ seen string }
 
 func stoppedError(pid int, after time.Duration) error {
@@ -32,11 +35,11 @@ func (e *silentError) Error() string { return e.seen }
 
 func (e *silentError) Is(target error) bool { return target == context.DeadlineExceeded }
 
-// system is what the operating system says about processes; tests have another one.
+// system abstracts the operating system's process information so that tests can fake it.
 type system struct {
-	// stopOf reports whether a process is stopped. The number differs for each time that it was.
+	// stopOf reports whether a process is suspended. number is different for each suspension.
 	stopOf func(pid int) (number uint64, stopped bool)
-	// workOf is what a process has done; nothing if that is unknown.
+	// workOf returns a process's resource usage, or the zero value if it is unknown.
 	workOf func(pid int) work
 }
 
@@ -65,7 +68,7 @@ func (s system) waitFrozen(ctx context.Context, pid func() int, ended <-chan str
 			checks++
 		}
 		last = number
-		if checks > checksUntilFrozen { // the time begins with the first of them
+		if checks > checksUntilFrozen { // timing starts at the first check
 			return stoppedError(pid(), after)
 		}
 		next.Reset(after / checksUntilFrozen)

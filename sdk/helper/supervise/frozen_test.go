@@ -37,7 +37,8 @@ func TestAFrozenProcessIsReplaced(t *testing.T) {
 	})
 }
 
-// A process that goes on in time is left alone, however often it is stopped, also when each check finds it stopped.
+// A process that keeps resuming is not frozen, no matter how often it is suspended and
+// even if every check finds it suspended.
 func TestAProcessThatGoesOnIsNotFrozen(t *testing.T) {
 	for _, pause := range []time.Duration{0, time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -56,7 +57,8 @@ func TestAProcessThatGoesOnIsNotFrozen(t *testing.T) {
 	}
 }
 
-// The supervisor may be stopped with its process, such as by Ctrl-Z or with its container. Its clock then jumps.
+// The supervisor's clock jumps if it is suspended along with its process, for example by
+// Ctrl-Z or a paused container.
 func TestTimeWithoutLooksDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeProcess(1)

@@ -7,39 +7,45 @@ import (
 	"time"
 )
 
-// checksUntilIdle is how many checks in a row must find that a process has done nothing, see [WithIdleTimeout].
+// checksUntilIdle is the number of consecutive checks that must find a process idle. See
+// [WithIdleTimeout].
 const checksUntilIdle = 10
 
-// WithIdleTimeout bounds something for which a process is needed, such as its start. The context ends when the process
-// has done nothing for the time: it has neither computed nor waited for a core or its memory, and the same holds for
-// its children. One that is only slow goes on, since a busy machine can take minutes for what usually takes a second.
+// WithIdleTimeout returns a context for an operation that depends on a process, such as
+// its startup. The context is cancelled once the process and its children have been idle
+// for timeout, meaning that they have neither run nor waited for a CPU or for paging. A
+// process that is merely slow does not time out, since a busy machine can take minutes to
+// do what normally takes a second.
 //
-// The cause of the context's end says what was seen, and is a [context.DeadlineExceeded]. pid returns 0 as long as
-// there is no process. cancel must be called.
+// The context's cause describes the state of the process and matches
+// [context.DeadlineExceeded]. pid should return 0 while there is no process. The caller
+// must call cancel.
 func WithIdleTimeout(ctx context.Context, timeout time.Duration, pid func() int) (limited context.Context, cancel func()) {
 	return thisSystem.withIdleTimeout(ctx, timeout, pid, nil)
 }
 
-// WithIdleTimeoutUnless is [WithIdleTimeout] for a process that may wait as long as mayWait returns true. That is called only
-// when the process has done nothing for the time.
+// WithIdleTimeoutUnless is like [WithIdleTimeout], but lets the process stay idle for as
+// long as mayWait returns true. mayWait is called only after the process has been idle
+// for timeout.
 func WithIdleTimeoutUnless(
 	ctx context.Context, timeout time.Duration, pid func() int, mayWait func(context.Context) bool,
 ) (limited context.Context, cancel func()) {
 	return thisSystem.withIdleTimeout(ctx, timeout, pid, mayWait)
 }
 
-// work is what a process and its children have done until now.
+// work is the cumulative resource usage of a process and its children.
 type work struct {
-	threads map[string]time.Duration // by their ids: how long each has computed or waited for a core
-	total   time.Duration            // computed, also by threads and children that have ended
-	faults  int                      // pages that were read from a disk
+	threads map[string]time.Duration // time spent running or runnable, by thread ID
+	total   time.Duration            // CPU time, including exited threads and children
+	faults  int                      // major page faults
 }
 
-// minShare is the share of the time between two checks in which a process must be busy. An idle interpreter or server
-// with some timers needs less.
+// minShare is the fraction of the check interval for which a process must be busy to
+// count as making progress. An idle interpreter or a server with a few timers stays below
+// it.
 const minShare = 0.03
 
-// goneOn reports whether a process has gone on with its work since the last check.
+// goneOn reports whether a process has made progress since the last check.
 func (w work) goneOn(last work, pause time.Duration) bool {
 	var busy time.Duration
 	for id, now := range w.threads {
@@ -74,7 +80,8 @@ func (s system) describeIdle(pid int, timeout time.Duration) error {
 	return &silentError{fmt.Sprintf("process %d has done nothing for %v: it seems to wait for something", pid, timeout)}
 }
 
-// waitIdle returns true when so many checks in a row have found that the process does nothing, and false when ctx ends before.
+// waitIdle returns true after checksUntilIdle consecutive checks find the process idle,
+// or false if ctx is done first.
 func (s system) waitIdle(ctx context.Context, pause time.Duration, pid func() int) bool {
 	next := time.NewTimer(pause)
 	defer next.Stop()

@@ -12,8 +12,8 @@ import (
 func TestOnlyAProcessThatDoesNothingIsIdle(t *testing.T) {
 	const timeout = 20 * time.Second
 	for name, c := range map[string]struct {
-		work func(seconds int) work // since the start
-		ends time.Duration          // 0: never
+		work func(seconds int) work // cumulative usage at the given time
+		ends time.Duration          // 0 means never
 	}{
 		"does nothing":         {func(int) work { return work{} }, timeout},
 		"computes":             {func(s int) work { return work{total: time.Duration(s) * time.Second} }, 0},
@@ -56,7 +56,7 @@ func TestOnlyAProcessThatDoesNothingIsIdle(t *testing.T) {
 	}
 }
 
-// threads returns the seconds that each thread has been busy.
+// threads builds a map of busy times from alternating thread IDs and seconds.
 func threads(idsAndSeconds ...any) map[string]time.Duration {
 	m := map[string]time.Duration{}
 	for i := 0; i < len(idsAndSeconds); i += 2 {

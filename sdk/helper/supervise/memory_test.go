@@ -12,8 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// exceedMemory returns a memory watcher that ends the first process after a second. With
-// insist it has the process killed 100 ms later.
+// exceedMemory returns a memory watcher that terminates the first process after one
+// second. If insist is set, it requests a kill 100ms later.
 func exceedMemory(insist bool) func(context.Context, int, func(bool)) {
 	return func(ctx context.Context, pid int, terminate func(kill bool)) {
 		if pid == 1 {
@@ -21,7 +21,7 @@ func exceedMemory(insist bool) func(context.Context, int, func(bool)) {
 			terminate(false)
 			if insist {
 				<-time.After(50 * time.Millisecond)
-				terminate(false) // does not shorten the time for SIGTERM
+				terminate(false) // must not shorten the SIGTERM timeout
 				<-time.After(50 * time.Millisecond)
 				terminate(true)
 			}
@@ -65,13 +65,13 @@ func TestAProcessOverItsMemoryLimitIsEndedAndThenKilled(t *testing.T) {
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				_ = s.Stop(ctx, "bye") // that of a deaf process takes a kill
+				_ = s.Stop(ctx, "bye") // an unresponsive process has to be killed
 			})
 		})
 	}
 }
 
-// The worker tells the scheduler that it closes, which must not look like an expected exit.
+// The worker tells the scheduler that it is closing, which must not look like an expected exit.
 func TestExceededMemoryIsReportedBeforeTheExit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
@@ -115,7 +115,7 @@ func TestTheMemoryWatcherCanKillAtOnce(t *testing.T) {
 	})
 }
 
-// The watcher reports until its context ends, also after the process has ended.
+// The watcher keeps reporting until its context is done, even after the process has exited.
 func TestMemoryReportsAboutTheLastProcessAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()

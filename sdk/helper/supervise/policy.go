@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// Modes of a restart policy.
+// Restart policy modes.
 const (
-	Never     = "never"      // an ended process is not started again
-	OnFailure = "on-failure" // it is, unless its work ended without an error
-	Always    = "always"     // it is, for whatever reason it ended
+	Never     = "never"      // never restart the process
+	OnFailure = "on-failure" // restart unless its work finished without error
+	Always    = "always"     // restart after any exit
 )
 
-// Policy says when an ended process is started again. Zero values mean the defaults.
+// Policy controls when a process is restarted. Zero values select the defaults.
 type Policy struct {
-	Mode         string        // Never, OnFailure or Always; "" means OnFailure
-	MaxRestarts  int           // allowed within Window; 0 means 5
-	Window       time.Duration // 0 means 60 s
-	FirstDelay   time.Duration // before the first restart; it doubles with each one; 0 means 200 ms
-	MaxDelay     time.Duration // 0 means 30 s
-	HealthyAfter time.Duration // a process that ran so long resets the delay; 0 means 60 s
+	Mode         string        // Never, OnFailure or Always; default OnFailure
+	MaxRestarts  int           // restarts allowed within Window; default 5
+	Window       time.Duration // default 60s
+	FirstDelay   time.Duration // delay before the first restart, doubled each time; default 200ms
+	MaxDelay     time.Duration // default 30s
+	HealthyAfter time.Duration // uptime after which the delay is reset; default 60s
 }
 
 func (p Policy) withDefaults() Policy {
@@ -30,23 +30,22 @@ func (p Policy) withDefaults() Policy {
 	}
 }
 
-// history is what a policy decides from.
+// history holds the past exits that restart decisions are based on.
 type history struct {
-	exits        []time.Time // within the window; a failed start is in it twice
+	exits        []time.Time // exits within the window; a failed start appears twice
 	failures     int         // exits since the last healthy process
-	failedStarts int         // in a row, however long each took
+	failedStarts int         // consecutive failed starts, regardless of the window
 }
 
-// pastExit is one exit of a process, or one start that failed.
+// pastExit records one exit or failed start.
 type pastExit struct {
 	now         time.Time
 	uptime      time.Duration // 0 for a failed start
-	clean       bool          // its work had ended without an error
-	beforeReady bool          // the start failed; this counts twice
+	clean       bool          // work finished without error
+	beforeReady bool          // failed start, which counts twice
 }
 
-// decide adds an exit to the history and returns whether to start the process
-// again, and after which delay.
+// decide records an exit and returns whether to restart the process, and after what delay.
 func (h *history) decide(p Policy, e pastExit) (restart bool, delay time.Duration) {
 	if p.Mode == Never || p.Mode == OnFailure && e.clean {
 		return false, 0
@@ -75,8 +74,8 @@ func (h *history) decide(p Policy, e pastExit) (restart bool, delay time.Duratio
 	return true, min(delay, p.MaxDelay)
 }
 
-// jitter changes a delay by up to a fifth, so that many processes that ended
-// together do not start together. r is random in [0, 1).
+// jitter varies a delay by up to 20%, so that processes that exited together do not
+// restart together. r is a random number in [0, 1).
 func jitter(d time.Duration, r float64) time.Duration {
 	return time.Duration(float64(d) * (0.8 + 0.4*r))
 }

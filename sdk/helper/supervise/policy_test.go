@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// step is one exit, and what the policy has to decide.
+// step is one exit and the expected policy decision.
 type step struct {
-	after   time.Duration // since the step before
+	after   time.Duration // time since the previous step
 	end     pastExit
 	restart bool
 	delay   time.Duration

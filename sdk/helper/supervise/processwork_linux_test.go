@@ -10,7 +10,7 @@ import (
 func TestWorkOfARealProcess(t *testing.T) {
 	for script, busy := range map[string]bool{
 		"while :; do :; done":         true,
-		"sh -c 'while :; do :; done'": true, // a shell may start it as its child
+		"sh -c 'while :; do :; done'": true, // the shell may run this in a child
 		"while :; do sh -c :; done":   true,
 		"read x":                      false,
 	} {
@@ -27,7 +27,7 @@ func TestWorkOfARealProcess(t *testing.T) {
 		const pause = 50 * time.Millisecond
 		seen := busy
 		last := workOf(pid)
-		for range 2000 { // a busy process shows it soon, and an idle one stops to be busy
+		for range 2000 { // poll until the process settles as busy or idle
 			<-time.After(pause)
 			now := workOf(pid)
 			if seen = now.goneOn(last, pause); seen == busy {

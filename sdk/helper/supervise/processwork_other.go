@@ -2,5 +2,5 @@
 
 package supervise
 
-// workOf knows nothing on this system, so a start has the whole time and no more.
+// workOf returns no usage on this platform, so an idle timeout acts as a fixed timeout.
 func workOf(int) work { return work{} }

@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// restartRequest asks for the end of the process and the start of the next one.
-// Such a restart does not count against the policy's limit.
+// restartRequest asks the supervisor to stop the process and start a new one. Requested
+// restarts do not count against the policy's limit.
 type restartRequest struct {
 	stop  stopRequest
-	ended chan struct{} // closed when the old process has ended
+	ended chan struct{} // closed once the old process has exited
 }
 
-// ErrEnded is the error of requests to a supervisor whose last process has ended.
+// ErrEnded is returned for requests made after the supervisor's last process has exited.
 var ErrEnded = errors.New("it has ended for good")
 
-// errStopped ends the start of a process because Stop was called.
+// errStopped indicates that a start was aborted by Stop.
 var errStopped = errors.New("stopped")
 
-// Kill ends the process within ctx's time, asking it first, and returns when it
-// has ended; the next one is started at once. If a process is being started, Kill
-// waits for that first.
+// Kill stops the process, gracefully at first and forcibly when ctx is done, and returns
+// once it has exited. A new process is started immediately. If a process is currently
+// starting, Kill waits for the start to finish first.
 func (s *Supervisor) Kill(ctx context.Context, reason string) error {
 	request := &restartRequest{stop: stopRequest{ctx, reason}, ended: make(chan struct{})}
 	select {
@@ -39,7 +39,7 @@ func (s *Supervisor) Kill(ctx context.Context, reason string) error {
 	return nil
 }
 
-// Restart is Kill that also waits until the next process is ready.
+// Restart is like Kill, but also waits for the new process to become ready.
 func (s *Supervisor) Restart(ctx context.Context, reason string) error {
 	if err := s.Kill(ctx, reason); err != nil {
 		return err
@@ -47,7 +47,7 @@ func (s *Supervisor) Restart(ctx context.Context, reason string) error {
 	return s.AwaitReady(ctx)
 }
 
-// AwaitReady returns when the present process is ready.
+// AwaitReady blocks until the current process is ready.
 func (s *Supervisor) AwaitReady(ctx context.Context) error {
 	for {
 		changed, now := s.changes.Next(), s.Snapshot()
@@ -64,16 +64,16 @@ func (s *Supervisor) AwaitReady(ctx context.Context) error {
 	}
 }
 
-// ExpectExit says that the process is about to end by itself, with or without
-// an error, and that no other one is to be started.
+// ExpectExit tells the supervisor that the process is about to exit on its own, with or
+// without an error, and should not be restarted.
 func (s *Supervisor) ExpectExit() {
 	s.exitExpected.Store(true)
 	now := s.Snapshot()
 	s.announceExit(now.Address, now.Pid)
 }
 
-// restartOnRequest starts the process after one that Kill or Restart has ended;
-// nil when none runs afterwards.
+// restartOnRequest starts a new process after Kill or Restart. It returns nil if no
+// process is running afterward.
 func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, old Instance) Instance {
 	s.setState(Starting, old) // before Kill returns, so that AwaitReady waits for the new process
 	close(request.ended)
@@ -88,8 +88,9 @@ func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, ol
 	return s.restartAfterExit(past, pastExit{now: time.Now(), beforeReady: !diedWhileStarting(err)}, failedStart(s.settings.Name, err), old)
 }
 
-// restartAfterExit starts the next process after an unexpected exit, as the
-// policy says; nil when none runs afterwards. A start that fails counts as an exit.
+// restartAfterExit applies the restart policy after an unexpected exit. It returns the
+// new process, or nil if none is running afterward. A failed start counts as another
+// exit.
 func (s *Supervisor) restartAfterExit(past *history, last pastExit, exit *ExitError, old Instance) Instance {
 	for {
 		restart, delay := past.decide(s.settings.Policy, last)
@@ -122,7 +123,7 @@ func (s *Supervisor) restartAfterExit(past *history, last pastExit, exit *ExitEr
 	}
 }
 
-// reportExit logs an unexpected exit and passes it on.
+// reportExit logs an unexpected exit and calls OnExit.
 func (s *Supervisor) reportExit(exit *ExitError) {
 	s.settings.Logger.Warn("a process ended unexpectedly", "process", exit.Name, "address", exit.Address, "pid", exit.Pid,
 		"reason", exit.Reason, "code", exit.Code, "signal", exit.Signal, "oom", exit.OOM, "restart", exit.Restart)
@@ -152,9 +153,8 @@ func (s *Supervisor) giveUp(past *history, last pastExit, exit *ExitError, old I
 	s.setState(Failed, old)
 }
 
-// backOff waits before a restart and reports whether to go on with it: not when
-// Stop was called. Kill and Restart end the delay, since they ask for what is
-// about to happen.
+// backOff waits before a restart. It returns false if Stop was called. Kill and Restart
+// cut the delay short, since they request a restart anyway.
 func (s *Supervisor) backOff(delay time.Duration) bool {
 	t := time.NewTimer(jitter(delay, rand.Float64()))
 	defer t.Stop()
@@ -169,12 +169,11 @@ func (s *Supervisor) backOff(delay time.Duration) bool {
 	}
 }
 
-// abandonedStartTimeout is how long a start may go on after Stop was called. A
-// process that gets ready in this time can be ended in order.
+// abandonedStartTimeout is how long a start may continue after Stop is called. A process
+// that becomes ready in time can be shut down gracefully.
 const abandonedStartTimeout = 500 * time.Millisecond
 
-// relaunch starts the next process. Its error is errStopped when Stop was called
-// meanwhile.
+// relaunch starts the next process. It returns errStopped if Stop is called during the start.
 func (s *Supervisor) relaunch(old Instance) (Instance, error) {
 	s.setState(Starting, old)
 	s.forgetMemoryReports()

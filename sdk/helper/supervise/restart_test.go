@@ -91,7 +91,7 @@ func TestGivesUpAfterTooManyExits(t *testing.T) {
 	})
 }
 
-// If the process died by itself while it was getting ready, that counts once.
+// A process that dies on its own during startup counts only once.
 func TestFailedStartsCountTwice(t *testing.T) {
 	refused := &process.StartError{Name: `plugin "mycustom"`, Reason: process.ReasonConfig, Err: errTest, Pid: 9, Stderr: []string{"bad"}}
 	died := &process.StartError{Name: `plugin "mycustom"`, Reason: process.ReasonExit, Err: errTest, Pid: 9,

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// timeout returns a context that ends after some fake time.
+// timeout returns a context that expires after d of fake time.
 func timeout(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -120,7 +120,7 @@ func TestAnExpectedExitIsNotRestarted(t *testing.T) {
 	})
 }
 
-// Dask's nanny does so as well.
+// This matches the behavior of Dask's nanny.
 func TestExitCodeZeroIsRestarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()

@@ -2,5 +2,5 @@
 
 package supervise
 
-// wake does nothing, since this system does not stop processes.
+// wake is a no-op, since this platform does not suspend processes.
 func wake(Process) {}

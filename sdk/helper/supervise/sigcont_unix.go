@@ -4,5 +4,5 @@ package supervise
 
 import "syscall"
 
-// wake continues a process that was stopped, since it could not end in order otherwise.
+// wake resumes a suspended process so that it can shut down gracefully.
 func wake(p Process) { p.Signal(syscall.SIGCONT) }

@@ -9,37 +9,36 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// Times for the steps that end a process.
+// Timeouts for the steps of stopping a process.
 const (
-	defaultStopTimeout = 10 * time.Second       // for Shutdown, when ctx has no deadline
-	exitTimeout        = time.Second            // for a process that does nothing between its answer to Shutdown and its exit
-	termTimeout        = 2 * time.Second        // the same between SIGTERM and SIGKILL
-	failedExitTimeout  = 500 * time.Millisecond // for a process whose work failed
+	defaultStopTimeout = 10 * time.Second       // for Shutdown, if ctx has no deadline
+	exitTimeout        = time.Second            // idle time allowed between the Shutdown response and exit
+	termTimeout        = 2 * time.Second        // idle time allowed between SIGTERM and SIGKILL
+	failedExitTimeout  = 500 * time.Millisecond // for a process to exit after its work failed
 )
 
-// Process is what is needed of a process to watch it and to end it.
+// Process is the interface needed to watch and stop a process.
 type Process interface {
-	// Pid is the id of the process and of its process group.
+	// Pid returns the process ID, which is also the process group ID.
 	Pid() int
-	// Done is closed when the process has ended and been reaped.
+	// Done returns a channel that is closed once the process has exited and been reaped.
 	Done() <-chan struct{}
-	// Shutdown asks the process to end its work and itself within the grace. It
-	// returns when the process has answered, or when ctx ends.
+	// Shutdown asks the process to stop its work and exit within the grace period. It
+	// returns when the process responds or ctx is done.
 	Shutdown(ctx context.Context, grace time.Duration, reason string) error
 	// Signal sends a signal to the whole process group.
 	Signal(sig os.Signal)
 }
 
-// EndProcess ends a process before ctx does. It takes the next step only when the process
-// is still there after the one before:
+// EndProcess tries to stop a process gracefully before ctx is done. It first calls
+// Shutdown and waits for up to three quarters of the available time, or until the process
+// has responded and then been idle for a second. If the process is still running,
+// EndProcess sends SIGTERM to its group and waits until an eighth of the time is left or
+// the process has been idle for two seconds.
 //
-//  1. Shutdown, with three quarters of the time. A process that has answered and then does
-//     nothing for a second gets no more of it.
-//  2. SIGTERM to the process group, until an eighth of the time is left, or the process has done
-//     nothing for two seconds.
-//
-// So a busy process has time to finish. One that was stopped, as by SIGSTOP, is continued first, since it could not
-// end in order otherwise. The caller then kills what still runs.
+// This gives a busy process time to finish. A process suspended by SIGSTOP is resumed
+// first so that it can shut down. The caller must kill anything that is still running
+// afterward.
 func EndProcess(ctx context.Context, p Process, reason string) { thisSystem.endProcess(ctx, p, reason) }
 
 func (s system) endProcess(ctx context.Context, p Process, reason string) {
@@ -54,11 +53,11 @@ func (s system) endProcess(ctx context.Context, p Process, reason string) {
 		return
 	}
 	p.Signal(syscall.SIGTERM)
-	wake(p) // it may have been stopped meanwhile
+	wake(p) // it may have been suspended again
 	s.awaitExit(ending, p, termTimeout)
 }
 
-// divideTime returns the time for Shutdown, and that for all before SIGKILL.
+// divideTime returns the time allowed for Shutdown and the total time before SIGKILL.
 func divideTime(ctx context.Context) (grace, all time.Duration) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -68,7 +67,8 @@ func divideTime(ctx context.Context) (grace, all time.Duration) {
 	return left * 3 / 4, left * 7 / 8
 }
 
-// awaitExit reports whether the process ends before ctx does, and before it has done nothing for the time.
+// awaitExit reports whether the process exits before ctx is done and before it has been
+// idle for the given duration.
 func (s system) awaitExit(ctx context.Context, p Process, idle time.Duration) bool {
 	ctx, cancel := s.withIdleTimeout(ctx, idle, p.Pid, nil)
 	defer cancel()
@@ -80,7 +80,7 @@ func (s system) awaitExit(ctx context.Context, p Process, idle time.Duration) bo
 	}
 }
 
-// AwaitExit reports whether the process ends within the time and before ctx does.
+// AwaitExit reports whether the process exits before timeout elapses or ctx is done.
 func AwaitExit(ctx context.Context, p Process, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -92,8 +92,8 @@ func AwaitExit(ctx context.Context, p Process, timeout time.Duration) bool {
 	}
 }
 
-// endProcess ends the process in the way that suits the reason, kills what still
-// runs, and reports whether that was necessary.
+// endProcess stops the process in the way appropriate for why, and then kills anything
+// still running. It reports whether the process had to be killed.
 func (s *Supervisor) endProcess(p Instance, why exitReason) (killed bool) {
 	defer p.Close()
 	switch {
@@ -107,7 +107,7 @@ func (s *Supervisor) endProcess(p Instance, why exitReason) (killed bool) {
 		s.announceExit(p.Address(), p.Pid())
 		s.settings.system.endProcess(context.Background(), p, "its work has ended")
 	default:
-		AwaitExit(context.Background(), p, failedExitTimeout) // its exit tells more than we know
+		AwaitExit(context.Background(), p, failedExitTimeout) // its exit status may reveal the cause
 	}
 	select {
 	case <-p.Done():
@@ -117,19 +117,18 @@ func (s *Supervisor) endProcess(p Instance, why exitReason) (killed bool) {
 	}
 }
 
-// announceExit reports an expected exit before it happens. The scheduler then
-// does not blame tasks for it, even when the process is frozen and has
-// to be killed.
+// announceExit reports an expected exit in advance, so that the scheduler does not blame
+// tasks for it even if the process is frozen and has to be killed.
 func (s *Supervisor) announceExit(address string, pid int) {
 	if s.settings.OnExpectedExit != nil {
 		s.settings.OnExpectedExit(&ExitError{Name: s.settings.Name, Address: address, Pid: pid, Reason: process.ReasonShutdown, Expected: true})
 	}
 }
 
-// endForMemory sends SIGTERM to a process that exceeded its memory limit and waits
-// for its end, until the memory watcher wants it killed or the time is over. The
-// exit is reported first: a worker tells the scheduler that it closes, which
-// would otherwise look like an expected exit.
+// endForMemory sends SIGTERM to a process that exceeded its memory limit, and waits until
+// it exits, the memory watcher requests a kill, or the timeout expires. It reports the
+// exit first, because the worker tells the scheduler that it is closing, which would
+// otherwise look like an expected exit.
 func (s *Supervisor) endForMemory(p Instance) {
 	if s.settings.OnMemoryExceeded != nil {
 		s.settings.OnMemoryExceeded(&ExitError{

@@ -70,7 +70,7 @@ func TestStopWithoutDeadline(t *testing.T) {
 	})
 }
 
-// It is killed when the context ends, by its deadline or by its cancellation.
+// The process is killed when the context expires or is cancelled.
 func TestStopKillsAProcessThatHangsInTime(t *testing.T) {
 	for _, cut := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -96,8 +96,7 @@ func TestStopKillsAProcessThatHangsInTime(t *testing.T) {
 	}
 }
 
-// unreapable is a process that does not end when it is killed, such as one that waits for
-// a broken disk.
+// unreapable is a process that survives being killed, like one blocked on a failed disk.
 type unreapable struct {
 	*fakeProcess
 	release chan struct{}
@@ -180,7 +179,7 @@ func TestStopEndsTheDelayBeforeARestart(t *testing.T) {
 	})
 }
 
-// A process that starts nevertheless is ended like any other.
+// If the process starts anyway, it is stopped normally.
 func TestStopCancelsARestart(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

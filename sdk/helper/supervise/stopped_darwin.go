@@ -2,13 +2,14 @@ package supervise
 
 import "golang.org/x/sys/unix"
 
-// Values of <sys/proc.h>.
+// Constants from <sys/proc.h>.
 const (
 	stateStopped = 4     // SSTOP
-	flagTraced   = 0x800 // P_TRACED: a debugger has stopped it
+	flagTraced   = 0x800 // P_TRACED: stopped by a debugger
 )
 
-// stopOf reads the state of a process. The system does not number its stops.
+// stopOf reports whether a process is suspended. macOS cannot distinguish one suspension
+// from the next, so number is always 0.
 func stopOf(pid int) (number uint64, stopped bool) {
 	info, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
 	return 0, err == nil && info.Proc.P_stat == stateStopped && info.Proc.P_flag&flagTraced == 0

@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// stopOf reads the state of a process. A debugger's stop (t) does not count. The number is that of the switches between
-// threads, which grows whenever the process runs: programs such as cpulimit stop a process many times each second.
+// stopOf reports whether a process is suspended, ignoring debugger stops (state t).
+// number is the context switch count, which grows whenever the process runs. It is needed
+// because tools such as cpulimit suspend a process many times per second.
 func stopOf(pid int) (number uint64, stopped bool) {
 	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
-	if err != nil { // it has ended
+	if err != nil { // the process has exited
 		return 0, false
 	}
 	for line := range strings.Lines(string(status)) {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// awaitStop returns the number of a stop that differs from last.
+// awaitStop waits for a suspension whose number differs from last and returns that number.
 func awaitStop(t *testing.T, pid int, last uint64) uint64 {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(time.Millisecond) {
@@ -30,7 +30,7 @@ func TestStopOfARealProcess(t *testing.T) {
 		t.Error("a process that sleeps counts as stopped")
 	}
 	var last uint64
-	for range 5 { // each stop has another number, also when nobody looks between two of them
+	for range 5 { // each suspension gets a new number, even with no check in between
 		if err := child.Process.Signal(syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}

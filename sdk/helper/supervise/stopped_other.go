@@ -2,5 +2,5 @@
 
 package supervise
 
-// stopOf reports no process as stopped: it is not known how this system says it.
+// stopOf always returns false, since suspension is not detected on this platform.
 func stopOf(int) (number uint64, stopped bool) { return 0, false }

@@ -12,96 +12,97 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// State is what a supervisor is doing with its process.
+// State is the lifecycle state of a supervised process.
 type State string
 
-// States.
+// Possible values of State.
 const (
-	Starting State = "starting" // a process is being started
-	Ready    State = "ready"    // the process does its work: its worker has joined the scheduler
-	Draining State = "draining" // the process is being ended
-	Stopped  State = "stopped"  // it has ended as expected; no other process follows
-	Backoff  State = "backoff"  // it ended unexpectedly; the next start is delayed
-	Failed   State = "failed"   // it ended too often, or must not be restarted
+	Starting State = "starting" // process is starting
+	Ready    State = "ready"    // process is running, e.g. its worker has joined the scheduler
+	Draining State = "draining" // process is shutting down
+	Stopped  State = "stopped"  // exited as expected and will not be restarted
+	Backoff  State = "backoff"  // exited unexpectedly and is waiting to restart
+	Failed   State = "failed"   // exited too often, or must not be restarted
 )
 
-// Instance is a process with the work for which it was started, such as a worker.
+// Instance is a process together with the work it was started for, such as running a worker.
 type Instance interface {
 	Process
-	// Exit says how the process ended. It is valid once Done is closed.
+	// Exit returns how the process exited. It is valid only after Done is closed.
 	Exit() process.Exit
-	// Address is where the work can be reached, such as the worker's contact address; "" when
-	// it has none. The supervisor only reports it.
+	// Address returns the address that the process serves on, such as a worker's contact
+	// address, or "" if there is none. The supervisor uses it only for reporting.
 	Address() string
-	// WorkDone is closed when the work has ended while its process still runs. It may be nil
-	// for work that ends only with its process.
+	// WorkDone returns a channel that is closed if the work stops while the process is
+	// still running. It may return nil if the work stops only when the process exits.
 	WorkDone() <-chan struct{}
-	// WorkErr says why, once WorkDone is closed: nil when it was asked to end.
+	// WorkErr returns why the work stopped, or nil if it was asked to stop. It is valid
+	// only after WorkDone is closed.
 	WorkErr() error
-	// Close kills the process group, if it still runs, and releases everything.
+	// Close kills the process group if it is still running and releases all resources.
 	Close()
 }
 
-// Settings say what to supervise and how. Only Launch and Logger are required.
+// Settings configures a Supervisor. Only Launch and Logger are required.
 type Settings struct {
-	// Name is what the process is, for messages, such as `plugin "mycustom"`.
+	// Name describes the process in messages, such as `plugin "mycustom"`.
 	Name string
-	// Launch starts a process and returns when it is ready for its work.
+	// Launch starts a process and returns once it is ready.
 	Launch func(ctx context.Context) (Instance, error)
-	// Policy says when an ended process is started again.
+	// Policy controls when the process is restarted.
 	Policy Policy
-	// FrozenAfter is how long the system must have kept the process stopped until it is replaced, see
-	// [WaitFrozen]; 0 means the constant of that name.
+	// FrozenAfter is how long the process may stay suspended before it is replaced. It
+	// defaults to the FrozenAfter constant. See [WaitFrozen].
 	FrozenAfter time.Duration
-	// MemoryLimit is that of the process in bytes, 0 none. A process that was killed
+	// MemoryLimit is the process's memory limit in bytes, or 0 for none. A process killed
 	// near its limit is reported as out of memory.
 	MemoryLimit int64
-	// Memory watches the memory of a process until ctx ends. It calls terminate with
-	// false to have the process end, and with true to have it killed.
+	// Memory monitors a process's memory until ctx is done. It calls terminate with false
+	// to stop the process gracefully, or with true to kill it.
 	Memory func(ctx context.Context, pid int, terminate func(kill bool))
-	// OnExit is called after every unexpected exit. Like the next two it must not block.
+	// OnExit is called after every unexpected exit. OnExit, OnMemoryExceeded and
+	// OnExpectedExit must not block.
 	OnExit func(*ExitError)
-	// OnMemoryExceeded is called before a process is ended for its memory.
+	// OnMemoryExceeded is called before a process is terminated for exceeding its memory limit.
 	OnMemoryExceeded func(*ExitError)
-	// OnExpectedExit is called before a process ends that was asked to, or whose
-	// work is done.
+	// OnExpectedExit is called before a process exits because it was asked to or has
+	// finished its work.
 	OnExpectedExit func(*ExitError)
-	// Logger gets a line for each unexpected exit.
+	// Logger receives a message for each unexpected exit.
 	Logger hclog.Logger
 
-	system system // differs in tests
+	system system // overridden in tests
 }
 
-// Snapshot is the state of a supervisor at one moment.
+// Snapshot is a point-in-time view of a supervisor's state.
 type Snapshot struct {
 	State    State
-	Pid      int    // of the present or last process
-	Address  string // of the present or last process
-	Restarts int    // since the supervisor was started
+	Pid      int    // PID of the current or most recent process
+	Address  string // address of the current or most recent process
+	Restarts int    // restarts since the supervisor started
 }
 
 // Supervisor keeps one process running.
 type Supervisor struct {
 	settings       Settings
 	snapshot       atomic.Pointer[Snapshot]
-	changes        wait.Notifier // of the snapshot
+	changes        wait.Notifier // notified when snapshot changes
 	stops          chan stopRequest
 	restarts       chan *restartRequest
-	memoryExceeded chan bool   // from Settings.Memory; true: kill at once
+	memoryExceeded chan bool   // sent by Settings.Memory; true means kill immediately
 	exitExpected   atomic.Bool // set by ExpectExit
 	done           chan struct{}
 	err            error // set before done is closed
 }
 
-// stopRequest asks for the end of the process within ctx's time.
+// stopRequest asks the supervisor to stop the process before ctx is done.
 type stopRequest struct {
 	ctx    context.Context
 	reason string
 }
 
-// Start starts the first process and returns when it is ready. When that fails
-// there is no second attempt: the caller learns at once what is wrong. ctx bounds
-// only the start.
+// Start starts the first process and returns once it is ready. A failure is returned
+// immediately, without retrying. ctx applies only to the start.
 func Start(ctx context.Context, settings Settings) (*Supervisor, error) {
 	settings.Policy = settings.Policy.withDefaults()
 	if settings.system.stopOf == nil {
@@ -117,11 +118,11 @@ func Start(ctx context.Context, settings Settings) (*Supervisor, error) {
 		return nil, err
 	}
 	s.setState(Ready, p)
-	go s.run(p) //nolint:contextcheck // ctx bounds the start only
+	go s.run(p) //nolint:contextcheck // ctx applies only to the start
 	return s, nil
 }
 
-// run supervises one process after the other until the last one has ended.
+// run supervises successive processes until the last one exits.
 func (s *Supervisor) run(p Instance) {
 	defer close(s.done)
 	var past history
@@ -145,14 +146,15 @@ func (s *Supervisor) run(p Instance) {
 	}
 }
 
-// Stop ends the process for good within ctx's time (10 s when ctx has no
-// deadline) and kills it at the end. It is safe to call twice.
+// Stop shuts down the process without restarting it. The process is killed if it has not
+// exited when ctx is done, or after 10 seconds if ctx has no deadline. It is safe to call
+// Stop more than once.
 func (s *Supervisor) Stop(ctx context.Context, reason string) error {
 	select {
 	case s.stops <- stopRequest{ctx, reason}:
 	case <-s.done:
 		return s.err
-	default: // another Stop is under way
+	default: // another Stop is in progress
 	}
 	if !waitClosed(ctx, s.done) {
 		return s.reapError(ctx)
@@ -160,11 +162,11 @@ func (s *Supervisor) Stop(ctx context.Context, reason string) error {
 	return s.err
 }
 
-// reapTimeout is how long a killed process may take to disappear.
+// reapTimeout is how long to wait for a killed process to exit.
 const reapTimeout = 5 * time.Second
 
-// waitClosed reports whether the channel was closed before ctx ended, or at most
-// reapTimeout later: the process is killed when ctx ends.
+// waitClosed reports whether the channel is closed no later than reapTimeout after ctx is
+// done, which is when the process is killed.
 func waitClosed(ctx context.Context, closed <-chan struct{}) bool {
 	select {
 	case <-closed:
@@ -185,13 +187,15 @@ func (s *Supervisor) reapError(ctx context.Context) error {
 	return fmt.Errorf("%s: its process %d was killed and does not end: %w", s.settings.Name, s.Snapshot().Pid, context.Cause(ctx))
 }
 
-// Done is closed when the last process has ended and no other one follows.
+// Done returns a channel that is closed once the last process has exited and will not be
+// restarted.
 func (s *Supervisor) Done() <-chan struct{} { return s.done }
 
-// Err says why, once Done is closed: nil when the end was asked for.
+// Err returns why the supervisor stopped, or nil if it was asked to stop. It is valid
+// only after Done is closed.
 func (s *Supervisor) Err() error { return s.err }
 
-// Snapshot returns the present state.
+// Snapshot returns the current state.
 func (s *Supervisor) Snapshot() Snapshot { return *s.snapshot.Load() }
 
 // setState publishes the state of a process.
@@ -201,7 +205,7 @@ func (s *Supervisor) setState(state State, p Instance) {
 	s.publish(now)
 }
 
-// publish replaces the snapshot and wakes everybody who waits for a newer one.
+// publish replaces the snapshot and wakes any goroutines waiting for a change.
 func (s *Supervisor) publish(now Snapshot) {
 	s.snapshot.Store(&now)
 	s.changes.Notify()

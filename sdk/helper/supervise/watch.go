@@ -9,19 +9,19 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// exitReason says why a process has ended, or has to.
+// exitReason describes why a process exited or must be stopped.
 type exitReason struct {
-	stopped bool            // Stop was called: no other process follows
-	restart *restartRequest // of Kill or Restart; nil when neither was called
-	request stopRequest     // of Stop, Kill or Restart
-	clean   bool            // the work ended without an error
-	cause   process.Reason  // "" when the exit of the process tells it
-	err     error           // the error that the process itself has reported
-	killNow bool            // the process is killed without being asked to end
-	killed  bool            // the process did not end by itself
+	stopped bool            // Stop was called, so do not restart
+	restart *restartRequest // set if Kill or Restart was called
+	request stopRequest     // set if Stop, Kill or Restart was called
+	clean   bool            // the work finished without error
+	cause   process.Reason  // empty if the cause follows from the exit status
+	err     error           // error reported by the process itself
+	killNow bool            // kill without attempting a graceful shutdown
+	killed  bool            // the process had to be killed
 }
 
-// watch returns when the process has ended, or has to.
+// watch blocks until the process exits or must be stopped.
 func (s *Supervisor) watch(p Instance) exitReason {
 	ctx, cancel := context.WithCancel(context.Background())
 	frozen := make(chan error, 1)
@@ -49,11 +49,13 @@ func (s *Supervisor) watch(p Instance) exitReason {
 	}
 }
 
-// signalledTime is how long after a process Stop may be called when somebody has ended both this process and that one.
+// signalledTime is how long to wait for a Stop call after a process exits, in case the
+// same signal was sent to this process.
 const signalledTime = 250 * time.Millisecond
 
-// exited says why a process has ended that nobody here has ended. Batch systems and service managers send SIGTERM to all processes of a
-// job, so Stop may be about to be called.
+// exited classifies an exit that the supervisor did not initiate. Batch systems and
+// service managers send SIGTERM to every process in a job, so Stop may be about to be
+// called.
 func (s *Supervisor) exited(p Instance) exitReason {
 	exit := p.Exit()
 	if clean := exitedCleanly(p); clean || exit.Code != 0 && exit.Signal != syscall.SIGTERM.String() {
@@ -69,8 +71,8 @@ func (s *Supervisor) exited(p Instance) exitReason {
 	}
 }
 
-// exitedCleanly reports whether a process exited with code 0 after its work had
-// ended without an error.
+// exitedCleanly reports whether a process finished its work without error and exited with
+// code 0.
 func exitedCleanly(p Instance) bool {
 	select {
 	case <-p.WorkDone():
@@ -80,8 +82,8 @@ func exitedCleanly(p Instance) bool {
 	}
 }
 
-// workEnded tells work that was asked to end from work that failed. After a
-// failure the process may be ending as well, and its exit tells more.
+// workEnded distinguishes work that was asked to stop from work that failed. After a
+// failure the process may be exiting too, so the cause is left to its exit status.
 func workEnded(p Instance) exitReason {
 	if err := p.WorkErr(); err != nil {
 		return exitReason{err: err}
@@ -89,9 +91,8 @@ func workEnded(p Instance) exitReason {
 	return exitReason{clean: true, cause: process.ReasonShutdown}
 }
 
-// watchMemory has the memory of the process watched until stop is called. That is
-// after the process has ended: one that was asked to end for its memory may still
-// take more.
+// watchMemory monitors the process's memory until stop is called. Call stop only after
+// the process has exited, since its memory can keep growing while it shuts down.
 func (s *Supervisor) watchMemory(p Instance) (stop func()) {
 	if s.settings.Memory == nil {
 		return func() {}
@@ -111,7 +112,7 @@ func (s *Supervisor) watchMemory(p Instance) (stop func()) {
 	}
 }
 
-// forgetMemoryReports drops what was reported about the last process.
+// forgetMemoryReports discards pending reports about the previous process.
 func (s *Supervisor) forgetMemoryReports() {
 	for {
 		select {

@@ -1,4 +1,5 @@
-// Package typed cleans values that people have typed, or copied from spreadsheets, web pages and documents.
+// Package typed normalizes values that users have typed or pasted from spreadsheets, web
+// pages and documents.
 package typed
 
 import (
@@ -6,20 +7,20 @@ import (
 	"unicode"
 )
 
-// Clean replaces what keyboards, spreadsheets and web pages have for simple characters, and removes quotation marks, blanks
-// around the text, and characters that nobody sees.
+// Clean replaces typographic and full-width characters with their plain equivalents,
+// removes invisible characters, and trims surrounding quotes and whitespace.
 func Clean(text string) string {
 	text = strings.Map(func(r rune) rune {
 		switch {
-		case unicode.IsSpace(r): // also blanks that are narrow or do not break
+		case unicode.IsSpace(r): // includes narrow and non-breaking spaces
 			return ' '
-		case r >= '！' && r <= '～': // wide characters of East Asian keyboards
+		case r >= '！' && r <= '～': // full-width forms from East Asian keyboards
 			return r - '！' + '!'
 		case strings.ContainsRune("−–‐‑", r):
 			return '-'
 		case r == '’':
 			return '\''
-		case r == 'μ': // the Greek letter, for the sign µ
+		case r == 'μ': // Greek mu to micro sign
 			return 'µ'
 		case unicode.Is(unicode.Cf, r): // such as a byte order mark
 			return -1

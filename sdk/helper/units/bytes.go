@@ -10,10 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/typed"
 )
 
-// ParseBytes reads an amount of bytes: a number with an optional unit B, k, M,
-// G, T, P, E (powers of 1000) or Ki ... Ei (powers of 1024), each with or without
-// B, or its long name, in any case, blanks ignored. A unit alone is one of it.
-// Negative amounts and empty texts are errors.
+// ParseBytes parses a byte size: a number with an optional unit. Valid units are B; k, M,
+// G, T, P and E (powers of 1000); and Ki to Ei (powers of 1024), each with or without a
+// trailing B or spelled out. Case and whitespace are ignored, and a unit without a number
+// means one of that unit. Negative sizes and empty strings are errors.
 func ParseBytes(text string) (int64, error) {
 	number, unit := split(strings.ReplaceAll(typed.Clean(text), " ", ""))
 	n, err := exact(text, number)
@@ -32,7 +32,7 @@ func ParseBytes(text string) (int64, error) {
 	default:
 		return 0, fmt.Errorf("%q has the unknown unit %q; use B, kB, MB, GB, TB, PB, EB, KiB, MiB, GiB, TiB, PiB or EiB", text, unit)
 	}
-	if unit == "m" && n.Cmp(petabyte) >= 0 { // Kubernetes writes fractions of bytes so, and nobody has petabytes in M
+	if unit == "m" && n.Cmp(petabyte) >= 0 { // too large for megabytes, so these are Kubernetes millibytes
 		n.Quo(n, big.NewRat(1e9, 1))
 	}
 	whole := new(big.Int).Quo(n.Num(), n.Denom())
@@ -44,7 +44,7 @@ func ParseBytes(text string) (int64, error) {
 
 var petabyte = big.NewRat(1e15, 1)
 
-// split parts a number from the unit behind it. A unit alone has the number 1.
+// split separates a number from its unit. If there is only a unit, the number is 1.
 func split(s string) (number, unit string) {
 	if otherBase.MatchString(s) {
 		return s, ""
@@ -56,7 +56,7 @@ func split(s string) (number, unit string) {
 	return number, s[len(number):]
 }
 
-// shortNames makes kib of kibibytes.
+// shortNames abbreviates unit names, such as kibibytes to kib.
 var shortNames = strings.NewReplacer("kilo", "k", "mega", "m", "giga", "g", "tera", "t", "peta", "p", "exa", "e",
 	"kibi", "ki", "mebi", "mi", "gibi", "gi", "tebi", "ti", "pebi", "pi", "exbi", "ei", "bytes", "b", "byte", "b")
 
@@ -78,8 +78,8 @@ func byteUnit(name string) (*big.Rat, bool) {
 	return nil, false
 }
 
-// FormatBytes is an amount for people, as Dask prints it: two decimals, the next
-// unit from nine tenths of it on.
+// FormatBytes formats a size as Dask does: with two decimal places, switching to the next
+// unit at 90% of it.
 func FormatBytes(n int64) string {
 	for i, u := range []string{"PiB", "TiB", "GiB", "MiB", "kiB"} {
 		size := math.Pow(1024, float64(5-i))

@@ -1,9 +1,10 @@
 package units
 
-// Bytes is an amount of memory or data that people write with a unit. Authors of plugins know it as sdk.Bytes.
+// Bytes is a size in bytes that users write with a unit. It is exposed to plugin authors
+// as sdk.Bytes.
 type Bytes int64
 
-// UnmarshalText reads what [ParseBytes] does.
+// UnmarshalText parses text using [ParseBytes].
 func (b *Bytes) UnmarshalText(text []byte) error {
 	n, err := ParseBytes(string(text))
 	if err == nil {
@@ -12,5 +13,5 @@ func (b *Bytes) UnmarshalText(text []byte) error {
 	return err
 }
 
-// String returns the amount for people, such as 1.50 GiB.
+// String returns the size in human-readable form, such as 1.50 GiB.
 func (b Bytes) String() string { return FormatBytes(int64(b)) }

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// Count returns a number with a noun, such as "1 worker", "2 workers" and "2 processes".
+// Count returns n followed by noun, pluralized if necessary, such as "1 worker", "2
+// workers" or "2 processes".
 func Count(n int, noun string) string {
 	switch {
 	case n == 1:

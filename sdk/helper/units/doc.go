@@ -1,3 +1,3 @@
-// Package units reads numbers, amounts of bytes and durations as people, programs and
-// Dask's configuration write them, and prints them for people.
+// Package units parses numbers, byte sizes and durations in the formats used by people,
+// other programs and Dask's configuration, and formats them for display.
 package units

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/typed"
 )
 
-// durations are the units of time by all their spellings but the plural.
+// durations maps every singular spelling of a time unit to its value.
 var durations = map[string]time.Duration{
 	"":  time.Second,
 	"s": time.Second, "sec": time.Second, "second": time.Second,
@@ -26,18 +26,19 @@ var durations = map[string]time.Duration{
 	"w": 7 * 24 * time.Hour, "week": 7 * 24 * time.Hour,
 }
 
-// ParseDuration reads a duration: a number with an optional unit ns, us, ms, s,
-// m, h, d or w or its long name, singular or plural, blanks and case ignored; no
-// unit is seconds, a unit alone is one of it. Several of these are added, as in
-// "1h30m" and "1 hour and 30 minutes". It also reads 01:30:00, "1 day, 2:03:04" as
-// Python prints it, 1-12:00:00 as Slurm does, and PT1H30M of ISO 8601. Negative
-// durations and empty texts are errors.
+// ParseDuration parses a duration: a number with an optional unit, which defaults to
+// seconds. Valid units are ns, us, ms, s, m, h, d and w, or their singular or plural
+// names. Case and whitespace are ignored, and a unit without a number means one of that
+// unit. Multiple terms are summed, as in "1h30m" or "1 hour and 30 minutes".
+//
+// It also accepts 01:30:00, Python's "1 day, 2:03:04", Slurm's 1-12:00:00 and ISO 8601's
+// PT1H30M. Negative durations and empty strings are errors.
 func ParseDuration(text string) (time.Duration, error) {
 	s, err := withUnits(text, typed.Clean(text))
 	if err != nil {
 		return 0, err
 	}
-	total := big.NewRat(1, 2) // what is cut off at the end is rounded so
+	total := big.NewRat(1, 2) // so that the final truncation rounds to nearest
 	for rest := s; rest != "" || s == ""; rest = strings.TrimPrefix(rest, ",") {
 		m := numberWithUnit.FindStringSubmatch(rest)
 		if m[0] == "" || m[0] != s && (m[1] == "" || m[2] == "") {
@@ -57,7 +58,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	return time.Duration(whole.Int64()), nil
 }
 
-// multiple returns a number of units in nanoseconds. No number is 1.
+// multiple converts a number of the named unit to nanoseconds. An empty number means 1.
 func multiple(text, number, name string) (*big.Rat, error) {
 	unit, ok := durationUnit(strings.ToLower(name))
 	switch {
@@ -86,14 +87,14 @@ func outOfRange(text string) error {
 }
 
 var (
-	// clock is 01:30:00, with days in front as Python and Slurm write them.
+	// clock matches 01:30:00, optionally preceded by days in Python or Slurm format.
 	clock          = regexp.MustCompile(`(?i)^(?:([0-9]+)(?:-|d|days?,?))?([0-9]+):([0-5]?[0-9])(?::([0-5]?[0-9](?:[.,][0-9]+)?))?$`)
 	daysHours      = regexp.MustCompile(`^([0-9]+)-([0-9]{1,2})$`)
 	numberWithUnit = regexp.MustCompile(`(?i)^([-+0-9.,'_]*(?:e[-+]?[0-9]+)?)(\pL*)`)
 	iso8601        = regexp.MustCompile(`(?i)^P((?:[0-9.,]+[YMWD])*)(?:T((?:[0-9.,]+[HMS])+))?$`)
 )
 
-// withUnits writes a duration in the form 1h30m0s, without blanks.
+// withUnits normalizes a duration to the form 1h30m0s, without whitespace.
 func withUnits(text, s string) (string, error) {
 	s = strings.ReplaceAll(strings.ReplaceAll(s, " and ", ""), " ", "")
 	if otherBase.MatchString(s) {
@@ -121,7 +122,7 @@ func noFixedLength(text string) error {
 	return fmt.Errorf("%q has months or years, which differ in length; write days, such as 30 days", text)
 }
 
-// DurationUnits returns the names of all units of durations.
+// DurationUnits returns the names of all duration units.
 func DurationUnits() []string {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(durations)) {
@@ -145,10 +146,11 @@ func durationUnit(name string) (time.Duration, bool) {
 	return d, ok && hasPlural(singular)
 }
 
-// hasPlural reports whether the name of a unit can have an s behind it, as min, but neither h nor ms.
+// hasPlural reports whether a unit name takes a plural s. For example, min does, but h
+// and ms do not.
 func hasPlural(name string) bool { return len(name) > 1 && !strings.HasSuffix(name, "s") }
 
-// FormatDuration writes a duration in its two largest units, such as 3m20s or 2d4h.
+// FormatDuration formats a duration using its two largest units, such as 3m20s or 2d4h.
 func FormatDuration(d time.Duration) string {
 	switch {
 	case d >= 24*time.Hour:
@@ -161,7 +163,8 @@ func FormatDuration(d time.Duration) string {
 	return d.Round(100 * time.Millisecond).String()
 }
 
-// FormatSeconds writes a measured time with about two digits, such as 3.2ms, 45s and 2m10s.
+// FormatSeconds formats a measured time with about two significant digits, such as 3.2ms,
+// 45s or 2m10s.
 func FormatSeconds(seconds float64) string {
 	if seconds >= 10 {
 		return FormatDuration(time.Duration(seconds+0.5) * time.Second)

@@ -12,8 +12,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/typed"
 )
 
-// ParseInt reads a whole number as people and spreadsheets write it, such as 1000, 1 000, 1'000, 1_000, 1e3,
-// 1000.0 and 0x3E8. What people can read as two numbers, such as 1,000 and 010, is an error that names both.
+// ParseInt parses an integer in the formats used by people and spreadsheets, such as
+// 1000, 1 000, 1'000, 1_000, 1e3, 1000.0 and 0x3E8. For ambiguous input such as 1,000 or
+// 010, it returns an error that gives both interpretations.
 func ParseInt(text string) (int64, error) {
 	s := typed.Clean(text)
 	if err := octal(text, s); err != nil {
@@ -34,8 +35,8 @@ func ParseInt(text string) (int64, error) {
 	return n.Num().Int64(), nil
 }
 
-// ParseNumber reads a number in the forms of [ParseInt], with a point or a comma before its fraction. inf, .inf and
-// infinity are infinite.
+// ParseNumber parses a number in the formats of [ParseInt], with a period or comma as the
+// decimal separator. It also accepts inf, .inf and infinity.
 func ParseNumber(text string) (float64, error) {
 	s := typed.Clean(text)
 	if err := octal(text, s); err != nil {
@@ -58,7 +59,8 @@ func ParseNumber(text string) (float64, error) {
 	return f, nil
 }
 
-// ParseFraction reads a part of something: a number as [ParseNumber] does, or a percentage, which is 0.5 for 50%.
+// ParseFraction parses either a number, as [ParseNumber] does, or a percentage. For
+// example, 50% yields 0.5.
 func ParseFraction(text string) (float64, error) {
 	number, percent := strings.CutSuffix(typed.Clean(text), "%")
 	if !percent {
@@ -75,23 +77,25 @@ var (
 	infinite    = regexp.MustCompile(`(?i)^[-+]?(\.?inf|infinity|∞)$`)
 	otherBase   = regexp.MustCompile(`(?i)^[-+]?0(x[0-9a-f_]+|o[0-7_]+|b[01_]+)$`)
 	zeroInFront = regexp.MustCompile(`^[-+]?0+([1-7][0-7]+)$`)
-	// threeDigits is a number whose point or comma may be for thousands or for a fraction.
+	// threeDigits matches a number whose period or comma could be either a thousands
+	// separator or a decimal separator.
 	threeDigits = regexp.MustCompile(`^[-+]?([1-9][0-9]{0,2})([.,])([0-9]{3})$`)
-	// decimal is a sign, digits with their separators, and an exponent.
+	// decimal matches a sign, digits with separators, and an exponent.
 	decimal = regexp.MustCompile(`(?i)^([-+]?)(` + strings.Join([]string{
 		`[0-9]+[.,]?[0-9]*|[.,][0-9]+`,
 		`[0-9]{1,3}(?:[ '][0-9]{3})+(?:[.,][0-9]*)?`,
 		`[0-9]{1,3}(?:,[0-9]{3})+(?:\.[0-9]*)?`,
 		`[0-9]{1,3}(?:\.[0-9]{3})+(?:,[0-9]*)?`,
-		`[0-9]{1,2}(?:,[0-9]{2})+,[0-9]{3}(?:\.[0-9]*)?`, // 10,00,000 is a million in India
+		`[0-9]{1,2}(?:,[0-9]{2})+,[0-9]{3}(?:\.[0-9]*)?`, // Indian grouping: 10,00,000 is one million
 		`[0-9]+(?:_[0-9]+)+(?:[.,][0-9]*)?`,
 	}, "|") + `)(e[-+]?[0-9]{1,3})?$`)
 )
 
 var errNoNumber = errors.New("not a number")
 
-// plain returns a number as package strconv reads it: with a point before the fraction and nothing between
-// thousands. text is what the user wrote, for errors; s is what typed.Clean has made of it.
+// plain normalizes a number for package strconv, with a decimal point and no thousands
+// separators. text is the original input, for error messages, and s is the result of
+// typed.Clean.
 func plain(text, s string) (string, error) {
 	if otherBase.MatchString(s) {
 		if n, ok := new(big.Int).SetString(strings.TrimPrefix(s, "+"), 0); ok {
@@ -113,7 +117,7 @@ func plain(text, s string) (string, error) {
 	return m[1] + "0" + whole + "." + fraction + "0" + m[3], nil
 }
 
-// exact returns a number without the rounding of floating point.
+// exact parses a number without floating-point rounding.
 func exact(text, s string) (*big.Rat, error) {
 	digits, err := plain(text, s)
 	if err != nil {
@@ -132,7 +136,7 @@ func ambiguous(text string, m []string) error {
 	return fmt.Errorf("%q can mean %s or %s; write the one that you mean", text, m[1]+m[3], strings.TrimSuffix(fraction, "."))
 }
 
-// octal returns an error for 010, which is 10 for people and 8 for many parsers of YAML.
+// octal rejects numbers such as 010, which people read as 10 but many YAML parsers read as 8.
 func octal(text, s string) error {
 	m := zeroInFront.FindStringSubmatch(s)
 	if m == nil {

@@ -171,7 +171,7 @@ func FuzzParseDuration(f *testing.F) {
 	})
 }
 
-// FuzzParseInt checks that a number which the Go library reads is never read as another one.
+// FuzzParseInt checks that ParseInt never returns a different number than the standard library.
 func FuzzParseInt(f *testing.F) {
 	for _, s := range []string{"4", "1,000", "010", "1_000", "1e3", "0x10", "1.000.000", "-0", "−4"} {
 		f.Add(s)
@@ -187,7 +187,8 @@ func FuzzParseInt(f *testing.F) {
 	})
 }
 
-// FuzzParseNumber checks that a number which the Go library reads is never read as another one.
+// FuzzParseNumber checks that ParseNumber never returns a different number than the
+// standard library.
 func FuzzParseNumber(f *testing.F) {
 	for _, s := range []string{"1.5", "1,5", ".5", "5.", "inf", "nan", "1e-3", "1.234,5", "0x1p-2"} {
 		f.Add(s)

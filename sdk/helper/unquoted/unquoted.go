@@ -1,5 +1,6 @@
-// Package unquoted has values that people write in configurations without quotation marks, such as 3.10. Whether that is a text or a
-// number depends on what it is for, which a parser of YAML does not know.
+// Package unquoted represents unquoted configuration values such as 3.10. Whether such a
+// value is a string or a number depends on the field, which the YAML parser does not
+// know.
 package unquoted
 
 import (
@@ -7,16 +8,17 @@ import (
 	"math"
 )
 
-// Value is a value that was written without quotation marks, and that YAML takes for something else than a text.
+// Value is an unquoted value that YAML parses as something other than a string.
 type Value struct {
-	Text string // as it was typed
-	YAML any    // what YAML takes it for: a number, a truth value, or nil for null
+	Text string // original source text
+	YAML any    // parsed value: a number, a bool, or nil for null
 }
 
-// String returns the text as it was typed.
+// String returns the original source text.
 func (v Value) String() string { return v.Text }
 
-// MarshalJSON returns what YAML takes the value for. Infinite numbers, which JSON does not have, are texts.
+// MarshalJSON encodes the parsed value. Infinities and NaN, which JSON cannot represent,
+// are encoded as strings.
 func (v Value) MarshalJSON() ([]byte, error) {
 	if f, ok := v.YAML.(float64); ok && (math.IsInf(f, 0) || math.IsNaN(f)) {
 		return json.Marshal(v.Text)

@@ -1,5 +1,6 @@
-// Package usermetrics brings figures of worker classes and programs to Prometheus: a worker checks
-// them, sends them with its heartbeats, and shows them on its own page; the scheduler shows those of all workers.
+// Package usermetrics exports custom metrics from worker classes and programs to
+// Prometheus. Each worker validates its metrics, serves them at its own endpoint and
+// sends them with its heartbeats. The scheduler serves the metrics of all workers.
 package usermetrics
 
 import (
@@ -16,10 +17,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Field is the name among the figures of a heartbeat that has these metrics.
+// Field is the key under which a heartbeat's metrics include the custom metrics.
 const Field = "gdask_user_metrics"
 
-// Metric is one figure.
+// Metric is a single metric sample.
 type Metric struct {
 	Name   string
 	Help   string
@@ -27,10 +28,10 @@ type Metric struct {
 	Labels map[string]string
 }
 
-// maxMetrics bounds what one worker sends with each heartbeat.
+// maxMetrics limits the number of metrics that a worker sends per heartbeat.
 const maxMetrics = 1000
 
-// workerLabel names the worker on the scheduler's page.
+// workerLabel identifies the worker at the scheduler's endpoint.
 const workerLabel = "worker"
 
 var (
@@ -38,11 +39,11 @@ var (
 	validLabel = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_]*$`)
 	invalid    = regexp.MustCompile(`[^a-zA-Z0-9_:]`)
 
-	// reserved are the beginnings of names that the pages have already.
+	// reserved lists the name prefixes used by built-in metrics.
 	reserved = []string{"dask_", "gdask_", "go_", "process_", "promhttp_"}
 )
 
-// CleanName returns a name that Prometheus takes, such as gpu_load for "gpu load".
+// CleanName converts name to a valid Prometheus metric name, such as "gpu load" to gpu_load.
 func CleanName(name string) string {
 	name = invalid.ReplaceAllString(name, "_")
 	if name != "" && name[0] >= '0' && name[0] <= '9' {
@@ -51,7 +52,7 @@ func CleanName(name string) string {
 	return name
 }
 
-// Check returns why a metric cannot be on the pages.
+// Check returns an error if the metric's name or labels are invalid.
 func (m *Metric) Check() error {
 	if !validName.MatchString(m.Name) {
 		return fmt.Errorf("%q is not a valid name of a metric; use letters, digits and _, such as in cache_hits_total", m.Name)
@@ -72,7 +73,7 @@ func (m *Metric) Check() error {
 	return nil
 }
 
-// id tells metrics of one page apart.
+// id returns a key that uniquely identifies the metric's name and labels.
 func (m *Metric) id() string {
 	labels := make([]string, 0, len(m.Labels))
 	for name, value := range m.Labels {
@@ -82,7 +83,7 @@ func (m *Metric) id() string {
 	return m.Name + "{" + strings.Join(labels, ",") + "}"
 }
 
-// Select returns the metrics that the pages can show, in the order of their names. The errors are about the others.
+// Select returns the valid metrics, sorted by name, and errors for the rest.
 func Select(all []Metric) (good []Metric, wrong []error) {
 	seen := make(map[string]bool, len(all))
 	for _, m := range all {
@@ -106,7 +107,7 @@ func Select(all []Metric) (good []Metric, wrong []error) {
 	return good, wrong
 }
 
-// Encode returns metrics as a heartbeat has them under [Field].
+// Encode returns metrics in the form stored under [Field] in a heartbeat.
 func Encode(metrics []Metric) []any {
 	list := make([]any, len(metrics))
 	for i, m := range metrics {
@@ -119,7 +120,8 @@ func Encode(metrics []Metric) []any {
 	return list
 }
 
-// Of returns the metrics of a heartbeat. What is not one, as a newer worker may send it, is left out.
+// Of returns the custom metrics in a heartbeat. It skips unrecognized entries, which a
+// newer worker may send.
 func Of(heartbeat *wire.Metrics) []Metric {
 	list, _ := heartbeat.Extra[Field].([]any)
 	if field, ok := (wire.Opaque{Raw: heartbeat.Raw}).Field(Field); ok {
@@ -143,7 +145,7 @@ func Of(heartbeat *wire.Metrics) []Metric {
 	return good
 }
 
-// validText returns a text that Prometheus takes. Different ones stay different.
+// validText returns s as valid UTF-8, as Prometheus requires. Distinct inputs stay distinct.
 func validText(s string) string {
 	if utf8.ValidString(s) {
 		return s
@@ -151,13 +153,14 @@ func validText(s string) string {
 	return strconv.Quote(s)
 }
 
-// IsCounter says that the metric only increases, as its name tells Prometheus.
+// IsCounter reports whether the metric is a counter according to Prometheus naming conventions.
 func (m *Metric) IsCounter() bool { return strings.HasSuffix(m.Name, "_total") }
 
-// OnPage returns the metrics of workers, by their names, as Prometheus takes them on one page: with texts that are
-// valid, one help for each name, and a label for the worker. The page of a worker has only its own, under "".
+// OnPage merges metrics, keyed by worker name, for serving at one endpoint. The result
+// has valid UTF-8 strings, one help string per metric name, and a worker label. A
+// worker's own endpoint passes its metrics under the key "".
 func OnPage(byWorker map[string][]Metric) []Metric {
-	help := map[string]string{} // workers may have several versions of a class
+	help := map[string]string{} // workers may run different versions of a class
 	var all []Metric
 	for worker, metrics := range byWorker {
 		for _, m := range metrics {

@@ -2,14 +2,14 @@ package wait
 
 import "sync"
 
-// Notifier tells any number of goroutines that something has changed. The zero value is ready for use.
+// Notifier broadcasts a change to any number of goroutines. The zero value is ready to use.
 type Notifier struct {
 	mu   sync.Mutex
-	next chan struct{} // closed by Notify; nil when nobody has asked for it since
+	next chan struct{} // closed by Notify; nil until the next call to Next
 }
 
-// Next returns a channel that the next Notify closes. Take it before you look at what may change, or
-// under the same lock, and no change is missed.
+// Next returns a channel that is closed by the next call to Notify. To avoid missing a
+// change, call Next before reading the state, or while holding the lock that guards it.
 func (n *Notifier) Next() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -19,7 +19,7 @@ func (n *Notifier) Next() <-chan struct{} {
 	return n.next
 }
 
-// Notify wakes all who wait.
+// Notify wakes all waiting goroutines.
 func (n *Notifier) Notify() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

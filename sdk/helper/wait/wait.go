@@ -1,4 +1,4 @@
-// Package wait has what goroutines wait for: time, other goroutines and changes.
+// Package wait provides helpers for waiting on timers, goroutines and state changes.
 package wait
 
 import (
@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Sleep waits for d. When ctx ends before that, it returns the cause.
+// Sleep waits for d. If ctx is done first, it returns the context's cause.
 func Sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -19,7 +19,7 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Done returns a channel that is closed when the group's Wait returns, for a select with a context.
+// Done returns a channel that is closed when group.Wait returns, for use in a select statement.
 func Done(group *sync.WaitGroup) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {

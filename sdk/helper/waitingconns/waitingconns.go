@@ -1,5 +1,6 @@
-// Package waitingconns bounds how many connections of a server wait for their peers. Otherwise a stranger could open
-// so many that the process has no file descriptors left.
+// Package waitingconns limits the number of server connections that are waiting on their
+// peers. Without a limit, an attacker could open enough connections to exhaust the
+// process's file descriptors.
 package waitingconns
 
 import (
@@ -8,15 +9,16 @@ import (
 	"sync"
 )
 
-// Conns are connections that wait, the one that has waited longest first.
+// Conns is a bounded list of waiting connections, oldest first.
 type Conns struct {
-	Max int // how many may wait
+	Max int // maximum number of connections
 
 	mu    sync.Mutex
 	conns []net.Conn
 }
 
-// Add adds a connection, or lets one wait anew. If there are too many, the first is closed.
+// Add adds c, or moves it to the back if it is already present. If that exceeds Max, Add
+// closes the oldest connection.
 func (w *Conns) Add(c net.Conn) {
 	if surplus := w.add(c); surplus != nil {
 		_ = surplus.Close()
@@ -35,7 +37,7 @@ func (w *Conns) add(c net.Conn) (surplus net.Conn) {
 	return surplus
 }
 
-// Remove removes a connection that does not wait any more.
+// Remove removes a connection that is no longer waiting.
 func (w *Conns) Remove(c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

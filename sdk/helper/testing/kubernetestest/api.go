@@ -14,7 +14,7 @@ import (
 	"net/http"
 )
 
-// api calls the API server.
+// api is a client for the API server.
 type api struct {
 	url    string
 	client *http.Client
@@ -28,7 +28,7 @@ func newAPI(url string, certificate []byte) (*api, error) {
 	return &api{url, &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}}}, nil
 }
 
-// apiError is an answer that says no.
+// apiError is an error response from the API server.
 type apiError struct {
 	status int
 	text   string
@@ -41,7 +41,7 @@ func isStatus(err error, status int) bool {
 	return ok && e.status == status
 }
 
-// open sends a request and returns the body of the answer.
+// open sends a request and returns the response body.
 func (a *api) open(ctx context.Context, method, path string, body any) (io.ReadCloser, error) {
 	text, err := json.Marshal(body)
 	if err != nil {
@@ -67,7 +67,7 @@ func (a *api) open(ctx context.Context, method, path string, body any) (io.ReadC
 	return answer.Body, nil
 }
 
-// call sends a request and reads the answer into result, unless that is nil.
+// call sends a request and decodes the response into result, if it is not nil.
 func (a *api) call(ctx context.Context, method, path string, body, result any) error {
 	answer, err := a.open(ctx, method, path, body)
 	if err != nil {

@@ -1,3 +1,4 @@
-// Package kubernetestest starts a throw-away cluster with Kubernetes on loopback for tests, as package httptest does for HTTP. Its API server and its
-// scheduler are the real ones. Only the nodes are not: they run the commands of pods as processes of this machine.
+// Package kubernetestest starts a throwaway Kubernetes cluster on loopback for tests,
+// much as package httptest does for HTTP. The API server and scheduler are real. The
+// nodes are fake and run each pod's command as a local process.
 package kubernetestest

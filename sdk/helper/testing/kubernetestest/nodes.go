@@ -20,24 +20,26 @@ import (
 	"time"
 )
 
-// nodes stand for the kubelets of all nodes. One goroutine watches the pods, and each pod has one that runs it.
+// nodes simulates the kubelets of all nodes. One goroutine watches the pods, and each pod
+// runs in its own goroutine.
 type nodes struct {
 	api  *api
-	dir  string // with the output of pods
+	dir  string // directory for pod output
 	logs *httptest.Server
 	fail func(error)
 
-	pods map[string]*runningPod // by their UIDs; the goroutine that watches owns it
+	pods map[string]*runningPod // keyed by UID; owned by the watch goroutine
 	wg   sync.WaitGroup
 }
 
-// event is a change of a pod.
+// event is a pod watch event.
 type event struct {
 	Type   string          `json:"type"`
 	Object json.RawMessage `json:"object"`
 }
 
-// startNodes starts nodes, which end with the test together with the processes of their pods.
+// startNodes starts count nodes. They and their pods' processes are stopped when the test
+// finishes.
 func (c *Cluster) startNodes(count int) {
 	c.t.Helper()
 	n := &nodes{api: c.api, dir: c.path("pods"), pods: map[string]*runningPod{}, fail: func(err error) { c.t.Errorf("nodes: %v", err) }}
@@ -60,7 +62,7 @@ func (c *Cluster) startNodes(count int) {
 	})
 }
 
-// register makes a node known.
+// register registers a node with the API server.
 func (n *nodes) register(ctx context.Context, name string) error {
 	_, port, err := net.SplitHostPort(n.logs.Listener.Addr().String())
 	if err != nil {
@@ -82,13 +84,13 @@ func (n *nodes) register(ctx context.Context, name string) error {
 	}, nil)
 }
 
-// watch starts and ends pods as the API server wants it.
+// watch starts and stops pods as directed by the API server.
 func (n *nodes) watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		events, err := n.api.open(ctx, http.MethodGet, "/api/v1/pods?watch=1&fieldSelector=spec.nodeName!=", nil)
 		for d := json.NewDecoder(events); err == nil; {
 			var e event
-			if err = d.Decode(&e); err != nil || e.Type == "ERROR" { // the server wants another watch
+			if err = d.Decode(&e); err != nil || e.Type == "ERROR" { // the watch must be restarted
 				break
 			}
 			var p pod
@@ -124,10 +126,10 @@ func (n *nodes) apply(ctx context.Context, deleted bool, p pod) {
 	}
 }
 
-// logPath returns the file with the output of a pod.
+// logPath returns the path of a pod's output file.
 func (n *nodes) logPath(name string) string { return filepath.Join(n.dir, filepath.Base(name)+".log") }
 
-// serveLogs answers the API server, which asks for /containerLogs/NAMESPACE/POD/CONTAINER.
+// serveLogs handles the API server's requests for /containerLogs/NAMESPACE/POD/CONTAINER.
 func (n *nodes) serveLogs(w http.ResponseWriter, r *http.Request) {
 	parts := strings.Split(r.URL.Path, "/")
 	if len(parts) != 5 || parts[1] != "containerLogs" {
@@ -143,5 +145,5 @@ func (n *nodes) serveLogs(w http.ResponseWriter, r *http.Request) {
 	if count, err := strconv.Atoi(r.URL.Query().Get("tailLines")); err == nil {
 		lines = lines[max(0, len(lines)-count):]
 	}
-	_, _ = io.WriteString(w, strings.Join(lines, "")) // the server may have ended
+	_, _ = io.WriteString(w, strings.Join(lines, "")) // the API server may have exited
 }

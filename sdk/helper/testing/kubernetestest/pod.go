@@ -14,13 +14,13 @@ import (
 	"time"
 )
 
-// Image is the image that all pods must have. Its files are those of this machine.
+// Image is the image that every pod must use. It represents the local file system.
 const Image = "this-machine"
 
-// secretPause is the time between two looks for a Secret that does not exist.
+// secretPause is the polling interval for a missing Secret.
 const secretPause = 100 * time.Millisecond
 
-// pod has the parts of a pod that nodes need. They run its first container.
+// pod holds the pod fields that nodes need. Only the first container is run.
 type pod struct {
 	Metadata struct {
 		Name                       string `json:"name"`
@@ -50,14 +50,14 @@ type pod struct {
 	} `json:"status"`
 }
 
-// runningPod is a pod on a node.
+// runningPod is a pod assigned to a node.
 type runningPod struct {
 	pod   pod
 	nodes *nodes
-	end   chan time.Duration // how long the pod may take to end, once somebody has deleted it
+	end   chan time.Duration // receives the grace period when the pod is deleted
 }
 
-// stop has the pod end. A later call counts only when the first one has been seen.
+// stop asks the pod to terminate. The call is dropped if an earlier one is still pending.
 func (r *runningPod) stop(grace time.Duration) {
 	select {
 	case r.end <- grace:
@@ -69,7 +69,7 @@ func (r *runningPod) path() string {
 	return "/api/v1/namespaces/" + r.pod.Metadata.Namespace + "/pods/" + r.pod.Metadata.Name
 }
 
-// report sets the status of the pod. state is that of its container.
+// report updates the pod's status. state is the container's state.
 func (r *runningPod) report(ctx context.Context, phase, reason string, state map[string]any) {
 	status := map[string]any{
 		"phase": phase, "containerStatuses": []any{map[string]any{
@@ -88,11 +88,11 @@ func (r *runningPod) report(ctx context.Context, phase, reason string, state map
 	}
 }
 
-// run runs a pod from its start to its end.
+// run manages a pod's entire lifecycle.
 func (r *runningPod) run(ctx context.Context) {
 	deleted := r.runContainer(ctx)
 	if !deleted {
-		select { // its end stays known until somebody deletes it
+		select { // a terminated pod stays visible until it is deleted
 		case <-r.end:
 		case <-ctx.Done():
 			return
@@ -105,7 +105,7 @@ func (r *runningPod) run(ctx context.Context) {
 	}
 }
 
-// runContainer returns when the container has ended, or the pod was deleted.
+// runContainer runs the container until it exits or the pod is deleted.
 func (r *runningPod) runContainer(ctx context.Context) (deleted bool) {
 	c := r.pod.Spec.Containers[0]
 	waiting := func(reason, message string) {
@@ -154,7 +154,8 @@ func (r *runningPod) runContainer(ctx context.Context) (deleted bool) {
 	return r.await(ctx, cmd, ended)
 }
 
-// await returns when the process has ended, which it does by itself, or because its pod was deleted or its time is over.
+// await waits for the process to exit, terminating it if the pod is deleted or its
+// deadline passes.
 func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, ended <-chan struct{}) (deleted bool) {
 	var deadline, kill <-chan time.Time
 	if s := r.pod.Spec.ActiveDeadlineSeconds; s > 0 {
@@ -176,7 +177,7 @@ func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, ended <-chan stru
 			return deleted
 		case grace := <-r.end:
 			deleted, kill = true, time.After(grace)
-			_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended
+			_ = cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
 		case <-deadline:
 			reason, kill = "DeadlineExceeded", time.After(time.Second)
 			_ = cmd.Process.Signal(syscall.SIGTERM)
@@ -200,7 +201,8 @@ func (r *runningPod) reportEnd(ctx context.Context, code int, containerReason, m
 	}})
 }
 
-// environment returns the variables of the container. problem is not empty while a Secret does not exist.
+// environment returns the container's environment. problem is non-empty if a referenced
+// Secret does not exist.
 func (r *runningPod) environment(ctx context.Context) (env []string, problem string) {
 	c := r.pod.Spec.Containers[0]
 	env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + r.nodes.dir, "TMPDIR=" + os.TempDir()}
@@ -224,7 +226,7 @@ func (r *runningPod) environment(ctx context.Context) (env []string, problem str
 
 var reference = regexp.MustCompile(`\$\$|\$\([^)]*\)`)
 
-// expand replaces $(NAME) by the value of a variable, and $$ by $, as Kubernetes does.
+// expand replaces $(NAME) with the variable's value and $$ with $, as Kubernetes does.
 func expand(text string, env []string) string {
 	return reference.ReplaceAllStringFunc(text, func(found string) string {
 		if found == "$$" {

@@ -1,5 +1,5 @@
-// Package randomvalues makes values of all kinds of types, for tests that send them somewhere. Processes that
-// use the same seed get the same types.
+// Package randomvalues generates values of random types for serialization tests. The same
+// seed yields the same types in every process.
 package randomvalues
 
 import (
@@ -19,40 +19,41 @@ import (
 	"time"
 )
 
-// Generator makes one type and values of it.
+// Generator generates values of one random type.
 type Generator struct {
 	Type reflect.Type
-	// Refused says that values of the type hold something that cannot leave a process.
+	// Refused is true if the type contains something that cannot be serialized.
 	Refused bool
 
 	types, values *rand.Rand
 }
 
-// New returns the generator with a seed.
+// New returns the Generator for seed.
 func New(seed uint64) *Generator {
 	g := &Generator{types: rand.New(rand.NewPCG(seed, 1)), values: rand.New(rand.NewPCG(seed, 2))}
 	g.Type = g.newType(4)
 	return g
 }
 
-// The types below have methods, tags and embedded structs, which package reflect cannot make.
+// The types below have methods, tags and embedded structs, which package reflect cannot
+// generate.
 
-// Level has a method that encodes, and none that decodes.
+// Level has a marshaler but no unmarshaler.
 type Level int
 
-// Code has both.
+// Code has both a marshaler and an unmarshaler.
 type Code string
 
-// Packed has both with a pointer receiver.
+// Packed has a marshaler and an unmarshaler with pointer receivers.
 type Packed struct{ text string }
 
-// Base is embedded in an Order.
+// Base is embedded in Order.
 type Base struct{ ID, Name string }
 
-// Timed has the methods of a time.
+// Timed embeds time.Time and inherits its methods.
 type Timed struct{ time.Time }
 
-// Order has a name that is also in Base.
+// Order has a Name field that shadows the one in Base.
 type Order struct {
 	Base
 	*Extra
@@ -67,38 +68,38 @@ type Order struct {
 // Extra is embedded as a pointer, which may be nil.
 type Extra struct{ Tags []string }
 
-// Line is a part of an Order.
+// Line is a line item in an Order.
 type Line struct{ Price float64 }
 
-// Tuple is a list in msgpack.
+// Tuple is encoded as a msgpack array.
 type Tuple struct {
-	_msgpack struct{} `msgpack:",as_array"` //nolint:unused // its tag counts
+	_msgpack struct{} `msgpack:",as_array"` //nolint:unused // only the tag matters
 	A        int8
 	B        any
 }
 
-// Tree contains itself.
+// Tree is a recursive type.
 type Tree struct {
 	Left, Right *Tree
 	Value       any
 }
 
-// Hidden cannot leave its process.
-type Hidden struct{ secret int } //nolint:unused // it is there to be refused
+// Hidden cannot be serialized.
+type Hidden struct{ secret int } //nolint:unused // exists only to be rejected
 
-// Clash has two fields with one name.
+// Clash has two fields with the same encoded name.
 type Clash struct {
 	A int `msgpack:"x"`
 	B int `msgpack:"x"`
 }
 
-// MarshalText makes a text that nothing reads again.
+// MarshalText implements encoding.TextMarshaler. There is deliberately no UnmarshalText.
 func (l Level) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "level %d", int(l)), nil }
 
-// MarshalText has an opposite.
+// MarshalText implements encoding.TextMarshaler.
 func (c Code) MarshalText() ([]byte, error) { return []byte("code " + c), nil }
 
-// UnmarshalText is the opposite.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (c *Code) UnmarshalText(b []byte) error {
 	text, ok := strings.CutPrefix(string(b), "code ")
 	if *c = Code(text); !ok {
@@ -107,10 +108,10 @@ func (c *Code) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// MarshalBinary has an opposite.
+// MarshalBinary implements encoding.BinaryMarshaler.
 func (p *Packed) MarshalBinary() ([]byte, error) { return []byte(p.text), nil }
 
-// UnmarshalBinary is the opposite.
+// UnmarshalBinary implements encoding.BinaryUnmarshaler.
 func (p *Packed) UnmarshalBinary(b []byte) error { p.text = string(b); return nil }
 
 var named = []reflect.Type{
@@ -188,7 +189,7 @@ func (g *Generator) fill(v reflect.Value, depth int) {
 		return
 	}
 	if r.IntN(8) == 0 || depth == 0 {
-		return // zero
+		return // leave the zero value
 	}
 	switch v.Kind() {
 	case reflect.Bool:
@@ -225,7 +226,8 @@ func (g *Generator) fill(v reflect.Value, depth int) {
 	}
 }
 
-// length is sometimes that of large numbers, which travel in another way.
+// length returns a random slice length. Numeric slices are occasionally large, since
+// those are serialized differently.
 func (g *Generator) length(elem reflect.Type) int {
 	if k := elem.Kind(); k >= reflect.Int && k <= reflect.Float64 && g.values.IntN(10) == 0 {
 		return 40_000
@@ -237,7 +239,7 @@ func (g *Generator) fillMap(v reflect.Value, depth int) {
 	v.Set(reflect.MakeMap(v.Type()))
 	for range g.values.IntN(4) {
 		k, elem := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
-		if k.Kind() == reflect.Interface { // other values may have pointers, which are no keys elsewhere
+		if k.Kind() == reflect.Interface { // other types may contain pointers, which do not work as keys across processes
 			key := reflect.New(pick(g.values, basic[:len(basic)-1])).Elem()
 			g.fill(key, 1)
 			k.Set(key)
@@ -245,7 +247,7 @@ func (g *Generator) fillMap(v reflect.Value, depth int) {
 			g.fill(k, min(depth-1, 1))
 		}
 		g.fill(elem, depth-1)
-		text := fmt.Sprint(k) // a map whose only key is reserved is refused, and nobody finds NaN
+		text := fmt.Sprint(k) // skip reserved keys, which are rejected, and NaN, which cannot be looked up
 		if k.Comparable() && text != "NaN" && !strings.Contains(text, "__Go__") {
 			v.SetMapIndex(k, elem)
 		}
@@ -265,7 +267,7 @@ func (g *Generator) fillInterface(v reflect.Value, depth int) {
 	v.Set(elem)
 }
 
-// special returns a value of a type that has no exported fields, or nil.
+// special returns a value for a type that has no exported fields, or nil for other types.
 func (g *Generator) special(t reflect.Type) any {
 	r := g.values
 	n := big.NewInt(r.Int64())
@@ -301,11 +303,11 @@ func (g *Generator) special(t reflect.Type) any {
 	return nil
 }
 
-// Zones has locations of all kinds.
+// Zones returns a variety of time zones.
 func Zones() []*time.Location {
 	zones := []*time.Location{time.UTC, time.Local, time.FixedZone("EST", -5*3600), time.FixedZone("", 3*3600+7), time.FixedZone("two words", 1)}
 	for _, name := range []string{"America/New_York", "Europe/Berlin", "Asia/Tokyo", "Australia/Lord_Howe", "Etc/GMT+5", "Africa/Casablanca"} {
-		if l, err := time.LoadLocation(name); err == nil { // all are there in programs that import package task
+		if l, err := time.LoadLocation(name); err == nil { // always available in programs that import package task
 			zones = append(zones, l)
 		}
 	}
@@ -323,13 +325,14 @@ func (g *Generator) time() time.Time {
 	return time.Unix(seconds, pick(r, []int64{0, 1, 999999999})).In(pick(r, zones))
 }
 
-// Same is reflect.DeepEqual, but for NaN, which equals NaN, and for big numbers, which have several forms.
+// Same is like reflect.DeepEqual, except that NaN equals NaN and math/big numbers are
+// compared by value.
 func Same(a, b reflect.Value) bool {
 	if !a.IsValid() || !b.IsValid() || a.Type() != b.Type() {
 		return a.IsValid() == b.IsValid()
 	}
 	if !a.CanInterface() {
-		return true // an unexported field, which the type leaves out
+		return true // unexported fields are not serialized
 	}
 	switch a.Type() {
 	case reflect.TypeFor[time.Time](), reflect.TypeFor[url.URL](), reflect.TypeFor[netip.Addr](), reflect.TypeFor[netip.Prefix](), reflect.TypeFor[Packed]():

@@ -23,9 +23,10 @@ import (
 
 const (
 	startTimeout = time.Minute
-	// startTries is how often a cluster is started. Another program may take a port that was free a moment ago.
+	// startTries is the number of attempts to start a cluster, since another program may
+	// take one of the chosen ports.
 	startTries = 3
-	// commandTimeout is how long a command of Slurm may take.
+	// commandTimeout is the timeout for Slurm commands.
 	commandTimeout = time.Minute
 )
 
@@ -37,19 +38,21 @@ var (
 	config     = template.Must(template.New("slurm.conf").Parse(configText))
 )
 
-// Cluster is a controller and some nodes, which are called node1, node2 and so on. Each has two CPUs and 4 GiB of memory for jobs,
-// whatever this machine has.
+// Cluster is a controller with nodes named node1, node2 and so on. Each node advertises
+// two CPUs and 4 GiB of memory, regardless of the actual machine.
 //
-// The partitions are main, the default; short, where jobs may run for one minute; and closed, where none start.
+// There are three partitions: main (the default), short (jobs are limited to one minute)
+// and closed (jobs never start).
 type Cluster struct {
 	t   testing.TB
 	dir string
 }
 
-// Start starts a cluster, which ends with the test. Until then, the commands of Slurm find it by the variable SLURM_CONF. lines are added to its
-// configuration.
+// Start starts a cluster that runs for the duration of the test, and sets SLURM_CONF so
+// that Slurm commands use it. lines are appended to its configuration.
 //
-// Where Slurm is not installed, the test is skipped, but fails if the variable CI is set. Short tests are always skipped.
+// If Slurm is not installed, the test is skipped, or fails if CI is set. The test is
+// always skipped in short mode.
 func Start(t testing.TB, nodes int, lines ...string) *Cluster {
 	t.Helper()
 	if testing.Short() {
@@ -80,7 +83,7 @@ func Start(t testing.TB, nodes int, lines ...string) *Cluster {
 
 func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 	t.Helper()
-	dir, err := os.MkdirTemp("/tmp", "slurm") //nolint:usetesting // names of sockets must be short
+	dir, err := os.MkdirTemp("/tmp", "slurm") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +94,7 @@ func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 	if err := writeConfig(dir, names, lines); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	cmd := exec.Command("sh", append([]string{"-c", script, "cluster.sh"}, names...)...) //nolint:noctx // it ends when its standard input does
+	cmd := exec.Command("sh", append([]string{"-c", script, "cluster.sh"}, names...)...) //nolint:noctx // exits when its stdin is closed
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
@@ -131,7 +134,7 @@ func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 	return c, nil
 }
 
-// writeConfig writes the configuration of a cluster, whose ports are free.
+// writeConfig writes a cluster configuration that uses free ports.
 func writeConfig(dir string, nodes, lines []string) error {
 	type node struct {
 		Name string
@@ -151,7 +154,7 @@ func writeConfig(dir string, nodes, lines []string) error {
 	if values.Host, err = os.Hostname(); err != nil {
 		return err
 	}
-	addresses, err := new(net.Resolver).LookupNetIP(context.Background(), "ip4", values.Host) // as the daemons do
+	addresses, err := new(net.Resolver).LookupNetIP(context.Background(), "ip4", values.Host) // resolve it the way the daemons do
 	if err != nil {
 		return fmt.Errorf("the daemons need an address for the name of this machine; add it to /etc/hosts: %w", err)
 	}
@@ -161,7 +164,7 @@ func writeConfig(dir string, nodes, lines []string) error {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = l.Close() }() // all are open until the end, so that they differ
+		defer func() { _ = l.Close() }() // hold all ports until we return, so they are distinct
 		port := l.Addr().(*net.TCPAddr).Port
 		if i == 0 {
 			values.Port = port
@@ -176,19 +179,19 @@ func writeConfig(dir string, nodes, lines []string) error {
 	return errors.Join(config.Execute(f, values), f.Close())
 }
 
-// readLogs returns the last lines of all daemons.
+// readLogs returns the last lines of each daemon's log.
 func readLogs(dir string) string {
 	var b strings.Builder
 	files, _ := filepath.Glob(filepath.Join(dir, "*.out")) // the pattern is valid
 	for _, file := range files {
-		text, _ := os.ReadFile(file) // what is missing is not shown
+		text, _ := os.ReadFile(file) // best effort
 		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 		fmt.Fprintf(&b, "%s:\n%s\n", filepath.Base(file), strings.Join(lines[max(0, len(lines)-5):], "\n"))
 	}
 	return b.String()
 }
 
-// Run runs a command of Slurm, such as scontrol, and returns what it prints.
+// Run runs a Slurm command, such as scontrol, and returns its output.
 func (c *Cluster) Run(name string, args ...string) string {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
@@ -200,10 +203,11 @@ func (c *Cluster) Run(name string, args ...string) string {
 	return string(out)
 }
 
-// Freeze stops the controller, so that commands of Slurm get no answer. The end of the test thaws it.
+// Freeze suspends the controller, so that Slurm commands hang. It lasts until Thaw is
+// called or the test finishes.
 func (c *Cluster) Freeze() { c.signal(syscall.SIGSTOP) }
 
-// Thaw ends what Freeze has begun.
+// Thaw resumes the controller after Freeze.
 func (c *Cluster) Thaw() { c.signal(syscall.SIGCONT) }
 
 func (c *Cluster) signal(s syscall.Signal) {

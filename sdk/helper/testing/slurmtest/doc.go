@@ -1,3 +1,5 @@
-// Package slurmtest starts small clusters with Slurm for tests, as package httptest starts servers. All daemons run on this machine as the
-// present user, who need not be root. They listen on the address to which the name of this machine leads, which is mostly loopback.
+// Package slurmtest starts small Slurm clusters for tests, much as package httptest
+// starts servers. All daemons run locally as the current user, who does not need to be
+// root. They listen on the address that the hostname resolves to, which is usually
+// loopback.
 package slurmtest

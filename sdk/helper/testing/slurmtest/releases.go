@@ -13,8 +13,9 @@ import (
 //go:embed squeue.sh
 var newSqueue string
 
-// EachRelease runs a test with the Slurm that is installed, and again with a squeue that prints how jobs have ended as Slurm does since 23.02. So both forms
-// are tested, whichever the distribution has.
+// EachRelease runs test twice: with the installed Slurm, and with an squeue wrapper that
+// reports job exits in the format of Slurm 23.02 and later. This covers both formats
+// regardless of the installed version.
 func EachRelease(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	t.Run("installed", test)

@@ -1,7 +1,9 @@
 //go:build unix
 
-// Package sshtest starts SSH servers on loopback for tests, as package httptest does for HTTP. Each one stands for a machine, which a test
-// can switch off. Nothing of them remains after the test, and the user's own SSH configuration and cache stay as they are.
+// Package sshtest starts SSH servers on loopback for tests, much as package httptest does
+// for HTTP. Each server represents a host that the test can power off. Everything is
+// cleaned up after the test, and the user's own SSH configuration and cache are not
+// touched.
 package sshtest
 
 import (
@@ -21,29 +23,32 @@ import (
 	"time"
 )
 
-// startTimeout is how long a server may take to start, and a host to end all its processes.
+// startTimeout limits how long a server may take to start, and how long a host's
+// processes may take to exit.
 const startTimeout = time.Minute
 
-// server is OpenSSH's. It has to be started by its absolute path.
+// server is the OpenSSH server, which must be started by absolute path.
 const server = "/usr/sbin/sshd"
 
-// mark is the variable by which the processes of a host are found.
+// mark is the environment variable that identifies a host's processes.
 const mark = "GDASK_SSHTEST_HOST"
 
-// Hosts are machines that can be reached by SSH. They share the home directory of the user, but not his cache.
+// Hosts is a set of simulated SSH hosts. They share the user's home directory but have
+// separate cache directories.
 type Hosts struct {
-	// Names are what ssh connects to. They need the options.
+	// Names are the ssh destinations. They must be used with Options.
 	Names []string
-	// Options are those of ssh_config by which the test can log in.
+	// Options are the ssh_config options needed to log in.
 	Options map[string]any
 
 	t         testing.TB
 	directory string
 	ports     []string
-	servers   []*exec.Cmd // of the hosts that are on; nil otherwise
+	servers   []*exec.Cmd // nil for hosts that are powered off
 }
 
-// Start starts hosts that live as long as the test. Without OpenSSH's server the test is skipped, but it fails when the variable CI is set.
+// Start starts n hosts that run for the duration of the test. If the OpenSSH server is
+// not installed, the test is skipped, or fails if CI is set.
 func Start(t testing.TB, n int) *Hosts {
 	t.Helper()
 	missing := ""
@@ -57,7 +62,7 @@ func Start(t testing.TB, n int) *Hosts {
 	} else if missing != "" {
 		t.Skip(missing)
 	}
-	if os.Getuid() == 0 { // which the package's service makes at its start
+	if os.Getuid() == 0 { // normally created when the sshd service starts
 		if err := os.MkdirAll("/run/sshd", 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +79,7 @@ func Start(t testing.TB, n int) *Hosts {
 	h.ports, h.servers = make([]string, n), make([]*exec.Cmd, n)
 	for i := range n {
 		h.makeKey("host" + strconv.Itoa(i))
-		for try := 1; ; try++ { // somebody else can take a free port before the server does
+		for try := 1; ; try++ { // another process may take the port before the server binds it
 			h.writeConfig(i)
 			err := h.startServer(i)
 			if err == nil {
@@ -89,7 +94,7 @@ func Start(t testing.TB, n int) *Hosts {
 	return h
 }
 
-// maxTries is how often the start of a server is tried, each time with another port.
+// maxTries is the number of attempts to start a server, each on a different port.
 const maxTries = 5
 
 func (h *Hosts) path(name string) string { return filepath.Join(h.directory, name) }
@@ -101,7 +106,7 @@ func (h *Hosts) makeKey(name string) {
 	}
 }
 
-// writeConfig writes the configuration of a host, with a free port.
+// writeConfig writes a host's configuration, using a free port.
 func (h *Hosts) writeConfig(i int) {
 	h.t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -137,7 +142,7 @@ SetEnv %s=%s XDG_CACHE_HOME=%s
 	}
 }
 
-// SwitchOn starts a host again.
+// SwitchOn restarts a host after SwitchOff.
 func (h *Hosts) SwitchOn(i int) {
 	h.t.Helper()
 	if err := h.startServer(i); err != nil {
@@ -145,10 +150,11 @@ func (h *Hosts) SwitchOn(i int) {
 	}
 }
 
-// serverScript becomes a server, which a child of it kills when the process of the test has ended without doing so.
+// serverScript execs the server after forking a watchdog, which kills the server if the
+// test process exits without cleaning up.
 const serverScript = `{ read -r line; kill -9 $$; } <&3 & exec "$0" "$@" 3<&-`
 
-// startServer returns when the server of a host accepts connections.
+// startServer starts a host's server and waits until it accepts connections.
 func (h *Hosts) startServer(i int) error {
 	theirs, ours, err := os.Pipe()
 	if err != nil {
@@ -163,7 +169,7 @@ func (h *Hosts) startServer(i int) error {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = cmd.Wait() // it is killed
+		_ = cmd.Wait() // always killed
 		_ = ours.Close()
 	}()
 	h.servers[i] = cmd
@@ -174,7 +180,7 @@ func (h *Hosts) startServer(i int) error {
 	for limit := time.Now().Add(startTimeout); ; {
 		c, err := net.Dial("tcp", "127.0.0.1:"+h.ports[i])
 		select {
-		case <-ended: // another program has taken the port, and accepts connections there
+		case <-ended: // another program took the port and may have accepted our connection
 			h.servers[i] = nil
 			return fmt.Errorf("the server of host %d has ended: %s", i, &log)
 		case <-time.After(10 * time.Millisecond):
@@ -188,11 +194,11 @@ func (h *Hosts) startServer(i int) error {
 	}
 }
 
-// SwitchOff kills everything that runs on a host, as if its power had failed.
+// SwitchOff kills everything running on a host, simulating a power failure.
 func (h *Hosts) SwitchOff(i int) {
 	h.t.Helper()
 	if cmd := h.servers[i]; cmd != nil {
-		_ = cmd.Process.Signal(syscall.SIGSTOP) // nobody gets in any more
+		_ = cmd.Process.Signal(syscall.SIGSTOP) // block new logins
 		for _, pid := range childrenOf(cmd.Process.Pid) {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
@@ -214,11 +220,11 @@ func (h *Hosts) SwitchOff(i int) {
 	}
 }
 
-// childrenOf returns the processes that a process has started, and those that they have started.
+// childrenOf returns all descendants of a process.
 func childrenOf(parent int) (pids []int) {
 	files, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range files {
-		text, _ := os.ReadFile(path) // such as: 17 (name) S 1
+		text, _ := os.ReadFile(path) // e.g. 17 (name) S 1
 		_, rest, _ := strings.Cut(string(text), ") ")
 		if fields := strings.Fields(rest); len(fields) > 1 && fields[1] == strconv.Itoa(parent) {
 			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(path)))
@@ -228,7 +234,7 @@ func childrenOf(parent int) (pids []int) {
 	return pids
 }
 
-// Freeze has a host answer nobody who is not logged in yet, until SwitchOff.
+// Freeze makes a host ignore new logins until SwitchOff is called.
 func (h *Hosts) Freeze(i int) {
 	h.t.Helper()
 	if err := h.servers[i].Process.Signal(syscall.SIGSTOP); err != nil {
@@ -236,7 +242,7 @@ func (h *Hosts) Freeze(i int) {
 	}
 }
 
-// Processes returns the command lines of all processes that were started through SSH and run on a host.
+// Processes returns the command lines of all processes started on a host through SSH.
 func (h *Hosts) Processes(i int) (lines []string) {
 	for _, pid := range h.pids(i) {
 		text, _ := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "cmdline"))
@@ -247,13 +253,13 @@ func (h *Hosts) Processes(i int) (lines []string) {
 	return lines
 }
 
-// pids returns the processes of a host, without those of its server, and also when they have left their parents.
+// pids returns a host's processes, including orphans but not the server's own.
 func (h *Hosts) pids(i int) (pids []int) {
 	environments, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, path := range environments {
 		text, err := os.ReadFile(path)
 		if err != nil || !slices.Contains(strings.Split(string(text), "\x00"), mark+"="+h.path("host"+strconv.Itoa(i))) {
-			continue // it has ended, is another user's, or runs elsewhere
+			continue // exited, owned by another user, or on another host
 		}
 		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil {
 			pids = append(pids, pid)

@@ -1,5 +1,6 @@
-// Package testdirs keeps tests out of the user's directories. Clusters store programs in the cache
-// and a secret in the configuration, which a test should neither use nor leave behind.
+// Package testdirs isolates tests from the user's directories. Clusters store programs in
+// the cache directory and a secret in the configuration directory, and tests should
+// neither use those files nor leave any behind.
 package testdirs
 
 import (
@@ -13,17 +14,19 @@ import (
 
 const prefix = "gdask-test-home-"
 
-// Use gives a test binary, and the processes that it starts, empty directories for caches and configuration.
-// It must be called before cluster.Main. The result removes the directories. Neither does anything in
-// those other processes, which lack the flags of go test or have the directories already. macOS has no
-// variables for such directories and keeps the user's.
+// Use gives a test binary and its subprocesses empty cache and configuration directories,
+// and returns a function that removes them. It must be called before cluster.Main. Both
+// are no-ops in the subprocesses, which either have no go test flags or have inherited
+// the directories. On macOS these directories cannot be set through the environment, so
+// the user's are used.
 func Use() (remove func()) {
 	isTest := slices.ContainsFunc(os.Args[1:], func(a string) bool { return strings.HasPrefix(a, "-test.") })
 	if !isTest || strings.HasPrefix(filepath.Base(filepath.Dir(os.Getenv("XDG_CACHE_HOME"))), prefix) {
 		return func() {}
 	}
 	dir, err := os.MkdirTemp("", prefix)
-	if cache, cacheErr := os.UserCacheDir(); cacheErr == nil && os.Getenv("GOCACHE") == "" { // tests that build programs would compile everything anew
+	// Keep the build cache for tests that compile programs.
+	if cache, cacheErr := os.UserCacheDir(); cacheErr == nil && os.Getenv("GOCACHE") == "" {
 		err = errors.Join(err, os.Setenv("GOCACHE", filepath.Join(cache, "go-build")))
 	}
 	if err == nil {
@@ -33,7 +36,7 @@ func Use() (remove func()) {
 		err = os.Setenv("XDG_CONFIG_HOME", filepath.Join(dir, "config"))
 	}
 	if err != nil {
-		panic(fmt.Sprint("no directories for tests: ", err)) //nolint:forbidigo // only TestMain calls this, which has no other way to report it
+		panic(fmt.Sprint("no directories for tests: ", err)) //nolint:forbidigo // called only from TestMain, which cannot report errors
 	}
 	return func() { _ = os.RemoveAll(dir) }
 }

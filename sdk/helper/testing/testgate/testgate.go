@@ -1,5 +1,5 @@
-// Package testgate holds tasks of tests, also in other processes, until the test lets them end. So work is under way for
-// as long as a test needs, however fast or slow the machine is.
+// Package testgate blocks tasks, in any process, until a test releases them. This keeps
+// work in progress for as long as the test needs, regardless of the machine's speed.
 package testgate
 
 import (
@@ -16,17 +16,17 @@ import (
 // patience is how long a test waits for a task.
 const patience = time.Minute
 
-// Gate is where tasks wait.
+// Gate blocks tasks until it is opened.
 type Gate struct {
 	listener net.Listener
-	reached  chan struct{} // has an item for each task that has come
+	reached  chan struct{} // receives one value per arriving task
 
 	mu      sync.Mutex
 	isOpen  bool
 	waiting []net.Conn
 }
 
-// New returns a closed gate. It opens at the end of the test.
+// New returns a closed gate. It is opened when the test finishes.
 func New(t *testing.T) *Gate {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -53,7 +53,7 @@ func New(t *testing.T) *Gate {
 	return g
 }
 
-// Address is what tasks give to [Wait].
+// Address returns the address that tasks pass to [Wait].
 func (g *Gate) Address() string { return g.listener.Addr().String() }
 
 func (g *Gate) add(c net.Conn) {
@@ -66,7 +66,7 @@ func (g *Gate) add(c net.Conn) {
 	g.waiting = append(g.waiting, c)
 }
 
-// Open lets all tasks go on, also those that come later.
+// Open releases all waiting and future tasks.
 func (g *Gate) Open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -77,7 +77,7 @@ func (g *Gate) Open() {
 	g.waiting = nil
 }
 
-// Await returns when another task has come to the gate.
+// Await blocks until one more task has reached the gate.
 func (g *Gate) Await(t *testing.T) {
 	t.Helper()
 	select {
@@ -87,7 +87,7 @@ func (g *Gate) Await(t *testing.T) {
 	}
 }
 
-// Wait is for tasks: it returns when the gate at an address is open, or when ctx ends.
+// Wait blocks a task until the gate at address is open or ctx is done.
 func Wait(ctx context.Context, address string) error {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
