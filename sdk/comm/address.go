@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// DefaultScheme is the scheme of an address that has none.
+// DefaultScheme is the scheme used for addresses that do not specify one.
 const DefaultScheme = "tcp"
 
-// NoPort as a default port means that an address must name its port.
+// NoPort can be passed as a default port to require an explicit port.
 const NoPort = -1
 
-// Split separates "scheme://rest". An address without a scheme has the default
-// one (defaultScheme; empty: [DefaultScheme]).
+// Split splits "scheme://rest" into its two parts. If address has no scheme, Split
+// returns defaultScheme, or [DefaultScheme] if that is empty.
 func Split(address, defaultScheme string) (scheme, rest string) {
-	if i := strings.LastIndex(address, "://"); i >= 0 { // the last one counts, as in Dask
+	if i := strings.LastIndex(address, "://"); i >= 0 { // split at the last separator, as Dask does
 		return address[:i], address[i+len("://"):]
 	}
 	if defaultScheme == "" {
@@ -30,8 +30,8 @@ func Split(address, defaultScheme string) (scheme, rest string) {
 // Join is the inverse of [Split].
 func Join(scheme, rest string) string { return scheme + "://" + rest }
 
-// SchemeName strips "://" and what follows from a protocol, which people write with or
-// without it: "tcp://", "tcp" and "TCP" are the same. In the names of plugins, case counts.
+// SchemeName normalizes a protocol name by stripping "://" and anything after it, so that
+// "tcp://", "tcp" and "TCP" are equivalent. Plugin names are case-sensitive.
 func SchemeName(protocol string) string {
 	name, _, _ := strings.Cut(protocol, "://")
 	name = strings.TrimSpace(name)
@@ -41,10 +41,10 @@ func SchemeName(protocol string) string {
 	return name
 }
 
-// SplitHostPort separates "host:port", "host", "[v6]:port" and "[v6]"; a scheme
-// in front is ignored. Without a port the answer has defaultPort, unless that is
-// [NoPort]: then it is an error. An IPv6 address must be in brackets; the host
-// comes back without them.
+// SplitHostPort splits an address of the form "host:port", "host", "[v6]:port" or "[v6]",
+// ignoring any scheme. If the port is missing, it returns defaultPort, or an error if
+// defaultPort is [NoPort]. IPv6 addresses must be enclosed in brackets, which are
+// stripped from the returned host.
 func SplitHostPort(address string, defaultPort int) (host string, port int, err error) {
 	_, rest := Split(address, "")
 	host, text, err := splitHost(address, rest)
@@ -62,7 +62,7 @@ func SplitHostPort(address string, defaultPort int) (host string, port int, err 
 	return host, port, err
 }
 
-// exampleFor returns an address with both parts for a host without a port, or for a port alone.
+// exampleFor returns a complete example address, given only a host or only a port.
 func exampleFor(host string) string {
 	if isNumber(host) {
 		return "127.0.0.1:" + host
@@ -70,8 +70,8 @@ func exampleFor(host string) string {
 	return JoinHostPort(cmp.Or(host, "127.0.0.1"), 8786)
 }
 
-// splitHost separates the host from the text after its colon. rest is the address without
-// its scheme; errors quote the whole address.
+// splitHost splits rest, the address without its scheme, into host and port strings.
+// Errors quote the full address.
 func splitHost(address, rest string) (host, port string, err error) {
 	if !strings.HasPrefix(rest, "[") {
 		i := strings.LastIndexByte(rest, ':')
@@ -111,8 +111,8 @@ func parsePort(address, text string) (int, error) {
 	return int(port), nil
 }
 
-// JoinHostPort is the inverse of [SplitHostPort]: it adds brackets where they
-// are needed, and no port when port is [NoPort].
+// JoinHostPort is the inverse of [SplitHostPort]. It adds brackets if necessary and omits
+// the port if it is [NoPort].
 func JoinHostPort(host string, port int) string {
 	if strings.Contains(host, ":") && !strings.HasPrefix(host, "[") {
 		host = "[" + host + "]"
@@ -123,14 +123,14 @@ func JoinHostPort(host string, port int) string {
 	return host + ":" + strconv.Itoa(port)
 }
 
-// IsLoopback reports whether an address can only be reached from this machine: a loopback
-// IP, the name localhost, or a scheme without a network.
+// IsLoopback reports whether address is reachable only from this machine, because it uses
+// a loopback IP, localhost or a non-network scheme.
 func IsLoopback(address string) bool {
 	scheme, rest := Split(address, "")
 	if isLocal(scheme) {
 		return true
 	}
-	rest, _, _ = strings.Cut(rest, "/") // addresses of ws may have a path
+	rest, _, _ = strings.Cut(rest, "/") // ws addresses may have a path
 	host, _, err := SplitHostPort(rest, 0)
 	if err != nil {
 		return false
@@ -142,17 +142,17 @@ func IsLoopback(address string) bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// isLocal reports whether connections of a scheme cross no network.
+// isLocal reports whether a scheme's connections bypass the network.
 func isLocal(scheme string) bool { return scheme == "inproc" || scheme == "unix" }
 
-// probeAddress is a public host; it is never sent anything.
+// probeAddress is a public address used only for route lookup. No packets are sent to it.
 const probeAddress = "8.8.8.8:80"
 
-// RoutableIP is the address of this machine by which others reach it: the one
-// the kernel would use towards the Internet, else (no route) the first address
-// of an interface that is up, else 127.0.0.1.
+// RoutableIP returns the IP address at which other machines can reach this one. It is the
+// source address of the route to the Internet or, if there is no such route, the first
+// address of an active interface. It falls back to 127.0.0.1.
 func RoutableIP() string {
-	// Connecting a UDP socket chooses a route and sends nothing.
+	// Connecting a UDP socket selects a route without sending anything.
 	if conn, err := net.Dial("udp", probeAddress); err == nil {
 		defer func() { _ = conn.Close() }()
 		if a, ok := conn.LocalAddr().(*net.UDPAddr); ok && !a.IP.IsUnspecified() {

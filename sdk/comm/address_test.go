@@ -140,7 +140,7 @@ func isAddressError(err error) bool {
 	return errors.As(err, &a)
 }
 
-// FuzzSplitHostPort: whatever parses comes back unchanged from JoinHostPort.
+// FuzzSplitHostPort checks that every valid address round-trips through JoinHostPort.
 func FuzzSplitHostPort(f *testing.F) {
 	for _, s := range []string{"h:1", "[::1]:80", "[::1]", ":0", "tcp://h:1", "[", "]:1", "a:b:c", "h:00", "[[]:1"} {
 		f.Add(s)
@@ -160,7 +160,7 @@ func FuzzSplitHostPort(f *testing.F) {
 	})
 }
 
-// FuzzSplitListen: a listen address never panics and never gives an empty range.
+// FuzzSplitListen checks that splitListen never panics or returns an empty range.
 func FuzzSplitListen(f *testing.F) {
 	for _, s := range []string{"", "h", "h:8000:8200", "[::1]:1:2", ":1:2", "::", "1:2:3", "[::1:2:3"} {
 		f.Add(s)

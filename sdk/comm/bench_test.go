@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// BenchmarkBytes sends large blocks over connections of each protocol, within this process.
+// BenchmarkBytes sends large blocks over an in-process connection for each protocol.
 func BenchmarkBytes(b *testing.B) {
 	o, err := security.Temporary()
 	if err != nil {

@@ -7,9 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// AwaitReader keeps a TCP connection whose peer reads nothing, since it is busy. Otherwise the system ends the connection after
-// the timeout of the transport, as if the peer's machine were lost. undo brings the timeout back. It is nil when nothing
-// is to be done: the peer has read everything, its machine does not answer, or the connection is another one.
+// AwaitReader keeps a TCP connection open while its peer is too busy to read. Otherwise
+// the kernel would drop the connection after the transport's timeout, as if the peer's
+// host were down. Calling undo restores the timeout. undo is nil if nothing was changed,
+// because the peer has read everything, its host is not responding, or c is not a TCP
+// connection.
 func AwaitReader(c net.Conn) (undo func()) {
 	raw := rawConn(c)
 	if raw == nil {
@@ -18,7 +20,7 @@ func AwaitReader(c net.Conn) (undo func()) {
 	timeout, changed := 0, false
 	err := raw.Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err != nil || info.Unacked > 0 || info.Notsent_bytes == 0 { // the machine confirms what it has room for
+		if err != nil || info.Unacked > 0 || info.Notsent_bytes == 0 { // a live host acknowledges everything that fits in its window
 			return
 		}
 		if timeout, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil || timeout == 0 {
@@ -34,12 +36,12 @@ func AwaitReader(c net.Conn) (undo func()) {
 	}
 }
 
-// rawConn returns the socket below a connection; nil when there is none.
+// rawConn returns the TCP socket underlying c, or nil if there is none.
 func rawConn(c net.Conn) syscall.RawConn {
 	for {
 		switch inner := c.(type) {
 		case *net.TCPConn:
-			raw, _ := inner.SyscallConn() // it fails when the connection is closed
+			raw, _ := inner.SyscallConn() // fails if the connection is closed
 			return raw
 		case interface{ NetConn() net.Conn }: // TLS
 			c = inner.NetConn()

@@ -40,13 +40,14 @@ func TestAConnectionWaitsForABusyReader(t *testing.T) {
 		t.Error("it waits although there is nothing to read")
 	}
 	_ = c.SetWriteDeadline(time.Now().Add(time.Second))
-	sent, err := c.Write(make([]byte, 64<<20)) // more than the buffers of both ends
+	sent, err := c.Write(make([]byte, 64<<20)) // exceeds the buffers on both ends
 	if err == nil {
 		t.Fatalf("%d bytes fit into the buffers", sent)
 	}
 	var undo func()
-	for end := time.Now().Add(time.Minute); undo == nil && time.Now().Before(end); <-time.After(time.Millisecond) { // until the last bytes are confirmed
-		undo = AwaitReader(tls.Client(c, &tls.Config{})) // it finds the connection below
+	// Poll until the last bytes are acknowledged.
+	for end := time.Now().Add(time.Minute); undo == nil && time.Now().Before(end); <-time.After(time.Millisecond) {
+		undo = AwaitReader(tls.Client(c, &tls.Config{})) // must unwrap the TLS connection
 	}
 	if undo == nil || userTimeout(t, c) != 0 {
 		t.Fatalf("the connection ends after %d ms", userTimeout(t, c))

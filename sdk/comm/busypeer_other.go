@@ -4,5 +4,5 @@ package comm
 
 import "net"
 
-// AwaitReader does nothing: only on Linux does a transport set a timeout for what is not read.
+// AwaitReader is a no-op, since transports set a timeout for unread data only on Linux.
 func AwaitReader(net.Conn) (undo func()) { return nil }

@@ -7,35 +7,37 @@ import (
 	"github.com/gdask/gdask/sdk/internal/pluginclass"
 )
 
-// Kind is the kind of plugin that a comm protocol is.
+// Kind is the plugin kind for comm protocols.
 const Kind = "comm"
 
-// Class is a protocol as a plugin serves it. [New] makes one. It is safe for concurrent use.
+// Class is a comm protocol served by a plugin. Create one with [New]. It is safe for
+// concurrent use.
 //
-// gdask calls it in this order:
+// gdask calls its methods in this order:
 //
-//  1. Validate, as often as it likes: it changes nothing.
-//  2. Configure, once.
-//  3. Protocol, once, which calls the function that was given to New.
-//  4. Listen and Dial of the protocol, for the scheduler, workers, clients and program hosts of
-//     this user on this machine. They all share one process of the plugin.
-//  5. Close of each listener and connection, when the one who uses it has closed it or has ended.
-//  6. Close of the protocol, if it has a method Close() error. Then the process ends, since nobody uses
-//     it any more.
+//   - Validate, any number of times. It has no side effects.
+//   - Configure, once.
+//   - Protocol, once, which calls the function passed to New.
+//   - The protocol's Listen and Dial, on behalf of the current user's schedulers,
+//     workers, clients and program hosts on this machine, which all share one plugin
+//     process.
+//   - Close on each listener and connection, when its user closes it or exits.
+//   - The protocol's Close() error method, if it has one, once there are no users left.
+//     The process then exits.
 type Class struct{ core *pluginclass.Core[Protocol] }
 
-// ClassOption is an optional property of a protocol's class.
+// ClassOption configures a Class.
 type ClassOption func(*Class)
 
-// Version sets the semantic version of the protocol; default "0.0.0".
+// Version sets the protocol's semantic version. The default is "0.0.0".
 func Version(v string) ClassOption { return func(c *Class) { c.core.SetVersion(v) } }
 
-// New makes a plugin of a protocol. name is its scheme: addresses begin with name://. C is the struct of its
-// configuration: json tags name the fields, tags default:"..." have their defaults, and doc:"..."
-// explains them.
+// New creates a plugin class for a protocol. name is its scheme, so its addresses start
+// with name://. C is the configuration struct: json tags name the fields, default:"..."
+// tags set their defaults, and doc:"..." tags describe them.
 //
-// build gets the configuration and returns the protocol. It is also called to check a configuration, so it
-// must neither listen nor connect. By sdk.FieldErrorf it says which field is wrong.
+// build creates the protocol from a configuration. It is also called for validation, so
+// it must not listen or connect. It can report an invalid field with sdk.FieldErrorf.
 func New[C any](name string, build func(cfg *C) (Protocol, error), options ...ClassOption) *Class {
 	c := &Class{pluginclass.New("comm protocol", name, func(cfg *C) (Protocol, error) {
 		if build == nil {
@@ -62,11 +64,11 @@ func (c *Class) Name() string { return c.core.Name() }
 // Description describes a protocol to gdask and to users.
 type Description struct {
 	Version      string
-	Capabilities []string        // "encrypted"
-	ConfigSchema json.RawMessage // JSON schema; nil when it takes no configuration
+	Capabilities []string        // may include "encrypted"
+	ConfigSchema json.RawMessage // JSON schema; nil if there is no configuration
 }
 
-// Describe returns the description of the protocol.
+// Describe returns the protocol's description.
 func (c *Class) Describe() Description {
 	d := Description{Version: c.core.Version(), ConfigSchema: c.core.Schema()}
 	if p, err := c.core.MakeDefault(); err == nil && NewTransport(c.Name(), p).(Encrypted).Encrypted() {
@@ -75,11 +77,11 @@ func (c *Class) Describe() Description {
 	return d
 }
 
-// Validate checks a configuration, a JSON object.
+// Validate checks a configuration, given as a JSON object.
 func (c *Class) Validate(config []byte) error { return c.core.Validate(config) }
 
-// Configure sets the configuration, a JSON object. Empty data means the defaults.
+// Configure sets the configuration from a JSON object. Empty input selects the defaults.
 func (c *Class) Configure(config []byte) error { return c.core.Configure(config) }
 
-// Protocol returns the protocol with the configuration.
+// Protocol builds the protocol from the current configuration.
 func (c *Class) Protocol() (Protocol, error) { return c.core.Make() }

@@ -11,30 +11,31 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// DefaultConnectTimeout bounds Dial when its context has no deadline.
+// DefaultConnectTimeout is the timeout for Dial if its context has no deadline.
 const DefaultConnectTimeout = 30 * time.Second
 
 const (
-	// firstAttemptShare limits the first attempt to this part of the time, so that a lost
-	// packet or a slow name server leaves time for more attempts.
+	// firstAttemptShare limits the first attempt to this fraction of the timeout, so that
+	// a lost packet or slow DNS server leaves time to retry.
 	firstAttemptShare = 5
-	// backoffBase is the bound of the first pause; it doubles with each.
+	// backoffBase is the upper bound of the first retry delay. The bound doubles with
+	// each attempt.
 	backoffBase = 10 * time.Millisecond
 	// minPause prevents a busy loop when little time is left.
 	minPause = time.Millisecond
-	// filesTime is how long an attempt is repeated for lack of free file descriptors, which others may close.
+	// filesTime is how long to retry when out of file descriptors, in case some are closed.
 	filesTime = 3 * time.Second
-	// maxPause is short enough to reach a peer soon after it has started.
+	// maxPause caps the retry delay, so that a peer is reached soon after it starts.
 	maxPause = time.Second
 )
 
-// Dial connects to "scheme://address" (default scheme when absent) with Dask's
-// retry rule: the first attempt gets a fifth of ctx's time, then full-jitter
-// back-off from 10 ms doubling, here to a second at most. Without a deadline in
-// ctx it takes [DefaultConnectTimeout].
+// Dial connects to "scheme://address", using the default scheme if there is none. It
+// retries like Dask: the first attempt gets a fifth of the available time, followed by
+// exponential backoff with full jitter, starting at 10ms. The delay is capped at one
+// second. If ctx has no deadline, the timeout is [DefaultConnectTimeout].
 //
-// A malformed address and a *FatalError are returned at once, time running out
-// as a *DialError, and a lack of file descriptors too, after three seconds.
+// A malformed address or a *FatalError is returned immediately. Dial returns a *DialError
+// if it times out, or after three seconds if the process is out of file descriptors.
 func (s *Set) Dial(ctx context.Context, address string) (net.Conn, error) {
 	t, rest, err := s.Lookup(address)
 	if err != nil {
@@ -70,16 +71,16 @@ func (s *Set) Dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 }
 
-// dialer counts the attempts of one Dial.
+// dialer tracks the attempts of one Dial call.
 type dialer struct {
 	start    time.Time
 	address  string
 	attempts int
-	last     error // of the attempts so far
+	last     error // most informative error so far
 }
 
-// recordError keeps the reason of a failed attempt. The last attempt often ends with a
-// timeout, so an earlier reason such as a refusal is kept.
+// recordError records why an attempt failed. The last attempt often just times out, so an
+// earlier error such as a refused connection takes precedence.
 func (d *dialer) recordError(err error) {
 	if d.last == nil || !errors.Is(err, context.DeadlineExceeded) && !isTimeout(err) {
 		d.last = err
@@ -98,7 +99,7 @@ func (d *dialer) attempt(ctx context.Context, t Transport, rest string, limit ti
 	return t.Dial(ctx, rest)
 }
 
-// pause waits before the next attempt; false when ctx ended.
+// pause waits before the next attempt. It returns false if ctx is done.
 func (d *dialer) pause(ctx context.Context, left time.Duration) bool {
 	bound := min(backoffBase<<min(d.attempts-1, 16), maxPause, left)
 	if ctx.Err() != nil || bound <= 0 {
@@ -107,8 +108,8 @@ func (d *dialer) pause(ctx context.Context, left time.Duration) bool {
 	return wait.Sleep(ctx, max(rand.N(bound), minPause)) == nil
 }
 
-// timeoutError returns the error of a Dial that ended without a connection. A
-// cancellation by the caller is not a timeout.
+// timeoutError returns the error for a Dial whose context is done. Cancellation by the
+// caller is not reported as a timeout.
 func (d *dialer) timeoutError(ctx context.Context) error {
 	last := d.last
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -119,13 +120,13 @@ func (d *dialer) timeoutError(ctx context.Context) error {
 	return &DialError{Address: d.address, Attempts: d.attempts, Elapsed: time.Since(d.start), Err: last}
 }
 
-// deadlineError has the text of the last attempt's error and is context.DeadlineExceeded
-// as well.
+// deadlineError has the message of the last attempt's error, but also matches
+// context.DeadlineExceeded.
 type deadlineError struct{ error }
 
 func (e *deadlineError) Unwrap() []error { return []error{e.error, context.DeadlineExceeded} }
 
-// isOutOfFiles reports whether this process, or the machine, has too many open files.
+// isOutOfFiles reports whether err means that the process or system has too many open files.
 func isOutOfFiles(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }

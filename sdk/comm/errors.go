@@ -10,12 +10,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/suggest"
 )
 
-// AddressError says what is wrong with an address and how to correct it.
+// AddressError describes an invalid address and how to fix it.
 type AddressError struct {
-	Address string // as given
+	Address string // address as given
 	Problem string // such as "missing port number"
 	Fix     string // such as "write host:port, for example 127.0.0.1:8786"
-	Err     error  // the cause, if another error made this one
+	Err     error  // underlying error, if any
 }
 
 // Error implements error.
@@ -23,7 +23,7 @@ func (e *AddressError) Error() string {
 	return fmt.Sprintf("comm: address %q: %s", e.Address, e.Reason())
 }
 
-// Reason returns the error without the address, for texts that have it already.
+// Reason returns the error message without the address, for callers that already mention it.
 func (e *AddressError) Reason() string {
 	s := e.Problem
 	if e.Err != nil {
@@ -35,11 +35,11 @@ func (e *AddressError) Reason() string {
 	return s
 }
 
-// Unwrap returns the cause.
+// Unwrap returns the underlying error.
 func (e *AddressError) Unwrap() error { return e.Err }
 
-// FatalError marks a connection error that another attempt cannot solve, such as a
-// refused certificate. Dial returns it at once.
+// FatalError wraps a connection error that retrying cannot fix, such as a rejected
+// certificate. Dial returns it immediately.
 type FatalError struct {
 	Err error
 }
@@ -47,15 +47,15 @@ type FatalError struct {
 // Error implements error.
 func (e *FatalError) Error() string { return e.Err.Error() }
 
-// Unwrap returns the cause.
+// Unwrap returns the underlying error.
 func (e *FatalError) Unwrap() error { return e.Err }
 
-// DialError is the error of a Dial that did not get a connection in time.
+// DialError is returned when Dial fails to connect in time.
 type DialError struct {
-	Address  string        // with its scheme
-	Attempts int           // how often it was tried
-	Elapsed  time.Duration // over all attempts
-	Err      error         // of the last attempt, and of the context
+	Address  string        // address including the scheme
+	Attempts int           // number of attempts
+	Elapsed  time.Duration // total time for all attempts
+	Err      error         // last attempt's error, combined with the context's
 }
 
 // Error implements error.
@@ -66,23 +66,22 @@ func (e *DialError) Error() string {
 	}
 	problem := "comm: no connection to"
 	if e.Timeout() {
-		problem = "Timed out trying to connect to" // Dask's words
+		problem = "Timed out trying to connect to" // same wording as Dask
 	}
 	return fmt.Sprintf("%s %s after %v and %d attempt(s): %v; %s", problem, e.Address, e.Elapsed.Round(time.Millisecond), e.Attempts, e.Err, advice)
 }
 
-// Unwrap returns the cause.
+// Unwrap returns the underlying error.
 func (e *DialError) Unwrap() error { return e.Err }
 
-// Timeout reports whether time ran out. It is false after a cancellation.
+// Timeout reports whether Dial timed out. It returns false if Dial was cancelled.
 func (e *DialError) Timeout() bool { return errors.Is(e.Err, context.DeadlineExceeded) }
 
-// Temporary returns true: the peer may be there later. The method makes this a
-// net.Error.
+// Temporary returns true, since the peer may become available later. It exists to
+// implement net.Error.
 func (e *DialError) Temporary() bool { return true }
 
-// unknownScheme returns an error that lists the known schemes and suggests the most
-// similar one.
+// unknownScheme returns an error that lists the known schemes and suggests the closest match.
 func unknownScheme(address, scheme string, known []string) *AddressError {
 	fix := "known schemes: " + strings.Join(known, ", ")
 	if near := suggest.Closest(scheme, known); near != "" {

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// delayed is TCP to machines that seem to be far away. Its fields are what users write under
+// delayed is a TCP protocol that simulates distant machines. Users set its fields under
 // plugins.comm.delayed.config.
 type delayed struct {
 	Delay time.Duration `json:"delay" default:"50ms" doc:"time that each connection takes longer"`
@@ -28,7 +28,8 @@ func (d *delayed) Dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 }
 
-// The main function of a comm protocol, whose executable has the name gdask-plugin-comm-delayed.
+// This is the main function of a comm plugin whose executable is named
+// gdask-plugin-comm-delayed.
 func Example() {
 	sdk.Serve(comm.New("delayed", func(cfg *delayed) (comm.Protocol, error) { return cfg, nil }))
 }

@@ -5,22 +5,24 @@ import (
 	"sync"
 )
 
-// Finder finds the transports of plugins.
+// Finder looks up transports provided by plugins.
 type Finder interface {
-	// Find returns the transport of a scheme, or nil when there is none. It starts nothing.
+	// Find returns the transport for scheme, or nil if there is none. It does not start
+	// the plugin.
 	Find(scheme string) (Transport, error)
-	// Schemes returns the known ones, for messages.
+	// Schemes returns the known schemes, for use in error messages.
 	Schemes() []string
 }
 
-// WithFinder returns the set with the transports of plugins. Those that the set has itself come first.
+// WithFinder returns a copy of s that also uses the plugin transports from f. The set's
+// own transports take precedence.
 func (s *Set) WithFinder(f Finder) *Set {
 	with := *s
 	with.finder, with.found = f, new(sync.Map)
 	return &with
 }
 
-// find returns the transport of a plugin, or nil when there is none.
+// find returns the plugin transport for scheme, or nil if there is none.
 func (s *Set) find(scheme string) (Transport, error) {
 	if s.finder == nil {
 		return nil, nil
@@ -39,7 +41,7 @@ func (s *Set) find(scheme string) (Transport, error) {
 	return t, nil
 }
 
-// knownSchemes are those of the set and of plugins.
+// knownSchemes returns the schemes of the set and of its plugins.
 func (s *Set) knownSchemes() []string {
 	if s.finder == nil {
 		return s.schemes

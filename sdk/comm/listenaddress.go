@@ -7,21 +7,21 @@ import (
 	"strings"
 )
 
-// ListenArgs are the flags and configuration that say where to listen. Empty fields are
-// not set.
+// ListenArgs holds the flags and configuration that determine a listen address. Empty
+// fields are unset.
 type ListenArgs struct {
 	Host      string // "host", "host:port" or "scheme://host:port"
-	Port      string // number, range "8000:8200", or ""
-	Interface string // network interface whose IPv4 address to use; excludes Host
+	Port      string // port number, a range such as "8000:8200", or empty
+	Interface string // network interface whose IPv4 address is used; conflicts with Host
 	Protocol  string // "tcp" or "tcp://"
-	// DefaultPort is used when neither Host nor Port names one; 0 is any free port.
+	// DefaultPort is used if neither Host nor Port specifies a port. 0 means any free port.
 	DefaultPort int
-	// Encryption requires it: without Protocol it means "tls".
+	// Encryption indicates that encryption is required, which makes Protocol default to "tls".
 	Encryption bool
 }
 
-// Address returns the address to listen on. Without host, port and interface it is only
-// a scheme: all interfaces, any port.
+// Address returns the address to listen on. If no host, port or interface is set, it
+// returns just a scheme, meaning any port on all interfaces.
 func (a ListenArgs) Address() (string, error) {
 	protocol := SchemeName(a.Protocol)
 	if protocol == "" && a.Encryption {
@@ -50,7 +50,7 @@ func (a ListenArgs) Address() (string, error) {
 func (a ListenArgs) host() (string, error) {
 	if a.Interface == "" {
 		host, err := ReadAddress(a.Host)
-		if isNumber(host) && host != "0" { // which is 0.0.0.0 for systems
+		if isNumber(host) && host != "0" { // "0" is shorthand for 0.0.0.0
 			err = &AddressError{Address: a.Host, Problem: "that is a port without a host", Fix: "write host:port, for example " + exampleFor(host)}
 		}
 		return host, err
@@ -62,7 +62,7 @@ func (a ListenArgs) host() (string, error) {
 	return InterfaceIP(a.Interface)
 }
 
-// withPort adds Port or the default to a host that may have one already.
+// withPort appends Port or the default port to a host, unless it already includes one.
 func (a ListenArgs) withPort(given, rest string) (string, error) {
 	host, port, err := SplitHostPort(rest, NoPort)
 	if err == nil {
@@ -86,8 +86,9 @@ func (a ListenArgs) withPort(given, rest string) (string, error) {
 	return JoinHostPort(host, NoPort) + ":" + text, nil
 }
 
-// ListenAddresses is [ListenArgs.Address] for several listeners: comma-separated
-// Host, Port, Interface and Protocol of equal length; a single value is used for all.
+// ListenAddresses is like [ListenArgs.Address] for multiple listeners. Host, Port,
+// Interface and Protocol are comma-separated lists of equal length, except that a single
+// value applies to every listener.
 func ListenAddresses(a ListenArgs) ([]string, error) {
 	fields := []*string{&a.Host, &a.Port, &a.Interface, &a.Protocol}
 	lists := make([][]string, len(fields))
@@ -118,7 +119,8 @@ func ListenAddresses(a ListenArgs) ([]string, error) {
 	return out, nil
 }
 
-// InterfaceIP is the first IPv4 address of a network interface, else its first IPv6 one.
+// InterfaceIP returns the first IPv4 address of a network interface, or its first IPv6
+// address if it has none.
 func InterfaceIP(name string) (string, error) {
 	ifi, err := net.InterfaceByName(name)
 	if err != nil {
@@ -140,7 +142,8 @@ func InterfaceIP(name string) (string, error) {
 	return "", &AddressError{Address: name, Problem: "the interface has no IP address", Fix: "give a host instead"}
 }
 
-// preferIPv4 is the first IPv4 address that ok accepts, else the first IPv6 one.
+// preferIPv4 returns the first IPv4 address accepted by ok, falling back to the first
+// IPv6 address.
 func preferIPv4(addrs []net.Addr, ok func(net.IP) bool) net.IP {
 	var second net.IP
 	for _, a := range addrs {
@@ -158,7 +161,7 @@ func preferIPv4(addrs []net.Addr, ok func(net.IP) bool) net.IP {
 	return second
 }
 
-// portRange parses "8000" or "8000:8200" (both ends included).
+// portRange parses a port such as "8000" or an inclusive range such as "8000:8200".
 func portRange(address, text string) (first, last int, err error) {
 	from, to, isRange := strings.Cut(text, ":")
 	if first, err = parsePort(address, from); err != nil {
@@ -177,9 +180,8 @@ func portRange(address, text string) (first, last int, err error) {
 	return first, last, nil
 }
 
-// ListenAddressFor returns the address on which a server should listen that is used by
-// the same peers as address: the same scheme, any port, and loopback if address is on
-// loopback.
+// ListenAddressFor returns a listen address for a server with the same peers as address.
+// It has the same scheme and any port, and is on loopback if address is.
 func (s *Set) ListenAddressFor(address string) (string, error) {
 	t, _, err := s.Lookup(address)
 	if err != nil {
@@ -194,9 +196,9 @@ func (s *Set) ListenAddressFor(address string) (string, error) {
 	return Join(t.Scheme(), ":0"), nil
 }
 
-// OwnAddresses is for transports whose addresses may not be "host:port".
+// OwnAddresses is implemented by transports whose addresses may not have the form "host:port".
 type OwnAddresses interface {
-	// OwnAddresses reports whether they are something else.
+	// OwnAddresses reports whether the transport uses a custom address format.
 	OwnAddresses() bool
 }
 

@@ -12,11 +12,14 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// Processes of one user on one machine connect by unix sockets, also when they know each other by an address of TCP: that is
-// faster, and these sockets can carry shared memory. A process that listens on tcp://127.0.0.1:8786 also has a unix socket whose name is
-// made from this address. The socket has no file, and ends with the process. Peers that do not find it, such as those of other machines, use TCP.
+// Processes run by the same user on the same machine connect over Unix sockets even when
+// given a TCP address, because Unix sockets are faster and can pass shared memory. A
+// process listening on tcp://127.0.0.1:8786 also listens on an abstract socket named
+// after that address, which disappears when the process exits. Peers that cannot find it,
+// such as those on other machines, use TCP.
 
-// localName is the name of the unix socket for an address of TCP, or "" for addresses that are no IP address.
+// localName returns the Unix socket name for a TCP address, or "" if the host is not an
+// IP address.
 func localName(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -33,13 +36,13 @@ func localName(address string) string {
 
 const localPrefix = "@gdask/"
 
-// PeerHost returns the IP address of the other end of a connection, or "" if it has none.
+// PeerHost returns the IP address of a connection's peer, or "" if it has none.
 func PeerHost(c net.Conn) string {
 	switch a := c.RemoteAddr().(type) {
 	case *net.TCPAddr:
 		return a.IP.String()
 	case *net.UnixAddr:
-		for _, name := range []string{a.String(), c.LocalAddr().String()} { // only the side that listens has a name
+		for _, name := range []string{a.String(), c.LocalAddr().String()} { // only the listening side is named
 			if address, ok := strings.CutPrefix(name, localPrefix); ok {
 				host, _, _ := net.SplitHostPort(address) // see localName
 				return host
@@ -49,21 +52,23 @@ func PeerHost(c net.Conn) string {
 	return ""
 }
 
-// greetingTimeout is how long a process may take to accept a connection by its unix socket. The
-// process that has taken the name may be frozen, or may not be the one that listens at the address.
+// greetingTimeout is how long to wait for a process to accept a connection on its Unix
+// socket. The process holding the name may be frozen, or may not be the one listening on
+// the TCP address.
 const greetingTimeout = time.Second
 
-// greeting is what the listening side sends first on each unix socket.
+// greeting is the first byte that the listener sends on each Unix socket connection.
 const greeting = '+'
 
-// dialLocal returns nil if no process of this user on this machine accepts connections for an address of TCP.
+// dialLocal connects to the Unix socket for a TCP address. It returns nil if no local
+// process of the current user accepts the connection.
 func dialLocal(ctx context.Context, address string) net.Conn {
 	name := localName(address)
 	if name == "" || !hasLocalSockets {
 		return nil
 	}
 	timeout := greetingTimeout
-	if deadline, ok := ctx.Deadline(); ok { // leave as much time for TCP
+	if deadline, ok := ctx.Deadline(); ok { // leave half the time for TCP
 		timeout = min(timeout, time.Until(deadline)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -73,7 +78,7 @@ func dialLocal(ctx context.Context, address string) net.Conn {
 	if err != nil {
 		return nil
 	}
-	if !security.IsSameUser(c) || !isGreeted(ctx, c) { // somebody else has taken the name
+	if !security.IsSameUser(c) || !isGreeted(ctx, c) { // an unrelated process holds the name
 		_ = c.Close()
 		return nil
 	}
@@ -87,9 +92,9 @@ func isGreeted(ctx context.Context, c net.Conn) bool {
 	return stop() && err == nil && first[0] == greeting
 }
 
-// localListener accepts connections by TCP, and by unix sockets of the same name.
+// localListener accepts connections over TCP and over the corresponding Unix sockets.
 type localListener struct {
-	net.Listener // of TCP
+	net.Listener // TCP listener
 	sockets      []net.Listener
 	accepted     chan accepted
 	closing      chan struct{}
@@ -103,7 +108,7 @@ type accepted struct {
 	err  error
 }
 
-// listenLocal adds unix sockets to a listener of TCP whose peers know it by the address contact.
+// listenLocal adds Unix sockets to a TCP listener whose contact address is contact.
 func listenLocal(ctx context.Context, tcp net.Listener, contact string) net.Listener {
 	bound, ok := tcp.Addr().(*net.TCPAddr)
 	if !ok || !hasLocalSockets {
@@ -119,7 +124,7 @@ func listenLocal(ctx context.Context, tcp net.Listener, contact string) net.List
 		if name == "" {
 			continue
 		}
-		if socket, err := config.Listen(ctx, "unix", name); err == nil { // else peers use TCP
+		if socket, err := config.Listen(ctx, "unix", name); err == nil { // on failure, peers fall back to TCP
 			l.sockets = append(l.sockets, socket)
 		}
 	}
@@ -136,7 +141,7 @@ func (l *localListener) acceptFrom(from net.Listener) {
 	for {
 		c, err := from.Accept()
 		if err == nil && from != l.Listener {
-			_, _ = c.Write([]byte{greeting}) // an error will also be that of the first read
+			_, _ = c.Write([]byte{greeting}) // any error resurfaces on the first read
 		}
 		select {
 		case l.accepted <- accepted{c, err}:

@@ -1,4 +1,4 @@
 package comm
 
-// hasLocalSockets says that the system has unix sockets whose name is not a file.
+// hasLocalSockets reports whether the platform has abstract Unix sockets.
 const hasLocalSockets = true

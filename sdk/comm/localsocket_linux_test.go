@@ -17,7 +17,7 @@ func TestPeersOnOneMachineConnectByUnixSockets(t *testing.T) {
 		}
 		for _, dial := range []func() (net.Conn, error){
 			func() (net.Conn, error) { return set.Dial(t.Context(), l.ContactAddress()) },
-			func() (net.Conn, error) { return TCP().Dial(t.Context(), l.Addr().String()) }, // as peers that know no unix sockets
+			func() (net.Conn, error) { return TCP().Dial(t.Context(), l.Addr().String()) }, // a peer without Unix socket support
 		} {
 			c, err := dial()
 			if err != nil {
@@ -49,7 +49,7 @@ func TestPeersOnOneMachineConnectByUnixSockets(t *testing.T) {
 	}
 }
 
-// A name can belong to a process that is frozen, or that knows nothing of gdask.
+// The socket name may be held by a frozen process, or by one unrelated to gdask.
 func TestPeersUseTCPWhenNobodyAnswersAtTheUnixSocket(t *testing.T) {
 	for name, answer := range map[string]string{"frozen": "", "another protocol": "hello"} {
 		tcp, err := TCP().Listen(t.Context(), "127.0.0.1:0")

@@ -2,5 +2,5 @@
 
 package comm
 
-// hasLocalSockets says that the system has unix sockets whose name is not a file.
+// hasLocalSockets reports whether the platform has abstract Unix sockets.
 const hasLocalSockets = false

@@ -9,56 +9,67 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// Protocol makes the connections of a comm protocol. It is all that an author has to write: [New] makes
-// a plugin of it, and [NewTransport] a transport for programs that link it.
+// Protocol creates the connections of a comm protocol. It is the only interface that an
+// author must implement: [New] turns it into a plugin, and [NewTransport] into a
+// transport for programs that link it directly.
 //
-// Its addresses are without the scheme. By default they are "host:port", as those of tcp. A protocol with
-// other addresses has the methods [Resolve], [Contact] and [Host], too.
+// Addresses do not include the scheme. By default they have the form "host:port", as for
+// tcp. A protocol with a different address format also implements [Resolve], [Contact]
+// and [Host].
 //
 // All methods may be called concurrently.
 type Protocol interface {
-	// Listen binds an address. If that is empty or has port 0, the protocol chooses a free one. The text of
-	// the listener's Addr is an address as well: after a restart of the plugin, Listen gets it to listen there
-	// again. Connections of the listener may do their own handshake in a method
-	// HandshakeContext(ctx) error, such as that of tls.Conn, which is called before they are used. A method
-	// PeerAuthenticated() bool says whether the peer has a certificate of the cluster; see security.AuthenticatedConn.
+	// Listen binds to address, choosing a free one if it is empty or has port 0. The
+	// string form of the listener's Addr must be a valid address, because it is passed
+	// back to Listen after a plugin restart.
+	//
+	// Accepted connections may implement HandshakeContext(ctx) error, as tls.Conn does,
+	// to perform a handshake before they are used. They may also implement
+	// PeerAuthenticated() bool to report whether the peer has a cluster certificate; see
+	// security.AuthenticatedConn.
 	Listen(ctx context.Context, address string) (net.Listener, error)
-	// Dial connects to an address. ctx bounds only the time until it returns. Other errors than an
-	// *AddressError or a *FatalError are temporary: Dial is then called again.
+	// Dial connects to address. ctx applies only to the dial, not to the returned
+	// connection. Errors other than *AddressError and *FatalError are considered
+	// temporary and are retried.
 	Dial(ctx context.Context, address string) (net.Conn, error)
 }
 
-// Resolve is for protocols whose addresses are not "host:port". It does what the method of [Transport] does.
+// Resolve is implemented by protocols whose addresses are not "host:port". See
+// [Transport] for the method's contract.
 type Resolve interface {
 	Resolve(ctx context.Context, address string) (string, error)
 }
 
-// Contact is for protocols whose addresses are not "host:port". It does what the method of [Transport] does.
+// Contact is implemented by protocols whose addresses are not "host:port". See
+// [Transport] for the method's contract.
 type Contact interface {
 	Contact(bound net.Addr) (string, error)
 }
 
-// Host is for protocols whose addresses are not "host:port". It does what the method of [Transport] does.
+// Host is implemented by protocols whose addresses are not "host:port". See [Transport]
+// for the method's contract.
 type Host interface {
 	Host(address string) string
 }
 
-// Encrypted is for protocols that nobody on the network can read. Without it, or when it returns false, a
-// cluster that requires encryption refuses the protocol.
+// Encrypted is implemented by protocols that protect their traffic from eavesdropping. A
+// cluster that requires encryption rejects a protocol unless its Encrypted method returns
+// true.
 type Encrypted interface {
 	Encrypted() bool
 }
 
 type certificatesKey struct{}
 
-// Certificates returns the certificates of the part of the cluster for which Listen or Dial is called with ctx,
-// as configurations for crypto/tls. It returns nil when the cluster has none.
+// Certificates returns the crypto/tls configurations of the cluster component on whose
+// behalf Listen or Dial was called with ctx. It returns nil if the cluster has no
+// certificates.
 func Certificates(ctx context.Context) *security.TLS {
 	t, _ := ctx.Value(certificatesKey{}).(*security.TLS)
 	return t
 }
 
-// NewTransport makes a transport of a protocol. name is its scheme.
+// NewTransport returns a transport for protocol, with name as its scheme.
 func NewTransport(name string, protocol Protocol) Transport {
 	return &protocolTransport{name: name, protocol: protocol}
 }
@@ -76,7 +87,7 @@ var (
 	_ OwnAddresses    = (*protocolTransport)(nil)
 )
 
-// WithTLS implements SecureTransport. Whether the protocol needs certificates, it says itself.
+// WithTLS implements SecureTransport. The protocol decides whether it needs the certificates.
 func (t *protocolTransport) WithTLS(certificates *security.TLS) Transport {
 	secured := *t
 	secured.certificates = certificates
@@ -86,7 +97,8 @@ func (t *protocolTransport) WithTLS(certificates *security.TLS) Transport {
 	return &secured
 }
 
-// WithHeaders implements HeaderTransport, for protocols that do.
+// WithHeaders implements HeaderTransport. It has no effect if the protocol does not
+// support headers.
 func (t *protocolTransport) WithHeaders(headers map[string]string) Transport {
 	p, ok := t.protocol.(HeaderTransport)
 	if !ok {
@@ -156,15 +168,15 @@ func (t *protocolTransport) Host(address string) string {
 	return (*tcp)(nil).Host(address)
 }
 
-// Encrypted implements the interface of that name.
+// Encrypted implements the Encrypted interface.
 func (t *protocolTransport) Encrypted() bool {
 	p, ok := t.protocol.(Encrypted)
 	return ok && p.Encrypted()
 }
 
-// OwnAddresses implements the interface of that name.
+// OwnAddresses implements the OwnAddresses interface.
 func (t *protocolTransport) OwnAddresses() bool {
-	if p, ok := t.protocol.(Transport); ok { // it has all three methods, whatever its addresses are
+	if p, ok := t.protocol.(Transport); ok { // a Transport always has all three methods
 		return hasOwnAddresses(p)
 	}
 	_, resolve := t.protocol.(Resolve)

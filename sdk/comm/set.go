@@ -14,42 +14,45 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// Set is the transports that a part of a cluster may use, by scheme, with its certificates and
-// its token. It does not change, but with a [Finder] it also has the transports of plugins.
+// Set holds the transports available to a cluster component, keyed by scheme, along with
+// the component's certificates and token. It is immutable, but can also look up plugin
+// transports through a [Finder].
 type Set struct {
 	byScheme      map[string]Transport
 	defaultScheme string
 	schemes       []string
 	access        *security.Access // nil before WithSecurity
-	encryption    bool             // is required
+	encryption    bool             // whether encryption is required
 
-	finder Finder                      // nil when there is none
-	found  *sync.Map                   // transports of the finder, by scheme
-	secure func(t Transport) Transport // adds the certificates to a transport; nil before WithSecurity
+	finder Finder                      // may be nil
+	found  *sync.Map                   // transports returned by finder, by scheme
+	secure func(t Transport) Transport // applies the certificates to a transport; nil before WithSecurity
 }
 
 // SecureTransport is a transport that uses certificates.
 type SecureTransport interface {
 	Transport
-	// WithTLS returns the same transport with these certificates; nil is none. An address can then
-	// still be resolved, but Listen and Dial fail with an error that says what to configure.
+	// WithTLS returns a copy of the transport that uses the given certificates. If t is
+	// nil, addresses can still be resolved, but Listen and Dial return an error
+	// explaining what to configure.
 	WithTLS(t *security.TLS) Transport
 }
 
-// HeaderTransport is a transport whose connections begin with a request of HTTP.
+// HeaderTransport is a transport whose connections start with an HTTP request.
 type HeaderTransport interface {
 	Transport
-	// WithHeaders returns the same transport, which sends these headers with each request.
+	// WithHeaders returns a copy of the transport that sends the given headers with each
+	// request.
 	WithHeaders(headers map[string]string) Transport
 }
 
-// securityReceiver is a transport that passes the certificates to another process.
+// securityReceiver is a transport that forwards the certificates to another process.
 type securityReceiver interface {
 	WithSecurity(o security.Options, role security.Role) Transport
 }
 
-// NewSet returns the set; two transports of one scheme are an error. The first
-// is the default scheme.
+// NewSet returns a set of the given transports. The first one provides the default
+// scheme. It is an error for two transports to have the same scheme.
 func NewSet(ts ...Transport) (*Set, error) {
 	s := &Set{byScheme: make(map[string]Transport, len(ts))}
 	for _, t := range ts {
@@ -77,10 +80,10 @@ func withHeaders(t Transport, headers map[string]string) Transport {
 	return t
 }
 
-// WithSecurity returns the set as a part of a cluster with this role uses it. Transports that need no
-// certificates are shared by both sets. When the options require encryption, the default scheme is tls,
-// and Listen and Dial refuse protocols that are not encrypted. Those that cross no network, inproc and
-// unix, stay allowed.
+// WithSecurity returns a copy of s configured for a cluster component with the given
+// role. Transports that need no certificates are shared with s. If the options require
+// encryption, the default scheme becomes tls, and Listen and Dial reject unencrypted
+// protocols other than inproc and unix, which do not use the network.
 func (s *Set) WithSecurity(o security.Options, role security.Role) (*Set, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
@@ -111,7 +114,8 @@ func (s *Set) WithSecurity(o security.Options, role security.Role) (*Set, error)
 	return &secured, nil
 }
 
-// With returns the set with more transports. They replace those of the same scheme. The default scheme stays.
+// With returns a copy of s with additional transports, which replace any with the same
+// scheme. The default scheme is unchanged.
 func (s *Set) With(ts ...Transport) (*Set, error) {
 	if len(ts) == 0 {
 		return s, nil
@@ -132,18 +136,20 @@ func (s *Set) With(ts ...Transport) (*Set, error) {
 	return &with, nil
 }
 
-// Access says who may use servers of this set, and how to prove to others that this part of the cluster may
-// use theirs. It is nil before WithSecurity: then servers accept everybody.
+// Access returns the access policy for this set's servers and the credentials for
+// connecting to other servers. It is nil before WithSecurity, in which case servers
+// accept every peer.
 func (s *Set) Access() *security.Access { return s.access }
 
-// Schemes are the schemes of the set in alphabetical order, without those of plugins.
+// Schemes returns the set's schemes in alphabetical order, excluding plugin schemes.
 func (s *Set) Schemes() []string { return append([]string(nil), s.schemes...) }
 
-// Default is the scheme of addresses that have none; "" for an empty set.
+// Default returns the scheme used for addresses without one, or "" if the set is empty.
 func (s *Set) Default() string { return s.defaultScheme }
 
-// Lookup returns the transport of an address and the address without scheme. An
-// unknown scheme is an *AddressError that names the known ones and the nearest.
+// Lookup returns the transport for address, and the address without its scheme. For an
+// unknown scheme, it returns an *AddressError that lists the known schemes and suggests
+// the closest.
 func (s *Set) Lookup(address string) (Transport, string, error) {
 	scheme, rest := Split(address, s.defaultScheme)
 	t, ok := s.byScheme[scheme]
@@ -163,14 +169,15 @@ func (s *Set) Lookup(address string) (Transport, string, error) {
 	return t, rest, nil
 }
 
-// schedulerBeside returns an address of a scheduler on the machine of a web page.
+// schedulerBeside returns an example scheduler address on the same host as a web page.
 func schedulerBeside(page string) string {
 	page, _, _ = strings.Cut(page, "/")
 	host, _, _ := SplitHostPort(page, 0)
 	return Join(DefaultScheme, exampleFor(host))
 }
 
-// Check returns an error when the protocol of an address is unknown, or has no encryption where that is required.
+// Check returns an error if the address's protocol is unknown, or is unencrypted when
+// encryption is required.
 func (s *Set) Check(address string) error {
 	t, _, err := s.Lookup(address)
 	if err != nil {
@@ -179,8 +186,8 @@ func (s *Set) Check(address string) error {
 	return s.checkEncryption(t)
 }
 
-// checkEncryption returns an error when a transport is not encrypted, but has to be. Transports say that
-// they are encrypted by a method Encrypted.
+// checkEncryption returns an error if encryption is required and t does not report it
+// through an Encrypted method.
 func (s *Set) checkEncryption(t Transport) error {
 	if !s.encryption || isLocal(t.Scheme()) || isEncrypted(t) {
 		return nil
@@ -193,13 +200,13 @@ func isEncrypted(t Transport) bool {
 	return ok && e.Encrypted()
 }
 
-// IsReadable reports whether others on the network can read the connections of an address.
+// IsReadable reports whether connections to address are open to eavesdropping on the network.
 func (s *Set) IsReadable(address string) bool {
 	t, _, err := s.Lookup(address)
 	return !IsLoopback(address) && (err != nil || !isEncrypted(t))
 }
 
-// Resolve is the canonical form of an address, with its scheme.
+// Resolve returns the canonical form of an address, including its scheme.
 func (s *Set) Resolve(ctx context.Context, address string) (string, error) {
 	t, rest, err := s.Lookup(address)
 	if err != nil {
@@ -211,8 +218,8 @@ func (s *Set) Resolve(ctx context.Context, address string) (string, error) {
 	return Join(t.Scheme(), rest), nil
 }
 
-// Host is the machine part of an address, by which peers on one machine are
-// recognised; "" for an unknown scheme.
+// Host returns the host part of an address, which identifies peers on the same machine.
+// It returns "" for an unknown scheme.
 func (s *Set) Host(address string) string {
 	t, rest, err := s.Lookup(address)
 	if err != nil {
@@ -221,8 +228,9 @@ func (s *Set) Host(address string) string {
 	return t.Host(rest)
 }
 
-// Listen listens on "scheme://address". For a protocol whose addresses are not host:port, 127.0.0.1 with any port means
-// that it chooses the address: callers that were not told where to listen do not know the protocol.
+// Listen listens on "scheme://address". If the protocol's addresses are not host:port,
+// 127.0.0.1 with any port lets the protocol choose the address, since callers that use
+// this default do not know the protocol's format.
 func (s *Set) Listen(ctx context.Context, address string) (*Listener, error) {
 	address, err := ReadAddress(address)
 	if err != nil {
@@ -255,13 +263,13 @@ func (s *Set) Listen(ctx context.Context, address string) (*Listener, error) {
 		contact: Join(t.Scheme(), contact)}, nil
 }
 
-// Listener accepts connections at an address of a Set.
+// Listener is a net.Listener returned by [Set.Listen].
 type Listener struct {
 	net.Listener
 	listen, contact string
 }
 
-// ListenAddress returns the address that it is bound to, such as "tcp://0.0.0.0:8786".
+// ListenAddress returns the bound address, such as "tcp://0.0.0.0:8786".
 func (l *Listener) ListenAddress() string { return l.listen }
 
 // ContactAddress returns the address that peers dial, such as "tcp://10.0.0.7:8786".

@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fake is a transport whose Dial is a function.
+// fake is a transport with a configurable Dial function.
 type fake struct {
 	Transport
 	scheme string
@@ -157,7 +157,8 @@ func TestDialTimesOutWithTheLastError(t *testing.T) {
 	})
 }
 
-// Another process may listen later, but this one rarely gets free files by waiting.
+// Retrying helps when the peer has not started yet, but rarely when this process is out
+// of file descriptors.
 func TestDialWithoutFreeFilesEndsSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) { return nil, os.NewSyscallError("socket", syscall.EMFILE) }})
@@ -172,7 +173,7 @@ func TestDialWithoutFreeFilesEndsSoon(t *testing.T) {
 	})
 }
 
-// TestDialReportsTheRefusalAndNotTheTimeout has the last attempt cut short by the end of the time.
+// TestDialReportsTheRefusalAndNotTheTimeout cuts the last attempt short with the deadline.
 func TestDialReportsTheRefusalAndNotTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSet(t, &fake{scheme: "x", dial: func(ctx context.Context) (net.Conn, error) {

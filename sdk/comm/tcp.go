@@ -12,27 +12,28 @@ import (
 	"time"
 )
 
-// DefaultTCPTimeout is how long a TCP peer may stay silent to the kernel's
-// probes, or leave data unacknowledged, before the connection fails.
+// DefaultTCPTimeout is how long a TCP peer may ignore keepalive probes or leave data
+// unacknowledged before the connection fails.
 const DefaultTCPTimeout = 30 * time.Second
 
 const (
 	keepAliveProbes = 10
-	bindAttempts    = 5 // for port 0, against a race for the same port
+	bindAttempts    = 5 // for port 0, in case another process races for the same port
 )
 
-// TCPSettings adjust the tcp transport. The zero value is useful.
+// TCPSettings configures the tcp transport. The zero value selects the defaults.
 type TCPSettings struct {
-	// Timeout replaces DefaultTCPTimeout; at least 11 s are used.
+	// Timeout overrides DefaultTCPTimeout. The minimum is 11 seconds.
 	Timeout time.Duration
 }
 
-// TCP is the transport of scheme "tcp": no encryption, no authentication. Its
-// addresses are "host:port", to listen also "host" (any port), "" (all
-// interfaces, any port) and "host:8000:8200" (the first free port of a range).
+// TCP returns the transport for the "tcp" scheme, which provides no encryption or
+// authentication. Addresses have the form "host:port". Listen also accepts "host" (any
+// port), "" (any port on all interfaces) and "host:8000:8200" (the first free port in the
+// range).
 func TCP() Transport { return TCPWith(TCPSettings{}) }
 
-// TCPWith is [TCP] with settings.
+// TCPWith is like [TCP], but with custom settings.
 func TCPWith(s TCPSettings) Transport { return newTCP(s) }
 
 func newTCP(s TCPSettings) *tcp {
@@ -47,7 +48,7 @@ type tcp struct{ timeout time.Duration }
 // Scheme implements Transport.
 func (*tcp) Scheme() string { return "tcp" }
 
-// keepAlive divides the timeout as Dask does: ten probes, the rest idle.
+// keepAlive splits the timeout into an idle period and ten probes, as Dask does.
 func (t *tcp) keepAlive() net.KeepAliveConfig {
 	idle := max(2*time.Second, t.timeout/4)
 	interval := max(time.Second, ((t.timeout - idle) / keepAliveProbes).Truncate(time.Second))
@@ -55,8 +56,8 @@ func (t *tcp) keepAlive() net.KeepAliveConfig {
 		Interval: interval, Count: keepAliveProbes}
 }
 
-// control sets what the net package has no field for; a kernel without the
-// option is no reason not to connect.
+// control sets the socket options that package net does not expose. Options that the
+// kernel does not support are ignored.
 func (t *tcp) control(_, _ string, c syscall.RawConn) error {
 	return c.Control(func(fd uintptr) { setUserTimeout(fd, t.timeout) })
 }
@@ -103,7 +104,7 @@ func (t *tcp) Listen(ctx context.Context, address string) (net.Listener, error) 
 	return nil, bindError(address, first, last, err)
 }
 
-// splitListen separates what Listen accepts.
+// splitListen splits a listen address into a host and a port range.
 func splitListen(address string) (host string, first, last int, err error) {
 	if i := strings.LastIndexByte(address, ':'); i > 0 && isNumber(address[i+1:]) {
 		if j := strings.LastIndexByte(address[:i], ':'); j >= 0 && isNumber(address[j+1:i]) && !strings.Contains(address[j:], "]") {
@@ -134,7 +135,7 @@ func bindError(address string, first, last int, err error) error {
 	return &portInUseError{address, err}
 }
 
-// portInUseError says what the system's error means, without its text.
+// portInUseError wraps EADDRINUSE, replacing its message with a more helpful one.
 type portInUseError struct {
 	address string
 	err     error
@@ -146,7 +147,7 @@ func (e *portInUseError) Error() string {
 
 func (e *portInUseError) Unwrap() error { return e.err }
 
-// Resolve implements Transport: a host name becomes its IP address, IPv4 preferred.
+// Resolve implements Transport. It replaces a host name with its IP address, preferring IPv4.
 func (*tcp) Resolve(ctx context.Context, address string) (string, error) {
 	host, port, err := SplitHostPort(address, NoPort)
 	if err != nil {
@@ -173,8 +174,8 @@ func (*tcp) Resolve(ctx context.Context, address string) (string, error) {
 	return JoinHostPort(best.Unmap().String(), port), nil
 }
 
-// Contact implements Transport: a wildcard becomes the IP address by which this
-// machine reaches others.
+// Contact implements Transport. It replaces a wildcard address with this machine's
+// routable IP address.
 func (*tcp) Contact(bound net.Addr) (string, error) {
 	a, ok := bound.(*net.TCPAddr)
 	if !ok {

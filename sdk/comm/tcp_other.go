@@ -4,5 +4,5 @@ package comm
 
 import "time"
 
-// setUserTimeout exists on Linux only; elsewhere keepalive has to do.
+// setUserTimeout is a no-op outside Linux, where we rely on keepalives alone.
 func setUserTimeout(uintptr, time.Duration) {}

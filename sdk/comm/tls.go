@@ -10,20 +10,20 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// TLS is the transport of scheme "tls": TCP connections that are encrypted, between peers that know each
-// other by their certificates. Its addresses are those of [TCP]. It needs certificates, see
-// [Set.WithSecurity].
+// TLS returns the transport for the "tls" scheme: encrypted TCP connections with mutual
+// certificate authentication. It uses the same addresses as [TCP], and requires
+// certificates; see [Set.WithSecurity].
 func TLS() SecureTransport { return &tlsTransport{tcp: newTCP(TCPSettings{})} }
 
 type tlsTransport struct {
 	*tcp
-	certificates *security.TLS // nil for none
+	certificates *security.TLS // nil if not configured
 }
 
 // Scheme implements Transport.
 func (*tlsTransport) Scheme() string { return "tls" }
 
-// Encrypted says that the transport may be used where encryption is required.
+// Encrypted returns true, so the transport can be used when encryption is required.
 func (*tlsTransport) Encrypted() bool { return true }
 
 // WithTLS implements SecureTransport.
@@ -31,7 +31,8 @@ func (t *tlsTransport) WithTLS(certificates *security.TLS) Transport {
 	return &tlsTransport{tcp: t.tcp, certificates: certificates}
 }
 
-// Dial implements Transport. A refused certificate is a *FatalError, here or at the first read.
+// Dial implements Transport. A rejected certificate is reported as a *FatalError, either
+// by Dial or by the first read.
 func (t *tlsTransport) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if t.certificates == nil {
 		return nil, &FatalError{field.Errorf("comm: cannot connect to %s: TLS needs certificates. Programs get those of this user's clusters on this machine "+
@@ -54,7 +55,7 @@ func (t *tlsTransport) Dial(ctx context.Context, address string) (net.Conn, erro
 	return c, nil
 }
 
-// Listen implements Transport. The handshakes of accepted connections run beside Accept.
+// Listen implements Transport. Handshakes run in the background, so they do not block Accept.
 func (t *tlsTransport) Listen(ctx context.Context, address string) (net.Listener, error) {
 	if err := t.certificates.Check(); err != nil {
 		return nil, &FatalError{fmt.Errorf("comm: cannot listen on %s: %w", Join("tls", address), err)}
@@ -82,7 +83,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// explainTLS returns a *FatalError for errors that another attempt cannot solve.
+// explainTLS wraps TLS errors that retrying cannot fix in a *FatalError.
 func explainTLS(nc net.Conn, err error) error {
 	if explained := security.ExplainTLS(err); explained != nil {
 		return &FatalError{fmt.Errorf("comm: TLS with %s: %w", nc.RemoteAddr(), explained)}

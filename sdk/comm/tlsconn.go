@@ -14,58 +14,62 @@ import (
 )
 
 const (
-	// tlsHandshakeTimeout bounds the handshake of an accepted connection.
+	// tlsHandshakeTimeout is the handshake timeout for accepted connections.
 	tlsHandshakeTimeout = 10 * time.Second
-	// refusalTimeout is how long a refused peer has for reading why.
+	// refusalTimeout is how long a rejected peer has to read the reason.
 	refusalTimeout = time.Second
-	// tlsCloseTimeout is how long a peer that does not read may delay Close.
+	// tlsCloseTimeout is how long Close may block on a peer that is not reading.
 	tlsCloseTimeout = 200 * time.Millisecond
-	// tlsWriteStep is how much is encrypted before it is sent, and the write deadline counts again.
+	// tlsWriteStep is the number of bytes encrypted before they are sent and the write
+	// deadline is rechecked.
 	tlsWriteStep = 256 << 10
 )
 
-// tlsConn is a connection with TLS that can be used like one without: also after a write that has timed
-// out, and with peers that close without telling, as those in Python do.
+// tlsConn is a TLS connection that behaves like a plain one. It remains usable after a
+// write times out, and tolerates peers that close without a close_notify alert, as Python
+// peers do.
 type tlsConn struct {
 	*tls.Conn
 	below     *recordConn
-	handshake chan struct{} // closed when the handshake has ended
+	handshake chan struct{} // closed once the handshake has finished
 
 	writing       sync.Mutex
-	writeDeadline atomic.Int64 // in nanoseconds since 1970; 0 for none
+	writeDeadline atomic.Int64 // Unix nanoseconds; 0 means no deadline
 }
 
-// newTLSConn returns a connection before its handshake. side is tls.Client or tls.Server.
+// newTLSConn wraps nc without performing the handshake. side is tls.Client or tls.Server.
 func newTLSConn(nc net.Conn, config *tls.Config, side func(net.Conn, *tls.Config) *tls.Conn) *tlsConn {
 	below := &recordConn{Conn: nc}
 	return &tlsConn{Conn: side(below, config), below: below, handshake: make(chan struct{})}
 }
 
-// acceptHandshake does the handshake of an accepted connection. Reads and writes wait for its end. A
-// deadline that passes meanwhile ends the connection.
+// acceptHandshake performs the handshake on an accepted connection. Reads and writes
+// block until it finishes. If a deadline expires during the handshake, the connection
+// fails.
 func (c *tlsConn) acceptHandshake() {
 	defer close(c.handshake)
 	ctx, cancel := context.WithTimeout(context.Background(), tlsHandshakeTimeout)
 	defer cancel()
 	err := c.Conn.HandshakeContext(ctx)
-	if err == nil || isTimeout(err) { // nobody waits for an answer to nothing
+	if err == nil || isTimeout(err) { // a silent peer needs no explanation
 		return
 	}
-	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok { // package tls says nothing to peers that do not speak TLS
-		answer := "\x15\x03\x03\x00\x02\x02\x0a" // an alert that gdask's peers recognise: fatal, unexpected message
+	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok { // crypto/tls sends nothing to non-TLS peers
+		answer := "\x15\x03\x03\x00\x02\x02\x0a" // fatal unexpected_message alert, which gdask peers recognize
 		if string(plain.RecordHeader[:]) == "GET /" {
 			answer = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\nThis server uses TLS: write https:// or wss:// in its address.\n"
 		}
 		_, _ = io.WriteString(c.below.Conn, answer)
 	}
-	// Closing while there is something to read would destroy what was written.
+	// Drain the connection, since closing it with unread data would reset it and discard
+	// our reply.
 	if half, ok := c.below.Conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		_ = c.below.Conn.SetReadDeadline(time.Now().Add(refusalTimeout))
 		_, _ = io.Copy(io.Discard, c.below.Conn)
 	}
 }
 
-// HandshakeContext waits for the end of the handshake and returns its error.
+// HandshakeContext waits for the handshake to finish and returns its error.
 func (c *tlsConn) HandshakeContext(ctx context.Context) error {
 	select {
 	case <-c.handshake:
@@ -78,8 +82,8 @@ func (c *tlsConn) HandshakeContext(ctx context.Context) error {
 	return nil
 }
 
-// PeerAuthenticated reports whether the other side has shown a certificate of the cluster. The handshake has
-// checked it.
+// PeerAuthenticated reports whether the peer presented a cluster certificate, which the
+// handshake has verified.
 func (c *tlsConn) PeerAuthenticated() bool {
 	s := c.ConnectionState()
 	return s.HandshakeComplete && len(s.PeerCertificates) > 0
@@ -91,7 +95,7 @@ func (c *tlsConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	switch {
 	case err == nil || errors.Is(err, io.EOF):
-	case errors.Is(err, io.ErrUnexpectedEOF): // the peer has closed without telling; messages have lengths of their own
+	case errors.Is(err, io.ErrUnexpectedEOF): // no close_notify; safe because messages are length-prefixed
 		err = io.EOF
 	default:
 		err = explainTLS(c.below, err)
@@ -121,7 +125,7 @@ func (c *tlsConn) Write(p []byte) (n int, err error) {
 	}
 }
 
-// CloseWrite tells the peer that nothing more will come. It can still send.
+// CloseWrite shuts down the writing side of the connection. The peer can still send.
 func (c *tlsConn) CloseWrite() error {
 	<-c.handshake
 	return c.Conn.CloseWrite()
@@ -147,12 +151,12 @@ func (c *tlsConn) rememberDeadline(t time.Time) {
 	c.writeDeadline.Store(max(t.UnixNano(), 1))
 }
 
-// Close implements net.Conn. It is not an error if the peer could not be told.
+// Close implements net.Conn. Failure to notify the peer is not an error.
 func (c *tlsConn) Close() error {
 	select {
 	case <-c.handshake:
 	default:
-		err := c.below.Conn.Close() // which ends the handshake
+		err := c.below.Conn.Close() // aborts the handshake
 		<-c.handshake
 		return err
 	}
@@ -161,12 +165,13 @@ func (c *tlsConn) Close() error {
 	return nil
 }
 
-// maxTLSRecord is how many bytes of a Write package tls puts into a record.
+// maxTLSRecord is the maximum payload of a TLS record.
 const maxTLSRecord = 16 << 10
 
-// recordConn is the connection below TLS. It sends the records of a large Write together, since package tls writes
-// each by itself. When a write times out, it keeps the rest and sends that before the next record.
-// Otherwise the peer would find half a record, and could read nothing after it.
+// recordConn is the connection underneath TLS. It batches the records of a large Write,
+// which crypto/tls would send one at a time. If a write times out, it buffers the
+// remainder and sends it before the next record, since a partial record would corrupt the
+// stream.
 type recordConn struct {
 	net.Conn
 
@@ -175,7 +180,7 @@ type recordConn struct {
 	collecting bool
 }
 
-// collect says whether Write keeps records until flush is called.
+// collect sets whether Write buffers records until flush is called.
 func (c *recordConn) collect(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,20 +190,20 @@ func (c *recordConn) collect(on bool) {
 	}
 }
 
-// writeBuffer has room for the records of one step of a large Write.
+// writeBuffer holds the records for one step of a large Write.
 type writeBuffer [tlsWriteStep + tlsWriteStep/maxTLSRecord*maxTLSOverhead]byte
 
-// maxTLSOverhead is how much longer a record is than the bytes that it carries: header, nonce, tag and type.
+// maxTLSOverhead is the per-record overhead: header, nonce, tag and content type.
 const maxTLSOverhead = 64
 
-// writeBuffers are shared by all connections, since few have a large Write at the same time.
+// writeBuffers is shared by all connections, since few are in a large Write at any one time.
 var writeBuffers = sync.Pool{New: func() any { return new(writeBuffer) }}
 
-// maxUnsent is how many bytes are kept for a peer that does not read. It could ask for new keys again and again, and package tls
-// answers each time.
+// maxUnsent limits the bytes buffered for a peer that is not reading. Such a peer could
+// request key updates endlessly, and crypto/tls replies to each one.
 const maxUnsent = 2 * tlsWriteStep
 
-// Write sends a record or keeps it.
+// Write sends or buffers a record.
 func (c *recordConn) Write(record []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -217,7 +222,7 @@ func (c *recordConn) Write(record []byte) (int, error) {
 	return n, err
 }
 
-// flush sends what Write has kept.
+// flush sends the buffered records.
 func (c *recordConn) flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

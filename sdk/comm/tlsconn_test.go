@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// pipe is a connection in memory that can end one direction, as TCP can.
+// pipe is an in-memory connection with a CloseWrite method, like TCP.
 type pipe struct{ net.Conn }
 
 func (pipe) CloseWrite() error { return nil }
 
-// A server that has too many connections must have their file descriptors back at once.
+// A server with too many connections needs their file descriptors back immediately.
 func TestAnInterruptedHandshakeDoesNotWaitForThePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
@@ -32,7 +32,7 @@ func TestAnInterruptedHandshakeDoesNotWaitForThePeer(t *testing.T) {
 	})
 }
 
-// A peer that does not read may ask for answers without end.
+// A peer that is not reading can keep sending requests that need replies.
 func TestAConnectionKeepsLittleForAPeerThatDoesNotRead(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()

@@ -27,14 +27,14 @@ func temporary(t *testing.T) security.Options {
 	return o
 }
 
-// expired returns certificates that were valid in January 2000, where the time of synctest begins.
+// expired returns certificates that were valid in January 2000, when synctest's clock starts.
 func expired(t *testing.T) (o security.Options) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { o = temporary(t) })
 	return o
 }
 
-// withoutCertificate is a client that shows none, as one in another program may.
+// withoutCertificate is a client that presents no certificate, as a third-party client might.
 type withoutCertificate struct{ comm.SecureTransport }
 
 func (w withoutCertificate) WithTLS(c *security.TLS) comm.Transport {
@@ -42,7 +42,7 @@ func (w withoutCertificate) WithTLS(c *security.TLS) comm.Transport {
 	return w.SecureTransport.WithTLS(c)
 }
 
-// connect starts a server, and returns the error of a client's connection to it.
+// connect starts a server, connects a client to it, and returns the client's error.
 func connect(t *testing.T, listen string, server security.Options, scheme string, client security.Options, transport comm.Transport) error {
 	t.Helper()
 	serverSet := secured(t, server, security.Scheduler, comm.TLS())
@@ -88,10 +88,10 @@ func TestRefusedConnectionsSayWhatToDo(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name           string
-		listen, dial   string // schemes; tls when empty
+		listen, dial   string // schemes; default tls
 		server, client security.Options
-		transport      comm.Transport // of the client, when it is not the usual one
-		want           string         // "" when the connection succeeds
+		transport      comm.Transport // overrides the client's transport
+		want           string         // empty if the connection should succeed
 	}{
 		{name: "right certificates", server: ours, client: ours},
 		{name: "server of another authority", server: others, client: ours, want: "not signed by the authorities that this side knows"},
@@ -146,7 +146,7 @@ func TestABrowserWithoutTLSIsToldSo(t *testing.T) {
 	defer func() { _ = l.Close() }()
 	go func() {
 		if c, err := l.Accept(); err == nil {
-			_, _ = c.Read(make([]byte, 1)) // waits for the end of the handshake
+			_, _ = c.Read(make([]byte, 1)) // wait for the handshake to finish
 			_ = c.Close()
 		}
 	}()
@@ -165,7 +165,7 @@ func TestABrowserWithoutTLSIsToldSo(t *testing.T) {
 	}
 }
 
-// plain is a protocol of a plugin that does not say whether it is encrypted.
+// plain is a plugin protocol with no Encrypted method.
 type plain struct{ comm.Protocol }
 
 func TestWhatOthersOnTheNetworkCanRead(t *testing.T) {
@@ -198,7 +198,7 @@ func TestRequiredEncryptionRefusesReadableProtocols(t *testing.T) {
 			t.Errorf("tcp: %v", err)
 		}
 	}
-	for _, address := range []string{"127.0.0.1:0", "unix://"} { // without a scheme it is tls
+	for _, address := range []string{"127.0.0.1:0", "unix://"} { // the scheme defaults to tls
 		l, err := set.Listen(t.Context(), address)
 		if err != nil {
 			t.Fatal(err)

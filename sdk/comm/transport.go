@@ -1,8 +1,10 @@
-// Package comm is for authors of comm protocols: [New] makes a plugin of a [Protocol]. It also has the
-// transports that ship with gdask, the address rules of Dask, and the set of transports by scheme.
-// Code outside of a transport must not assume TCP: any net.Conn may carry a connection.
+// Package comm is the API for writing comm protocols: [New] turns a [Protocol] into a
+// plugin. It also provides gdask's built-in transports, Dask's address rules, and sets of
+// transports keyed by scheme. Code outside a transport must not assume TCP, since a
+// connection can be any net.Conn.
 //
-// The page core/docs/write-a-protocol.md leads from an empty folder to a cluster that uses a protocol of yours.
+// See core/docs/write-a-protocol.md for a tutorial that goes from an empty directory to a
+// cluster running your own protocol.
 package comm
 
 import (
@@ -10,25 +12,27 @@ import (
 	"net"
 )
 
-// Transport makes connections of one scheme. It only moves bytes: package wire does
-// framing, handshake and messages.
+// Transport creates connections for one scheme. It only moves bytes; package wire handles
+// framing, the handshake and messages.
 //
-// Addresses passed to a transport are without the scheme. All methods may be
-// called concurrently.
+// Addresses passed to a transport do not include the scheme. All methods may be called
+// concurrently.
 type Transport interface {
-	// Scheme is the name before "://".
+	// Scheme returns the name that precedes "://" in addresses.
 	Scheme() string
-	// Listen binds an address, such as "host:port" or a path. If it is empty or has port
-	// 0, the transport chooses one.
+	// Listen binds to an address, such as "host:port" or a path. If the address is empty
+	// or has port 0, the transport chooses one.
 	Listen(ctx context.Context, address string) (net.Listener, error)
-	// Dial connects to an address. It fails when ctx ends first.
+	// Dial connects to an address. It fails if ctx is done first.
 	Dial(ctx context.Context, address string) (net.Conn, error)
-	// Resolve returns the canonical form of an address: with an IP address, preferably
-	// IPv4, instead of a host name. The error for a malformed one is an *AddressError.
+	// Resolve returns the canonical form of an address, with any host name replaced by an
+	// IP address, preferably IPv4. It returns an *AddressError if the address is
+	// malformed.
 	Resolve(ctx context.Context, address string) (string, error)
-	// Contact returns the address that peers dial to reach a listener. For one on all
-	// interfaces (0.0.0.0) that is an address by which other machines reach this one.
+	// Contact returns the address that peers dial to reach a listener. For a listener on
+	// all interfaces (0.0.0.0), this is an address that is reachable from other machines.
 	Contact(bound net.Addr) (string, error)
-	// Host returns the host in an address. Peers with equal hosts are on one machine.
+	// Host returns the host part of an address. Peers with the same host are on the same
+	// machine.
 	Host(address string) string
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/gdask/gdask/sdk/helper/typed"
 )
 
-// ReadAddress returns an address in the form that transports know. text is what somebody has typed, or copied from a link, a
-// log or a document, such as " TCP://Host:8786/ ", "<tcp://10.0.0.1:8786>", "*:8786" or "::1". What can mean two addresses is an
-// *AddressError. Paths of sockets and the addresses of plugins stay as they are. Whether there is a port, and which one, is
-// for [SplitHostPort] to check.
+// ReadAddress normalizes an address that a user typed or pasted from a link, log or
+// document, such as " TCP://Host:8786/ ", "<tcp://10.0.0.1:8786>", "*:8786" or "::1". It
+// returns an *AddressError if the input is ambiguous. Socket paths and plugin addresses
+// are left unchanged. The port is not validated; use [SplitHostPort] for that.
 func ReadAddress(text string) (string, error) {
 	s := withoutQuotes(text)
-	if strings.Trim(s, "/") == "" && text != "" { // an empty address can mean all interfaces
+	if strings.Trim(s, "/") == "" && text != "" { // an empty address could mean all interfaces
 		return "", &AddressError{Address: text, Problem: "there is nothing in it", Fix: "write host:port, for example 127.0.0.1:8786, or leave it out"}
 	}
 	scheme, rest := "", s
@@ -34,7 +34,7 @@ func ReadAddress(text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if hasPath && (path != "" || strings.HasPrefix(scheme, "ws")) { // proxies may know a websocket by its path
+	if hasPath && (path != "" || strings.HasPrefix(scheme, "ws")) { // proxies may route WebSockets by path
 		address += "/" + path
 	}
 	if scheme == "" {
@@ -43,10 +43,10 @@ func ReadAddress(text string) (string, error) {
 	return Join(scheme, address), nil
 }
 
-// schemesWithHosts are those whose addresses are known to begin with a host.
+// schemesWithHosts returns the schemes whose addresses are known to start with a host.
 func schemesWithHosts() []string { return []string{"tcp", "tls", "ws", "wss", "http", "https"} }
 
-// withoutQuotes removes blanks around an address, and the quotation marks or brackets in which it stands.
+// withoutQuotes strips surrounding whitespace, quotes and brackets from an address.
 func withoutQuotes(text string) string {
 	const opening, closing = "\"'`<(“„«", "\"'`>)”“»"
 	text = strings.TrimFunc(text, isInvisible)
@@ -64,15 +64,16 @@ var (
 	blankBeforePort = regexp.MustCompile(`^([^: ]+) ([0-9]+)$`)
 )
 
-// readHostPort returns host:port, host, or a host with a range of ports. The whole text is for errors.
+// readHostPort normalizes s to host:port, a bare host, or a host with a port range. text
+// is the original input, for error messages.
 func readHostPort(text, s string) (string, error) {
 	hasHost := !strings.HasPrefix(s, ":")
 	if cleaned := strings.TrimRight(typed.Clean(s), ">),;. "); cleaned != "" {
 		s = cleaned
 	}
 	s = blankBeforePort.ReplaceAllString(blanksAtColon.ReplaceAllString(s, ":"), "$1:$2")
-	s = strings.ReplaceAll(s, "%25", "%")     // as links have the zone of an IPv6 address
-	if hasHost && strings.HasPrefix(s, ":") { // which would mean all interfaces
+	s = strings.ReplaceAll(s, "%25", "%")     // URLs escape the % before an IPv6 zone
+	if hasHost && strings.HasPrefix(s, ":") { // would otherwise mean all interfaces
 		return "", &AddressError{Address: text, Problem: "there is no host before the port", Fix: "write host:port, for example 127.0.0.1" + s}
 	}
 	if strings.Contains(s, " ") {
@@ -104,7 +105,7 @@ func isIPv6(s string) bool {
 	return err == nil && ip.Is6()
 }
 
-// readHost returns the name of a host in ASCII, as name servers know it.
+// readHost returns a host name in the ASCII form used by DNS.
 func readHost(text, host string) (string, error) {
 	if host == "*" {
 		return "0.0.0.0", nil
@@ -122,8 +123,9 @@ func readHost(text, host string) (string, error) {
 	return ascii, nil
 }
 
-// ReadWebAddress returns host:port of a server for browsers. text is such an address as [ReadAddress] takes it, or the link of a
-// page, such as http://127.0.0.1:8787/status. The result may lack the host or the port.
+// ReadWebAddress returns the host:port of a web server. text is either an address
+// accepted by [ReadAddress] or a URL such as http://127.0.0.1:8787/status. The host or
+// the port may be missing from the result.
 func ReadWebAddress(text string) (string, error) {
 	address, err := ReadAddress(text)
 	if err != nil {

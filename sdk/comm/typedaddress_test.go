@@ -55,7 +55,7 @@ func TestLinksAreAddressesOfWebServers(t *testing.T) {
 	}
 }
 
-// Nothing may listen on all interfaces unless the address has no host, or *.
+// An address must resolve to all interfaces only if its host is empty or *.
 func FuzzReadAddress(f *testing.F) {
 	for _, s := range []string{"host:1", "::1:1", "*:1", ".:1", "TCP://[::1]:1/", "'':1", "\u00ad:1", " :1", "a b:1"} {
 		f.Add(s)

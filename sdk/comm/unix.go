@@ -14,9 +14,9 @@ import (
 	"syscall"
 )
 
-// Unix is the transport of scheme "unix": stream sockets named by a path, open
-// to this user only. An empty address to listen on is a socket in a private
-// directory of its own, removed when the listener closes.
+// Unix returns the transport for the "unix" scheme: stream sockets identified by a path
+// and accessible only to the current user. Listening on an empty address creates a socket
+// in a new private directory, which is removed when the listener is closed.
 func Unix() Transport { return unixTransport{} }
 
 type unixTransport struct{}
@@ -24,7 +24,7 @@ type unixTransport struct{}
 // Scheme implements Transport.
 func (unixTransport) Scheme() string { return "unix" }
 
-// maxSocketPath is the kernel's limit in bytes, with room for the final NUL.
+// maxSocketPath returns the kernel's limit in bytes, excluding the terminating NUL.
 func maxSocketPath() int {
 	if runtime.GOOS == "linux" {
 		return 108 - 1
@@ -32,7 +32,8 @@ func maxSocketPath() int {
 	return 104 - 1
 }
 
-// checkSocketPath explains paths that the kernel refuses with "invalid argument".
+// checkSocketPath returns a descriptive error for paths that the kernel would reject with
+// "invalid argument".
 func checkSocketPath(path string) error {
 	switch limit := maxSocketPath(); {
 	case path == "":
@@ -102,8 +103,7 @@ func listenUnix(ctx context.Context, address string) (net.Listener, error) {
 	return ln, nil
 }
 
-// removeStale removes the socket file of a listener that no longer exists. A killed
-// process leaves one.
+// removeStale removes a socket file that has no listener, such as one left by a killed process.
 func removeStale(ctx context.Context, path string) bool {
 	info, err := os.Lstat(path)
 	if err != nil || info.Mode().Type() != fs.ModeSocket {
@@ -138,14 +138,13 @@ func (unixTransport) Contact(bound net.Addr) (string, error) {
 	return bound.String(), nil
 }
 
-// Host implements Transport: all peers are on this machine.
+// Host implements Transport. All peers are on this machine.
 func (unixTransport) Host(string) string { return "127.0.0.1" }
 
-// OwnAddresses implements the interface of that name: addresses are paths.
+// OwnAddresses returns true, since addresses are paths.
 func (unixTransport) OwnAddresses() bool { return true }
 
-// unixListener removes its private directory; the socket file is removed by the
-// net package.
+// unixListener removes its private directory on Close. Package net removes the socket file.
 type unixListener struct {
 	net.Listener
 	dir  string

@@ -17,10 +17,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// serve serves a protocol until the end of the test, and returns a transport that uses it.
+// serve serves protocol for the duration of the test and returns a transport that uses it.
 func serve(t testing.TB, protocol comm.Protocol) (*pluginsocket.Transport, *pluginsocket.Server) {
 	t.Helper()
-	dir, err := os.MkdirTemp("/tmp", "gs") //nolint:usetesting // names of sockets must be short
+	dir, err := os.MkdirTemp("/tmp", "gs") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,8 @@ func TestHandedOverConnections(t *testing.T) {
 	})
 }
 
-// wrapping is TCP with connections that the plugin must not give away, since it sees their bytes.
+// wrapping is a TCP protocol that wraps its connections, so the plugin must relay them
+// instead of passing the socket.
 type wrapping struct {
 	wrap func(c net.Conn) net.Conn
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// dial connects to the address of a request.
+// dial handles a dial request.
 func (s *Server) dial(ctx context.Context, r *Request) (conn net.Conn, err error) {
 	defer recoverPanic(&err)
 	t, err := s.transportFor(r)
@@ -23,14 +23,16 @@ func (s *Server) dial(ctx context.Context, r *Request) (conn net.Conn, err error
 	return t.Dial(ctx, r.Address)
 }
 
-// recoverPanic makes a panic of the protocol an error, so that it does not end the process for everybody.
+// recoverPanic converts a panic in the protocol to an error, so that it does not crash
+// the shared process.
 func recoverPanic(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 	}
 }
 
-// listen listens, and sends the connections that it accepts, until the other side has ended. ctx bounds only the start.
+// listen opens a listener and sends accepted connections to the client until the client
+// disconnects. ctx applies only to opening the listener.
 func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <-chan struct{}) error { //nolint:contextcheck // see above
 	ln, contact, err := s.openListener(ctx, r)
 	if err != nil {
@@ -49,7 +51,7 @@ func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <
 		_ = ln.Close()
 	})
 	if err := out.send(&Answer{Address: ln.Addr().String(), Contact: contact}); err != nil {
-		_ = c.Close() // which closes gone
+		_ = c.Close() // also closes gone
 		return err
 	}
 	for pause := time.Millisecond; ; {
@@ -84,12 +86,12 @@ func (s *Server) openListener(ctx context.Context, r *Request) (ln net.Listener,
 	return ln, contact, nil
 }
 
-// answers sends the answers of a listener.
+// answers sends the responses to a listen request.
 type answers struct {
-	ctx        context.Context // ends when the listener is closed
-	handshakes sync.WaitGroup  // of accepted connections
+	ctx        context.Context // cancelled when the listener is closed
+	handshakes sync.WaitGroup  // handshakes in progress on accepted connections
 
-	mu   sync.Mutex // held while an answer is sent
+	mu   sync.Mutex // held while sending a response
 	conn *net.UnixConn
 }
 
@@ -99,7 +101,8 @@ func (a *answers) send(answer *Answer) error {
 	return send(a.conn, answer, -1)
 }
 
-// prepare does the handshake of an accepted connection, if it has one, and hands it over.
+// prepare performs an accepted connection's handshake, if any, and then hands it off to
+// the client.
 func (s *Server) prepare(conn net.Conn, out *answers) {
 	hand := func() {
 		out.mu.Lock()
@@ -117,7 +120,7 @@ func (s *Server) prepare(conn net.Conn, out *answers) {
 	}
 	s.handshakes.Add(conn)
 	out.handshakes.Go(func() {
-		defer s.handshakes.Remove(conn) // after hand, which waits while the other side is frozen
+		defer s.handshakes.Remove(conn) // after hand, which blocks while the client is frozen
 		ctx, cancel := context.WithTimeout(out.ctx, handshakeTimeout)
 		defer cancel()
 		if err := h.HandshakeContext(ctx); err != nil {
@@ -129,8 +132,9 @@ func (s *Server) prepare(conn net.Conn, out *answers) {
 	})
 }
 
-// hand sends a connection. A plain socket itself is sent, and this process closes its copy. Only the exact types
-// of package net are that: others may embed one of them and change its bytes.
+// hand sends a connection to the client. A plain socket is passed directly, and this
+// process closes its copy. Only the concrete types from package net qualify, since a type
+// that embeds one may transform the bytes.
 func (s *Server) hand(to *net.UnixConn, conn net.Conn) error {
 	switch plain := conn.(type) {
 	case *net.TCPConn:
@@ -150,7 +154,7 @@ func (s *Server) hand(to *net.UnixConn, conn net.Conn) error {
 	answer := &Answer{Connection: describe(conn)}
 	answer.Connection.Relayed = true
 	_, answer.Connection.HalfClose = conn.(halfCloser)
-	answer.Connection.PeerAuthenticated = security.IsAuthenticated(conn) // the process that uses it sees only our socket
+	answer.Connection.PeerAuthenticated = security.IsAuthenticated(conn) // the client sees only the relay socket
 	if err := send(to, answer, theirs); err != nil {
 		s.remove(r)
 		return err
@@ -162,7 +166,7 @@ func (s *Server) hand(to *net.UnixConn, conn net.Conn) error {
 	return nil
 }
 
-// socket is a connection that has a file descriptor.
+// socket is a connection backed by a file descriptor.
 type socket interface {
 	net.Conn
 	syscall.Conn

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// supported says whether processes can pass file descriptors to each other.
+// supported reports whether processes can pass file descriptors to each other.
 const supported = false
 
 func rights(int) []byte                       { return nil }

@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// supported says whether processes can pass file descriptors to each other.
+// supported reports whether processes can pass file descriptors to each other.
 const supported = true
 
-// rights is the control message that carries a file descriptor.
+// rights returns a control message that carries descriptor.
 func rights(descriptor int) []byte { return unix.UnixRights(descriptor) }
 
-// parseRights returns the file descriptors in the control messages of one read.
+// parseRights returns the file descriptors in the control messages from one read.
 func parseRights(control []byte, flags int) (descriptors []int, err error) {
 	messages, err := unix.ParseSocketControlMessage(control)
 	for _, m := range messages {
@@ -33,7 +33,7 @@ func parseRights(control []byte, flags int) (descriptors []int, err error) {
 
 func closeDescriptor(fd int) { _ = unix.Close(fd) }
 
-// duplicate returns another file descriptor of a connection.
+// duplicate returns a duplicate of a connection's file descriptor.
 func duplicate(c syscall.Conn) (int, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -44,7 +44,7 @@ func duplicate(c syscall.Conn) (int, error) {
 	return fd, errors.Join(err, dupErr)
 }
 
-// connectionOf makes a connection of a file descriptor, which it closes.
+// connectionOf returns a net.Conn for fd. It always closes fd.
 func connectionOf(fd int) (net.Conn, error) {
 	restore := keepAliveOf(fd)
 	f := os.NewFile(uintptr(fd), "connection")
@@ -56,7 +56,8 @@ func connectionOf(fd int) (net.Conn, error) {
 	return c, err
 }
 
-// socketPair returns two connected sockets: ours, and the file descriptor of the other one.
+// socketPair creates a socket pair, returning our end as a connection and the other as a
+// file descriptor.
 func socketPair() (ours *net.UnixConn, theirs int, err error) {
 	syscall.ForkLock.RLock()
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
@@ -76,7 +77,8 @@ func socketPair() (ours *net.UnixConn, theirs int, err error) {
 	return c.(*net.UnixConn), fds[1], nil
 }
 
-// isHungUp reports whether the other end of a socket pair is closed, and not only its writing.
+// isHungUp reports whether the other end of a socket pair is fully closed, as opposed to
+// shut down for writing.
 func isHungUp(c *net.UnixConn) bool {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -87,10 +89,10 @@ func isHungUp(c *net.UnixConn) bool {
 	return gone || err != nil
 }
 
-// awaitHangUp returns when the other end is closed, or this one. Nobody may read from c any more.
+// awaitHangUp blocks until either end is closed. c must not be read from again.
 func awaitHangUp(c *net.UnixConn) {
 	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Read(hasHangUp) // it is called again after each event
+		_ = raw.Read(hasHangUp) // hasHangUp is called again after each event
 	}
 }
 

@@ -1,29 +1,33 @@
-// Package pluginsocket connects the processes of a user with the process of a comm plugin. The processes
-// ask it for connections by a unix socket, and get them as file descriptors. [Serve] is the side of the plugin,
-// and [NewTransport] that of the others. Authors of protocols in Go need neither.
+// Package pluginsocket connects a user's processes to a comm plugin process. They request
+// connections over a Unix socket and receive them as file descriptors. [Serve] implements
+// the plugin side and [NewTransport] the client side. Protocols written in Go do not need
+// to use either.
 //
-// # For plugins in other languages
+// # Plugins in other languages
 //
-// gdask starts the process like that of any other plugin: it calls the gRPC service
-// gdask.plugin.v1.Plugin and then Serve of gdask.comm.v1.Comm, which has the path of the socket. The
-// plugin listens there with mode 0600 and accepts connections of its own user and of root only.
+// gdask starts the process like any other plugin. It calls the gRPC service
+// gdask.plugin.v1.Plugin and then the Serve method of gdask.comm.v1.Comm, which carries
+// the socket path. The plugin must listen there with mode 0600 and accept connections
+// only from its own user and root.
 //
-// Each connection to the socket is for one request. A message is a length of four bytes, the highest first, and a
-// JSON object of that length, at most 1 MiB. First comes a [Request], and then one or more of [Answer]:
+// Each connection to the socket carries one request. A message is a 4-byte big-endian
+// length followed by a JSON object of that length, at most 1 MiB. The client sends a
+// [Request], and the plugin responds with [Answer] messages:
 //
-//   - info: the answer says what the protocol is. gdask also asks for it to see whether the
-//     process works.
-//   - resolve, host: the answer has the address.
-//   - dial: the answer has a connection.
-//   - listen: the first answer has the address at which the plugin listens now, and each further one a connection
-//     that it has accepted. When the other side stops to write (shutdown), the plugin closes its listener and then
-//     this connection.
-//   - use: there is no answer. The connection says that somebody needs the process.
+//   - info: the response describes the protocol. gdask also uses this as a health check.
+//   - resolve, host: the response contains the address.
+//   - dial: the response contains a connection.
+//   - listen: the first response contains the bound address, and each later one an
+//     accepted connection. When the client shuts down its writing side, the plugin closes
+//     the listener and then this connection.
+//   - use: there is no response. The open connection keeps the process running.
 //
-// An answer with a connection comes with one file descriptor (SCM_RIGHTS) on its first byte. That is the connection
-// itself when it is a socket without anything in between. Otherwise relayed is true: it is one end of a pair of unix
-// sockets, and the plugin copies the bytes between the other end and the connection.
+// A response that contains a connection has one file descriptor (SCM_RIGHTS) attached to
+// its first byte. If the connection is a plain socket, the descriptor is that socket.
+// Otherwise relayed is true, the descriptor is one end of a Unix socket pair, and the
+// plugin copies bytes between the other end and the connection.
 //
-// If the connection to the socket is closed before the answer, the request is cancelled. The process ends when
-// there is no connection to the socket, no relayed one, and gdask has closed the lifeline.
+// Closing the connection to the socket before the response arrives cancels the request.
+// The process exits once gdask has closed the lifeline and there are no socket
+// connections or relayed connections left.
 package pluginsocket

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// failing is a protocol whose methods fail in the way that the address names.
+// failing is a protocol whose failure mode is selected by the address.
 type failing struct{}
 
 var errCertificate = errors.New("bad certificate")

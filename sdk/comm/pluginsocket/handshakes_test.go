@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// greeted is a connection whose peer must speak first.
+// greeted is a connection whose handshake waits for the peer to send first.
 type greeted struct{ net.Conn }
 
 func (c greeted) HandshakeContext(context.Context) error {

@@ -2,8 +2,8 @@ package pluginsocket
 
 import "golang.org/x/sys/unix"
 
-// keepAliveOf reads how often the system checks an idle TCP connection. restore sets that again, since
-// package net replaces it by its own defaults when it takes a connection over.
+// keepAliveOf saves the TCP keepalive settings of fd and returns a function that restores
+// them. Package net overwrites them with its defaults when it adopts a connection.
 func keepAliveOf(fd int) (restore func(fd int)) {
 	options := [][2]int{
 		{unix.SOL_SOCKET, unix.SO_KEEPALIVE}, {unix.IPPROTO_TCP, unix.TCP_KEEPIDLE}, {unix.IPPROTO_TCP, unix.TCP_KEEPINTVL}, {unix.IPPROTO_TCP, unix.TCP_KEEPCNT},
@@ -11,7 +11,7 @@ func keepAliveOf(fd int) (restore func(fd int)) {
 	values := make([]int, len(options))
 	for i, o := range options {
 		value, err := unix.GetsockoptInt(fd, o[0], o[1])
-		if err != nil { // it is no TCP connection
+		if err != nil { // not a TCP connection
 			return func(int) {}
 		}
 		values[i] = value

@@ -2,5 +2,5 @@
 
 package pluginsocket
 
-// keepAliveOf does nothing: connections have the defaults of package net.
+// keepAliveOf is a no-op, so connections use package net's keepalive defaults.
 func keepAliveOf(int) (restore func(fd int)) { return func(int) {} }

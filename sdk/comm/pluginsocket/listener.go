@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// closeTimeout is how long the plugin may take to close its listener.
+// closeTimeout is how long to wait for the plugin to close its listener.
 const closeTimeout = 2 * time.Second
 
-// Listen implements comm.Transport. The listener outlives the process of the plugin: Accept has the next process
-// listen at the same address.
+// Listen implements comm.Transport. The listener survives plugin restarts: Accept asks
+// the new process to listen on the same address.
 func (t *Transport) Listen(ctx context.Context, address string) (net.Listener, error) {
 	l := &listener{transport: t}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
@@ -26,11 +26,11 @@ func (t *Transport) Listen(ctx context.Context, address string) (net.Listener, e
 type listener struct {
 	transport *Transport
 	address   *listenerAddress
-	ctx       context.Context // ends when Close is called
+	ctx       context.Context // cancelled by Close
 	cancel    context.CancelFunc
 
-	accepting sync.Mutex // held while a goroutine reads from the plugin
-	mu        sync.Mutex // guards in, not its use
+	accepting sync.Mutex // held while reading from the plugin
+	mu        sync.Mutex // guards the in pointer, not reads from it
 	in        *reader
 }
 
@@ -50,7 +50,7 @@ func (l *listener) listen(ctx context.Context, address string) error {
 		l.address = &listenerAddress{address: connectionAddress{l.transport.name, answer.Address}, contact: answer.Contact}
 	}
 	l.in = in
-	if l.ctx.Err() != nil { // closed meanwhile
+	if l.ctx.Err() != nil { // closed concurrently
 		return in.close()
 	}
 	return nil
@@ -87,14 +87,14 @@ func (l *listener) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// listenAgain listens at the same address by the next process of the plugin, as soon as there is one. When the
-// plugin refuses, the next call of Accept tries it again.
+// listenAgain waits for the next plugin process and listens on the same address. If the
+// plugin refuses, the next call to Accept retries.
 func (l *listener) listenAgain() error {
 	_ = l.in.close()
 	return l.listen(l.ctx, l.address.String())
 }
 
-// Close implements net.Listener. It returns when the plugin does not listen any more.
+// Close implements net.Listener. It waits until the plugin has stopped listening.
 func (l *listener) Close() error {
 	if l.ctx.Err() != nil {
 		return net.ErrClosed
@@ -105,7 +105,7 @@ func (l *listener) Close() error {
 	l.mu.Unlock()
 	_ = c.SetReadDeadline(time.Now().Add(closeTimeout))
 	_ = c.CloseWrite()
-	l.accepting.Lock() // Accept ends when the plugin has closed the connection
+	l.accepting.Lock() // Accept returns once the plugin closes the connection
 	defer l.accepting.Unlock()
 	for {
 		var a Answer
@@ -123,10 +123,10 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// listenerAddress is the address of a listener of a plugin.
+// listenerAddress is the address of a plugin listener.
 type listenerAddress struct {
 	address connectionAddress
-	contact string // by which peers reach it
+	contact string // address that peers dial
 }
 
 // Network implements net.Addr.

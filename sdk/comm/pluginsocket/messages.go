@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// Operations of requests.
+// Request operations.
 const (
 	opInfo    = "info"
 	opResolve = "resolve"
@@ -25,40 +25,41 @@ const (
 	opUse     = "use"
 )
 
-// Request is what a process asks of the plugin.
+// Request is a message from a client to the plugin.
 type Request struct {
 	// Operation is info, resolve, host, dial, listen or use.
 	Operation string `json:"operation"`
-	// Address is the one to dial, to listen on, or to convert; without a scheme.
+	// Address is the address to dial, listen on or convert, without the scheme.
 	Address string `json:"address,omitempty"`
-	// TimeoutMs is the time for the answer in milliseconds; 0 is no limit.
+	// TimeoutMs is the request timeout in milliseconds. 0 means no timeout.
 	TimeoutMs int64 `json:"timeout_ms,omitempty"`
-	// Role is the part of the cluster that asks, and Security has its certificates; nil is none.
+	// Role identifies the requesting cluster component. Security holds its certificates,
+	// or is nil if it has none.
 	Role     security.Role     `json:"role,omitempty"`
 	Security *security.Options `json:"security,omitempty"`
 }
 
-// Answer is what the plugin says.
+// Answer is a response from the plugin.
 type Answer struct {
-	// Error says why the request has failed; nil when it has not.
+	// Error describes why the request failed. It is nil on success.
 	Error *Error `json:"error,omitempty"`
-	// Address is the converted address, or that at which the plugin listens.
+	// Address is the converted address, or the address that the plugin is listening on.
 	Address string `json:"address,omitempty"`
-	// Contact is the address by which others reach a listener.
+	// Contact is the address that peers dial to reach a listener.
 	Contact string `json:"contact,omitempty"`
-	// Info is the answer to info.
+	// Info is the response to an info request.
 	Info *Info `json:"info,omitempty"`
-	// Connection is the connection whose file descriptor comes with the answer.
+	// Connection describes the connection whose file descriptor accompanies the response.
 	Connection *Connection `json:"connection,omitempty"`
 }
 
-// Info says what the protocol is.
+// Info describes a protocol.
 type Info struct {
-	Name string `json:"name"` // the scheme
-	Pid  int    `json:"pid"`  // of the plugin's process
-	// Encrypted says that nobody on the network can read the connections.
+	Name string `json:"name"` // scheme
+	Pid  int    `json:"pid"`  // PID of the plugin process
+	// Encrypted is true if connections are protected from eavesdropping.
 	Encrypted bool `json:"encrypted,omitempty"`
-	// OwnAddresses says that addresses are not host:port: the plugin has to convert them.
+	// OwnAddresses is true if addresses are not host:port, so that the plugin must convert them.
 	OwnAddresses bool `json:"own_addresses,omitempty"`
 }
 
@@ -67,36 +68,37 @@ type Connection struct {
 	Network string `json:"network"` // such as "tcp"
 	Local   string `json:"local"`   // address of this end
 	Remote  string `json:"remote"`  // address of the other end
-	// Relayed says that the plugin copies the bytes.
+	// Relayed is true if the plugin copies the connection's bytes.
 	Relayed bool `json:"relayed,omitempty"`
-	// HalfClose says that a relayed connection can be read after this end has stopped to write.
+	// HalfClose is true if a relayed connection can still be read after this end shuts
+	// down writing.
 	HalfClose bool `json:"half_close,omitempty"`
-	// PeerAuthenticated says that the other end of a relayed connection has a certificate of the cluster, or is a process of
-	// this user on this machine.
+	// PeerAuthenticated is true if the peer of a relayed connection has a cluster
+	// certificate or is a local process of the same user.
 	PeerAuthenticated bool `json:"peer_authenticated,omitempty"`
 }
 
-// Error is an error with what callers need to know about it.
+// Error is the wire form of an error.
 type Error struct {
 	Text string `json:"text"`
-	// Errno is the number of the system's error, such as that for a refused connection; 0 when there is none.
+	// Errno is the system error number, such as ECONNREFUSED, or 0 if there is none.
 	Errno int `json:"errno,omitempty"`
-	// Timeout says that time ran out.
+	// Timeout is true if the operation timed out.
 	Timeout bool `json:"timeout,omitempty"`
-	// Permanent says that another attempt would fail as well.
+	// Permanent is true if retrying would not help.
 	Permanent bool `json:"permanent,omitempty"`
-	// Address is what is wrong with an address.
+	// Address is set if the error is about an invalid address.
 	Address *AddressError `json:"address,omitempty"`
 }
 
-// AddressError says what is wrong with an address, and how to correct it.
+// AddressError describes an invalid address and how to fix it.
 type AddressError struct {
 	Address string `json:"address"`
 	Problem string `json:"problem"`
 	Fix     string `json:"fix,omitempty"`
 }
 
-// newError returns an error as it is sent.
+// newError converts err to its wire form.
 func newError(err error) *Error {
 	e := &Error{Text: err.Error(), Timeout: errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)}
 	if address, ok := errors.AsType[*comm.AddressError](err); ok {
@@ -114,7 +116,7 @@ func newError(err error) *Error {
 	return e
 }
 
-// received returns the error that the plugin has sent.
+// received converts an error sent by the plugin back to a Go error.
 func (e *Error) received() error {
 	var err error = &pluginError{*e}
 	switch {
@@ -126,18 +128,18 @@ func (e *Error) received() error {
 	return err
 }
 
-// pluginError is an error of the plugin, which errors.Is compares with what has caused it there.
+// pluginError is an error from the plugin. errors.Is matches it against its original cause.
 type pluginError struct{ sent Error }
 
 func (e *pluginError) Error() string { return e.sent.Text }
 
-// Timeout reports whether time ran out.
+// Timeout reports whether the operation timed out.
 func (e *pluginError) Timeout() bool { return e.sent.Timeout }
 
-// Temporary makes it a net.Error.
+// Temporary implements net.Error.
 func (e *pluginError) Temporary() bool { return !e.sent.Permanent }
 
-// Unwrap returns the causes.
+// Unwrap returns the underlying errors.
 func (e *pluginError) Unwrap() (causes []error) {
 	if e.sent.Errno != 0 {
 		causes = append(causes, syscall.Errno(e.sent.Errno))
@@ -148,10 +150,10 @@ func (e *pluginError) Unwrap() (causes []error) {
 	return causes
 }
 
-// maxMessage is the longest message in bytes. Certificates are a few thousand.
+// maxMessage is the maximum message size in bytes. Certificates take only a few kilobytes.
 const maxMessage = 1 << 20
 
-// send sends a message, and a file descriptor with its first byte unless that is negative.
+// send sends a message. If descriptor is not negative, it is attached to the first byte.
 func send(c *net.UnixConn, message any, descriptor int) error {
 	text, err := json.Marshal(message)
 	if err != nil {
@@ -166,7 +168,7 @@ func send(c *net.UnixConn, message any, descriptor int) error {
 		if err != nil {
 			return err
 		}
-		if data = data[n:]; len(data) == 0 { // the other side may have closed the connection already
+		if data = data[n:]; len(data) == 0 { // skip the empty write, since the peer may have closed already
 			return nil
 		}
 	}
@@ -174,15 +176,16 @@ func send(c *net.UnixConn, message any, descriptor int) error {
 	return err
 }
 
-// lostError is the error for a message whose file descriptor was lost. The messages after it are not affected.
+// lostError is returned for a message whose file descriptor was lost. Later messages are
+// unaffected.
 type lostError struct{ error }
 
-// reader reads messages and the file descriptors that come with them.
+// reader reads messages and their attached file descriptors.
 type reader struct {
 	conn        *net.UnixConn
-	descriptors []int // received, and not yet taken
+	descriptors []int // received but not yet consumed
 	control     []byte
-	lost        error // why a descriptor was not received
+	lost        error // set if a descriptor was not received
 }
 
 func newReader(c *net.UnixConn) *reader { return &reader{conn: c, control: make([]byte, 64)} }
@@ -199,7 +202,7 @@ func (r *reader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// receive reads the next message. descriptor is that which came with it, or -1.
+// receive reads the next message and returns its attached descriptor, or -1 if there is none.
 func (r *reader) receive(message any) (descriptor int, err error) {
 	var length [4]byte
 	if _, err := io.ReadFull(r, length[:]); err != nil {
@@ -225,7 +228,7 @@ func (r *reader) receive(message any) (descriptor int, err error) {
 	if len(r.descriptors) > 0 {
 		descriptor, r.descriptors = r.descriptors[0], r.descriptors[1:]
 	}
-	r.dropDescriptors() // a message has one at most
+	r.dropDescriptors() // a message carries at most one
 	return descriptor, nil
 }
 
@@ -236,7 +239,7 @@ func (r *reader) dropDescriptors() {
 	r.descriptors = nil
 }
 
-// close closes the connection, and the descriptors of a message that was not complete.
+// close closes the connection and any descriptors from a partially read message.
 func (r *reader) close() error {
 	r.dropDescriptors()
 	return r.conn.Close()

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// TestALostDescriptorIsAnErrorOfOneMessage has no room for the first descriptor, as a process with too many open files.
+// TestALostDescriptorIsAnErrorOfOneMessage leaves no room for the first descriptor,
+// simulating a process with too many open files.
 func TestALostDescriptorIsAnErrorOfOneMessage(t *testing.T) {
 	from, fd, err := socketPair()
 	if err != nil {

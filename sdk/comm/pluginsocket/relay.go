@@ -8,26 +8,28 @@ import (
 )
 
 const (
-	// hangUpInterval is how often a relay looks whether its user is gone while it cannot write to the peer.
+	// hangUpInterval is how often a relay checks whether its client has gone while writes
+	// to the peer are blocked.
 	hangUpInterval = 10 * time.Second
-	// lastBytesTimeout is how long the peer may take to read what a user has written before its end.
+	// lastBytesTimeout is how long the peer has to read the remaining data after the
+	// client closes its end.
 	lastBytesTimeout = 30 * time.Second
-	// copyBuffer is the size in bytes of what is copied at once.
+	// copyBuffer is the size of the copy buffer in bytes.
 	copyBuffer = 64 << 10
 )
 
 var copyBuffers = sync.Pool{New: func() any { b := make([]byte, copyBuffer); return &b }}
 
-// relay copies bytes between a connection that lives in this process and the process that uses it.
+// relay copies bytes between a connection in this process and the client process that uses it.
 type relay struct {
-	peer net.Conn      // the connection
-	user *net.UnixConn // our end of the pair of sockets
+	peer net.Conn      // network connection
+	user *net.UnixConn // our end of the socket pair
 }
 
 type halfCloser interface{ CloseWrite() error }
 
-// run returns when both directions have ended, or the user has closed its end and the peer has what was
-// written before.
+// run copies data until both directions are closed, or until the client has closed its
+// end and its remaining data has been sent to the peer.
 func (r *relay) run() {
 	defer func() { _ = r.Close() }()
 	defer r.limitLastBytes()()
@@ -45,7 +47,7 @@ func (r *relay) run() {
 		_ = r.peer.Close()
 		return
 	}
-	wg.Go(func() { // the user may go on to read
+	wg.Go(func() { // the client may keep reading
 		awaitHangUp(r.user)
 		_ = r.peer.Close()
 	})
@@ -53,15 +55,16 @@ func (r *relay) run() {
 	_ = r.user.Close()
 }
 
-// copyBytes copies until the end of from, or until one of them fails.
+// copyBytes copies until EOF or an error.
 func copyBytes(to io.Writer, from io.Reader) {
 	buffer := copyBuffers.Get().(*[]byte)
 	defer copyBuffers.Put(buffer)
 	_, _ = io.CopyBuffer(to, from, *buffer)
 }
 
-// limitLastBytes looks from time to time whether the user is gone. Then the peer has to read what is left within
-// lastBytesTimeout. Otherwise a peer that does not read would keep the relay for ever.
+// limitLastBytes periodically checks whether the client has gone, and then gives the peer
+// lastBytesTimeout to read the remaining data. Otherwise a peer that is not reading would
+// keep the relay alive forever.
 func (r *relay) limitLastBytes() (stop func()) {
 	var mu sync.Mutex
 	var timer *time.Timer

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 )
 
-// connection returns the connection of an answer, whose file descriptor is fd.
+// connection returns the connection described by a, whose file descriptor is fd.
 func (a *Answer) connection(fd int) (net.Conn, error) {
 	if fd < 0 {
 		return nil, errors.New("comm: the plugin has sent no connection")
@@ -29,7 +29,7 @@ func (a *Answer) connection(fd int) (net.Conn, error) {
 	return &wholeConn{UnixConn: pair, relayed: description}, nil
 }
 
-// relayed is what the plugin has said about a connection whose bytes it copies.
+// relayed holds the plugin's description of a relayed connection.
 type relayed struct {
 	local, remote     net.Addr
 	peerAuthenticated bool
@@ -38,7 +38,8 @@ type relayed struct {
 // PeerAuthenticated implements security.AuthenticatedConn.
 func (r *relayed) PeerAuthenticated() bool { return r.peerAuthenticated }
 
-// relayedConn is a relayed connection. It embeds the socket for its fast way to write several buffers at once.
+// relayedConn is a relayed connection. It embeds the concrete socket type to retain
+// vectored writes.
 type relayedConn struct {
 	*net.UnixConn
 	relayed
@@ -50,14 +51,15 @@ func (c *relayedConn) LocalAddr() net.Addr { return c.local }
 // RemoteAddr implements net.Conn.
 func (c *relayedConn) RemoteAddr() net.Addr { return c.remote }
 
-// wholeConn is a relayed connection that can only be closed as a whole.
+// wholeConn is a relayed connection that does not support half-close.
 type wholeConn struct {
 	*net.UnixConn
 	relayed
-	noCloseWrite //nolint:unused // its method hides that of the socket
+	noCloseWrite //nolint:unused // hides the socket's CloseWrite method
 }
 
-// noCloseWrite takes the method CloseWrite away from wholeConn, which has it twice at the same depth.
+// noCloseWrite removes CloseWrite from the method set of wholeConn by making the selector
+// ambiguous.
 type noCloseWrite struct{} //nolint:unused // see wholeConn
 
 // CloseWrite is never called.
@@ -69,8 +71,8 @@ func (c *wholeConn) LocalAddr() net.Addr { return c.local }
 // RemoteAddr implements net.Conn.
 func (c *wholeConn) RemoteAddr() net.Addr { return c.remote }
 
-// parseAddress returns an address as the connection in the plugin has it. By that of TCP, the system tells which user of this
-// machine is at the other end.
+// parseAddress reconstructs an address of the plugin's connection. TCP addresses keep
+// their type, since they are used to look up the local user at the other end.
 func parseAddress(network, text string) net.Addr {
 	if a, err := netip.ParseAddrPort(text); err == nil {
 		switch network {
@@ -83,7 +85,7 @@ func parseAddress(network, text string) net.Addr {
 	return connectionAddress{network, text}
 }
 
-// connectionAddress is an address as the plugin has written it.
+// connectionAddress is an address exactly as reported by the plugin.
 type connectionAddress struct{ network, text string }
 
 // Network implements net.Addr.

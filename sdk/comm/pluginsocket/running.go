@@ -19,25 +19,27 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// SocketsEnv is an environment variable that tells child processes where comm plugins serve:
-// name=path for each, with the system's separator of lists in between. It is no secret.
+// SocketsEnv is the environment variable that passes comm plugin socket paths to child
+// processes. It holds name=path pairs joined by the system's path list separator, and is
+// not secret.
 const SocketsEnv = "GDASK_COMM_PLUGINS"
 
 const (
-	socketDir    = "comm" // below the private directory of the user
+	socketDir    = "comm" // relative to the user's private directory
 	socketSuffix = ".sock"
-	hashLength   = 4 // bytes of the hash in the name of a socket
+	hashLength   = 4 // hash bytes in a socket name
 
-	dialTimeout = time.Second // for a frozen process whose queue of connections is full
+	dialTimeout = time.Second // in case a frozen process has a full backlog
 )
 
-// SocketPath returns where a plugin serves. runDir is the private directory of the user, and hash that of everything in
-// which processes of the plugin may differ, such as their configuration.
+// SocketPath returns the socket path for a plugin. runDir is the user's private
+// directory, and hash covers everything that can differ between processes of the plugin,
+// such as their configuration.
 func SocketPath(runDir, name string, hash []byte) string {
 	return filepath.Join(runDir, socketDir, name+"-"+hex.EncodeToString(hash[:hashLength])+socketSuffix)
 }
 
-// FormatSockets returns the value of [SocketsEnv].
+// FormatSockets formats socket paths, keyed by plugin name, as a value for [SocketsEnv].
 func FormatSockets(byName map[string]string) string {
 	var pairs []string
 	for name, path := range byName {
@@ -47,10 +49,10 @@ func FormatSockets(byName map[string]string) string {
 	return strings.Join(pairs, string(os.PathListSeparator))
 }
 
-// Running finds the comm plugins that other processes of this user have started. It starts none.
+// Running finds comm plugins started by the current user's other processes. It never starts one.
 type Running struct {
-	told map[string]string // paths by name
-	dirs []string          // in which there may be more sockets
+	told map[string]string // socket paths from SocketsEnv, by name
+	dirs []string          // directories to search for more sockets
 
 	mu    sync.Mutex
 	found map[string]*Transport
@@ -58,7 +60,7 @@ type Running struct {
 
 var _ comm.Finder = (*Running)(nil)
 
-// FindRunning returns the plugins that run. getenv looks up environment variables.
+// FindRunning returns a finder for running plugins. getenv looks up environment variables.
 func FindRunning(getenv func(name string) string) *Running {
 	r := &Running{told: map[string]string{}, found: map[string]*Transport{}}
 	for _, pair := range filepath.SplitList(getenv(SocketsEnv)) {
@@ -72,8 +74,8 @@ func FindRunning(getenv func(name string) string) *Running {
 	return r
 }
 
-// AddTo returns the set with these plugins. If the parent uses one in place of a transport that
-// this program has itself, the result does so, too.
+// AddTo returns set extended with the running plugins. If the parent uses a plugin
+// instead of one of this program's built-in transports, so does the result.
 func (r *Running) AddTo(set *comm.Set) (*comm.Set, error) {
 	var ts []comm.Transport
 	for name := range r.told {
@@ -97,7 +99,7 @@ func (r *Running) Find(scheme string) (comm.Transport, error) {
 	if r.told[scheme] == "" {
 		c, err := r.dial(context.Background(), scheme)
 		if err != nil {
-			return nil, nil //nolint:nilerr // no process of the plugin runs
+			return nil, nil //nolint:nilerr // the plugin is not running
 		}
 		_ = c.Close()
 	}
@@ -124,7 +126,7 @@ func (r *Running) Schemes() (names []string) {
 	return names
 }
 
-// connect waits until a process of the plugin runs.
+// connect connects to the plugin, waiting until it is running.
 func (r *Running) connect(ctx context.Context, scheme string) (*net.UnixConn, error) {
 	for {
 		c, err := r.dial(ctx, scheme)
@@ -138,7 +140,7 @@ func (r *Running) connect(ctx context.Context, scheme string) (*net.UnixConn, er
 	}
 }
 
-// Socket returns where a plugin serves that runs already; "" when none does.
+// Socket returns the socket path of a running plugin, or "" if it is not running.
 func (r *Running) Socket(ctx context.Context, name string) string {
 	c, err := r.dial(ctx, name)
 	if err != nil {
@@ -148,7 +150,7 @@ func (r *Running) Socket(ctx context.Context, name string) string {
 	return c.RemoteAddr().String()
 }
 
-// dial connects to the socket that the parent has named, or else to the newest one.
+// dial connects to the socket specified by the parent, falling back to the newest one.
 func (r *Running) dial(ctx context.Context, scheme string) (c *net.UnixConn, err error) {
 	paths := r.sockets(scheme)
 	if told := r.told[scheme]; told != "" {
@@ -165,12 +167,13 @@ func (r *Running) dial(ctx context.Context, scheme string) (c *net.UnixConn, err
 	return nil, err
 }
 
-// sockets returns the paths of the sockets of a plugin, the newest first. "*" is all plugins.
+// sockets returns a plugin's socket paths, newest first. The name "*" matches all plugins.
 func (r *Running) sockets(name string) []string {
 	var paths []string
 	modified := map[string]int64{}
 	for _, dir := range r.dirs {
-		// Another user may have made the directory, with links to sockets of this one's other processes.
+		// Another user could have created the directory and filled it with links to our
+		// other processes' sockets.
 		if lockeddir.CheckPrivate(filepath.Dir(dir)) != nil || lockeddir.CheckPrivate(dir) != nil {
 			continue
 		}

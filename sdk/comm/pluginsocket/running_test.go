@@ -15,9 +15,10 @@ import (
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 )
 
-// TestRunningPluginsAreFound by SocketsEnv, and otherwise in the user's directory.
+// TestRunningPluginsAreFound checks lookup through SocketsEnv and the fallback to the
+// user's directory.
 func TestRunningPluginsAreFound(t *testing.T) {
-	runtime, err := os.MkdirTemp("/tmp", "gr") //nolint:usetesting // names of sockets must be short
+	runtime, err := os.MkdirTemp("/tmp", "gr") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,38 +21,40 @@ import (
 )
 
 const (
-	requestTimeout   = 10 * time.Second // for the request of a new connection to the socket
-	handshakeTimeout = 10 * time.Second // for the handshake of an accepted connection
-	longestRequest   = time.Hour        // for a request without a limit
-	maxHandshakes    = 500              // of accepted connections, at the same time
+	requestTimeout   = 10 * time.Second // for a new connection to send its request
+	handshakeTimeout = 10 * time.Second // for an accepted connection's handshake
+	longestRequest   = time.Hour        // for requests without a timeout
+	maxHandshakes    = 500              // concurrent handshakes on accepted connections
 )
 
-// errUnsupported is the error on systems where processes cannot pass file descriptors to each other.
+// errUnsupported is returned on platforms where processes cannot pass file descriptors to
+// each other.
 var errUnsupported = errors.New("comm plugins do not work on this system, which cannot hand connections from one process to another; " +
 	"use a protocol that is part of the program, such as tcp or tls")
 
-// Server is the side of the plugin.
+// Server is the plugin side of the socket.
 type Server struct {
 	info      Info
 	protocol  comm.Protocol
 	transport comm.Transport
 	logger    hclog.Logger
 	listener  net.Listener
-	// handshakes are the accepted connections whose handshake has not ended.
+	// handshakes holds the accepted connections whose handshake is in progress.
 	handshakes waitingconns.Conns
 
-	ctx    context.Context // ends when Close is called
+	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu           sync.Mutex             // guards the rest
-	open         map[io.Closer]struct{} // connections to the socket, and relays
-	ended        wait.Notifier          // tells when one of them has ended
-	closed       bool                   // no more of them
+	mu           sync.Mutex             // guards the fields below
+	open         map[io.Closer]struct{} // client connections and relays
+	ended        wait.Notifier          // notified when an entry is removed from open
+	closed       bool                   // whether new entries are refused
 	certificates map[string]*security.TLS
 }
 
-// Serve makes the socket and serves the protocol there until Close is called. name is the scheme.
+// Serve creates a socket at path and serves protocol on it until Close is called. name is
+// the scheme.
 func Serve(path, name string, protocol comm.Protocol, logger hclog.Logger) (*Server, error) {
 	if !supported {
 		return nil, errUnsupported
@@ -65,21 +67,21 @@ func Serve(path, name string, protocol comm.Protocol, logger hclog.Logger) (*Ser
 	s.info = Info{Name: name, Pid: os.Getpid(), Encrypted: s.transport.(comm.Encrypted).Encrypted(), OwnAddresses: s.transport.(comm.OwnAddresses).OwnAddresses()}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	var err error
-	if s.listener, err = comm.Unix().Listen(s.ctx, path); err != nil { // it replaces the socket of a process that was killed
+	if s.listener, err = comm.Unix().Listen(s.ctx, path); err != nil { // replaces a stale socket left by a killed process
 		return nil, fmt.Errorf("comm protocol %s: %w", name, err)
 	}
 	s.wg.Go(s.accept)
 	return s, nil
 }
 
-// accept handles the connections to the socket, each in its own goroutine.
+// accept accepts client connections and handles each in its own goroutine.
 func (s *Server) accept() {
 	for pause := time.Millisecond; ; {
 		c, err := s.listener.Accept()
 		if errors.Is(err, net.ErrClosed) || s.ctx.Err() != nil {
 			return
 		}
-		if err != nil { // too many open files: some may be closed soon
+		if err != nil { // probably out of file descriptors, so retry
 			s.logger.Warn("a process cannot connect to the plugin", "error", err)
 			pause = s.pause(pause)
 			continue
@@ -99,13 +101,13 @@ func (s *Server) accept() {
 	}
 }
 
-// pause waits, and returns how long to wait the next time.
+// pause sleeps for d and returns the next backoff delay.
 func (s *Server) pause(d time.Duration) time.Duration {
 	_ = wait.Sleep(s.ctx, d)
 	return min(2*d, time.Second)
 }
 
-// add returns false when the server is closed.
+// add tracks c. It returns false if the server is closed.
 func (s *Server) add(c io.Closer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,8 +125,8 @@ func (s *Server) remove(c io.Closer) {
 	s.ended.Notify()
 }
 
-// AwaitUnused returns when nobody uses the plugin any more, or when ctx ends. In the first case nobody can begin
-// to use it afterwards.
+// AwaitUnused blocks until the plugin has no users or ctx is done. Once it has no users,
+// new ones are refused.
 func (s *Server) AwaitUnused(ctx context.Context) {
 	for {
 		s.mu.Lock()
@@ -142,8 +144,9 @@ func (s *Server) AwaitUnused(ctx context.Context) {
 	}
 }
 
-// Close closes the socket, all listeners and all relayed connections, and then the protocol. It returns an error
-// when they do not end before ctx does. It is safe to call twice.
+// Close closes the socket, all listeners and relayed connections, and then the protocol.
+// It returns an error if ctx is done before they have closed. It is safe to call Close
+// more than once.
 func (s *Server) Close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closed = true
@@ -164,7 +167,7 @@ func (s *Server) Close(ctx context.Context) error {
 	return nil
 }
 
-// handle does what the first message of a connection asks for.
+// handle reads and serves the request on a client connection.
 func (s *Server) handle(c *net.UnixConn) error {
 	if _, _, err := (peercred.Credentials{}).ServerHandshake(c); err != nil {
 		return err
@@ -176,7 +179,7 @@ func (s *Server) handle(c *net.UnixConn) error {
 	in := newReader(c)
 	defer in.dropDescriptors()
 	if _, err := in.receive(&r); err != nil {
-		if errors.Is(err, io.EOF) { // somebody has only looked whether the plugin runs
+		if errors.Is(err, io.EOF) { // the client was only probing for the plugin
 			return nil
 		}
 		return fmt.Errorf("no request: %w", err)
@@ -190,7 +193,7 @@ func (s *Server) handle(c *net.UnixConn) error {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
-	gone := make(chan struct{}) // the other side has ended, or needs nothing more
+	gone := make(chan struct{}) // closed when the client disconnects or stops writing
 	s.wg.Go(func() {
 		_, _ = io.Copy(io.Discard, c)
 		close(gone)
@@ -212,7 +215,7 @@ func (s *Server) handle(c *net.UnixConn) error {
 	return s.answer(ctx, c, &r)
 }
 
-// answer answers a request that has a single answer.
+// answer serves a request that has a single response.
 func (s *Server) answer(ctx context.Context, c *net.UnixConn, r *Request) (err error) {
 	var a Answer
 	switch r.Operation {
@@ -236,7 +239,7 @@ func (s *Server) answer(ctx context.Context, c *net.UnixConn, r *Request) (err e
 	return send(c, &a, -1)
 }
 
-// transportFor returns the transport with the certificates of the part of the cluster that asks.
+// transportFor returns the transport configured with the requesting component's certificates.
 func (s *Server) transportFor(r *Request) (comm.Transport, error) {
 	secure := s.transport.(comm.SecureTransport)
 	if r.Security == nil {
@@ -261,5 +264,6 @@ func (s *Server) transportFor(r *Request) (comm.Transport, error) {
 	return secure.WithTLS(certificates).(comm.HeaderTransport).WithHeaders(r.Security.Headers), nil
 }
 
-// maxCertificates is how many sets of certificates are kept, so that they are not read for each connection.
+// maxCertificates is the number of certificate sets cached to avoid parsing them for each
+// connection.
 const maxCertificates = 32

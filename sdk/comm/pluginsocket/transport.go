@@ -17,16 +17,17 @@ import (
 )
 
 const (
-	infoTimeout  = 10 * time.Second      // for the plugin to say what it is, when nobody has set a limit
-	retryPause   = 50 * time.Millisecond // before the socket is tried again
-	maxHostNames = 4096                  // hosts of addresses that are remembered
-	maxDeaths    = 3                     // of the plugin during one request
+	infoTimeout  = 10 * time.Second      // default timeout for info requests
+	retryPause   = 50 * time.Millisecond // delay before retrying the socket
+	maxHostNames = 4096                  // size of the address-to-host cache
+	maxDeaths    = 3                     // plugin exits tolerated during one request
 )
 
-// Connect connects to the socket of a plugin. It waits until the plugin runs, or until ctx ends.
+// Connect connects to a plugin's socket, waiting until the plugin is running or ctx is done.
 type Connect func(ctx context.Context) (*net.UnixConn, error)
 
-// Transport makes connections by a plugin. When its process has died, everything waits for the next one.
+// Transport creates connections through a plugin. If the plugin process dies, operations
+// wait for its replacement.
 type Transport struct {
 	name     string
 	connect  Connect
@@ -41,19 +42,19 @@ var (
 	_ comm.OwnAddresses = (*Transport)(nil)
 )
 
-// NewTransport returns the transport of a plugin. name is its scheme.
+// NewTransport returns a transport for the plugin with the scheme name.
 func NewTransport(name string, connect Connect) *Transport {
 	return &Transport{name: name, connect: connect, shared: &known{hosts: map[string]string{}}}
 }
 
-// known is what the plugin has said about itself and about addresses.
+// known caches the plugin's info and its host lookups.
 type known struct {
 	mu    sync.Mutex
 	info  *Info
 	hosts map[string]string
 }
 
-// WithSecurity returns the transport with the certificates of a part of the cluster.
+// WithSecurity returns a copy of the transport that uses a cluster component's certificates.
 func (t *Transport) WithSecurity(o security.Options, role security.Role) comm.Transport {
 	secured := *t
 	secured.security, secured.role = o, role
@@ -77,7 +78,8 @@ func (t *Transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 	return answer.connection(fd)
 }
 
-// addSecurity adds the certificates to a request. Files are read each time, since they may have been renewed.
+// addSecurity adds the certificates to a request. It rereads the files each time, since
+// they may have been renewed.
 func (t *Transport) addSecurity(r *Request) error {
 	if !t.security.HasCertificates() && len(t.security.Headers) == 0 {
 		return nil
@@ -108,8 +110,8 @@ func (t *Transport) Contact(bound net.Addr) (string, error) {
 	return a.contact, nil
 }
 
-// hostTimeout is how long Host waits for the plugin. It is short since the caller may hold up the state of a worker; the address
-// itself is the answer then.
+// hostTimeout is how long Host waits for the plugin before falling back to the address
+// itself. It is short because the caller may be blocking a worker's state.
 const hostTimeout = time.Second
 
 // Host implements comm.Transport.
@@ -140,20 +142,21 @@ func (t *Transport) Host(address string) string {
 	return answer.Address
 }
 
-// Encrypted reports whether nobody on the network can read the connections. It is false when the plugin does not
-// answer.
+// Encrypted reports whether connections are protected from eavesdropping. It returns
+// false if the plugin does not respond.
 func (t *Transport) Encrypted() bool {
 	info, err := t.Info(context.Background())
 	return err == nil && info.Encrypted
 }
 
-// OwnAddresses reports whether addresses are not host:port. It is false when the plugin does not answer.
+// OwnAddresses reports whether addresses have a format other than host:port. It returns
+// false if the plugin does not respond.
 func (t *Transport) OwnAddresses() bool {
 	info, err := t.Info(context.Background())
 	return err == nil && info.OwnAddresses
 }
 
-// Info returns what the plugin says about itself.
+// Info returns the plugin's description of itself.
 func (t *Transport) Info(ctx context.Context) (Info, error) {
 	k := t.shared
 	k.mu.Lock()
@@ -178,8 +181,9 @@ func (t *Transport) Info(ctx context.Context) (Info, error) {
 	return *answer.Info, nil
 }
 
-// ask sends a request and returns the first answer, its file descriptor or -1, and the connection, which the caller
-// closes. When the process of the plugin dies meanwhile, it asks the next one.
+// ask sends a request and returns the first response, the connection, and the attached
+// file descriptor or -1. The caller must close the connection. If the plugin process dies
+// during the request, ask retries with its replacement.
 func (t *Transport) ask(ctx context.Context, r *Request) (answer *Answer, in *reader, fd int, err error) {
 	if !supported {
 		return nil, nil, -1, &comm.FatalError{Err: errUnsupported}
@@ -207,12 +211,14 @@ func (t *Transport) ask(ctx context.Context, r *Request) (answer *Answer, in *re
 	}
 }
 
-// HasEnded reports whether an error of a request means that the process of the plugin ends, or was killed.
+// HasEnded reports whether a request error indicates that the plugin process is exiting
+// or was killed.
 func HasEnded(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// exchange sends a request and waits for the first answer, until ctx ends. It closes the connection when it fails.
+// exchange sends a request and waits for the first response or until ctx is done. It
+// closes the connection on failure.
 func exchange(ctx context.Context, c *net.UnixConn, r *Request) (_ *Answer, _ *reader, fd int, err error) {
 	in := newReader(c)
 	defer func() {
@@ -234,7 +240,7 @@ func exchange(ctx context.Context, c *net.UnixConn, r *Request) (_ *Answer, _ *r
 	if fd, err = in.receive(&a); err != nil {
 		return nil, nil, -1, err
 	}
-	if !stop() { // ctx has ended meanwhile, and the connection has a deadline that has passed
+	if !stop() { // ctx is done, so the connection's deadline has expired
 		if fd >= 0 {
 			closeDescriptor(fd)
 		}
@@ -243,7 +249,8 @@ func exchange(ctx context.Context, c *net.UnixConn, r *Request) (_ *Answer, _ *r
 	return &a, in, fd, nil
 }
 
-// DialSocket connects to a socket, if a process of this user or of root listens there.
+// DialSocket connects to the socket at path and verifies that the listener runs as the
+// current user or root.
 func DialSocket(ctx context.Context, path string) (*net.UnixConn, error) {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", path)

@@ -7,8 +7,8 @@ import (
 	"net"
 )
 
-// Use says that this process needs the plugin, until the connection is closed. The connection reaches its end when
-// the process of the plugin has ended.
+// Use keeps the plugin running until the returned connection is closed. The connection
+// reaches EOF when the plugin process exits.
 func Use(ctx context.Context, path string) (io.ReadCloser, error) {
 	c, err := DialSocket(ctx, path)
 	if err != nil {
@@ -20,8 +20,8 @@ func Use(ctx context.Context, path string) (io.ReadCloser, error) {
 	return c, nil
 }
 
-// Check asks the process that serves the socket what it is. It fails when the process does not answer before ctx
-// ends.
+// Check requests info from the process serving the socket at path. It fails if the
+// process does not respond before ctx is done.
 func Check(ctx context.Context, path string) (Info, error) {
 	return NewTransport("", func(ctx context.Context) (*net.UnixConn, error) { return DialSocket(ctx, path) }).Info(ctx)
 }

@@ -1,4 +1,4 @@
-// Package transports has the protocols that every part of a cluster can use.
+// Package transports provides the protocols available to every cluster component.
 package transports
 
 import (
@@ -9,13 +9,13 @@ import (
 	"github.com/gdask/gdask/sdk/comm/websocket"
 )
 
-// Builtin returns the transports that every part of a cluster has: tcp, which is the default, unix, tls, ws
-// and wss.
+// Builtin returns the built-in transports: tcp (the default), unix, tls, ws and wss.
 func Builtin() []comm.Transport {
 	return []comm.Transport{comm.TCP(), comm.Unix(), comm.TLS(), websocket.WS(), websocket.WSS()}
 }
 
-// Default returns the set of the builtin transports, and of the comm plugins that run on this machine. It starts no plugin.
+// Default returns a set of the built-in transports and the comm plugins running on this
+// machine. It does not start any plugins.
 func Default() (*comm.Set, error) {
 	set, err := comm.NewSet(Builtin()...)
 	if err != nil {

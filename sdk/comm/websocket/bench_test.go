@@ -9,7 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/comm/websocket"
 )
 
-// BenchmarkTransports compares what clients send by websocket with tcp. Servers send faster, since they do not mask.
+// BenchmarkTransports compares client-to-server throughput over WebSocket and TCP.
+// Servers send faster, since they do not mask.
 func BenchmarkTransports(b *testing.B) {
 	certificates := temporary(b)
 	for _, t := range []comm.Transport{comm.TCP(), websocket.WS(), comm.TLS().WithTLS(certificates), websocket.WSS().WithTLS(certificates)} {

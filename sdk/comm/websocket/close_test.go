@@ -7,7 +7,7 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// whileWriting calls a function during each write.
+// whileWriting invokes a callback during each write.
 type whileWriting struct {
 	net.Conn
 	call func()
@@ -18,7 +18,7 @@ func (w *whileWriting) Write(p []byte) (int, error) {
 	return w.Conn.Write(p)
 }
 
-// The second call closes the connection while the first one tells the peer.
+// The second Close closes the connection while the first is sending the close frame.
 func TestTheFirstOfTwoClosesSucceeds(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -22,7 +22,7 @@ func TestWSSConformance(t *testing.T) {
 	conformance.Transport(t, func(*testing.T) (comm.Transport, string) { return websocket.WSS().WithTLS(certificates), "127.0.0.1:0" })
 }
 
-// temporary returns new certificates.
+// temporary returns freshly generated certificates.
 func temporary(t testing.TB) *security.TLS {
 	t.Helper()
 	o, err := security.Temporary()

@@ -15,15 +15,17 @@ import (
 )
 
 const (
-	// pingInterval is the time between two pings of a server. Proxies close connections that are silent for a minute.
+	// pingInterval is the interval between server pings. Proxies close connections that
+	// are idle for a minute.
 	pingInterval = 30 * time.Second
-	// closeTimeout bounds the farewell to a peer that does not read.
+	// closeTimeout limits how long sending the close frame may block on a peer that is
+	// not reading.
 	closeTimeout = time.Second
 )
 
-// conn carries bytes as the payload of a websocket's binary messages.
+// conn carries a byte stream in WebSocket binary messages.
 type conn struct {
-	net.Conn // below: TCP or TLS
+	net.Conn // underlying TCP or TLS connection
 	remote   net.Addr
 
 	readMu sync.Mutex // held during a read
@@ -32,25 +34,27 @@ type conn struct {
 
 	mu       sync.Mutex // guards the fields below
 	closed   bool
-	replying bool     // a control frame is being sent
-	unsent   *control // the next one; nil if there is none
+	replying bool     // whether a control frame is being sent
+	unsent   *control // next control frame to send, if any
 	pings    *time.Timer
-	controls sync.WaitGroup // the goroutine that sends a control frame
+	controls sync.WaitGroup // goroutine that sends control frames
 }
 
-// newConn returns a connection after the handshake. buffered has bytes that came with the handshake, and may be nil.
+// newConn wraps a connection that has completed the handshake. buffered, if not nil,
+// holds bytes read past the handshake.
 func newConn(nc net.Conn, buffered *bufio.Reader, side ws.State) *conn {
 	c := &conn{Conn: nc, remote: nc.RemoteAddr()}
 	c.in = frameReader{src: nc, state: side, onControl: c.answer, buf: make([]byte, readBuffer)}
 	if buffered != nil && buffered.Buffered() > 0 {
-		early, _ := buffered.Peek(buffered.Buffered()) // cannot fail: it reads nothing
+		early, _ := buffered.Peek(buffered.Buffered()) // cannot fail, since it does no I/O
 		c.in.src = &earlyReader{early: *bytes.NewReader(bytes.Clone(early)), next: nc}
 	}
 	c.out = frameWriter{dst: nc, masks: side.ClientSide()}
 	return c
 }
 
-// earlyReader reads what came with the handshake, and then the connection.
+// earlyReader returns the bytes buffered during the handshake and then reads from the
+// connection.
 type earlyReader struct {
 	early bytes.Reader
 	next  io.Reader
@@ -63,11 +67,12 @@ func (r *earlyReader) Read(p []byte) (int, error) {
 	return r.next.Read(p)
 }
 
-// RemoteAddr implements net.Conn. It is no *net.TCPAddr when a proxy has forwarded the request.
+// RemoteAddr implements net.Conn. The result is not a *net.TCPAddr if a proxy forwarded
+// the request.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
-// PeerAuthenticated implements security.AuthenticatedConn: the connection below knows the peer, unless there is
-// a proxy between.
+// PeerAuthenticated implements security.AuthenticatedConn. It defers to the underlying
+// connection, and returns false if the peer is behind a proxy.
 func (c *conn) PeerAuthenticated() bool {
 	_, byProxy := c.remote.(forwarded)
 	return !byProxy && security.IsAuthenticated(c.Conn)
@@ -100,7 +105,7 @@ func (c *conn) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// sendPings sends pings until the connection closes.
+// sendPings sends pings until the connection is closed.
 func (c *conn) sendPings() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,21 +118,22 @@ func (c *conn) sendPings() {
 	})
 }
 
-// answer handles a control frame of the peer.
+// answer handles a control frame from the peer.
 func (c *conn) answer(op ws.OpCode, payload []byte) {
 	if op == ws.OpPing {
 		c.sendControl(ws.OpPong, bytes.Clone(payload))
 	}
 }
 
-// control is a ping or its answer.
+// control is a ping or pong frame.
 type control struct {
 	op      ws.OpCode
 	payload []byte
 }
 
-// sendControl sends a control frame and does not wait for it, since the peer may not read at present. While another one is being
-// sent, only the last answer is kept: a peer may get one to several pings.
+// sendControl queues a control frame without blocking, since the peer may not be reading.
+// While another frame is being sent, only the latest pong is kept, as one pong may
+// acknowledge several pings.
 func (c *conn) sendControl(op ws.OpCode, payload []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,9 +164,9 @@ func (c *conn) writeControls() {
 func (c *conn) writeControl(f *control) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	if c.out.left == 0 { // otherwise a write has failed inside of a frame
+	if c.out.left == 0 { // otherwise a write failed mid-frame
 		c.out.add(f.op, f.payload)
-		_ = c.out.flush() // the next write fails as well
+		_ = c.out.flush() // the next write reports the error
 	}
 }
 
@@ -173,7 +179,7 @@ func (c *conn) Close() error {
 		c.pings.Stop()
 	}
 	c.mu.Unlock()
-	if first && c.out.mu.TryLock() { // else a write is under way, which the end of the connection interrupts
+	if first && c.out.mu.TryLock() { // otherwise a write is in progress, and closing interrupts it
 		if c.out.left == 0 {
 			_ = c.Conn.SetWriteDeadline(time.Now().Add(closeTimeout))
 			c.out.add(ws.OpClose, ws.NewCloseFrameBody(ws.StatusNormalClosure, ""))
@@ -182,7 +188,7 @@ func (c *conn) Close() error {
 		c.out.mu.Unlock()
 	}
 	err := c.Conn.Close()
-	if first && errors.Is(err, net.ErrClosed) { // by another call of Close
+	if first && errors.Is(err, net.ErrClosed) { // closed by a concurrent Close
 		err = nil
 	}
 	c.controls.Wait()

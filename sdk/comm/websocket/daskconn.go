@@ -10,32 +10,35 @@ import (
 )
 
 const (
-	// maxMessage is the largest binary message that a Dask peer may send: Dask's own limit.
+	// maxMessage is the largest binary message accepted from a Dask peer. It matches
+	// Dask's own limit.
 	maxMessage = 10_000_000_000
-	// maxGreeting is the same for the first message, since nobody knows yet who the peer is.
+	// maxGreeting is the limit for the first message, which arrives before the peer is
+	// authenticated.
 	maxGreeting = 64 << 10
-	// maxFrames is how many frames a message of Dask may have.
+	// maxFrames is the maximum number of frames in a Dask message.
 	maxFrames = 1 << 20
-	// allocationStep is how much memory is allocated before the bytes for it arrive.
+	// allocationStep limits how much memory is allocated ahead of the data.
 	allocationStep = 64 << 20
-	// joinBytes is the size below which a frame is sent together with its neighbours.
+	// joinBytes is the size below which frames are batched into one write.
 	joinBytes = 16 << 10
-	// flushBytes is how much is collected of them.
+	// flushBytes is the batch size at which those frames are flushed.
 	flushBytes = 64 << 10
 )
 
-// daskConn is a connection to a Dask peer. It has the bytes that Dask sends by tcp: 8 bytes for the size of the
-// leading region of a message, 8 for the number of frames, 8 for the length of each, and the frames. By websocket
-// Dask sends the number of frames as a binary message, and then each frame as another one.
+// daskConn is a connection to a Dask peer. It presents the byte stream that Dask would
+// send over TCP: the size of a message's leading region, the frame count and each frame's
+// length as 8-byte integers, followed by the frames. Over WebSocket, Dask instead sends
+// the frame count and then each frame as separate binary messages.
 type daskConn struct {
 	*conn
 
-	received  [][]byte // what is left of the message that is being read
-	limit     int64    // bytes of a binary message
-	readError error    // of a message that has arrived in part
+	received  [][]byte // unread remainder of the current message
+	limit     int64    // maximum binary message size in bytes
+	readError error    // sticky error after a partially received message
 
 	sending    messageHead
-	writeError error // of a message that was sent in part
+	writeError error // sticky error after a partially sent message
 }
 
 func newDaskConn(c *conn) *daskConn { return &daskConn{conn: c, limit: maxGreeting} }
@@ -52,14 +55,15 @@ func (c *daskConn) Read(p []byte) (int, error) {
 	n := copy(p, c.received[0])
 	c.received[0] = c.received[0][n:]
 	for len(c.received) > 0 && len(c.received[0]) == 0 {
-		c.received[0] = nil // nobody needs its memory any more
+		c.received[0] = nil // release the frame's memory
 		c.received = c.received[1:]
 	}
 	return n, nil
 }
 
-// readMessage reads a whole message, because the length of its last frame comes first. Only while nothing
-// of it has arrived can a read that failed with a timeout be repeated.
+// readMessage reads an entire message, since all frame lengths must be returned before
+// the first frame. A read that times out can be retried only if no part of the message
+// has arrived.
 func (c *daskConn) readMessage() error {
 	if c.readError != nil {
 		return c.readError
@@ -74,7 +78,7 @@ func (c *daskConn) readMessage() error {
 	return c.readError
 }
 
-// readFrames reads a message whose first header has been read.
+// readFrames reads a Dask message after its first WebSocket header has been read.
 func (c *daskConn) readFrames() ([][]byte, error) {
 	count, err := c.readBinary(8)
 	if err != nil {
@@ -105,7 +109,7 @@ func (c *daskConn) readFrames() ([][]byte, error) {
 	return frames, nil
 }
 
-// readBinary reads a binary message whose first header has been read.
+// readBinary reads a binary message after its first header has been read.
 func (c *daskConn) readBinary(limit int64) ([]byte, error) {
 	var b []byte
 	for {
@@ -131,7 +135,7 @@ func (c *daskConn) readBinary(limit int64) ([]byte, error) {
 	}
 }
 
-// Write implements net.Conn. Messages may come in pieces of any size.
+// Write implements net.Conn. A message may be split across any number of writes.
 func (c *daskConn) Write(p []byte) (int, error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
@@ -147,7 +151,7 @@ func (c *daskConn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// writePiece sends the beginning of p and returns the rest.
+// writePiece sends a prefix of p and returns the rest.
 func (c *daskConn) writePiece(p []byte) ([]byte, error) {
 	if c.out.left > 0 {
 		n, err := c.out.writePayload(p)
@@ -164,7 +168,8 @@ func (c *daskConn) writePiece(p []byte) ([]byte, error) {
 	return c.beginFrames(p)
 }
 
-// beginFrames sends the next frames of the message that are small and whole in p, and begins the one after them.
+// beginFrames batches the next frames that are small and fully contained in p, and then
+// starts the following frame.
 func (c *daskConn) beginFrames(p []byte) ([]byte, error) {
 	for len(c.sending.lengths) > 0 {
 		n := c.sending.lengths[0]
@@ -184,15 +189,16 @@ func (c *daskConn) beginFrames(p []byte) ([]byte, error) {
 	return p, nil
 }
 
-// messageHead collects what comes before the frames of a message.
+// messageHead accumulates the header that precedes a message's frames.
 type messageHead struct {
 	bytes   []byte
-	lengths []int // of the frames that are still to be sent
+	lengths []int // lengths of the frames not yet sent
 }
 
 var errHead = errors.New("comm: websocket: what is sent is not a message of Dask's protocol")
 
-// read takes bytes from p until the head is complete, and returns the rest. lengths is set then.
+// read consumes header bytes from p and returns the rest. It sets lengths once the header
+// is complete.
 func (h *messageHead) read(p []byte) ([]byte, error) {
 	p = h.take(p, 16)
 	if len(h.bytes) < 16 {

@@ -16,7 +16,8 @@ import (
 	"github.com/gdask/gdask/sdk/comm/websocket"
 )
 
-// connectDask returns a websocket as a Dask peer opens it, and the connection that the transport has accepted.
+// connectDask opens a WebSocket the way a Dask peer does, and returns it along with the
+// connection accepted by the transport.
 func connectDask(t *testing.T) (dask io.ReadWriteCloser, accepted net.Conn) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -39,7 +40,7 @@ func connectDask(t *testing.T) (dask io.ReadWriteCloser, accepted net.Conn) {
 	return dask, accepted
 }
 
-// daskMessage returns a message as Dask sends it by tcp, and its frames.
+// daskMessage returns a message in Dask's TCP encoding, and its frames.
 func daskMessage(sizes ...int) (tcp []byte, frames [][]byte) {
 	head := binary.LittleEndian.AppendUint64(make([]byte, 8), uint64(len(sizes)))
 	for i, n := range sizes {
@@ -53,7 +54,7 @@ func daskMessage(sizes ...int) (tcp []byte, frames [][]byte) {
 func TestDaskPeersGetEachFrameAsAMessage(t *testing.T) {
 	dask, accepted := connectDask(t)
 	tcp, frames := daskMessage(10, 0, 100_000, 3, 20_000, 0)
-	for _, piece := range []int{len(tcp), 1, 7, 70_000} { // bytes of one write
+	for _, piece := range []int{len(tcp), 1, 7, 70_000} { // bytes per write
 		go func() {
 			for rest := tcp; len(rest) > 0; {
 				n := min(piece, len(rest))
@@ -75,13 +76,13 @@ func TestDaskPeersGetEachFrameAsAMessage(t *testing.T) {
 
 func TestMessagesOfDaskPeersAreReadAsBytes(t *testing.T) {
 	dask, accepted := connectDask(t)
-	for _, sizes := range [][]int{{60}, {10, 0, 100_000, 3}} { // the first one must be small
+	for _, sizes := range [][]int{{60}, {10, 0, 100_000, 3}} { // the first message must be small
 		tcp, frames := daskMessage(sizes...)
 		go func() {
 			_ = wsutil.WriteClientBinary(dask, binary.LittleEndian.AppendUint64(nil, uint64(len(frames))))
 			_ = wsutil.WriteClientMessage(dask, ws.OpPing, []byte("between"))
 			for _, f := range frames {
-				half := len(f) / 2 // proxies may divide a message
+				half := len(f) / 2 // proxies may fragment a message
 				_ = ws.WriteFrame(dask, ws.MaskFrame(ws.NewFrame(ws.OpBinary, false, f[:half])))
 				_ = ws.WriteFrame(dask, ws.MaskFrame(ws.NewFrame(ws.OpContinuation, true, f[half:])))
 			}
@@ -106,7 +107,7 @@ func TestWhatIsNotDasksProtocolIsRefused(t *testing.T) {
 		{[][]byte{[]byte("hello")}, "does not speak Dask's protocol"},
 		{[][]byte{make([]byte, 8)}, "0 frames"},
 		{[][]byte{bytes.Repeat([]byte{255}, 8)}, "1 to 1048576"},
-		{[][]byte{{1, 0, 0, 0, 0, 0, 0, 0}, make([]byte, 100_000)}, "the limit is 65536"}, // before the peer is known
+		{[][]byte{{1, 0, 0, 0, 0, 0, 0, 0}, make([]byte, 100_000)}, "the limit is 65536"}, // limit before authentication
 	} {
 		dask, accepted := connectDask(t)
 		for _, m := range c.messages {
@@ -114,7 +115,7 @@ func TestWhatIsNotDasksProtocolIsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for range 2 { // the error stays
+		for range 2 { // the error is sticky
 			if n, err := accepted.Read(make([]byte, 100)); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%d bytes, %v; want an error with %q", n, err, c.want)
 			}

@@ -1,7 +1,8 @@
-// Package websocket has the transports of the schemes ws and wss. Their connections begin as requests
-// of HTTP, so that they pass proxies and can share a port with web pages.
+// Package websocket implements the ws and wss transports. Their connections start as HTTP
+// requests, so they can pass through proxies and share a port with a web server.
 //
-// Two gdask peers agree on the subprotocol "gdask": the bytes of the connection are the payload
-// of binary messages, and it means nothing where a message ends. Peers without it are Dask's, which send
-// the number of frames of a message, and then each frame, as binary messages of their own.
+// Two gdask peers negotiate the "gdask" subprotocol, in which the byte stream is carried
+// in binary messages and message boundaries have no meaning. Any other peer is assumed to
+// be Dask, which sends a message's frame count and then each frame as separate binary
+// messages.
 package websocket

@@ -10,28 +10,30 @@ import (
 )
 
 const (
-	// readBuffer is the size of a connection's buffer, from which headers are read. Larger payloads pass it by.
+	// readBuffer is the size of the per-connection buffer for reading headers. Larger
+	// payloads bypass it.
 	readBuffer = 4 << 10
-	// writeBuffer is the size of the buffers in which header and payload are joined, and payload is masked.
+	// writeBuffer is the size of the buffers used to join header and payload and to apply
+	// the mask.
 	writeBuffer = 256 << 10
 )
 
-// frameReader reads the payload of data frames. It handles the control frames between them.
+// frameReader reads the payload of data frames and handles any control frames between them.
 type frameReader struct {
 	src       io.Reader
-	state     ws.State // which side this is, and whether a message is incomplete
+	state     ws.State // client or server side, and fragmentation state
 	onControl func(ws.OpCode, []byte)
 
-	buf     []byte // buf[r:w] was received and not used yet
+	buf     []byte // buf[r:w] holds unconsumed data
 	r, w    int
-	header  ws.Header // of the present frame
-	left    int64     // payload of the present frame that was not read yet
-	offset  int       // of the next byte in the mask
+	header  ws.Header // header of the current frame
+	left    int64     // unread payload bytes in the current frame
+	offset  int       // mask offset of the next byte
 	parser  bytes.Reader
 	scratch [ws.MaxHeaderSize]byte
 }
 
-// nextFrame reads up to the payload of the next data frame. When it fails with a timeout, it can be called again.
+// nextFrame advances to the payload of the next data frame. It can be retried after a timeout.
 func (f *frameReader) nextFrame() error {
 	for {
 		h, err := f.readHeader()
@@ -59,7 +61,7 @@ func (f *frameReader) nextFrame() error {
 	}
 }
 
-// readHeader reads the header of a frame. The payload of a control frame is in the buffer then.
+// readHeader reads a frame header. For a control frame, it also buffers the payload.
 func (f *frameReader) readHeader() (ws.Header, error) {
 	for {
 		f.parser.Reset(f.buf[f.r:f.w])
@@ -85,7 +87,7 @@ func (f *frameReader) readHeader() (ws.Header, error) {
 	}
 }
 
-// fill reads more into the buffer, which has room for any header and control frame.
+// fill reads more data into the buffer, which is large enough for any header or control frame.
 func (f *frameReader) fill() error {
 	if f.r > 0 {
 		f.w = copy(f.buf, f.buf[f.r:f.w])
@@ -94,12 +96,12 @@ func (f *frameReader) fill() error {
 	n, err := f.src.Read(f.buf[f.w:])
 	f.w += n
 	if n > 0 {
-		return nil // an error comes again
+		return nil // any error recurs on the next read
 	}
 	return err
 }
 
-// readPayload reads what is left of the present frame, or as much of it as p holds.
+// readPayload reads up to len(p) bytes of the current frame's payload.
 func (f *frameReader) readPayload(p []byte) (n int, err error) {
 	p = p[:min(int64(len(p)), f.left)]
 	if f.r == f.w && len(p) < len(f.buf) {
@@ -111,7 +113,7 @@ func (f *frameReader) readPayload(p []byte) (n int, err error) {
 		n = copy(p, f.buf[f.r:f.w])
 		f.r += n
 	} else if n, err = f.src.Read(p); n > 0 {
-		err = nil // an error comes again
+		err = nil // any error recurs on the next read
 	}
 	if f.header.Masked {
 		ws.Cipher(p[:n], f.header.Mask, f.offset)
@@ -121,7 +123,7 @@ func (f *frameReader) readPayload(p []byte) (n int, err error) {
 	return n, f.cut(err)
 }
 
-// cut returns the error of a connection that ended inside of a frame.
+// cut converts an EOF in the middle of a frame to io.ErrUnexpectedEOF.
 func (f *frameReader) cut(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
@@ -129,27 +131,27 @@ func (f *frameReader) cut(err error) error {
 	return err
 }
 
-// closedReader is the source after the peer has said that nothing more comes.
+// closedReader replaces the source after the peer sends a close frame.
 type closedReader struct{}
 
 func (closedReader) Read([]byte) (int, error) { return 0, io.EOF }
 
-// frameWriter writes frames. A write that fails with a timeout can be continued, as with any net.Conn: the
-// payload that the present frame still needs is then taken from the next write.
+// frameWriter writes frames. As with any net.Conn, writing can resume after a timeout:
+// the next write supplies the rest of the current frame's payload.
 type frameWriter struct {
 	dst   io.Writer
-	masks bool // this is the client's side
+	masks bool // true on the client side
 
 	mu     sync.Mutex // held during a write
-	head   []byte     // is sent before more payload
-	left   int64      // payload that the present frame still needs
+	head   []byte     // pending bytes to send before any more payload
+	left   int64      // payload bytes still needed for the current frame
 	mask   [4]byte
-	offset int // of the next byte in the mask
+	offset int // mask offset of the next byte
 }
 
 var buffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBuffer); return &b }}
 
-// begin begins a frame.
+// begin starts a frame.
 func (w *frameWriter) begin(op ws.OpCode, length int) {
 	h := ws.Header{Fin: true, OpCode: op, Length: int64(length), Masked: w.masks}
 	if w.masks {
@@ -159,7 +161,7 @@ func (w *frameWriter) begin(op ws.OpCode, length int) {
 	_ = ws.WriteHeader((*appender)(&w.head), h) // an appender never fails
 }
 
-// add prepares a whole frame to be sent by flush, or before more payload.
+// add queues a complete frame, to be sent by flush or ahead of the next payload.
 func (w *frameWriter) add(op ws.OpCode, payload []byte) {
 	w.begin(op, len(payload))
 	at := len(w.head)
@@ -170,7 +172,7 @@ func (w *frameWriter) add(op ws.OpCode, payload []byte) {
 	w.left = 0
 }
 
-// flush sends what add has prepared.
+// flush sends the queued frames.
 func (w *frameWriter) flush() error {
 	if len(w.head) == 0 {
 		return nil
@@ -182,7 +184,7 @@ func (w *frameWriter) flush() error {
 
 func (w *frameWriter) dropHead(n int) { w.head = w.head[:copy(w.head, w.head[n:])] }
 
-// writePayload sends payload of the present frame, as much of p as belongs to it.
+// writePayload sends as much of p as belongs to the current frame.
 func (w *frameWriter) writePayload(p []byte) (n int, err error) {
 	p = p[:min(int64(len(p)), w.left)]
 	for n < len(p) && err == nil {
@@ -198,7 +200,8 @@ func (w *frameWriter) writePayload(p []byte) (n int, err error) {
 	return n, err
 }
 
-// writeJoined sends the head with the beginning of p in one piece, and returns how much of p was sent.
+// writeJoined sends head and a prefix of p in a single write, and returns how many bytes
+// of p were sent.
 func (w *frameWriter) writeJoined(p []byte) (int, error) {
 	buffer := buffers.Get().(*[]byte)
 	defer buffers.Put(buffer)

@@ -15,9 +15,9 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// listener accepts websockets, and serves pages at the same port.
+// listener accepts WebSocket connections and serves regular HTTP on the same port.
 type listener struct {
-	net.Listener // below
+	net.Listener // underlying listener
 	encrypted    bool
 	server       *http.Server
 	pages        atomic.Pointer[http.Handler]
@@ -25,8 +25,8 @@ type listener struct {
 
 	closeOnce sync.Once
 	closed    chan struct{}
-	served    chan struct{} // closed when the server has ended
-	err       error         // that ended it
+	served    chan struct{} // closed once the server has stopped
+	err       error         // error that stopped the server
 }
 
 func newListener() *listener {
@@ -35,8 +35,9 @@ func newListener() *listener {
 	return l
 }
 
-// admitBrowsers returns the certificates for the listener below. Once there are pages, browsers without a certificate may
-// read them. ServeHTTP still asks those for one who want a connection.
+// admitBrowsers returns the TLS configuration for the underlying listener. Once a page
+// handler is set, client certificates become optional so that browsers can connect.
+// ServeHTTP still requires one to open a protocol connection.
 func (l *listener) admitBrowsers(certificates *security.TLS) *security.TLS {
 	l.encrypted = true
 	if certificates.Check() != nil {
@@ -60,7 +61,7 @@ func (l *listener) admitBrowsers(certificates *security.TLS) *security.TLS {
 	return &changed
 }
 
-// serve handles requests until the listener below is closed.
+// serve handles requests until the underlying listener is closed.
 func (l *listener) serve() {
 	defer close(l.served)
 	l.err = l.server.Serve(httpListener{l.Listener})
@@ -114,7 +115,7 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	nc, buffered, handshake, err := upgrader.Upgrade(r, w)
 	if err != nil {
 		if nc != nil {
-			_ = nc.Close() // the answer with the error has been sent
+			_ = nc.Close() // Upgrade has already sent the error response
 		}
 		return
 	}
@@ -126,13 +127,14 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	l.hand(c, handshake.Protocol == subprotocol)
 }
 
-// hasCertificate reports whether the sender of a request has shown a certificate that the listener below trusts.
+// hasCertificate reports whether the client presented a certificate trusted by the
+// underlying listener.
 func hasCertificate(r *http.Request) bool {
 	c, ok := withoutCheck(httpserver.Conn(r)).(interface{ ConnectionState() tls.ConnectionState })
 	return ok && len(c.ConnectionState().VerifiedChains) > 0
 }
 
-// hand gives a connection to Accept.
+// hand passes a connection to Accept.
 func (l *listener) hand(c *conn, gdask bool) {
 	var nc net.Conn = c
 	if !gdask {
@@ -145,8 +147,8 @@ func (l *listener) hand(c *conn, gdask bool) {
 	}
 }
 
-// forwarded is the address of a peer that a proxy has connected. It is no *net.TCPAddr, so that nobody takes
-// the user of the proxy for that of the peer.
+// forwarded is the address of a peer behind a proxy. It is deliberately not a
+// *net.TCPAddr, so that the proxy's user is never mistaken for the peer's.
 type forwarded struct{ peer, proxy string }
 
 // Network implements net.Addr.

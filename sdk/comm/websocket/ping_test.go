@@ -7,19 +7,19 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// A ping that comes while another one is being answered gets an answer, too, or the one after it.
+// If pings arrive while a pong is being sent, the latest one must still get a pong.
 func TestTheLastPingIsAnswered(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
 	c := newConn(near, nil, ws.StateServerSide)
 	c.answer(ws.OpPing, []byte("1"))
-	if _, err := far.Read(make([]byte, 1)); err != nil { // the first answer is being sent
+	if _, err := far.Read(make([]byte, 1)); err != nil { // the first pong is now in progress
 		t.Fatal(err)
 	}
 	c.answer(ws.OpPing, []byte("2"))
 	c.answer(ws.OpPing, []byte("3"))
 	c.sendControl(ws.OpPing, nil)
-	rest := make([]byte, 5) // the header and the text of an answer take three bytes
+	rest := make([]byte, 5) // each pong is three bytes, including its header
 	for n := 0; n < len(rest); {
 		m, err := far.Read(rest[n:])
 		if err != nil {

@@ -8,8 +8,9 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// httpConn is a connection on which the peer must speak HTTP at first. Other schedulers and clients of Dask's
-// protocol do not, and would wait for each other.
+// httpConn is a connection whose peer must start by speaking HTTP. Schedulers and clients
+// that use Dask's protocol over another transport do not, and without this check both
+// sides would hang.
 type httpConn struct {
 	net.Conn
 	check func(first []byte) error // nil after the first read
@@ -27,7 +28,7 @@ func (c *httpConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// withoutCheck returns the connection below an httpConn, for use after the handshake.
+// withoutCheck unwraps an httpConn for use after the handshake.
 func withoutCheck(nc net.Conn) net.Conn {
 	if c, ok := nc.(*httpConn); ok {
 		return c.Conn
@@ -35,7 +36,7 @@ func withoutCheck(nc net.Conn) net.Conn {
 	return nc
 }
 
-// expectAnswer lets the handshake fail at once when the server does not answer by HTTP.
+// expectAnswer makes the handshake fail immediately if the server's response is not HTTP.
 func expectAnswer(nc net.Conn) net.Conn {
 	return &httpConn{nc, func(first []byte) error {
 		const version = "HTTP/"
@@ -46,7 +47,7 @@ func expectAnswer(nc net.Conn) net.Conn {
 	}}
 }
 
-// beginsRequest reports whether bytes can be the beginning of a request, which is a method such as GET.
+// beginsRequest reports whether first could be the start of an HTTP method such as GET.
 func beginsRequest(first []byte) bool {
 	for _, b := range first[:min(len(first), len("GET"))] {
 		if b < 'A' || b > 'Z' {
@@ -56,7 +57,8 @@ func beginsRequest(first []byte) bool {
 	return true
 }
 
-// httpListener tells peers that do not speak HTTP so. A server of package http would wait for the end of their line.
+// httpListener immediately rejects peers that do not speak HTTP. An http.Server would
+// wait for a complete request line.
 type httpListener struct{ net.Listener }
 
 // Accept implements net.Listener.

@@ -17,32 +17,33 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// subprotocol is the one that gdask peers agree on.
+// subprotocol is the WebSocket subprotocol that gdask peers negotiate.
 const subprotocol = "gdask"
 
-// WS is the transport of scheme "ws": no encryption, no authentication. Its addresses are those of tcp. To dial,
-// they may also have no port, which is port 80, and a path, for proxies that know a cluster by it.
+// WS returns the transport for the "ws" scheme, which provides no encryption or
+// authentication. It uses the same addresses as tcp. When dialing, the port defaults to
+// 80, and the address may include a path for proxies that route by path.
 func WS() comm.Transport { return &transport{Transport: comm.TCP(), scheme: "ws", port: 80} }
 
-// WSS is the transport of scheme "wss": [WS] with the encryption and the certificates of tls. Port 443 is
-// the default to dial.
+// WSS returns the transport for the "wss" scheme, which is [WS] with the encryption and
+// certificates of tls. When dialing, the port defaults to 443.
 func WSS() comm.SecureTransport {
 	return &secureTransport{transport{Transport: comm.TLS(), scheme: "wss", port: 443}}
 }
 
-// transport makes websockets of the connections of another transport.
+// transport layers WebSockets over another transport.
 type transport struct {
-	comm.Transport // of the connections below
+	comm.Transport // underlying transport
 	scheme         string
-	port           int // when an address to dial has none
+	port           int // default port for dialing
 	headers        http.Header
 	certificates   *security.TLS // nil for ws
 }
 
-// secureTransport is a transport above tls.
+// secureTransport is a transport layered over tls.
 type secureTransport struct{ transport }
 
-// Encrypted says that the transport may be used where encryption is required.
+// Encrypted returns true, so the transport can be used when encryption is required.
 func (*secureTransport) Encrypted() bool { return true }
 
 // WithTLS implements comm.SecureTransport.
@@ -96,7 +97,7 @@ func (t *transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 		WrapConn:      expectAnswer,
 		OnStatusError: func(_ int, _ []byte, answer io.Reader) { refusal = readRefusal(answer) },
 	}
-	// The scheme is ws in any case: the connection below has encryption already if there is any.
+	// Always use the ws scheme, since the underlying connection provides any encryption.
 	nc, early, handshake, err := d.Dial(ctx, "ws://"+host+"/"+path)
 	if err != nil {
 		return nil, t.dialError(address, refusal, err)
@@ -111,21 +112,22 @@ func (t *transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 	return newDaskConn(c), nil
 }
 
-// maxRefusal is how many bytes count of the text with which a server refuses a connection.
+// maxRefusal limits how many bytes of an error response body are read.
 const maxRefusal = 1 << 10
 
-// readRefusal returns the text of an answer.
+// readRefusal returns the body of an error response.
 func readRefusal(answer io.Reader) string {
 	r, err := http.ReadResponse(bufio.NewReader(answer), nil)
 	if err != nil {
 		return ""
 	}
 	defer func() { _ = r.Body.Close() }()
-	text, _ := io.ReadAll(io.LimitReader(r.Body, maxRefusal)) // a part is better than nothing
+	text, _ := io.ReadAll(io.LimitReader(r.Body, maxRefusal)) // a partial body is still useful
 	return strings.TrimSpace(string(text))
 }
 
-// dialError explains why a server has not opened a websocket. Another attempt helps only when a proxy did not reach it.
+// dialError explains why a server rejected the WebSocket upgrade. Only errors suggesting
+// that a proxy could not reach the server are retried.
 func (t *transport) dialError(address, refusal string, err error) error {
 	var status ws.StatusError
 	switch {
@@ -144,7 +146,8 @@ func (t *transport) dialError(address, refusal string, err error) error {
 	return err
 }
 
-// Resolve implements comm.Transport. The name of a host stays in an address with a path, since a proxy needs it.
+// Resolve implements comm.Transport. If the address has a path, the host name is
+// preserved, since the proxy needs it.
 func (t *transport) Resolve(ctx context.Context, address string) (string, error) {
 	host, _, hasPath := strings.Cut(address, "/")
 	name, port, err := comm.SplitHostPort(host, t.port)

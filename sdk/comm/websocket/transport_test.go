@@ -118,7 +118,7 @@ func TestServersWithoutWebsockets(t *testing.T) {
 	go func() {
 		if c, err := binary.Accept(); err == nil {
 			defer c.Close()
-			_, _ = c.Write([]byte("\x3a\x00\x00")) // as schedulers greet by tcp
+			_, _ = c.Write([]byte("\x3a\x00\x00")) // mimic a TCP scheduler's greeting
 			_, _ = io.Copy(io.Discard, c)
 		}
 	}()
@@ -142,7 +142,7 @@ func TestPeersThatDoNotSpeakHTTPAreToldAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.Write([]byte("O\x00\x00")); err != nil { // the size of a greeting may look like a letter
+	if _, err := c.Write([]byte("O\x00\x00")); err != nil { // a greeting's length prefix can look like a letter
 		t.Fatal(err)
 	}
 	if answer, err := io.ReadAll(c); err != nil || !strings.HasPrefix(string(answer), "HTTP/1.1 400") {

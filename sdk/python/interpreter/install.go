@@ -14,8 +14,10 @@ import (
 	"strings"
 )
 
-// Plugin returns what to execute for a plugin in Python: the function main of a module, whose packages it writes below dir. The interpreter is
-// that of [Find], in the environment that it has when its user starts it: a wrapper script may load modules, for instance.
+// Plugin installs packages under dir and returns the command that runs a Python plugin by
+// calling main in module. It uses the interpreter chosen by [Find], with the same
+// environment as when the user starts it, including anything set by a wrapper script that
+// loads environment modules.
 func Plugin(ctx context.Context, named, key string, env []string, dir, module string, packages map[string]fs.FS) (path string, args []string, err error) {
 	i, err := find(ctx, named, key, env)
 	if err != nil {
@@ -29,10 +31,10 @@ func Plugin(ctx context.Context, named, key string, env []string, dir, module st
 	if err := os.WriteFile(launcher, []byte(launcherText(i)), 0o600); err != nil {
 		return "", nil, fmt.Errorf("no place for what starts Python: %w", err)
 	}
-	return "/bin/sh", []string{launcher, script}, nil // the directory may forbid to execute files
+	return "/bin/sh", []string{launcher, script}, nil // the directory may be mounted noexec
 }
 
-// launcherText is a shell script that starts an interpreter with its variables.
+// launcherText returns a shell script that starts an interpreter with its environment variables.
 func launcherText(i found) string {
 	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 	var text strings.Builder
@@ -42,27 +44,30 @@ func launcherText(i found) string {
 	return text.String() + "exec " + quote(i.path) + ` "$@"` + "\n"
 }
 
-// variableName is what shells accept as the name of a variable.
+// variableName matches valid shell variable names.
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// changedVariables returns what the environment of an interpreter, as JSON, has beyond the one in which it was started.
+// changedVariables returns the variables in after, an interpreter's environment as JSON,
+// that were added or changed relative to before.
 func changedVariables(before []string, after string) map[string]string {
 	var now map[string]string
-	if json.Unmarshal([]byte(after), &now) != nil { // a script that prints something else
+	if json.Unmarshal([]byte(after), &now) != nil { // the script printed something else
 		return nil
 	}
-	own := []string{"_", "SHLVL", "PWD", "OLDPWD", "LC_CTYPE"} // shells and Python set these for themselves
+	own := []string{"_", "SHLVL", "PWD", "OLDPWD", "LC_CTYPE"} // set by the shell or by Python itself
 	maps.DeleteFunc(now, func(name, value string) bool {
 		return slices.Contains(own, name) || slices.Contains(before, name+"="+value) || !variableName.MatchString(name) || strings.HasPrefix(name, "__") ||
-			strings.ContainsRune(value, '\uFFFD') // it was not UTF-8
+			strings.ContainsRune(value, '\uFFFD') // not valid UTF-8
 	})
 	return now
 }
 
-// callMain has the guard that multiprocessing needs: processes that tasks spawn import the script again.
+// callMain includes the guard that multiprocessing requires, since processes spawned by
+// tasks import the script again.
 const callMain = "if __name__ == \"__main__\":\n    main()\n"
 
-// Install writes Python packages, by their names, below dir and returns a script that calls the function main of a module.
+// Install writes Python packages, keyed by name, under dir. It returns the path of a
+// script that calls main in module.
 func Install(dir, module string, packages map[string]fs.FS) (script string, err error) {
 	for name, source := range packages {
 		if err := installPackage(filepath.Join(dir, name), source); err != nil {

@@ -1,5 +1,5 @@
-// Package interpreter starts plugins that are written in Python: it finds an interpreter that has the packages which they
-// need, and writes their source to a directory.
+// Package interpreter starts plugins written in Python. It finds an interpreter with the
+// required packages and writes the plugin's source to a directory.
 package interpreter
 
 import (
@@ -17,21 +17,22 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// PythonEnv is the environment variable with the name of the interpreter. It is used when the configuration names none.
+// PythonEnv is the environment variable that selects the interpreter if the configuration
+// does not.
 const PythonEnv = "GDASK_PYTHON"
 
-// checkedEnv has the path of an interpreter that needs no check, which would delay the start of each worker. The Python package
-// names the one that runs it.
+// checkedEnv holds the path of an interpreter that is known to work, to skip a check that
+// would delay every worker's startup. The Python package sets it to its own interpreter.
 const checkedEnv = "GDASK_PYTHON_WORKER_CHECKED"
 
-// checkTimeout is for one script, whose imports can take long on a busy machine.
+// checkTimeout is the timeout for one script. Imports can be slow on a busy machine.
 const checkTimeout = 2 * time.Minute
 
-// MissingError says that no interpreter with the necessary packages was found.
+// MissingError indicates that no interpreter with the required packages was found.
 type MissingError struct {
-	Reasons []string // for each interpreter that was checked, why it cannot be used
-	Key     string   // of the configuration that names the interpreter
-	Install string   // the command that installs what the first of them lacks; "" if that is not why it cannot be used
+	Reasons []string // why each candidate interpreter was rejected
+	Key     string   // configuration key that selects the interpreter
+	Install string   // command to install the first candidate's missing packages, if applicable
 }
 
 // Error implements error.
@@ -44,12 +45,13 @@ func (e *MissingError) Error() string {
 		strings.Join(e.Reasons, "; "), remedy, e.Key, PythonEnv)
 }
 
-// OldestPython is the oldest Python that can be used: releases of Dask from wire.OldestDask on need it.
+// OldestPython is the minimum supported Python version, as required by Dask releases
+// since wire.OldestDask.
 const OldestPython = "3.10"
 
-// checkScript prints the path of the interpreter, which may have been started by a
-// wrapper script, its version, the packages that it does not have, the release of distributed, and its environment.
-// Python 2 must be able to read it, too.
+// checkScript prints the interpreter's real path (it may be started by a wrapper script),
+// its version, any missing packages, the version of distributed, and its environment. It
+// must also parse under Python 2.
 const checkScript = `
 print(sys.executable)
 print("%d.%d.%d" % sys.version_info[:3])
@@ -62,17 +64,18 @@ if sys.version_info >= (3, 8):
         print(m.version("distributed"))
         print(json.dumps(dict(os.environ)))`
 
-// Find returns the path of the first interpreter that can be used, or a *MissingError. named is the path or name of the one that the
-// user has chosen in the configuration, at key; "" is what GDASK_PYTHON names, or else python3 or python on PATH. env is its environment.
+// Find returns the path of the first usable interpreter, or a *MissingError. named is the
+// path or name configured under key. If it is empty, Find uses GDASK_PYTHON, or else
+// python3 or python from PATH. env is the interpreter's environment.
 func Find(ctx context.Context, named, key string, env []string) (path string, err error) {
 	i, err := find(ctx, named, key, env)
 	return i.path, err
 }
 
-// found is an interpreter that can be used.
+// found is a usable interpreter.
 type found struct {
 	path string
-	set  map[string]string // variables that a wrapper script has set for it
+	set  map[string]string // environment variables set by a wrapper script
 }
 
 func find(ctx context.Context, named, key string, env []string) (found, error) {
@@ -97,7 +100,7 @@ func find(ctx context.Context, named, key string, env []string) (found, error) {
 	return found{}, missing
 }
 
-// lackingError is that of an interpreter without some packages.
+// lackingError indicates that an interpreter is missing required packages.
 type lackingError struct {
 	python   string
 	packages []string
@@ -108,7 +111,8 @@ func (e *lackingError) Error() string {
 	return e.python + " lacks " + strings.Join(e.packages, ", ")
 }
 
-// check returns what a command starts, or an error if that is too old or lacks packages.
+// check returns the interpreter that the named command starts, or an error if it is too
+// old or is missing packages.
 func check(ctx context.Context, name string, env []string) (found, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -130,19 +134,20 @@ func check(ctx context.Context, name string, env []string) (found, error) {
 	return found{executable, changedVariables(env, lines[4])}, wire.CheckDaskRelease("Python ("+executable+")", release)
 }
 
-// isOlder reports whether a version of Python is older than OldestPython.
+// isOlder reports whether a Python version is older than OldestPython.
 func isOlder(version string) bool {
 	var major, minor, oldestMajor, oldestMinor int
 	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
-	_, _ = fmt.Sscanf(OldestPython, "%d.%d", &oldestMajor, &oldestMinor) // a constant
+	_, _ = fmt.Sscanf(OldestPython, "%d.%d", &oldestMajor, &oldestMinor) // cannot fail for a constant
 	return err == nil && (major < oldestMajor || major == oldestMajor && minor < oldestMinor)
 }
 
-// Marker is the line after which the output of a script begins, and before which it ends. Around that, the environment of an interpreter may
-// print, such as one that loads modules.
+// Marker is the line printed before and after a script's output, to separate it from
+// anything printed by the interpreter's environment, such as a module loader.
 const Marker = "gdask: the answer follows"
 
-// prelude begins each script. Without it, files of the working directory would take the place of modules.
+// prelude is prepended to each script. It prevents files in the working directory from
+// shadowing modules.
 const prelude = `import sys
 sys.path[:] = [p for p in sys.path if p]
 print("\n` + Marker + `")
@@ -150,7 +155,7 @@ print("\n` + Marker + `")
 
 const end = "\nprint(\"\\n" + Marker + "\")\n"
 
-// Output runs a short script with an interpreter and returns what it prints.
+// Output runs a short script with the given interpreter and returns its output.
 func Output(ctx context.Context, python string, env []string, script string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, python, append([]string{"-c", prelude + script + end}, args...)...)
 	cmd.Env, cmd.WaitDelay = env, time.Second
@@ -160,7 +165,7 @@ func Output(ctx context.Context, python string, env []string, script string, arg
 	before, answer, found := strings.Cut(string(out), Marker+"\n")
 	answer, _, complete := strings.Cut(answer, "\n"+Marker)
 	switch {
-	case err != nil && complete: // what started the interpreter, or its last words, failed afterwards
+	case err != nil && complete: // the script completed; the wrapper or interpreter shutdown failed later
 	case err != nil && stderr.Len() > 0:
 		return "", fmt.Errorf("%w: %s", err, problem(stderr.String()))
 	case err != nil:
@@ -171,7 +176,7 @@ func Output(ctx context.Context, python string, env []string, script string, arg
 	return answer, nil
 }
 
-// Ask runs a short script with the interpreter that [Find] finds, and returns what it prints.
+// Ask runs a short script with the interpreter chosen by [Find] and returns its output.
 func Ask(ctx context.Context, named, key string, env []string, script string, args ...string) (string, error) {
 	i, err := find(ctx, named, key, env)
 	if err != nil {
@@ -190,8 +195,9 @@ func Ask(ctx context.Context, named, key string, env []string, script string, ar
 	return out, nil
 }
 
-// problem returns why an interpreter has failed: the last line if that is an exception, else all that was printed, such as by a wrapper script
-// that finds no interpreter.
+// problem extracts the cause of a failure from stderr. For an exception this is the last
+// line. Otherwise it is the whole output, such as a wrapper script's report that it found
+// no interpreter.
 func problem(stderr string) string {
 	if strings.Contains(stderr, "Traceback (most recent call last)") || strings.Contains(stderr, "Error: ") {
 		return lastLine(stderr)
@@ -206,7 +212,8 @@ func lastLine(s string) string {
 	return s[strings.LastIndexByte(s, '\n')+1:]
 }
 
-// explainStart says why an interpreter did not start. Its name is in MissingError already.
+// explainStart explains why an interpreter failed to start. It omits the name, which
+// MissingError already includes.
 func explainStart(python string, err error) error {
 	if e, ok := errors.AsType[*exec.Error](err); ok {
 		err = e.Err

@@ -11,7 +11,7 @@ import (
 	"testing/fstest"
 )
 
-// fakePython is a shell script that answers the probe, and prints something before.
+// fakePython creates a shell script that responds to the probe after printing unrelated output.
 func fakePython(t *testing.T, script string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "python")
@@ -97,7 +97,7 @@ func TestThePluginHasWhatAWrapperScriptSets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(args[len(args)-1], []byte(`echo "$MODULES, $A"`), 0o600); err != nil { // in place of the plugin in Python
+	if err := os.WriteFile(args[len(args)-1], []byte(`echo "$MODULES, $A"`), 0o600); err != nil { // stands in for the Python plugin
 		t.Fatal(err)
 	}
 	plugin := exec.Command(path, args...)

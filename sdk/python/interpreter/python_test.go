@@ -1,6 +1,6 @@
 //go:build python
 
-// This test needs a Python, which GDASK_PYTHON names: see make interop.
+// This test requires a Python interpreter, selected by GDASK_PYTHON. See make interop.
 
 package interpreter
 
