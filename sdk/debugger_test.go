@@ -59,14 +59,14 @@ func TestThePluginEndsWithTheOneInTheDebugger(t *testing.T) {
 	if err := debugged.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if got := h.exit(); got != "exit status 1" || !strings.Contains(h.stderr.String(), "has ended in its debugger") {
+	if got := h.exit(); got != "exit status 1" || !strings.Contains(h.stderr.String(), "running in the debugger exited") {
 		t.Errorf("ended with %s: %s", got, h.stderr)
 	}
 	if err := debugged.Wait(); err != nil {
 		t.Errorf("the one in the debugger ended with %v", err)
 	}
 	cmd, _, stderr := child(t, []string{variable, pluginhandshake.CookieEnv + "=worker"})
-	if got := code(t, cmd.Run()); got != 1 || !strings.Contains(stderr.String(), "does not run in its debugger any more") {
+	if got := code(t, cmd.Run()); got != 1 || !strings.Contains(stderr.String(), "is no longer running in the debugger") {
 		t.Errorf("afterwards, another one ended with %d: %s", got, stderr)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // announced prints the name of each function that it runs. Users set its fields under
 // plugins.worker.announced.config.
 type announced struct {
-	Prefix string `json:"prefix" default:"running" doc:"what each line begins with"`
+	Prefix string `json:"prefix" default:"running" doc:"prefix for each line"`
 }
 
 func (a *announced) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {

@@ -51,11 +51,13 @@ func Describe(p Plugin) (Description, error) {
 // newService returns a class's description and the service that its process provides.
 func newService(p Plugin) (Description, *pluginprocess.Service, error) {
 	if !pluginhandshake.ValidName(p.Name()) {
-		return Description{}, nil, fmt.Errorf("plugin name %q: want a lower-case letter and then up to 62 letters, digits and dashes", p.Name())
+		return Description{}, nil, fmt.Errorf("invalid plugin name %q: must be a lowercase letter followed by up to 62 "+
+			"letters, digits and dashes", p.Name())
 	}
 	d, s := serviceOf(p)
 	if s == nil {
-		return Description{}, nil, fmt.Errorf("SDK %s cannot serve %T as a plugin of the kind %q; it serves worker classes, comm protocols and cluster managers", Version, p, p.Kind())
+		return Description{}, nil, fmt.Errorf("SDK %s cannot serve %T as a %q plugin; it supports worker classes, comm "+
+			"protocols and cluster managers", Version, p, p.Kind())
 	}
 	d.Kind, d.Name, d.Version, d.SDKVersion = p.Kind(), p.Name(), cmp.Or(d.Version, "0.0.0"), Version
 	s.Description = d.proto()

@@ -58,8 +58,8 @@ func Main(p Plugin, args []string) (code int, err error) {
 	case "":
 		return 2, errStartedByHand(p)
 	default:
-		return 2, fmt.Errorf("plugin %s is a %s plugin, but gdask started it as a %s plugin: "+
-			"name it under plugins.%s in the configuration", p.Name(), p.Kind(), kind, p.Kind())
+		return 2, fmt.Errorf("plugin %s is a %s plugin, but gdask started it as a %s plugin; list it under plugins.%s in the "+
+			"configuration", p.Name(), p.Kind(), kind, p.Kind())
 	}
 }
 
@@ -89,6 +89,6 @@ func printDescription(out io.Writer, d Description) error {
 func errStartedByHand(p Plugin) error {
 	exe := filepath.Base(os.Args[0])
 	return errors.New(exe + " is a gdask " + p.Kind() + " plugin and is started by gdask, not by hand.\n" +
-		"Put it into a plugin directory as " + pluginhandshake.BinaryName(p.Kind(), p.Name()) +
-		", or run '" + exe + " describe' to see what it is. In a debugger, start it with the argument debug.")
+		"Install it in a plugin directory as " + pluginhandshake.BinaryName(p.Kind(), p.Name()) +
+		", or run '" + exe + " describe' for details. To run it under a debugger, pass the argument 'debug'.")
 }

@@ -292,8 +292,8 @@ func (misnamed) Name() string { return "No Name" }
 
 func TestPluginsThatCannotBeServed(t *testing.T) {
 	for p, text := range map[Plugin]string{
-		unknownKind{}:         "it serves worker classes",
-		misnamed{testClass()}: "want a lower-case letter",
+		unknownKind{}:         "it supports worker classes",
+		misnamed{testClass()}: "must be a lowercase letter",
 	} {
 		if _, err := Describe(p); err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%T: %v", p, err)

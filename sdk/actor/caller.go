@@ -175,7 +175,7 @@ func (c *Caller) explainFailure(ctx context.Context, call *Call, err error) erro
 		}
 		_ = wait.Sleep(ctx, 50*time.Millisecond)
 	}
-	return fmt.Errorf("actor: the connection with %s ended during %s of %s, which may have run: %w",
+	return fmt.Errorf("actor: connection to %s closed during call to %s on %s, which may or may not have run: %w",
 		call.Ref.Address, call.Method, call.Ref.Key, err)
 }
 

@@ -186,7 +186,7 @@ func TestCallIsNotRepeatedAfterABrokenConnection(t *testing.T) {
 			scheduler + " who_has":    holders(worker),
 		}}
 		_, err := n.call()
-		if err == nil || !strings.Contains(err.Error(), "may have run") {
+		if err == nil || !strings.Contains(err.Error(), "may or may not have run") {
 			t.Errorf("%v", err)
 		}
 		calls := 0

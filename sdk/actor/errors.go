@@ -28,7 +28,7 @@ func (e *LostError) Error() string {
 	if e.Err != nil {
 		text += ": " + e.Err.Error()
 	}
-	return text + "; create it anew"
+	return text + "; recreate the actor"
 }
 
 // Unwrap returns e.Err, which may be nil.

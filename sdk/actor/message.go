@@ -69,7 +69,7 @@ func (e *executeMessage) MarshalMsg(b []byte) ([]byte, error) {
 func (c *Call) result(o wire.Opaque) (wire.Opaque, error) {
 	o, err := encodeReply(o)
 	if err != nil {
-		return o, fmt.Errorf("actor: answer of %s to %s: %w", c.Ref.Address, c.Method, err)
+		return o, fmt.Errorf("actor: invalid response from %s to %s: %w", c.Ref.Address, c.Method, err)
 	}
 	status, _ := o.Field("status")
 	if status.Text() == "OK" {
@@ -87,7 +87,7 @@ func (c *Call) result(o wire.Opaque) (wire.Opaque, error) {
 	e.known = wire.KnownErrors(o)
 	if e.Message == "" {
 		if e.Message, _ = e.Exception.AsString(); e.Message == "" {
-			e.Message = fmt.Sprintf("a failure of another language (%d bytes)", len(e.Exception.Raw))
+			e.Message = fmt.Sprintf("undecodable error from another language (%d bytes)", len(e.Exception.Raw))
 		}
 	}
 	return o, e

@@ -35,7 +35,7 @@ func (r *Ref) UnmarshalBinary(b []byte) error {
 		marker, rest, err = msgp.ReadStringBytes(rest)
 	}
 	if err != nil || n != 4 || marker != refMarker {
-		return fmt.Errorf("actor: %d bytes are not a handle of an actor; is the argument the future of one?", len(b))
+		return fmt.Errorf("actor: value of %d bytes is not an actor handle; check that the argument is an actor's future", len(b))
 	}
 	key, rest, err := msgp.ReadBytesZC(rest)
 	if err == nil {
@@ -46,7 +46,7 @@ func (r *Ref) UnmarshalBinary(b []byte) error {
 		r.Type, _, err = msgp.ReadStringBytes(rest)
 	}
 	if err != nil {
-		return fmt.Errorf("actor: the handle of an actor is damaged: %w", err)
+		return fmt.Errorf("actor: corrupt actor handle: %w", err)
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (a Actor[T]) caller(ctx context.Context) (*actor.Caller, []wire.Key, error)
 		return scope.Actors(), scope.CallChain(), nil
 	}
 	if a.c == nil {
-		return nil, nil, fmt.Errorf("gdask: actor %s was decoded from data and belongs to no client; bind it to one, or call it with the context of a task", a.Key())
+		return nil, nil, fmt.Errorf("gdask: decoded actor %s is not bound to a client; use Bind, or call it with a task's context", a.Key())
 	}
 	if a.keepAlive != nil && a.keepAlive.Status() == Erred {
 		return nil, nil, a.keepAlive.Exception(ctx)
@@ -117,7 +117,8 @@ func (a Actor[T]) encode(method string, args []any) (*actor.Call, *task.Function
 		v := made.Args[i].Value
 		if made.Args[i].Key != "" || made.Args[i].Nest != nil {
 			if _, ok := args[i].(interface{ actorRef() actor.Ref }); !ok {
-				return nil, nil, fmt.Errorf("gdask: argument %d of %s contains a future; methods take values only: pass its result", i+1, method)
+				return nil, nil, fmt.Errorf("gdask: argument %d of %s contains a future, but actor methods only accept "+
+					"values; pass the future's result instead", i+1, method)
 			}
 			v = args[i]
 		}

@@ -174,7 +174,7 @@ func testActorErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 		"returns int, not string":        errorOf(gdask.Call[string](ctx, a, "Add", 1).Result(ctx)),
 		"contains a future":              errorOf(gdask.Call[int](ctx, a, "Add", pending).Result(ctx)),
 		"no exported field busy":         errorOf(gdask.Attribute[int](ctx, a, "busy")),
-		"belongs to no client":           errorOf(gdask.Call[int](ctx, gdask.Actor[*tally]{}, "Add", 1).Result(ctx)),
+		"is not bound to a client":       errorOf(gdask.Call[int](ctx, gdask.Actor[*tally]{}, "Add", 1).Result(ctx)),
 		"argument 1 of \"addto\"":        errorOf(addTo.Submit(c, scatterAny(t, ctx, c, 5), 1).Result(ctx)),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -75,7 +75,7 @@ func TestFuturesOfOtherTypesAreRefusedWhenTheCallIsMade(t *testing.T) {
 			t.Errorf("%s: %v", name, f)
 			continue
 		}
-		if err := f.Exception(ctx); !strings.Contains(err.Error(), "is a future") && !strings.Contains(err.Error(), "stands for no task") {
+		if err := f.Exception(ctx); !strings.Contains(err.Error(), "is a future") && !strings.Contains(err.Error(), "is a nil future") && !strings.Contains(err.Error(), "stands for no task") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -208,18 +208,18 @@ func TestCallChecksWhatAClusterWouldRefuse(t *testing.T) {
 	}
 	large := make([]byte, 1<<20)
 	for want, err := range map[string]error{
-		"has the type string, wants int":    errorOf(twice.Call(ctx, "nine")),
-		"which int cannot hold":             errorOf(twice.Call(ctx, 2.5)),
-		"takes 1 argument, got 2":           errorOf(twice.Call(ctx, 1, 2)),
-		"pass the value itself":             errorOf(twice.Call(ctx, gdask.KeyOf[int]("x"))),
-		"field age of gdask_test.secretive": errorOf(takeSecret.Call(ctx, secretive{1})),
-		"the result of \"args.secret\"":     errorOf(secret.Call(ctx)),
-		"it broke":                          errorOf(fail.Call(ctx, "it broke")),
-		"panic: ":                           errorOf(explode.Call(ctx)),
-		"has written into an argument":      errorOf(spoil.Call(ctx, large)),
-		"needs the context that a task":     errorOf(explain.Call(ctx, pair{})),
-		"makes an actor":                    errorOf(newTally.Call(ctx, 1)),
-		"belongs to another program":        errorOf(gdask.FuncOf[int](gdask.WorkerProgram, "devices").Call(ctx)),
+		"has the type string, wants int":        errorOf(twice.Call(ctx, "nine")),
+		"which int cannot hold":                 errorOf(twice.Call(ctx, 2.5)),
+		"takes 1 argument, got 2":               errorOf(twice.Call(ctx, 1, 2)),
+		"pass the value instead":                errorOf(twice.Call(ctx, gdask.KeyOf[int]("x"))),
+		"field age of gdask_test.secretive":     errorOf(takeSecret.Call(ctx, secretive{1})),
+		"the result of \"args.secret\"":         errorOf(secret.Call(ctx)),
+		"it broke":                              errorOf(fail.Call(ctx, "it broke")),
+		"panic: ":                               errorOf(explode.Call(ctx)),
+		"has written into an argument":          errorOf(spoil.Call(ctx, large)),
+		"requires the context passed to a task": errorOf(explain.Call(ctx, pair{})),
+		"creates an actor":                      errorOf(newTally.Call(ctx, 1)),
+		"belongs to another program":            errorOf(gdask.FuncOf[int](gdask.WorkerProgram, "devices").Call(ctx)),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v; want an error with %q", err, want)

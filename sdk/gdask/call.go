@@ -30,10 +30,11 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 		return none, f.err
 	}
 	if f.actor {
-		return none, fmt.Errorf("gdask: function %q makes an actor, which needs a worker; call the function itself to test the object", f.name)
+		return none, fmt.Errorf("gdask: function %q creates an actor, which requires a worker; call the constructor directly "+
+			"to test the object", f.name)
 	}
 	if f.program != thisProgram {
-		return none, fmt.Errorf("gdask: function %q belongs to another program, which cannot run in this process", f.name)
+		return none, fmt.Errorf("gdask: function %q belongs to another program and cannot run in this process", f.name)
 	}
 	sent, err := f.encodedCall(args)
 	if err != nil {
@@ -52,7 +53,7 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 	}
 	result, err := task.EncodeLarge(v)
 	if err != nil {
-		return none, fmt.Errorf("gdask: the result of %q: %w", f.name, err)
+		return none, fmt.Errorf("gdask: result of %q: %w", f.name, err)
 	}
 	return decodeAs[R](result, func() string { return fmt.Sprintf("the result of %q", f.name) })
 }
@@ -64,7 +65,7 @@ func (f *Function[R]) encodedCall(args []any) (wire.Opaque, error) {
 		return wire.Opaque{}, err
 	}
 	if deps := call.Dependencies(); len(deps) > 0 {
-		return wire.Opaque{}, fmt.Errorf("gdask: Call of %q got %s, the future of a task; Call needs no cluster, so pass the value itself", f.name, deps[0])
+		return wire.Opaque{}, fmt.Errorf("gdask: Call of %q received future %s, but Call runs without a cluster; pass the value instead", f.name, deps[0])
 	}
 	if f.options.Key == "" && !f.options.Impure { // Submit derives the key from the arguments
 		if _, err := call.Hash(""); err != nil {

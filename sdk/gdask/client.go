@@ -124,8 +124,8 @@ func newClient(o ClientOptions) *Client {
 // open until Close is called.
 func NewClient(ctx context.Context, args ...any) (*Client, error) {
 	if worker.ProgramHostRequested() {
-		return nil, errors.New("gdask: a worker has started this program to run its functions, but it called NewClient before Main; " +
-			"begin main with gdask.Main or cluster.Main, and make clients in the function that they get")
+		return nil, errors.New("gdask: NewClient called before Main in a process that a worker started to run this program's " +
+			"functions; call gdask.Main or cluster.Main first in main, and create clients in the function passed to it")
 	}
 	if err := CheckFunctions(); err != nil {
 		return nil, err
@@ -150,7 +150,7 @@ func NewClient(ctx context.Context, args ...any) (*Client, error) {
 	}
 	if c.cluster != nil {
 		if address = c.cluster.SchedulerAddress(); address == "" {
-			return nil, fmt.Errorf("gdask: the cluster %v is not running; start it first", c.cluster)
+			return nil, fmt.Errorf("gdask: cluster %v is not running; start it first", c.cluster)
 		}
 	}
 	if err := c.dial(ctx, address, t.options); err != nil {
@@ -183,7 +183,7 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 	defer cancel()
 	target := cmp.Or(o.SchedulerFile, address)
 	defer logs.WhenSlow(min(3*time.Second, o.Timeout/10), func() {
-		c.logger.Warn("no scheduler answers yet; check its address, and that it runs", "address", target, "trying-for", o.Timeout)
+		c.logger.Warn("still waiting for the scheduler; check that it is running and the address is correct", "address", target, "trying-for", o.Timeout)
 	})()
 	for _, path := range o.Executables {
 		if err := program.ProvideOtherBuild(path); err != nil {
@@ -253,7 +253,7 @@ func parseTarget(args []any) (connectionTarget, error) {
 		switch a := a.(type) {
 		case string:
 			if t.address = strings.TrimSpace(a); t.address == "" {
-				return t, errors.New("gdask: NewClient got an empty address; leave it out for a local cluster")
+				return t, errors.New("gdask: empty address passed to NewClient; omit it to start a local cluster")
 			}
 			given++
 		case ClusterStarter:
@@ -265,14 +265,15 @@ func parseTarget(args []any) (connectionTarget, error) {
 			t.cluster = a
 			given++
 		default:
-			return t, fmt.Errorf("gdask: NewClient got a %T; give an address, a cluster, cluster.LocalOptions or ClientOptions", a)
+			return t, fmt.Errorf("gdask: invalid NewClient argument of type %T: must be an address, a cluster, "+
+				"cluster.LocalOptions or ClientOptions", a)
 		}
 	}
 	if t.options.SchedulerFile != "" {
 		given++
 	}
 	if given > 1 {
-		return t, errors.New("gdask: NewClient got more than one of address, cluster, options of a cluster and scheduler file; give one")
+		return t, errors.New("gdask: NewClient accepts only one of an address, a cluster, cluster options or a scheduler file")
 	}
 	if given == 0 {
 		t.address, t.options.SchedulerFile = schedulerfile.FromEnvironment(os.Getenv)
@@ -384,5 +385,5 @@ func DefaultClient() (*Client, error) {
 	if n := len(openClients.open); n > 0 {
 		return openClients.open[n-1], nil
 	}
-	return nil, errors.New("gdask: no client is open; make one with NewClient")
+	return nil, errors.New("gdask: no open client; create one with NewClient")
 }

@@ -77,15 +77,15 @@ func UseLocalClusters(starter ClusterStarter, transports *comm.Set) {
 
 func (l *localClusterSupport) getStarter() (ClusterStarter, error) {
 	if worker.IsProgramHost() {
-		return nil, errors.New("gdask: NewClient got no address, and a function that a worker runs starts no cluster of its own; " +
-			"use TaskClient with the context of the function, or give the address of a scheduler")
+		return nil, errors.New("gdask: NewClient called without an address, but a function running on a worker cannot start a " +
+			"cluster; use TaskClient with the function's context, or pass a scheduler address")
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.starter == nil {
-		return nil, errors.New("gdask: NewClient got no address; give that of a scheduler, set GDASK_SCHEDULER_ADDRESS, " +
-			"or begin main with cluster.Main (package core/cluster), which lets NewClient start a cluster on this machine; " +
-			"tests have TestMain in place of main: func TestMain(m *testing.M) { cluster.RunTests(m) }")
+		return nil, errors.New("gdask: NewClient called without an address; pass a scheduler address, set " +
+			"GDASK_SCHEDULER_ADDRESS, or call cluster.Main (package core/cluster) first in main to enable local clusters; " +
+			"in tests, use func TestMain(m *testing.M) { cluster.RunTests(m) }")
 	}
 	return l.starter, nil
 }

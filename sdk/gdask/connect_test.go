@@ -36,9 +36,9 @@ func TestWhatNewClientConnectsTo(t *testing.T) {
 		t.Errorf("options of a cluster: %+v, %v", got, err)
 	}
 	for want, args := range map[string][]any{
-		"got a int":     {1},
-		"more than one": {"tcp://a:3", fakeStarter{}},
-		"empty address": {" "},
+		"argument of type int": {1},
+		"accepts only one of":  {"tcp://a:3", fakeStarter{}},
+		"empty address":        {" "},
 	} {
 		if _, err := parseTarget(args); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v; want an error with %q", args, err, want)
@@ -59,7 +59,7 @@ func TestNewClientSaysThatNoSchedulerAnswersYet(t *testing.T) {
 		cancel()
 	})})
 	_, err := NewClient(ctx, "tcp://127.0.0.1:1", ClientOptions{Timeout: 10 * time.Second, Logger: logger})
-	if !errors.Is(err, context.Canceled) || !strings.Contains(said.String(), "no scheduler answers yet") || !strings.Contains(said.String(), "tcp://127.0.0.1:1") {
+	if !errors.Is(err, context.Canceled) || !strings.Contains(said.String(), "still waiting for the scheduler") || !strings.Contains(said.String(), "tcp://127.0.0.1:1") {
 		t.Errorf("it said %q and ended with %v", &said, err)
 	}
 }

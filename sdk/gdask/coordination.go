@@ -258,7 +258,7 @@ func (*Future[R]) newFuture(c *Client, f *client.Future) any {
 func encodeEntry[T any](v T) (client.Entry, error) {
 	if f, ok := any(v).(AnyFuture); ok {
 		if rv := reflect.ValueOf(v); rv.Kind() == reflect.Pointer && rv.IsNil() {
-			return client.Entry{}, fmt.Errorf("a nil %T", v)
+			return client.Entry{}, fmt.Errorf("cannot store a nil %T", v)
 		}
 		return client.Entry{Future: f.untyped()}, nil
 	}
@@ -276,7 +276,7 @@ func decodeEntry[T any](ctx context.Context, c *Client, e client.Entry, what str
 	b, wantsFuture := any(zero).(anyTypedFuture)
 	switch {
 	case e.Future == nil && wantsFuture:
-		return zero, fmt.Errorf("gdask: %s is a value, not a future; use the type of the value for T", what)
+		return zero, fmt.Errorf("gdask: %s is a value, not a future; use the value's type for T", what)
 	case e.Future == nil:
 		return decodeBound[T](c, e.Value, func() string { return what })
 	case wantsFuture:

@@ -37,7 +37,7 @@ import (
 func TaskClient(ctx context.Context) (*Client, error) {
 	scope := worker.FromContext(ctx)
 	if scope == nil {
-		return nil, errors.New("gdask: TaskClient needs the context that a task was called with; elsewhere use NewClient")
+		return nil, errors.New("gdask: TaskClient requires the context passed to a task; use NewClient outside tasks")
 	}
 	dial, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -45,7 +45,7 @@ func TaskClient(ctx context.Context) (*Client, error) {
 	connection, err := client.Dial(dial, scope.Scheduler(), client.Settings{Transports: scope.Transports(), Name: "task", Worker: scope.Worker(),
 		CallsRefused: c.logRefusedCalls})
 	if err != nil {
-		return nil, fmt.Errorf("gdask: client of task %s: %w", scope.Key(), err)
+		return nil, fmt.Errorf("gdask: create client for task %s: %w", scope.Key(), err)
 	}
 	scope.Secede()
 	c.client, c.parentTask, c.afterClose = connection, scope.Key(), func() { _ = scope.Rejoin(ctx) }
@@ -65,19 +65,19 @@ type Scheduler = hook.Scheduler
 // CurrentWorker returns the worker on which a task, an actor method, or a function called
 // by [Run] is running. ctx must be the context passed to that function.
 func CurrentWorker(ctx context.Context) (Worker, error) {
-	return hostFrom[Worker](ctx, "CurrentWorker", "a task was called with, or Run's function")
+	return hostFrom[Worker](ctx, "CurrentWorker", "a task or to a function called by Run")
 }
 
 // CurrentNanny returns the nanny in which a function called by [Run] with
 // RunOptions.Nanny is running. ctx must be the context passed to that function.
 func CurrentNanny(ctx context.Context) (Nanny, error) {
-	return hostFrom[Nanny](ctx, "CurrentNanny", "Run's function was called with in a nanny (RunOptions.Nanny)")
+	return hostFrom[Nanny](ctx, "CurrentNanny", "a function called by Run with RunOptions.Nanny")
 }
 
 // CurrentScheduler returns the scheduler in which a function called by [RunOnScheduler]
 // is running. ctx must be the context passed to that function.
 func CurrentScheduler(ctx context.Context) (Scheduler, error) {
-	return hostFrom[Scheduler](ctx, "CurrentScheduler", "RunOnScheduler's function was called with")
+	return hostFrom[Scheduler](ctx, "CurrentScheduler", "a function called by RunOnScheduler")
 }
 
 // hostFrom returns the host stored in ctx. If there is none, the error reports that
@@ -85,7 +85,7 @@ func CurrentScheduler(ctx context.Context) (Scheduler, error) {
 func hostFrom[H hook.Host](ctx context.Context, function, source string) (H, error) {
 	h := hook.HostFrom[H](ctx)
 	if any(h) == nil {
-		return h, fmt.Errorf("gdask: %s needs the context that %s", function, source)
+		return h, fmt.Errorf("gdask: %s requires the context passed to %s", function, source)
 	}
 	return h, nil
 }
@@ -113,7 +113,7 @@ func currentScope(ctx context.Context, function string) (*worker.Scope, error) {
 	if scope := worker.FromContext(ctx); scope != nil {
 		return scope, nil
 	}
-	return nil, fmt.Errorf("gdask: %s needs the context that a task was called with", function)
+	return nil, fmt.Errorf("gdask: %s requires the context passed to a task", function)
 }
 
 // CurrentTask returns the running task's key, priority and annotations, and anything its

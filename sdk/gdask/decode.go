@@ -64,7 +64,7 @@ func (c *Client) callForBody(ctx context.Context, into wire.Body, op string, fie
 		return err
 	}
 	if err := wire.DecodeBody(answer, into); err != nil {
-		return fmt.Errorf("gdask: the scheduler's answer to %s: %w", op, err)
+		return fmt.Errorf("gdask: invalid scheduler response to %s: %w", op, err)
 	}
 	return nil
 }
@@ -76,7 +76,7 @@ func (c *Client) callForJSON(ctx context.Context, op string, into any, fields ..
 		return err
 	}
 	if err := json.Unmarshal([]byte(answer.Text()), into); err != nil {
-		return fmt.Errorf("gdask: the scheduler's answer to %s: %w", op, err)
+		return fmt.Errorf("gdask: invalid scheduler response to %s: %w", op, err)
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func (c *Client) callForMap(ctx context.Context, op string, fields []any, f func
 		return err
 	}
 	if err := eachEntry(answer.Raw, f); err != nil {
-		return fmt.Errorf("gdask: the scheduler's answer to %s: %w", op, err)
+		return fmt.Errorf("gdask: invalid scheduler response to %s: %w", op, err)
 	}
 	return nil
 }

@@ -100,7 +100,7 @@ var (
 	ErrClosed   = client.ErrClosed   // the client was closed
 	ErrReleased = client.ErrReleased // the future was released
 	// ErrNoneLeft is returned by [Completed.Next] once every future has been returned.
-	ErrNoneLeft = errors.New("gdask: no future is left")
+	ErrNoneLeft = errors.New("gdask: no futures left")
 )
 
 // RegisterError registers a sentinel error so that errors.Is matches it even when it was

@@ -43,7 +43,7 @@ func (a Admin) Story(ctx context.Context, tasks ...any) ([]StoryRow, error) {
 		return nil, err
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("gdask: Story got neither tasks nor ids of stimuli; give some")
+		return nil, errors.New("gdask: Story requires at least one task or stimulus ID")
 	}
 	request := []any{"keys_or_stimuli", keys}
 	answer, err := a.c.client.Call(ctx, "get_story", request...)
@@ -152,7 +152,7 @@ func (a Admin) Profile(ctx context.Context, o ProfileOptions) (*Profile, error) 
 	}
 	tree, err := profile.Decode(answer)
 	if err != nil {
-		return nil, fmt.Errorf("gdask: the scheduler's answer to profile: %w", err)
+		return nil, fmt.Errorf("gdask: invalid scheduler response to profile: %w", err)
 	}
 	p := &Profile{Samples: tree.Count()}
 	for _, f := range tree.Functions() {
@@ -184,7 +184,7 @@ func parseKeys(method string, tasks []any) (keys []wire.Key, err error) {
 		case wire.Key:
 			keys = append(keys, t)
 		default:
-			return nil, fmt.Errorf("gdask: %s got a %T; give futures, or keys as strings", method, t)
+			return nil, fmt.Errorf("gdask: invalid %s argument of type %T: must be a future or a string key", method, t)
 		}
 	}
 	return keys, nil

@@ -77,7 +77,7 @@ func testStory(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := c.Admin().Story(ctx); err == nil {
 		t.Error("Story needs no argument")
 	}
-	if _, err := c.Admin().Story(ctx, 7); err == nil || !strings.Contains(err.Error(), "Story got a int") {
+	if _, err := c.Admin().Story(ctx, 7); err == nil || !strings.Contains(err.Error(), "invalid Story argument of type int") {
 		t.Error(err)
 	}
 }
@@ -256,7 +256,7 @@ func TestMissingSchedulerFileIsAnError(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "scheduler file "+path) || !strings.Contains(err.Error(), "--scheduler-file") {
 		t.Error(err)
 	}
-	if _, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1", gdask.ClientOptions{SchedulerFile: path}); err == nil || !strings.Contains(err.Error(), "more than one") {
+	if _, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1", gdask.ClientOptions{SchedulerFile: path}); err == nil || !strings.Contains(err.Error(), "accepts only one of") {
 		t.Error(err)
 	}
 }

@@ -59,7 +59,7 @@ func checkTypes(f *task.Function, declared reflect.Type) error {
 	}
 	if r := f.Result(); r != nil {
 		if err := task.CheckType(r); err != nil {
-			return fmt.Errorf("gdask: the result of function %q: %w", f.Name(), err)
+			return fmt.Errorf("gdask: result of function %q: %w", f.Name(), err)
 		}
 	}
 	return nil
@@ -82,7 +82,7 @@ func newFunction[R any](name string, fn any) *Function[R] {
 	if f.err == nil {
 		want, have := reflect.TypeFor[R](), f.fn.Result()
 		if have != nil && have != want && !(want.Kind() == reflect.Interface && have.Implements(want)) {
-			f.err = fmt.Errorf("gdask: function %q returns %s, but is declared as Func[%s]; make the two the same", name, have, want)
+			f.err = fmt.Errorf("gdask: function %q returns %s but is declared as Func[%s]; the types must match", name, have, want)
 		}
 	}
 	if f.err != nil {
@@ -139,8 +139,8 @@ func checkNotRunning(what string) error {
 	if !mainBegan.Load() {
 		return nil
 	}
-	return fmt.Errorf("gdask: %s is registered at %s, while the program runs already, so that its workers do not know it; "+
-		"register it in the declaration of a package variable or in an init function", what, callerOfThisPackage())
+	return fmt.Errorf("gdask: %s was registered at %s after the program started, so workers cannot see it; register it in a "+
+		"package-level variable declaration or an init function", what, callerOfThisPackage())
 }
 
 // callerOfThisPackage returns the file and line of the nearest caller outside this package.

@@ -85,7 +85,7 @@ func Scatter[T any](ctx context.Context, c *Client, values []T, o ScatterOptions
 		}
 	}
 	if o.Copies < 0 {
-		return nil, fmt.Errorf("gdask: scatter: Copies is %d; give 1 or more, or Broadcast", o.Copies)
+		return nil, fmt.Errorf("gdask: scatter: invalid Copies %d: must not be negative; use Broadcast to copy to all workers", o.Copies)
 	}
 	if o.Broadcast {
 		o.Copies = client.AllWorkers

@@ -262,7 +262,7 @@ func (k KeyRef[R]) TaskType() reflect.Type { return reflect.TypeFor[R]() }
 func (g *Graph) Set(key string, d AnyDelayed) {
 	k := wire.StrKey(key)
 	if g.tasks[k] != nil && g.err == nil {
-		g.err = fmt.Errorf("gdask: key %s of a graph is set twice; give each task a key of its own", key)
+		g.err = fmt.Errorf("gdask: duplicate key %s in graph; each task needs a unique key", key)
 	}
 	t := *d.graphTask()
 	t.key = k
@@ -355,9 +355,9 @@ func (c *Client) warnIfLarge(s *graphSize) {
 	what := "several arguments"
 	if call, err := task.DecodeCall(s.largestTask.RunSpec); err == nil {
 		i, typ, n := call.LargestArgument()
-		what = units.FormatBytes(n) + " of them are argument " + strconv.Itoa(i+1) + " of " + call.Name + typ
+		what = units.FormatBytes(n) + " in argument " + strconv.Itoa(i+1) + " of " + call.Name + typ
 	}
-	c.logger.Warn("sending a large graph: scatter large values first and pass their futures",
+	c.logger.Warn("sending a large graph; scatter large values first and pass their futures",
 		"size", units.FormatBytes(s.bytes), "threshold", units.FormatBytes(c.largeGraphBytes),
 		"largest task", s.largestTask.Key.String(), "largest argument", what)
 }

@@ -147,7 +147,7 @@ func TestWrongRegistrationsOfErrors(t *testing.T) {
 		t.Error("the error has another type")
 	}
 	err := gdask.RegisterNow(func() { gdask.RegisterError("test.late"+time.Now().String(), errors.New("x")) })
-	if err == nil || !strings.Contains(err.Error(), "while the program runs already") {
+	if err == nil || !strings.Contains(err.Error(), "after the program started") {
 		t.Errorf("an error that workers do not know: %v", err)
 	}
 }

@@ -162,7 +162,7 @@ func TestRunReturnsResultsAndErrors(t *testing.T) {
 		t.Errorf("unknown worker: %v", err)
 	}
 	//lint:ignore gdask the mistakes are what is tested
-	if _, err := gdask.Run(ctx, c, inc, gdask.RunOptions{}, inc.Submit(c, 1)); err == nil || !strings.Contains(err.Error(), "takes no futures") {
+	if _, err := gdask.Run(ctx, c, inc, gdask.RunOptions{}, inc.Submit(c, 1)); err == nil || !strings.Contains(err.Error(), "cannot take futures") {
 		t.Errorf("a future: %v", err)
 	}
 }

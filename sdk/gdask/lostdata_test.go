@@ -87,7 +87,7 @@ func TestFunctionsRegisteredWhileTheProgramRunsAreRefused(t *testing.T) {
 		"Delay":     errorOf(late.Delay(1).Compute(ctx, c)),
 		"Run":       errorOf(gdask.Run(ctx, c, late, gdask.RunOptions{}, 1)),
 	} {
-		if err == nil || !regexp.MustCompile(`function "late" is registered at \w+_test.go:\d+, while .* in the declaration of a package variable`).MatchString(err.Error()) {
+		if err == nil || !regexp.MustCompile(`function "late" was registered at \w+_test.go:\d+ after .* in a package-level variable declaration`).MatchString(err.Error()) {
 			t.Errorf("%s: %v", way, err)
 		}
 	}

@@ -54,8 +54,8 @@ func Main(run func(ctx context.Context) error) {
 			os.Exit(0) //nolint:forbidigo // code after Main must only run in the process the user started
 		}
 	case isPlugin:
-		err = errors.New("gdask: this program is named as a plugin, but its main begins with gdask.Main; " +
-			"begin it with cluster.Main, which contains a worker class")
+		err = errors.New("gdask: this program is configured as a plugin but calls gdask.Main; call cluster.Main instead, " +
+			"which includes a worker class")
 	default:
 		program.PrepareSelf()
 		ctx, stop := interruptible()
@@ -134,7 +134,7 @@ func announceClosing() {
 		return
 	}
 	defer lifeline.IgnoreBrokenPipes()() // in a pipeline, the interrupt may also have killed the reader
-	_, _ = fmt.Fprintln(os.Stderr, "gdask: closing; interrupt again to kill")
+	_, _ = fmt.Fprintln(os.Stderr, "gdask: shutting down; interrupt again to kill")
 }
 
 // awaitSecondInterrupt calls cancel on the first signal. It returns a message and exit
@@ -161,7 +161,7 @@ func awaitSecondInterrupt(signals <-chan os.Signal, cancel func()) (message stri
 				cancel()
 			}
 		case <-hungUp:
-			return fmt.Sprintf("killed, because it has not ended within %v after a hang-up", hangUpTimeout), exitHungUp
+			return fmt.Sprintf("killed: did not exit within %v of SIGHUP", hangUpTimeout), exitHungUp
 		}
 	}
 }

@@ -106,17 +106,17 @@ func (o Options) merge(inner Options) Options {
 func (o *Options) check() error {
 	switch {
 	case o.Retries < 0:
-		return fmt.Errorf("gdask: Retries is %d; give 0 or more", o.Retries)
+		return fmt.Errorf("gdask: invalid Retries %d: must not be negative", o.Retries)
 	case o.Timeout < 0:
-		return fmt.Errorf("gdask: Timeout is %v; give a positive time, or 0 for none", o.Timeout)
+		return fmt.Errorf("gdask: invalid Timeout %v: must be positive, or 0 for no limit", o.Timeout)
 	case math.IsNaN(o.Priority) || math.IsInf(o.Priority, 0):
-		return fmt.Errorf("gdask: Priority is %v; give a finite number", o.Priority)
+		return fmt.Errorf("gdask: invalid Priority %v: must be finite", o.Priority)
 	case o.AllowOtherWorkers && len(o.Workers) == 0:
-		return errors.New("gdask: AllowOtherWorkers is set without Workers; name the workers that are preferred")
+		return errors.New("gdask: AllowOtherWorkers requires Workers; list the preferred workers")
 	}
 	for name, n := range o.Resources {
 		if !(n >= 0) || math.IsInf(n, 0) {
-			return fmt.Errorf("gdask: resource %s is %v; give a finite amount, 0 or more", name, n)
+			return fmt.Errorf("gdask: invalid amount %v for resource %s: must be finite and not negative", n, name)
 		}
 	}
 	return nil

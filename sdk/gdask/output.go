@@ -155,7 +155,7 @@ func (p *printing) wait() {
 func formatOutput(e client.TopicEvent) string {
 	v, err := task.DecodeValue(e.Msg, nil)
 	if err != nil {
-		return fmt.Sprintf("(output of a worker: %v)\n", err)
+		return fmt.Sprintf("(invalid worker output: %v)\n", err)
 	}
 	m, _ := v.(map[string]any)
 	lines, _ := m["lines"].([]any)
@@ -179,7 +179,7 @@ func formatPrinted(e client.TopicEvent) (forStderr bool, text string) {
 	if message, ok := m["message"].([]byte); ok {
 		warning := pickle.Inspect(message)
 		if warning.Class != "" || warning.Text == "" {
-			warning.Text = "(an object that only Python can read)"
+			warning.Text = "(Python object that cannot be decoded in Go)"
 		}
 		return false, "warning: " + warning.Text + "\n"
 	}
@@ -313,7 +313,7 @@ func forwardRecord(to hclog.Logger, e client.TopicEvent) {
 	v, err := task.DecodeValue(e.Msg, nil)
 	record, ok := v.(map[string]any)
 	if err != nil || !ok {
-		to.Warn("cannot decode a log line of a worker", "topic", e.Topic, "error", err)
+		to.Warn("failed to decode worker log record", "topic", e.Topic, "error", err)
 		return
 	}
 	number, _ := record["levelno"].(int)

@@ -138,7 +138,8 @@ func InfoFunc(name string, fn any) { registerTelemetry(hook.StartupPrefix, name,
 func registerTelemetry(prefix, name string, fn any) {
 	f, err := addFunction(prefix+name, fn)
 	if err == nil && (f.NumIn() > 0 || f.Result() == nil) {
-		err = fmt.Errorf("gdask: %q is %s; functions for metrics and information have no parameter but a context, and return a value", prefix+name, f.Signature())
+		err = fmt.Errorf("gdask: %q has invalid signature %s: metric and info functions must take no parameters other than a "+
+			"context and must return a value", prefix+name, f.Signature())
 	}
 	if err != nil {
 		registrationErrors.add(err)
@@ -182,7 +183,7 @@ func (e *environ) Setup(_ context.Context, n hook.Nanny) error {
 	for name, value := range e.env {
 		n.Setenv(name, value)
 	}
-	n.Logger().Info("environment of the worker changed", "variables", slices.Sorted(maps.Keys(e.env)))
+	n.Logger().Info("worker environment changed", "variables", slices.Sorted(maps.Keys(e.env)))
 	return nil
 }
 
@@ -209,14 +210,14 @@ var uploadPlugin = Func[WorkerPlugin]("gdask.upload-file", func(name string, dat
 func (a Admin) UploadFile(ctx context.Context, path string) error {
 	info, err := os.Stat(path)
 	if err == nil && info.Size() > maxUpload {
-		err = fmt.Errorf("%s has %d bytes, more than the %d that can be sent to every worker; keep it where all workers can read it", path, info.Size(), maxUpload)
+		err = fmt.Errorf("%s is %d bytes, over the limit of %d; store it where all workers can read it", path, info.Size(), maxUpload)
 	}
 	if err != nil {
-		return fmt.Errorf("gdask: upload of a file: %w", err)
+		return fmt.Errorf("gdask: upload file: %w", err)
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return fmt.Errorf("gdask: upload of a file: %w", err)
+		return fmt.Errorf("gdask: upload file: %w", err)
 	}
 	name := filepath.Base(path)
 	return a.RegisterWorkerPlugin(ctx, uploadPlugin, PluginOptions{Name: "upload-file-" + name}, name, data)
@@ -231,7 +232,7 @@ type uploadedFile struct {
 // Setup writes the file atomically.
 func (f *uploadedFile) Setup(_ context.Context, w hook.Worker) error {
 	if f.name != filepath.Base(f.name) || !filepath.IsLocal(f.name) || f.name == "." {
-		return fmt.Errorf("%q is not the name of a file in the worker's directory", f.name)
+		return fmt.Errorf("invalid file name %q: must name a file directly in the worker's directory", f.name)
 	}
 	path := filepath.Join(w.LocalDirectory(), f.name)
 	if err := os.WriteFile(path+".new", f.data, 0o600); err != nil {
@@ -257,7 +258,7 @@ func (f *outputForwarder) Setup(ctx context.Context, w hook.Worker) error {
 	// Only redirect output in dedicated worker or scheduler processes, never in the
 	// user's own program.
 	if os.Getenv(pluginhandshake.CookieEnv) == "" && !worker.IsProgramHost() {
-		return errors.New("the worker shares its process with other parts of the program, whose output must not be forwarded; use worker processes")
+		return errors.New("cannot forward output: the worker shares its process with other parts of the program; use worker processes")
 	}
 	for i, stream := range []**os.File{&os.Stdout, &os.Stderr} {
 		s, err := forwardStream(w, stream, i+1)

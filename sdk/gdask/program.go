@@ -149,7 +149,7 @@ func (o *PythonOptions) executable(file string) ([]byte, error) {
 	}
 	name, isPython := strings.CutSuffix(path.Base(file), ".py")
 	if !isPython {
-		return nil, fmt.Errorf("its name must end with .py")
+		return nil, fmt.Errorf("file name must end in .py")
 	}
 	text, err := fs.ReadFile(from, file)
 	if err != nil {

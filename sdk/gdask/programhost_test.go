@@ -50,7 +50,7 @@ func TestFunctionsInAProgramHostStartNoClusters(t *testing.T) {
 func TestAMarkedProcessMakesNoClientsBeforeMain(t *testing.T) {
 	t.Setenv(programhost.SocketEnv, "/some/socket")
 	_, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1")
-	if err == nil || !strings.Contains(err.Error(), "begin main with") {
+	if err == nil || !strings.Contains(err.Error(), "cluster.Main first in main") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -37,7 +37,7 @@ func TestPythonProgramsHaveTheFilesThatTheyNeed(t *testing.T) {
 
 func TestFunctionsOfABrokenPythonProgramFail(t *testing.T) {
 	c := newClient(t, t.Context(), clusterKinds["threads"])
-	for _, p := range []struct{ file, want string }{{"missing.py", "missing.py"}, {"stats.txt", "must end with .py"}} {
+	for _, p := range []struct{ file, want string }{{"missing.py", "missing.py"}, {"stats.txt", "must end in .py"}} {
 		f := gdask.FuncOf[int](gdask.PythonProgram(p.file, gdask.PythonOptions{Files: fstest.MapFS{"stats.txt": {}}}), "f")
 		if _, err := f.Submit(c, 1).Result(t.Context()); err == nil || !strings.Contains(err.Error(), p.want) {
 			t.Errorf("got %v, want %s", err, p.want)

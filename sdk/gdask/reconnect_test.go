@@ -100,7 +100,7 @@ func TestFuturesFailWhenTheClientCannotReconnect(t *testing.T) {
 	if _, err := f.Result(ctx); !errors.As(err, &ce) {
 		t.Errorf("it ends with %v", err)
 	}
-	if text, err := os.ReadFile(said.Name()); err != nil || !strings.Contains(string(text), "lost the connection to the scheduler") {
+	if text, err := os.ReadFile(said.Name()); err != nil || !strings.Contains(string(text), "lost connection to the scheduler") {
 		t.Errorf("the program says nothing while it waits: %q, %v", text, err)
 	}
 }

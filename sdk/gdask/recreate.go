@@ -19,7 +19,7 @@ func (f *Future[R]) Recreate(ctx context.Context) (R, error) {
 	}
 	r, ok := v.(R)
 	if !ok {
-		return zero, fmt.Errorf("gdask: task %s returned a %T here, want %s", f.Key(), v, reflect.TypeFor[R]())
+		return zero, fmt.Errorf("gdask: task %s returned a %T when run locally, want %s", f.Key(), v, reflect.TypeFor[R]())
 	}
 	return r, nil
 }
@@ -32,18 +32,18 @@ func (f *Future[R]) RecreateError(ctx context.Context) (key string, err error) {
 		return "", fmt.Errorf("gdask: %s has not failed; there is no error to recreate", f.Key())
 	}
 	if err := f.untyped().SubmitError(); err != nil {
-		return "", fmt.Errorf("gdask: %s failed before it was sent: %w", f.Key(), err)
+		return "", fmt.Errorf("gdask: %s failed before it was submitted: %w", f.Key(), err)
 	}
 	answer, err := f.c.client.Call(ctx, "get_error_cause", "keys", []wire.Key{f.TaskKey()})
 	if err != nil {
 		return "", err
 	}
 	if answer.IsNil() {
-		return "", fmt.Errorf("gdask: the scheduler does not know that %s failed; it may have been released", f.Key())
+		return "", fmt.Errorf("gdask: the scheduler has no record of %s failing; it may have been released", f.Key())
 	}
 	k, _, err := wire.ParseKey(answer.Raw)
 	if err != nil {
-		return "", fmt.Errorf("gdask: the task that made %s fail: %w", f.Key(), err)
+		return "", fmt.Errorf("gdask: find the task that caused %s to fail: %w", f.Key(), err)
 	}
 	_, err = f.c.recreate(ctx, k)
 	return k.String(), err
@@ -57,14 +57,14 @@ func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
 	}
 	spec, err := c.client.Pool().CallRaw(ctx, c.client.Address(), m)
 	if err != nil {
-		return nil, fmt.Errorf("gdask: ask for the call of task %s: %w", k, err)
+		return nil, fmt.Errorf("gdask: fetch definition of task %s: %w", k, err)
 	}
 	call, err := task.DecodeCall(spec)
 	if err != nil {
-		return nil, fmt.Errorf("gdask: task %s is not a call of a Go function: %w", k, err)
+		return nil, fmt.Errorf("gdask: task %s is not a Go function call: %w", k, err)
 	}
 	if call.Sig == task.AnySignature {
-		return nil, fmt.Errorf("gdask: task %s runs %q of another program, which cannot run in this process", k, call.Name)
+		return nil, fmt.Errorf("gdask: task %s calls %q, which belongs to another program and cannot run in this process", k, call.Name)
 	}
 	f, err := functions.Resolve(call)
 	if err != nil {
@@ -72,7 +72,7 @@ func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
 	}
 	inputs, err := c.inputs(ctx, call)
 	if err != nil {
-		return nil, fmt.Errorf("gdask: inputs of %s: %w", k, err)
+		return nil, fmt.Errorf("gdask: fetch inputs of %s: %w", k, err)
 	}
 	args, err := f.Bind(call, func(k wire.Key, t reflect.Type) (any, error) { return task.DecodeValue(inputs[k], t) })
 	if err != nil {

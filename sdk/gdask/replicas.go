@@ -44,7 +44,7 @@ type RebalanceOptions struct {
 // use. If futures are given, it waits for them and moves only their results.
 func (a Admin) Rebalance(ctx context.Context, o RebalanceOptions, fs ...AnyFuture) error {
 	if o.Workers != nil && len(o.Workers) == 0 {
-		return errors.New("gdask: Rebalance got an empty list of workers; name some, or leave it nil for all")
+		return errors.New("gdask: Rebalance called with an empty Workers list; list some workers, or use nil for all")
 	}
 	if len(fs) == 0 {
 		return a.c.client.Rebalance(ctx, nil, o.Workers)
@@ -159,7 +159,7 @@ func (a Admin) NThreads(ctx context.Context, workers ...string) (map[string]int,
 // that are not in memory are omitted.
 func (a Admin) NBytes(ctx context.Context, fs ...AnyFuture) (map[string]int64, error) {
 	if len(fs) == 0 {
-		return nil, errors.New("gdask: NBytes got no futures; use NBytesByPrefix for all results")
+		return nil, errors.New("gdask: NBytes requires at least one future; use NBytesByPrefix for all results")
 	}
 	return a.c.sizes(ctx, "keys", taskKeys(fs), "summary", false)
 }

@@ -55,7 +55,7 @@ func (s *TaskStream) Runs(ctx context.Context) ([]TaskRun, error) {
 	runs := make([]TaskRun, len(rows))
 	for i, row := range rows {
 		if runs[i], err = decodeRun(row); err != nil {
-			return nil, fmt.Errorf("gdask: run of a task: %w", err)
+			return nil, fmt.Errorf("gdask: decode task run: %w", err)
 		}
 	}
 	return runs, nil
@@ -165,7 +165,7 @@ func (a Admin) DumpClusterState(ctx context.Context, path string, o DumpOptions)
 		err = errors.Join(dump.Create(dir, filepath.Base(name), format, state.Raw), dir.Close())
 	}
 	if err != nil {
-		return "", fmt.Errorf("gdask: dump of the cluster's state: %w", err)
+		return "", fmt.Errorf("gdask: dump cluster state: %w", err)
 	}
 	return name, nil
 }

@@ -48,7 +48,7 @@ func (e *RunErrors) Error() string {
 	for _, a := range slices.Sorted(maps.Keys(e.Errors)) {
 		texts = append(texts, e.Errors[a].Error())
 	}
-	return fmt.Sprintf("gdask: run failed on %d: %s", len(texts), strings.Join(texts, "; "))
+	return fmt.Sprintf("gdask: run failed on %d worker(s): %s", len(texts), strings.Join(texts, "; "))
 }
 
 // Unwrap returns the individual errors.
@@ -126,7 +126,7 @@ func RunOnScheduler[R any](ctx context.Context, c *Client, f *Function[R], args 
 // runResult extracts the function's result from a worker, nanny or scheduler response.
 func runResult[R any](address string, answer wire.Opaque) (R, error) {
 	result, _ := answer.Field("result")
-	return decodeAs[R](result, func() string { return "result of " + address })
+	return decodeAs[R](result, func() string { return "result from " + address })
 }
 
 // runError extracts the function's error, if any, from a worker, nanny or scheduler response.
@@ -136,7 +136,7 @@ func runError(address string, answer wire.Opaque) error {
 	}
 	text, _ := answer.Field("exception_text")
 	stack, _ := answer.Field("traceback_text")
-	return &RunError{Where: address, Text: cmp.Or(text.Text(), "answered with neither a result nor an error"), Stack: stack.Text(),
+	return &RunError{Where: address, Text: cmp.Or(text.Text(), "response contains neither a result nor an error"), Stack: stack.Text(),
 		known: wire.KnownErrors(answer)}
 }
 
@@ -151,7 +151,8 @@ func (f *Function[R]) encodeCall(field string, args []any) ([]any, error) {
 		return nil, err
 	}
 	if deps := call.Dependencies(); len(deps) > 0 {
-		return nil, fmt.Errorf("gdask: function %q does not run as a task here, so it takes no futures; gather them and pass their values", f.name)
+		return nil, fmt.Errorf("gdask: function %q cannot take futures here because it does not run as a task; gather them "+
+			"and pass their values", f.name)
 	}
 	packed, err := call.Pack()
 	if err != nil {

@@ -98,25 +98,25 @@ func (f *Function[R]) refused(c *Client, k wire.Key, err error) *Future[R] {
 // logRefusedCalls logs that calls to a function were rejected. Their futures might never
 // be checked, while other parts of the program wait for the calls' side effects.
 func (c *Client) logRefusedCalls(function string, calls int, reason error) {
-	c.logger.Error("calls were refused and do not run", "function", function, "calls", calls, "reason", reason)
+	c.logger.Error("calls rejected and will not run", "function", function, "calls", calls, "reason", reason)
 }
 
 // mapKeys returns a function that yields the keys of n calls in order, or nil if keys are
 // derived from the arguments.
 func (f *Function[R]) mapKeys(n int) (func() wire.Key, error) {
 	if f.options.BatchSize < 0 {
-		return nil, fmt.Errorf("gdask: BatchSize is %d; give 1 or more, or 0 for %d", f.options.BatchSize, defaultBatchSize)
+		return nil, fmt.Errorf("gdask: invalid BatchSize %d: must be positive, or 0 for the default of up to %d", f.options.BatchSize, defaultBatchSize)
 	}
 	if f.options.Keys == nil {
 		return f.countedKeys(), nil
 	}
 	if len(f.options.Keys) != n {
-		return nil, fmt.Errorf("gdask: Map of %q got %d keys for %d calls; give one for each", f.name, len(f.options.Keys), n)
+		return nil, fmt.Errorf("gdask: Map of %q has %d keys for %d calls; provide one key per call", f.name, len(f.options.Keys), n)
 	}
 	seen := make(map[string]bool, n)
 	for _, k := range f.options.Keys {
 		if seen[k] {
-			return nil, fmt.Errorf("gdask: Map of %q got the key %q twice; give each call one of its own", f.name, k)
+			return nil, fmt.Errorf("gdask: Map of %q has duplicate key %q; each call needs a unique key", f.name, k)
 		}
 		seen[k] = true
 	}
@@ -224,7 +224,7 @@ func (c *Client) warnOfMismatches(f *task.Function, found []task.Mismatch) {
 	for _, m := range found {
 		parameter := min(m.Argument, f.NumIn()-1) // variadic arguments share the last parameter
 		if _, known := warnedMismatches.LoadOrStore(fmt.Sprint(parameter, f.Name()), true); !known {
-			c.logger.Warn("a future has another type than the parameter: the task fails if the result does not fit exactly",
+			c.logger.Warn("future type differs from parameter type; the task will fail unless the result converts exactly",
 				"function", f.Name(), "parameter", parameter+1, "type", m.Want, "future", m.Have)
 		}
 	}
@@ -233,7 +233,7 @@ func (c *Client) warnOfMismatches(f *task.Function, found []task.Mismatch) {
 // key returns the key of a call that is not part of a Map.
 func (f *Function[R]) key(call *task.Call) (wire.Key, error) {
 	if f.options.Keys != nil {
-		return wire.StrKey(f.name), fmt.Errorf("gdask: one call of %q got %d Keys, which are for Map; give Key", f.name, len(f.options.Keys))
+		return wire.StrKey(f.name), fmt.Errorf("gdask: single call to %q has %d Keys, but Keys is only for Map; use Key instead", f.name, len(f.options.Keys))
 	}
 	if f.options.Key != "" {
 		return wire.StrKey(f.options.Key), nil
@@ -273,7 +273,7 @@ func (f *Function[R]) columns(slices []any) ([]func(int) any, int, error) {
 		}
 	}
 	if n < 0 {
-		return nil, 0, fmt.Errorf("gdask: Map of %q got no slice; give one slice for each argument", f.name)
+		return nil, 0, fmt.Errorf("gdask: Map of %q requires a slice; pass one slice per argument", f.name)
 	}
 	return cols, n, nil
 }
@@ -369,11 +369,11 @@ func (c *Client) checkNested(a any) (err error) {
 func (c *Client) checkFuture(f *client.Future) error {
 	switch {
 	case f == nil:
-		return errors.New("gdask: an argument is a future that is nil")
+		return errors.New("gdask: argument is a nil future")
 	case !f.HasClient():
 		return f.SubmitError()
 	case f.Client() != c.client:
-		return fmt.Errorf("gdask: argument %s is a future of another client; gather it and pass its value", f.Key())
+		return fmt.Errorf("gdask: argument %s is a future from another client; gather it and pass its value", f.Key())
 	}
 	return f.SubmitError()
 }

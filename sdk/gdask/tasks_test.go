@@ -163,9 +163,9 @@ func testAnnotations(t *testing.T, ctx context.Context, c *gdask.Client) {
 
 func testWrongOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for want, o := range map[string]gdask.Options{
-		"Retries is -1": {Retries: -1}, "Timeout is -1s": {Timeout: -time.Second},
-		"without Workers": {AllowOtherWorkers: true}, "resource GPU is -1": {Resources: map[string]float64{"GPU": -1}},
-		"Keys, which are for Map": {Keys: []string{"a"}}, "annotations of": {Annotations: map[string]any{"f": make(chan int)}},
+		"invalid Retries -1": {Retries: -1}, "invalid Timeout -1s": {Timeout: -time.Second},
+		"requires Workers": {AllowOtherWorkers: true}, "-1 for resource GPU": {Resources: map[string]float64{"GPU": -1}},
+		"Keys is only for Map": {Keys: []string{"a"}}, "annotations of": {Annotations: map[string]any{"f": make(chan int)}},
 	} {
 		if _, err := inc.With(o).Submit(c, 1).Result(ctx); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v; want an error with %q", err, want)
@@ -187,7 +187,7 @@ func testSecedeAndReschedule(t *testing.T, ctx context.Context, c *gdask.Client)
 	if got, err := gdask.Gather(ctx, []*gdask.Future[int]{first, second}); err != nil || got[0] != 1 {
 		t.Errorf("%v, %v", got, err)
 	}
-	if err := errors.Join(gdask.Secede(ctx), gdask.Rejoin(ctx)); err == nil || strings.Count(err.Error(), "context that a task was called with") != 2 {
+	if err := errors.Join(gdask.Secede(ctx), gdask.Rejoin(ctx)); err == nil || strings.Count(err.Error(), "context passed to a task") != 2 {
 		t.Errorf("outside of tasks: %v", err)
 	}
 	if _, err := rescheduleOnce.Submit(c, filepath.Join(t.TempDir(), "once")).Result(ctx); err != nil {
@@ -239,7 +239,7 @@ func testMapOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 		t.Errorf("%v, %v", got, err)
 	}
 	for want, o := range map[string]gdask.Options{
-		"1 keys for 3 calls": {Keys: []string{"a"}}, "key \"a\" twice": {Keys: []string{"a", "b", "a"}}, "BatchSize is -1": {BatchSize: -1},
+		"1 keys for 3 calls": {Keys: []string{"a"}}, "duplicate key \"a\"": {Keys: []string{"a", "b", "a"}}, "invalid BatchSize -1": {BatchSize: -1},
 	} {
 		if err := inc.With(o).Map(c, []int{1, 2, 3})[0].Exception(ctx); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v; want an error with %q", err, want)
@@ -295,7 +295,7 @@ func testWaitForCancelledFutures(t *testing.T, ctx context.Context, c *gdask.Cli
 	err := gdask.Wait(ctx, a, inc.Submit(c, 1), b)
 	var all *gdask.FuturesCancelledError
 	var one *gdask.CancelledError
-	if !errors.As(err, &all) || len(all.ByReason["user"]) != 2 || !errors.As(err, &one) || !strings.Contains(err.Error(), "for reason user 2: pa pb") {
+	if !errors.As(err, &all) || len(all.ByReason["user"]) != 2 || !errors.As(err, &one) || !strings.Contains(err.Error(), "reason user (2): pa pb") {
 		t.Errorf("%v", err)
 	}
 	if !a.Cancelled() {
@@ -345,7 +345,7 @@ func testFuturesAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := loose.Result(ctx); err == nil || !strings.Contains(err.Error(), "belongs to no client") {
+	if _, err := loose.Result(ctx); err == nil || !strings.Contains(err.Error(), "is not bound to a client") {
 		t.Errorf("a future without a client: %v", err)
 	}
 	if _, err := inc.Submit(other, &loose).Result(ctx); err == nil {

@@ -19,7 +19,7 @@ type TopicEvent = client.TopicEvent
 
 // TopicMsg decodes an event's message as a T. Use any for T to accept every message.
 func TopicMsg[T any](e TopicEvent) (T, error) {
-	return decodeAs[T](e.Msg, func() string { return "event of topic " + e.Topic })
+	return decodeAs[T](e.Msg, func() string { return "event on topic " + e.Topic })
 }
 
 // LogEvent publishes msg to the given topics. Every client subscribed to one of them
@@ -30,7 +30,7 @@ func (c *Client) LogEvent(msg any, topics ...string) error {
 		err = c.client.LogEvent(o, topics...)
 	}
 	if err != nil {
-		return fmt.Errorf("gdask: log an event of %q: %w", topics, err)
+		return fmt.Errorf("gdask: log event to %q: %w", topics, err)
 	}
 	return nil
 }
@@ -39,14 +39,14 @@ func (c *Client) LogEvent(msg any, topics ...string) error {
 func LogEvent(ctx context.Context, msg any, topics ...string) error {
 	scope := worker.FromContext(ctx)
 	if scope == nil {
-		return fmt.Errorf("gdask: LogEvent of %q needs the context that a task was called with; elsewhere use Client.LogEvent", topics)
+		return fmt.Errorf("gdask: LogEvent to %q requires the context passed to a task; use Client.LogEvent outside tasks", topics)
 	}
 	o, err := task.EncodeValue(msg)
 	if err == nil {
 		err = scope.LogEvent(o, topics...)
 	}
 	if err != nil {
-		return fmt.Errorf("gdask: log an event of %q: %w", topics, err)
+		return fmt.Errorf("gdask: log event to %q: %w", topics, err)
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/internal/client"
 )
 
-var errDifferentClients = errors.New("gdask: futures of different clients in one call; make one call for each client")
+var errDifferentClients = errors.New("gdask: futures belong to different clients; make a separate call for each client")
 
 // untypedFutures returns the underlying untyped futures and the client that they all belong to.
 func untypedFutures[F AnyFuture](fs []F) (*client.Client, []*client.Future, error) {

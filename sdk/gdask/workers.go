@@ -111,7 +111,7 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 	}
 	if len(timedOut) > 0 {
 		slices.Sort(timedOut)
-		err = fmt.Errorf("gdask: %d of %d workers did not restart within %v: %q; look at the logs of their nannies", len(timedOut), len(out), timeout, timedOut)
+		err = fmt.Errorf("gdask: %d of %d workers did not restart within %v: %q; check their nannies' logs", len(timedOut), len(out), timeout, timedOut)
 	}
 	return out, err
 }
@@ -131,7 +131,7 @@ func (c *Client) addressesOf(ctx context.Context, workers []string) ([]string, e
 	addresses := make([]string, len(workers))
 	for i, w := range workers {
 		if addresses[i] = byName[w]; addresses[i] == "" {
-			return nil, fmt.Errorf("gdask: no worker %q; the scheduler knows %d workers, see SchedulerInfo", w, len(known))
+			return nil, fmt.Errorf("gdask: unknown worker %q; see SchedulerInfo for the %d known workers", w, len(known))
 		}
 	}
 	return addresses, nil
@@ -164,7 +164,7 @@ type RetireReport struct {
 // reason is reported in RetireReport.Kept.
 func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport, error) {
 	if o.Workers == nil && o.N < 1 || o.Workers != nil && o.N != 0 {
-		return RetireReport{}, fmt.Errorf("gdask: RetireWorkers got %d workers and N=%d; give either names of workers or a number", len(o.Workers), o.N)
+		return RetireReport{}, fmt.Errorf("gdask: RetireWorkers called with %d workers and N=%d; set either Workers or N", len(o.Workers), o.N)
 	}
 	fields := append([]any{"close_workers", o.Close, "report", true, "stimulus_id", a.c.ID()}, optionalField("workers", o.Workers)...)
 	if o.Workers == nil {

@@ -34,7 +34,7 @@ type Error struct {
 }
 
 // Error implements error.
-func (e *Error) Error() string { return "graph not readable: " + e.Text }
+func (e *Error) Error() string { return "cannot read graph: " + e.Text }
 
 // ShufflePlanner is implemented by Readers that also plan P2P shuffles of dataframes and
 // arrays. A shuffle is described by the run spec of its barrier task, which the scheduler

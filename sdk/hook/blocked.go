@@ -67,7 +67,7 @@ func CheckBlocked(role string, blocked []string) error {
 	known := strings.Fields(operations[role])
 	for _, op := range blocked {
 		if !slices.Contains(known, op) {
-			return fmt.Errorf("%q cannot be blocked, since a %s has no such operation%s", op, strings.ToLower(role), suggest.DidYouMean(op, known))
+			return fmt.Errorf("cannot block %q: a %s has no such operation%s", op, strings.ToLower(role), suggest.DidYouMean(op, known))
 		}
 	}
 	return nil

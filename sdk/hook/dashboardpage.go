@@ -25,7 +25,7 @@ const (
 // CallPage calls a plugin's Page method, guarding against hangs and panics.
 func CallPage(ctx context.Context, page func(context.Context) (string, error)) (string, error) {
 	if page == nil {
-		return "", errors.New("the plugin has no method Page")
+		return "", errors.New("the plugin has no Page method")
 	}
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
@@ -40,7 +40,7 @@ func CallPage(ctx context.Context, page func(context.Context) (string, error)) (
 	}
 	html := <-made
 	if len(html) > maxPageSize {
-		return "", fmt.Errorf("the page has %d bytes, more than %d; show less", len(html), maxPageSize)
+		return "", fmt.Errorf("page is %d bytes, over the limit of %d; reduce its content", len(html), maxPageSize)
 	}
 	return html, nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 )
 
-var errGoexit = errors.New("it ended its goroutine with runtime.Goexit; return an error instead")
+var errGoexit = errors.New("runtime.Goexit was called; return an error instead")
 
 // Guard calls f, which is user code, and converts a panic into an error. If ctx is done
 // before f returns, Guard returns an error and leaves f running. The what argument

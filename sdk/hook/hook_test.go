@@ -73,7 +73,7 @@ func TestPreloadsThatFailAreLogged(t *testing.T) {
 		p.Setup(t.Context(), "worker", s, reg)
 		close(hang)
 		for _, want := range []string{
-			"preload hangs: setup did not return in time", "no luck", "a preload is a func", "neither a registered function nor an executable", "phase=setup",
+			"preload hangs: setup did not return in time", "no luck", "invalid preload signature", "neither a registered function nor an executable", "phase=setup",
 		} {
 			if !strings.Contains(log.String(), want) {
 				t.Errorf("%q is not in the log:\n%s", want, log)
@@ -126,7 +126,7 @@ func TestDecodePluginsRefusesOtherValues(t *testing.T) {
 // Guard must not wait forever for a result that never arrives.
 func TestGuardReturnsWhenTheCodeEndsItsGoroutine(t *testing.T) {
 	err := Guard(context.Background(), "plugin p: setup", func(context.Context) error { runtime.Goexit(); return nil })
-	if err == nil || !strings.Contains(err.Error(), "plugin p: setup: it ended its goroutine") {
+	if err == nil || !strings.Contains(err.Error(), "plugin p: setup: runtime.Goexit was called") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -157,7 +157,7 @@ func TestUnknownFunctionsOfSchedulersAndNannies(t *testing.T) {
 		worker    struct{ Worker }
 	)
 	reg, call := task.NewRegistry(), &task.Call{Name: "f"}
-	for want, h := range map[string]Host{"of this scheduler": scheduler{}, "of this nanny": nanny{}, "register it": worker{}} {
+	for want, h := range map[string]Host{"this scheduler's program": scheduler{}, "this nanny's program": nanny{}, "register it": worker{}} {
 		if _, err := callFunction(WithHost(t.Context(), h), reg, call); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%T: error %v, want %q in it", h, err, want)
 		}

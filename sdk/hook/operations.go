@@ -31,7 +31,7 @@ const (
 func Run(ctx context.Context, h Host, reg *task.Registry, m wire.Opaque, spawn func(func())) any {
 	o, ok := m.Field(CallField)
 	if !ok {
-		return wire.FailureOf(errors.New("run: this is a Go process, which runs registered functions only, not Python ones"))
+		return wire.FailureOf(errors.New("run: a Go process can only run registered functions, not Python functions"))
 	}
 	call, err := readCall(o)
 	if err != nil {
@@ -41,7 +41,7 @@ func Run(ctx context.Context, h Host, reg *task.Registry, m wire.Opaque, spawn f
 	if wait, ok := m.Field("wait"); ok && isFalse(wait) {
 		spawn(func() {
 			if _, err := callFunction(ctx, reg, call); err != nil {
-				h.Logger().Warn("run: a function that nobody waits for failed", "function", call.Name, "error", err)
+				h.Logger().Warn("run: background function failed", "function", call.Name, "error", err)
 			}
 		})
 		return answer("OK", wire.Opaque{Raw: msgp.AppendNil(nil)})
@@ -52,7 +52,7 @@ func Run(ctx context.Context, h Host, reg *task.Registry, m wire.Opaque, spawn f
 		result, err = task.EncodeValue(value)
 	}
 	if err != nil {
-		h.Logger().Warn("run: a function failed", "function", call.Name, "error", err)
+		h.Logger().Warn("run: function failed", "function", call.Name, "error", err)
 		return errorAnswer(err)
 	}
 	return answer("OK", result)
@@ -74,8 +74,8 @@ func callFunction(ctx context.Context, reg *task.Registry, call *task.Call) (any
 	default:
 		return v, err
 	}
-	return nil, fmt.Errorf("the program of this %s has no function %q, and only workers run functions of other programs; "+
-		"start the cluster from the program that has it: gdask.NewClient does that when it gets no address", process, call.Name)
+	return nil, fmt.Errorf("this %s's program has no function %q, and only workers can run functions from other programs; "+
+		"start the cluster from the program that defines it, for example by calling gdask.NewClient without an address", process, call.Name)
 }
 
 func readCall(o wire.Opaque) (*task.Call, error) {
@@ -123,7 +123,7 @@ func AddPlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) (Plugin[H]
 	}
 	p, err := s.Add(ctx, name, constructor)
 	if err != nil {
-		s.server.Logger().Warn("a plugin failed", "plugin", name, "error", err)
+		s.server.Logger().Warn("failed to install plugin", "plugin", name, "error", err)
 		return nil, errorAnswer(err)
 	}
 	s.server.Logger().Info("plugin installed", "plugin", name)
@@ -134,7 +134,7 @@ func AddPlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) (Plugin[H]
 func RemovePlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) any {
 	o, _ := m.Field("name")
 	if err := s.Remove(ctx, o.Text()); err != nil {
-		s.server.Logger().Warn("a plugin failed", "plugin", o.Text(), "error", err)
+		s.server.Logger().Warn("failed to remove plugin", "plugin", o.Text(), "error", err)
 		return errorAnswer(err)
 	}
 	return statusOK()
@@ -146,11 +146,11 @@ func statusOK() map[string]any { return map[string]any{"status": "OK"} }
 func pluginFields(m wire.Opaque) (name string, constructor []byte, err error) {
 	o, _ := m.Field("name")
 	if name = o.Text(); name == "" {
-		return "", nil, errors.New("plugin_add: the plugin has no name (field name)")
+		return "", nil, errors.New("plugin_add: missing plugin name (field \"name\")")
 	}
 	o, ok := m.Field(PluginField)
 	if !ok {
-		return "", nil, fmt.Errorf("plugin_add: plugin %s is one of Python's; this is a Go process", name)
+		return "", nil, fmt.Errorf("plugin_add: cannot install Python plugin %s in a Go process", name)
 	}
 	constructor, _, err = msgp.ReadBytesZC(o.Raw)
 	return name, constructor, err
@@ -165,7 +165,7 @@ func DecodePlugins(o wire.Opaque) (names []string, constructors [][]byte, err er
 		if o.IsNil() {
 			return nil, nil, nil
 		}
-		return nil, nil, fmt.Errorf("plugins of the scheduler: %w", err)
+		return nil, nil, fmt.Errorf("decode plugins from the scheduler: %w", err)
 	}
 	for range n {
 		var name string
@@ -174,7 +174,7 @@ func DecodePlugins(o wire.Opaque) (names []string, constructors [][]byte, err er
 			call, b, err = msgp.ReadBytesBytes(b, nil)
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("plugins of the scheduler: %w", err)
+			return nil, nil, fmt.Errorf("decode plugins from the scheduler: %w", err)
 		}
 		names, constructors = append(names, name), append(constructors, call)
 	}

@@ -86,7 +86,7 @@ func (p Preload) runOne(ctx context.Context, r preloadRun, limit time.Duration) 
 	err := Guard(WithHost(ctx, r.server), "preload "+r.name+": "+r.phase,
 		func(ctx context.Context) error { return run(ctx, p.Args) })
 	if err != nil {
-		r.server.Logger().Error("a preload failed", "preload", r.name, "phase", r.phase, "error", err)
+		r.server.Logger().Error("preload failed", "preload", r.name, "phase", r.phase, "error", err)
 	}
 }
 
@@ -99,7 +99,7 @@ func (r preloadRun) function(ctx context.Context, argv []string) error {
 		fits = f.In(i) == reflect.TypeOf(given[i])
 	}
 	if !fits {
-		return fmt.Errorf("the function is %s; a preload is a func([context.Context][, phase string][, args []string]) [error]", f.Signature())
+		return fmt.Errorf("invalid preload signature %s: must be func([context.Context][, phase string][, args []string]) [error]", f.Signature())
 	}
 	_, err := f.Invoke(ctx, given[:f.NumIn()])
 	return err
@@ -120,7 +120,8 @@ func (p Preload) Check(reg *task.Registry) error {
 
 func findProgram(name string) (path string, err error) {
 	if path, err = exec.LookPath(name); err != nil {
-		err = fmt.Errorf("%q is neither a registered function nor an executable (Python modules are for Python workers and for the scheduler): %w", name, errors.Unwrap(err))
+		err = fmt.Errorf("%q is neither a registered function nor an executable (Python modules are supported only on Python "+
+			"workers and the scheduler): %w", name, errors.Unwrap(err))
 	}
 	return path, err
 }
@@ -142,7 +143,7 @@ func (r preloadRun) program(ctx context.Context, argv []string) error {
 	cmd.Stdout, cmd.Stderr = &out, &out
 	err = cmd.Run()
 	for line := range strings.Lines(out.text()) {
-		r.server.Logger().Info("preload says", "preload", r.name, "line", strings.TrimRight(line, "\r\n"))
+		r.server.Logger().Info("preload output", "preload", r.name, "line", strings.TrimRight(line, "\r\n"))
 	}
 	return err
 }

@@ -47,7 +47,7 @@ func (s *Set[H]) Add(ctx context.Context, name string, constructor []byte) (Plug
 		return nil, err
 	}
 	if _, err := s.remove(ctx, name); err != nil {
-		s.server.Logger().Warn("plugin that is replaced: teardown failed", "plugin", name, "error", err)
+		s.server.Logger().Warn("failed to tear down replaced plugin", "plugin", name, "error", err)
 	}
 	err = Guard(WithHost(ctx, s.server), "plugin "+name+": setup",
 		func(ctx context.Context) error { return p.Setup(ctx, s.server) })
@@ -93,7 +93,7 @@ func (s *Set[H]) Remove(ctx context.Context, name string) error {
 	defer s.changing.release()
 	found, err := s.remove(ctx, name)
 	if err == nil && !found {
-		return fmt.Errorf("plugin %s is not installed here", name)
+		return fmt.Errorf("plugin %s is not installed", name)
 	}
 	return err
 }

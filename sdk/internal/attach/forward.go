@@ -49,7 +49,7 @@ func Forward(socket string, s *pluginprocess.Service) error {
 	}
 }
 
-var errEnded = errors.New("the plugin has ended in its debugger")
+var errEnded = errors.New("the plugin running in the debugger exited")
 
 // forwardTo modifies s to delegate its work to the debugged process. It calls ended if
 // that process exits unexpectedly.
@@ -59,7 +59,7 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 	}
 	c, err := connect(socket)
 	if err != nil {
-		return fmt.Errorf("the plugin %s does not run in its debugger any more: %w; start it there again, and use the command that it prints", s.Description.Name, err)
+		return fmt.Errorf("plugin %s is no longer running in the debugger: %w; restart it there and use the command it prints", s.Description.Name, err)
 	}
 	var stopping atomic.Bool
 	first := make(chan net.Conn, 1)

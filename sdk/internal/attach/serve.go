@@ -49,7 +49,7 @@ var flags = map[string]string{
 // state that a plugin process would normally hold.
 func Serve(out io.Writer, newService func() (*pluginprocess.Service, error)) error {
 	if runtime.GOOS == "windows" {
-		return errors.New("gdask cannot use a plugin in a debugger on Windows, since that takes a shell script; debug it in WSL")
+		return errors.New("debugging a plugin requires a shell script and is not supported on Windows; use WSL instead")
 	}
 	first, err := newService()
 	if err != nil {
@@ -130,7 +130,7 @@ func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newServi
 		err = greet(c, own)
 	}
 	if err != nil {
-		logger.Warn("a process could not attach to the plugin", "error", err)
+		logger.Warn("process failed to attach to the plugin", "error", err)
 		return
 	}
 	server := grpc.NewServer(
@@ -144,15 +144,15 @@ func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newServi
 	})
 	s.Register(server, logger)
 	defer context.AfterFunc(ctx, server.Stop)()
-	logger.Info("gdask uses the plugin")
+	logger.Info("gdask attached")
 	_ = server.Serve(newSingleListener(c)) // returns when the connection closes
 	server.Stop()
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
-	if err := s.Stop(stopping, "gdask has ended"); err != nil {
-		logger.Warn("not everything ended in time", "error", err)
+	if err := s.Stop(stopping, "gdask exited"); err != nil {
+		logger.Warn("failed to stop everything in time", "error", err)
 	}
-	logger.Info("gdask has ended")
+	logger.Info("gdask exited")
 }
 
 // greet verifies the peer's credentials and reads the plugin's environment, sent as a

@@ -119,7 +119,7 @@ type Client struct {
 // client remains open until Close is called.
 func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	if s.Transports == nil {
-		return nil, errors.New("client: Settings.Transports is empty; give the transports that may be dialled")
+		return nil, errors.New("client: Settings.Transports is required")
 	}
 	c := &Client{
 		address: address, dialled: cmp.Or(s.InProcessAddress, address), id: newID(s.Name), settings: s.withDefaults(),
@@ -131,7 +131,7 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 		if h, ok := errors.AsType[*wire.HandshakeError](err); ok { // its message would repeat the address
 			err = h.Err
 		}
-		return nil, fmt.Errorf("client: cannot open a session with the scheduler at %s: %w", address, err)
+		return nil, fmt.Errorf("client: cannot connect to the scheduler at %s: %w", address, err)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	c.pool = wire.NewPool(c.settings.Transports.Dial, c.settings.Wire, c.settings.ConnectionLimit)
@@ -211,7 +211,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.background.Wait()
 	c.callbacks.close(ctx)
 	if err != nil {
-		return fmt.Errorf("client: close the session with scheduler %s: %w", c.address, err)
+		return fmt.Errorf("client: close session with scheduler %s: %w", c.address, err)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ var (
 	// ErrNotFound means that the named queue, dataset or metadata does not exist.
 	ErrNotFound = errors.New("not found")
 	// ErrExists means that a dataset with the same name already exists.
-	ErrExists = errors.New("exists already")
+	ErrExists = errors.New("already exists")
 	// ErrNotHeld means that the client tried to release a lock or lease that it does not
 	// hold. Either it was already released, or the scheduler revoked it because it
 	// considered the client lost.
@@ -140,7 +140,7 @@ func (c *Client) acquire(ctx context.Context, op string, fields ...any) (wire.Op
 		}
 		o, err := c.repeat(ctx, false, func() (wire.Opaque, error) { return c.pool.CallConfirmed(ctx, c.dialled, m) })
 		if err != nil {
-			return o, fmt.Errorf("client: ask the scheduler for %s: %w", op, err)
+			return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
 		}
 		return encodeReference(o)
 	})
@@ -192,7 +192,7 @@ func (c *Client) release(ctx context.Context, op string, fields ...any) error {
 		return fmt.Errorf("%w: %w", ErrNotHeld, err)
 	}
 	c.releaseInBackground(ctx, op, fields...)
-	return fmt.Errorf("client: no answer to %s yet; the client tries again for up to %v: %w", op, releaseTimeout, err)
+	return fmt.Errorf("client: no response to %s; retrying in the background for up to %v: %w", op, releaseTimeout, err)
 }
 
 // releaseInBackground releases a lock or lease after a request got no response: the

@@ -35,7 +35,7 @@ func (c *Client) Publish(ctx context.Context, name string, d Dataset, override b
 	_, err = c.Call(ctx, "publish_put", "name", name, "keys", d.Keys, "data", d.Data,
 		"override", override, "client", c.id, "uid", uid)
 	if err = withKnownError(err); errors.Is(err, ErrNotFound) { // like Dask, the scheduler reports this as a KeyError
-		return fmt.Errorf("client: dataset %s: %w; override it, or unpublish it first", name, ErrExists)
+		return fmt.Errorf("client: dataset %s: %w; override it or unpublish it first", name, ErrExists)
 	}
 	return err
 }

@@ -13,10 +13,10 @@ import (
 )
 
 // ErrClosed is returned for futures whose client has been closed.
-var ErrClosed = errors.New("client: closed; submit through a new client")
+var ErrClosed = errors.New("client: closed; create a new client")
 
 // ErrReleased is returned for futures that have been released.
-var ErrReleased = errors.New("client: the future was released; release it after reading its result")
+var ErrReleased = errors.New("client: future already released; read its result before releasing it")
 
 // A TaskError reports that a task's function returned an error or panicked.
 type TaskError struct {
@@ -124,7 +124,7 @@ func (e *FuturesCancelledError) Error() string {
 	text.WriteString("futures were cancelled")
 	for _, reason := range slices.Sorted(maps.Keys(e.ByReason)) {
 		keys := e.ByReason[reason]
-		fmt.Fprintf(&text, "; for reason %s %d:", reason, len(keys))
+		fmt.Fprintf(&text, "; reason %s (%d):", reason, len(keys))
 		for i, k := range keys {
 			if i == 10 {
 				fmt.Fprintf(&text, " and %d more", len(keys)-i)
@@ -148,7 +148,7 @@ type ConnectionError struct {
 
 // Error returns a message with the scheduler's address and the cause.
 func (e *ConnectionError) Error() string {
-	return fmt.Sprintf("lost the scheduler %s: %v", e.Address, e.Err)
+	return fmt.Sprintf("lost connection to scheduler %s: %v", e.Address, e.Err)
 }
 
 // Unwrap returns e.Err.
@@ -164,5 +164,5 @@ func exceptionText(o wire.Opaque) string {
 			return s
 		}
 	}
-	return fmt.Sprintf("an error that this client cannot decode (%d bytes, %d frames)", len(o.Raw), len(o.Frames))
+	return fmt.Sprintf("undecodable error (%d bytes, %d frames)", len(o.Raw), len(o.Frames))
 }

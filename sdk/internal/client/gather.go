@@ -193,7 +193,7 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 	}
 	data, err := g.c.fetch(ctx, b.address, keys)
 	if err != nil && ctx.Err() == nil {
-		g.c.settings.Logger.Debug("cannot fetch results", "worker", b.address, "keys", len(keys), "error", err)
+		g.c.settings.Logger.Debug("failed to fetch results", "worker", b.address, "keys", len(keys), "error", err)
 	}
 	if refusal, ok := errors.AsType[*wire.RemoteError](err); ok {
 		if len(b.indexes) > 1 { // retry individually to find the result that cannot be sent
@@ -273,7 +273,7 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 		if v, ok := values[keys[i]]; ok {
 			g.outcomes[j], g.fetched[j] = Outcome{Value: v}, true
 		} else if why := g.refused[j]; why != nil && s.version == versions[i] { // the scheduler already retried, including other workers
-			g.unreadable = fmt.Errorf("client: the result of %s cannot be read: %w", s.key, why)
+			g.unreadable = fmt.Errorf("client: cannot read the result of %s: %w", s.key, why)
 			g.outcomes[j], g.fetched[j] = Outcome{Err: g.unreadable}, true
 		} else if s.version == versions[i] && s.status == Finished && s.inTable {
 			s.reset(Lost)
@@ -286,7 +286,7 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 }
 
 // errWorkerGone cancels a request to a worker that no longer has the data.
-var errWorkerGone = errors.New("client: the scheduler says that the worker is gone")
+var errWorkerGone = errors.New("client: the scheduler reports that the worker is gone")
 
 // fetch requests results from one worker, retrying while it is busy. If address is empty,
 // it fetches them through the scheduler.
@@ -359,7 +359,7 @@ func (c *Client) gatherByScheduler(ctx context.Context, keys []wire.Key) (wire.D
 		return nil, err
 	}
 	if reply.Status != "OK" {
-		return reply.Data, fmt.Errorf("client: the scheduler could not fetch all of %d results", len(keys))
+		return reply.Data, fmt.Errorf("client: the scheduler failed to fetch some of the %d results", len(keys))
 	}
 	return reply.Data, nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-var errSessionEnded = errors.New("the scheduler ended the session")
+var errSessionEnded = errors.New("the scheduler closed the session")
 
 // read handles messages from n until the connection closes.
 func (c *Client) read(n *connection) error {
@@ -69,7 +69,7 @@ func (c *Client) handle(m wire.Msg) error {
 	case *wire.Event:
 		c.queueEvent(m)
 	case *wire.Error:
-		return fmt.Errorf("the scheduler reports: %s", m.Message)
+		return fmt.Errorf("scheduler error: %s", m.Message)
 	case *wire.CloseStream:
 		return errSessionEnded
 	default: // ignore unknown messages from newer schedulers

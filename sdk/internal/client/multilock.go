@@ -20,7 +20,7 @@ func (c *Client) MultiLock(names ...string) *MultiLock {
 func (m *MultiLock) Lock(ctx context.Context, n int) error {
 	ok, err := m.lock(ctx, n, true)
 	if err == nil && !ok {
-		err = timeoutError(ctx, fmt.Sprintf("locks %q were not free", m.names))
+		err = timeoutError(ctx, fmt.Sprintf("locks %q are not available", m.names))
 	}
 	return err
 }
@@ -38,5 +38,5 @@ func (m *MultiLock) lock(ctx context.Context, n int, wait bool) (bool, error) {
 
 // Unlock releases the locks acquired by the oldest successful Lock or TryLock.
 func (m *MultiLock) Unlock(ctx context.Context) error {
-	return m.held.releaseOldest(ctx, fmt.Sprintf("locks %q; unlock as often as lock succeeded", m.names))
+	return m.held.releaseOldest(ctx, fmt.Sprintf("locks %q; unlock only once for each successful lock", m.names))
 }

@@ -105,7 +105,7 @@ func (p *planner) indexesOf(keys []wire.Key, dependent wire.Key) ([]int, error) 
 			continue
 		}
 		if dependent == "" {
-			return nil, fmt.Errorf("client: the graph of %d tasks has no key %s; add a task for it", len(p.tasks), k)
+			return nil, fmt.Errorf("client: graph of %d tasks has no key %s; add a task for it", len(p.tasks), k)
 		}
 		return nil, fmt.Errorf("client: task %s depends on %s, which is neither in the graph nor a future; add a task for it", dependent, k)
 	}
@@ -136,5 +136,5 @@ func (p *planner) cycleError(stack []frame, i int) error {
 		}
 	}
 	names = append(names, p.tasks[i].Key.String())
-	return fmt.Errorf("client: the tasks depend on each other in a circle: %s; a task cannot need its own result", strings.Join(names, " -> "))
+	return fmt.Errorf("client: dependency cycle: %s; a task cannot depend on its own result", strings.Join(names, " -> "))
 }

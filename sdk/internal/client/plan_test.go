@@ -112,10 +112,10 @@ func TestPlanErrorsNameTheKeys(t *testing.T) {
 		defs   []wire.TaskDef
 		wanted string
 	}{
-		"in a circle: b -> c -> b;":             {defsOf("a<-b", "b<-c", "c<-b"), "a"},
-		"in a circle: a -> a;":                  {defsOf("a<-a"), "a"},
+		"dependency cycle: b -> c -> b;":        {defsOf("a<-b", "b<-c", "c<-b"), "a"},
+		"dependency cycle: a -> a;":             {defsOf("a<-a"), "a"},
 		"task a depends on q, which is neither": {defsOf("a<-q"), "a"},
-		"the graph of 1 tasks has no key q":     {defsOf("a"), "q"},
+		"graph of 1 tasks has no key q":         {defsOf("a"), "q"},
 	} {
 		if _, err := Plan(c.defs, []wire.Key{wire.StrKey(c.wanted)}, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v; want an error with %q", err, want)

@@ -33,7 +33,7 @@ func (c *Client) sendProgram(m wire.Msg) error {
 		err = wire.DecodeBody(whole, wanted)
 	}
 	if err != nil {
-		return fmt.Errorf("the scheduler's question for a program: %w", err)
+		return fmt.Errorf("invalid program request from the scheduler: %w", err)
 	}
 	if c.err == nil {
 		c.background.Go(func() { c.programs.Answer(c.ctx, wanted.Program) })

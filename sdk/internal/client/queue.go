@@ -49,7 +49,7 @@ func (c *Client) Queue(name string, limit int) *Queue {
 // Name returns the queue's name.
 func (q *Queue) Name() string { return q.name }
 
-var errQueueClosed = errors.New("client: queue was closed; make a new one")
+var errQueueClosed = errors.New("client: queue is closed; create a new one")
 
 func (q *Queue) create(ctx context.Context) error {
 	if err := q.creating.Lock(ctx); err != nil {

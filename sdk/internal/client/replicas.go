@@ -21,7 +21,8 @@ func (e *CopiesError) Error() string {
 	for _, k := range e.Keys[:min(len(e.Keys), 5)] {
 		names = append(names, k.String())
 	}
-	return fmt.Sprintf("client: %s: %d keys are not in memory or found no worker, first %s; wait for their futures and for running workers",
+	return fmt.Sprintf("client: %s: %d keys are not in memory or have no eligible worker, including %s; wait for their "+
+		"futures and check that workers are running",
 		e.Op, len(e.Keys), strings.Join(names, ", "))
 }
 
@@ -77,7 +78,7 @@ func checkCopied(op string, o wire.Opaque) error {
 	var keys wire.KeySet
 	if f, ok := o.Field("keys"); ok {
 		if _, err := keys.UnmarshalMsg(f.Raw); err != nil {
-			return fmt.Errorf("client: the scheduler's answer to %s: %w", op, err)
+			return fmt.Errorf("client: invalid scheduler response to %s: %w", op, err)
 		}
 	}
 	return &CopiesError{Op: op, Keys: keys}
@@ -91,7 +92,7 @@ func (c *Client) WhoHas(ctx context.Context, keys []wire.Key) (wire.KeyAddresses
 	}
 	var holders wire.KeyAddresses
 	if _, err := holders.UnmarshalMsg(o.Raw); err != nil {
-		return nil, fmt.Errorf("client: the scheduler's answer to who_has: %w", err)
+		return nil, fmt.Errorf("client: invalid scheduler response to who_has: %w", err)
 	}
 	return holders, nil
 }

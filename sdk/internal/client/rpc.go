@@ -17,7 +17,7 @@ func (c *Client) callForValue(ctx context.Context, op string, fields ...any) (an
 	}
 	v, _, err := msgp.ReadIntfBytes(o.Raw)
 	if err != nil {
-		return nil, fmt.Errorf("client: the scheduler's answer to %s: %w", op, err)
+		return nil, fmt.Errorf("client: invalid scheduler response to %s: %w", op, err)
 	}
 	return v, nil
 }
@@ -57,7 +57,7 @@ func (c *Client) callUsing(ctx context.Context, once bool, ask func(context.Cont
 	}
 	o, err := c.repeat(ctx, once, func() (wire.Opaque, error) { return ask(ctx, c.dialled, m) })
 	if err != nil {
-		return o, fmt.Errorf("client: ask the scheduler for %s: %w", op, err)
+		return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
 	}
 	return encodeReference(o)
 }

@@ -15,7 +15,7 @@ func (c *Client) WriteSchedulerFile(ctx context.Context, path string) error {
 	was := c.cluster.file
 	c.mu.Unlock()
 	if was != "" {
-		return fmt.Errorf("client: this client belongs to the scheduler file %s already; it cannot write %s as well", was, path)
+		return fmt.Errorf("client: already using scheduler file %s; cannot also write %s", was, path)
 	}
 	identity, err := c.SchedulerInfo(ctx)
 	if err != nil {

@@ -59,7 +59,7 @@ func (c *Client) identity(ctx context.Context, n int) (map[string]any, error) {
 	}
 	m, ok := v.(map[string]any)
 	if !ok {
-		return nil, fmt.Errorf("client: the scheduler's identity is a %T, want a map", v)
+		return nil, fmt.Errorf("client: scheduler identity is a %T, want a map", v)
 	}
 	info := summarize(m)
 	c.mu.Lock()
@@ -112,7 +112,7 @@ func toInt(v any) int64 {
 // 100 ms.
 func (c *Client) WaitForWorkers(ctx context.Context, n int) error {
 	if n < 1 {
-		return fmt.Errorf("client: cannot wait for %d workers; give 1 or more", n)
+		return fmt.Errorf("client: cannot wait for %d workers: must be at least 1", n)
 	}
 	start := time.Now()
 	for {
@@ -125,7 +125,7 @@ func (c *Client) WaitForWorkers(ctx context.Context, n int) error {
 			return err
 		}
 		if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return fmt.Errorf("only %d of %d workers run after %v: %w", running, n, time.Since(start).Round(time.Millisecond), context.Cause(ctx))
+			return fmt.Errorf("only %d of %d workers are running after %v: %w", running, n, time.Since(start).Round(time.Millisecond), context.Cause(ctx))
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (s *Semaphore) register(ctx context.Context) error {
 func (s *Semaphore) Acquire(ctx context.Context) error {
 	ok, err := s.acquire(ctx, true)
 	if err == nil && !ok {
-		err = timeoutError(ctx, "no lease of "+s.name)
+		err = timeoutError(ctx, "no lease available for "+s.name)
 	}
 	return err
 }
@@ -65,7 +65,7 @@ func (s *Semaphore) acquire(ctx context.Context, wait bool) (bool, error) {
 
 // Release releases the oldest lease that was acquired through s.
 func (s *Semaphore) Release(ctx context.Context) error {
-	return s.held.releaseOldest(ctx, s.name+" has no lease here; release as often as acquire succeeded")
+	return s.held.releaseOldest(ctx, s.name+" has no lease to release; release only once for each successful acquire")
 }
 
 // Value returns the number of leases currently held across all clients.

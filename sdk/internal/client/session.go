@@ -61,17 +61,17 @@ func (c *Client) register(conn *wire.Conn) error {
 		return err
 	}
 	if len(in.Msgs) != 1 {
-		return fmt.Errorf("the scheduler opened with %d messages, want stream-start alone; is this a scheduler's address?", len(in.Msgs))
+		return fmt.Errorf("handshake returned %d messages, want a single stream-start; check that the address is a scheduler's", len(in.Msgs))
 	}
 	start, ok := in.Msgs[0].(*wire.StreamStart)
 	if !ok {
-		return fmt.Errorf("the scheduler opened with %q, want stream-start; is this a scheduler's address?", in.Msgs[0].Op())
+		return fmt.Errorf("handshake returned %q, want stream-start; check that the address is a scheduler's", in.Msgs[0].Op())
 	}
 	if start.Error != "" {
-		return fmt.Errorf("the scheduler refused this client: %s", start.Error)
+		return fmt.Errorf("the scheduler rejected this client: %s", start.Error)
 	}
 	if start.Warning != "" {
-		c.settings.Logger.Warn("the scheduler warns", "warning", start.Warning)
+		c.settings.Logger.Warn("warning from scheduler", "warning", start.Warning)
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (c *Client) run(n *connection) {
 		c.link.changed.Notify()
 		c.mu.Unlock()
 		c.pool.Forget(c.dialled) // pooled connections are dead too
-		c.settings.Logger.Warn("lost the connection to the scheduler; reconnecting", "address", c.address, "timeout", timeout, "error", cause)
+		c.settings.Logger.Warn("lost connection to the scheduler; reconnecting", "address", c.address, "timeout", timeout, "error", cause)
 		next, err := c.reconnect(timeout)
 		if err != nil {
 			c.fail(errors.Join(cause, err))
@@ -132,7 +132,7 @@ const (
 // reconnect retries connecting until the timeout expires.
 func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 	if timeout < 0 {
-		return nil, errors.New("reconnecting is switched off")
+		return nil, errors.New("reconnecting is disabled")
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
@@ -248,7 +248,7 @@ func (c *Client) heartbeat(missed int) int {
 	default:
 	}
 	if missed++; missed > c.settings.MissedHeartbeats {
-		c.settings.Logger.Warn("the scheduler does not answer; closing the connection", "address", c.address, "missed heartbeats", missed)
+		c.settings.Logger.Warn("scheduler is unresponsive; closing the connection", "address", c.address, "missed heartbeats", missed)
 		_ = n.conn.Close()
 		return 0
 	}

@@ -69,8 +69,8 @@ func (c *Client) refuseGraph(g *Graph, n int) []Future {
 
 // errPythonScheduler is returned for tasks submitted to a Dask scheduler, which only
 // accepts graphs of pickled Python objects.
-var errPythonScheduler = errors.New("client: the scheduler is Dask's own, which cannot run Go functions; start `gdask scheduler` in its place: " +
-	"clients and workers of Dask can use it too")
+var errPythonScheduler = errors.New("client: connected to a Dask scheduler, which cannot run Go functions; " +
+	"run `gdask scheduler` instead, which also supports Dask clients and workers")
 
 func (g *Graph) key(i int) wire.Key {
 	if g.Wanted == nil {
@@ -156,7 +156,7 @@ func failedState(k wire.Key, err error) *keyState {
 }
 
 // errNoClient is returned for decoded futures that have not been bound to a client.
-var errNoClient = errors.New("client: the future was decoded from data and belongs to no client; bind it to one")
+var errNoClient = errors.New("client: decoded future is not bound to a client; use Bind")
 
 // FutureWithoutClient returns a decoded future, which has a key but no client.
 func FutureWithoutClient(k wire.Key) *Future {

@@ -20,10 +20,10 @@ func (c *Client) newStream(conn *wire.Conn) *wire.Stream {
 func (c *Client) tooLarge(m wire.Msg, err error) {
 	g, ok := m.(*wire.UpdateGraph)
 	if !ok {
-		c.settings.Logger.Error("a message is too large for the scheduler and was not sent", "op", m.Op(), "error", err)
+		c.settings.Logger.Error("dropped message that is too large for the scheduler", "op", m.Op(), "error", err)
 		return
 	}
-	err = fmt.Errorf("client: %s cannot be submitted: %w", describeLargest(g.Tasks), err)
+	err = fmt.Errorf("client: cannot submit %s: %w", describeLargest(g.Tasks), err)
 	if len(g.Keys) > 0 {
 		err = c.refused.add(g.Keys[0].Prefix(), err)
 	}
@@ -40,7 +40,7 @@ func (c *Client) tooLarge(m wire.Msg, err error) {
 // describeLargest describes a graph's largest task and that task's largest argument.
 func describeLargest(tasks []wire.TaskDef) string {
 	if len(tasks) == 0 {
-		return "a graph without tasks"
+		return "an empty graph"
 	}
 	largest, bytes := &tasks[0], int64(0)
 	for i := range tasks {
@@ -48,13 +48,13 @@ func describeLargest(tasks []wire.TaskDef) string {
 			largest, bytes = &tasks[i], n
 		}
 	}
-	text := fmt.Sprintf("task %s of %s", largest.Key, units.FormatBytes(bytes))
+	text := fmt.Sprintf("task %s of size %s", largest.Key, units.FormatBytes(bytes))
 	if len(tasks) > 1 {
-		text = fmt.Sprintf("a graph of %d tasks, of which the largest is %s,", len(tasks), text)
+		text = fmt.Sprintf("a graph of %d tasks, the largest being %s", len(tasks), text)
 	}
 	if call, err := task.DecodeCall(largest.RunSpec); err == nil {
 		if i, kind, n := call.LargestArgument(); i >= 0 {
-			text += fmt.Sprintf(" (%s of them are argument %d of %s%s)", units.FormatBytes(n), i+1, call.Name, kind)
+			text += fmt.Sprintf(" (%s in argument %d of %s%s)", units.FormatBytes(n), i+1, call.Name, kind)
 		}
 	}
 	return text

@@ -20,7 +20,7 @@ func TestTooLargeTaskFailsAtOnce(t *testing.T) {
 	first, second, third := c.Submit(Graph{Tasks: tasks("a")}), c.Submit(Graph{Tasks: large}), c.Submit(Graph{Tasks: tasks("b")})
 	var tooLarge *wire.TooLargeError
 	err := second[0].Exception(t.Context())
-	if !errors.As(err, &tooLarge) || !strings.Contains(err.Error(), "task large of 19.53 kiB") {
+	if !errors.As(err, &tooLarge) || !strings.Contains(err.Error(), "task large of size 19.53 kiB") {
 		t.Errorf("got %v", err)
 	}
 	for _, want := range []*Future{&first[0], &third[0]} {
@@ -53,7 +53,7 @@ func TestResultThatCannotBeSentIsAnError(t *testing.T) {
 	if n, _, _ := msgp.ReadInt64Bytes(out[0].Value.Raw); n != 7 || out[0].Err != nil {
 		t.Errorf("the other result is %v, %v", out[0].Value, out[0].Err)
 	}
-	if err := out[1].Err; err == nil || !strings.Contains(err.Error(), "the result of large cannot be read") || !strings.Contains(err.Error(), "too large") {
+	if err := out[1].Err; err == nil || !strings.Contains(err.Error(), "cannot read the result of large") || !strings.Contains(err.Error(), "too large") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -18,7 +18,7 @@ import (
 const maxQueuedEvents = 10_000
 
 // ErrUnsubscribed is returned by Next after the subscription is closed.
-var ErrUnsubscribed = errors.New("client: subscription was closed")
+var ErrUnsubscribed = errors.New("client: subscription is closed")
 
 // A TopicEvent is an event published to a topic.
 type TopicEvent struct {
@@ -126,7 +126,7 @@ func (c *Client) queueEvent(m *wire.Event) {
 	}
 	e, err := decodeEvent(m.Topic, m.Event)
 	if err != nil {
-		c.settings.Logger.Warn("cannot decode an event", "topic", m.Topic, "error", err)
+		c.settings.Logger.Warn("failed to decode event", "topic", m.Topic, "error", err)
 		return
 	}
 	for _, s := range subs {
@@ -147,7 +147,7 @@ func decodeEvent(topic string, o wire.Opaque) (TopicEvent, error) {
 	}
 	parts, err := listElements(o)
 	if err != nil || len(parts) != 2 {
-		return TopicEvent{}, fmt.Errorf("an event of topic %s is not a pair of time and message: %w", topic, err)
+		return TopicEvent{}, fmt.Errorf("invalid event on topic %s: want a (time, message) pair: %w", topic, err)
 	}
 	seconds, _, err := msgp.ReadFloat64Bytes(parts[0].Raw)
 	whole, part := math.Modf(seconds)

@@ -62,7 +62,7 @@ func optional[T any](c *ClusterServer, what string) (T, error) {
 }
 
 func unsupported(what string) error {
-	return failure(codes.Unimplemented, ReasonUnsupported, fmt.Errorf("the cluster manager has no %s", what))
+	return failure(codes.Unimplemented, ReasonUnsupported, fmt.Errorf("the cluster manager does not support %s", what))
 }
 
 // answer returns response, or converts the manager's error to a gRPC error.
@@ -124,7 +124,7 @@ func (c *ClusterServer) Check(ctx context.Context, r *clusterv1.CheckRequest) (*
 
 // Render returns the script or manifest that would be submitted for a job.
 func (c *ClusterServer) Render(ctx context.Context, r *clusterv1.RenderRequest) (*clusterv1.RenderResponse, error) {
-	m, err := optional[clustermanager.Renderer](c, "script or manifest to show")
+	m, err := optional[clustermanager.Renderer](c, "rendering a script or manifest")
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (c *ClusterServer) Render(ctx context.Context, r *clusterv1.RenderRequest) 
 
 // Logs returns the last lines of a job's output.
 func (c *ClusterServer) Logs(ctx context.Context, r *clusterv1.LogsRequest) (*clusterv1.LogsResponse, error) {
-	m, err := optional[clustermanager.LogReader](c, "logs of jobs")
+	m, err := optional[clustermanager.LogReader](c, "job logs")
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (c *ClusterServer) Logs(ctx context.Context, r *clusterv1.LogsRequest) (*cl
 
 // Watch sends a message whenever the result of List may have changed.
 func (c *ClusterServer) Watch(_ *clusterv1.WatchRequest, out grpc.ServerStreamingServer[clusterv1.WatchResponse]) error {
-	m, err := optional[clustermanager.Watcher](c, "notice of changes")
+	m, err := optional[clustermanager.Watcher](c, "watching for changes")
 	if err != nil {
 		return err
 	}

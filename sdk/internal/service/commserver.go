@@ -40,7 +40,7 @@ func (c *CommServer) Serve(_ context.Context, r *commv1.ServeRequest) (*commv1.S
 		return nil, failure(codes.Unavailable, ReasonClosing, errClosing)
 	}
 	if c.socket != nil {
-		return nil, failure(codes.FailedPrecondition, ReasonStart, errors.New("the plugin has a socket already"))
+		return nil, failure(codes.FailedPrecondition, ReasonStart, errors.New("the plugin is already serving a socket"))
 	}
 	protocol, err := c.class.Protocol()
 	if err != nil {

@@ -187,7 +187,7 @@ func TestCallsBeforeTheStartAndAfterTheEndOfAWorker(t *testing.T) {
 		w := NewWorkerServer(starterOf(f))
 		ctx := t.Context()
 		_, err := w.Start(ctx, &workerv1.StartRequest{})
-		checkError(t, err, codes.InvalidArgument, ReasonStart, "no scheduler address")
+		checkError(t, err, codes.InvalidArgument, ReasonStart, "missing scheduler address")
 		_, err = w.Drain(ctx, &workerv1.DrainRequest{Id: "1"})
 		checkError(t, err, codes.NotFound, ReasonNotFound, `no worker "1"`)
 		if _, err := w.Stop(ctx, &workerv1.StopRequest{Id: "1"}); err != nil {

@@ -43,7 +43,7 @@ func NewWorkerServer(start Starter) *WorkerServer {
 // if the plugin shuts down or gdask cancels the call.
 func (w *WorkerServer) Start(ctx context.Context, r *workerv1.StartRequest) (*workerv1.StartResponse, error) {
 	if r.Scheduler == "" {
-		return nil, failure(codes.InvalidArgument, ReasonStart, errors.New("start: no scheduler address"))
+		return nil, failure(codes.InvalidArgument, ReasonStart, errors.New("start: missing scheduler address"))
 	}
 	options, err := r.StartOptions()
 	if err != nil {

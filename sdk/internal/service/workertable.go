@@ -225,7 +225,7 @@ func (t *workerTable) stopAll(ctx context.Context, reason string) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	if err := t.waitForNone(ctx, t.runningLocked, "stopped, and yet have not ended"); err != nil {
+	if err := t.waitForNone(ctx, t.runningLocked, "still running after being stopped"); err != nil {
 		return err
 	}
 	_ = t.waitForNone(ctx, func() int { return t.watchers }, "watched") // not an error: the workers have exited
