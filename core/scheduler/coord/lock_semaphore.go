@@ -87,7 +87,7 @@ func (e SemaphoreRegister) apply(m *Machine) {
 	s := m.semaphores[e.Name]
 	switch {
 	case e.Max < 1:
-		m.refuse(e.Ticket, "ValueError", "semaphore %s: %d leases at most; give 1 or more", e.Name, e.Max)
+		m.refuse(e.Ticket, "ValueError", "semaphore %s: invalid max leases %d: must be at least 1", e.Name, e.Max)
 		return
 	case s == nil:
 		s = &semaphore{name: e.Name, max: e.Max, timeout: e.Timeout, users: map[Owner]struct{}{}, leases: map[string]*lease{}, waitingFor: map[string]Ticket{}}
@@ -188,9 +188,10 @@ func (e SemaphoreRelease) apply(m *Machine) {
 		s.grant(m)
 		m.ok(e.Ticket)
 	case e.Strict:
-		m.refuse(e.Ticket, "RuntimeError", "semaphore or lock %s: the lease %s does not exist: it was released before, or its holder was considered dead", e.Name, e.Lease)
+		m.refuse(e.Ticket, "RuntimeError", "semaphore or lock %s: lease %s does not exist: it was already released, or its "+
+			"holder was presumed dead", e.Name, e.Lease)
 	default:
-		m.logf("release of lease %s of %s, which does not exist: it was released before, or was not refreshed in time", e.Lease, e.Name)
+		m.logf("released unknown lease %s of %s: it was already released, or was not refreshed in time", e.Lease, e.Name)
 		m.ok(e.Ticket)
 	}
 }
@@ -222,7 +223,7 @@ func (e SemaphoreRefresh) apply(m *Machine) {
 			s.renew(m, s.leases[id], e.Owner)
 		default:
 			a.Lost = append(a.Lost, id)
-			m.logf("lease %s of %s was not refreshed in time and belongs to another client now", id, e.Name)
+			m.logf("lease %s of %s was not refreshed in time and now belongs to another client", id, e.Name)
 		}
 	}
 	m.answer(a)
@@ -239,7 +240,7 @@ func (e SemaphoreValue) apply(m *Machine) {
 func (e SemaphoreClose) apply(m *Machine) {
 	if s := m.semaphores[e.Name]; s != nil {
 		if n := len(s.leases); n > 0 {
-			m.logf("semaphore %s closed with %d leases that were not released", s.name, n)
+			m.logf("semaphore %s closed with %d unreleased leases", s.name, n)
 		}
 		s.close(m)
 	}
@@ -257,7 +258,7 @@ func (s *semaphore) close(m *Machine) {
 	for _, a := range s.waiting.all() {
 		m.removeHolding(a.Owner, s)
 		m.doneWaiting(a.Ticket)
-		m.refuse(a.Ticket, "RuntimeError", "semaphore %s was closed while you waited for a lease", s.name)
+		m.refuse(a.Ticket, "RuntimeError", "semaphore %s was closed while waiting for a lease", s.name)
 	}
 	s.users, s.leases, s.waitingFor = nil, nil, nil
 	s.waiting.clear()

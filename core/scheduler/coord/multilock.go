@@ -37,10 +37,10 @@ func (e MultiAcquire) apply(m *Machine) {
 	locks = slices.Compact(locks)
 	switch {
 	case e.Need < 1 || e.Need > len(locks):
-		m.refuse(e.Ticket, "ValueError", "multi-lock: %d of %d locks wanted; want at least 1 and at most all", e.Need, len(locks))
+		m.refuse(e.Ticket, "ValueError", "multi-lock: cannot acquire %d of %d locks: must request at least 1 and at most all of them", e.Need, len(locks))
 		return
 	case m.multiLocks[e.ID] != nil:
-		m.refuse(e.Ticket, "ValueError", "multi-lock %s is acquired already, or waits; release it first", e.ID)
+		m.refuse(e.Ticket, "ValueError", "multi-lock %s is already acquired or waiting; release it first", e.ID)
 		return
 	}
 	slices.SortStableFunc(locks, func(a, b wire.Key) int { return len(m.locks[a]) - len(m.locks[b]) })
@@ -117,7 +117,7 @@ func (r *multiLock) release(m *Machine) {
 func (e MultiRelease) apply(m *Machine) {
 	r := m.multiLocks[e.ID]
 	if r == nil || !r.acquired {
-		m.refuse(e.Ticket, "KeyError", "multi-lock %s is not acquired: it was released before, or its holder was considered dead", e.ID)
+		m.refuse(e.Ticket, "KeyError", "multi-lock %s is not acquired: it was already released, or its holder was presumed dead", e.ID)
 		return
 	}
 	m.removeHolding(r.Owner, r)

@@ -133,7 +133,7 @@ func (m *Machine) releaseAll(o Owner) {
 func (m *Machine) failWaits(tickets []Ticket) {
 	for _, t := range tickets {
 		if m.stopWaiting(t) {
-			m.refuse(t, "RuntimeError", "the scheduler stopped this request: the client that made it is gone")
+			m.refuse(t, "RuntimeError", "the scheduler cancelled this request because its client disconnected")
 		}
 	}
 }

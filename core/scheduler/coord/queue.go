@@ -95,7 +95,7 @@ func (e QueueCreate) apply(m *Machine) {
 func (m *Machine) findQueue(c Caller, name wire.Key) *queue {
 	q := m.queues[name]
 	if q == nil {
-		m.refuse(c.Ticket, "KeyError", "no queue %s; it was never created, or the last user closed it", name)
+		m.refuse(c.Ticket, "KeyError", "queue %s does not exist: it was never created, or its last user closed it", name)
 	}
 	return q
 }
@@ -122,7 +122,7 @@ func (e QueueGet) apply(m *Machine) {
 	case q == nil:
 		return
 	case e.Batch < 0:
-		m.refuse(e.Ticket, "ValueError", "get %d items of queue %s; give 1 or more", e.Batch, e.Name)
+		m.refuse(e.Ticket, "ValueError", "invalid batch size %d for queue %s: must be at least 1", e.Batch, e.Name)
 		return
 	case e.All:
 		q.getAll(m, e.Caller)
@@ -263,13 +263,13 @@ func (q *queue) close(m *Machine) {
 		m.removeHolding(g.Owner, q)
 		m.doneWaiting(g.Ticket)
 		q.releaseFutures(m, g.got...)
-		m.refuse(g.Ticket, "RuntimeError", "queue %s was closed while you waited for an item", q.name)
+		m.refuse(g.Ticket, "RuntimeError", "queue %s was closed while waiting for an item", q.name)
 	}
 	for _, p := range q.putters.all() {
 		m.removeHolding(p.Owner, q)
 		m.doneWaiting(p.Ticket)
 		q.releaseFutures(m, p.record)
-		m.refuse(p.Ticket, "RuntimeError", "queue %s was closed while you waited for room", q.name)
+		m.refuse(p.Ticket, "RuntimeError", "queue %s was closed while waiting for room", q.name)
 	}
 	q.releaseFutures(m, q.items.all()...)
 	q.items.clear()

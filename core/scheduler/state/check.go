@@ -59,18 +59,18 @@ func (ix *taskIndex) check(m *Machine, report reportFunc) {
 			unreadable++
 		}
 		if ix.Get(t.key) != t || t.state == Forgotten {
-			report("a task is forgotten, or listed under another key", t.key)
+			report("task is forgotten or indexed under a different key", t.key)
 		}
 		t.checkState(report)
 		t.checkNeed(report)
 		ix.checkDependencies(t, report)
 	}
 	if needed != ix.needed || unreadable != ix.unreadable {
-		report("wrong count of tasks with waiters, or of results that some worker could not read", "")
+		report("incorrect count of tasks with waiters or of unreadable results", "")
 	}
 	for s := range counts[:Forgotten] {
 		if counts[s] != ix.counts[s] {
-			report("wrong count of "+State(s).String(), "")
+			report("incorrect task count for state "+State(s).String(), "")
 		}
 	}
 	ix.checkGroups(m, report)
@@ -91,21 +91,21 @@ func (t *task) checkState(report reportFunc) {
 	}
 	switch {
 	case waiters != t.waiters:
-		report("wrong number of waiters", t.key)
+		report("incorrect waiter count", t.key)
 	case (t.processingOn != nil) != (t.state == Processing):
-		report(t.state.String()+" contradicts the assignment", t.key)
+		report(t.state.String()+" is inconsistent with the worker assignment", t.key)
 	case (t.state == Memory) != (t.whoHas.len() > 0):
-		report(t.state.String()+" contradicts the holders", t.key)
+		report(t.state.String()+" is inconsistent with the replicas", t.key)
 	case t.state == Waiting && (missing != t.waitingOn || missing == 0):
-		report("waits for the wrong number of dependencies", t.key)
+		report("incorrect count of missing dependencies", t.key)
 	case t.state.active() && t.state != Waiting && missing > 0:
-		report(t.state.String()+" without its dependencies", t.key)
+		report(t.state.String()+" with missing dependencies", t.key)
 	case t.state == Erred && t.cause() == nil:
 		report("erred without a cause", t.key)
 	case t.recommended != noRecommendation:
-		report("a recommendation was not followed", t.key)
+		report("recommendation was not processed", t.key)
 	case t.is(flagUnreadable) && t.state != Memory:
-		report("some worker could not read the result, which is gone", t.key)
+		report("marked unreadable but not in memory", t.key)
 	case t.is(flagSeceded) && t.state != Processing:
 		report("long-running while "+t.state.String(), t.key)
 	}
@@ -115,24 +115,24 @@ func (t *task) checkState(report reportFunc) {
 func (t *task) checkNeed(report reportFunc) {
 	switch {
 	case t.state == Released && t.needed():
-		report("needed, but not computed", t.key)
+		report("needed but not computed", t.key)
 	case t.state.active() && !t.needed():
-		report(t.state.String()+", but not needed", t.key)
+		report(t.state.String()+" but not needed", t.key)
 	case t.state != Memory && t.unreferenced():
-		report(t.state.String()+", but nothing refers to it", t.key)
+		report(t.state.String()+" but unreferenced", t.key)
 	case t.state == Memory && !t.needed() && t.hasRunSpec():
-		report("the result is kept, but not needed", t.key)
+		report("result is in memory but not needed", t.key)
 	case !t.hasRunSpec() && t.state != Memory:
 		report("pure data is "+t.state.String(), t.key)
 	case t.is(flagLostDependencies) && t.state != Memory && t.state != Erred:
-		report(t.state.String()+", but it can never run", t.key)
+		report(t.state.String()+" but can never run", t.key)
 	}
 }
 
 func (ix *taskIndex) checkDependencies(t *task, report reportFunc) {
 	for i, e := range t.dependencies {
 		if back := e.task.dependents; int(e.index) >= len(back) || back[e.index].task != t || int(back[e.index].index) != i {
-			report("a dependency has no opposite", t.key)
+			report("dependency has no reverse edge", t.key)
 		}
 		if ix.Get(e.task.key) != e.task {
 			report("depends on an unknown task", t.key)
@@ -140,7 +140,7 @@ func (ix *taskIndex) checkDependencies(t *task, report reportFunc) {
 	}
 	for i, e := range t.dependents {
 		if back := e.task.dependencies; int(e.index) >= len(back) || back[e.index].task != t || int(back[e.index].index) != i {
-			report("a dependent has no opposite", t.key)
+			report("dependent has no reverse edge", t.key)
 		}
 	}
 }
@@ -173,17 +173,17 @@ func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 	for g, s := range groups {
 		s.counts[Forgotten] = g.counts[Forgotten] // tasks that no longer exist
 		if g.counts != s.counts || g.tasks != s.tasks || g.nbytes != s.nbytes || ix.groups[g.name] != g {
-			report("wrong sums of the group "+g.name, "")
+			report("incorrect totals for task group "+g.name, "")
 		}
 	}
 	for p, counts := range prefixes {
 		counts[Forgotten] = p.counts[Forgotten]
 		if p.counts != *counts || ix.prefixes[p.name] != p {
-			report("wrong counts of the prefix "+p.name, "")
+			report("incorrect counts for task prefix "+p.name, "")
 		}
 	}
 	if len(groups) != len(ix.groups) || len(groups) == 0 && ix.lastGroup != nil {
-		report("a group without tasks is kept", "")
+		report("empty task group was not removed", "")
 	}
 }
 

@@ -139,7 +139,7 @@ func (e ClientDesiresKeys) apply(m *Machine) {
 	for _, k := range e.Keys {
 		t := m.tasks.Get(k)
 		if t == nil {
-			m.sendCancelled(c, k, "unknown", "the scheduler does not know the key")
+			m.sendCancelled(c, k, "unknown", "the key is not known to the scheduler")
 			continue
 		}
 		c.addWant(t)
@@ -184,7 +184,7 @@ func (e ReportKey) apply(m *Machine) {
 		m.reportToClient(c, t)
 		return
 	}
-	m.sendCancelled(c, e.Key, "unknown", "the scheduler does not know the key")
+	m.sendCancelled(c, e.Key, "unknown", "the key is not known to the scheduler")
 }
 
 // CancelKeys cancels tasks and their dependents for one client, or for all clients if
@@ -266,14 +266,14 @@ func (ix *clientIndex) check(m *Machine, report reportFunc) {
 	for _, c := range ix.byID {
 		for i, t := range c.wantsWhat {
 			if l := t.whoWants.find(c); l == nil || int(l.index) != i || m.tasks.Get(t.key) != t {
-				report("wrong index in what "+c.id+" wants", t.key)
+				report("incorrect index in "+c.id+".wantsWhat", t.key)
 			}
 		}
 	}
 	for t := range m.tasks.All() {
 		for i := range t.whoWants.len() {
 			if l := t.whoWants.ref(i); int(l.index) >= len(l.node.wantsWhat) || l.node.wantsWhat[l.index] != t || ix.byID[l.node.id] != l.node {
-				report("wrong index in what "+l.node.id+" wants", t.key)
+				report("incorrect index in "+l.node.id+".wantsWhat", t.key)
 			}
 		}
 	}

@@ -77,11 +77,11 @@ func TestAClientGetsFinishedResultsAtOnce(t *testing.T) {
 	s.fail("w", "e")
 	s.skip()
 	s.desire("d", "x", "e", "nobody")
-	s.expect("d: x in memory", "d: e erred: boom e", "d: nobody cancelled: unknown: the scheduler does not know the key")
+	s.expect("d: x in memory", "d: e erred: boom e", "d: nobody cancelled: unknown: the key is not known to the scheduler")
 	for _, k := range ks("x", "e", "nobody") {
 		s.do(ReportKey{Client: "d", Key: k})
 	}
-	s.expect("d: x in memory", "d: e erred: boom e", "d: nobody cancelled: unknown: the scheduler does not know the key")
+	s.expect("d: x in memory", "d: e erred: boom e", "d: nobody cancelled: unknown: the key is not known to the scheduler")
 	s.submit("p", "p")
 	s.skip()
 	s.do(ReportKey{Client: "d", Key: ks("p")[0]}) // still running, so there is nothing to report
@@ -290,7 +290,7 @@ func TestClientsGetKilledWorkerErrorsWithTheSupervisorsReport(t *testing.T) {
 		want  string
 	}{
 		"it comes":       {0, WorkerExit{Address: "w", ExitCode: 9}, "w: exit code 9"},
-		"it never comes": {exitReportTimeout, Tick{}, "w: lost; it is unknown how"},
+		"it never comes": {exitReportTimeout, Tick{}, "w: lost; its exit status is unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := blamed(t, "go")
@@ -314,7 +314,7 @@ func TestClientsGetKilledWorkerErrorsWithTheSupervisorsReport(t *testing.T) {
 
 func TestErrorsDoNotWaitForDasksNannies(t *testing.T) {
 	s := blamed(t, "python")
-	s.contains(s.said("c: x erred"), "w: lost; it is unknown how")
+	s.contains(s.said("c: x erred"), "w: lost; its exit status is unknown")
 }
 
 func TestAPendingErrorIsDroppedAfterARetry(t *testing.T) {

@@ -17,7 +17,7 @@ func TestTasksThatCanNeverRunAreCancelledWithTheReason(t *testing.T) {
 		said  map[string][]string // expected message fragments, by wanted key
 		ok    string              // tasks that still run
 	}{
-		"an unknown input": {"x", []any{"x<-nobody"}, map[string][]string{"x": {"lost dependencies", "x depends on nobody", "does not know"}}, ""},
+		"an unknown input": {"x", []any{"x<-nobody"}, map[string][]string{"x": {"lost dependencies", "x depends on nobody", "is not known to the scheduler"}}, ""},
 		"an unknown input further up": {"z", []any{"x<-nobody", "y<-x", "z<-y"},
 			map[string][]string{"z": {"x depends on nobody"}}, ""},
 		"an unknown input, dependents first": {"z", []any{"z<-y", "y<-x", "x<-nobody"},

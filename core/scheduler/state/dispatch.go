@@ -246,7 +246,7 @@ func (p *placement) check(m *Machine, report reportFunc) {
 	queued, listed := map[*task]int{}, map[*restrictions]bool{}
 	for _, l := range p.queues {
 		if listed[l] || !l.inQueues {
-			report("a queue is listed twice, or not marked as listed", "")
+			report("queue is listed twice or not marked as listed", "")
 		}
 		listed[l] = true
 		l.queue.check(queued, report)
@@ -260,11 +260,11 @@ func (p *placement) check(m *Machine, report reportFunc) {
 	for t := range m.tasks.All() {
 		waits := t.state == Queued || t.state == NoWorker
 		if waits != (queued[t] == 1) || queued[t] > 1 || t.state == Queued && !listed[t.restrictions] {
-			report(t.state.String()+" contradicts the queues", t.key)
+			report(t.state.String()+" is inconsistent with the queues", t.key)
 		}
 		if t.state == NoWorker {
 			if now, _ := m.placement.placeable(t.restrictions); now {
-				report("no-worker, but one can run it", t.key)
+				report("no-worker, but a worker can run it", t.key)
 			}
 		}
 	}
@@ -282,15 +282,15 @@ func (p *placement) checkRestrictions(m *Machine, report reportFunc) {
 	}
 	for l, n := range tasks {
 		if l.tasks != n || p.restrictions[l.id] != l {
-			report("wrong number of tasks with the restrictions "+l.id, "")
+			report("incorrect task count for restrictions "+l.id, "")
 		}
 	}
 	if len(tasks) != len(p.restrictions) || len(tasks) == 0 && p.lastRestrictions != nil || len(p.queues) > len(tasks) {
-		report("restrictions without tasks are kept", "")
+		report("unused restrictions were not removed", "")
 	}
 	for l := range p.unrunnableRestrictions {
 		if l.unrunnable == 0 || p.restrictions[l.id] != l {
-			report("no unrunnable task has the restrictions "+l.id, "")
+			report("no unrunnable task has restrictions "+l.id, "")
 		}
 	}
 }

@@ -70,14 +70,14 @@ func (x *explainer) unknown(k wire.Key) {
 	story := x.m.Story(k)
 	if n := len(story); n > 0 {
 		last := story[n-1]
-		x.addLine("%v is forgotten %s because of %s: no client has a future of it any more, or one of its dependencies was lost and cannot be computed again; submit it again",
+		x.addLine("%v is forgotten %s after %s: no client holds a future for it, or a dependency was lost and cannot be recomputed; submit it again",
 			k, x.sinceText(last.Time), last.Stimulus)
 		return
 	}
 	if x.function(k.String()) {
 		return
 	}
-	x.addLine("%v is unknown: it was never submitted, or forgotten so long ago that the transition log no longer has it%s", k, x.similarKey(k))
+	x.addLine("%v is unknown: it was never submitted, or it was forgotten and is no longer in the transition log%s", k, x.similarKey(k))
 }
 
 // maxComparedKeys bounds the search for a similar key.
@@ -102,7 +102,7 @@ func (x *explainer) task(t *task) {
 	x.seen[t] = true
 	switch t.state {
 	case Released:
-		x.addLine("%v is released%s: no client has a future of it, and no task that must run depends on it", t.key, x.enteredText(t))
+		x.addLine("%v is released%s: no client holds a future for it, and no pending task depends on it", t.key, x.enteredText(t))
 	case Waiting:
 		x.waiting(t)
 	case NoWorker:
@@ -112,7 +112,7 @@ func (x *explainer) task(t *task) {
 	case Processing:
 		x.processing(t)
 	case Memory:
-		x.addLine("%v is in memory%s; these workers have its result: %s", t.key, x.enteredText(t), strings.Join(t.addresses(), ", "))
+		x.addLine("%v is in memory%s on %s", t.key, x.enteredText(t), strings.Join(t.addresses(), ", "))
 	case Erred:
 		x.erred(t)
 	}
@@ -144,7 +144,7 @@ func (x *explainer) noWorker(t *task) {
 	x.stoppedWorkers(t)
 	for _, p := range x.m.workers.pools {
 		if p.mayRun(t.restrictions) {
-			x.addLine("another worker%s could run %v; its latest scaling decisions say why there is none", p.describe(), t.key)
+			x.addLine("another worker%s could run %v; see the latest scaling decisions for why none was started", p.describe(), t.key)
 		}
 	}
 	if _, later := x.m.placement.placeable(t.restrictions); x.m.config.FailFast && !later && t.restrictions.runtime != pythonRuntime {
@@ -179,12 +179,12 @@ func (x *explainer) queued(t *task) {
 	}
 	after := ""
 	if before > 0 {
-		after = " after " + units.Count(before, "task") + " with the same restrictions"
+		after = " behind " + units.Count(before, "task") + " with the same restrictions"
 	}
-	x.addLine("%v is queued%s%s: its dependencies are in memory, but all running workers that may run it are busy (%d)",
+	x.addLine("%v is queued%s%s: its dependencies are in memory, but all eligible workers are busy (%d)",
 		t.key, x.enteredText(t), after, allowed)
 	if withoutResources > 0 {
-		x.addLine("%d of these workers could take %v, but other tasks are using the resources that it requires: %s", withoutResources, t.key, t.restrictions.describe())
+		x.addLine("%d of these workers could take %v, but the resources it requires are in use by other tasks: %s", withoutResources, t.key, t.restrictions.describe())
 	}
 	x.stoppedWorkers(t)
 }
@@ -199,26 +199,26 @@ func (x *explainer) processing(t *task) {
 	}
 	x.executing(t, w)
 	if holder := t.silentHolder(); holder != nil && holder != w {
-		x.addLine("an input of %v is on %s, where a task has held Python's interpreter lock for %s", t.key, holder.address, holder.metrics.ExtraText(wire.SilentPython))
+		x.addLine("an input of %v is on %s, where a task has held the GIL for %s", t.key, holder.address, holder.metrics.ExtraText(wire.SilentPython))
 	}
 	if overdue := w.metrics.ExtraText(wire.OverdueFunctions); overdue != "" {
-		x.addLine("functions whose timeout has passed still run on %s, and may keep its threads busy: %s", w.address, overdue)
+		x.addLine("timed-out functions are still running on %s and may be occupying its threads: %s", w.address, overdue)
 	}
 	if s := x.m.stealing.inFlight[t]; s != nil {
 		to := "" // a retiring worker returns its tasks to the scheduler
 		if s.thief != nil {
 			to = " so that " + s.thief.address + " can run it"
 		}
-		x.addLine("worker %s was asked to give up %v%s, but has not answered yet", w.address, t.key, to)
+		x.addLine("worker %s was asked to give up %v%s, but has not responded yet", w.address, t.key, to)
 	}
 	if !w.running() {
-		x.addLine("worker %s is %s, so it will not start %v if it has not done so already", w.address, w.status, t.key)
+		x.addLine("worker %s is %s, so %v will not run unless it has already started", w.address, w.status, t.key)
 	}
 	if silent := x.m.event.now.Sub(w.lastSeen); silent > minSilence {
-		x.addLine("worker %s has sent nothing %s", w.address, x.sinceText(w.lastSeen))
+		x.addLine("worker %s has been unresponsive %s", w.address, x.sinceText(w.lastSeen))
 	}
 	if t.suspicious > 0 {
-		x.addLine("%s died while processing %v; after more than %d (allowed-failures) it fails", units.Count(int(t.suspicious), "worker"), t.key, x.m.config.AllowedFailures)
+		x.addLine("%s died while processing %v; it fails after more than %d deaths (allowed-failures)", units.Count(int(t.suspicious), "worker"), t.key, x.m.config.AllowedFailures)
 	}
 }
 
@@ -244,10 +244,10 @@ func (x *explainer) erred(t *task) {
 	c := t.cause()
 	reason, _, _ := strings.Cut(c.ExceptionText, "\n")
 	if c.Key != t.key {
-		x.addLine("%v is erred%s because its dependency %v failed: %s", t.key, x.enteredText(t), c.Key, reason)
+		x.addLine("%v erred%s because its dependency %v failed: %s", t.key, x.enteredText(t), c.Key, reason)
 		return
 	}
-	x.addLine("%v is erred%s: %s", t.key, x.enteredText(t), reason)
+	x.addLine("%v erred%s: %s", t.key, x.enteredText(t), reason)
 }
 
 // function explains the tasks of the named function, since users often know a function
@@ -274,7 +274,7 @@ func (x *explainer) function(name string) bool {
 			counts = append(counts, fmt.Sprintf("%d %v", n, s))
 		}
 	}
-	x.addLine("tasks of %s: %s. One of each:", name, strings.Join(counts, ", "))
+	x.addLine("%s tasks: %s. One example per state:", name, strings.Join(counts, ", "))
 	examples := x.examplesOf(p)
 	for _, s := range states {
 		if t := examples[s]; t != nil {

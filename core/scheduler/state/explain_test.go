@@ -20,35 +20,35 @@ var explanations = map[string]struct {
 	before func(s *script)
 	want   []string
 }{
-	"unknown": {func(*script) {}, []string{"x is unknown: it was never submitted, or forgotten so long ago that the transition log no longer has it"}},
+	"unknown": {func(*script) {}, []string{"x is unknown: it was never submitted, or it was forgotten and is no longer in the transition log"}},
 	"forgotten": {func(s *script) { s.submit("x", "x"); s.release("x") },
-		[]string{"x is forgotten T because of client-releases-keys: no client has a future of it any more, or one of its dependencies was lost and cannot be computed again; submit it again"}},
+		[]string{"x is forgotten T after client-releases-keys: no client holds a future for it, or a dependency was lost and cannot be recomputed; submit it again"}},
 	"released": {func(s *script) { s.join("w"); s.submit("y", "x", "y<-x"); s.finish("w", "x"); s.finish("w", "y") },
-		[]string{"x is released T: no client has a future of it, and no task that must run depends on it"}},
+		[]string{"x is released T: no client holds a future for it, and no pending task depends on it"}},
 	"waiting for what is processing": {func(s *script) { s.join("w"); s.submit("x", "a", "b", "x<-a,b"); s.finish("w", "a") },
 		[]string{"x is waiting T for 1 of its 2 dependencies: b", "b is processing on w T, which has 0 other tasks and 1 thread"}},
 	"waiting for many": {func(s *script) { s.join("w"); s.submit("x", "a", "b", "d", "e", "x<-a,b,d,e") }, []string{
 		"x is waiting T for 4 of its 4 dependencies: a, b, d and 1 more",
 		"a is processing on w T, which has 0 other tasks and 1 thread",
-		"b is queued T: its dependencies are in memory, but all running workers that may run it are busy (1)",
-		"d is queued T after 1 task with the same restrictions: its dependencies are in memory, but all running workers that may run it are busy (1)",
+		"b is queued T: its dependencies are in memory, but all eligible workers are busy (1)",
+		"d is queued T behind 1 task with the same restrictions: its dependencies are in memory, but all eligible workers are busy (1)",
 	}},
 	"waiting in a chain": {func(s *script) { s.submit("x", "a", "b<-a", "x<-b") }, []string{
 		"x is waiting T for 1 of its 1 dependencies: b", "b is waiting T for 1 of its 1 dependencies: a",
 		"no worker can run a T: it requires runtime python, and no worker is connected",
 	}},
 	"queued": {func(s *script) { s.join("w"); s.submit("a b c x", "a", "b", "c", "x") },
-		[]string{"x is queued T after 2 tasks with the same restrictions: its dependencies are in memory, but all running workers that may run it are busy (1)"}},
+		[]string{"x is queued T behind 2 tasks with the same restrictions: its dependencies are in memory, but all eligible workers are busy (1)"}},
 	"queued for a resource": {func(s *script) {
 		s.do(AddWorker{Address: "w", NThreads: 8, Status: "running", Resources: map[string]float64{"GPU": 1}})
 		s.submit("a b x", needing("a", 1), needing("b", 1), needing("x", 1))
 		s.states("x queued")
 	}, []string{
-		"x is queued T after 1 task with the same restrictions: its dependencies are in memory, but all running workers that may run it are busy (1)",
-		"1 of these workers could take x, but other tasks are using the resources that it requires: runtime python, resource GPU >= 1",
+		"x is queued T behind 1 task with the same restrictions: its dependencies are in memory, but all eligible workers are busy (1)",
+		"1 of these workers could take x, but the resources it requires are in use by other tasks: runtime python, resource GPU >= 1",
 	}},
 	"queued, and a worker paused": {func(s *script) { s.join("w", "v"); s.status("v", "paused"); s.submit("a x", "a", "x") }, []string{
-		"x is queued T: its dependencies are in memory, but all running workers that may run it are busy (1)",
+		"x is queued T: its dependencies are in memory, but all eligible workers are busy (1)",
 		"worker v could run x, but is paused",
 	}},
 	"no worker with the runtime": {func(s *script) { s.join("w"); s.submit("x", goDef("x")) }, []string{
@@ -63,7 +63,7 @@ var explanations = map[string]struct {
 	"processing": {func(s *script) { s.join("w"); s.submit("x", "x") }, []string{"x is processing on w T, which has 0 other tasks and 1 thread"}},
 	"processing on a paused, silent worker": {func(s *script) { s.join("w"); s.submit("x", "x"); s.status("w", "paused"); s.wait(time.Minute) }, []string{
 		"x is processing on w T, which has 0 other tasks and 1 thread",
-		"worker w is paused, so it will not start x if it has not done so already", "worker w has sent nothing T"}},
+		"worker w is paused, so x will not run unless it has already started", "worker w has been unresponsive T"}},
 	"executing": {func(s *script) {
 		s.join("w")
 		s.submit("x", "x")
@@ -81,9 +81,9 @@ var explanations = map[string]struct {
 		s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{Extra: map[string]any{wire.OverdueFunctions: "a (for 3s)"}}})
 	}, []string{
 		"x is processing on w T, which has 0 other tasks and 1 thread",
-		"functions whose timeout has passed still run on w, and may keep its threads busy: a (for 3s)"}},
+		"timed-out functions are still running on w and may be occupying its threads: a (for 3s)"}},
 	"unlike all others": {func(s *script) { s.submit("count-words", "count-words") },
-		[]string{"x is unknown: it was never submitted, or forgotten so long ago that the transition log no longer has it"}},
+		[]string{"x is unknown: it was never submitted, or it was forgotten and is no longer in the transition log"}},
 	"seceded": {func(s *script) { s.join("w"); s.submit("x", "x"); s.secede("w", "x") },
 		[]string{"x is running on w T and has seceded from the thread pool: it may be waiting for other tasks"}},
 	"being stolen": {func(s *script) {
@@ -92,21 +92,21 @@ var explanations = map[string]struct {
 		s.status("w", "paused")
 		s.wait(time.Second)
 	}, []string{
-		"x is processing on w T, which has 0 other tasks and 1 thread", "worker w was asked to give up x so that v can run it, but has not answered yet",
-		"worker w is paused, so it will not start x if it has not done so already"}},
+		"x is processing on w T, which has 0 other tasks and 1 thread", "worker w was asked to give up x so that v can run it, but has not responded yet",
+		"worker w is paused, so x will not run unless it has already started"}},
 	"asked back from a worker that retires": {func(s *script) {
 		s.join("w")
 		s.submit("x", "x")
 		s.join("v")
 		s.do(Retire{ID: 1, Address: "w", Timeout: time.Minute})
 	}, []string{
-		"x is processing on w T, which has 0 other tasks and 1 thread", "worker w was asked to give up x, but has not answered yet",
-		"worker w is closing_gracefully, so it will not start x if it has not done so already"}},
+		"x is processing on w T, which has 0 other tasks and 1 thread", "worker w was asked to give up x, but has not responded yet",
+		"worker w is closing_gracefully, so x will not run unless it has already started"}},
 	"after deaths of workers": {func(s *script) { s.join("w", "v"); s.submit("x", onWorker("x", "w")); s.lose("w"); s.join("w") }, []string{
-		"x is processing on w T, which has 0 other tasks and 1 thread", "1 worker died while processing x; after more than 3 (allowed-failures) it fails"}},
-	"in memory":       {func(s *script) { ends(s); s.join("v"); s.replica("v", "x") }, []string{"x is in memory T; these workers have its result: w, v"}},
-	"erred":           {fails, []string{"x is erred T: boom x"}},
-	"an input failed": {func(s *script) { s.join("w"); s.submit("x", "a", "x<-a"); s.fail("w", "a") }, []string{"x is erred T because its dependency a failed: boom a"}},
+		"x is processing on w T, which has 0 other tasks and 1 thread", "1 worker died while processing x; it fails after more than 3 deaths (allowed-failures)"}},
+	"in memory":       {func(s *script) { ends(s); s.join("v"); s.replica("v", "x") }, []string{"x is in memory T on w, v"}},
+	"erred":           {fails, []string{"x erred T: boom x"}},
+	"an input failed": {func(s *script) { s.join("w"); s.submit("x", "a", "x<-a"); s.fail("w", "a") }, []string{"x erred T because its dependency a failed: boom a"}},
 }
 
 func TestExplain(t *testing.T) {
@@ -245,7 +245,7 @@ func TestExplainFindsTheTasksOfAFunction(t *testing.T) {
 		return times.ReplaceAllString(strings.Join(s.m.Explain(wire.StrKey("load")), "\n"), "T")
 	}
 	got := explain()
-	for _, want := range []string{"tasks of load: 1 waiting, ", " processing. One of each:\n", "\nload-1 is processing on w T"} {
+	for _, want := range []string{"load tasks: 1 waiting, ", " processing. One example per state:\n", "\nload-1 is processing on w T"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
 		}

@@ -102,7 +102,7 @@ func (x *explainer) failed(k wire.Key) bool {
 	}
 	what := k.String()
 	if f.Key != k && f.Key.String() != what {
-		what += " has failed because it needs " + f.Key.String() + ", which"
+		what += " failed because it depends on " + f.Key.String() + ", which"
 	}
 	where := ""
 	if workers := f.Workers(); len(workers) > 0 {
@@ -116,9 +116,9 @@ func (x *explainer) failed(k wire.Key) bool {
 func (f *FailedTask) whyForgotten() string {
 	switch {
 	case f.Client == "" || f.Client == fireAndForget:
-		return "no client waits for it any more"
+		return "no client is waiting for it"
 	case f.ClientLeft:
-		return fmt.Sprintf("its program has ended (client %s)", f.Client)
+		return fmt.Sprintf("its program exited (client %s)", f.Client)
 	}
-	return fmt.Sprintf("its program (client %s) has no future of it any more", f.Client)
+	return fmt.Sprintf("its program (client %s) no longer holds a future for it", f.Client)
 }

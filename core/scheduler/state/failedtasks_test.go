@@ -36,11 +36,11 @@ func TestFailuresOfForgottenTasksAreExplained(t *testing.T) {
 		text := strings.Join(s.m.Explain(ks(key)[0]), "\n")
 		return regexp.MustCompile(`at [-0-9T:]+Z, [0-9ms]+ ago`).ReplaceAllString(text, "T")
 	}
-	if got := explain("x"); got != "x failed T, on worker w, with: boom x\nits program (client c) has no future of it any more, so the task is forgotten: submit it again" {
+	if got := explain("x"); got != "x failed T, on worker w, with: boom x\nits program (client c) no longer holds a future for it, so the task is forgotten: submit it again" {
 		t.Error(got)
 	}
 	s.do(RemoveClient{ID: "c"})
-	if got := explain("z"); got != "z has failed because it needs x, which failed T, on worker w, with: boom x\nits program has ended (client c), so the task is forgotten: submit it again" {
+	if got := explain("z"); got != "z failed because it depends on x, which failed T, on worker w, with: boom x\nits program exited (client c), so the task is forgotten: submit it again" {
 		t.Error(got)
 	}
 	s.submit("x", "x")
@@ -60,7 +60,7 @@ func TestKilledWorkersAreNamedInFailures(t *testing.T) {
 	s.lose("w")
 	s.do(WorkerExit{Address: "w", Pid: 5, ExitCode: -1, Signal: "killed"})
 	f := s.m.Failures()
-	if len(f) != 1 || f[0].Workers()[0] != "w" || !strings.Contains(f[0].Text(), "ended by signal killed") {
+	if len(f) != 1 || f[0].Workers()[0] != "w" || !strings.Contains(f[0].Text(), "terminated by signal killed") {
 		t.Fatalf("%+v", f)
 	}
 }

@@ -133,9 +133,9 @@ func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool)
 		name = "program " + d.ProgramName
 	}
 	if w.lastProgramDeath.isAnother(t.key, d.ProgramName, m.event.now) {
-		m.addWorkerEvent(w, status.ProgramDied, fmt.Sprintf("%s died on worker %s while it ran %v: %s", name, w.registration.Name, t.prefix.name, d.Summary()))
+		m.addWorkerEvent(w, status.ProgramDied, fmt.Sprintf("%s died on worker %s while running %v: %s", name, w.registration.Name, t.prefix.name, d.Summary()))
 	}
-	cause := &failure.Cause{Key: t.key, ExceptionText: "its process died: " + d.Summary(), Deaths: []*failure.Death{d}}
+	cause := &failure.Cause{Key: t.key, ExceptionText: "task process died: " + d.Summary(), Deaths: []*failure.Death{d}}
 	m.addKilledRun(t, w, cause)
 	if !failed {
 		m.addFailure(t, failure.NewTask(cause, m.event.now, submitterOf(t), nil), true)
@@ -224,13 +224,13 @@ func (m *Machine) addJoinEvent(w *worker) {
 func (m *Machine) addStatusEvent(w *worker, next string) {
 	switch {
 	case next == statusPaused:
-		why := "it uses " + units.FormatBytes(w.memory().Process)
+		why := "memory usage is " + units.FormatBytes(w.memory().Process)
 		if w.silentPython {
-			why = "a task holds Python's interpreter lock"
+			why = "a task is holding the GIL"
 		}
 		m.addWorkerEvent(w, status.WorkerPaused, fmt.Sprintf("worker %s paused: %s", w.registration.Name, why))
 	case w.status == statusPaused && next == statusRunning:
-		m.addWorkerEvent(w, status.WorkerResumed, fmt.Sprintf("worker %s runs tasks again", w.registration.Name))
+		m.addWorkerEvent(w, status.WorkerResumed, fmt.Sprintf("worker %s resumed", w.registration.Name))
 	}
 }
 
@@ -238,7 +238,7 @@ func (m *Machine) addStatusEvent(w *worker, next string) {
 // later if the supervisor reports one.
 func (m *Machine) addEndEvent(w *worker, expected bool) {
 	if expected && !w.death.TakenAway() {
-		m.addWorkerEvent(w, status.WorkerLeft, fmt.Sprintf("worker %s left: %s", w.registration.Name, cmp.Or(w.death.Disconnected, "it has closed")))
+		m.addWorkerEvent(w, status.WorkerLeft, fmt.Sprintf("worker %s left: %s", w.registration.Name, cmp.Or(w.death.Disconnected, "it shut down")))
 		return
 	}
 	w.death.tasks = w.kindsOfTasks()
@@ -276,7 +276,7 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 		t, what = status.WorkerDied, "died"
 	}
 	if d.tasks != "" {
-		what += " with tasks of " + d.tasks
+		what += " while processing " + d.tasks
 	}
 	m.records.history.Correct(d.event, t, fmt.Sprintf("worker %s %s: %s", w.registration.Name, what, d.Summary()))
 }
@@ -284,7 +284,7 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 // cameBack updates the departure event of a lost worker that has reconnected.
 func (m *Machine) cameBack(w *worker) {
 	if e := w.death.event; e != nil {
-		m.records.history.Correct(e, status.WorkerLeft, fmt.Sprintf("worker %s lost its connection for a while: %s", w.registration.Name, w.death.Summary()))
+		m.records.history.Correct(e, status.WorkerLeft, fmt.Sprintf("worker %s was temporarily disconnected: %s", w.registration.Name, w.death.Summary()))
 	}
 }
 
@@ -308,7 +308,7 @@ func (m *Machine) addCancellation(c *client, example *task, n int) {
 		c.cancelled = cancellation{event: m.records.history.AddEvent(status.Event{Time: m.event.now, Type: status.Cancelled, By: cmp.Or(c.program, c.id)})}
 	}
 	c.cancelled.tasks += n
-	m.records.history.Correct(c.cancelled.event, status.Cancelled, fmt.Sprintf("cancelled %s, such as of %s", units.Count(c.cancelled.tasks, "task"), example.prefix.name))
+	m.records.history.Correct(c.cancelled.event, status.Cancelled, fmt.Sprintf("cancelled %s (e.g. %s)", units.Count(c.cancelled.tasks, "task"), example.prefix.name))
 }
 
 // Changed records an external change to the cluster, such as a new worker count.
@@ -318,7 +318,7 @@ type Changed struct {
 }
 
 func (e Changed) apply(m *Machine) {
-	m.records.history.AddEvent(status.Event{Time: m.event.now, Type: e.Type, By: cmp.Or(e.By, "somebody"), Text: e.Text})
+	m.records.history.AddEvent(status.Event{Time: m.event.now, Type: e.Type, By: cmp.Or(e.By, "unknown"), Text: e.Text})
 }
 
 // ReportBegins marks the start of a report, separating earlier runs from the runs that

@@ -58,10 +58,10 @@ func TestTheEndOfAWorkerIsCorrectedByItsSupervisor(t *testing.T) {
 	s.do(RemoveWorker{Address: "c", Expected: true, Reason: "retired"})
 	s.do(RemoveWorker{Address: "b", Reason: "connection reset"})
 	s.do(RemoveWorker{Address: "a", Reason: "connection reset"})
-	s.events("worker-left: worker c left: retired", "worker-lost: worker b was lost: connection reset", "worker-lost: worker a was lost with tasks of load: connection reset")
+	s.events("worker-left: worker c left: retired", "worker-lost: worker b was lost: connection reset", "worker-lost: worker a was lost while processing load: connection reset")
 	s.do(WorkerExit{Address: "b", Expected: true})
 	s.do(WorkerExit{Address: "a", ExitCode: 2})
-	s.events("worker-left: worker c left: retired", "worker-left: worker b left: it was stopped", "worker-died: worker a died with tasks of load: exit code 2")
+	s.events("worker-left: worker c left: retired", "worker-left: worker b left: it was stopped", "worker-died: worker a died while processing load: exit code 2")
 }
 
 func TestAWorkerThatComesBackHasNotDied(t *testing.T) {
@@ -70,7 +70,7 @@ func TestAWorkerThatComesBackHasNotDied(t *testing.T) {
 	s.do(a)
 	s.do(RemoveWorker{Address: "a", Reason: "connection reset"})
 	s.do(a)
-	s.events("worker-left: worker a lost its connection for a while: connection reset")
+	s.events("worker-left: worker a was temporarily disconnected: connection reset")
 }
 
 func TestAProgramThatDiesWithSeveralTasksDiesOnce(t *testing.T) {
@@ -80,7 +80,7 @@ func TestAProgramThatDiesWithSeveralTasksDiesOnce(t *testing.T) {
 	for _, key := range []string{"x-1", "x-2", "x-1"} {
 		s.do(Reschedule{Worker: "a", Reschedule: &wire.Reschedule{Key: wire.StrKey(key), Death: &wire.WorkerDeath{ProgramName: "taxi", ExitCode: 3}}})
 	}
-	const died = "program-died: program taxi died on worker a while it ran x: exit code 3"
+	const died = "program-died: program taxi died on worker a while running x: exit code 3"
 	s.events(died, died)
 	if g := s.m.History().Errors(time.Time{})[0]; g.Count != 3 || g.Latest[0].Number != 2 {
 		t.Errorf("%+v", g)
@@ -99,8 +99,8 @@ func TestCancellationsAndPausesAreEvents(t *testing.T) {
 	}
 	s.wait(time.Minute)
 	s.do(CancelKeys{Client: "c", Keys: ks("done")})
-	s.events("worker-paused: worker a paused: it uses 8 B", "worker-resumed: worker a runs tasks again",
-		"cancelled: cancelled 2 tasks, such as of x c", "cancelled: cancelled 1 task, such as of x c")
+	s.events("worker-paused: worker a paused: memory usage is 8 B", "worker-resumed: worker a resumed",
+		"cancelled: cancelled 2 tasks (e.g. x) c", "cancelled: cancelled 1 task (e.g. x) c")
 }
 
 func TestTheTimeOfACancelledRunCounts(t *testing.T) {

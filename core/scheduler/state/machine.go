@@ -148,7 +148,7 @@ func (e Tick) apply(m *Machine) {
 		m.fetchFailedInputs(w)
 		if ttl := m.config.WorkerTTL; ttl > 0 && !w.closeRequested && m.event.now.Sub(w.lastSeen) > ttl {
 			w.closeRequested = true
-			m.output.CloseWorkers = append(m.output.CloseWorkers, CloseWorker{w.address, fmt.Sprintf("nothing received from the worker for more than %v", ttl)})
+			m.output.CloseWorkers = append(m.output.CloseWorkers, CloseWorker{w.address, fmt.Sprintf("worker unresponsive for more than %v", ttl)})
 		}
 	}
 }

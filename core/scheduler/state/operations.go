@@ -238,7 +238,7 @@ func (q *operationQueue) check(m *Machine, report reportFunc) {
 	retirements, exclusive := map[*worker]int{}, 0
 	for _, op := range q.running {
 		if op.finished || pending[op] != op.pendingReplicas {
-			report("an operation has finished, or counts its replicas wrongly", "")
+			report("running operation is finished or has an incorrect replica count", "")
 		}
 		if r, ok := op.handler.(*retireOperation); ok {
 			retirements[r.worker]++
@@ -248,14 +248,14 @@ func (q *operationQueue) check(m *Machine, report reportFunc) {
 		delete(pending, op)
 	}
 	if len(pending) > 0 || len(m.replicas.finished) > 0 || q.dirty {
-		report("replicas belong to an operation that does not run, or were not processed", "")
+		report("replicas are unprocessed or belong to an operation that is not running", "")
 	}
 	if exclusive > 1 || exclusive == 1 && len(q.running) > 1 || len(q.waiting) > 0 && len(q.running) == 0 {
-		report("operations run together that must not, or wait for none", "")
+		report("exclusive operation is not running alone, or operations are waiting while none is running", "")
 	}
 	for _, w := range m.workers.list {
 		if w.retirement.operations != retirements[w] {
-			report("wrong number of retirements of "+w.address, "")
+			report("incorrect retirement count for "+w.address, "")
 		}
 	}
 }

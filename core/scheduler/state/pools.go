@@ -118,9 +118,9 @@ func (p *workerPool) mayRun(l *restrictions) bool {
 
 func (p *workerPool) describe() string {
 	if p.Name == "" {
-		return " of the cluster"
+		return " in the cluster"
 	}
-	return " of the pool " + p.Name
+	return " in pool " + p.Name
 }
 
 // tasksAtATime returns the number of tasks with restrictions l that one worker can run

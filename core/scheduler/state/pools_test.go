@@ -99,7 +99,7 @@ func TestTasksWaitForWorkersThatMayStart(t *testing.T) {
 	if got := s.loads(gpu); got != "1 for 0+1" {
 		t.Error(got)
 	}
-	if got := strings.Join(s.m.Explain(ks("x-0")[0]), "\n"); !strings.Contains(got, "another worker of the pool gpu could run x-0") {
+	if got := strings.Join(s.m.Explain(ks("x-0")[0]), "\n"); !strings.Contains(got, "another worker in pool gpu could run x-0") {
 		t.Error(got)
 	}
 	s.submit("y", wire.TaskDef{Key: ks("y")[0], Runtime: "go", RunSpec: wire.StringOpaque("f"), Resources: wire.Resources{"GPU": 2}})

@@ -114,7 +114,7 @@ func TestAKeyOfAnotherProgramCausesAWarning(t *testing.T) {
 		program string
 		want    int
 	}{{"old", 0}, {"old", 0}, {"rebuilt", 1}} {
-		if got := submit(c.program); len(got) != c.want || c.want > 0 && !strings.Contains(got[0], "another program") {
+		if got := submit(c.program); len(got) != c.want || c.want > 0 && !strings.Contains(got[0], "a different program") {
 			t.Errorf("program %s: warnings %q, want %d", c.program, got, c.want)
 		}
 	}

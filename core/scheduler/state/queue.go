@@ -160,7 +160,7 @@ func (q *taskQueue) check(queued map[*task]int, report reportFunc) {
 		n++
 	})
 	if n != q.length {
-		report("wrong length of a queue", "")
+		report("incorrect queue length", "")
 	}
 	if q.entries() > 2*q.length+4200 {
 		report("too many stale entries in a queue", "")

@@ -120,7 +120,7 @@ func TestAddressesAndNamesAreUnique(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", Name: "one", Status: "running"})
 	s.do(AddWorker{Address: "w", Name: "two"})
-	s.expect("reject w: a worker with the address w is connected already")
+	s.expect("reject w: a worker with address w is already connected")
 	s.do(AddWorker{Address: "v", Name: "one"})
 	s.expect("reject v: name taken, one: the worker at w has it; choose another name")
 	s.leave("w")

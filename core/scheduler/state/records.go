@@ -210,6 +210,6 @@ func (m *Machine) collectFinished(t *task) {
 // check verifies that the records stay within their size limits.
 func (r *records) check(m *Machine, report reportFunc) {
 	if r.failures.Len() > m.config.FailedTasksLength {
-		report("too many failures are remembered", "")
+		report("too many failures retained", "")
 	}
 }

@@ -41,7 +41,7 @@ func (e AddWorker) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
 	old := m.workers.byAddress[e.Address]
 	if old != nil && old.status != statusAway {
-		m.rejectWorker(e, "a worker with the address "+e.Address+" is connected already")
+		m.rejectWorker(e, "a worker with address "+e.Address+" is already connected")
 		return
 	}
 	w := m.newWorker(e)

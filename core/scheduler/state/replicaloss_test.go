@@ -151,8 +151,8 @@ func TestScatteredDataThatIsLostIsCancelled(t *testing.T) {
 	s.lose("w")
 	s.said("c: data lost")
 	s.said("d: data lost")
-	s.said("d: data cancelled: lost dependencies: the last copy of data is gone")
-	s.contains(s.said("c: y cancelled"), "the last copy of data is gone", "scatter it again")
+	s.said("d: data cancelled: lost dependencies: the last copy of data was lost")
+	s.contains(s.said("c: y cancelled"), "the last copy of data was lost", "scatter it again")
 	s.states("data forgotten", "y forgotten")
 }
 
@@ -164,7 +164,7 @@ func TestScatterToSeveralWorkersInformsTheClient(t *testing.T) {
 	s.scatter("c", "v", "d") // scattered a second time
 	s.expect("c: d in memory")
 	s.scatter("c", "gone", "e")
-	s.contains(s.said("c: e cancelled"), "the last copy of e is gone")
+	s.contains(s.said("c: e cancelled"), "the last copy of e was lost")
 	s.scatter("", "gone", "f")
 	s.states("e forgotten", "f forgotten")
 }

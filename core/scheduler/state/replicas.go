@@ -407,15 +407,15 @@ func (r *replicas) check(m *Machine, report reportFunc) {
 	incoming := map[*worker]int64{}
 	for t, pending := range r.pending {
 		if m.tasks.Get(t.key) != t || t.state != Memory || !t.is(flagReplicating) || len(pending) == 0 {
-			report("a replica is pending of a task that is not in memory", t.key)
+			report("pending replica of a task that is not in memory", t.key)
 		}
 		for i, p := range pending {
 			if p.task != t || m.workers.byAddress[p.recipient.address] != p.recipient || t.whoHas.find(p.recipient) != nil || t.is(flagActor) {
-				report("a replica is pending on "+p.recipient.address+", which has one or is gone", t.key)
+				report("pending replica on "+p.recipient.address+", which already holds one or has left", t.key)
 			}
 			for _, other := range pending[:i] {
 				if p.recipient == other.recipient {
-					report("two replicas are pending on "+p.recipient.address, t.key)
+					report("duplicate pending replica on "+p.recipient.address, t.key)
 				}
 			}
 			incoming[p.recipient] += p.bytes
@@ -423,7 +423,7 @@ func (r *replicas) check(m *Machine, report reportFunc) {
 	}
 	for _, w := range m.workers.list {
 		if incoming[w] != w.incomingBytes {
-			report("wrong number of incoming bytes at "+w.address, "")
+			report("incorrect incoming byte count on "+w.address, "")
 		}
 		if len(w.orders.acquire)+len(w.orders.remove) > 0 {
 			report("orders for "+w.address+" were not sent", "")
@@ -441,19 +441,19 @@ func (r *replicas) checkSets(m *Machine, report reportFunc) {
 		if t.whoHas.len() > 1 {
 			duplicated++
 			if i, ok := r.duplicated.index[t]; !ok || r.duplicated.list[i] != t {
-				report("has several replicas, but is not in duplicated", t.key)
+				report("has multiple replicas but is not in the duplicated set", t.key)
 			}
 		}
 		if t.is(flagReplicating) && r.pending[t] == nil {
-			report("marked as being replicated, but no replica is pending", t.key)
+			report("marked as replicating, but no replica is pending", t.key)
 		}
 	}
 	if duplicated != len(r.duplicated.list) || duplicated != len(r.duplicated.index) {
-		report("wrong number of tasks in duplicated", "")
+		report("incorrect size of the duplicated set", "")
 	}
 	for _, t := range r.targeted.list {
 		if m.tasks.Get(t.key) != t || t.replicaTarget() < 2 {
-			report("in targeted without a target", t.key)
+			report("in the targeted set without a replica target", t.key)
 		}
 	}
 }

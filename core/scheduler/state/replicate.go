@@ -63,7 +63,7 @@ func (r *replicateOperation) start(q *operationQueue, op *operation) {
 		}
 	}
 	if len(missing) > 0 || r.N == 0 {
-		r.finish(q, op, missing, "they are not in memory, or no worker is running")
+		r.finish(q, op, missing, "not in memory, or no worker is running")
 		return
 	}
 	for _, t := range r.tasks {
@@ -133,7 +133,7 @@ func (r *replicateOperation) check(q *operationQueue, op *operation) {
 // can take another.
 func (r *replicateOperation) finishIfDone(q *operationQueue, op *operation) {
 	if op.pendingReplicas == 0 && r.next == len(r.tasks) && !r.isReplicating() {
-		r.finish(q, op, r.missingReplicas(q), "no other running worker can take a copy")
+		r.finish(q, op, r.missingReplicas(q), "no other running worker can take a replica")
 	}
 }
 
@@ -155,7 +155,7 @@ func (r *replicateOperation) missingReplicas(q *operationQueue) (keys []wire.Key
 }
 
 func (r *replicateOperation) timedOut(q *operationQueue, op *operation) {
-	r.finish(q, op, r.missingReplicas(q), fmt.Sprintf("they were not copied within %v", op.timeout))
+	r.finish(q, op, r.missingReplicas(q), fmt.Sprintf("not copied within %v", op.timeout))
 }
 
 func (r *replicateOperation) finish(q *operationQueue, op *operation, keys []wire.Key, reason string) {

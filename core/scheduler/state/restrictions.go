@@ -250,7 +250,7 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	if withRuntime == 0 {
 		s += fmt.Sprintf(" (they support %s)", strings.Join(slices.Sorted(maps.Keys(offered)), ", "))
 		if l.runtime == pythonRuntime {
-			s += "; `gdask worker --worker-class=python` starts one for functions of Python"
+			s += "; run `gdask worker --worker-class=python` to start a Python worker"
 		}
 	}
 	if len(l.workers) > 0 && !l.loose {
@@ -397,9 +397,9 @@ func (l *restrictions) needs() string {
 func (ix *workerIndex) missing(l *restrictions) string {
 	switch {
 	case slices.ContainsFunc(ix.list, l.allows):
-		return "the workers that fit are paused or about to end"
+		return "all eligible workers are paused or shutting down"
 	case !slices.ContainsFunc(ix.list, l.hasResources):
-		return "no worker has that"
+		return "no worker has the required resources"
 	}
 	return ix.explainUnrunnable(l)
 }

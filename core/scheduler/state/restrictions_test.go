@@ -214,11 +214,11 @@ func TestSilentWorkersAreClosedOnce(t *testing.T) {
 	s.now = s.now.Add(50 * time.Second)
 	s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{}})
 	s.wait(15 * time.Second)
-	s.expect("close v: nothing received from the worker for more than 1m0s")
+	s.expect("close v: worker unresponsive for more than 1m0s")
 	s.wait(10 * time.Second)
 	s.expect()
 	s.wait(50 * time.Second)
-	s.expect("close w: nothing received from the worker for more than 1m0s")
+	s.expect("close w: worker unresponsive for more than 1m0s")
 }
 
 func TestInvalidAmountsOfResources(t *testing.T) {

@@ -70,13 +70,13 @@ func (r *retireOperation) cancel(q *operationQueue, op *operation) {
 		r.check(q, op)
 		return
 	}
-	r.keepWorker(q, op, OperationResult{Status: OperationTimeout, Reason: "somebody cancelled the retirement of " + r.Address})
+	r.keepWorker(q, op, OperationResult{Status: OperationTimeout, Reason: "retirement was cancelled for " + r.Address})
 }
 
 func (r *retireOperation) start(q *operationQueue, op *operation) {
 	r.worker = q.workers.byAddress[r.Address]
 	if r.worker == nil {
-		q.finish(op, OperationResult{Status: OperationWorkerGone, Reason: "no worker has the address " + r.Address})
+		q.finish(op, OperationResult{Status: OperationWorkerGone, Reason: "no worker with address " + r.Address})
 		return
 	}
 	if r.worker.retirement.operations++; r.worker.retirement.operations == 1 {
@@ -127,12 +127,12 @@ func (r *retireOperation) unchanged(q *operationQueue, op *operation) bool {
 
 func (r *retireOperation) check(q *operationQueue, op *operation) {
 	if q.workers.byAddress[r.Address] != r.worker {
-		r.finish(q, op, OperationResult{Status: OperationWorkerGone, Reason: "the worker has left the cluster", Copied: r.copied})
+		r.finish(q, op, OperationResult{Status: OperationWorkerGone, Reason: "the worker left the cluster", Copied: r.copied})
 		return
 	}
 	if r.worker.actors > 0 && !r.Leaves {
 		r.keepWorker(q, op, OperationResult{Status: OperationNoRecipients, Reason: fmt.Sprintf(
-			"it holds %d actors, which cannot be moved; release their futures first", r.worker.actors)})
+			"it hosts %d actors, which cannot be moved; release their futures first", r.worker.actors)})
 		return
 	}
 	if r.unchanged(q, op) {
@@ -149,11 +149,11 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	switch busy := copying > 0 || len(r.worker.processing) > 0; {
 	case len(stuck) > 0 && mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait:
 	case len(stuck) > 0 && !(r.Leaves && busy):
-		reason := "no other worker runs that could take them"
+		reason := "no other running worker can take them"
 		if t := q.tasks.Get(stuck[0]); t.is(flagUnreadable) {
 			reason = "no other worker could read them: " + t.rare.readError
 		} else if paused {
-			reason = "the workers that could take them are paused, because their memory is full"
+			reason = "the workers that could take them are paused because their memory is full"
 		}
 		r.keepWorker(q, op, keepsResults(OperationNoRecipients, stuck, reason))
 	case !busy:

@@ -111,17 +111,17 @@ type ShufflePlan struct {
 func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error) {
 	barrier := m.tasks.Get(barrierKey(id))
 	if barrier == nil || barrier.restrictions == nil {
-		return p, fmt.Errorf("the barrier task %s of the shuffle is unknown: it was cancelled, or an optimization of the graph has merged it with others", barrierKey(id))
+		return p, fmt.Errorf("unknown shuffle barrier task %s: it was cancelled, or graph optimization fused it with other tasks", barrierKey(id))
 	}
 	if state, _ := m.State(key); state != Processing {
-		return p, fmt.Errorf("task %s asks for the shuffle %s, but it is %v and not processing", key, id, state)
+		return p, fmt.Errorf("task %s requested shuffle %s, but its state is %v instead of processing", key, id, state)
 	}
 	p.RunID, p.BarrierRunSpec = m.shuffles.lastRunID+1, barrier.runSpec
 	if p.Workers = m.shuffles.workersFor(barrier.restrictions, statusRunning); len(p.Workers) == 0 {
 		p.Workers = m.shuffles.workersFor(barrier.restrictions, statusPaused) // the requesting worker may have paused by now
 	}
 	if len(p.Workers) == 0 {
-		return p, fmt.Errorf("no running worker can take part in the shuffle %s", id)
+		return p, fmt.Errorf("no running worker can participate in shuffle %s", id)
 	}
 	seen := map[*shuffle]bool{}
 	for _, output := range barrier.dependents {
@@ -288,7 +288,7 @@ func (e RestartShuffle) apply(m *Machine) {
 func (ix *shuffleIndex) restartAllOf(w *worker) {
 	for _, id := range slices.Sorted(maps.Keys(ix.active)) {
 		if s := ix.active[id]; s != nil && s.workers[w] {
-			ix.restart(s, "worker "+w.address+" has left")
+			ix.restart(s, "worker "+w.address+" left")
 		}
 	}
 }
@@ -346,7 +346,7 @@ func (ix *shuffleIndex) end(s *shuffle, reason string) {
 	ix.ended = append(ix.ended, s)
 	for _, a := range s.workerAddresses() {
 		if w := ix.workers.byAddress[a]; w != nil && s.workers[w] {
-			ix.output.sendToWorker(w, &wire.ShuffleFail{ShuffleID: s.id, RunID: s.runID, Message: fmt.Sprintf("run %d of the shuffle %s has ended: %s", s.runID, s.id, reason)})
+			ix.output.sendToWorker(w, &wire.ShuffleFail{ShuffleID: s.id, RunID: s.runID, Message: fmt.Sprintf("run %d of shuffle %s stopped: %s", s.runID, s.id, reason)})
 		}
 	}
 	ix.output.EndedShuffles = append(ix.output.EndedShuffles, s.runID)

@@ -136,9 +136,9 @@ func TestAShuffleThatCannotStart(t *testing.T) {
 	s.join("w")
 	s.submit("out1 out2", shuffleTasks...)
 	for _, c := range []struct{ id, key, want string }{
-		{"other", "in1", "shuffle-barrier-other of the shuffle is unknown"},
-		{"s", "out1", "it is waiting and not processing"},
-		{"s", "nobody", "it is forgotten and not processing"},
+		{"other", "in1", "unknown shuffle barrier task shuffle-barrier-other"},
+		{"s", "out1", "its state is waiting instead of processing"},
+		{"s", "nobody", "its state is forgotten instead of processing"},
 	} {
 		if _, err := s.m.PlanShuffle(c.id, wire.StrKey(c.key)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s for %s: %v, want %q", c.id, c.key, err, c.want)

@@ -23,7 +23,7 @@ func TestTasksThatWaitForASilentPythonProcessTakeNoSlot(t *testing.T) {
 	s.states("x processing", "a queued", "b queued")
 	silentFor("1m5s")
 	s.states("x processing", "a processing", "b queued")
-	if why := strings.Join(s.m.Explain(ks("x")[0]), "\n"); !strings.Contains(why, "on u, where a task has held Python's interpreter lock for 1m5s") {
+	if why := strings.Join(s.m.Explain(ks("x")[0]), "\n"); !strings.Contains(why, "on u, where a task has held the GIL for 1m5s") {
 		t.Errorf("x waits, because %s", why)
 	}
 	silentFor("")

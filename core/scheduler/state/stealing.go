@@ -400,10 +400,10 @@ func (s *stealing) check(m *Machine, report reportFunc) {
 	}
 	for t, x := range s.inFlight {
 		if m.tasks.Get(t.key) != t || t.processingOn != x.victim || m.workers.byAddress[x.victim.address] != x.victim {
-			report("the victim does not have the task", t.key)
+			report("task is not assigned to the victim", t.key)
 		}
 		if !t.is(flagStealing) || t.is(flagSeceded) || t.is(flagActor) || x.thief == x.victim {
-			report("a task is being stolen that must not be", t.key)
+			report("task is being stolen but is not stealable", t.key)
 		}
 		add(x.victim, 1, 0, -x.victimSeconds)
 		if x.thief != nil {
@@ -413,7 +413,7 @@ func (s *stealing) check(m *Machine, report reportFunc) {
 	for _, w := range m.workers.list {
 		want := sums[w]
 		if want.outgoing != w.steals.outgoing || want.incoming != w.steals.incoming || !isClose(want.seconds, w.steals.seconds) {
-			report("wrong sums of steals at "+w.address, "")
+			report("incorrect steal totals on "+w.address, "")
 		}
 	}
 	for t := range m.tasks.All() {

@@ -134,7 +134,7 @@ func (t *task) lostDependenciesReason() string {
 	if t.rare != nil && t.rare.lostReason != "" {
 		return t.rare.lostReason
 	}
-	return "the last copy of " + t.key.String() + " is gone, and it cannot be computed again; scatter it again"
+	return "the last copy of " + t.key.String() + " was lost and cannot be recomputed; scatter it again"
 }
 
 func (s *shared) sizeOf(t *task) int64 {

@@ -452,6 +452,6 @@ func (m *Machine) toForgotten(t *task) {
 // check verifies that no recommendations are pending.
 func (e *transitionEngine) check(_ *Machine, report reportFunc) {
 	if len(e.recommendations)+len(e.ready) > 0 {
-		report("recommendations are left", "")
+		report("unprocessed recommendations", "")
 	}
 }

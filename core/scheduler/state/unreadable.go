@@ -274,6 +274,6 @@ func (p *placement) readerFor(t *task) (best *worker) {
 // progress.
 func (f *failedInputs) check(w *worker, report reportFunc) {
 	if len(f.byKey) != len(f.waiting)+len(f.group) || len(f.waiting) > 0 && len(f.group) == 0 {
-		report("failed inputs are not fetched again by "+w.address, "")
+		report("failed inputs are not being refetched by "+w.address, "")
 	}
 }

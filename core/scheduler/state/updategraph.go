@@ -70,7 +70,7 @@ func (m *Machine) wantKeys(c *client, keys []wire.Key, created []*task) (unfinis
 		if i < len(created) && created[i].key == k {
 			t = created[i]
 		} else if t = m.tasks.Get(k); t == nil {
-			m.sendCancelled(c, k, "lost dependencies", "the scheduler does not know the key, and the graph has no task for it")
+			m.sendCancelled(c, k, "lost dependencies", "the key is not known to the scheduler, and the graph has no task for it")
 			continue
 		}
 		c.addWant(t)
@@ -132,7 +132,7 @@ func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
 		switch {
 		case d == nil:
 			t.markLostDependencies("task " + t.key.String() + " depends on " + k.String() +
-				", which the scheduler does not know; submit it with the task, or keep a future of it")
+				", which is not known to the scheduler; submit it together with the task, or keep a future for it")
 		case d.is(flagLostDependencies) && d.state == Released: // a result in memory is usable even if its inputs are lost
 			t.markLostDependencies(d.lostDependenciesReason())
 		case len(d.dependents) > 0 && d.dependents[len(d.dependents)-1].task == t: // duplicate dependency
@@ -221,16 +221,16 @@ func (m *Machine) warnIfRedefined(t *task, d *wire.TaskDef, program string) {
 	}
 	if t.restrictions != nil && t.restrictions.program != program {
 		m.output.Warnings = append(m.output.Warnings, fmt.Sprintf(
-			"key %s was submitted again by another program, or another build of it; the first definition is kept: "+
-				"release its futures first, or let gdask make the key", t.key))
+			"key %s was resubmitted by a different program or build; keeping the first definition: release its futures first, "+
+				"or let gdask generate the key", t.key))
 		return
 	}
 	if t.hasDependencies(d.Dependencies) {
 		return
 	}
 	m.output.Warnings = append(m.output.Warnings, fmt.Sprintf(
-		"key %s was submitted again with other dependencies (%d now, %d before); the first definition is kept: "+
-			"give different tasks different keys", t.key, len(d.Dependencies), len(t.dependencies)))
+		"key %s was resubmitted with different dependencies (%d now, %d before); keeping the first definition: use a unique "+
+			"key for each task", t.key, len(d.Dependencies), len(t.dependencies)))
 }
 
 // hasDependencies reports whether keys are exactly the task's dependencies, ignoring duplicates.

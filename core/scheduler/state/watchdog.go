@@ -175,7 +175,7 @@ func (d *watchdog) checkExecutingTask(t *task, duration time.Duration) {
 		return
 	}
 	if s := d.noteSuspect(t, d.event.now.Add(-duration)); s != nil && !s.reported {
-		s.reported = d.addAlarm(t, false, s.since, fmt.Sprintf("worker %s has been executing it for %v; the longest earlier task named %q took %v",
+		s.reported = d.addAlarm(t, false, s.since, fmt.Sprintf("worker %s has been executing it for %v; the longest previous %q task took %v",
 			t.processingOn.address, duration.Round(time.Millisecond), t.prefix.name, longest.Round(time.Millisecond)))
 	}
 }
@@ -193,7 +193,7 @@ func (d *watchdog) checkIdleTask(t *task, w *worker, executing int) {
 	case t.restrictions != nil && len(t.restrictions.resources) > 0 && executing > 0:
 		// The executing tasks may be holding the resources that this task needs.
 	default:
-		d.suspect(t, "worker %s does not start it, although only %d of its %d threads are busy%s",
+		d.suspect(t, "worker %s has not started it, although only %d of its %d threads are busy%s",
 			w.address, executing, w.nthreads, fetchingText(t))
 	}
 }
@@ -210,14 +210,14 @@ func (d *watchdog) checkUnassignedTasks() {
 	for _, l := range d.placement.queues {
 		if t := l.queue.peek(); t != nil {
 			if w := d.workers.withRoomFor(t); w != nil {
-				d.suspect(t, "it stays queued, although worker %s has a free slot", w.address)
+				d.suspect(t, "it is still queued, although worker %s has a free slot", w.address)
 			}
 		}
 	}
 	looked := 0
 	d.placement.unrunnable.eachWhile(func(t *task) bool {
 		if w := d.workers.withRoomFor(t); w != nil {
-			d.suspect(t, "it stays in the state no-worker, although worker %s can run it", w.address)
+			d.suspect(t, "it is still in the no-worker state, although worker %s can run it", w.address)
 		}
 		looked++
 		return looked < maxTasksPerList

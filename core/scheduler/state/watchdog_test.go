@@ -48,7 +48,7 @@ var watchdogCases = map[string]struct {
 		s.join("w")
 		s.submit("x", "x")
 		return map[string][]KeyDuration{"w": nil}
-	}, "worker w does not start it, although only 0 of its 1 threads are busy"},
+	}, "worker w has not started it, although only 0 of its 1 threads are busy"},
 	"a paused worker": {func(s *script) map[string][]KeyDuration {
 		s.join("w")
 		s.submit("x", "x")
@@ -96,7 +96,7 @@ var watchdogCases = map[string]struct {
 		s.timed("w", "x-1", time.Second)
 		s.submit("x-2", "x-2")
 		return map[string][]KeyDuration{"w": executes("x-2")}
-	}, `the longest earlier task named "x" took 1s`},
+	}, `the longest previous "x" task took 1s`},
 	"a run that is not far longer": {func(s *script) map[string][]KeyDuration {
 		s.join("w")
 		s.submit("x-1", "x-1")
@@ -200,8 +200,8 @@ func TestTheWatchdogFindsTasksThatAWorkerCouldStart(t *testing.T) {
 	for _, a := range s.m.Drain().Alarms {
 		said[a.Task.Key.String()] = a.Reason
 	}
-	if !strings.Contains(said["a"], "it stays queued, although worker w has a free slot") ||
-		!strings.Contains(said["b"], "it stays in the state no-worker, although worker w can run it") {
+	if !strings.Contains(said["a"], "it is still queued, although worker w has a free slot") ||
+		!strings.Contains(said["b"], "it is still in the no-worker state, although worker w can run it") {
 		t.Errorf("%v", said)
 	}
 }

@@ -324,7 +324,7 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 	for _, w := range ix.list {
 		threads += w.nthreads
 		if ix.byAddress[w.address] != w || ix.byName[w.registration.Name] != w {
-			report("not listed by address or name: "+w.address, "")
+			report("worker not indexed by address or name: "+w.address, "")
 		}
 		w.checkProcessing(m, report)
 		w.checkResults(m, report)
@@ -332,19 +332,19 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 		w.failedInputs.check(w, report)
 	}
 	if threads != ix.threads || len(ix.list) != len(ix.byAddress) || len(ix.list) != len(ix.byName) {
-		report("wrong number of workers or threads", "")
+		report("incorrect worker or thread count", "")
 	}
 	for class, available := range ix.available {
 		for i, w := range available {
 			if int(w.availability.list) != class || w.availability.index != i || ix.byAddress[w.address] != w {
-				report("wrong index among the available workers: "+w.address, "")
+				report("incorrect availability index for "+w.address, "")
 			}
 		}
 	}
 	for t := range m.tasks.All() {
 		for i := range t.whoHas.len() {
 			if l := t.whoHas.ref(i); int(l.index) >= len(l.node.hasWhat) || l.node.hasWhat[l.index] != t || ix.byAddress[l.node.address] != l.node {
-				report("wrong index in the results of "+l.node.address, t.key)
+				report("incorrect hasWhat index on "+l.node.address, t.key)
 			}
 		}
 	}
@@ -355,7 +355,7 @@ func (w *worker) checkProcessing(m *Machine, report reportFunc) {
 	occupancy, pipelined, countSeceded, used := 0.0, 0.0, 0, map[string]float64{}
 	for i, t := range w.processing {
 		if t.processingOn != w || int(t.processingIndex) != i || m.tasks.Get(t.key) != t {
-			report("wrong index in the tasks of "+w.address, t.key)
+			report("incorrect processing index on "+w.address, t.key)
 		}
 		occupancy += t.expected.seconds()
 		if t.is(flagAssumedDuration) {
@@ -371,14 +371,14 @@ func (w *worker) checkProcessing(m *Machine, report reportFunc) {
 		}
 	}
 	if countSeceded != w.seceded {
-		report("wrong number of long-running tasks of "+w.address, "")
+		report("incorrect long-running task count on "+w.address, "")
 	}
 	if !isClose(occupancy, w.occupancy) || !isClose(pipelined, w.pipelinedSeconds) {
-		report("wrong occupancy of "+w.address, "")
+		report("incorrect occupancy on "+w.address, "")
 	}
 	for r := range w.registration.Resources {
 		if !isClose(used[r], w.usedResources[r]) {
-			report("wrong resources in use at "+w.address, "")
+			report("incorrect resource usage on "+w.address, "")
 		}
 	}
 }
@@ -391,7 +391,7 @@ func (w *worker) checkResults(m *Machine, report reportFunc) {
 			actors++
 		}
 		if l := t.whoHas.find(w); l == nil || int(l.index) != i || m.tasks.Get(t.key) != t {
-			report("wrong index in the results of "+w.address, t.key)
+			report("incorrect hasWhat index on "+w.address, t.key)
 		}
 	}
 	for _, t := range w.processing {
@@ -400,25 +400,25 @@ func (w *worker) checkResults(m *Machine, report reportFunc) {
 		}
 	}
 	if nbytes != w.nbytes || actors != w.actors {
-		report("wrong bytes or actors of "+w.address, "")
+		report("incorrect byte or actor count on "+w.address, "")
 	}
 }
 
 func (w *worker) checkAvailability(m *Machine, report reportFunc) {
 	if w.availability.list != m.placement.availabilityOf(w) {
-		report("in the wrong list of available workers: "+w.address, "")
+		report("incorrect availability list for "+w.address, "")
 	}
 }
 
 // checkLost verifies that lost workers no longer own any state.
 func (ix *workerIndex) checkLost(report reportFunc) {
 	if n := len(ix.lost); n > maxLostWorkers && ix.lost[n-1].lastSeen.Sub(ix.lost[0].lastSeen) >= rejoinTimeout {
-		report("too many lost workers are remembered", "")
+		report("too many lost workers retained", "")
 	}
 	for _, w := range ix.lost {
 		orders := len(w.orders.acquire) + len(w.orders.remove)
 		if len(w.processing)+len(w.hasWhat)+orders+w.actors+w.steals.outgoing+w.retirement.operations > 0 || w.incomingBytes != 0 {
-			report(fmt.Sprintf("the lost worker %s still has %d tasks, %d results, %d orders, %d actors, %d steals, %d retirements and %d incoming bytes",
+			report(fmt.Sprintf("lost worker %s still has %d tasks, %d results, %d orders, %d actors, %d steals, %d retirements and %d incoming bytes",
 				w.address, len(w.processing), len(w.hasWhat), orders, w.actors, w.steals.outgoing, w.retirement.operations, w.incomingBytes), "")
 		}
 	}

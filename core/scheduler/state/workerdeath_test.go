@@ -60,7 +60,7 @@ func TestAWorkerThatRanOutOfMemoryIsNotExpectedToEnd(t *testing.T) {
 		w.apply(t, WorkerExit{Address: a, Pid: 1, ExitCode: -1, Signal: "terminated", OOM: oom})
 		w.apply(t, WorkerStatus{Address: a, Status: "closing_gracefully"})
 		w.apply(t, RemoveWorker{Address: a, Expected: true})
-		if blamed := strings.Contains(w.erred, "ended by signal terminated, out of memory"); blamed != oom {
+		if blamed := strings.Contains(w.erred, "terminated by signal terminated, out of memory"); blamed != oom {
 			t.Errorf("out of memory: %v, the client was told %q", oom, w.erred)
 		}
 	}
@@ -74,7 +74,7 @@ func TestTheSecondReportOfADeathReplacesTheFirst(t *testing.T) {
 	w.apply(t, WorkerExit{Address: a, Pid: 1, ExitCode: -1, Signal: "killed", OOM: true, LastLog: []string{"too big"}})
 	w.apply(t, WorkerExit{Address: a, Pid: 9, ExitCode: 5}) // a later process with the same address
 	w.apply(t, RemoveWorker{Address: w.join(t, 2)})
-	if want := "tcp://w:1: ended by signal killed, out of memory; its last lines:\n  too big"; !strings.Contains(w.erred, want) {
+	if want := "tcp://w:1: terminated by signal killed, out of memory; last output:\n  too big"; !strings.Contains(w.erred, want) {
 		t.Errorf("the client was told %q, want %q in it", w.erred, want)
 	}
 }
@@ -137,8 +137,8 @@ func TestATaskFailsAfterItsFourthWorkerDeath(t *testing.T) {
 	s.skip()
 	s.lose("w4")
 	told := s.said("c: x erred")
-	s.contains(told, "KilledWorker", "4 workers died while they were processing task x", "allowed-failures is 3", "the last one was w4",
-		"w1: lost; it is unknown how", "w4: lost")
+	s.contains(told, "KilledWorker", "4 workers died while processing task x", "allowed-failures is 3", "the last one was w4",
+		"w1: lost; its exit status is unknown", "w4: lost")
 	if s.said("c: y erred") != strings.Replace(told, "c: x", "c: y", 1) {
 		t.Error("y was not told the reason of x")
 	}
@@ -201,9 +201,9 @@ func TestTheNumberOfAllowedFailuresIsLimited(t *testing.T) {
 // The report may arrive before or after the connection closes, and may identify the
 // worker by address or only by PID.
 func TestKilledWorkerErrorsDescribeTheDeaths(t *testing.T) {
-	const last, lost = 4, "lost; it is unknown how"
+	const last, lost = 4, "lost; its exit status is unknown"
 	oom := WorkerExit{Signal: "SIGKILL", OOM: true, LastLog: []string{"line 1", "line 2"}}
-	const story = "ended by signal SIGKILL, out of memory; its last lines:\n  line 1\n  line 2"
+	const story = "terminated by signal SIGKILL, out of memory; last output:\n  line 1\n  line 2"
 	for name, c := range map[string]struct {
 		exit  func(e WorkerExit) WorkerExit
 		first bool // whether the report arrives before RemoveWorker
@@ -265,7 +265,7 @@ func TestExpectedExitsAreNotKept(t *testing.T) {
 	s.do(AddWorker{Address: "e0", Status: "running"})
 	s.skip()
 	s.lose("e0")
-	s.contains(s.said("c: x erred"), "e0: lost; it is unknown how")
+	s.contains(s.said("c: x erred"), "e0: lost; its exit status is unknown")
 	s.release("x")
 	s.submit("y", "y")
 	s.do(AddWorker{Address: "w", Status: "running"})
@@ -379,7 +379,7 @@ func TestTasksAreBlamedForTheDeathOfTheirProgram(t *testing.T) {
 		death := &wire.WorkerDeath{ProgramName: "words", ExitCode: -1, Signal: "killed", Cause: "it was frozen", LastLog: []string{"bye"}}
 		w.apply(t, Reschedule{Worker: a, Reschedule: &wire.Reschedule{Key: wire.StrKey("x"), Death: death}})
 	}
-	for _, want := range []string{"KilledWorker: 3 processes died", `program "words" at worker tcp://w:1: ended by signal killed, because it was frozen`, "bye"} {
+	for _, want := range []string{"KilledWorker: 3 processes died", `program "words" at worker tcp://w:1: terminated by signal killed, because it was frozen`, "bye"} {
 		if !strings.Contains(w.erred, want) {
 			t.Errorf("the error is %q, want %q in it", w.erred, want)
 		}

@@ -63,7 +63,7 @@ func Directory(given string) (string, error) {
 			given, err = process.UserDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
 		}
 		if err != nil {
-			return "", field.Errorf("find a place for the state of the scheduler: %w; set %s", err, field.Name("Scheduler.StateDirectory"))
+			return "", field.Errorf("find a directory for the scheduler state: %w; set %s", err, field.Name("Scheduler.StateDirectory"))
 		}
 	}
 	return filepath.Join(given, "schedulers"), nil
@@ -139,14 +139,14 @@ func Take(directory, address string, now time.Time) (*State, error) {
 	}
 	s, err := read(path)
 	if err == nil && s.Address != address {
-		err = fmt.Errorf("it is about the address %q", s.Address)
+		err = fmt.Errorf("file is for a different address %q", s.Address)
 	}
 	if removed := os.Remove(path); err == nil && removed != nil {
 		err = removed // otherwise the next start would read it again
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("the state that the scheduler before has left in %s is not used: %w", path, err)
+		return nil, fmt.Errorf("ignoring the previous scheduler's state in %s: %w", path, err)
 	case now.After(s.Until):
 		return nil, nil //nolint:nilnil // workers and clients have stopped waiting
 	}
@@ -163,7 +163,7 @@ func read(path string) (*State, error) {
 }
 
 // errDamaged is returned for a corrupt or truncated file.
-var errDamaged = errors.New("it is damaged or not complete")
+var errDamaged = errors.New("file is corrupt or truncated")
 
 func decode(f io.ReadSeeker, size int64) (*State, error) {
 	r := bufio.NewReaderSize(f, 1<<20)
@@ -173,7 +173,7 @@ func decode(f io.ReadSeeker, size int64) (*State, error) {
 		return nil, errDamaged
 	}
 	if version > Version {
-		return nil, fmt.Errorf("a newer release of gdask has written it: it has the format version %d, and this release reads up to %d", version, Version)
+		return nil, fmt.Errorf("file was written by a newer release of gdask: format version is %d, but this release supports up to %d", version, Version)
 	}
 	if err := checkSum(f, size); err != nil {
 		return nil, err

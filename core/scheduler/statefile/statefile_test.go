@@ -75,10 +75,10 @@ func TestStatesThatCannotBeTrustedAreNotUsed(t *testing.T) {
 		spoil func() error
 	}{
 		{"others may read or change it", func() error { return os.Chmod(path, 0o640) }},
-		{"damaged or not complete", change(func(b []byte) []byte { return b[:len(b)-3] })},
-		{"damaged or not complete", change(func(b []byte) []byte { b[len(b)/2]++; return b })},
-		{"damaged or not complete", change(func([]byte) []byte { return nil })},
-		{"a newer release of gdask has written it", change(func(b []byte) []byte { return bytes.Replace(b, []byte("state 1\n"), []byte("state 2\n"), 1) })},
+		{"corrupt or truncated", change(func(b []byte) []byte { return b[:len(b)-3] })},
+		{"corrupt or truncated", change(func(b []byte) []byte { b[len(b)/2]++; return b })},
+		{"corrupt or truncated", change(func([]byte) []byte { return nil })},
+		{"written by a newer release of gdask", change(func(b []byte) []byte { return bytes.Replace(b, []byte("state 1\n"), []byte("state 2\n"), 1) })},
 	} {
 		if err := Write(directory, example()); err != nil {
 			t.Fatal(err)

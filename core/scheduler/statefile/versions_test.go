@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-var write = flag.Bool("write", false, "write testdata anew, for a new format version")
+var write = flag.Bool("write", false, "regenerate testdata for a new format version")
 
 // fill sets every field to a nonzero value, as in a large state.
 func fill(v reflect.Value) {

@@ -115,11 +115,11 @@ func (e *Exporter) warn(err error) {
 	e.dropped = 0
 	e.mu.Unlock()
 	e.warned = time.Now()
-	why := fmt.Sprintf("more than %d spans waited for it", maxQueued)
+	why := fmt.Sprintf("export queue exceeded %d spans", maxQueued)
 	if err != nil {
 		why = secrets.RedactText(err.Error())
 	}
-	e.log.Warn("traces do not reach the collector", "url", secrets.RedactText(e.options.URL), "error", why, "dropped", dropped)
+	e.log.Warn("failed to export traces", "url", secrets.RedactText(e.options.URL), "error", why, "dropped", dropped)
 }
 
 // send posts one request. TracesData has the same encoding as ExportTraceServiceRequest.
@@ -146,5 +146,5 @@ func (e *Exporter) send(ctx context.Context, spans *tracepb.TracesData) (again b
 		return false, nil
 	}
 	passing := []int{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}
-	return slices.Contains(passing, answer.StatusCode), fmt.Errorf("it has answered %s", answer.Status)
+	return slices.Contains(passing, answer.StatusCode), fmt.Errorf("collector returned %s", answer.Status)
 }

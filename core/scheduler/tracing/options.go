@@ -23,7 +23,7 @@ type Options struct {
 // CheckEndpoint returns an error if endpoint is not a valid collector URL.
 func CheckEndpoint(endpoint string) error {
 	if u, err := url.Parse(endpoint); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return fmt.Errorf("give the address of a collector that takes OTLP over HTTP, such as http://localhost:4318, or %s", Off)
+		return fmt.Errorf("must be the URL of an OTLP/HTTP collector, such as http://localhost:4318, or %s", Off)
 	}
 	return nil
 }
@@ -48,12 +48,13 @@ func NewOptions(endpoint string, getenv func(string) string) (o Options, err err
 	case exporter("ENDPOINT") == "", strings.EqualFold(getenv("OTEL_SDK_DISABLED"), "true"), wanted != "" && !strings.Contains(wanted, "otlp"):
 		return o, nil
 	case exporter("PROTOCOL") == "grpc":
-		return o, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL is grpc, but gdask sends OTLP over HTTP; set scheduler.otlp-endpoint to that port of the collector, or to %s", Off)
+		return o, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL is grpc, but gdask only supports OTLP over HTTP; set "+
+			"scheduler.otlp-endpoint to the collector's HTTP endpoint, or to %s", Off)
 	default:
 		o.URL = cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"), withPath(exporter("ENDPOINT")))
 	}
 	if err := CheckEndpoint(o.URL); err != nil {
-		return Options{}, fmt.Errorf("OTEL_EXPORTER_OTLP_ENDPOINT is %q; %w", exporter("ENDPOINT"), err)
+		return Options{}, fmt.Errorf("invalid OTEL_EXPORTER_OTLP_ENDPOINT %q: %w", exporter("ENDPOINT"), err)
 	}
 	o.Headers, o.Resource = pairs(exporter("HEADERS")), pairs(getenv("OTEL_RESOURCE_ATTRIBUTES"))
 	o.Resource["service.name"] = cmp.Or(getenv("OTEL_SERVICE_NAME"), o.Resource["service.name"], "gdask")

@@ -59,7 +59,7 @@ func (i ids) graphSpan(g *state.GraphSpan) *tracepb.Span {
 		},
 	}
 	if g.Failed > 0 {
-		s.Status = failed(fmt.Sprintf("%d of %d tasks have failed", g.Failed, g.Tasks))
+		s.Status = failed(fmt.Sprintf("%d of %d tasks failed", g.Failed, g.Tasks))
 	}
 	return s
 }

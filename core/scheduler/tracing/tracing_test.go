@@ -24,7 +24,7 @@ func TestTheEndpointComesFromTheOptionOrTheEnvironment(t *testing.T) {
 		{"none", otlp + "ENDPOINT=http://b", " "},
 		{"", otlp + "ENDPOINT=http://b OTEL_TRACES_EXPORTER=none", " "},
 		{"", otlp + "ENDPOINT=http://b OTEL_SDK_DISABLED=TRUE", " "},
-		{"", otlp + "ENDPOINT=http://b " + otlp + "PROTOCOL=grpc", "gdask sends OTLP over HTTP"},
+		{"", otlp + "ENDPOINT=http://b " + otlp + "PROTOCOL=grpc", "gdask only supports OTLP over HTTP"},
 		{"", otlp + "ENDPOINT=b:4318", "such as http://localhost:4318"},
 	} {
 		env := map[string]string{}

@@ -92,7 +92,7 @@ func KilledWorker(k wire.Key, deaths []*Death, count, allowed int, lastAddress s
 	if slices.ContainsFunc(deaths, func(d *Death) bool { return d.ProgramName != "" }) {
 		who = units.Count(count, "process")
 	}
-	c := pickled(k, exception, fmt.Sprintf("KilledWorker: %s died while they were processing task %s, but allowed-failures is %d; the last one was %s",
+	c := pickled(k, exception, fmt.Sprintf("KilledWorker: %s died while processing task %s, but allowed-failures is %d; the last one was %s",
 		who, k, allowed, lastAddress))
 	c.Deaths = deaths
 	return c
@@ -101,8 +101,8 @@ func KilledWorker(k wire.Key, deaths []*Death, count, allowed int, lastAddress s
 // Unrunnable returns the cause for a task that no worker can run. requirements describes
 // what the task needs, and found describes what the workers offer.
 func Unrunnable(k wire.Key, requirements, found string) *Cause {
-	return builtin("RuntimeError", k, fmt.Sprintf("no worker can run task %s, which requires %s: %s; start a worker that meets these requirements, "+
-		"or change the restrictions of the task", k, requirements, found))
+	return builtin("RuntimeError", k, fmt.Sprintf("no worker can run task %s, which requires %s: %s; start a worker that "+
+		"meets these requirements, or change the task's restrictions", k, requirements, found))
 }
 
 // NoWorkerTimeout returns the cause for a task that timed out waiting for an eligible

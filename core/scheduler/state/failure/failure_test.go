@@ -22,8 +22,8 @@ func TestPythonClientsLearnHowWorkersDied(t *testing.T) {
 		{WorkerDeath: wire.WorkerDeath{Address: "tcp://b", Reported: true, Signal: "killed", Cause: "the system has kept it stopped"}},
 	}
 	got := KilledWorker("k", deaths, 2, 1, "tcp://b").Message("k").Exception.Text()
-	const notes = "(dV__notes__\n(lVworker tcp://a: given up, because it has sent nothing for 5m0s\n" +
-		"aVworker tcp://b: ended by signal killed, because the system has kept it stopped\nasb."
+	const notes = "(dV__notes__\n(lVworker tcp://a: removed because it has sent nothing for 5m0s\n" +
+		"aVworker tcp://b: terminated by signal killed, because the system has kept it stopped\nasb."
 	if !strings.HasPrefix(got, "cdistributed.scheduler\nKilledWorker\n") || !strings.HasSuffix(got, notes) {
 		t.Errorf("pickled %q, want the notes %q", got, notes)
 	}

@@ -84,7 +84,7 @@ func (t *Task) Workers() []string {
 func (t *Task) Text() string { return shorten(describeFailure(t.ExceptionText, t.Deaths)) }
 
 // Summary returns the first line of the error, truncated if necessary.
-func (t *Task) Summary() string { return cmp.Or(oneLine(t.ExceptionText), "an error without a text") }
+func (t *Task) Summary() string { return cmp.Or(oneLine(t.ExceptionText), "no error message") }
 
 // Name returns the key as a single line, truncated if necessary.
 func (t *Task) Name() string { return oneLine(t.Key.String()) }
@@ -113,7 +113,7 @@ func shorten(text string) string {
 	for len(last) > 0 && !utf8.RuneStart(last[0]) {
 		last = last[1:]
 	}
-	return fmt.Sprintf("%s\n... %d bytes are left out ...\n%s", first, len(text)-len(first)-len(last), last)
+	return fmt.Sprintf("%s\n... %d bytes omitted ...\n%s", first, len(text)-len(first)-len(last), last)
 }
 
 // beginning returns a prefix of text that is at most n bytes long and does not split a rune.

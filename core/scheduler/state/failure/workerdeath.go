@@ -59,9 +59,9 @@ func (d *Death) Kind() string {
 func (d *Death) Summary() string {
 	switch {
 	case d.givenUp():
-		return oneLine("given up, because " + d.Cause)
+		return oneLine("removed because " + d.Cause)
 	case !d.Reported:
-		return cmp.Or(d.Disconnected, "its connection ended")
+		return cmp.Or(d.Disconnected, "its connection closed")
 	}
 	text := d.ending()
 	if d.TakenAway() && len(d.LastLog) > 0 { // the cluster manager's message
@@ -77,9 +77,9 @@ func (d *Death) ending() string {
 	case d.Reason == HostLost:
 		return "its host was lost"
 	case d.Reason == Preempted:
-		return "it had to make room for others"
+		return "it was preempted"
 	case d.Signal != "":
-		s = "ended by signal " + d.Signal
+		s = "terminated by signal " + d.Signal
 	}
 	if d.OutOfMemory {
 		s += ", out of memory"
@@ -94,13 +94,13 @@ func (d *Death) ending() string {
 func (d *Death) describe() string {
 	switch {
 	case d.givenUp():
-		return "given up, because " + d.Cause
+		return "removed because " + d.Cause
 	case !d.Reported:
-		return "lost; it is unknown how its process ended"
+		return "lost; its exit status is unknown"
 	}
 	s := d.ending()
 	if len(d.LastLog) > 0 {
-		s += "; its last lines:\n  " + strings.Join(d.LastLog, "\n  ")
+		s += "; last output:\n  " + strings.Join(d.LastLog, "\n  ")
 	}
 	return s
 }
