@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// controlGroups are the control groups of a process, of version 1 or 2, that may limit it:
-// its own group and all groups that contain that. The lowest limit counts.
+// controlGroups holds the cgroups (v1 or v2) that may limit a process: its own and all
+// their ancestors. The lowest limit applies.
 type controlGroups struct {
-	root   fs.FS    // the machine's file system
+	root   fs.FS    // root file system
 	memory []string // directories with memory limits
 	cpu    []string // directories with CPU quotas
 }
 
-// defaultMount is where control groups usually are.
+// defaultMount is the usual cgroup mount point.
 const defaultMount = "sys/fs/cgroup"
 
-// findControlGroups finds the groups of this process.
+// findControlGroups returns the cgroups of the current process.
 func findControlGroups(root fs.FS) controlGroups {
 	g := controlGroups{root: root}
 	groups := ownGroups(root)
@@ -38,11 +38,11 @@ func findControlGroups(root fs.FS) controlGroups {
 	return g
 }
 
-// unified stands in place of a controller's name for version 2, where all controllers share
-// one tree of groups.
+// unified is the controller name used for cgroup v2, in which all controllers share one
+// hierarchy.
 const unified = ""
 
-// ownGroups returns the group of this process for each controller.
+// ownGroups returns the current process's cgroup for each controller.
 func ownGroups(root fs.FS) map[string]string {
 	groups := make(map[string]string)
 	for line := range strings.SplitSeq(read(root, "proc/self/cgroup"), "\n") {
@@ -57,14 +57,14 @@ func ownGroups(root fs.FS) map[string]string {
 	return groups
 }
 
-// groupMount is a mounted tree of control groups.
+// groupMount is a mounted cgroup hierarchy.
 type groupMount struct {
 	controllers []string
-	top         string // the group at the top of the tree
-	dir         string // the directory where it is mounted
+	top         string // cgroup at the root of the mount
+	dir         string // mount point
 }
 
-// groupMounts returns the mounted trees, or the usual ones when the system does not tell.
+// groupMounts returns the mounted hierarchies, or the usual defaults if mountinfo lists none.
 func groupMounts(root fs.FS) (mounts []groupMount) {
 	for line := range strings.SplitSeq(read(root, "proc/self/mountinfo"), "\n") {
 		before, after, ok := strings.Cut(line, " - ")
@@ -93,8 +93,9 @@ func groupMounts(root fs.FS) (mounts []groupMount) {
 	return mounts
 }
 
-// dirs returns the directories of a group and of all groups that contain it. In a container
-// the group may lie outside of the mounted tree; the tree's top is taken for it then.
+// dirs returns the directories of a cgroup and all its ancestors. In a container the
+// cgroup may be outside the mounted hierarchy, in which case the root of the mount is
+// used.
 func (m *groupMount) dirs(group string) (dirs []string) {
 	below, inside := strings.CutPrefix(path.Clean("/"+group), strings.TrimRight(m.top, "/"))
 	if !inside || strings.HasPrefix(group, "/..") {
@@ -108,7 +109,7 @@ func (m *groupMount) dirs(group string) (dirs []string) {
 	}
 }
 
-// limitCores lowers a number of CPUs to the quotas, rounded up to whole cores.
+// limitCores caps cpus at the CPU quotas, rounded up to whole cores.
 func (g controlGroups) limitCores(cpus int) int {
 	cores := max(cpus, 1)
 	for _, dir := range g.cpu {
@@ -127,7 +128,7 @@ func withQuota(cores int, quota, period int64) int {
 	return min(cores, max(1, int((quota+period-1)/period)))
 }
 
-// limitMemory lowers an amount of memory, 0 for unknown, to the hard and soft limits.
+// limitMemory caps limit, which is 0 if unknown, at the hard and soft memory limits.
 func (g controlGroups) limitMemory(limit int64) int64 {
 	for _, dir := range g.memory {
 		for _, name := range []string{"memory.limit_in_bytes", "memory.soft_limit_in_bytes", "memory.max", "memory.high"} {
@@ -137,8 +138,8 @@ func (g controlGroups) limitMemory(limit int64) int64 {
 	return limit
 }
 
-// lowerLimit is the lower of two limits, 0 for none. Control groups of version 1 write a
-// number near 1<<63 for none.
+// lowerLimit returns the lower of two limits, where 0 means unlimited. In cgroup v1, a
+// value near 1<<63 also means unlimited.
 func lowerLimit(a, b int64) int64 {
 	if b <= 0 || b >= 1<<62 || a > 0 && a <= b {
 		return a
@@ -146,12 +147,12 @@ func lowerLimit(a, b int64) int64 {
 	return b
 }
 
-// readNumber returns the number in a file, 0 when it has none, such as "max".
+// readNumber returns the number in a file, or 0 if it contains something else, such as "max".
 func readNumber(fsys fs.FS, name string) int64 {
 	return parseNumber(strings.TrimSpace(read(fsys, name)))
 }
 
-// read returns the text of a file, "" when it cannot be read.
+// read returns the contents of a file, or "" if it cannot be read.
 func read(fsys fs.FS, name string) string {
 	b, err := fs.ReadFile(fsys, name)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing/fstest"
 )
 
-// tree is a file system of files with these texts.
+// tree returns a file system with the given file contents.
 func tree(files map[string]string) fstest.MapFS {
 	fsys := fstest.MapFS{}
 	for name, text := range files {
@@ -15,7 +15,7 @@ func tree(files map[string]string) fstest.MapFS {
 	return fsys
 }
 
-// What the system says of mounts of version 2, of version 1, and of both.
+// Sample mountinfo contents for cgroup v2, v1 and hybrid systems.
 const (
 	mountsV2 = "22 27 0:21 / /proc rw shared:1 - proc proc rw\n30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw"
 	mountsV1 = "32 31 0:29 / /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n" +
@@ -124,7 +124,7 @@ func TestAJobOfSlurmHasOnlyItsShare(t *testing.T) {
 	}
 }
 
-// Whatever the system says ends the walk up.
+// The walk up the hierarchy must terminate for any input.
 func FuzzControlGroups(f *testing.F) {
 	f.Add(mountsBoth, "4:memory:/job")
 	f.Add(mountsContainer, "0::/../..")

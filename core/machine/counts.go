@@ -6,19 +6,19 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// Counts is a number of workers, and how many tasks each of them runs at a time.
+// Counts is a number of workers and the number of threads in each.
 type Counts struct {
 	Workers int
 	Threads int
 }
 
-// WorkersFor is Dask's rule for the numbers of workers and threads on a machine with that
-// many cores. workers and threads are the numbers that the user asked for, 0 for none;
-// processes says whether each worker has a process of its own.
+// WorkersFor applies Dask's rule for dividing cores into workers and threads. The workers
+// and threads arguments are the user's settings, or 0 if unset; processes is true if each
+// worker runs in its own process.
 //
-// When the user gave neither, there are about as many processes as threads in each of them;
-// without processes one worker has all cores. When the user gave one, the other is chosen so
-// that all cores are used.
+// If neither is set, the number of processes is about equal to the number of threads per
+// process; without processes, a single worker gets all cores. If only one is set, the
+// other is chosen to use all cores.
 func WorkersFor(cores, workers, threads int, processes bool) (Counts, error) {
 	if workers < 0 || threads < 0 {
 		return Counts{}, field.Errorf("%s is %d and %s is %d; give 1 or more, or 0 to follow the number of cores",
@@ -42,8 +42,9 @@ func WorkersFor(cores, workers, threads int, processes bool) (Counts, error) {
 
 func ceilDiv(a, b int) int { return (a + b - 1) / b }
 
-// nearSquare divides n cores among workers: up to 4 workers with one thread each, and for more
-// cores as many workers as the smallest divisor of n that is not below its square root.
+// nearSquare divides n cores among workers. Up to 4 cores, each gets a single-threaded
+// worker. Above that, the number of workers is the smallest divisor of n that is at least
+// its square root.
 func nearSquare(n int) Counts {
 	if n <= 4 {
 		return Counts{n, 1}

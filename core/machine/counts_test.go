@@ -87,8 +87,7 @@ func TestMemoryLimit(t *testing.T) {
 	}
 }
 
-// A worker that was given fewer threads than there are cores has as much less of
-// the memory.
+// A worker with fewer threads than the machine has cores gets proportionally less memory.
 func TestMemoryLimitOfThreads(t *testing.T) {
 	m := Capacity{Cores: 8, Memory: 8 << 30}
 	for threads, want := range map[int]int64{1: 1 << 30, 2: 2 << 30, 8: 8 << 30, 20: 8 << 30} {

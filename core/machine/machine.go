@@ -1,5 +1,5 @@
-// Package machine says how many cores and how much memory this machine has for a cluster,
-// and how many workers and threads, and what memory limit, fit them.
+// Package machine detects the cores and memory available to a cluster on this machine,
+// and derives worker counts, thread counts and memory limits from them.
 package machine
 
 import (
@@ -10,21 +10,22 @@ import (
 	"github.com/shirou/gopsutil/v3/mem"
 )
 
-// Capacity is what a cluster may use of this machine.
+// Capacity describes the resources that a cluster may use on this machine.
 type Capacity struct {
-	Cores  int   // those that this process may use, rounded up; at least 1
-	Memory int64 // bytes that this process may use; 0 when that is not known
+	Cores  int   // usable cores, rounded up; at least 1
+	Memory int64 // usable bytes; 0 if unknown
 }
 
-// LocalCapacity returns what the machine has, lowered to the limits of this process: its CPU
-// affinity, resource limits and control groups, and what Slurm has given to its job.
+// LocalCapacity returns the machine's resources, capped by this process's CPU affinity,
+// resource limits, cgroups and Slurm allocation.
 func LocalCapacity() Capacity {
 	g := findControlGroups(os.DirFS("/"))
 	c := Capacity{Cores: g.limitCores(runtime.NumCPU()), Memory: g.limitMemory(lowerLimit(physicalMemory(), rssLimit()))}
 	return c.withinSlurm(os.Getenv)
 }
 
-// withinSlurm lowers a capacity to that of the job of Slurm in which this process runs. Not all sites enforce it.
+// withinSlurm caps c at the allocation of the enclosing Slurm job, since not all sites
+// enforce it.
 func (c Capacity) withinSlurm(getenv func(name string) string) Capacity {
 	if cores := parseNumber(getenv("SLURM_CPUS_ON_NODE")); cores > 0 {
 		c.Cores = min(c.Cores, int(min(cores, math.MaxInt32)))

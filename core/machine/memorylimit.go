@@ -9,28 +9,29 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// MinMemoryLimit is the smallest limit that a worker may have. An idle worker takes about
-// 25 MiB; with a limit near that it would exceed it and be started again for ever.
+// MinMemoryLimit is the smallest memory limit allowed for a worker. An idle worker uses
+// about 25 MiB, so a limit close to that would cause an endless restart loop.
 const MinMemoryLimit = 64 << 20
 
-// MemoryLimit returns the limit of one of n workers in bytes, 0 for none. text is what the
-// user wrote:
+// MemoryLimit returns the memory limit in bytes for each of n workers, or 0 for no limit.
+// The text argument is the user's setting:
 //
-//   - "" and "auto": an even share of the machine
-//   - "0" and "none": no limit
-//   - a number up to 1 or a percentage, such as "0.5" and "50%": a fraction of the machine
+//   - "" or "auto": an equal share of the machine's memory
+//   - "0" or "none": no limit
+//   - a number up to 1 or a percentage, such as "0.5" or "50%": a fraction of the
+//     machine's memory
 //   - a larger number: bytes
 //   - a number with a unit: "1GiB", "500 MB", "2e3 k"
 //
-// A limit above the machine's memory is lowered to that, and lowered is true. A limit below
+// A limit above the machine's memory is capped, and lowered is set to true. A limit below
 // [MinMemoryLimit] is an error.
 func MemoryLimit(text string, n int, m Capacity) (limit int64, lowered bool, err error) {
 	return memoryLimit(text, m.Memory/int64(max(n, 1)), m)
 }
 
-// MemoryLimitByThreads is like [MemoryLimit], for workers that may not be the only ones on the
-// machine: with "auto" a worker that has a quarter of the cores as threads gets a quarter of the
-// memory, and never more than an even share.
+// MemoryLimitByThreads is like [MemoryLimit], for workers that may share the machine with
+// others. With "auto", memory is proportional to threads: a worker with a quarter of the
+// cores gets a quarter of the memory, but never more than an equal share.
 func MemoryLimitByThreads(text string, n, threads int, m Capacity) (limit int64, lowered bool, err error) {
 	share := min(1/float64(max(n, 1)), float64(threads)/float64(max(m.Cores, 1)))
 	return memoryLimit(text, int64(share*float64(m.Memory)), m)
@@ -62,8 +63,8 @@ func memoryLimit(text string, share int64, m Capacity) (limit int64, lowered boo
 	return limit, false, checkMinimum(text, limit)
 }
 
-// checkMinimum refuses limits below MinMemoryLimit. For a number without a unit it suggests
-// the smallest unit that makes it large enough.
+// checkMinimum rejects limits below MinMemoryLimit. For a number without a unit, it
+// suggests the smallest unit that would make it valid.
 func checkMinimum(text string, limit int64) error {
 	if limit == 0 || limit >= MinMemoryLimit {
 		return nil
@@ -80,12 +81,12 @@ func checkMinimum(text string, limit int64) error {
 	return fmt.Errorf("%q is %s, and a worker needs at least %s%s", text, units.FormatBytes(limit), units.FormatBytes(MinMemoryLimit), hint)
 }
 
-// WarnOfLowered logs that a worker gets less than the limit that the user has asked for.
+// WarnOfLowered logs that a worker's memory limit is lower than the user requested.
 func WarnOfLowered(l hclog.Logger, asked string, limit int64) {
 	l.Warn("memory limit lowered to what the machine has", "asked", asked, "limit", units.FormatBytes(limit))
 }
 
-// WarnOfTotal logs when the limits of all workers together are more than the machine has.
+// WarnOfTotal logs a warning if the workers' combined memory limits exceed the machine's memory.
 func (m Capacity) WarnOfTotal(l hclog.Logger, total int64) {
 	if m.Memory > 0 && total > m.Memory {
 		l.Warn("the memory limits of all workers together are more than the machine has; lower them or start fewer workers, or the system may end some",

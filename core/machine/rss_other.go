@@ -2,5 +2,5 @@
 
 package machine
 
-// rssLimit is 0: this system has no limit on resident memory.
+// rssLimit returns 0, since this platform does not limit resident memory.
 func rssLimit() int64 { return 0 }

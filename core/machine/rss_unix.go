@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rssLimit is the hard limit on resident memory in bytes, 0 when there is none.
+// rssLimit returns the hard limit on resident memory in bytes, or 0 if there is none.
 func rssLimit() int64 {
 	var l unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_RSS, &l); err != nil || uint64(l.Max) > math.MaxInt64 {

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// descendants returns the processes that one has started, those that they have started, and so on.
+// descendants returns the PIDs of a process's children, recursively.
 func descendants(pid int) (all []int) {
 	directory := "/proc/" + strconv.Itoa(pid) + "/task/"
 	threads, _ := os.ReadDir(directory)
 	for _, thread := range threads {
 		text, err := os.ReadFile(directory + thread.Name() + "/children")
 		if err != nil {
-			continue // the thread has ended
+			continue // the thread has exited
 		}
 		for field := range strings.FieldsSeq(string(text)) {
 			if child, err := strconv.Atoi(field); err == nil {

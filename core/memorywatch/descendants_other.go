@@ -2,5 +2,5 @@
 
 package memorywatch
 
-// descendants returns nothing, since finding them takes too long here.
+// descendants returns nil, since listing them is too slow on this platform.
 func descendants(int) []int { return nil }

@@ -1,5 +1,6 @@
-// Package memorywatch ends worker processes that take too much memory, before the system
-// runs out of it and ends another process. The host of a worker starts it again.
+// Package memorywatch terminates worker processes that exceed their memory limit, before
+// the system runs out of memory and kills an unrelated process. The worker's supervisor
+// then restarts it.
 package memorywatch
 
 import (
@@ -14,44 +15,44 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// defaultInterval is Dask's distributed.worker.memory.monitor-interval.
+// defaultInterval matches Dask's distributed.worker.memory.monitor-interval.
 const defaultInterval = 100 * time.Millisecond
 
 const (
-	// descendantsInterval is the time between two measurements of the processes that a worker has
-	// started, which take longer than that of the worker's own one.
+	// descendantsInterval is how often a worker's descendants are measured, which is
+	// slower than measuring the worker alone.
 	descendantsInterval = time.Second
-	// descendantsPatience is how long they may take too much together with the worker. A worker that
-	// works ends them sooner.
+	// descendantsPatience is how long a worker and its descendants may exceed the limit
+	// together. A healthy worker kills its children before then.
 	descendantsPatience = 3 * time.Second
 )
 
 // Process is a process with a memory limit.
 type Process struct {
-	Worker    string // name of the worker in it, for the log
+	Worker    string // worker name, for logging
 	Pid       int
-	Limit     int64         // bytes; 0 is no limit
-	Terminate float64       // fraction of the limit beyond which the process is ended; 0 for never
-	Interval  time.Duration // between two checks of its memory; 0 is 100 ms
+	Limit     int64         // in bytes; 0 means no limit
+	Terminate float64       // fraction of Limit above which the process is terminated; 0 means never
+	Interval  time.Duration // time between checks; 0 means 100ms
 }
 
-// Monitor watches the memory of processes. It may be used by many goroutines.
+// Monitor watches the memory use of processes. It is safe for concurrent use.
 type Monitor struct {
 	log         hclog.Logger
 	sample      func(ctx context.Context, pid int) (int64, error)
-	descendants func(pid int) []int // processes that this one has started, and so on
+	descendants func(pid int) []int // lists a process's children, recursively
 }
 
-// New makes a monitor that logs which processes it ends.
+// New returns a Monitor that logs the processes it terminates to l.
 func New(l hclog.Logger) *Monitor {
 	return &Monitor{log: l, sample: resident, descendants: descendants}
 }
 
-// Watch checks the resident memory of a process until ctx ends. The first time that it is too
-// much, Watch calls end with false, which asks the process to end. The second time, it calls
-// end with true, which kills the process, and returns: a task may keep the process from ending
-// and take more and more memory. The processes that it has started count too, but may take too much
-// for some seconds.
+// Watch polls a process's resident memory until ctx is done. The first time the limit is
+// exceeded, Watch calls end(false) to ask the process to exit. The second time, it calls
+// end(true) to kill the process and returns, because a task can block the exit while
+// continuing to allocate. Descendant processes also count toward the limit, but may
+// exceed it for a few seconds.
 func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
 	if p.Limit <= 0 || !(p.Terminate > 0) {
 		return
@@ -71,7 +72,7 @@ func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
 		}
 		used, err := m.sample(ctx, p.Pid)
 		if err != nil {
-			continue // the process has just ended; ctx will end soon
+			continue // the process just exited, so ctx is about to be cancelled
 		}
 		if float64(used) <= p.Terminate*float64(p.Limit) {
 			if used = d.exceeded(ctx, m, p, used); used == 0 {
@@ -89,14 +90,15 @@ func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
 	}
 }
 
-// descendantsWatch is what Watch knows of the processes that a worker has started.
+// descendantsWatch is the state that Watch keeps for a worker's descendants.
 type descendantsWatch struct {
-	next  time.Time // when they are measured again
-	since time.Time // when they have begun to take too much; zero: they do not
+	next  time.Time // time of the next measurement
+	since time.Time // when the limit was first exceeded; zero if within the limit
 }
 
-// exceeded returns the memory of the worker and its descendants if that has been too much for long,
-// and 0 otherwise. own is that of the worker's process.
+// exceeded returns the combined memory of the worker and its descendants if it has been
+// over the limit for too long, and 0 otherwise. The own argument is the memory of the
+// worker process alone.
 func (d *descendantsWatch) exceeded(ctx context.Context, m *Monitor, p Process, own int64) int64 {
 	now := time.Now()
 	if now.Before(d.next) {
@@ -127,7 +129,8 @@ func (m *Monitor) warn(message string, p Process, used int64) {
 
 func percent(part float64) string { return fmt.Sprintf("%.0f%%", 100*part) }
 
-// resident is the memory of the process that is in RAM, in bytes. What it reads of other processes does not count.
+// resident returns the resident memory of a process in bytes, excluding shared memory
+// that belongs to other processes.
 func resident(ctx context.Context, pid int) (int64, error) {
 	p := process.Process{Pid: int32(pid)}
 	info, err := p.MemoryInfoWithContext(ctx)

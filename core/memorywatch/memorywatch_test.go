@@ -17,8 +17,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// watch runs a watch for ten intervals in which the process has the given amounts of
-// memory, or the errors that reading them gives. It returns what was asked and when.
+// watch runs Watch for ten intervals, feeding it the given memory readings or errors. It
+// returns the termination requests and their times.
 func watch(t *testing.T, p Process, l hclog.Logger, amounts ...any) (asked []string) {
 	t.Helper()
 	m := New(l)
@@ -75,7 +75,7 @@ func TestAProcessOverItsLimitIsAskedToEndAndThenKilled(t *testing.T) {
 	}
 }
 
-// A worker ends its children by itself when they take too much, unless it is frozen.
+// A worker kills its own children when they use too much memory, unless it is hung.
 func TestChildrenCountAfterSomeSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := New(hclog.NewNullLogger())

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// It is that of a living process, and an error for others.
+// resident returns the memory of a live process, and an error for any other.
 func TestResidentMemoryIsWhatTheProcessHasTouched(t *testing.T) {
 	before, err := resident(t.Context(), os.Getpid())
 	if err != nil || before <= 0 {
@@ -25,7 +25,7 @@ func TestResidentMemoryIsWhatTheProcessHasTouched(t *testing.T) {
 		block[i] = 1
 	}
 	after, err := resident(t.Context(), os.Getpid())
-	if err != nil || after < before+more/2 { // the collector may give some back meanwhile
+	if err != nil || after < before+more/2 { // the GC may release some in the meantime
 		t.Errorf("%d bytes, then %d with %d more: %v", before, after, more, err)
 	}
 	if n, err := resident(t.Context(), 1<<30); err == nil {

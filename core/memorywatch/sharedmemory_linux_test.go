@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// Shared memory counts once for the process that has made it, and not for those that read it.
+// Shared memory is counted once, for the process that created it, and not for its readers.
 func TestSharedMemoryCountsForItsOwner(t *testing.T) {
 	const size = 256 << 20
 	if os.Getenv("MEMORYWATCH_READER") != "" {
@@ -22,7 +22,7 @@ func TestSharedMemoryCountsForItsOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		fmt.Println(bytes.Count(b, []byte{0}))
-		_, _ = os.Stdin.Read(make([]byte, 1)) // until the test has measured
+		_, _ = os.Stdin.Read(make([]byte, 1)) // block until the test has measured
 		runtime.KeepAlive(b)
 		return
 	}
@@ -65,7 +65,7 @@ func TestSharedMemoryCountsForItsOwner(t *testing.T) {
 	if used, err := resident(t.Context(), reader.Process.Pid); err != nil || used > size/2 {
 		t.Errorf("the reader of %d bytes is charged with %d, %v", size, used, err)
 	}
-	bytes.Count(b, []byte{0}) // at other addresses than those where Copy has written
+	bytes.Count(b, []byte{0}) // mapped at different addresses than Copy wrote to
 	if used, err := resident(t.Context(), os.Getpid()); err != nil || used-written > size/2 {
 		t.Errorf("the owner is charged with %d more bytes after reading, %v", used-written, err)
 	}

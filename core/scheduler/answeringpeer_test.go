@@ -8,8 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// servePeer serves a worker or nanny that answers each request with what answer returns. It closes the connection in place of the
-// answer nil. servePeer returns the address.
+// servePeer starts a fake worker or nanny and returns its address. It replies to each
+// request with the result of answer, or closes the connection if that is nil.
 func servePeer(t *testing.T, s *Scheduler, answer func(op string) any) string {
 	t.Helper()
 	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")

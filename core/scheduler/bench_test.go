@@ -8,8 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// BenchmarkNoop measures the cost of a task in the scheduler. Client and worker are in
-// the same process and do next to nothing.
+// BenchmarkNoop measures the scheduler's per-task overhead. The client and workers run in
+// the same process and do almost nothing.
 func BenchmarkNoop(b *testing.B) {
 	for _, workers := range []int{1, 4} {
 		b.Run(fmt.Sprintf("workers=%d", workers), func(b *testing.B) { benchmarkNoop(b, workers) })
@@ -54,7 +54,7 @@ func benchmarkNoop(b *testing.B, workers int) {
 	b.ReportMetric(float64(busyTime(b, s)-busy)/float64(b.N), "loop-ns/task")
 }
 
-// busyTime returns how long the scheduler's loop has worked so far.
+// busyTime returns the total time the scheduler's loop has been busy.
 func busyTime(b *testing.B, s *Scheduler) (busy time.Duration) {
 	b.Helper()
 	if err := s.loop.Read(b.Context(), func() { busy = s.loop.Load().Busy }); err != nil {

@@ -10,13 +10,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// closeTimeout bounds Close.
+// closeTimeout limits how long Close may take.
 const closeTimeout = 10 * time.Second
 
-// Close tells workers to close and clients that their stream ends, stops listening, and
-// waits until everything that the scheduler started has ended. It waits until ctx ends,
-// for 10 s at most, and then closes the remaining connections. It may be called more
-// than once.
+// Close shuts down the workers, notifies clients, stops listening, and waits for all of
+// the scheduler's goroutines to exit. It closes any remaining connections once ctx is
+// done or 10 seconds have passed. It is safe to call more than once.
 func (s *Scheduler) Close(ctx context.Context) error {
 	s.closeOnce.Do(func() { s.closeErr = s.shutdown(ctx) })
 	select {
@@ -50,8 +49,7 @@ func (s *Scheduler) shutdown(ctx context.Context) error {
 	return errors.Join(err, s.loop.Wait(ctx))
 }
 
-// enterClosing refuses new connections from now on. It reports whether Start was
-// called.
+// enterClosing stops accepting new connections. It reports whether Start was called.
 func (s *Scheduler) enterClosing() bool {
 	s.mu.Lock()
 	was := s.state
@@ -72,7 +70,7 @@ func (s *Scheduler) closeConns() {
 	}
 }
 
-// waitForGoroutines waits until all goroutines but the loop have ended.
+// waitForGoroutines waits for all goroutines except the loop to exit.
 func (s *Scheduler) waitForGoroutines(ctx context.Context) error {
 	select {
 	case <-wait.Done(&s.wg):
@@ -82,8 +80,8 @@ func (s *Scheduler) waitForGoroutines(ctx context.Context) error {
 	}
 }
 
-// closeWithTimeout closes the scheduler for a reason of its own: a request, idleness or
-// a panic. Close does not wait for this goroutine, which calls it.
+// closeWithTimeout is called when the scheduler shuts itself down: on request, when idle,
+// or after a panic. Close does not wait for the calling goroutine.
 func (s *Scheduler) closeWithTimeout() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 )
 
-// Dask's workers end when a heartbeat has any other error.
+// Dask workers exit if a heartbeat fails with any other error.
 func TestPythonTakesAClosedSchedulerForALostConnection(t *testing.T) {
 	if f := message.Failure(loop.ErrClosed); !bytes.Contains(f.Exception.Raw, []byte("ConnectionError")) {
 		t.Errorf("the exception is %q", f.Exception.Raw)

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// requester makes requests on one connection.
+// requester sends requests over a single connection.
 type requester struct {
 	t    testing.TB
 	pool *wire.Pool
@@ -47,10 +47,10 @@ func (a *requester) must(op string, fields ...any) any {
 	return v
 }
 
-// start makes a request in the background.
+// start sends a request in the background.
 func (a *requester) start(ctx context.Context, op string, fields ...any) <-chan any {
 	ch := make(chan any, 1)
-	go func() { // ends with the connection
+	go func() { // exits when the connection closes
 		v, err := a.ask(ctx, op, fields...)
 		if err != nil {
 			ch <- err
@@ -110,7 +110,7 @@ func TestQueueOfFutures(t *testing.T) {
 	eventually(t, s, "no request waits", func() bool { return s.loop.WaitingRequests() == 0 })
 }
 
-// A lock that is granted to a caller while it disconnects is not lost.
+// A lock granted to a caller that is disconnecting must not leak.
 func TestCallersThatDisconnectStopWaitingForALock(t *testing.T) {
 	s := start(t, nil)
 	a, b := newRequester(t, s), newRequester(t, s)
@@ -163,9 +163,10 @@ func TestWaitsEndAtTheirTimeout(t *testing.T) {
 	eventually(t, s, "nobody waits", waitingRequests(s, 0))
 }
 
-// The locks of a client are released when it disconnects, and also when it is frozen.
+// A client's locks are released when it disconnects or hangs.
 func TestLocksOfLostClientsAreReleased(t *testing.T) {
-	s := start(t, func(s *Options) { s.ClientGrace, s.ClientTTL = time.Millisecond, 3*time.Second }) // the loop does not count its own longer pauses
+	// Long pauses of the loop itself do not count toward the TTL.
+	s := start(t, func(s *Options) { s.ClientGrace, s.ClientTTL = time.Millisecond, 3*time.Second })
 	holder, waiter := newClient(t, s, "holder"), newClient(t, s, "waiter")
 	a := newRequester(t, s)
 	a.must("semaphore_register", "name", "l", "max_leases", 1, "client", "holder")
@@ -173,7 +174,7 @@ func TestLocksOfLostClientsAreReleased(t *testing.T) {
 	a.must("multi_lock_acquire", "locks", []string{"x", "y"}, "id", "m", "client", "holder")
 	alive, end := context.WithCancel(t.Context())
 	beats := make(chan struct{})
-	go func() { // ends below
+	go func() { // stopped below
 		defer close(beats)
 		tick := time.NewTicker(20 * time.Millisecond)
 		defer tick.Stop()
@@ -188,7 +189,7 @@ func TestLocksOfLostClientsAreReleased(t *testing.T) {
 	defer func() { end(); <-beats }()
 	next := a.start(t.Context(), "semaphore_acquire", "name", "l", "lease_id", "b", "client", "waiter")
 	multi := a.start(t.Context(), "multi_lock_acquire", "locks", []string{"y"}, "id", "n", "client", "waiter")
-	_ = holder // it sends no more heartbeats
+	_ = holder // stops sending heartbeats
 	if v, w := a.wait(next), a.wait(multi); v != true || w != true {
 		t.Fatalf("the next in line got %v and %v", v, w)
 	}
@@ -200,8 +201,7 @@ func TestLocksOfLostClientsAreReleased(t *testing.T) {
 	}
 }
 
-// A client inside a task is removed with the worker that ran the task, without a grace
-// period.
+// A client created inside a task is removed together with its worker, without a grace period.
 func TestLocksOfTasksAreReleasedWithTheirWorker(t *testing.T) {
 	s := start(t, func(s *Options) { s.ClientGrace = time.Hour })
 	const address = "tcp://127.0.0.1:1001"
@@ -246,8 +246,8 @@ func TestSemaphoreMetrics(t *testing.T) {
 	}
 }
 
-// Items that a client took but never received return to the front of the queue in their
-// order. Confirmed items do not.
+// Items that a client took but never received go back to the front of the queue, in
+// order. Acknowledged items do not.
 func TestQueueItemsThatDidNotArriveReturnToTheFront(t *testing.T) {
 	s := start(t, nil)
 	a := newRequester(t, s)
@@ -286,7 +286,7 @@ func TestQueueItemsThatDidNotArriveReturnToTheFront(t *testing.T) {
 	if err := c.SendValue("OK"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.CallRaw(&wire.UnknownMsg{Name: "check_idle"}); err != nil { // the next request confirms the answer
+	if _, err := c.CallRaw(&wire.UnknownMsg{Name: "check_idle"}); err != nil { // the next request acknowledges the response
 		t.Fatal(err)
 	}
 	_ = c.Close()

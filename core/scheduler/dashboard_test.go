@@ -18,7 +18,7 @@ import (
 
 func withDashboard(set *Options) { set.DashboardAddress = "127.0.0.1:0" }
 
-// get requests a page and returns its status and text.
+// get fetches a page and returns the status code and body.
 func get(t *testing.T, s *Scheduler, path string) (int, string) {
 	t.Helper()
 	base := strings.TrimSuffix(s.DashboardLink(), "/status")
@@ -48,7 +48,8 @@ func TestEveryPageShowsItsSubject(t *testing.T) {
 		"/health": "ok", "/": "<title>gdask status", "/status": `data-view="status"`, "/json/index.html": "identity.json",
 		"/info/main/workers.html": "tcp://127.0.0.1:1001", "/info": "<h1>Workers",
 		"/tasks": "<h1>Task stream", "/profile": "<h1>Profile",
-		"/workers": "<h1>Workers", "/system": `data-view="status"`, "/groups": `data-view="graph"`, "/events": "<h1>What happened", // of Dask
+		// Paths from Dask's dashboard.
+		"/workers": "<h1>Workers", "/system": `data-view="status"`, "/groups": `data-view="graph"`, "/events": "<h1>What happened",
 		"/individual-task-stream": "<h1>Task stream", "/favicon.ico": "<svg",
 	} {
 		if code, body := get(t, s, path); code != http.StatusOK || !strings.Contains(body, want) {
@@ -77,7 +78,7 @@ func TestTheTaskStreamShowsTheLatestTasks(t *testing.T) {
 	}
 }
 
-// Until a frozen worker counts as lost, its status is the last one that it has sent.
+// A hung worker keeps its last reported status until it is declared lost.
 func TestPagesShowThatAWorkerIsSilent(t *testing.T) {
 	s := start(t, func(o *Options) {
 		withDashboard(o)
@@ -216,7 +217,7 @@ func TestMetricsCountFailuresAndDeaths(t *testing.T) {
 	}
 }
 
-// info returns the address of the page about a worker or task.
+// info returns the path of a worker's or task's detail page.
 func info(of, name string) string { return "/info/" + of + "/" + url.PathEscape(name) + ".html" }
 
 func TestPagesOfWorkersAndTasks(t *testing.T) {
@@ -266,7 +267,7 @@ func TestPagesOfWorkersAndTasks(t *testing.T) {
 	}
 }
 
-// Keys, names and errors come from users. A browser must not run scripts in them.
+// Keys, names and errors are user input and must not be able to inject scripts.
 func TestTextsOfUsersAreEscapedOnPages(t *testing.T) {
 	s := start(t, withDashboard)
 	evil := `<script>alert("1")</script>'"><img src=x onerror=alert(2)>`
@@ -315,7 +316,7 @@ func TestTheSitemapListsPagesThatExist(t *testing.T) {
 	}
 }
 
-// post sends a JSON body to a page. A browser sends origin for a page of another site.
+// post sends a JSON body to path. Setting origin simulates a cross-site request from a browser.
 func post(t *testing.T, s *Scheduler, path, body, origin string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, strings.TrimSuffix(s.DashboardLink(), "/status")+path, strings.NewReader(body))

@@ -73,7 +73,7 @@ func TestGatherNamesLostKeysAndTheirTasksRunAgain(t *testing.T) {
 
 func TestGatherEndsWhenTheWorkerCannotBeReached(t *testing.T) {
 	s := start(t, func(set *Options) { set.ConnectTimeout = 50 * time.Millisecond })
-	w := newWorker(t, s, "tcp://127.0.0.1:1", 1) // nobody listens there
+	w := newWorker(t, s, "tcp://127.0.0.1:1", 1) // nothing listens on this port
 	c := newClient(t, s, "c")
 	compute(w, c, "a")
 	_, o := gatherOf(t, s, "a")
@@ -237,7 +237,7 @@ func TestBroadcastAndProxy(t *testing.T) {
 	}
 }
 
-// A client that reads no pickles names the serializers that it reads.
+// A client that cannot read pickles lists the serializers it supports.
 func TestWorkersAnswerWithTheSerializersOfTheClient(t *testing.T) {
 	s := start(t, nil)
 	d, w := serveData(t, s, map[wire.Key]wire.Opaque{wire.StrKey("a"): framed("value of a")})
@@ -257,11 +257,11 @@ func TestWorkersAnswerWithTheSerializersOfTheClient(t *testing.T) {
 	}
 }
 
-// When one worker cannot be reached, the others delete the values that they got.
+// If one worker is unreachable, the others delete the values they received.
 func TestAFailedScatterDeletesItsValues(t *testing.T) {
 	s := start(t, func(set *Options) { set.ConnectTimeout = time.Second })
 	d, w := serveData(t, s, nil)
-	newWorker(t, s, "tcp://127.0.0.1:1", 1) // nobody listens there
+	newWorker(t, s, "tcp://127.0.0.1:1", 1) // nothing listens on this port
 	newClient(t, s, "c")
 	_, err := request(t, s, "scatter", "client", "c", "data", message.KeyMap{{wire.StrKey("x"), 1}, {wire.StrKey("y"), 2}})
 	if err == nil {

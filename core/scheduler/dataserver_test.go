@@ -12,25 +12,25 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// dataServer answers the requests that a fake worker gets.
+// dataServer handles the requests sent to a fake worker.
 type dataServer struct {
 	t    testing.TB
 	s    *Scheduler
 	l    *comm.Listener
 	mu   sync.Mutex
 	data map[wire.Key]wire.Opaque
-	busy int // number of "busy" answers before the first one with data
-	// serializers of the last request for data
+	busy int // number of "busy" replies to send before returning data
+	// serializers listed in the most recent data request
 	serializers []string
-	// number of requests for a benchmark
+	// number of benchmark requests received
 	benchmarks int
-	// inputsDone answers shuffle_inputs_done.
+	// inputsDone handles shuffle_inputs_done.
 	inputsDone func() any
 	wg         sync.WaitGroup
 }
 
 // serveData starts a dataServer and registers a worker at its address. Both are closed
-// at the end of the test.
+// when the test finishes.
 func serveData(t testing.TB, s *Scheduler, data map[wire.Key]wire.Opaque) (*dataServer, *peer) {
 	t.Helper()
 	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")
@@ -56,7 +56,8 @@ func serveData(t testing.TB, s *Scheduler, data map[wire.Key]wire.Opaque) (*data
 			})
 		}
 	})
-	// Closed after the scheduler, whose pool holds the other ends: so first here.
+	// Close the scheduler before waiting: its pool holds the other ends of the server's
+	// connections.
 	t.Cleanup(func() { _ = l.Close(); _ = s.Close(context.Background()); d.wg.Wait() })
 	return d, newWorkerWith(t, s, l.ContactAddress(), 1, true)
 }
@@ -68,7 +69,7 @@ func (d *dataServer) serve(c *wire.Conn) {
 			return
 		}
 		if len(in.Msgs) == 0 {
-			continue // the "OK" after data
+			continue // the "OK" that acknowledges data
 		}
 		if err := c.SendValue(d.answer(in.Msgs[0])); err != nil {
 			return
@@ -125,8 +126,7 @@ func (d *dataServer) answer(m wire.Msg) any {
 	return message.Failure(message.PythonError("ValueError", "no operation %s on this worker", m.Op()))
 }
 
-// framed returns a value with a frame outside of the message, as Python sends
-// serialised values.
+// framed returns a value with an out-of-band frame, which is how Python sends serialized values.
 func framed(payload string) wire.Opaque {
 	head := msgp.AppendMapHeader(nil, 2)
 	head = msgp.AppendString(msgp.AppendString(head, "serializer"), "pickle")
@@ -136,7 +136,7 @@ func framed(payload string) wire.Opaque {
 	return wire.Opaque{Raw: raw, Frames: [][]byte{head, []byte(payload)}}
 }
 
-// compute has worker w compute key for client c.
+// compute runs key on worker w for client c.
 func compute(w, c *peer, key string) {
 	w.t.Helper()
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop(key)}, Keys: keysOf(key)})

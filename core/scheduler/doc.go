@@ -1,7 +1,8 @@
-// Package scheduler is the scheduler of a cluster: a server that speaks Dask's protocol
-// with clients and workers.
+// Package scheduler implements the cluster scheduler, a server that speaks Dask's
+// protocol with clients and workers.
 //
-// This package listens and closes. Package state decides where tasks run, and coord has
-// the rules of locks and queues; both are pure. Package loop connects them with workers
-// and clients, requests answers what these ask, and dashboard serves the web pages.
+// This package handles listening and shutdown. Package state decides where tasks run, and
+// package coord implements locks and queues; both are pure state machines. Package loop
+// connects them to workers and clients, package requests handles RPCs, and package
+// dashboard serves the web UI.
 package scheduler

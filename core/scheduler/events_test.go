@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// They are removed after a delay, unless the peer is back.
+// The topics are removed after a delay, unless the peer has reconnected.
 func TestTopicsOfPeersThatLeftAreRemoved(t *testing.T) {
 	s := start(t, func(s *Options) { s.EventsCleanupDelay, s.ClientGrace = time.Nanosecond, -1 })
 	const address = "tcp://127.0.0.1:1001"

@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// lockedBuffer is a log that a test reads while others write.
+// lockedBuffer is a log buffer that is safe for concurrent use.
 type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -36,15 +36,15 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-// withLog has a scheduler write what is logged by default.
+// withLog sends the scheduler's log to the given writer, at the default level.
 func withLog(to io.Writer) func(*Options) {
 	return func(o *Options) {
 		o.Logger = hclog.New(&hclog.LoggerOptions{Output: to, Level: hclog.Warn})
-		o.GDaskWorkerTTL, o.ClientTTL = -1, -1 // the peers of these tests send no heartbeats
+		o.GDaskWorkerTTL, o.ClientTTL = -1, -1 // fake peers send no heartbeats
 	}
 }
 
-// failAll submits tasks and lets them all fail.
+// failAll submits tasks and fails each of them.
 func failAll(w, c *peer, keys []wire.Key, text func(i int) string) {
 	tasks := make([]wire.TaskDef, len(keys))
 	for i, k := range keys {
@@ -144,7 +144,7 @@ func TestUnexpectedEndsOfWorkersAreCounted(t *testing.T) {
 	}
 }
 
-// Monitoring asks all the time.
+// Monitoring tools run commands constantly.
 func TestCommandsDoNotFillTheLog(t *testing.T) {
 	s := start(t, nil)
 	for _, id := range []string{"Client-command-1a2b", "Client-load-1a2b"} {

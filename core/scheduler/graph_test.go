@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// readerFunc is a function as a GraphReader.
+// readerFunc adapts a function to the GraphReader interface.
 type readerFunc func(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef, error)
 
 func (f readerFunc) Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef, error) {

@@ -26,10 +26,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testTimeout is how long a test waits for something that must happen.
+// testTimeout is how long tests wait for an expected event.
 const testTimeout = 30 * time.Second
 
-// testOptions are those of a scheduler on loopback TCP.
+// testOptions returns the options for a scheduler on loopback TCP.
 func testOptions(t testing.TB) Options {
 	t.Helper()
 	transports, err := comm.NewSet(comm.TCP(), comm.Unix(), memory)
@@ -41,7 +41,7 @@ func testOptions(t testing.TB) Options {
 	return Options{State: &machine, Transports: transports, Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: "none"}
 }
 
-// launch starts a scheduler with testOptions, which the caller closes.
+// launch starts a scheduler with testOptions. The caller must close it.
 func launch(t testing.TB, change func(*Options)) *Scheduler {
 	t.Helper()
 	set := testOptions(t)
@@ -60,8 +60,8 @@ func launch(t testing.TB, change func(*Options)) *Scheduler {
 	return s
 }
 
-// start starts a scheduler on loopback TCP and closes it at the end of the test.
-// Reports of broken invariants fail the test.
+// start starts a scheduler on loopback TCP and closes it when the test finishes. Any
+// logged invariant violation fails the test.
 func start(t testing.TB, change func(*Options)) *Scheduler {
 	t.Helper()
 	s := launch(t, change)
@@ -89,11 +89,11 @@ type peer struct {
 	stream *wire.Stream
 	got    chan wire.Msg
 	ended  chan error
-	// copies makes a worker report immediately that it has copied what it was told to.
+	// copies makes a worker acknowledge replication requests immediately.
 	copies bool
 }
 
-// copiesOf returns the report of a worker that has copied all requested keys.
+// copiesOf returns the message a worker sends after replicating all requested keys.
 func copiesOf(a *wire.AcquireReplicas) *wire.AddKeys {
 	m := &wire.AddKeys{StimulusID: a.StimulusID}
 	for _, h := range a.WhoHas {
@@ -142,13 +142,13 @@ func (p *peer) run() {
 
 func (p *peer) stop() {
 	p.stream.Abort()
-	for range p.got { // until the reader has ended
+	for range p.got { // drain until the reader exits
 	}
 }
 
 func (p *peer) send(ms ...wire.Msg) { p.stream.Send(ms...) }
 
-// next waits for a message of type T and skips others.
+// next waits for a message of type T, discarding all others.
 func next[T wire.Msg](p *peer) T {
 	p.t.Helper()
 	timeout := time.After(testTimeout)
@@ -169,7 +169,7 @@ func next[T wire.Msg](p *peer) T {
 	}
 }
 
-// waitEnd waits until the scheduler has closed the connection.
+// waitEnd waits for the scheduler to close the connection.
 func (p *peer) waitEnd() {
 	p.t.Helper()
 	select {
@@ -202,8 +202,8 @@ func newWorker(t testing.TB, s *Scheduler, address string, threads int) *peer {
 	return newWorkerWith(t, s, address, threads, false)
 }
 
-// newWorkerWith is newWorker with a choice whether it copies the keys that it is told
-// to.
+// newWorkerWith is like newWorker, but copies controls whether the worker acknowledges
+// replication requests.
 func newWorkerWith(t testing.TB, s *Scheduler, address string, threads int, copies bool) *peer {
 	t.Helper()
 	p, reply := registerWith(t, s, copies, &wire.RegisterWorker{
@@ -239,7 +239,7 @@ func registerWith(t testing.TB, s *Scheduler, copies bool, m *wire.RegisterWorke
 	return p, reply
 }
 
-// decode returns an answer as maps, slices and scalars.
+// decode decodes a response into maps, slices and scalars.
 func decode(t testing.TB, o wire.Opaque) any {
 	t.Helper()
 	v, err := dump.Decode(message.Encode(o).Raw)
@@ -249,7 +249,7 @@ func decode(t testing.TB, o wire.Opaque) any {
 	return v
 }
 
-// request makes one request on a new connection.
+// request sends a single request on a new connection.
 func request(t testing.TB, s *Scheduler, op string, fields ...any) (any, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -293,13 +293,13 @@ func keysOf(names ...string) []wire.Key {
 	return ks
 }
 
-// finish returns the answer to compute-task.
+// finish returns a successful reply to compute-task.
 func finish(m *wire.ComputeTask) *wire.TaskFinished {
 	return &wire.TaskFinished{Key: m.Key, RunID: m.RunID, Nbytes: 28, Typename: "int", Status: "OK",
 		Thread: wire.Opaque{Raw: msgp.AppendInt(nil, 1)}}
 }
 
-// eventually waits until ok, which runs on the loop, returns true.
+// eventually polls ok on the loop until it returns true.
 func eventually(t testing.TB, s *Scheduler, what string, ok func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -432,11 +432,11 @@ func (c *memoryConn) Close() error {
 	return c.Conn.Close()
 }
 
-// expectedDefects is the number of defects that a test provoked, by scheduler.
+// expectedDefects maps each scheduler to the number of defects its test triggered deliberately.
 var expectedDefects sync.Map
 
-// expectDefects checks that these lines are the newest ones of the log. Any other
-// defect fails the test at its end.
+// expectDefects checks that the most recent log lines match want. Any other logged defect
+// fails the test during cleanup.
 func expectDefects(t *testing.T, s *Scheduler, want ...string) {
 	t.Helper()
 	lines := s.log.Newest(0)

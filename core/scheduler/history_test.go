@@ -14,8 +14,8 @@ import (
 
 const firstWorker = "tcp://127.0.0.1:1001"
 
-// afterAJob returns a scheduler whose only client has run load-1, and sum-1 with its result, and has left. sum-1 has failed once.
-// Nobody has looked at a page meanwhile.
+// afterAJob returns a scheduler whose only client ran load-1 and its dependent sum-1,
+// then disconnected. sum-1 failed once. No dashboard page has been requested yet.
 func afterAJob(t *testing.T, change func(*Options)) *Scheduler {
 	t.Helper()
 	s := start(t, change)
@@ -83,7 +83,8 @@ func TestSearchFindsTasksKindsWorkersAndPrograms(t *testing.T) {
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{{Key: part, RunSpec: wire.StringOpaque("s"), Runtime: "go"}}, Keys: []wire.Key{part}})
 	eventually(t, s, "the task is known", func() bool { _, known := s.loop.Machine.State(part); return known })
 	for text, want := range map[string]string{
-		"('read-1a2b', 0)": "is processing on", "load-1": "<h1>Task load-1", "SUM": "<h1>Tasks of sum", firstWorker: "<h1>Worker ", // whole names
+		// Exact matches.
+		"('read-1a2b', 0)": "is processing on", "load-1": "<h1>Task load-1", "SUM": "<h1>Tasks of sum", firstWorker: "<h1>Worker ",
 		"1a2b": "(&#39;read-1a2b&#39;, 0)</a>", "oa": "info/kind/load.html", ":1001": "<h2>Workers", "nightly": "<h2>Programs", "nowhere": "Nothing was found",
 	} {
 		if code, body := get(t, s, "/info/main/search.html?q="+url.QueryEscape(text)); code != http.StatusOK || !strings.Contains(body, want) {
@@ -109,7 +110,7 @@ func TestAWorkerThatIsGoneHasAPageAndWhoRetiredItIsKnown(t *testing.T) {
 	if text := strings.Join(got, ", "); text != "worker-joined, retired operator, worker-left, restarted operator" {
 		t.Error(text)
 	}
-	// Jupyter's proxy decodes the slashes.
+	// Jupyter's proxy unescapes slashes.
 	if code, body := get(t, s, "/info/worker/"+firstWorker+".html"); code != http.StatusOK || !strings.Contains(body, "is gone") || !strings.Contains(body, `<base href="./../../">`) {
 		t.Errorf("%d %s", code, body)
 	}

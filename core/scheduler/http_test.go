@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// requestPage sends a request with headers and returns the answer.
+// requestPage sends a request with the given headers and returns the status code and body.
 func requestPage(t *testing.T, method, address string, headers map[string]string) (int, string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)

@@ -14,8 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// serveConn serves a connection in its own goroutine. It closes the connection when the
-// scheduler is closing.
+// serveConn serves nc in a new goroutine, or closes it if the scheduler is shutting down.
 func (s *Scheduler) serveConn(nc net.Conn) {
 	s.mu.Lock()
 	if s.state != running {
@@ -24,7 +23,7 @@ func (s *Scheduler) serveConn(nc net.Conn) {
 		return
 	}
 	s.conns[nc] = struct{}{}
-	s.wg.Add(1) // under the lock: Close changes the state before it waits for the group
+	s.wg.Add(1) // must hold the lock: Close changes the state before waiting on the group
 	s.mu.Unlock()
 	go func() {
 		defer s.wg.Done()
@@ -35,17 +34,19 @@ func (s *Scheduler) serveConn(nc net.Conn) {
 	}()
 }
 
-// NeedsToken reports whether programs on other machines can connect to an address of a scheduler, and must know its
-// token: they have no certificates, or the protocol does not check them.
+// NeedsToken reports whether a scheduler address is reachable from other hosts and
+// requires them to authenticate with the token. That is the case if no certificates are
+// configured or the protocol does not verify them.
 func NeedsToken(protocols *comm.Set, s security.Options, address string) bool {
 	return !s.AllowUnauthenticated && !comm.IsLoopback(address) && (!s.HasCertificates() || protocols.IsReadable(address))
 }
 
-// warnOfStrangers tells operators once what others on the network can do, and what they need for it.
+// warnOfStrangers logs, once at startup, how the scheduler is exposed to the network and
+// how remote peers authenticate.
 func (s *Scheduler) warnOfStrangers() {
 	protocols, o := s.options.Transports, s.options.Security
 	needsToken := func(address string) bool { return NeedsToken(protocols, o, address) }
-	if o.Token == "" && slices.ContainsFunc(s.Addresses(), needsToken) { // a token of the options is known to the user
+	if o.Token == "" && slices.ContainsFunc(s.Addresses(), needsToken) { // the user already knows an explicitly configured token
 		_, err := o.ReadOrCreateToken()
 		path, pathErr := o.TokenPath()
 		if err = errors.Join(err, pathErr); err != nil {
@@ -93,7 +94,7 @@ func (s *Scheduler) listenOn(ctx context.Context, address string) (*comm.Listene
 	return l, nil
 }
 
-// accept lets peers connect at all addresses.
+// accept starts accepting connections on all listeners.
 func (s *Scheduler) accept() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,7 +103,7 @@ func (s *Scheduler) accept() {
 	}
 }
 
-// pageListeners returns the listeners that can serve the pages of the dashboard, too.
+// pageListeners returns the listeners that can also serve the dashboard.
 func (s *Scheduler) pageListeners() []httpserver.PageListener {
 	s.mu.Lock()
 	defer s.mu.Unlock()

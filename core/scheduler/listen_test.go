@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// public is a protocol that says that its addresses are in a network.
+// public is a protocol that reports a non-loopback contact address.
 type public struct{ comm.Protocol }
 
 func (public) Contact(net.Addr) (string, error) { return "192.0.2.1:8786", nil }

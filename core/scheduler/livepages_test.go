@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// openLivePage returns a function that waits for the next snapshot.
+// openLivePage opens the live WebSocket and returns a function that waits for the next snapshot.
 func openLivePage(t *testing.T, s *Scheduler) func() (string, error) {
 	t.Helper()
 	conn, buffered, _, err := ws.Dial(t.Context(), "ws"+strings.TrimSuffix(s.DashboardLink(), "status")[len("http"):]+"json/live")

@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// profileAnswer is the answer of a worker to a request for its profile: one sample of a function
-// that is named after the request.
+// profileAnswer returns a worker's response to a profile request: a single sample of a
+// function named after the request.
 func profileAnswer(t testing.TB, m wire.Msg) any {
 	t.Helper()
 	f, err := message.ParseFields(m)
@@ -77,7 +77,7 @@ func TestProfileOfTheSchedulerShowsItsLoop(t *testing.T) {
 	s := start(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	var work func()
-	work = func() { // keeps the loop busy until the profile is there
+	work = func() { // keeps the loop busy until the profile arrives
 		for begin := time.Now(); time.Since(begin) < 5*time.Millisecond; {
 		}
 		if ctx.Err() == nil {

@@ -35,7 +35,7 @@ func TestAGraphIsOneTrace(t *testing.T) {
 	busy := make(chan struct{}, 1)
 	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case busy <- struct{}{}: // the first request is sent again
+		case busy <- struct{}{}: // force a retry of the first request
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		default:
@@ -54,7 +54,7 @@ func TestAGraphIsOneTrace(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "x-key=a%20b")
 	afterAJob(t, func(o *Options) { o.OTLPEndpoint = collector.URL })
 	var all []*tracepb.Span
-	names := map[string]string{} // by ID
+	names := map[string]string{} // keyed by ID
 	for len(all) == 0 || all[len(all)-1].GetName() != "graph sum" {
 		s := <-spans
 		all, names[string(s.GetSpanId())] = append(all, s), s.GetName()

@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// at returns a value inside of nested maps.
+// at returns the value at path in nested maps.
 func at(t *testing.T, v any, path ...string) any {
 	t.Helper()
 	for _, name := range path {
@@ -30,8 +30,8 @@ func at(t *testing.T, v any, path ...string) any {
 	return v
 }
 
-// startRunning starts a scheduler with a worker that answers requests and runs x. Task y
-// waits for x.
+// startRunning starts a scheduler with one worker that serves requests and is running x.
+// Task y depends on x.
 func startRunning(t *testing.T, change func(*Options)) (s *Scheduler, address string, w, c *peer) {
 	t.Helper()
 	s = start(t, change)
@@ -45,7 +45,7 @@ func startRunning(t *testing.T, change func(*Options)) (s *Scheduler, address st
 func TestCallStackAsksWhereTasksRun(t *testing.T) {
 	s, address, _, _ := startRunning(t, shortTimeouts)
 	idle, _ := listenFrozen(t, s)
-	newWorker(t, s, idle, 1) // gets no request, since it runs nothing
+	newWorker(t, s, idle, 1) // idle, so it is never queried
 	for name, fields := range map[string][]any{"x": {"keys", keysOf("x")}, "what y waits for": {"keys", keysOf("y")}} {
 		got := mustRequest(t, s, "call_stack", fields...)
 		if fmt.Sprint(at(t, got, address, "x")) != "[goroutine 7 [running]:\nmain.<work>()]" || len(got.(map[string]any)) != 1 {
@@ -154,7 +154,7 @@ func TestDumpIsWrittenOnlyWhereAllowed(t *testing.T) {
 	}
 }
 
-// ran returns the answer to compute-task with start and stop times.
+// ran returns a reply to compute-task with the given start and stop times.
 func ran(m *wire.ComputeTask, begin, end float64) *wire.TaskFinished {
 	f := finish(m)
 	f.Type, f.Metadata = wire.Opaque{Raw: msgp.AppendBytes(nil, []byte("a class"))}, wire.Opaque{Raw: msgp.AppendMapHeader(nil, 0)}
@@ -273,7 +273,7 @@ func TestStuckAndSlowTasksAreReported(t *testing.T) {
 	w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 	c := newClient(t, s, "c")
 	c.send(&wire.SubscribeTopic{Topic: "watchdog", Client: "c"}, &wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
-	next[*wire.ComputeTask](w) // after this the worker sends nothing, not even heartbeats
+	next[*wire.ComputeTask](w) // the worker now goes silent and sends no heartbeats
 	e := next[*wire.Event](c)
 	pair, _ := decode(t, e.Event).([]any)
 	if msg := pair[1].(map[string]any); msg["action"] != "stuck-task" || msg["key"] != "x" || msg["worker"] != "tcp://127.0.0.1:1001" ||
@@ -291,7 +291,7 @@ func TestStuckAndSlowTasksAreReported(t *testing.T) {
 
 func TestFailedTasksAreShownAndExplained(t *testing.T) {
 	s := start(t, shortTimeouts)
-	address, _ := listenFrozen(t, s) // does not answer when it is asked for its state
+	address, _ := listenFrozen(t, s) // never responds to state requests
 	w := newWorker(t, s, address, 1)
 	c := newClient(t, s, "c")
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x"), noop("y", "x")}, Keys: keysOf("y")})
@@ -321,7 +321,7 @@ func TestFailedTasksAreShownAndExplained(t *testing.T) {
 	}
 }
 
-// reasons returns the reasons why keys do not run.
+// reasons returns the reasons why keys are not running.
 func reasons(t *testing.T, s *Scheduler, keys ...string) map[string][]any {
 	t.Helper()
 	out := map[string][]any{}

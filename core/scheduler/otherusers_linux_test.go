@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dialAsNobody connects with a socket that belongs to the user nobody, which only root can make.
+// dialAsNobody connects from a socket owned by the "nobody" user. It requires root.
 func dialAsNobody(ctx context.Context, network, address string) (net.Conn, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	own, err := unix.SetfsuidRetUid(65534) // of this thread alone
+	own, err := unix.SetfsuidRetUid(65534) // affects only this thread
 	if err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ func TestAPanicWhileReadingTheStateFailsOnlyTheRequest(t *testing.T) {
 	if err := s.loop.Read(t.Context(), func() { panic("odd") }); err == nil || !strings.Contains(err.Error(), "odd") {
 		t.Errorf("the reader got the error %v", err)
 	}
-	expectDefects(t, s, "TestAPanicWhileReadingTheState") // the stack
+	expectDefects(t, s, "TestAPanicWhileReadingTheState") // from the stack trace
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
 	w.send(finish(next[*wire.ComputeTask](w)))
 	next[*wire.KeyInMemory](c)
@@ -27,7 +27,7 @@ func TestAPanicWhileTheStateChangesClosesTheScheduler(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	for name, change := range map[string]func(s *Scheduler) error{
 		"by an event": func(s *Scheduler) error {
-			s.loop.Push(state.TaskErred{Worker: address}) // without its message
+			s.loop.Push(state.TaskErred{Worker: address}) // invalid: has no message
 			<-s.Done()
 			return s.loop.Do(context.Background(), func() {})
 		},

@@ -19,13 +19,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// shortTimeouts sets short timeouts for requests to workers and nannies. They are enough for those that answer.
+// shortTimeouts sets timeouts for worker and nanny requests that are short, but
+// sufficient for responsive peers.
 func shortTimeouts(set *Options) {
 	set.RequestTimeout, set.ConnectTimeout = time.Second, time.Second
 }
 
-// listenFrozen listens at an address, accepts connections and never answers. taken reports
-// each connection.
+// listenFrozen starts a listener that accepts connections but never responds. Each
+// connection is signaled on taken.
 func listenFrozen(t *testing.T, s *Scheduler) (address string, taken <-chan struct{}) {
 	t.Helper()
 	l, err := s.options.Transports.Listen(t.Context(), "tcp://127.0.0.1:0")
@@ -55,8 +56,8 @@ func listenFrozen(t *testing.T, s *Scheduler) (address string, taken <-chan stru
 	return l.ContactAddress(), note
 }
 
-// A broadcast has no timeout, since it may start long work. It waits for a frozen
-// worker until that is removed, and then returns the other answers.
+// A broadcast has no timeout because it may start long-running work. It waits until the
+// hung worker is removed, then returns the other responses.
 func TestABroadcastEndsWhenAFrozenWorkerIsRemoved(t *testing.T) {
 	s := start(t, nil)
 	address, taken := listenFrozen(t, s)
@@ -78,13 +79,13 @@ func TestABroadcastEndsWhenAFrozenWorkerIsRemoved(t *testing.T) {
 	if other, _ := out[d.l.ContactAddress()].(map[string]any); len(out) != 2 || other["text"] != "hi" {
 		t.Fatalf("broadcast %v", out)
 	}
-	shown, _ := out[address].(string) // bytes are shown in base64
+	shown, _ := out[address].(string) // bytes are base64-encoded
 	if text, err := base64.StdEncoding.DecodeString(shown); err != nil || !strings.HasPrefix(string(text), "cdistributed.comm.core\nCommClosedError\n") {
 		t.Errorf("instead of the frozen worker's answer %q: %v", text, err)
 	}
 }
 
-// A frozen nanny must not delay a restart for ever.
+// A hung nanny must not block a restart forever.
 func TestARestartDoesNotWaitForAFrozenNanny(t *testing.T) {
 	s := start(t, shortTimeouts)
 	address, _ := listenFrozen(t, s)
@@ -119,7 +120,7 @@ func TestBroadcastToNamedWorkersAndHosts(t *testing.T) {
 	}
 	_, err := request(t, s, "proxy", "msg", echo, "worker", "nobody")
 	if e, ok := errors.AsType[*wire.RemoteError](err); !ok || !strings.Contains(err.Error(), `no worker "nobody"`) ||
-		!strings.Contains(string(e.Exception.Raw), "cbuiltins\nOSError\n") { // else the client's actor waits for ever
+		!strings.Contains(string(e.Exception.Raw), "cbuiltins\nOSError\n") { // or the client's actor hangs
 		t.Errorf("error %v", err)
 	}
 }
@@ -135,7 +136,7 @@ func TestWorkersLogsAreCollected(t *testing.T) {
 	}
 }
 
-// The scheduler continues after a malformed request.
+// The scheduler keeps running after a malformed request.
 func TestMalformedRequestsGetAnError(t *testing.T) {
 	s := start(t, nil)
 	newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -166,7 +167,7 @@ func TestMalformedRequestsGetAnError(t *testing.T) {
 	}
 }
 
-// The messages that follow are processed.
+// Subsequent messages are still processed.
 func TestUnknownMessagesInStreamsAreIgnored(t *testing.T) {
 	s := start(t, nil)
 	w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
@@ -192,7 +193,7 @@ func TestUnknownMessagesInStreamsAreIgnored(t *testing.T) {
 	}
 }
 
-// Only its own connection ends.
+// Other connections are unaffected.
 func TestAPeerWithAnotherProtocolIsDisconnected(t *testing.T) {
 	s := start(t, nil)
 	w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
@@ -216,7 +217,7 @@ func TestMessagesOfAWorkersStream(t *testing.T) {
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b")}, Keys: keysOf("a", "b")})
 	a := next[*wire.ComputeTask](w)
 	w.send(&wire.LongRunning{Key: a.Key, RunID: a.RunID, ComputeDuration: 1})
-	b := next[*wire.ComputeTask](w) // the thread is free again, so the next task comes
+	b := next[*wire.ComputeTask](w) // the freed thread gets the next task
 	w.send(&wire.Reschedule{Key: a.Key})
 	if m := next[*wire.FreeKeys](w); m.Keys[0] != a.Key {
 		t.Errorf("free %v", m.Keys)
@@ -245,8 +246,8 @@ func TestAWorkerMustGiveItsAddress(t *testing.T) {
 	}
 }
 
-// Whoever supervises the worker processes reports how a process ended. Clients see that
-// in the error, and operators in the log that the task has failed.
+// The supervisor of a worker process reports how it exited. That appears in the client's
+// error and in the task failure log.
 func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
 	s := start(t, func(set *Options) { set.State.AllowedFailures = 0 })
 	w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
@@ -266,7 +267,7 @@ func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
 	}
 }
 
-// A frozen worker, whose connection stays open, stands for one on a lost machine.
+// A hung worker with an open connection simulates a lost machine.
 func TestTasksOfALostMachineRunElsewhere(t *testing.T) {
 	s := start(t, nil)
 	lost, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
@@ -274,13 +275,13 @@ func TestTasksOfALostMachineRunElsewhere(t *testing.T) {
 	next[*wire.ComputeTask](lost)
 	other := newWorker(t, s, "tcp://127.0.0.1:1002", 1)
 	s.RemoveWorker("tcp://127.0.0.1:1001")
-	s.RemoveWorker("tcp://127.0.0.1:1001") // it is gone already
+	s.RemoveWorker("tcp://127.0.0.1:1001") // already removed
 	if m := next[*wire.ComputeTask](other); m.Key != wire.StrKey("a") {
 		t.Errorf("got %s", m.Key)
 	}
 }
 
-// spec is a run spec that a client in this process passes by reference.
+// spec is a run spec that an in-process client passes by reference.
 type spec struct{ err error }
 
 func (s spec) Encode() (wire.Opaque, error) { return wire.StringOpaque("encoded"), s.err }
@@ -346,7 +347,7 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.send(m) // the same on the stream of the client
+	c.send(m) // repeat over the client's stream
 	eventually(t, s, "e is there", func() bool { return len(s.loop.Machine.HasWhat(two)) == 3 })
 	eventually(t, s, "the scheduler notices that it is idle", func() bool { return s.loop.IdleSince() != nil })
 	if since, ok := mustRequest(t, s, "check_idle").(float64); !ok || since < 1e9 {
@@ -370,7 +371,7 @@ func TestRetiringAGivenNumberOfWorkers(t *testing.T) {
 	}
 }
 
-// A path of a million keys would create a tree that is too deep to be read again.
+// A path with a million keys would create a tree too deep to read back.
 func TestMetadataPathsHaveAMaximumLength(t *testing.T) {
 	s := start(t, nil)
 	path := make([]string, 65)
@@ -383,7 +384,7 @@ func TestMetadataPathsHaveAMaximumLength(t *testing.T) {
 	}
 }
 
-// A request to a frozen nanny ends when the caller disconnects.
+// A request to a hung nanny is cancelled when the caller disconnects.
 func TestABroadcastEndsWithItsCaller(t *testing.T) {
 	s := start(t, nil)
 	address, taken := listenFrozen(t, s)
@@ -409,8 +410,8 @@ func TestABroadcastEndsWithItsCaller(t *testing.T) {
 	eventually(t, s, "only the worker's connection is left", func() bool { return count() == 1 })
 }
 
-// workerThatDropsRuns serves a worker that closes the connection when it is asked to run a
-// function. It returns the address and the number of such requests.
+// workerThatDropsRuns starts a fake worker that closes the connection when asked to run a
+// function. It returns the address and a counter of those requests.
 func workerThatDropsRuns(t *testing.T, s *Scheduler) (string, *atomic.Int32) {
 	t.Helper()
 	runs := new(atomic.Int32)
@@ -424,7 +425,7 @@ func workerThatDropsRuns(t *testing.T, s *Scheduler) (string, *atomic.Int32) {
 	return address, runs
 }
 
-// When the connection ends before the answer, the function may have run already.
+// If the connection closes before the response arrives, the function may already have run.
 func TestFunctionsDoNotRunAgainAfterALostConnection(t *testing.T) {
 	s := start(t, nil)
 	address, runs := workerThatDropsRuns(t, s)

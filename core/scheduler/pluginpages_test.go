@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 )
 
-// Programs were free to use these paths before the dashboard had pages there.
+// Programs could register these paths before the dashboard started using them.
 func TestPagesOfTheProgramReplaceNewerOnes(t *testing.T) {
 	own := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "mine") })
 	s := start(t, func(o *Options) {

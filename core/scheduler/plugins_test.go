@@ -18,7 +18,7 @@ import (
 
 func TestPluginsAreInstalledOnConnectedWorkers(t *testing.T) {
 	s := start(t, nil)
-	newWorker(t, s, "tcp://127.0.0.1:1001", 1) // a Go worker: it gets no Python plugin
+	newWorker(t, s, "tcp://127.0.0.1:1001", 1) // Go workers get no Python plugins
 	for _, kind := range []string{"worker", "nanny"} {
 		fields := []any{"name", "x", "plugin", []byte("pickle"), "idempotent", false}
 		if got := mustRequest(t, s, "register_"+kind+"_plugin", fields...).(map[string]any); len(got) != 0 {
@@ -34,7 +34,7 @@ func TestPluginsAreInstalledOnConnectedWorkers(t *testing.T) {
 	}
 }
 
-// It may install packages, or load a model.
+// Plugin setup may install packages or load a model.
 func TestPluginsTakeAsLongAsTheyNeed(t *testing.T) {
 	const limit = 20 * time.Millisecond
 	s := start(t, func(o *Options) { o.RequestTimeout = limit })
@@ -74,8 +74,7 @@ func TestPluginsTakeAsLongAsTheyNeed(t *testing.T) {
 	}
 }
 
-// A nanny also gets the plugins that are registered between its registration and that
-// of its worker.
+// A nanny also receives plugins added after it registered but before its worker did.
 func TestAStartingNannyGetsNewPlugins(t *testing.T) {
 	s := start(t, nil)
 	var mu sync.Mutex
@@ -104,7 +103,7 @@ func TestAStartingNannyGetsNewPlugins(t *testing.T) {
 	told("once its worker is there", "plugin_add", "plugin_remove")
 }
 
-// A worker that joins later must know in which program a plugin is.
+// A worker that joins later must learn which program contains each plugin.
 func TestLateWorkersLearnThePluginsPrograms(t *testing.T) {
 	s := start(t, nil)
 	mustRequest(t, s, "register_worker_plugin", "name", "p", hook.PluginField, []byte("call"), hook.ProgramField, "id")
@@ -117,7 +116,7 @@ func TestLateWorkersLearnThePluginsPrograms(t *testing.T) {
 	}
 }
 
-// preparedReader is a graph reader that counts the calls of Prepare.
+// preparedReader is a graph reader that counts calls to Prepare.
 type preparedReader struct {
 	readerFunc
 	prepared atomic.Int64
@@ -125,11 +124,11 @@ type preparedReader struct {
 
 func (r *preparedReader) Prepare() { r.prepared.Add(1) }
 
-// pythonHandshake is the first message of Dask's peers.
+// pythonHandshake is the first message a Dask peer sends.
 const pythonHandshake = "\x3a\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x2a\x00\x00\x00\x00\x00\x00\x00" +
 	"\x83\xabcompression\xc0\xa6python\x93\x03\x0b\x02\xafpickle-protocol\x05"
 
-// pythonClient is the message with which one of Dask's clients registers.
+// pythonClient is the registration message of a Dask client.
 const pythonClient = "\x2d\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x1d\x00\x00\x00\x00\x00\x00\x00" +
 	"\x82\xa2op\xafregister-client\xa6client\xa1c"
 

@@ -16,7 +16,7 @@ var (
 	baseOfPage = regexp.MustCompile(`<base href="([^"]+)">`)
 )
 
-// followLinks opens a page and all that it leads to, and returns the addresses.
+// followLinks crawls all pages reachable from start and returns their URLs.
 func followLinks(t *testing.T, start string) map[string]bool {
 	t.Helper()
 	seen := map[string]bool{}
@@ -85,7 +85,7 @@ func TestAllPagesAreBelowThePrefix(t *testing.T) {
 	}
 }
 
-// Such a proxy, for example that of Jupyter, asks for pages without the path at which it serves them.
+// Proxies such as Jupyter's strip their own path prefix before forwarding a request.
 func TestLinksWorkBehindAProxyThatRemovesItsPath(t *testing.T) {
 	s := start(t, withDashboard)
 	target, err := url.Parse(strings.TrimSuffix(s.DashboardLink(), "/status"))

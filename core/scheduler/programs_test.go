@@ -45,14 +45,14 @@ func TestPagesAboutPrograms(t *testing.T) {
 	}
 }
 
-// programClient is a client that answers the scheduler's questions for programs.
+// programClient connects a client that serves the scheduler's requests for programs.
 func programClient(t *testing.T, s *Scheduler, pool *wire.Pool, directory string) {
 	t.Helper()
 	c := dial(t, s)
 	if err := c.Send(&wire.RegisterClient{Client: "with-program"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Recv(); err != nil { // the scheduler knows the client now
+	if _, err := c.Recv(); err != nil { // the client is now registered
 		t.Fatal(err)
 	}
 	sender := delivery.Sender{

@@ -12,16 +12,16 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// fakePython is a graph reader whose process runs Python code.
+// fakePython is a graph reader that simulates running Python code.
 type fakePython struct {
 	readerFunc
-	ask    func(ctx context.Context, call wire.Opaque) any // the scheduler
+	ask    func(ctx context.Context, call wire.Opaque) any // sends a request to the scheduler
 	events chan map[string]wire.Opaque
-	feed   chan string // what the next calls of a feed's function return
+	feed   chan string // results for upcoming calls of a feed's function
 
 	mu       sync.Mutex
 	kept     []string
-	finished []string // feeds that were stopped
+	finished []string // stopped feeds
 }
 
 func (p *fakePython) SetScheduler(answer func(context.Context, wire.Opaque) any) { p.ask = answer }
@@ -73,7 +73,7 @@ func (p *fakePython) Call(ctx context.Context, m wire.Msg) (wire.Opaque, error) 
 	return wire.Opaque{}, nil
 }
 
-// askScheduler has Python code ask the scheduler.
+// askScheduler sends a request to the scheduler on behalf of Python code.
 func (p *fakePython) askScheduler(t *testing.T, op string, fields ...any) any {
 	t.Helper()
 	m, err := wire.NewRequest(op, fields...)
@@ -124,7 +124,7 @@ func TestPythonPluginsGetTheEventsThatTheyWant(t *testing.T) {
 	done.StartStops = []wire.StartStop{{Action: "compute", Start: 1, Stop: 2}}
 	w.send(done)
 	next[*wire.KeyInMemory](c)
-	mustRequest(t, s, "run_function", "function", "f") // it waits for the events
+	mustRequest(t, s, "run_function", "function", "f") // waits for pending events
 	var last []any
 	for len(p.events) > 0 {
 		e := <-p.events
@@ -196,7 +196,7 @@ func TestAFeedLastsAsLongAsItsClient(t *testing.T) {
 		if leaves {
 			_ = conn.Close()
 		} else {
-			p.feed <- "" // the function fails
+			p.feed <- "" // makes the function fail
 			in, err := conn.Recv()
 			text, _ := in.Raw.Field("exception_text")
 			if err != nil || !strings.Contains(text.Text(), "the function failed") {

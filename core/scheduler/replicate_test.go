@@ -62,7 +62,7 @@ func TestReplicateAndRebalanceAnswerAsInDask(t *testing.T) {
 	}
 }
 
-// When the request ends, the worker stays and runs tasks again.
+// If the request is cancelled, the worker is kept and resumes running tasks.
 func TestARetirementEndsWithItsRequest(t *testing.T) {
 	s := start(t, nil)
 	w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
@@ -88,8 +88,9 @@ func TestARetirementEndsWithItsRequest(t *testing.T) {
 	eventually(t, s, "nobody waits", func() bool { return s.loop.WaitingRequests() == 0 })
 }
 
-// A worker that has nothing to hand on retires at once, but is closed only together with the others of its request. When that
-// ends first, all of them work again.
+// A worker with no data to hand off retires immediately, but is only closed together with
+// the others in the same request. If the request is cancelled first, all of them resume
+// work.
 func TestWorkersStayWhenTheirRetirementIsInterrupted(t *testing.T) {
 	s := start(t, nil)
 	w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")

@@ -227,7 +227,7 @@ func TestUnregisterRetryAndRestart(t *testing.T) {
 	next[*wire.KeyInMemory](c)
 	mustRequest(t, s, "restart", "wait_for_workers", false)
 	next[*wire.Restart](c)
-	next[*wire.CloseWorker](w) // it has no nanny that could start it again
+	next[*wire.CloseWorker](w) // no nanny to restart it
 	newWorker(t, s, address, 1)
 	if got := mustRequest(t, s, "unregister", "address", address); got != "OK" {
 		t.Errorf("unregister: %v", got)
@@ -257,7 +257,7 @@ func TestTerminateCloses(t *testing.T) {
 	<-s.Done()
 }
 
-// A client may scatter nothing. Then the fields are empty or absent.
+// A client may scatter an empty collection, in which case the fields are empty or missing.
 func TestUpdateDataWithoutKeys(t *testing.T) {
 	s := start(t, nil)
 	mustRequest(t, s, "update_data", "who_has", message.OrderedMap{}, "nbytes", message.OrderedMap{}, "client", "c")

@@ -10,12 +10,18 @@ import (
 	"github.com/gdask/gdask/core/scheduler/statefile"
 )
 
-// answersTimeout bounds the time for telling callers that their requests are for the next scheduler.
+// answersTimeout limits the time spent replying to pending callers that they should retry
+// with the next scheduler.
 const answersTimeout = time.Second
 
-// Suspend closes the scheduler for a restart: the session goes on with the next one that starts at the same address. Workers keep their
-// results and clients their futures meanwhile, as after a crash. The rest is in a file for the next scheduler, which is of no use
-// after waiting, when workers and clients have given up. Close ends the session instead; the first of the two calls counts.
+// Suspend stops the scheduler for a restart. The next scheduler to start at the same
+// address resumes the session. In the meantime workers keep their results and clients
+// keep their futures, as they do after a crash. The remaining state is saved to a file,
+// which expires after the duration waiting because workers and clients will have given up
+// by then.
+//
+// Close, in contrast, terminates the session. Only the first call to either method takes
+// effect.
 func (s *Scheduler) Suspend(ctx context.Context, waiting time.Duration) error {
 	s.closeOnce.Do(func() { s.closeErr = s.suspend(ctx, waiting) })
 	return s.Close(ctx)
@@ -39,7 +45,7 @@ func (s *Scheduler) suspend(ctx context.Context, waiting time.Duration) error {
 	s.loop.SchedulerPlugins.Close(ctx)
 	s.preloads.End(ctx, s.info)
 	saved, suspendErr := s.loop.Suspend(ctx)
-	if n := max(len(connected), len(saved.Tasks.Workers)); n > 0 { // some may not be back from the last restart
+	if n := max(len(connected), len(saved.Tasks.Workers)); n > 0 { // some may not have reconnected since the last restart
 		s.log.Warn("the scheduler stops; its workers keep their results and wait for the next one at its address. "+
 			"To end them as well, use `gdask stop` while a scheduler runs, or end `gdask worker`",
 			"address", address, "workers", n, "waiting for up to", waiting.String())
@@ -58,8 +64,10 @@ func (s *Scheduler) suspend(ctx context.Context, waiting time.Duration) error {
 	return errors.Join(err, s.loop.Wait(ctx))
 }
 
-// restartAddress is the address by which the next scheduler finds the state of this one: that of the options, since another machine or
-// container may have another contact address. With a free port, it is the contact address.
+// restartAddress returns the address under which state is saved for the next scheduler.
+// It is the configured listen address, because the contact address may differ on another
+// host or in another container. If the port is chosen automatically, it is the contact
+// address.
 func (s *Scheduler) restartAddress() string {
 	if a := s.options.Listen[0]; !strings.HasSuffix(a, ":0") {
 		return a
@@ -67,7 +75,8 @@ func (s *Scheduler) restartAddress() string {
 	return s.Address()
 }
 
-// leaveState writes the file for the next scheduler, unless there is nothing to leave. Without it, workers and clients come back all the same.
+// leaveState writes the state file for the next scheduler, unless the state is empty.
+// Workers and clients can reconnect even without the file.
 func (s *Scheduler) leaveState(state *statefile.State) {
 	if state.IsEmpty() {
 		return
@@ -81,15 +90,16 @@ func (s *Scheduler) leaveState(state *statefile.State) {
 	}
 }
 
-// restore goes on with the session of the scheduler before, if that was restarted on purpose. No peer is connected yet.
+// restore resumes the previous scheduler's session after a planned restart. It runs
+// before any peer connects.
 func (s *Scheduler) restore(ctx context.Context) {
 	directory, err := statefile.Directory(s.options.StateDirectory)
 	if err != nil {
-		return // then there is no file either
+		return // no directory, so no state file
 	}
 	statefile.RemoveOld(directory, time.Now())
 	state, err := statefile.Take(directory, s.restartAddress(), time.Now())
-	if state == nil && err == nil { // the one before may have chosen its port itself
+	if state == nil && err == nil { // the previous scheduler may have picked its port automatically
 		state, err = statefile.Take(directory, s.Address(), time.Now())
 	}
 	if err == nil && state != nil {

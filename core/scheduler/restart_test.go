@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// serveNanny serves a nanny that answers only the request kill.
+// serveNanny starts a fake nanny that handles only the kill request.
 func serveNanny(t *testing.T, s *Scheduler, kill func(d *dataServer) any) string {
 	t.Helper()
 	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")
@@ -48,8 +48,8 @@ func serveNanny(t *testing.T, s *Scheduler, kill func(d *dataServer) any) string
 	return l.ContactAddress()
 }
 
-// newWorkerWithNanny registers a worker with a nanny. When the nanny kills it, it registers the
-// worker successor and closes replaced.
+// newWorkerWithNanny registers a worker with a nanny. On kill, the nanny registers a new
+// worker at the address successor and closes replaced.
 func newWorkerWithNanny(t *testing.T, s *Scheduler, address, successor string) (replaced <-chan struct{}) {
 	t.Helper()
 	var nanny string
@@ -81,7 +81,7 @@ func TestRestartBringsNewWorkers(t *testing.T) {
 	c := newClient(t, s, "c")
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
 	eventually(t, s, "the task is known", func() bool { return len(s.loop.Machine.Keys()) == 1 })
-	mustRequest(t, s, "restart") // the task is forgotten and does not run again
+	mustRequest(t, s, "restart") // the task is forgotten, not rerun
 	next[*wire.Restart](c)
 	got := mustRequest(t, s, "identity", "n_workers", -1).(map[string]any)["workers"].(map[string]any)
 	if len(got) != 2 || got["tcp://127.0.0.1:2001"] == nil || got["tcp://127.0.0.1:2002"] == nil {
@@ -99,7 +99,7 @@ func TestRestartWorkersReturnsTheResultForEachWorker(t *testing.T) {
 	newWorkerWithNanny(t, s, back, "tcp://127.0.0.1:2001")
 	newWorkerWithNanny(t, s, gone, "")
 	newWorker(t, s, bare, 1)
-	newWorker(t, s, "tcp://127.0.0.1:1004", 1) // not named in the request, so it stays
+	newWorker(t, s, "tcp://127.0.0.1:1004", 1) // not in the request, so it is kept
 	fields := []any{"workers", []string{back, gone, bare}, "timeout", "2 s", "on_error", "return"}
 	got := mustRequest(t, s, "restart_workers", fields...).(map[string]any)
 	if got[back] != "OK" || got[gone] != "timed out" || got[bare] != "removed" || len(got) != 3 {
@@ -119,7 +119,7 @@ func TestRestartNamesWorkersThatAreLate(t *testing.T) {
 	}
 }
 
-// The nanny may be unable to kill its worker.
+// A nanny can fail to kill its worker.
 func TestRestartReturnsTheErrorOfTheNanny(t *testing.T) {
 	s := start(t, nil)
 	nanny := serveNanny(t, s, func(*dataServer) any { return wire.FailureOf(context.DeadlineExceeded) })
@@ -129,19 +129,19 @@ func TestRestartReturnsTheErrorOfTheNanny(t *testing.T) {
 	}
 }
 
-// The scheduler removes a worker that sends no heartbeats, and asks the nanny to start
-// another.
+// The scheduler removes a worker that stops sending heartbeats and asks its nanny for a
+// replacement.
 func TestASilentWorkerIsReplacedByItsNanny(t *testing.T) {
 	s := start(t, func(set *Options) { set.GDaskWorkerTTL = 300 * time.Millisecond })
 	replaced := newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "tcp://127.0.0.1:2001")
 	select {
-	case <-replaced: // the successor has joined
+	case <-replaced: // the replacement has registered
 	case <-time.After(testTimeout):
 		t.Fatal("the nanny was not asked")
 	}
 }
 
-// This holds whatever the worker reports before it exits.
+// This holds regardless of what the worker reports before exiting.
 func TestTheExitOfARestartedWorkerIsExpected(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	s := start(t, func(set *Options) { set.State.AllowedFailures = 0 })

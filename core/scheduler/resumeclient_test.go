@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// resume connects a client that numbers its messages, and returns what the scheduler knows of it.
+// resume connects a client that numbers its messages and returns the scheduler's state for it.
 func resume(t *testing.T, s *Scheduler, id string, keys ...string) (*peer, *wire.ClientResumed) {
 	t.Helper()
 	c := newClient(t, s, id)
@@ -25,7 +25,7 @@ func TestAClientLearnsWhichMessagesWereLostWithItsConnection(t *testing.T) {
 		t.Errorf("a new client gets %+v", answer)
 	}
 	first.send(&wire.HeartbeatClient{}, &wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a")}, Keys: keysOf("a", "b")})
-	first.send(&wire.ConfirmMessages{}) // neither this nor heartbeats count
+	first.send(&wire.ConfirmMessages{}) // not counted, nor are heartbeats
 	if m := next[*wire.MessagesConfirmed](first); m.Received != 1 {
 		t.Errorf("%d messages are confirmed, want 1", m.Received)
 	}
@@ -56,7 +56,7 @@ func TestAClientLearnsWhichReleasedTasksAreStillNeeded(t *testing.T) {
 	}
 }
 
-// A scheduler that no longer knows the client must not count the messages of before.
+// Once the scheduler has forgotten a client, the message count restarts from zero.
 func TestAClientThatWasAwayForTooLongBeginsAnew(t *testing.T) {
 	s := start(t, func(o *Options) { o.ClientGrace = time.Millisecond })
 	c, _ := resume(t, s, "c")
@@ -69,7 +69,8 @@ func TestAClientThatWasAwayForTooLongBeginsAnew(t *testing.T) {
 	}
 }
 
-// Whoever reconnects at once may do so while the scheduler still reads what arrived last on the old connection.
+// A client that reconnects immediately can race with the scheduler reading the last
+// messages from the old connection.
 func TestAllMessagesOfTheOldConnectionCountBeforeTheAnswer(t *testing.T) {
 	s := start(t, nil)
 	c, _ := resume(t, s, "c")

@@ -24,64 +24,63 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Options of a scheduler. The zero value has Dask's defaults, but for Transports, which
-// is required.
+// Options configures a scheduler. Transports is required; all other fields default to
+// Dask's values.
 type Options = options.Options
 
-// GraphReader turns the graphs of Python clients into tasks.
+// GraphReader converts graphs from Python clients into tasks.
 type GraphReader = options.GraphReader
 
-// Pools are the workers of a cluster that clients can scale through its scheduler.
+// Pools gives access to the worker pools that clients can scale through the scheduler.
 type Pools = options.Pools
 
-// Programs say which programs of clients may run on the workers.
+// Programs controls which client programs may run on workers.
 type Programs = options.Programs
 
-// SendersOfPrograms are the values that Programs.Senders may have.
+// SendersOfPrograms returns the valid values of Programs.Senders.
 func SendersOfPrograms() []string { return options.SendersOfPrograms() }
 
-// DefaultOptions returns the options that a scheduler has when nothing else is set.
+// DefaultOptions returns the default scheduler options.
 func DefaultOptions() Options { return options.DefaultOptions() }
 
-// Scheduler is the scheduler of a cluster. Its methods may be called from any
-// goroutine.
+// Scheduler schedules the tasks of a cluster. It is safe for concurrent use.
 type Scheduler struct {
 	options  Options
 	log      *logs.Logger
-	info     *requests.Scheduler // what requests need of this one
+	info     *requests.Scheduler // state shared with request handlers
 	loop     *loop.Loop
 	requests *requests.Server
 	preloads usercode.Preloads
-	traces   *tracing.Exporter // nil when nobody wants them
+	traces   *tracing.Exporter // nil if tracing is disabled
 	pool     *wire.Pool        // connections to workers and nannies
 
-	ctx    context.Context // ends when the scheduler closes
+	ctx    context.Context // cancelled when the scheduler closes
 	cancel context.CancelCauseFunc
-	wg     sync.WaitGroup // all goroutines but the loop's own
+	wg     sync.WaitGroup // all goroutines except the loop
 
 	lifecycle
 }
 
-// lifecycle has the state of the scheduler and what Close must end.
+// lifecycle holds the scheduler's run state and the resources that Close must release.
 type lifecycle struct {
 	mu        sync.Mutex
 	state     int // fresh, running or closing
 	listeners []*comm.Listener
-	inProcess *comm.Listener // the one of listeners that only this process knows; nil without the protocol inproc
+	inProcess *comm.Listener // the in-process entry of listeners; nil if inproc is unavailable
 	conns     map[net.Conn]struct{}
 	closeOnce sync.Once
 	closeErr  error
 	done      chan struct{} // closed when the scheduler has closed
 }
 
-// States of a Scheduler: not started yet, started, and closed or closing.
+// Scheduler states: not yet started, started, and closing or closed.
 const (
 	fresh = iota
 	running
 	closing
 )
 
-// New checks the settings and creates a scheduler. It listens after Start.
+// New validates o and returns a scheduler. The scheduler does not listen until Start is called.
 func New(o Options) (*Scheduler, error) {
 	o, err := o.WithDefaults()
 	if err != nil {
@@ -110,8 +109,9 @@ func New(o Options) (*Scheduler, error) {
 	return s, nil
 }
 
-// newExporter returns nil when no traces are to be sent. Variables of the environment may be meant for other programs, so wrong
-// ones do not keep the scheduler from starting.
+// newExporter returns the trace exporter, or nil if tracing is disabled. Invalid
+// environment variables do not prevent startup, since they may be intended for other
+// programs.
 func (s *Scheduler) newExporter() *tracing.Exporter {
 	o, err := tracing.NewOptions(s.options.OTLPEndpoint, os.Getenv)
 	if err != nil {
@@ -123,9 +123,9 @@ func (s *Scheduler) newExporter() *tracing.Exporter {
 	return tracing.NewExporter(o, s.log)
 }
 
-// Start binds the addresses, starts the HTTP server, and returns when clients and
-// workers can connect. ctx bounds only the start. After an error the scheduler is
-// closed.
+// Start binds the listen addresses, starts the HTTP server, and returns once clients and
+// workers can connect. The context applies only to startup. If Start fails, the scheduler
+// is closed.
 func (s *Scheduler) Start(ctx context.Context) error {
 	if err := usercode.CheckPreloads(&s.options); err != nil {
 		return errors.Join(field.Errorf("scheduler: %w", err), s.Close(ctx))
@@ -189,8 +189,9 @@ func (s *Scheduler) Addresses() []string {
 	return as
 }
 
-// InProcessAddress is where clients in this process connect without a socket. It is "" when the scheduler does not run, or
-// Options.Transports lacks the protocol inproc.
+// InProcessAddress returns the address at which clients in this process can connect
+// without a socket. It returns "" if the scheduler is not running or Options.Transports
+// does not include inproc.
 func (s *Scheduler) InProcessAddress() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,11 +201,11 @@ func (s *Scheduler) InProcessAddress() string {
 	return s.inProcess.ContactAddress()
 }
 
-// Done is closed when the scheduler has closed, for whatever reason. After a panic,
-// Close returns it as an error.
+// Done returns a channel that is closed once the scheduler has shut down for any reason.
+// If the cause was a panic, Close returns it as an error.
 func (s *Scheduler) Done() <-chan struct{} { return s.done }
 
-// ID identifies this scheduler. It is new after each New.
+// ID returns the scheduler's unique ID. Each call to New generates a different one.
 func (s *Scheduler) ID() string { return s.info.ID }
 
 func randomID() string {
@@ -213,17 +214,16 @@ func randomID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// Identity returns the content of a scheduler file as JSON: address, id, services and
-// the current workers.
+// Identity returns the JSON contents of a scheduler file: the address, ID, services and
+// current workers.
 func (s *Scheduler) Identity(ctx context.Context) ([]byte, error) {
 	return operators.IdentityJSON(s.info.NewCall(ctx))
 }
 
-// DashboardLink returns the address of the status page for a browser. It is empty when
-// there is no HTTP server.
+// DashboardLink returns the URL of the status page, or "" if there is no HTTP server.
 func (s *Scheduler) DashboardLink() string {
 	return s.info.Dashboard.Link(message.Host(s.Address()))
 }
 
-// Logs returns the latest lines of the scheduler's log, newest first.
+// Logs returns the scheduler's most recent log lines, newest first.
 func (s *Scheduler) Logs() []string { return s.log.Lines() }

@@ -105,8 +105,8 @@ func TestHeartbeats(t *testing.T) {
 	eventually(t, s, "the metrics are kept", func() bool { return s.loop.Workers["tcp://127.0.0.1:1001"].Metrics.Memory == 77 })
 }
 
-// TestHeartbeatsOfARetiredWorker: Dask's workers warn that the scheduler does not know them when a heartbeat is answered with
-// "missing", so that is for those that have ended.
+// Dask workers log that the scheduler does not know them when a heartbeat returns
+// "missing", so that status is reserved for workers that have exited.
 func TestHeartbeatsOfARetiredWorker(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	s := start(t, nil)
@@ -128,8 +128,8 @@ func TestHeartbeatsOfARetiredWorker(t *testing.T) {
 	}
 }
 
-// The answer also goes to a worker that was removed. It must register again, since a
-// heartbeat does not add it.
+// A removed worker gets the same response. It has to register again, because a heartbeat
+// does not add it back.
 func TestHeartbeatOfAnUnknownWorkerAnswersMissing(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	s := start(t, nil)
@@ -171,7 +171,7 @@ func TestASilentWorkerIsRemovedAndOthersStay(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	silent(other, time.Minute) // it may be busy
+	silent(other, time.Minute) // it may just be busy
 	alive.send(&wire.KeepAlive{})
 	eventually(t, s, "a sign of life counts", func() bool { return time.Since(time.Unix(0, s.loop.Workers[other].LastSeen.Load())) < 5*time.Second })
 	silent("tcp://127.0.0.1:1001", time.Hour)
@@ -182,7 +182,7 @@ func TestASilentWorkerIsRemovedAndOthersStay(t *testing.T) {
 
 func TestAFrozenClientIsDisconnectedAndOthersAreServed(t *testing.T) {
 	s := start(t, func(set *Options) { set.Wire.WriteTimeout = 2 * time.Second; set.ClientGrace = -1 })
-	frozen := dial(t, s) // never reads after its registration
+	frozen := dial(t, s) // stops reading after it registers
 	if err := frozen.Send(&wire.RegisterClient{Client: "frozen"}); err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +233,8 @@ func TestAClientIsRemovedAfterItsGracePeriod(t *testing.T) {
 	next[*wire.FreeKeys](w)
 }
 
-// A task may still have its client when its worker ends, for instance because it was cancelled.
+// A task's client may still be connected when its worker exits, for example if the task
+// was cancelled.
 func TestOnlyLossesOfClientsThatMayComeBackAreWarnings(t *testing.T) {
 	var log lockedBuffer
 	s := start(t, func(o *Options) { withLog(&log)(o); o.ClientGrace = time.Hour })
@@ -285,8 +286,8 @@ func TestCloseTellsWorkersAndClients(t *testing.T) {
 	}
 }
 
-// registeringConn registers over a pipe. The answer of the scheduler blocks until the
-// test reads it.
+// registeringConn registers over a pipe, so the scheduler's reply blocks until the test
+// reads it.
 func registeringConn(t *testing.T, s *Scheduler, m wire.Msg) *wire.Conn {
 	t.Helper()
 	near, far := net.Pipe()
@@ -302,9 +303,9 @@ func registeringConn(t *testing.T, s *Scheduler, m wire.Msg) *wire.Conn {
 	return c
 }
 
-// Otherwise they would take the closed connection for a failure and try to reconnect.
+// Otherwise they would treat the closed connection as a failure and try to reconnect.
 func TestPeersThatAreRegisteringAreToldThatTheSchedulerCloses(t *testing.T) {
-	s := start(t, func(o *Options) { o.Security.AllowUnauthenticated = true }) // nobody knows who is behind a pipe
+	s := start(t, func(o *Options) { o.Security.AllowUnauthenticated = true }) // a pipe has no peer credentials
 	const address = "tcp://127.0.0.1:1001"
 	worker := registeringConn(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go"}})
 	client := registeringConn(t, s, &wire.RegisterClient{Client: "c"})
@@ -325,7 +326,7 @@ func TestPeersThatAreRegisteringAreToldThatTheSchedulerCloses(t *testing.T) {
 	if in, err := client.Recv(); err != nil || in.Msgs[0].Op() != (&wire.CloseStream{}).Op() {
 		t.Errorf("the client heard %v, %v; it should hear that the stream closes", in, err)
 	}
-	_, _ = worker.Recv() // the end of its stream
+	_, _ = worker.Recv() // end of stream
 	if err := <-closed; err != nil {
 		t.Error(err)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// overWebsockets lets a scheduler listen by ws and wss, with new certificates.
+// overWebsockets configures a scheduler to listen on ws or wss, with fresh certificates.
 func overWebsockets(t *testing.T, scheme string) func(*Options) {
 	t.Helper()
 	transports, err := comm.NewSet(websocket.WS(), websocket.WSS(), comm.TCP())
@@ -48,8 +48,9 @@ func TestPagesShareThePortOfTheScheduler(t *testing.T) {
 			t.Fatal(err)
 		}
 		proxy := httptest.NewServer(&httputil.ReverseProxy{
-			Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(target) },
-			Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}, // without a certificate of its own
+			Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) },
+			// The proxy has no client certificate.
+			Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true},
 		})
 		defer proxy.Close()
 		if code, text := requestPage(t, http.MethodGet, proxy.URL+"/json/counts.json", nil); code != http.StatusOK || !strings.Contains(text, `"workers":0`) {

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// fakePlanner prepares shuffles in which each worker gets a partition.
+// fakePlanner plans shuffles with one partition per worker.
 type fakePlanner struct{ plans []*graph.ShuffleRequest }
 
 func (*fakePlanner) Read(context.Context, *wire.UpdateGraph) ([]wire.TaskDef, error) {
@@ -25,7 +25,8 @@ func (f *fakePlanner) NewShuffleRun(_ context.Context, r *graph.ShuffleRequest) 
 	return &graph.ShuffleRun{RunSpec: wire.StringOpaque("spec of the run"), OutputWorkers: r.Workers}, nil
 }
 
-// shuffling is a scheduler with two workers. The first one runs an input of the shuffle s.
+// shuffling is a scheduler with two workers, the first of which is running an input of
+// shuffle "s".
 type shuffling struct {
 	*Scheduler
 	planner *fakePlanner
@@ -53,7 +54,8 @@ func startShuffle(t *testing.T) *shuffling {
 
 func (f *shuffling) address(i int) string { return f.servers[i].l.ContactAddress() }
 
-// ask makes a request about the shuffle s. It returns the answer's status, and the run spec or the error.
+// ask sends a request for shuffle "s". It returns the response status and either the run
+// spec or the error.
 func (f *shuffling) ask(t *testing.T, op string, fields ...any) (status, text string) {
 	t.Helper()
 	m, err := wire.NewRequest(op, append(fields, "reply", true)...)
@@ -112,7 +114,7 @@ func TestTheBarrierWaitsForAllWorkers(t *testing.T) {
 	f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))
 	asked := 0
 	f.servers[1].inputsDone = func() any {
-		if asked++; asked < 3 { // it cannot reach another worker at first
+		if asked++; asked < 3 { // another worker is unreachable at first
 			return message.Failure(message.PythonError("OSError", "connection reset"))
 		}
 		return nil
@@ -136,7 +138,7 @@ func TestTheBarrierWaitsForAllWorkers(t *testing.T) {
 	}
 }
 
-// A worker may be frozen. The thread of the worker that asks must get free when the graph is cancelled.
+// Even if another worker hangs, cancelling the graph must free the requesting worker's thread.
 func TestTheBarrierEndsWithItsShuffle(t *testing.T) {
 	f := startShuffle(t)
 	f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))

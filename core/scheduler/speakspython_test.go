@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// dialAsDask returns a connection whose other end takes it for one of Dask's.
+// dialAsDask returns a connection that the scheduler treats as coming from a Dask peer.
 func dialAsDask(t testing.TB, s *Scheduler) *wire.Conn {
 	t.Helper()
 	nc, err := s.options.Transports.Dial(t.Context(), s.Address())
@@ -25,18 +25,19 @@ func dialAsDask(t testing.TB, s *Scheduler) *wire.Conn {
 	if _, err := io.WriteString(nc, pythonHandshake); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Recv(); err != nil { // the handshake of the scheduler
+	if _, err := c.Recv(); err != nil { // the scheduler's handshake
 		t.Fatal(err)
 	}
 	return c
 }
 
-// mixedCluster has a worker of each kind: Go's, Dask's own, and one in Go that runs Python, too. They note what they are asked.
+// mixedCluster has a Go worker, a Dask worker, and a Go worker that also runs Python.
+// Each records the requests it receives.
 type mixedCluster struct {
 	s     *Scheduler
 	mu    sync.Mutex
-	asked map[string][]string // operations, by the kind of worker
-	kinds map[string]string   // by address
+	asked map[string][]string // operations received, by worker type
+	kinds map[string]string   // worker type by address
 }
 
 func startMixedCluster(t *testing.T) *mixedCluster {
@@ -53,7 +54,7 @@ func startMixedCluster(t *testing.T) *mixedCluster {
 	return m
 }
 
-// listen returns the address at which a worker answers.
+// listen starts a fake worker and returns its address.
 func (m *mixedCluster) listen(t *testing.T, kind string) string {
 	address := servePeer(t, m.s, func(op string) any {
 		m.note(kind, op)
@@ -69,7 +70,7 @@ func (m *mixedCluster) note(kind, op string) {
 	m.asked[kind] = append(m.asked[kind], op)
 }
 
-// check compares which workers were asked since the last check, and who has answered.
+// check verifies which workers were queried since the last check and which of them responded.
 func (m *mixedCluster) check(t *testing.T, what, op string, answer any, want ...string) {
 	t.Helper()
 	m.mu.Lock()
@@ -122,7 +123,7 @@ func TestFunctionsRunOnTheWorkersThatSpeakTheirLanguage(t *testing.T) {
 	m.check(t, "the versions for a client of Dask", "versions", decode(t, raw), "both", "dask")
 }
 
-// A worker class of somebody else may run tasks of Python in a way of its own.
+// A third-party worker class may have its own way of running Python tasks.
 func TestAWorkerThatOnlyRunsTasksOfPythonGetsNoPluginsOfIt(t *testing.T) {
 	s := start(t, nil)
 	mustRequest(t, s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// What a worker sends must not take away the other metrics.
+// Invalid metrics from one worker must not break the others.
 func TestMetricsOfWorkerClassesAreOnTheSchedulersPage(t *testing.T) {
 	s := start(t, withDashboard)
 	const a, b = "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002"

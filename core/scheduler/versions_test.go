@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// versionedReader is a graph reader with dask 2026.1.0 and Python 3.12.
+// versionedReader is a graph reader that reports dask 2026.1.0 and Python 3.12.
 type versionedReader struct{ asked [][]string }
 
 func (*versionedReader) Read(context.Context, *wire.UpdateGraph) ([]wire.TaskDef, error) {
@@ -23,7 +23,7 @@ func (r *versionedReader) PackageVersions(_ context.Context, names []string) (ma
 	return map[string]string{"distributed": "2026.1.0", "lz4": "", "python": "3.12"}, nil
 }
 
-// packages is the field versions of a Python client or worker.
+// packages builds the versions field of a Python client or worker.
 func packages(t *testing.T, distributed, python string) wire.Opaque {
 	t.Helper()
 	b, err := wire.AppendValue(nil, message.OrderedMap{{"host", message.OrderedMap{}}, {"packages", message.OrderedMap{
@@ -105,7 +105,8 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 	}
 }
 
-// TestPythonClientsOfAClusterOfGoWorkers: `gdask` alone starts such a cluster, and it is the first that users of Dask try.
+// Running `gdask` without arguments starts this type of cluster, so it is the first thing
+// Dask users try.
 func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 	reader := &versionedReader{}
 	s := start(t, func(o *Options) { o.GraphReader = reader })

@@ -9,21 +9,23 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
-// What a cluster that starts workers needs of its scheduler.
+// This file contains the methods used by clusters that manage their own workers.
 
-// SetPools lets clients see and scale the workers of the cluster. Without it they are told to start workers themselves.
+// SetPools lets clients list and scale the cluster's worker pools. If it is not called,
+// such requests fail with a hint to start workers manually.
 func (s *Scheduler) SetPools(p Pools) { s.info.SetPools(p) }
 
-// ConnectedWorker is a worker that is connected to the scheduler.
+// ConnectedWorker describes a worker that is connected to the scheduler.
 type ConnectedWorker struct {
 	Name, Address string
 	Pid           int
-	Ready         bool // it accepts tasks and data
-	Preparing     bool // it is not connected: its nanny sets up plugins
+	Ready         bool // accepting tasks and data
+	Preparing     bool // not connected yet; its nanny is setting up plugins
 	MemoryLimit   int64
 }
 
-// Workers returns the workers that are connected, and a channel that is closed when there are others, or one has another status.
+// Workers returns the connected workers and a channel that is closed when a worker joins,
+// leaves or changes status.
 func (s *Scheduler) Workers(ctx context.Context) (workers []ConnectedWorker, changed <-chan struct{}, err error) {
 	err = s.loop.Read(ctx, func() {
 		changed = s.loop.WorkersChanged.Next()
@@ -38,24 +40,26 @@ func (s *Scheduler) Workers(ctx context.Context) (workers []ConnectedWorker, cha
 	return workers, changed, err
 }
 
-// CheapestToClose returns up to n of the workers with these names, those that are cheapest to close first. Among equals, they
-// keep their order. Workers that cannot close without losing their state, such as one with an actor, are left out.
+// CheapestToClose returns up to n of the named workers, sorted by the cost of closing
+// them. The sort is stable. Workers that would lose state if closed, such as those
+// hosting an actor, are omitted.
 func (s *Scheduler) CheapestToClose(ctx context.Context, names []string, n int) ([]string, error) {
 	return workers.CheapestToClose(s.info.NewCall(ctx), names, n)
 }
 
-// WorkerLogs returns the latest log lines of all workers, newest first, by address.
-// Workers that do not answer before ctx ends are left out.
+// WorkerLogs returns the most recent log lines of each worker, newest first, keyed by
+// address. Workers that do not respond before ctx is done are omitted.
 func (s *Scheduler) WorkerLogs(ctx context.Context) map[string][]string {
-	return operators.WorkerLogs(s.info.NewCall(ctx)) //nolint:contextcheck // the call has it
+	return operators.WorkerLogs(s.info.NewCall(ctx)) //nolint:contextcheck // the call carries ctx
 }
 
-// WorkerExited tells the scheduler how a worker process ended. Clients see that in the
-// error of tasks that may have killed the worker. It may be called before or after the
-// connection of the worker ends.
+// WorkerExited records how a worker process exited. The information is included in the
+// errors of tasks that may have killed the worker. It may be called before or after the
+// worker's connection closes.
 func (s *Scheduler) WorkerExited(e state.WorkerExit) { s.loop.Push(e) }
 
-// RemoveWorker removes a worker whose machine is lost. Its connection could stay open for minutes, and its tasks would wait for it.
+// RemoveWorker removes a worker whose machine was lost. Otherwise its connection could
+// stay open for minutes, stalling its tasks.
 func (s *Scheduler) RemoveWorker(address string) {
 	s.loop.Post(func() {
 		if w := s.loop.Workers[address]; w != nil {
@@ -64,25 +68,27 @@ func (s *Scheduler) RemoveWorker(address string) {
 	})
 }
 
-// RetireWorkers closes workers, given by address or name, after they have finished their
-// tasks and handed over data that only they hold. A worker stays when that is impossible,
-// or when no data has moved within the timeout; kept has the reasons by the names of the workers.
+// RetireWorkers closes the given workers, identified by address or name, once they have
+// finished their tasks and handed off any data with no other replica. A worker is kept if
+// that is impossible or if no data moves within the timeout; kept maps the names of those
+// workers to the reason.
 func (s *Scheduler) RetireWorkers(ctx context.Context, workers []string, timeout time.Duration) (kept map[string]string, err error) {
-	return s.requests.Retire(s.info.NewCall(ctx), workers, timeout) //nolint:contextcheck // the call has it
+	return s.requests.Retire(s.info.NewCall(ctx), workers, timeout) //nolint:contextcheck // the call carries ctx
 }
 
-// PoolLoads tells the scheduler about the workers that the cluster can start, and returns the work that counts for each
-// pool, in the same order. Tasks that only a worker of a pool can run wait for one, and do not fail.
+// PoolLoads registers the pools from which the cluster can start workers and returns the
+// load on each, in the same order. Tasks that can run only on a pool's workers wait for
+// one instead of failing.
 func (s *Scheduler) PoolLoads(ctx context.Context, pools []state.WorkerPool) ([]state.PoolLoad, error) {
 	return workers.PoolLoads(s.info.NewCall(ctx), pools)
 }
 
-// SkipRetirement makes retirement immediate from now on: when all workers close, no
-// worker is left to take over data.
+// SkipRetirement makes all future retirements immediate. It is used when all workers are
+// closing, so none is left to take over data.
 func (s *Scheduler) SkipRetirement() { s.requests.SkipRetirement.Store(true) }
 
-// Assigned returns the first few unfinished tasks of each worker, by the address of the
-// worker. It returns nil when ctx ends first.
+// Assigned returns the first few unfinished tasks of each worker, keyed by worker
+// address. It returns nil if ctx is done first.
 func (s *Scheduler) Assigned(ctx context.Context) map[string][]string {
 	tasks := map[string][]string{}
 	err := s.loop.Do(ctx, func() {
@@ -99,8 +105,8 @@ func (s *Scheduler) Assigned(ctx context.Context) map[string][]string {
 	return tasks
 }
 
-// maxAssignedKeys is the number of tasks that Assigned names for each worker.
+// maxAssignedKeys is the maximum number of tasks that Assigned returns per worker.
 const maxAssignedKeys = 5
 
-// RecordChange tells the history that somebody has changed the cluster without asking the scheduler.
+// RecordChange records in the history a cluster change that did not go through the scheduler.
 func (s *Scheduler) RecordChange(e state.Changed) { s.loop.Push(e) }

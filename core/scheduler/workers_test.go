@@ -28,7 +28,7 @@ func TestASecondWorkerWithTheAddressOfAConnectedOneIsRefused(t *testing.T) {
 	if reply["status"] != "OK" {
 		t.Fatalf("the first worker came back and was answered %v", reply)
 	}
-	first.waitEnd() // its old connection
+	first.waitEnd() // the old connection
 	c := newClient(t, s, "c")
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
 	back.send(finish(next[*wire.ComputeTask](back)))
@@ -54,7 +54,7 @@ func TestAWorkerTakesTheAddressOfOneThatWasToldToClose(t *testing.T) {
 	old.waitEnd()
 }
 
-// A worker reports that it is ready shortly after it joined.
+// A worker reports that it is ready shortly after joining.
 func TestWorkersAreReadyWhenTheySaySo(t *testing.T) {
 	s := start(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -84,7 +84,7 @@ func TestWorkersAreReadyWhenTheySaySo(t *testing.T) {
 	await("[]")
 }
 
-// The busy worker agrees to give the task back.
+// The busy worker agrees to give up the task.
 func TestAnIdleWorkerGetsTasksOfABusyOne(t *testing.T) {
 	s := start(t, func(set *Options) {
 		withDashboard(set)

@@ -13,20 +13,20 @@ import (
 	"github.com/gdask/gdask/sdk/helper/peeruid"
 )
 
-// Access says who may use the servers of a part of a cluster, and has the token by which the part
-// proves to others that it may use theirs.
+// Access controls who may use a cluster component's servers, and holds the token with
+// which the component authenticates to others.
 //
-// Everybody who may use a server may run code on the cluster. So there is one rule: a connection is
-// authenticated, or it is refused.
+// Anyone who may use a server can run code on the cluster, so there is only one rule: a
+// connection is either authenticated or rejected.
 type Access struct {
 	options    Options
-	lastReport atomic.Int64 // when a refusal was logged, in seconds since 1970
+	lastReport atomic.Int64 // Unix time at which a rejection was last logged
 }
 
-// Access returns the rules of these options.
+// Access returns the access policy defined by o.
 func (o Options) Access() *Access { return &Access{options: o} }
 
-// Options returns the options whose rules these are; the zero value for a nil Access.
+// Options returns the options that a was created from, or the zero value if a is nil.
 func (a *Access) Options() Options {
 	if a == nil {
 		return Options{}
@@ -34,31 +34,35 @@ func (a *Access) Options() Options {
 	return a.options
 }
 
-// CheckToken reports whether a text is the token of this server. It is for requests of HTTP, which cannot prove that
-// they know the token without sending it.
+// CheckToken reports whether text is this server's token. It is meant for HTTP requests,
+// which cannot prove knowledge of the token without sending it.
 func (a *Access) CheckToken(text string) bool {
 	token, err := a.options.ReadOrCreateToken()
 	return err == nil && subtle.ConstantTimeCompare([]byte(text), []byte(token)) == 1
 }
 
-// AuthenticatedConn is a connection whose transport knows whether it has authenticated the peer. One that
-// passes on what others send, such as a proxy, must say false, since the kernel would take them for this user.
+// AuthenticatedConn is a connection whose transport knows whether it has authenticated
+// the peer. A transport that relays traffic for others, such as a proxy, must return
+// false, because the kernel would attribute that traffic to the current user.
 type AuthenticatedConn interface {
 	net.Conn
 	PeerAuthenticated() bool
 }
 
-// AdmitsAll reports whether everybody who can connect may use the servers. A nil Access admits everybody.
+// AdmitsAll reports whether anyone who can connect may use the servers. A nil Access
+// admits everyone.
 func (a *Access) AdmitsAll() bool { return a == nil || a.options.AllowUnauthenticated }
 
-// Authenticated reports whether an accepted connection may be used without a proof: the peer is authenticated, see
-// [IsAuthenticated], or everybody may connect. A nil Access admits everybody.
+// Authenticated reports whether an accepted connection may be used without proving the
+// token, either because [IsAuthenticated] is true or because unauthenticated connections
+// are allowed. A nil Access admits everyone.
 func (a *Access) Authenticated(c net.Conn) bool {
 	return a.AdmitsAll() || IsAuthenticated(c)
 }
 
-// IsAuthenticated reports whether the peer of an accepted connection has a certificate of the cluster, or is a process of this
-// user on this machine. A TLS connection must have done its handshake.
+// IsAuthenticated reports whether the peer of an accepted connection presented a cluster
+// certificate or is a local process of the current user. A TLS connection must have
+// completed its handshake.
 func IsAuthenticated(c net.Conn) bool {
 	switch c := c.(type) {
 	case AuthenticatedConn:
@@ -71,17 +75,18 @@ func IsAuthenticated(c net.Conn) bool {
 	return IsSameUser(c)
 }
 
-// IsSameUser reports whether the kernel says that the other end of a unix socket or TCP connection belongs to
-// this user, or to root, on this machine. Systems other than Linux do not tell the user of a TCP
-// connection. There every process of this machine counts.
+// IsSameUser reports whether, according to the kernel, the peer of a Unix socket or TCP
+// connection is a local process of the current user or root. Only Linux reports the owner
+// of a TCP connection; on other systems, any local process qualifies.
 func IsSameUser(c net.Conn) bool {
 	uid, err := peerUser(c)
 	return err == nil && peeruid.IsOwn(uid)
 }
 
-// MayRead reports whether an accepted connection may read the pages of a dashboard. Other users of this machine may not, unless
-// they are authenticated or everybody may connect. Those on other machines may, since somebody has given the server an address
-// that they can reach.
+// MayRead reports whether an accepted connection may view the dashboard. Other local
+// users may not, unless they are authenticated or unauthenticated connections are
+// allowed. Remote peers may, since the server was deliberately given an address that they
+// can reach.
 func (a *Access) MayRead(c net.Conn) bool {
 	if a.Authenticated(c) {
 		return true
@@ -90,7 +95,8 @@ func (a *Access) MayRead(c net.Conn) bool {
 	return err != nil && !isOnThisMachine(c)
 }
 
-// WhyOwnUserIsUnknown says, for the end of a message, why this process does not recognize other processes of its user; "" if it does.
+// WhyOwnUserIsUnknown returns a message suffix that explains why this process cannot
+// recognize other processes of the same user. It returns "" if it can.
 func WhyOwnUserIsUnknown() string {
 	if peeruid.IsOwn(os.Getuid()) {
 		return ""
@@ -110,16 +116,18 @@ func peerUser(c net.Conn) (int, error) {
 	return peeruid.Of(c)
 }
 
-// errPair is the error for one end of a pair of sockets. Comm plugins make these to pass on what others send.
+// errPair is returned for one end of a socket pair. Comm plugins use socket pairs to
+// relay traffic from other peers.
 var errPair = errors.New("the socket is one of a pair that a process has made, which says nothing about who uses it")
 
-// hasName reports whether a unix socket has a path, as that of a server does.
+// hasName reports whether a Unix socket is bound to a path, as a server's socket is.
 func hasName(a net.Addr) bool { return a != nil && a.String() != "" && a.String() != "@" }
 
-// reportInterval is the time between two refusals in the log. Strangers must not be able to fill it.
+// reportInterval is the minimum time between logged rejections, so that unauthenticated
+// peers cannot flood the log.
 const reportInterval = time.Minute
 
-// ShouldReport reports whether a refusal is to be shown in the log.
+// ShouldReport reports whether a rejection should be logged.
 func (a *Access) ShouldReport() bool {
 	now, last := time.Now().Unix(), a.lastReport.Load()
 	return now-last >= int64(reportInterval/time.Second) && a.lastReport.CompareAndSwap(last, now)

@@ -10,8 +10,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// CheckCertificate returns an error when the certificate of a role cannot be read, or when all others would refuse it: because it has
-// expired, or is for another use. It returns nil when there is none.
+// CheckCertificate returns an error if a role's certificate cannot be read, or if every
+// peer would reject it because it has expired or has the wrong key usage. It returns nil
+// if the role has no certificate.
 func (o Options) CheckCertificate(role Role) error {
 	t, err := o.TLS(role)
 	if err != nil || t.Check() != nil {
@@ -35,12 +36,13 @@ func (o Options) CheckCertificate(role Role) error {
 	return nil
 }
 
-// CheckAuthority returns an error when the authorities of CAFile have not signed the certificate of a role, so that the other parts of a
-// cluster with these options would refuse it. Other errors are those of [Options.CheckCertificate].
+// CheckAuthority returns an error if a role's certificate is not signed by a CA in
+// CAFile, in which case other components with the same options would reject it. Other
+// problems are reported by [Options.CheckCertificate].
 func (o Options) CheckAuthority(role Role) error {
 	t, err := o.TLS(role)
 	if err != nil || t.Check() != nil {
-		return nil //nolint:nilerr // see above
+		return nil //nolint:nilerr // reported by CheckCertificate
 	}
 	own, err := t.Client.GetClientCertificate(nil)
 	if err != nil {
@@ -60,7 +62,8 @@ func (o Options) CheckAuthority(role Role) error {
 		fieldOf(role)+".Cert", describe(o.certificateOf(role).Cert), authoritiesField, describe(o.CAFile))
 }
 
-// isFor reports whether a certificate may be used so. One without extended key usages is for all.
+// isFor reports whether c permits the given usage. A certificate with no extended key
+// usages permits all.
 func isFor(c *x509.Certificate, use x509.ExtKeyUsage) bool {
 	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, use) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }

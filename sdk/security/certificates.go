@@ -16,19 +16,20 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// certificates are those that one part of a cluster uses. They are read again when their files change.
+// certificates holds one cluster component's certificates and reloads them when their
+// files change.
 type certificates struct {
 	role        Role
-	authorities string // path or PEM text, like those of own
+	authorities string // path or PEM text, like the fields of own
 	own         Certificate
 	base        *tls.Config
 
 	mu     sync.Mutex
-	files  []os.FileInfo // as they were when the certificates were read last
+	files  []os.FileInfo // file metadata as of the last load
 	loaded loadedCertificates
 }
 
-// loadedCertificates are the certificates in the forms that package tls needs.
+// loadedCertificates holds the certificates in the forms that package tls needs.
 type loadedCertificates struct {
 	own         tls.Certificate
 	authorities *x509.CertPool
@@ -42,8 +43,8 @@ func (c *certificates) load() (err error) {
 	return err
 }
 
-// latest returns the certificates as their files are now. When new ones cannot be used, it logs that once
-// and returns the old ones.
+// latest returns the current certificates, reloading them if their files have changed. If
+// the new ones are unusable, it logs the error once and returns the old ones.
 func (c *certificates) latest() loadedCertificates {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,12 +62,12 @@ func (c *certificates) latest() loadedCertificates {
 	return loaded
 }
 
-// stat returns what the system says about the files of the certificates; nil for those that are missing.
+// stat returns the metadata of the certificate files, with nil for missing files.
 func (c *certificates) stat() []os.FileInfo {
 	var infos []os.FileInfo
 	for _, source := range []string{c.authorities, c.own.Cert, c.own.Key} {
 		if source != "" && !isPEM(source) {
-			info, _ := os.Stat(source) // the reading reports errors
+			info, _ := os.Stat(source) // read reports any error
 			infos = append(infos, info)
 		}
 	}
@@ -93,7 +94,7 @@ func (c *certificates) read() (loaded loadedCertificates, err error) {
 	return loaded, nil
 }
 
-// read returns the certificate with its private key. name is that of the certificate in errors.
+// read loads the certificate and its private key. The name identifies the certificate in errors.
 func (c Certificate) read(name field.Name) (tls.Certificate, error) {
 	cert, err := readPEM(name+".Cert", c.Cert)
 	if err != nil {
@@ -116,7 +117,7 @@ func (c Certificate) read(name field.Name) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// readAuthorities returns the certificates of authorities. name is that of the option in errors.
+// readAuthorities loads the CA certificates. The name identifies the option in errors.
 func readAuthorities(name field.Name, source string) (*x509.CertPool, error) {
 	text, err := readPEM(name, source)
 	if err != nil {
@@ -129,8 +130,9 @@ func readAuthorities(name field.Name, source string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// WithText returns what a role needs for TLS and for proxies, with the text of each certificate and key in place of the path of
-// its file. So another process can use it, which may not be allowed to read the files.
+// WithText returns the TLS and proxy options that a role needs, with each certificate and
+// key path replaced by the file's contents. The result can be used by a process that has
+// no permission to read the files.
 func (o Options) WithText(role Role) (Options, error) {
 	out := Options{
 		RequireEncryption: o.RequireEncryption, Headers: o.Headers, CAFile: o.CAFile, Ciphers: o.Ciphers, MinVersion: o.MinVersion, MaxVersion: o.MaxVersion,
@@ -157,7 +159,8 @@ func (o Options) WithText(role Role) (Options, error) {
 	return out, nil
 }
 
-// WithAbsolutePaths returns the options for processes that work in other directories.
+// WithAbsolutePaths returns a copy of o with absolute certificate paths, for use by
+// processes with a different working directory.
 func (o Options) WithAbsolutePaths() Options {
 	for _, source := range []*string{&o.CAFile, &o.Client.Cert, &o.Client.Key, &o.Scheduler.Cert, &o.Scheduler.Key, &o.Worker.Cert, &o.Worker.Key} {
 		if *source == "" || isPEM(*source) {
@@ -170,14 +173,15 @@ func (o Options) WithAbsolutePaths() Options {
 	return o
 }
 
-// readPEM returns PEM text as it is, and else reads the file of that name. name is that of the option in errors.
+// readPEM returns source itself if it is PEM text, and otherwise the contents of the file
+// it names. The name identifies the option in errors.
 func readPEM(name field.Name, source string) ([]byte, error) {
 	if isPEM(source) {
 		return []byte(source), nil
 	}
 	b, err := os.ReadFile(source)
 	if errors.Is(err, fs.ErrNotExist) && !filepath.IsAbs(source) {
-		dir, _ := os.Getwd() // "" tells less
+		dir, _ := os.Getwd() // best effort, for the message only
 		return nil, field.Errorf("%s is %q, and there is no such file in the working directory %s; give the whole path", name, source, dir)
 	}
 	if err != nil {
@@ -186,13 +190,14 @@ func readPEM(name field.Name, source string) ([]byte, error) {
 	return b, nil
 }
 
-// isPEM tells PEM text from the path of a file. Text that has lost its line breaks is still no path, and
-// must not get into an error about one.
+// isPEM reports whether source is PEM text rather than a file path. Text that has lost
+// its line breaks must still be recognized, so that it does not leak into an error
+// message as a path.
 func isPEM(source string) bool {
 	return strings.Contains(source, "\n") || strings.Contains(source, "-----BEGIN")
 }
 
-// describe returns a path, and for PEM text only what it is.
+// describe returns source if it is a path, or a placeholder if it is PEM text.
 func describe(source string) string {
 	if isPEM(source) {
 		return "PEM text"
@@ -200,7 +205,7 @@ func describe(source string) string {
 	return source
 }
 
-// certificateOf returns the certificate of a role.
+// certificateOf returns the certificate for a role.
 func (o Options) certificateOf(role Role) Certificate {
 	switch role {
 	case Client:
@@ -211,7 +216,8 @@ func (o Options) certificateOf(role Role) Certificate {
 	return o.Worker
 }
 
-// authoritiesField is the name of Options.CAFile in errors. Options are called Security wherever they are.
+// authoritiesField is the name of Options.CAFile in errors. Every struct that holds an
+// Options calls the field Security.
 const authoritiesField field.Name = "Security.CAFile"
 
 // fieldOf returns the name of a role's certificate in errors, such as Security.Worker.

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/suggest"
 )
 
-// ciphers returns the ciphers for TLS 1.2 that Go considers safe, by their names in OpenSSL.
+// ciphers returns the TLS 1.2 cipher suites that Go considers secure, keyed by OpenSSL name.
 func ciphers() map[string]uint16 {
 	return map[string]uint16{
 		"ECDHE-ECDSA-AES128-GCM-SHA256": tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
@@ -26,7 +26,8 @@ func ciphers() map[string]uint16 {
 	}
 }
 
-// parseCiphers reads names of OpenSSL between colons. "" is nil, which is Go's choice.
+// parseCiphers parses a colon-separated list of OpenSSL cipher names. An empty list
+// yields nil, which selects Go's defaults.
 func parseCiphers(text string) ([]uint16, error) {
 	known := ciphers()
 	var ids []uint16

@@ -13,21 +13,26 @@ import (
 	"github.com/gdask/gdask/sdk/helper/privatefile"
 )
 
-// keptVersion is that of the format of the files of KeptTemporary. Later releases must open them.
+// keptVersion is the format version of the files written by KeptTemporary. Later releases
+// must be able to read them.
 const keptVersion = 1
 
-// kept is the content of such a file.
+// kept is the content of a KeptTemporary file.
 type kept struct {
 	Version  int     `json:"version"`
 	Security Options `json:"security"`
 }
 
-// renewBefore is how long certificates must be valid yet to be used again.
+// renewBefore is the minimum remaining validity for certificates to be reused.
 const renewBefore = 24 * time.Hour
 
-// KeptTemporary is [Temporary] for a scheduler that may restart: its certificates are in a file that only this user can read, so that workers and
-// programs can connect to the next scheduler. When they end within a day, or when the file cannot be used, there are new ones, and renewed
-// says why; it is nil for the first ones, too.
+// KeptTemporary is like [Temporary], for a scheduler that may be restarted. The
+// certificates are stored in a file that only the current user can read, so that workers
+// and programs can connect to the next scheduler.
+//
+// If the certificates expire within a day or the file is unusable, new ones are generated
+// and renewed reports why. It is nil if the certificates were reused or are being
+// generated for the first time.
 func KeptTemporary(path string) (o Options, renewed, err error) {
 	o, unusable := readKept(path)
 	if unusable == nil {
@@ -61,7 +66,7 @@ func readKept(path string) (Options, error) {
 	return k.Security, k.Security.checkKept(time.Now())
 }
 
-// checkKept returns an error for certificates that cannot be used for long enough.
+// checkKept returns an error if the certificates are invalid or about to expire.
 func (o Options) checkKept(now time.Time) error {
 	for role, c := range map[Role]Certificate{Scheduler: o.Scheduler, Worker: o.Worker, Client: o.Client} {
 		block, _ := pem.Decode([]byte(c.Cert))

@@ -1,81 +1,82 @@
-// Package security has what keeps strangers out of a cluster: certificates for TLS, and the
-// token of those who connect without it.
+// Package security protects a cluster from unauthorized access. It provides TLS
+// certificates, and token authentication for peers that connect without TLS.
 package security
 
 import "fmt"
 
-// Options say how the parts of a cluster protect their connections. It is Dask's Security
-// object, and has a token, too. The zero value has no certificates and the token of this
-// user.
+// Options configures how cluster components secure their connections. It corresponds to
+// Dask's Security object, with the addition of a token. The zero value uses no
+// certificates and the current user's token.
 //
-// Fields for certificates and keys take the path of a PEM file, or the PEM text itself.
+// Certificate and key fields accept either the path of a PEM file or the PEM text itself.
 type Options struct {
-	// RequireEncryption refuses protocols that send readable bytes over a network, to
-	// listen and to connect.
+	// RequireEncryption rejects protocols that send plaintext over a network, both for
+	// listening and for connecting.
 	RequireEncryption bool `json:"require_encryption,omitempty"`
-	// CAFile has the certificates of the authorities that have signed those of the cluster.
+	// CAFile holds the certificates of the CAs that signed the cluster's certificates.
 	CAFile string `json:"ca_file,omitempty"`
-	// Ciphers are names of OpenSSL, separated by colons; "" is Go's choice. They count for
-	// TLS 1.2 only.
+	// Ciphers is a colon-separated list of OpenSSL cipher names. If empty, Go's defaults
+	// are used. It applies only to TLS 1.2.
 	Ciphers string `json:"ciphers,omitempty"`
-	// MinVersion and MaxVersion of TLS are "1.2" or "1.3"; "" is 1.2 and no maximum.
+	// MinVersion and MaxVersion limit the TLS version to "1.2" or "1.3". By default the
+	// minimum is 1.2 and there is no maximum.
 	MinVersion string `json:"min_version,omitempty"`
 	MaxVersion string `json:"max_version,omitempty"`
-	// Client, Scheduler and Worker are the certificates of these parts. Each part needs only
-	// its own.
+	// Client, Scheduler and Worker are the certificates for each role. A component needs
+	// only its own.
 	Client    Certificate `json:"client,omitzero"`
 	Scheduler Certificate `json:"scheduler,omitzero"`
 	Worker    Certificate `json:"worker,omitzero"`
 
-	// Token proves that a peer on another machine, or of another user, may use the cluster. ""
-	// is what TokenFile has.
+	// Token authenticates peers that run on another machine or as another user. If empty,
+	// it is read from TokenFile.
 	Token string `json:"token,omitempty"`
-	// TokenFile is the file of the token; "" is gdask/token in the user's configuration
-	// directory. It is made when it does not exist.
+	// TokenFile is the path of the token file, which is created if it does not exist. The
+	// default is gdask/token in the user's configuration directory.
 	TokenFile string `json:"token_file,omitempty"`
-	// Headers are sent with each request for a connection by the protocols ws and wss, such as those that a
-	// proxy asks for.
+	// Headers are sent with every ws and wss connection request, for example to
+	// authenticate with a proxy.
 	Headers map[string]string `json:"headers,omitempty"`
-	// AllowUnauthenticated lets everybody who can connect run code on the cluster.
+	// AllowUnauthenticated lets anyone who can connect run code on the cluster.
 	AllowUnauthenticated bool `json:"allow_unauthenticated,omitempty"`
 }
 
-// Certificate identifies a part of a cluster.
+// Certificate identifies a cluster component.
 type Certificate struct {
 	Cert string `json:"cert,omitempty"`
-	Key  string `json:"key,omitempty"` // private key; "" when Cert has it, too
+	Key  string `json:"key,omitempty"` // private key; empty if included in Cert
 }
 
-// Role is the part of a cluster that uses the options.
+// Role is the type of cluster component that uses the options.
 type Role string
 
-// The roles.
+// Cluster roles.
 const (
 	Client    Role = "client"
 	Scheduler Role = "scheduler"
 	Worker    Role = "worker"
 )
 
-// HasCertificates reports whether there is anything for TLS in the options.
+// HasCertificates reports whether any certificate, key or CA is configured.
 func (o Options) HasCertificates() bool {
 	return o.CAFile != "" || o.Client != Certificate{} || o.Scheduler != Certificate{} || o.Worker != Certificate{}
 }
 
-// ForWorkers returns the options for worker processes, which must not get the keys of the scheduler and
-// of clients. Functions of tasks connect with the certificate of their worker.
+// ForWorkers returns the options for worker processes, with the scheduler and client keys
+// removed. Tasks connect using their worker's certificate.
 func (o Options) ForWorkers() Options {
 	o.Scheduler, o.Client = Certificate{}, Certificate{}
 	return o
 }
 
-// ForClients returns the options for clients, without the keys of schedulers and workers.
+// ForClients returns the options for clients, with the scheduler and worker keys removed.
 func (o Options) ForClients() Options {
 	o.Scheduler, o.Worker = Certificate{}, Certificate{}
 	return o
 }
 
-// WithDefaults returns the options, and what they lack from the others. The token, the headers, and all that is for TLS
-// each come from one side as a whole.
+// WithDefaults returns o with unset options filled in from others. The token, the headers
+// and the TLS settings are each taken as a whole from one side.
 func (o Options) WithDefaults(others Options) Options {
 	if o.Token == "" && o.TokenFile == "" {
 		o.Token, o.TokenFile = others.Token, others.TokenFile
@@ -92,19 +93,19 @@ func (o Options) WithDefaults(others Options) Options {
 	return o
 }
 
-// String describes the options without their secrets.
+// String describes the options without revealing secrets.
 func (o Options) String() string {
 	return fmt.Sprintf("security.Options{RequireEncryption:%t CAFile:%s Client:%v Scheduler:%v Worker:%v}",
 		o.RequireEncryption, describe(o.CAFile), o.Client, o.Scheduler, o.Worker)
 }
 
-// GoString is the same as String, for the verb %#v.
+// GoString is like String. It is used by the %#v verb.
 func (o Options) GoString() string { return o.String() }
 
-// String describes the certificate without its key.
+// String describes the certificate without revealing its key.
 func (c Certificate) String() string {
 	return fmt.Sprintf("{%s %s}", describe(c.Cert), describe(c.Key))
 }
 
-// GoString is the same as String, for the verb %#v.
+// GoString is like String. It is used by the %#v verb.
 func (c Certificate) GoString() string { return c.String() }

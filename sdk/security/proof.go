@@ -10,25 +10,26 @@ import (
 	"os"
 )
 
-// Proof shows that a peer knows the token, without the token itself. It is worth nothing on another connection,
-// since both sides choose a random part of what it is made of.
+// Proof demonstrates that a peer knows the token without revealing it. Both sides
+// contribute a nonce, so a proof cannot be replayed on another connection.
 type Proof struct {
-	Random []byte // of the side that proves
+	Random []byte // the prover's nonce
 	MAC    []byte
 }
 
-// randomSize is the number of random bytes of each side.
+// randomSize is the size of each side's nonce, in bytes.
 const randomSize = 32
 
-// NewChallenge returns the random part of a server.
+// NewChallenge returns a new server nonce.
 func NewChallenge() []byte {
 	b := make([]byte, randomSize)
 	_, _ = rand.Read(b) // never fails
 	return b
 }
 
-// Challenge returns the random part of this server. It makes the token file if there is none, since a peer of the same
-// user reads that next. CheckProof reports errors of the file.
+// Challenge returns a new nonce for this server. It creates the token file if necessary,
+// since a peer of the same user is about to read it. Errors with the file are reported by
+// CheckProof.
 func (a *Access) Challenge() []byte {
 	_, _ = a.options.ReadOrCreateToken()
 	return NewChallenge()
@@ -38,7 +39,8 @@ func prove(token string, challenge, random []byte) Proof {
 	return Proof{Random: random, MAC: authenticate(token, "gdask: connect to a server\n", challenge, random)}
 }
 
-// authenticate returns a code that only those can make who know the token. One for another purpose is worth nothing.
+// authenticate returns a MAC keyed by the token. Including purpose prevents the MAC from
+// being reused in another context.
 func authenticate(token, purpose string, challenge, random []byte) []byte {
 	m := hmac.New(sha256.New, []byte(token))
 	for _, part := range [][]byte{[]byte(purpose), challenge, random} {
@@ -47,16 +49,17 @@ func authenticate(token, purpose string, challenge, random []byte) []byte {
 	return m.Sum(nil)
 }
 
-// Confirm shows a peer with the right proof that this server knows the token, too.
+// Confirm returns a MAC that proves to an authenticated peer that this server also knows
+// the token.
 func (a *Access) Confirm(challenge []byte, p Proof) []byte {
 	token, err := a.options.ReadToken()
 	if err != nil {
-		return nil // the file has just been removed
+		return nil // the file was just removed
 	}
 	return authenticate(token, confirmPurpose, challenge, p.Random)
 }
 
-// IsConfirmed reports whether a server that has accepted a proof knows the token, too.
+// IsConfirmed reports whether a server that accepted a proof also knows the token.
 func (a *Access) IsConfirmed(challenge []byte, p Proof, confirmation []byte) bool {
 	token, err := a.options.ReadToken()
 	return err == nil && hmac.Equal(confirmation, authenticate(token, confirmPurpose, challenge, p.Random))
@@ -64,7 +67,7 @@ func (a *Access) IsConfirmed(challenge []byte, p Proof, confirmation []byte) boo
 
 const confirmPurpose = "gdask: accept a connection\n"
 
-// Prove answers the challenge of a server. An error is a *TokenError.
+// Prove responds to a server's challenge. Any error is a *TokenError.
 func (a *Access) Prove(server net.Conn, challenge []byte) (Proof, error) {
 	refused := &TokenError{Server: server.RemoteAddr().String()}
 	if a == nil {
@@ -86,20 +89,22 @@ func (a *Access) Prove(server net.Conn, challenge []byte) (Proof, error) {
 	return prove(token, challenge, NewChallenge()), nil
 }
 
-// checkOwnToken returns an error if a server of another user on this machine asks for this user's own token. It could pass
-// the proof on to a cluster of this user. Options may name that token, too: those of workers and scheduler files do.
+// checkOwnToken returns an error if another local user's server asks for the current
+// user's personal token. That server could relay the proof to one of this user's
+// clusters. The check also applies if the token was set explicitly, as it is in worker
+// options and scheduler files.
 func checkOwnToken(server net.Conn, token string) error {
 	uid, err := peerUser(server)
 	if err != nil || uid <= 0 || uid == os.Getuid() {
-		return nil //nolint:nilerr // it is on another machine
+		return nil //nolint:nilerr // the server is remote
 	}
 	if own, err := (Options{}).ReadToken(); err != nil || own != token {
-		return nil //nolint:nilerr // the user has no token of his own
+		return nil //nolint:nilerr // not the user's personal token
 	}
 	return fmt.Errorf("it belongs to the user with the id %d, for whom the token of this user is not meant", uid)
 }
 
-// CheckProof returns an error if a peer does not know the token of this server.
+// CheckProof returns an error if the peer does not know this server's token.
 func (a *Access) CheckProof(challenge []byte, p Proof) error {
 	token, err := a.options.ReadOrCreateToken()
 	if err != nil {
@@ -111,17 +116,18 @@ func (a *Access) CheckProof(challenge []byte, p Proof) error {
 	return nil
 }
 
-// ErrOtherToken is the error for the proof of a peer that has another token than the server.
+// ErrOtherToken is returned when a peer's proof was made with a different token than the
+// server's.
 var ErrOtherToken = errors.New("it has another token")
 
-// TokenError is the error of a client, worker or nanny that cannot prove to a server that it may use it. Trying
-// again does not help.
+// TokenError is returned when a client, worker or nanny cannot authenticate to a server.
+// Retrying does not help.
 type TokenError struct {
-	Server  string // its address
+	Server  string // server address
 	Problem string
 }
 
-// Error says what to do.
+// Error implements error.
 func (e *TokenError) Error() string {
 	return fmt.Sprintf("the server accepts only those who know the cluster's token: %s; set %s to the token that the cluster has printed, "+
 		"or %s to the path of a copy of ~/.config/gdask/token of the scheduler's user, or configure allow-unauthenticated: true for the cluster "+

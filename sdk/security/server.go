@@ -8,10 +8,14 @@ import (
 	"github.com/gdask/gdask/sdk/helper/peeruid"
 )
 
-// CheckServer returns an *OtherUserError if a server to which this side has connected is on this machine and not of this user or root.
-// Somebody else may have taken the port of a cluster that has ended, and could run code on workers that connect again. A
-// server with a certificate of the cluster is trusted. The server must have sent something already: before, the kernel
-// does not know whose it is. Servers on other machines are not checked: without TLS, the network is trusted.
+// CheckServer returns an *OtherUserError if c is connected to a local server that belongs
+// to neither the current user nor root. Another user could have taken over the port of a
+// stopped cluster in order to run code on workers that reconnect. A server with a cluster
+// certificate is trusted. Remote servers are not checked: without TLS, the network is
+// trusted.
+//
+// The server must already have sent data, because until then the kernel does not know who
+// owns the socket.
 func (a *Access) CheckServer(c net.Conn) error {
 	if a == nil || a.options.AllowUnauthenticated {
 		return nil
@@ -30,21 +34,21 @@ func (a *Access) CheckServer(c net.Conn) error {
 	return e
 }
 
-// isOnThisMachine reports whether both ends of a connection have an address of this machine.
+// isOnThisMachine reports whether both ends of a connection have local addresses.
 func isOnThisMachine(c net.Conn) bool {
 	local, err1 := netip.ParseAddrPort(c.LocalAddr().String())
 	remote, err2 := netip.ParseAddrPort(c.RemoteAddr().String())
 	return err1 == nil && err2 == nil && (remote.Addr().Unmap().IsLoopback() || local.Addr().Unmap().IsLoopback() || remote.Addr().Unmap() == local.Addr().Unmap())
 }
 
-// OtherUserError is the error of a client, worker or nanny whose server belongs to another user of this machine. Trying again does
-// not help.
+// OtherUserError is returned when a client, worker or nanny connects to a server that
+// belongs to another local user. Retrying does not help.
 type OtherUserError struct {
-	Server string // its address
-	UID    int    // of its user; -1 if the system does not tell
+	Server string // server address
+	UID    int    // owner of the server; -1 if unknown
 }
 
-// Error says what to do.
+// Error implements error.
 func (e *OtherUserError) Error() string {
 	user := "an unknown user"
 	if e.UID >= 0 {

@@ -12,15 +12,17 @@ import (
 	"time"
 )
 
-// temporaryLifetime is how long the certificates of Temporary are valid.
+// temporaryLifetime is the validity period of the certificates that Temporary generates.
 const temporaryLifetime = 30 * 24 * time.Hour
 
-// Temporary returns options with new certificates for a cluster that this process starts, and requires
-// encryption. The certificates are in the memory of the cluster's processes alone. They are valid for
-// 30 days: a cluster that runs longer needs certificates in files.
+// Temporary returns options that require encryption, with newly generated certificates
+// for a cluster started by this process. The certificates exist only in the memory of the
+// cluster's processes. They are valid for 30 days, so a cluster that runs longer needs
+// certificate files.
 //
-// Each role has a certificate of its own. That of clients cannot be used to be a scheduler or worker.
-// Nobody can make more certificates for the cluster, since the key of their authority is forgotten.
+// Each role has its own certificate, and the client certificate cannot be used to act as
+// a scheduler or worker. The CA's key is discarded, so no further certificates can be
+// issued.
 func Temporary() (Options, error) {
 	o := Options{RequireEncryption: true}
 	authority, err := newAuthority()
@@ -39,7 +41,7 @@ func Temporary() (Options, error) {
 	return o, err
 }
 
-// authority signs certificates.
+// authority is a certificate authority.
 type authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -60,7 +62,7 @@ func newAuthority() (*authority, error) {
 	return &authority{cert, key}, err
 }
 
-// sign makes a key and its certificate for a role.
+// sign generates a key and certificate for a role.
 func (a *authority) sign(role Role, usages []x509.ExtKeyUsage) (Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -77,7 +79,8 @@ func (a *authority) sign(role Role, usages []x509.ExtKeyUsage) (Certificate, err
 	return Certificate{Cert: encodePEM("CERTIFICATE", der), Key: encodePEM("PRIVATE KEY", private)}, err
 }
 
-// newTemplate returns a certificate that begins an hour ago, for machines whose clocks differ.
+// newTemplate returns a certificate template that is backdated by an hour to allow for
+// clock skew.
 func newTemplate(name string) *x509.Certificate {
 	now := time.Now()
 	serial, _ := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)) // never fails

@@ -7,23 +7,25 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// TLS has the configurations by which one part of a cluster connects and listens. Both sides of a
-// connection must show a certificate that the authorities of Options.CAFile have signed. Host
-// names are not checked, as in Dask, since clusters use IP addresses.
+// TLS holds the configurations that a cluster component uses to connect and listen. Both
+// sides of a connection must present a certificate signed by a CA in Options.CAFile. As
+// in Dask, host names are not verified, since clusters use IP addresses.
 //
-// The certificates are read again when their files change. Connections that exist keep theirs.
+// Certificates are reloaded when their files change. Existing connections are not
+// affected.
 type TLS struct {
-	// Client is for connections that the part opens.
+	// Client is used for outgoing connections.
 	Client *tls.Config
-	// Server is for connections that the part accepts; it requires a certificate of the peer. It gets the
-	// configuration of each connection from its GetConfigForClient, so changes of other fields have no effect.
+	// Server is used for incoming connections and requires a client certificate. Each
+	// connection is configured by GetConfigForClient, so changing other fields has no
+	// effect.
 	Server *tls.Config
 
-	missing error // why there are no configurations
+	missing error // why the configurations are unavailable
 }
 
-// Check returns nil when there are configurations, and else an error that says what to configure. It
-// may be called for a nil *TLS.
+// Check returns nil if the configurations are available, and otherwise an error that
+// explains what to set. It may be called on a nil *TLS.
 func (t *TLS) Check() error {
 	if t == nil {
 		return field.Errorf("TLS needs certificates, and there are none; give those of the cluster in %s and its neighbours, or have them made for a cluster on this machine: "+
@@ -32,8 +34,7 @@ func (t *TLS) Check() error {
 	return t.missing
 }
 
-// WithProtocols returns the same configurations for connections whose sides must agree on what they carry (ALPN),
-// as QUIC requires.
+// WithProtocols returns a copy of t that negotiates the given ALPN protocols, as QUIC requires.
 func (t *TLS) WithProtocols(names ...string) *TLS {
 	changed := *t
 	changed.Client, changed.Server = t.Client.Clone(), t.Server.Clone()
@@ -52,15 +53,16 @@ func (t *TLS) WithProtocols(names ...string) *TLS {
 	return &changed
 }
 
-// TLS returns the configurations of TLS for a role. It returns nil when the options have no
-// certificates. When only those of other roles are there, [TLS.Check] of the result says so.
+// TLS returns the TLS configurations for a role, or nil if the options contain no
+// certificates. If there are certificates only for other roles, [TLS.Check] reports that
+// on the result.
 func (o Options) TLS(role Role) (*TLS, error) {
 	base, err := o.baseConfig()
 	if err != nil {
 		return nil, err
 	}
 	if !o.HasCertificates() {
-		return nil, nil //nolint:nilnil // no certificates are no error
+		return nil, nil //nolint:nilnil // TLS is optional
 	}
 	own := o.certificateOf(role)
 	switch {
@@ -77,12 +79,12 @@ func (o Options) TLS(role Role) (*TLS, error) {
 	return &TLS{Client: c.clientConfig(), Server: c.serverConfig()}, nil
 }
 
-// baseConfig returns what the configurations of all roles have in common.
+// baseConfig returns the settings shared by all roles.
 func (o Options) baseConfig() (*tls.Config, error) {
 	c := &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		// Connections live long and send large messages. Small records at their beginning would only
-		// cost time, as tickets do that nobody uses.
+		// Connections are long-lived and carry large messages, so small initial records
+		// and unused session tickets would only add overhead.
 		DynamicRecordSizingDisabled: true, SessionTicketsDisabled: true,
 	}
 	var err error
@@ -118,7 +120,7 @@ func parseVersion(name field.Name, text string) (uint16, error) {
 
 func (c *certificates) clientConfig() *tls.Config {
 	config := c.base.Clone()
-	config.InsecureSkipVerify = true // only Go's own check, which wants host names; checkServer does the rest
+	config.InsecureSkipVerify = true // skips Go's check, which requires host names; checkServer verifies the chain
 	config.VerifyConnection = c.checkServer
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		latest := c.latest()
@@ -133,8 +135,8 @@ func (c *certificates) serverConfig() *tls.Config {
 	return config
 }
 
-// checkServer makes sure that the authorities have signed the certificate of a server, for the use by
-// servers.
+// checkServer verifies that the server's certificate is signed by a trusted CA and is
+// valid for server authentication.
 func (c *certificates) checkServer(s tls.ConnectionState) error {
 	options := x509.VerifyOptions{
 		Roots: c.latest().authorities, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},

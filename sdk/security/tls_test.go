@@ -46,7 +46,7 @@ func TestWrongOptionsAreExplained(t *testing.T) {
 
 func TestCertificatesThatOthersWouldRefuseAreFoundAtTheStart(t *testing.T) {
 	var old Options
-	synctest.Test(t, func(t *testing.T) { // where it is January 2000
+	synctest.Test(t, func(t *testing.T) { // the fake clock starts in January 2000
 		var err error
 		if old, err = Temporary(); err != nil {
 			t.Fatal(err)
@@ -123,13 +123,14 @@ func TestEachPartGetsItsOwnKeysAlone(t *testing.T) {
 	}
 }
 
-// files writes the certificates of a role to a directory, with the key in the file of the certificate.
+// files writes a role's certificates to a directory, with the key in the certificate file.
 func files(t *testing.T, dir string, o Options, role Role) Options {
 	t.Helper()
 	c := o.certificateOf(role)
 	var out Options
 	for name, text := range map[string]string{"ca.pem": o.CAFile, "own.pem": c.Cert + c.Key} {
-		// Renaming gives the file another identity, whatever the clock of the file system says.
+		// Renaming changes the file's identity regardless of the file system's timestamp
+		// resolution.
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -143,7 +144,7 @@ func files(t *testing.T, dir string, o Options, role Role) Options {
 	return out
 }
 
-// handshake returns the errors of both sides.
+// handshake performs a TLS handshake and returns each side's error.
 func handshake(client, server *TLS) (clientError, serverError error) {
 	near, far := net.Pipe()
 	defer near.Close()

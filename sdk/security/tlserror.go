@@ -11,12 +11,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// ExplainTLS returns an error that says what to do about err, the error of a TLS handshake or of the first
-// read after it. Another attempt would fail for the same reason. It returns nil for other errors, such as
-// those of the network.
+// ExplainTLS wraps an error from a TLS handshake, or from the first read after it, with
+// advice on fixing it. Such errors are permanent, so retrying does not help. It returns
+// nil for any other error, such as a network failure.
 //
-// The first read counts because a server of TLS 1.3 checks the client's certificate only when the handshake
-// has ended for the client.
+// The first read matters because a TLS 1.3 server verifies the client's certificate only
+// after the client has completed its side of the handshake.
 func ExplainTLS(err error) error {
 	var authority x509.UnknownAuthorityError
 	var invalid x509.CertificateInvalidError
@@ -42,10 +42,10 @@ func ExplainTLS(err error) error {
 	return fmt.Errorf("%w: %w", problem, err)
 }
 
-// explainAlert explains why the other side has ended a handshake; nil for other errors.
+// explainAlert explains a TLS alert sent by the peer. It returns nil for other errors.
 func explainAlert(err error) error {
 	remote, ok := errors.AsType[*net.OpError](err)
-	if !ok || remote.Op != "remote error" { // which is what package tls calls alerts
+	if !ok || remote.Op != "remote error" { // package tls reports alerts this way
 		return nil
 	}
 	switch strings.TrimPrefix(remote.Err.Error(), "tls: ") {

@@ -14,17 +14,16 @@ import (
 	"github.com/gdask/gdask/sdk/helper/secrets"
 )
 
-// Environment variables of clients and workers, which count when the options name no token.
+// Environment variables that clients and workers use if the options do not specify a token.
 const (
 	TokenEnv     = "GDASK_TOKEN"
-	TokenFileEnv = "GDASK_TOKEN_FILE" //nolint:gosec // a path
+	TokenFileEnv = "GDASK_TOKEN_FILE" //nolint:gosec // not a credential
 )
 
-// minToken is the least number of characters of a token.
+// minToken is the minimum token length.
 const minToken = 20
 
-// WithEnvironment returns the options with the token of the environment, unless they name one
-// themselves.
+// WithEnvironment returns o with the token from the environment, unless o already specifies one.
 func (o Options) WithEnvironment(getenv func(name string) string) Options {
 	token := Options{Token: strings.TrimSpace(getenv(TokenEnv))}
 	if token.Token == "" {
@@ -33,12 +32,14 @@ func (o Options) WithEnvironment(getenv func(name string) string) Options {
 	return o.WithDefaults(token)
 }
 
-// certificateVariables are those of Dask's configuration, after GDASK_ or DASK_.
+// certificateVariables is the common part of Dask's TLS environment variables, following
+// GDASK_ or DASK_.
 const certificateVariables = "DISTRIBUTED__COMM__TLS__"
 
-// WithClientCertificate returns the options with the certificates that the environment gives to clients, by the same variables
-// as for Dask: DASK_DISTRIBUTED__COMM__TLS__CA_FILE, and CLIENT__CERT and CLIENT__KEY in place of CA_FILE. Options that have
-// certificates are returned as they are.
+// WithClientCertificate returns o with client certificates taken from the same
+// environment variables that Dask uses: DASK_DISTRIBUTED__COMM__TLS__CA_FILE, and the
+// corresponding variables ending in CLIENT__CERT and CLIENT__KEY. If o already has
+// certificates, it is returned unchanged.
 func (o Options) WithClientCertificate(getenv func(name string) string) Options {
 	if o.HasCertificates() {
 		return o
@@ -50,7 +51,7 @@ func (o Options) WithClientCertificate(getenv func(name string) string) Options 
 	return o
 }
 
-// Check returns an error for a token that others could guess.
+// Check returns an error if the token is short enough to be guessed.
 func (o Options) Check() error {
 	if n := len(o.Token); n > 0 && n < minToken {
 		return field.Errorf("%s has %d characters; give it %d random ones or more, as `openssl rand -hex 16` prints them", field.Name("Security.Token"), n, minToken)
@@ -58,7 +59,7 @@ func (o Options) Check() error {
 	return nil
 }
 
-// ReadToken returns the token by which a part of a cluster proves to others that it may use theirs.
+// ReadToken returns the token with which a cluster component authenticates to others.
 func (o Options) ReadToken() (string, error) {
 	if o.Token != "" {
 		return o.Token, o.Check()
@@ -71,7 +72,8 @@ func (o Options) ReadToken() (string, error) {
 	return text, err
 }
 
-// ReadOrCreateToken returns the token that a server asks for. It makes the file if there is none.
+// ReadOrCreateToken returns the token that a server requires, creating the token file if
+// it does not exist.
 func (o Options) ReadOrCreateToken() (string, error) {
 	if o.Token != "" {
 		return o.Token, o.Check()
@@ -88,14 +90,15 @@ func (o Options) ReadOrCreateToken() (string, error) {
 		return "", fmt.Errorf("make the token file: %w; set %s or the configuration key token", err, TokenEnv)
 	}
 	text, owner, err := readTokenFile(path)
-	if err == nil && owner > 0 && owner != os.Getuid() { // who has chosen the token then, and could run code as this user
+	if err == nil && owner > 0 && owner != os.Getuid() { // the owner chose the token and could run code as this user
 		return "", fmt.Errorf("the token file %s belongs to the user with the id %d, who could run code as this one, whose id is %d; "+
 			"run chown on it, or name another file by %s or the configuration key token-file", path, owner, os.Getuid(), TokenFileEnv)
 	}
 	return text, err
 }
 
-// TokenPath returns the path of the token file, which counts when Token is empty. ReadOrCreateToken makes the file.
+// TokenPath returns the path of the token file, which is used if Token is empty. The file
+// is created by ReadOrCreateToken.
 func (o Options) TokenPath() (string, error) {
 	if o.TokenFile != "" {
 		return o.TokenFile, nil
@@ -107,8 +110,8 @@ func (o Options) TokenPath() (string, error) {
 	return filepath.Join(dir, "gdask", "token"), nil
 }
 
-// readTokenFile returns the token in a file, and the id of the user that the file belongs to; -1 if that is
-// unknown.
+// readTokenFile returns the token in a file and the UID of the file's owner, or -1 if the
+// owner is unknown.
 func readTokenFile(path string) (text string, owner int, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -133,5 +136,5 @@ func readTokenFile(path string) (text string, owner int, err error) {
 	return text, process.OwnerUID(st), nil
 }
 
-// maxTokenFile is how many bytes of a token file count.
+// maxTokenFile is the maximum number of bytes read from a token file.
 const maxTokenFile = 4096

@@ -17,7 +17,7 @@ func TestTheTokenFileIsMadeOnceAndIsPrivate(t *testing.T) {
 	}
 	tokens := make([]string, 8)
 	var all sync.WaitGroup
-	for i := range tokens { // servers that start together
+	for i := range tokens { // servers starting concurrently
 		all.Go(func() {
 			var err error
 			if tokens[i], err = o.ReadOrCreateToken(); err != nil {
@@ -32,7 +32,7 @@ func TestTheTokenFileIsMadeOnceAndIsPrivate(t *testing.T) {
 	if entries, err := os.ReadDir(filepath.Dir(o.TokenFile)); err != nil || len(entries) != 1 {
 		t.Errorf("left behind: %v, %v", entries, err)
 	}
-	if os.Getuid() == 0 { // others cannot give files away
+	if os.Getuid() == 0 { // only root can change a file's owner
 		if err := os.Chown(o.TokenFile, 1234, 1234); err != nil {
 			t.Fatal(err)
 		}

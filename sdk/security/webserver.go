@@ -6,27 +6,27 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// WebServer has the certificates of a dashboard with HTTPS. Its fields take the path of a PEM file, or the
-// PEM text itself.
+// WebServer holds the certificates for serving a dashboard over HTTPS. Each field is
+// either the path of a PEM file or the PEM text itself.
 type WebServer struct {
-	Cert string // the server's certificate; "" is HTTP without encryption
-	Key  string // private key; "" when Cert has it, too
-	// CAFile has the certificates of the authorities that sign those of users. A user with such a certificate is
-	// authenticated; others may still read the pages.
+	Cert string // server certificate; empty for plain HTTP
+	Key  string // private key; empty if included in Cert
+	// CAFile holds the certificates of the CAs that sign user certificates. A user who
+	// presents one is authenticated; other users can still view the pages.
 	CAFile string
 }
 
-// webServerField is the name of a WebServer in errors, which is that of the option of a scheduler.
+// webServerField is the name of a WebServer in errors. It matches the scheduler option.
 const webServerField field.Name = "DashboardTLS"
 
-// TLS returns the configuration of the server, and nil when it has no certificate. New connections use
-// the certificates that the files have then.
+// TLS returns the server's TLS configuration, or nil if no certificate is set. The files
+// are reread for each new connection.
 func (w WebServer) TLS() (*tls.Config, error) {
 	if w.Cert == "" {
 		if w.Key != "" || w.CAFile != "" {
 			return nil, field.Errorf("%s is missing; set it, or remove %s and %s", webServerField+".Cert", webServerField+".Key", webServerField+".CAFile")
 		}
-		return nil, nil //nolint:nilnil // no certificate is no error
+		return nil, nil //nolint:nilnil // TLS is optional
 	}
 	first, err := w.read()
 	if err != nil {
@@ -37,7 +37,7 @@ func (w WebServer) TLS() (*tls.Config, error) {
 		if latest, err := w.read(); err == nil {
 			return latest, nil
 		}
-		return first, nil // somebody is exchanging the files
+		return first, nil // the files are being replaced
 	}
 	return config, nil
 }

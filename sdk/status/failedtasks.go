@@ -2,20 +2,20 @@ package status
 
 import "time"
 
-// FailedTasks are the latest tasks that have failed, newest first.
+// FailedTasks lists the most recent task failures, newest first.
 type FailedTasks struct {
 	Tasks []FailedTask `json:"failed_tasks"`
 }
 
-// FailedTask is a task that has failed. Its program may have ended since.
+// FailedTask describes a failed task. The program that submitted it may have exited since.
 type FailedTask struct {
 	Key             string    `json:"key"`
 	Time            time.Time `json:"time"`
-	Client          string    `json:"client"` // that has submitted it; "" if that is unknown
+	Client          string    `json:"client"` // submitting client; empty if unknown
 	ClientConnected bool      `json:"client_connected"`
-	Workers         []string  `json:"workers"` // where it failed, or that have died with it
+	Workers         []string  `json:"workers"` // workers on which it failed, or that died running it
 	Error           string    `json:"error"`
 	Traceback       string    `json:"traceback"`
-	Dependents      []string  `json:"dependents"` // the first tasks that failed because of this one
-	Forgotten       bool      `json:"forgotten"`  // the scheduler has no such task any more
+	Dependents      []string  `json:"dependents"` // first few tasks that failed because of this one
+	Forgotten       bool      `json:"forgotten"`  // the scheduler no longer knows the task
 }

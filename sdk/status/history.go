@@ -2,26 +2,26 @@ package status
 
 import "time"
 
-// History is what a scheduler remembers of the time since its start.
+// History is a scheduler's record of activity since it started.
 type History struct {
 	Since   time.Time     `json:"since"`
-	Kinds   []KindHistory `json:"kinds"`   // those with the most compute time first
-	Minutes []Minute      `json:"minutes"` // in which runs have ended, oldest first
+	Kinds   []KindHistory `json:"kinds"`   // task prefixes, by compute time, descending
+	Minutes []Minute      `json:"minutes"` // minutes in which runs completed, oldest first
 	Events  []Event       `json:"events"`  // oldest first
 }
 
-// Runs sums up runs of tasks that have ended.
+// Runs holds aggregate statistics for completed task runs.
 type Runs struct {
-	Count           int64   `json:"count"`  // with those that have failed
-	Failed          int64   `json:"failed"` // also attempts after which the task ran again
+	Count           int64   `json:"count"`  // includes failed runs
+	Failed          int64   `json:"failed"` // includes attempts that were retried
 	ComputeSeconds  float64 `json:"compute_seconds"`
 	LongestSeconds  float64 `json:"longest_seconds"`
-	TransferSeconds float64 `json:"transfer_seconds"` // in which their inputs came from other workers
-	DiskSeconds     float64 `json:"disk_seconds"`     // in which values were read from disk or written there
-	Bytes           int64   `json:"bytes"`            // of their results
+	TransferSeconds float64 `json:"transfer_seconds"` // time fetching inputs from other workers
+	DiskSeconds     float64 `json:"disk_seconds"`     // time spilling and unspilling values
+	Bytes           int64   `json:"bytes"`            // total result size
 }
 
-// Add adds other runs.
+// Add adds o to r.
 func (r *Runs) Add(o *Runs) {
 	r.Count += o.Count
 	r.Failed += o.Failed
@@ -32,87 +32,88 @@ func (r *Runs) Add(o *Runs) {
 	r.Bytes += o.Bytes
 }
 
-// MeanSeconds is the compute time of an average run.
+// MeanSeconds returns the mean compute time per run.
 func (r Runs) MeanSeconds() float64 { return r.ComputeSeconds / float64(max(r.Count, 1)) }
 
-// NamedRuns are the runs of one kind of task, or those on one worker.
+// NamedRuns holds the runs of one task prefix or one worker.
 type NamedRuns struct {
 	Name string `json:"name"`
 	Runs Runs   `json:"runs"`
 }
 
-// KindHistory has the runs of one kind of task.
+// KindHistory holds the runs of one task prefix.
 type KindHistory struct {
 	Name    string      `json:"name"`
 	Runs    Runs        `json:"runs"`
-	Workers []NamedRuns `json:"workers"` // by their names, also those that have left
+	Workers []NamedRuns `json:"workers"` // by worker name, including workers that have left
 }
 
-// Minute has the runs that have ended in one minute of the clock.
+// Minute holds the runs that completed in one wall-clock minute.
 type Minute struct {
 	Start time.Time   `json:"start"`
 	Kinds []NamedRuns `json:"kinds"`
 }
 
-// Event is something that happened to a worker, or a change that somebody has made.
+// Event is a worker lifecycle event or a change made to the cluster.
 type Event struct {
 	Time    time.Time `json:"time"`
 	Type    EventType `json:"type"`
-	Worker  string    `json:"worker"`  // its name; "" when the event is not about one worker
-	Address string    `json:"address"` // of that worker
-	By      string    `json:"by"`      // who has made the change; "" when nobody has
-	Text    string    `json:"text"`    // a sentence for people, without By
+	Worker  string    `json:"worker"`  // worker name; empty if not about a single worker
+	Address string    `json:"address"` // worker address
+	By      string    `json:"by"`      // who made the change, if anyone
+	Text    string    `json:"text"`    // human-readable description, excluding By
 }
 
-// EventType says what has happened.
+// EventType identifies the type of an Event.
 type EventType string
 
-// The types of events.
+// Event types.
 const (
 	WorkerJoined  EventType = "worker-joined"
 	WorkerLeft    EventType = "worker-left"
-	WorkerLost    EventType = "worker-lost" // its connection has ended, and it may come back
+	WorkerLost    EventType = "worker-lost" // the connection was lost; the worker may reconnect
 	WorkerDied    EventType = "worker-died"
 	WorkerPaused  EventType = "worker-paused"
 	WorkerResumed EventType = "worker-resumed"
-	ProgramDied   EventType = "program-died" // the process in which a worker ran the functions of a program
+	ProgramDied   EventType = "program-died" // a worker's program host died
 	Scaled        EventType = "scaled"
 	Retired       EventType = "retired"
 	Restarted     EventType = "restarted"
 	Cancelled     EventType = "cancelled"
 )
 
-// IsDeath reports whether a process has ended, or seems to, without being asked.
+// IsDeath reports whether t indicates that a process exited unexpectedly, or appears to have.
 func (t EventType) IsDeath() bool { return t == WorkerDied || t == WorkerLost || t == ProgramDied }
 
-// Errors are the failures of tasks since the start of the scheduler.
+// Errors holds the task failures since the scheduler started.
 type Errors struct {
-	Groups []ErrorGroup `json:"groups"` // the one with the latest failure first
+	Groups []ErrorGroup `json:"groups"` // most recent failure first
 }
 
-// ErrorGroup has the failures of one kind of task whose messages differ only in words with digits.
+// ErrorGroup holds the failures of one task prefix whose messages are identical except
+// for words that contain digits.
 type ErrorGroup struct {
 	Kind      string    `json:"kind"`
-	Count     int64     `json:"count"`   // of failed attempts
-	Retried   int64     `json:"retried"` // those of them after which the task ran again
+	Count     int64     `json:"count"`   // number of failed attempts
+	Retried   int64     `json:"retried"` // number of those that were retried
 	First     time.Time `json:"first"`
 	Last      time.Time `json:"last"`
-	Error     string    `json:"error"`     // the whole text of the latest failure
-	Traceback string    `json:"traceback"` // of the same
-	// Dependents are the first tasks that have failed because of that.
+	Error     string    `json:"error"`     // full message of the latest failure
+	Traceback string    `json:"traceback"` // traceback of the latest failure
+	// Dependents lists the first few tasks that failed as a result.
 	Dependents []string  `json:"dependents"`
 	Latest     []Attempt `json:"latest"` // up to 20, newest first
 }
 
-// Attempt is one failure of a task.
+// Attempt describes one failed run of a task.
 type Attempt struct {
 	Time    time.Time `json:"time"`
 	Key     string    `json:"key"`
-	Number  int       `json:"attempt"` // 1 for the first run of the task
-	Retried bool      `json:"retried"` // the task ran again
-	Client  string    `json:"client"`  // that has submitted it; "" if that is unknown
-	Program string    `json:"program"` // of that client, with its user and process; "" if it has not told them
-	Worker  string    `json:"worker"`  // its name; "" when the task has not run
-	Address string    `json:"address"` // of that worker
-	Message string    `json:"message"` // the first line of the error
+	Number  int       `json:"attempt"` // 1 for the task's first run
+	Retried bool      `json:"retried"` // the task was retried
+	Client  string    `json:"client"`  // submitting client; empty if unknown
+	Program string    `json:"program"` // client's program, user and process, if reported
+	Worker  string    `json:"worker"`  // worker name; empty if the task never ran
+	Address string    `json:"address"` // worker address
+	Message string    `json:"message"` // first line of the error
 }

@@ -9,24 +9,24 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// Pool is the state of workers that are alike and are scaled together.
+// Pool is the state of a group of identical workers that are scaled together.
 type Pool struct {
-	Name        string     `json:"name"` // "" for the only pool of a cluster
+	Name        string     `json:"name"` // empty for a cluster's only pool
 	Manager     string     `json:"manager"`
 	WorkerClass string     `json:"worker_class"`
-	Threads     int        `json:"threads"`            // of each worker
-	MemoryLimit int64      `json:"memory_limit_bytes"` // of each worker; 0 is no limit
-	Desired     int        `json:"desired"`            // how many workers there should be
+	Threads     int        `json:"threads"`            // per worker
+	MemoryLimit int64      `json:"memory_limit_bytes"` // per worker; 0 means no limit
+	Desired     int        `json:"desired"`            // target number of workers
 	Running     int        `json:"running"`
-	Reason      string     `json:"reason"`    // why these numbers differ
-	Adaptive    *Adaptive  `json:"adaptive"`  // null when the pool is scaled by hand
-	Decisions   []Decision `json:"decisions"` // the latest about the number of workers, oldest first
+	Reason      string     `json:"reason"`    // why Running differs from Desired
+	Adaptive    *Adaptive  `json:"adaptive"`  // null if the pool is scaled manually
+	Decisions   []Decision `json:"decisions"` // recent scaling decisions, oldest first
 }
 
-// Adaptive are the options of automatic scaling; see scaling.Adaptive.
+// Adaptive holds the adaptive scaling options. See scaling.Adaptive.
 type Adaptive struct {
 	Minimum        int     `json:"minimum"`
-	Maximum        int     `json:"maximum"` // 0 is no limit
+	Maximum        int     `json:"maximum"` // 0 means no limit
 	MinimumCores   int     `json:"minimum_cores"`
 	MaximumCores   int     `json:"maximum_cores"`
 	MinimumMemory  int64   `json:"minimum_memory_bytes"`
@@ -36,7 +36,7 @@ type Adaptive struct {
 	WaitCount      int     `json:"wait_count"`
 }
 
-// Decision is a change of the number of workers, or the reason for none.
+// Decision records a change in the number of workers, or the reason for not making one.
 type Decision struct {
 	Time   time.Time `json:"time"`
 	From   int       `json:"from"`
@@ -44,7 +44,7 @@ type Decision struct {
 	Reason string    `json:"reason"`
 }
 
-// NewPools describes pools to operators.
+// NewPools converts pools to their status representation.
 func NewPools(pools []scaling.Pool) []Pool {
 	all := make([]Pool, len(pools))
 	for i := range pools {
@@ -53,7 +53,7 @@ func NewPools(pools []scaling.Pool) []Pool {
 	return all
 }
 
-// NewPool describes a pool to operators.
+// NewPool converts a pool to its status representation.
 func NewPool(p scaling.Pool) Pool {
 	v := Pool{
 		Name: p.Name, Manager: p.Manager, WorkerClass: p.WorkerClass, Threads: p.Threads, MemoryLimit: p.MemoryLimit, Desired: p.Target,
@@ -80,7 +80,8 @@ func NewPool(p scaling.Pool) Pool {
 	return v
 }
 
-// gap says what the workers that do not run are doing, such as "2 queued (the partition is full), 1 starting".
+// gap summarizes the workers that are not running, such as "2 queued (the partition is
+// full), 1 starting".
 func gap(workers []scaling.Worker) string {
 	var parts []string
 	for _, state := range []scaling.State{scaling.Queued, scaling.Starting, scaling.Retiring, scaling.Closing} {
@@ -103,7 +104,7 @@ func gap(workers []scaling.Worker) string {
 	return strings.Join(parts, ", ")
 }
 
-// Scaling says how the number of a pool's workers is decided.
+// Scaling describes how the pool is scaled.
 func (p *Pool) Scaling() string {
 	switch {
 	case p.Adaptive == nil:

@@ -8,13 +8,13 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// WorkerPart returns the name of a worker that leads to its page.
+// WorkerPart returns a Part that links a worker's name to its page.
 func WorkerPart(name, address string) Part {
 	return Part{name, "info/worker/" + url.PathEscape(address) + ".html"}
 }
 
-// Problems returns what is wrong according to the other fields. They are among the Reasons, too, unless the scheduler is of a
-// release that has none.
+// Problems derives a list of problems from the other fields. They also appear in Reasons,
+// unless the scheduler predates that field.
 func (s *Cluster) Problems() (problems []Reason) {
 	if n := s.Tasks.Unfinished(); len(s.Workers) == 0 && n > 0 {
 		problems = append(problems, NewReason("no-workers", Problem, "%v cannot run, because there are no workers", units.Count(n, "task")).

@@ -5,39 +5,41 @@ import (
 	"strings"
 )
 
-// Reason is one thing that keeps the work from being faster, or that says where its time or memory goes.
+// Reason is a single finding: a bottleneck, or a note on where time or memory is going.
 type Reason struct {
-	// Code names the sort of reason for programs, such as "slow-worker". core/docs/dashboard.md lists them.
+	// Code is a machine-readable identifier such as "slow-worker". The codes are listed
+	// in core/docs/dashboard.md.
 	Code  string `json:"code"`
 	Level Level  `json:"level"`
-	Text  string `json:"text"` // a sentence with numbers
-	// Parts is the same sentence, split into plain text and links to pages of the dashboard.
+	Text  string `json:"text"` // human-readable sentence
+	// Parts is Text split into plain text and links to dashboard pages.
 	Parts  []Part `json:"parts"`
-	Advice string `json:"advice"` // what to do about it; "" if nothing
+	Advice string `json:"advice"` // suggested fix, if any
 }
 
-// Level says who has to act on a reason.
+// Level is the severity of a Reason.
 type Level string
 
-// The levels, the most urgent first.
+// Levels, from most to least severe.
 const (
-	Problem Level = "problem" // something is wrong with the cluster now
-	Slow    Level = "slow"    // the work could be faster, or parts of it fail
-	Note    Level = "note"    // nothing is wrong
+	Problem Level = "problem" // the cluster currently has a fault
+	Slow    Level = "slow"    // the work could be faster, or some of it is failing
+	Note    Level = "note"    // informational
 )
 
-// Part is a piece of a sentence.
+// Part is a fragment of a sentence, optionally with a link.
 type Part struct {
 	Text string `json:"text"`
-	Page string `json:"page"` // relative to the root of the dashboard; "" for plain text
+	Page string `json:"page"` // relative to the dashboard root; empty for plain text
 }
 
-// NewReason makes a sentence of a format in which each %v stands for a value. Those of the type [Part] keep their pages.
+// NewReason returns a Reason whose text is format with each %v replaced by the next
+// value. Values of type [Part] keep their links.
 func NewReason(code string, level Level, format string, values ...any) Reason {
 	return Reason{Code: code, Level: level}.And(format, values...)
 }
 
-// And returns the reason with more words at the end of its sentence.
+// And returns a copy of r with the formatted text appended.
 func (r Reason) And(format string, values ...any) Reason {
 	r.Parts = append([]Part(nil), r.Parts...)
 	for i, text := range strings.Split(format, "%v") {
@@ -65,7 +67,7 @@ func (r *Reason) add(p Part) {
 	}
 }
 
-// WithAdvice returns the reason with what to do about it.
+// WithAdvice returns a copy of r with the given advice.
 func (r Reason) WithAdvice(advice string) Reason {
 	r.Advice = advice
 	return r

@@ -2,18 +2,18 @@ package status
 
 import "time"
 
-// Exits are the unexpected ends of workers since the start of the scheduler.
+// Exits holds the unexpected worker exits since the scheduler started.
 type Exits struct {
 	Count  int    `json:"count"`
 	Latest []Exit `json:"latest"` // up to 100, newest first
 }
 
-// Exit is the unexpected end of a worker.
+// Exit describes an unexpected worker exit.
 type Exit struct {
-	Worker     string    `json:"worker"` // its name
+	Worker     string    `json:"worker"` // worker name
 	Address    string    `json:"address"`
 	Time       time.Time `json:"time"`
 	SecondsAgo float64   `json:"seconds_ago"`
 	Reason     string    `json:"reason"` // killed, out-of-memory, frozen, exited, host-lost, preempted, connection-lost or given-up
-	Cause      string    `json:"cause"`  // a sentence for people
+	Cause      string    `json:"cause"`  // human-readable description
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// maxAPIBody is the largest body of a request, in bytes.
+// maxAPIBody is the maximum size of a request body, in bytes.
 const maxAPIBody = 1 << 20
 
-// addAPIRoutes adds Dask's HTTP API. It is off by default. What changes something is only for those who are
-// authenticated.
+// addAPIRoutes registers Dask's HTTP API, which is disabled by default. Mutating
+// endpoints require authentication.
 func (d *Dashboard) addAPIRoutes(mux *pageMux) {
 	mux.HandleFunc("GET /api/v1", func(w http.ResponseWriter, _ *http.Request) {
 		write(w, http.StatusOK, plainText, []byte("API V1"))
@@ -32,8 +32,9 @@ func (d *Dashboard) addAPIRoutes(mux *pageMux) {
 	mux.HandleFunc("POST /api/v1/retire_workers", d.authenticated(d.retireWorkers))
 }
 
-// authenticated passes on requests with the cluster's token, and those that a process of this user on this machine has
-// sent. [httpserver.Protect] has refused those of foreign pages in this user's browser.
+// authenticated admits requests that carry the cluster token or come from a local process
+// of the same user. Cross-site requests from that user's browser have already been
+// rejected by [httpserver.Protect].
 func (d *Dashboard) authenticated(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
@@ -47,8 +48,8 @@ func (d *Dashboard) authenticated(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// isOwnUser reports whether the other end of the connection belongs to the user of the scheduler, or has a certificate
-// that it trusts. Whom a proxy speaks for is unknown.
+// isOwnUser reports whether the peer runs as the scheduler's user or presented a trusted
+// certificate. Proxied requests never qualify, because the original sender is unknown.
 func isOwnUser(r *http.Request) bool {
 	_, forwarded := httpserver.Forwarded(r)
 	c := httpserver.Conn(r)
@@ -63,7 +64,7 @@ func (d *Dashboard) workerList() message.OrderedMap {
 	return message.OrderedMap{{"num_workers", len(workers)}, {"workers", workers}}
 }
 
-// retireWorkers reads {"n": 2} or {"workers": [address, ...]}.
+// retireWorkers expects a body of {"n": 2} or {"workers": [address, ...]}.
 func (d *Dashboard) retireWorkers(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		N       int      `json:"n"`
@@ -78,8 +79,8 @@ func (d *Dashboard) retireWorkers(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	answer, err := d.requests.RetireWorkers(r.Context(), httpserver.Conn(r), body.N, body.Workers)
-	// The server's time limit for an answer may be over by now.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(pageTimeout)) // without it the answer is lost
+	// The server's write timeout may have expired by now.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(pageTimeout)) // or the response is lost
 	if err != nil {
 		writeJSON(w, http.StatusInternalServerError, message.OrderedMap{{"Error", err.Error()}})
 		return

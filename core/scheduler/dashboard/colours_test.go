@@ -17,7 +17,8 @@ func (m *matrix) times(v [3]float64) (r [3]float64) {
 	return r
 }
 
-// sights turn linear RGB into what people see, after Machado, Oliveira and Fernandes (2009).
+// sights simulate color vision deficiencies in linear RGB, following Machado, Oliveira
+// and Fernandes (2009).
 var sights = map[string]*matrix{
 	"normal":       {{1, 0, 0}, {0, 1, 0}, {0, 0, 1}},
 	"protanopia":   {{0.152286, 1.052583, -0.204868}, {0.114503, 0.786281, 0.099216}, {-0.003882, -0.048116, 1.051998}},
@@ -25,7 +26,8 @@ var sights = map[string]*matrix{
 	"tritanopia":   {{1.255528, -0.076749, -0.178779}, {-0.078411, 0.930809, 0.147602}, {0.004733, 0.691367, 0.303900}},
 }
 
-// oklab returns a colour in Björn Ottosson's space, where 0.02 is just noticeable.
+// oklab converts a color to Björn Ottosson's Oklab space, in which a distance of 0.02 is
+// just noticeable.
 func oklab(colour string, sight *matrix) (v [3]float64) {
 	for i := range v {
 		n, _ := strconv.ParseUint(colour[1+2*i:3+2*i], 16, 8)

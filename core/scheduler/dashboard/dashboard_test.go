@@ -24,7 +24,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// noRequests stands for a scheduler without workers, clients and tasks, whose cluster has asked for a worker.
+// noRequests fakes a scheduler with no workers, clients or tasks, whose cluster has
+// requested one worker.
 type noRequests struct{}
 
 func (noRequests) Pools() []scaling.Pool {
@@ -53,7 +54,7 @@ func (noRequests) RetireWorkers(context.Context, net.Conn, int, []string) (any, 
 	return nil, nil
 }
 
-// newDashboard returns a dashboard and its loop, which runs until the end of the test.
+// newDashboard returns a dashboard and its loop, which runs until the test finishes.
 func newDashboard(t *testing.T) (*Dashboard, *loop.Loop) {
 	t.Helper()
 	transports, err := comm.NewSet(comm.TCP())
@@ -75,7 +76,7 @@ func newDashboard(t *testing.T) (*Dashboard, *loop.Loop) {
 	return New(l, noRequests{}, Options{Address: func() string { return "tcp://127.0.0.1:8786" }}), l
 }
 
-// request returns the answer to a request that needs no connection.
+// request serves a request directly, without a connection, and returns the response.
 func request(t *testing.T, d *Dashboard, method, path string) *httptest.ResponseRecorder {
 	t.Helper()
 	w := httptest.NewRecorder()

@@ -10,13 +10,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// errorGroup is a group of equal failures on a page.
+// errorGroup is a group of identical failures, prepared for display.
 type errorGroup struct {
 	status.ErrorGroup
-	ClientLeft bool // the one that has submitted the latest
+	ClientLeft bool // the client of the latest failure has disconnected
 }
 
-// withClients is called on the loop.
+// withClients annotates each group with the state of its client. It must be called on the loop.
 func (d *Dashboard) withClients(groups []status.ErrorGroup) (all []errorGroup) {
 	for i := range groups {
 		all = append(all, errorGroup{groups[i], d.loop.Clients[groups[i].Latest[0].Client] == nil})
@@ -36,8 +36,8 @@ func (d *Dashboard) exceptionsPage(ctx context.Context, _ pageRequest) (page, er
 	return page{"exceptions", "Errors", data}, err
 }
 
-// failedTasks returns the latest tasks that have failed, and after them older ones that are still
-// known.
+// failedTasks returns the most recent task failures, followed by older erred tasks that
+// the scheduler still knows.
 func (d *Dashboard) failedTasks(ctx context.Context) (failed []state.FailedTask, err error) {
 	err = d.loop.Read(ctx, func() {
 		m := d.loop.Machine
@@ -67,7 +67,7 @@ func (d *Dashboard) failedTasksJSON(ctx context.Context, _ *http.Request) (any, 
 	return list, err
 }
 
-// newFailedTask describes a failed task without the secrets that its error may have.
+// newFailedTask converts f for display, redacting any secrets in its error.
 func newFailedTask(f *state.FailedTask) status.FailedTask {
 	return status.FailedTask{
 		Key: f.Key.String(), Time: f.At, Client: f.Client, ClientConnected: !f.ClientLeft, Workers: f.Workers(), Forgotten: !f.Known,

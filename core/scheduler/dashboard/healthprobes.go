@@ -9,12 +9,14 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// serveHealth answers as long as the process does.
+// serveHealth is the liveness probe. It succeeds as long as the process is responsive.
 func serveHealth(w http.ResponseWriter, _ *http.Request) {
 	write(w, http.StatusOK, plainText, []byte("ok"))
 }
 
-// serveReady says whether tasks would run now: the scheduler answers, and a worker takes tasks, or as many as ?workers= says.
+// serveReady is the readiness probe. It succeeds if the scheduler is responsive and at
+// least one worker is accepting tasks. The workers query parameter overrides the required
+// number.
 func (d *Dashboard) serveReady(w http.ResponseWriter, r *http.Request) {
 	wanted := 1
 	if text := r.URL.Query().Get("workers"); text != "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// ago returns the time so long ago, and the zero time for 0.
+// ago returns the current time minus last, or the zero time if last is 0.
 func ago(last time.Duration) time.Time {
 	if last <= 0 {
 		return time.Time{}
@@ -19,7 +19,7 @@ func ago(last time.Duration) time.Time {
 	return time.Now().Add(-last)
 }
 
-// History returns what has happened in the last time; with 0, since the start.
+// History returns the cluster's history for the period last, or since startup if last is 0.
 func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.History, error) {
 	h, since := &status.History{Since: d.options.Started}, ago(last)
 	if since.After(h.Since) {
@@ -33,7 +33,7 @@ func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.Hi
 	return h, err
 }
 
-// redactEvents removes secrets, which the last words of a worker may have.
+// redactEvents removes secrets, which can appear in a worker's final output.
 func redactEvents(events []status.Event) []status.Event {
 	for i := range events {
 		events[i].Text = secrets.RedactText(events[i].Text)
@@ -41,7 +41,8 @@ func redactEvents(events []status.Event) []status.Event {
 	return events
 }
 
-// Errors returns the groups of equal failures with one in the last time; with 0, all.
+// Errors returns the groups of identical failures that occurred within the period last,
+// or all groups if last is 0.
 func (d *Dashboard) Errors(ctx context.Context, last time.Duration) (*status.Errors, error) {
 	e := new(status.Errors)
 	err := d.loop.Read(ctx, func() { e.Groups = d.loop.Machine.History().Errors(ago(last)) })
@@ -60,7 +61,7 @@ func redactErrors(groups []status.ErrorGroup) []status.ErrorGroup {
 	return groups
 }
 
-// sinceLast serves what read returns about the time in the address, such as ?last=10m.
+// sinceLast serves the result of read for the period given in the query, such as ?last=10m.
 func sinceLast[T any](read func(context.Context, time.Duration) (T, error)) jsonMaker {
 	return func(ctx context.Context, r *http.Request) (any, error) {
 		text := r.URL.Query().Get("last")

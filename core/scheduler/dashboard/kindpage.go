@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// kindPage is the data of the page about one kind of task.
+// kindPage is the template data for a task prefix's detail page.
 type kindPage struct {
 	status.Prefix
 	States   []stateCount
@@ -27,7 +27,7 @@ type stateCount struct {
 
 type workerRuns struct {
 	status.NamedRuns
-	Address string // "" when it has left
+	Address string // empty if the worker has left
 }
 
 type minuteRuns struct {
@@ -35,7 +35,7 @@ type minuteRuns struct {
 	Runs  status.Runs
 }
 
-// maxMinuteRows is how many minutes the page about a kind has.
+// maxMinuteRows is the number of minutes shown on a task prefix's page.
 const maxMinuteRows = 60
 
 func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
@@ -47,7 +47,7 @@ func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
 	return page{"kind", "Tasks of " + r.name, data}, err
 }
 
-// readKind returns nil if there is no such kind.
+// readKind returns the page data for a task prefix, or nil if it is unknown.
 func (d *Dashboard) readKind(name string) *kindPage {
 	m := d.loop.Machine
 	tasks := taskStatsOf(m)

@@ -17,45 +17,50 @@ import (
 )
 
 const (
-	// idleInterval is the time between two snapshots while nothing happens. They still have the memory of workers, and their silence.
+	// idleInterval is the time between snapshots on an idle cluster. Worker memory and
+	// last-seen times still need refreshing.
 	idleInterval = 10 * time.Second
-	// aliveInterval is the longest time without a message. Empty ones tell a page that the scheduler answers.
+	// aliveInterval is the maximum time between messages. Empty messages show the page
+	// that the scheduler is responsive.
 	aliveInterval = 2 * time.Second
-	// maxLoopShare limits the time that snapshots take from scheduling, as with 100,000 kinds of tasks: one part in so many.
+	// maxLoopShare limits snapshots to 1/maxLoopShare of the loop's time, which matters
+	// with 100,000 task prefixes.
 	maxLoopShare = 25
-	// maxLivePages is how many pages may have a websocket. Others ask each second.
+	// maxLivePages is the maximum number of WebSocket connections. Additional pages poll
+	// once per second.
 	maxLivePages = 200
 )
 
-// live makes one snapshot a second for all open pages, and none while no page is open.
+// live builds one snapshot per second, shared by all open pages. It does nothing while no
+// page is open.
 //
-// Pages get them by websockets. Server-sent events would be simpler, but browsers open only six connections of HTTP/1.1 to one
-// server, so that the seventh tab would never load.
+// Snapshots are pushed over WebSockets. Server-sent events would be simpler, but browsers
+// allow only six HTTP/1.1 connections per server, so a seventh tab would never load.
 type live struct {
 	d *Dashboard
 
-	making  chan struct{} // has an element while somebody makes a snapshot; guards the fields below
+	making  chan struct{} // held while building a snapshot; guards the fields below
 	current *sharedSnapshot
-	checked int64 // Unix second in which current was found to be up to date
+	checked int64 // Unix time at which current was last known to be fresh
 
 	mu      sync.Mutex
 	pages   int
-	ctx     context.Context // ends when the dashboard closes
+	ctx     context.Context // cancelled when the dashboard closes
 	cancel  context.CancelFunc
 	serving sync.WaitGroup
 }
 
-// sharedSnapshot does not change.
+// sharedSnapshot is an encoded snapshot. It is immutable.
 type sharedSnapshot struct {
 	text    []byte // JSON
 	reasons []status.Reason
 	made    time.Time
-	pause   time.Duration // until the next one, at least
-	runs    uint64        // number of all so far
+	pause   time.Duration // minimum time until the next snapshot
+	runs    uint64        // total number of runs so far
 	version version
 }
 
-// version differs between two moments if something has happened.
+// version is compared between snapshots to detect activity.
 type version struct {
 	transitions, changes uint64
 	clients              int
@@ -68,7 +73,7 @@ func newLive(d *Dashboard) *live {
 	return l
 }
 
-// latest returns the snapshot of this second.
+// latest returns the snapshot for the current second.
 func (l *live) latest(ctx context.Context) (*sharedSnapshot, error) {
 	select {
 	case l.making <- struct{}{}:
@@ -94,7 +99,7 @@ func (l *live) latest(ctx context.Context) (*sharedSnapshot, error) {
 }
 
 func (l *live) version(ctx context.Context, now time.Time) (v version, err error) {
-	const afterWork = 5 * time.Second // until rates have fallen to 0, and the reasons say that the work has ended
+	const afterWork = 5 * time.Second // time for rates to drop to 0 and the diagnosis to catch up
 	err = l.d.loop.Read(ctx, func() {
 		m := l.d.loop.Machine
 		v = version{m.Transitions(), m.History().Changes(), len(l.d.loop.Clients), now.Sub(m.History().LastWork()) < afterWork}
@@ -118,10 +123,10 @@ func (l *live) renew(ctx context.Context, v version, now time.Time) error {
 	return err
 }
 
-// livePage is the data of a page that its script draws.
+// livePage is the template data for a page rendered in the browser.
 type livePage struct {
-	View     string      // a name in ui/src/views.tsx
-	Snapshot template.JS // the first one, so that the page is there at once; "" when the scheduler does not answer
+	View     string      // view name in ui/src/views.tsx
+	Snapshot template.JS // initial snapshot, for instant rendering; empty if the scheduler is unresponsive
 	Reasons  []status.Reason
 }
 
@@ -135,7 +140,7 @@ func (l *live) page(view, title string) pageMaker {
 	}
 }
 
-// serve pushes snapshots to one page until that or the dashboard closes.
+// serve pushes snapshots to a page until either the page or the dashboard closes.
 func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	if !l.addPage() {
 		http.Error(w, "too many pages are open, or the scheduler closes; ask for json/snapshot.json", http.StatusServiceUnavailable)
@@ -143,16 +148,16 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	defer l.removePage()
 	conn, buffered, _, err := ws.UpgradeHTTP(r, w)
-	if err != nil { // it has been answered
+	if err != nil { // UpgradeHTTP has already responded
 		if conn != nil {
 			_ = conn.Close()
 		}
 		return
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context())) // the server no longer watches the connection
+	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context())) // the connection is hijacked
 	defer cancel()
-	defer context.AfterFunc(l.ctx, cancel)()            //nolint:contextcheck // it ends with the dashboard, too
-	context.AfterFunc(ctx, func() { _ = conn.Close() }) // ends reads and writes
+	defer context.AfterFunc(l.ctx, cancel)()            //nolint:contextcheck // also stop with the dashboard
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // unblocks reads and writes
 	l.serving.Go(func() {
 		defer cancel()
 		awaitClose(buffered)
@@ -160,7 +165,7 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	l.push(ctx, conn)
 }
 
-// awaitClose reads until the browser closes the websocket. Pages send nothing else.
+// awaitClose reads until the browser closes the WebSocket. Pages never send anything else.
 func awaitClose(r io.Reader) {
 	for {
 		h, err := ws.ReadHeader(r)
@@ -215,7 +220,8 @@ func (l *live) removePage() {
 	l.serving.Done()
 }
 
-// close ends all websockets, which the HTTP server no longer knows.
+// close closes all WebSockets. They are hijacked connections, so the HTTP server does not
+// track them.
 func (l *live) close() {
 	l.mu.Lock()
 	l.cancel()

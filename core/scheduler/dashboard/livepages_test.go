@@ -15,7 +15,7 @@ func TestAllPagesShareOneSnapshotASecondAndFewerWhileNothingHappens(t *testing.T
 			snapshots := map[*sharedSnapshot]bool{}
 			for range seconds {
 				<-time.After(time.Second)
-				for range 10 { // pages
+				for range 10 { // simulate 10 open pages
 					each()
 					s, err := d.live.latest(t.Context())
 					if err != nil {

@@ -24,15 +24,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// metricsHandler serves /metrics. Several schedulers can run in one process, so each
-// has a registry of its own.
+// metricsHandler serves /metrics. Each scheduler has its own registry, since several can
+// run in one process.
 func (d *Dashboard) metricsHandler() http.Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(newCollector(d), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry, Timeout: pageTimeout})
 }
 
-// metrics lists the metrics of the scheduler. Those that Dask has too have its names.
+// metrics lists the scheduler's metrics. Metrics that also exist in Dask use the same names.
 var metrics = []struct {
 	name, help string
 	labels     []string
@@ -77,7 +77,7 @@ var metrics = []struct {
 	{"dask_semaphore_average_pending_lease_time_s", "Moving average of the time that callers waited on the scheduler, per semaphore.", []string{"name"}},
 }
 
-// collector reads the state once for each request and makes all metrics of it.
+// collector derives all metrics from a single read of the scheduler state per scrape.
 type collector struct {
 	d            *Dashboard
 	descriptions map[string]*prometheus.Desc
@@ -91,7 +91,8 @@ func newCollector(d *Dashboard) *collector {
 	return c
 }
 
-// Describe implements prometheus.Collector. It describes nothing, since workers may come with metrics of their own.
+// Describe implements prometheus.Collector. It sends no descriptors, because workers can
+// add custom metrics at any time.
 func (c *collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -113,20 +114,20 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	e.ofWorkers(s.heartbeats)
 }
 
-// metricsSnapshot is what the metrics need of the scheduler's state.
+// metricsSnapshot holds the scheduler state that the metrics are derived from.
 type metricsSnapshot struct {
 	load       loop.Load
 	clients    int
-	desired    int            // number of workers
-	workers    map[string]int // by Dask's states of workers
+	desired    int            // desired number of workers
+	workers    map[string]int // worker count by Dask worker state
 	totals     loop.Totals
-	exits      map[string]int64 // unexpected ends of workers by reason
+	exits      map[string]int64 // unexpected worker exits by reason
 	tasks      *taskStats
-	cluster    *status.Cluster // without kinds of tasks
+	cluster    *status.Cluster // excludes task prefixes
 	runs       map[string]status.Runs
 	stealing   state.StealingStats
 	semaphores []coord.SemaphoreStats
-	heartbeats map[string]wire.Metrics // the last one of each worker, by its name
+	heartbeats map[string]wire.Metrics // latest heartbeat by worker name
 }
 
 func (s *metricsSnapshot) read(d *Dashboard) {
@@ -156,14 +157,14 @@ func countWorkers(l *loop.Loop) map[string]int {
 		}
 	}
 	idle, saturated := l.Machine.Idle(), l.Machine.Saturated()
-	// A worker with many very short tasks is both. It counts as idle.
+	// A worker with many very short tasks can be both idle and saturated. Count it as idle.
 	saturated = slices.DeleteFunc(saturated, func(address string) bool { return slices.Contains(idle, address) })
 	n["idle"], n["saturated"] = len(idle), len(saturated)
 	n["partially_saturated"] -= len(idle) + len(saturated)
 	return n
 }
 
-// emitter writes metrics.
+// emitter sends metrics to a Prometheus collection channel.
 type emitter struct {
 	out          chan<- prometheus.Metric
 	descriptions map[string]*prometheus.Desc
@@ -225,7 +226,7 @@ func (e emitter) peers(s *metricsSnapshot) {
 	e.counter("dask_scheduler_client_connections_removed_total", float64(s.totals.ClientsRemoved))
 	e.counter("dask_scheduler_workers_added_total", float64(s.totals.WorkersAdded))
 	e.counter("dask_scheduler_workers_removed_total", float64(s.totals.WorkersRemoved))
-	for _, reason := range failure.Kinds() { // also 0, so that the first one is an increase
+	for _, reason := range failure.Kinds() { // emit zeros so that the first exit shows as an increase
 		e.counter("gdask_scheduler_worker_exits_total", float64(s.exits[reason]), reason)
 	}
 }
@@ -250,7 +251,7 @@ func (e emitter) tasks(s *taskStats) {
 
 func (e emitter) stealing(s *state.StealingStats) {
 	for level := range s.Requests {
-		// Python writes 1.0 for the number 1.
+		// Match Python, which formats 1 as "1.0".
 		label := strconv.FormatFloat(state.StealMultiplier(level), 'f', -1, 64)
 		if !strings.Contains(label, ".") {
 			label += ".0"
@@ -260,7 +261,7 @@ func (e emitter) stealing(s *state.StealingStats) {
 	}
 }
 
-// ofWorkers writes the metrics that worker classes and programs have of their own.
+// ofWorkers emits the custom metrics of worker classes and programs.
 func (e emitter) ofWorkers(heartbeats map[string]wire.Metrics) {
 	byWorker := make(map[string][]usermetrics.Metric, len(heartbeats))
 	for name, m := range heartbeats {
@@ -271,7 +272,7 @@ func (e emitter) ofWorkers(heartbeats map[string]wire.Metrics) {
 		if m.IsCounter() {
 			kind = prometheus.CounterValue
 		}
-		e.out <- prometheus.MustNewConstMetric(prometheus.NewDesc(m.Name, m.Help, nil, m.Labels), kind, m.Value) // they were checked
+		e.out <- prometheus.MustNewConstMetric(prometheus.NewDesc(m.Name, m.Help, nil, m.Labels), kind, m.Value) // already validated
 	}
 }
 
@@ -279,7 +280,7 @@ func (e emitter) semaphores(all []coord.SemaphoreStats) {
 	last := ""
 	for _, s := range all {
 		name := strings.ToValidUTF8(s.Name, "?")
-		if name == last { // the names 1 and "1" are written alike, and Prometheus refuses duplicates
+		if name == last { // 1 and "1" format identically, and Prometheus rejects duplicates
 			continue
 		}
 		last = name

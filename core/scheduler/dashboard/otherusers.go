@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/httpserver"
 )
 
-// refusal tells other users of this machine what to do.
+// refusal is the response sent to other users on this machine.
 const refusal = `These pages are for the user who runs this cluster, and for root, since they show what tasks log and what their errors say.
 
 Are you that user? Then something with an account of its own has asked for you, such as a proxy, or gdask runs in a user
@@ -18,7 +18,8 @@ Programs can send the token of the cluster instead, in the header "Authorization
 /health, /ready and /metrics are for everybody.
 `
 
-// withoutOtherUsers refuses requests of other users of this machine, except for what monitoring needs.
+// withoutOtherUsers rejects requests from other local users, except those for the
+// monitoring endpoints.
 func (d *Dashboard) withoutOtherUsers(pages http.Handler) http.Handler {
 	if d.options.OtherUsers {
 		return pages

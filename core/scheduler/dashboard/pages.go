@@ -17,30 +17,30 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// maxRows is the number of keys or failures in one list of a page.
+// maxRows is the maximum number of keys or failures in a list on a page.
 const maxRows = 500
 
-// page is a template of the folder web, with the heading and the data for it.
+// page names a template in the web directory, along with its title and data.
 type page struct {
 	template string
 	title    string
 	data     any
 }
 
-// pageRequest is what the address of a page says.
+// pageRequest holds the parameters parsed from a page's URL.
 type pageRequest struct {
-	name  string // of the worker, task or the like; "" for pages about all
+	name  string // worker, task or similar; empty for overview pages
 	query url.Values
 }
 
 type pageMaker func(ctx context.Context, r pageRequest) (page, error)
 
-// notFoundError says which worker or task does not exist.
+// notFoundError reports that a worker or task does not exist.
 type notFoundError struct{ text string }
 
 func (e *notFoundError) Error() string { return e.text }
 
-// redirectError leads to another page, whose address is relative to the root of all.
+// redirectError redirects to another page, given relative to the dashboard root.
 type redirectError struct{ page string }
 
 func (e *redirectError) Error() string { return "see " + e.page }
@@ -57,7 +57,7 @@ func parseTemplates() (*template.Template, error) {
 		"time":     timeElement,
 		"ago":      func(seconds float64) string { return units.FormatDuration(time.Duration(seconds * 1e9)) },
 		"unixTime": func(seconds float64) template.HTML { return timeElement(time.Unix(0, int64(seconds*1e9))) },
-		"public":   secrets.RedactText, // of logs and errors, which may have anything in them
+		"public":   secrets.RedactText, // logs and errors may contain secrets
 		"bad":      func(level string) bool { return level == "WARNING" || level == "ERROR" },
 		"tasksLink": func(kind, in, worker string) string {
 			return diagnosis.TasksPage(state.TaskFilter{Prefix: kind, State: in, Worker: worker})
@@ -68,7 +68,7 @@ func parseTemplates() (*template.Template, error) {
 	}).ParseFS(web, "web/*.html")
 }
 
-// htmlPage serves what makePage returns as HTML.
+// htmlPage returns a handler that renders the result of makePage as HTML.
 func (d *Dashboard) htmlPage(makePage pageMaker) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
@@ -101,11 +101,12 @@ func (d *Dashboard) htmlPage(makePage pageMaker) http.HandlerFunc {
 	}
 }
 
-// frame is what surrounds each page.
+// frame is the template data for the layout shared by all pages.
 type frame struct {
-	// Root leads from the page to the root of all. Links are relative to that, since proxies may serve the pages below another path.
+	// Root is the relative path from the page to the dashboard root. Links are relative
+	// to it, because a proxy may serve the dashboard under a different path.
 	Root        string
-	Path, Self  string // of the page, without and with its query
+	Path, Self  string // page path, without and with the query
 	Title       string
 	Links       []status.Part
 	Body        template.HTML
@@ -130,7 +131,7 @@ func (d *Dashboard) renderIn(f *frame, p page) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.Title, f.TitleHidden, f.Body = p.title, f.Path == "status", template.HTML(body) //nolint:gosec // a template has escaped it
+	f.Title, f.TitleHidden, f.Body = p.title, f.Path == "status", template.HTML(body) //nolint:gosec // escaped by the template
 	return d.render("frame", f)
 }
 

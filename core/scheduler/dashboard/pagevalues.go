@@ -8,13 +8,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// fact is a row of a table with a name and a value.
+// fact is a name-value row in a table.
 type fact struct {
 	Name  string
 	Value any
 }
 
-// firstKeys returns the beginning of a list of keys as texts.
+// firstKeys returns up to maxRows keys as strings.
 func firstKeys(keys []wire.Key) []string {
 	texts := make([]string, min(len(keys), maxRows))
 	for i := range texts {
@@ -23,13 +23,14 @@ func firstKeys(keys []wire.Key) []string {
 	return texts
 }
 
-// timeElement writes a time in UTC. The script of the pages puts it into the reader's zone.
+// timeElement renders t as a <time> element in UTC. The page's script converts it to the
+// local time zone.
 func timeElement(t time.Time) template.HTML {
 	t = t.UTC()
-	return template.HTML(fmt.Sprintf(`<time datetime="%s">%s</time>`, t.Format("2006-01-02T15:04:05.000Z"), t.Format("2006-01-02 15:04:05 UTC"))) //nolint:gosec // numbers alone
+	return template.HTML(fmt.Sprintf(`<time datetime="%s">%s</time>`, t.Format("2006-01-02T15:04:05.000Z"), t.Format("2006-01-02 15:04:05 UTC"))) //nolint:gosec // contains no user input
 }
 
-// formatSeconds writes a duration with up to three decimals, such as "282.541ms".
+// formatSeconds formats a duration with up to three decimal places, such as "282.541ms".
 func formatSeconds(seconds float64) string {
 	d, unit := time.Duration(seconds*float64(time.Second)), time.Microsecond
 	for unit < time.Second && d >= 1000*unit {
@@ -40,7 +41,7 @@ func formatSeconds(seconds float64) string {
 
 func formatPriority(p [3]float64) string {
 	if p[0] == 0 {
-		p[0] = 0 // -0 would be shown as "-0"
+		p[0] = 0 // normalize negative zero
 	}
 	return fmt.Sprintf("%g, %g, %g", p[0], p[1], p[2])
 }

@@ -12,15 +12,16 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// pluginPage is the data of the page of a scheduler plugin or a worker class.
+// pluginPage is the template data for the page of a scheduler plugin or worker class.
 type pluginPage struct {
 	Name    string
-	Workers choice // without options for a scheduler plugin
+	Workers choice // empty for a scheduler plugin
 	HTML    template.HTML
 	Error   error
 }
 
-// classWithPage returns the class of a worker if that has a page, and else "".
+// classWithPage returns the name of w's worker class if the class provides a page, or ""
+// otherwise.
 func classWithPage(w *loop.Worker) string {
 	if _, has := w.Registration.Extra.Field(wire.WorkerPage); !has {
 		return ""
@@ -29,7 +30,8 @@ func classWithPage(w *loop.Worker) string {
 	return name
 }
 
-// pluginsWithPages returns their names, for the header of each page. That does without worker classes when the scheduler does not answer.
+// pluginsWithPages returns the names of the plugins to link in the page header. Worker
+// classes are omitted if the scheduler is unresponsive.
 func (d *Dashboard) pluginsWithPages(ctx context.Context) []string {
 	names := slices.Collect(maps.Keys(d.loop.SchedulerPlugins.Pagers()))
 	_ = d.loop.Read(ctx, func() {
@@ -55,11 +57,12 @@ func (d *Dashboard) pluginPage(ctx context.Context, r pageRequest) (page, error)
 		}
 		html, data.Error = d.requests.WorkerPage(ctx, address)
 	}
-	data.HTML = template.HTML(html) //nolint:gosec // plugins run code in the cluster anyway, and the page's policy forbids its scripts
+	data.HTML = template.HTML(html) //nolint:gosec // plugins can run code anyway, and the CSP blocks their scripts
 	return page{"plugin", r.name, data}, nil
 }
 
-// chooseWorker lists the workers of a class, and returns the wanted one or else the first.
+// chooseWorker lists the workers of a class in data and returns the address of the wanted
+// one, defaulting to the first.
 func (d *Dashboard) chooseWorker(ctx context.Context, data *pluginPage, wanted string) (address string, err error) {
 	err = d.loop.Read(ctx, func() {
 		for _, w := range workersByName(d.loop) {

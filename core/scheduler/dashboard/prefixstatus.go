@@ -9,11 +9,12 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// rateSteps is over how many of the last seconds the speed of a kind of task is measured.
+// rateSteps is the window, in seconds, over which the throughput of a task prefix is measured.
 const rateSteps = 30
 
-// prefixStatuses describes up to limit kinds of tasks: those with unfinished tasks first, then those that took the most time in the
-// steps, then those with the most tasks.
+// prefixStatuses returns the status of up to limit task prefixes. Prefixes with
+// unfinished tasks come first; ties are broken by compute time during steps, then by
+// number of tasks.
 func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, threads, limit int) []status.Prefix {
 	_, seconds := history.ComputeByKind(steps)
 	all := 0.0
@@ -37,7 +38,8 @@ func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, th
 	return prefixes
 }
 
-// secondsLeft assumes that a kind keeps the threads that it has had in the steps, or gets all if it has had none.
+// secondsLeft estimates the remaining time for a task prefix. It assumes the prefix keeps
+// the threads it used during steps, or gets all threads if it used none.
 func secondsLeft(p *status.Prefix, steps []history.Step, threads int) *float64 {
 	n := p.Tasks.Unfinished() - p.Tasks["no-worker"]
 	if n == 0 || p.Runs.Count == p.Runs.Failed || threads == 0 {

@@ -12,39 +12,39 @@ import (
 )
 
 const (
-	maxProfileDepth = 100  // calls inside of each other that are drawn
-	minProfileShare = 1000 // functions with less than one part in so many of all samples are not drawn
+	maxProfileDepth = 100  // maximum call depth drawn
+	minProfileShare = 1000 // functions with less than 1/minProfileShare of the samples are not drawn
 	maxFunctionRows = 40
 )
 
-// profilePage is the data of the page about where tasks spend their time.
+// profilePage is the template data for the profile page.
 type profilePage struct {
 	Choices []choice
 	profileParts
 }
 
-// profileParts are what shows a profile, also in the performance report.
+// profileParts is the rendered form of a profile, shared with the performance report.
 type profileParts struct {
 	Samples   int64
-	Empty     string // what to say when there are none
+	Empty     string // message shown if there are no samples
 	Calls     []profiledCall
-	Functions []functionRow // those that took the most time themselves first
+	Functions []functionRow // sorted by self time, descending
 }
 
-// profiledCall is a function in the drawing of a profile, with those that it has called.
+// profiledCall is a node in the flame graph: a function and its callees.
 type profiledCall struct {
 	Name, Place string
-	Style       template.CSS // its width and colour
-	Share       string       // of all samples
+	Style       template.CSS // width and color
+	Share       string       // percentage of all samples
 	Calls       []profiledCall
 }
 
-// functionRow is a function in the table of a profile.
+// functionRow is a row in the profile's function table.
 type functionRow struct{ Name, Place, OwnShare, TotalShare string }
 
 func share(n, all int64) string { return fmt.Sprintf("%.1f %%", 100*float64(n)/float64(max(all, 1))) }
 
-// choice is a list in a form.
+// choice is a drop-down list in a form.
 type choice struct {
 	Name, Label string
 	Options     []option
@@ -59,10 +59,10 @@ func (c *choice) add(value, text, selected string) {
 	c.Options = append(c.Options, option{value, text, value == selected})
 }
 
-// schedulerChoice is what the list of workers has for the scheduler.
+// schedulerChoice is the value that selects the scheduler in the worker drop-down.
 const schedulerChoice = "scheduler"
 
-// profilePage shows where tasks spend their time. Its address says which ones are meant.
+// profilePage shows where tasks spend their time, filtered by the query parameters.
 func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error) {
 	worker, key, last := r.query.Get("worker"), r.query.Get("key"), r.query.Get("last")
 	q := ProfileQuery{Worker: worker, Prefix: key}
@@ -115,27 +115,28 @@ func newProfileParts(t *profile.Tree, empty string) profileParts {
 	return p
 }
 
-// profiledCalls returns what a function has called, for a drawing in which all samples together have the full width.
+// profiledCalls returns the flame graph nodes for the callees of t. The full width of the
+// graph corresponds to all samples.
 func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall) {
 	if depth == maxProfileDepth {
 		return nil
 	}
 	for _, c := range t.Callees() {
 		if c.Count()*minProfileShare < all || c.Count() == 0 {
-			break // the others have even less
+			break // the remaining callees have even fewer samples
 		}
 		name, file, _ := c.Describe()
 		place := placeOf(file)
 		width := 100 * float64(c.Count()) / float64(t.Count())
 		calls = append(calls, profiledCall{
 			Name: name, Place: place, Share: share(c.Count(), all), Calls: profiledCalls(c, all, depth+1),
-			Style: template.CSS(fmt.Sprintf("width:%.3f%%;--hue:%d", width, crc32.ChecksumIEEE([]byte(place))%360)), //nolint:gosec // numbers alone
+			Style: template.CSS(fmt.Sprintf("width:%.3f%%;--hue:%d", width, crc32.ChecksumIEEE([]byte(place))%360)), //nolint:gosec // numbers only
 		})
 	}
 	return calls
 }
 
-// placeOf returns a file with its folder.
+// placeOf shortens a path to the file name and its parent directory.
 func placeOf(file string) string {
 	if file == "" {
 		return ""

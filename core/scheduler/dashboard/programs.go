@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// programsPage is the data of the page about who uses the cluster.
+// programsPage is the template data for the page that lists clients and programs.
 type programsPage struct {
 	Clients  []state.ClientInfo
 	Programs []delivery.Info
@@ -25,18 +25,19 @@ func (d *Dashboard) programsPage(ctx context.Context, _ pageRequest) (p page, er
 	return page{"programs", "Programs", data}, err
 }
 
-// clients returns those that are processes, and not queues or the like. It is called on the loop.
+// clients returns the real client processes, excluding pseudo-clients such as queues. It
+// must be called on the loop.
 func (d *Dashboard) clients() []state.ClientInfo {
 	return slices.DeleteFunc(d.loop.Machine.Clients(), func(c state.ClientInfo) bool { return d.loop.Clients[c.ID] == nil })
 }
 
-// programsJSON returns the list of programs for tools.
+// programsJSON serves the list of programs as JSON.
 func (d *Dashboard) programsJSON(ctx context.Context, _ *http.Request) (any, error) {
 	list, err := d.requests.Programs(ctx)
 	return delivery.InfoList{Programs: append([]delivery.Info{}, list...)}, err
 }
 
-// removeProgram reads {"program": ID or name} and returns what it has removed.
+// removeProgram expects a body of {"program": ID or name} and responds with the removed program.
 func (d *Dashboard) removeProgram(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Program string `json:"program"`

@@ -15,12 +15,13 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// toWorkers makes the connections to dashboards of workers.
+// toWorkers is the transport for requests to worker dashboards.
 var toWorkers = &http.Transport{
 	DialContext: (&net.Dialer{Timeout: pageTimeout}).DialContext, ResponseHeaderTimeout: 2 * pageTimeout, DisableKeepAlives: true,
 }
 
-// workerDashboard returns the host and port where a worker serves pages of its own; "" and 0 when it has none.
+// workerDashboard returns the host and port of a worker's own dashboard, or zero values
+// if it has none.
 func workerDashboard(w *loop.Worker) (host string, port int) {
 	service, ok := w.Registration.Services.Field("dashboard")
 	if !ok {
@@ -37,7 +38,7 @@ func workerDashboard(w *loop.Worker) (host string, port int) {
 	return host, port
 }
 
-// proxyLink returns the path of a worker's own dashboard below this one; "" when it has none.
+// proxyLink returns the path at which a worker's dashboard is proxied, or "" if it has none.
 func proxyLink(w *loop.Worker) string {
 	host, port := workerDashboard(w)
 	if port == 0 {
@@ -46,7 +47,8 @@ func proxyLink(w *loop.Worker) string {
 	return fmt.Sprintf("proxy/%d/%s/status", port, url.PathEscape(host))
 }
 
-// serveWorkerDashboard passes requests on to the dashboard of a worker, for browsers that reach only the scheduler.
+// serveWorkerDashboard proxies requests to a worker's dashboard, for browsers that can
+// reach only the scheduler.
 func (d *Dashboard) serveWorkerDashboard(w http.ResponseWriter, r *http.Request) {
 	target := net.JoinHostPort(r.PathValue("host"), r.PathValue("port"))
 	known := false
@@ -66,13 +68,13 @@ func (d *Dashboard) serveWorkerDashboard(w http.ResponseWriter, r *http.Request)
 		http.Error(w, fmt.Sprintf("no worker has a dashboard at %s", target), http.StatusNotFound)
 		return
 	}
-	w.Header().Del("Content-Security-Policy") // the worker's pages have other scripts
+	w.Header().Del("Content-Security-Policy") // worker pages load different scripts
 	proxy := httputil.ReverseProxy{Transport: toWorkers, Rewrite: func(p *httputil.ProxyRequest) {
 		p.Out.URL = &url.URL{Scheme: "http", Host: target, Path: "/" + r.PathValue("path"), RawQuery: p.In.URL.RawQuery}
 		p.Out.Host = target
-		p.Out.Header.Del("Authorization") // it is for the scheduler
+		p.Out.Header.Del("Authorization") // meant for the scheduler
 		if p.In.Header.Get("Origin") != "" {
-			p.Out.Header.Set("Origin", "http://"+target) // the scheduler's own protection has accepted it
+			p.Out.Header.Set("Origin", "http://"+target) // the scheduler already validated the origin
 		}
 	}}
 	proxy.ServeHTTP(w, r)

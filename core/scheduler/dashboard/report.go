@@ -19,13 +19,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A report has the latest maxReportRuns in its task stream, and maxDrawnRuns in the drawing for those who allow no scripts.
+// A report's task stream shows the latest maxReportRuns runs. The static fallback for
+// browsers without JavaScript shows maxDrawnRuns.
 const (
 	maxReportRuns = 20_000
 	maxDrawnRuns  = 1000
 )
 
-// reportPage is the data of the performance report.
+// reportPage is the template data for the performance report.
 type reportPage struct {
 	Go, Code                  string
 	From, To                  time.Time
@@ -41,11 +42,13 @@ type reportPage struct {
 	Script                    template.JS
 }
 
-// Duration is the time that the report is about.
+// Duration returns the length of the period that the report covers.
 func (p *reportPage) Duration() time.Duration { return p.To.Sub(p.From).Round(time.Millisecond) }
 
-// PerformanceReport returns a page about everything that happened since a time, with the reasons, charts and tables of the status
-// page. The HTML text loads nothing else, so it can be kept as a file. code is the source text that was measured; it may be empty.
+// PerformanceReport returns an HTML report of all activity since the given time, with the
+// diagnosis, charts and tables of the status page. The report is self-contained, so it
+// can be saved to a file. The code argument is the source code that was measured and may
+// be empty.
 func (d *Dashboard) PerformanceReport(ctx context.Context, since time.Time, code string) (string, error) {
 	data := reportPage{Go: runtime.Version(), Code: code, From: since, Lines: d.logLines(since)}
 	if err := d.readReport(ctx, &data); err != nil {
@@ -60,9 +63,9 @@ func (d *Dashboard) PerformanceReport(ctx context.Context, since time.Time, code
 		return "", err
 	}
 	data.Profile, data.SchedulerProfile = newProfileParts(tasks, noTaskSamples), newProfileParts(scheduler, noSchedulerSamples)
-	style, _ := web.ReadFile("web/assets/dashboard.css") // they are embedded
+	style, _ := web.ReadFile("web/assets/dashboard.css") // embedded, so cannot fail
 	script, _ := web.ReadFile("web/assets/dashboard.js")
-	data.Style, data.Script = template.CSS(style), template.JS(script) //nolint:gosec // files of this package
+	data.Style, data.Script = template.CSS(style), template.JS(script) //nolint:gosec // our own embedded files
 	html, err := d.render("report", &data)
 	if err != nil {
 		return "", fmt.Errorf("performance report: %w", err)
@@ -102,8 +105,8 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 	return nil
 }
 
-// limitPrefixes gives the kinds of tasks the runs of the report's time, and leaves out those that had no part in it. It returns
-// the sum of all.
+// limitPrefixes restricts each task prefix's runs to the report's period and drops
+// prefixes that were inactive in it. It returns the total over all prefixes.
 func limitPrefixes(s *status.Cluster, kinds []status.KindHistory) (sum status.Runs) {
 	runs := map[string]status.Runs{}
 	for i := range kinds {
@@ -119,7 +122,8 @@ func limitPrefixes(s *status.Cluster, kinds []status.KindHistory) (sum status.Ru
 	return sum
 }
 
-// limitRuns leaves the runs since a time. If more were recorded for the report than the history has, it takes those.
+// limitRuns keeps only the runs since the given time. It uses the runs recorded for the
+// report if there are more of them than the history retained.
 func (d *Dashboard) limitRuns(s *streamRuns, since time.Time, recorded []state.FinishedRun) {
 	s.ended = slices.DeleteFunc(s.ended, func(r history.StreamRun) bool { return r.Compute[1] < unixSeconds(since) })
 	if len(recorded) <= len(s.ended) {
@@ -134,8 +138,8 @@ func (d *Dashboard) limitRuns(s *streamRuns, since time.Time, recorded []state.F
 	s.readColours(d.loop.Machine)
 }
 
-// bandwidths returns how fast results travelled: on average, to each worker, and as
-// each worker measured it by sender and by type of the result.
+// bandwidths returns transfer rates: the cluster average, the rate to each worker, and
+// each worker's own measurements by sender and result type.
 func bandwidths(l *loop.Loop) []fact {
 	perSecond := func(bytes float64) string { return units.FormatBytes(int64(bytes)) + "/s" }
 	facts := []fact{{"all workers", perSecond(l.Machine.Bandwidth())}}
@@ -146,7 +150,7 @@ func bandwidths(l *loop.Loop) []fact {
 		field, _ := wire.Opaque{Raw: w.Metrics.Raw}.Field("bandwidth")
 		decoded, err := dump.Decode(field.Raw)
 		if err != nil {
-			continue // other versions of Dask may send something else
+			continue // other Dask versions may use a different format
 		}
 		measured, _ := decoded.(map[string]any)
 		for _, group := range []struct{ field, label string }{{"workers", "from"}, {"types", "type"}} {

@@ -12,12 +12,13 @@ import (
 	"time"
 )
 
-// web has the templates, and in assets what `make dashboard` builds from the folder ui.
+// web holds the templates and, in assets, the files that `make dashboard` builds from the
+// ui directory.
 //
 //go:embed web
 var web embed.FS
 
-// pageTimeout bounds the time in which the scheduler provides the data of a page.
+// pageTimeout limits how long a request waits for data from the scheduler.
 const pageTimeout = 5 * time.Second
 
 // Content types.
@@ -26,8 +27,9 @@ const (
 	htmlText  = "text/html; charset=utf-8"
 )
 
-// withSecurityHeaders forbids browsers to show the pages in frames of other sites, to load anything from elsewhere, and to keep old
-// pages. Those of programs may have scripts in them; htmlPage forbids that, too.
+// withSecurityHeaders prevents cross-site framing, loading of external resources, and
+// caching. Inline scripts are allowed for pages added by programs; htmlPage disables them
+// for the built-in pages.
 func withSecurityHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -44,7 +46,7 @@ func withSecurityHeaders(next http.Handler) http.Handler {
 func write(w http.ResponseWriter, status int, contentType string, body []byte) {
 	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(status)
-	_, _ = w.Write(body) //nolint:gosec // templates and JSON have escaped it. It fails only when the browser has disconnected
+	_, _ = w.Write(body) //nolint:gosec // already escaped; fails only if the client disconnected
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {
@@ -59,15 +61,15 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	write(w, status, "application/json", body)
 }
 
-// writeUnavailable answers when the scheduler did not provide the data in time.
+// writeUnavailable responds with 503 when the scheduler did not provide the data in time.
 func writeUnavailable(w http.ResponseWriter, err error) {
 	http.Error(w, "the scheduler is busy or closing: "+err.Error(), http.StatusServiceUnavailable)
 }
 
-// jsonMaker returns a value that is served as JSON.
+// jsonMaker is an HTTP handler that serves its result as JSON.
 type jsonMaker func(ctx context.Context, r *http.Request) (any, error)
 
-// badRequestError says what is wrong with the address of a page.
+// badRequestError reports an invalid request URL.
 type badRequestError struct{ text string }
 
 func (e *badRequestError) Error() string { return e.text }
@@ -87,7 +89,7 @@ func (f jsonMaker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// jsonPage serves what read returns. read is called on the loop.
+// jsonPage serves the result of read, which is called on the loop.
 func (d *Dashboard) jsonPage(read func() any) jsonMaker {
 	return func(ctx context.Context, _ *http.Request) (v any, err error) {
 		err = d.loop.Read(ctx, func() { v = read() })
@@ -99,7 +101,7 @@ func fixedJSON(v any) jsonMaker {
 	return func(context.Context, *http.Request) (any, error) { return v, nil }
 }
 
-// serveAsset serves the script, the styles or the icon. Browsers keep them, and ask whether they have changed.
+// serveAsset serves the script, stylesheet or icon. Browsers cache them and revalidate by ETag.
 func serveAsset(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
 	content, err := web.ReadFile("web/assets/" + name)

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/httpserver"
 )
 
-// Addresses of pages that others lead to.
+// Paths of pages that other pages link to.
 const (
 	workersPath  = "info/main/workers.html"
 	graphPath    = "info/main/graph.html"
@@ -22,29 +22,29 @@ const (
 	programsPath = "info/main/programs.html"
 )
 
-// pageMux puts all pages below a prefix.
+// pageMux is a mux that serves all pages under a path prefix.
 type pageMux struct {
 	mux    *http.ServeMux
-	prefix string // such as /foo; "" for none
+	prefix string // such as "/foo"; may be empty
 }
 
-// Handle adds a page; the pattern has no prefix.
+// Handle registers a handler. The pattern must not include the prefix.
 func (m *pageMux) Handle(pattern string, h http.Handler) {
 	method, path, _ := strings.Cut(pattern, " ")
 	m.mux.Handle(method+" "+m.prefix+path, h)
 }
 
-// HandleFunc is like Handle.
+// HandleFunc is like Handle but takes a function.
 func (m *pageMux) HandleFunc(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
 
-// patternOf returns the pattern of the page at a path; "" if there is none.
+// patternOf returns the registered pattern that matches path, or "" if there is none.
 func (m *pageMux) patternOf(path string) string {
 	_, pattern := m.mux.Handler(&http.Request{Method: http.MethodGet, URL: &url.URL{Path: m.prefix + path}})
 	return pattern
 }
 
-// redirect leads to an address that is relative to that of the page. http.Redirect would make it absolute, and so wrong
-// behind a proxy that serves the pages below another path.
+// redirect redirects to a relative URL. http.Redirect would make the URL absolute, which
+// breaks behind a proxy that serves the dashboard under a different path.
 func redirect(to string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", to)
@@ -52,7 +52,8 @@ func redirect(to string) http.HandlerFunc {
 	}
 }
 
-// routes returns the handler of all pages. It fails when those of the program that the scheduler is a part of do not fit in.
+// routes returns the dashboard's root handler. It fails if a handler supplied by the
+// embedding program is invalid or conflicts with a built-in page.
 func (d *Dashboard) routes() (http.Handler, error) {
 	mux := &pageMux{http.NewServeMux(), d.options.Prefix}
 	if d.options.Prefix != "" {
@@ -77,7 +78,7 @@ func (d *Dashboard) routes() (http.Handler, error) {
 	return withSecurityHeaders(mux), nil
 }
 
-// fixedPages are those whose paths programs cannot have for pages of their own.
+// fixedPages returns the pages whose paths programs cannot override.
 func (d *Dashboard) fixedPages() map[string]http.Handler {
 	jsonIndex := d.htmlPage(func(context.Context, pageRequest) (page, error) { return page{"json", "JSON", nil}, nil })
 	return map[string]http.Handler{
@@ -109,11 +110,12 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 		"json/programs.json":    jsonMaker(d.programsJSON),
 		"json/exceptions.json":  jsonMaker(d.failedTasksJSON),
 		"sitemap.json":          fixedJSON(message.OrderedMap{{"paths", d.sitemap()}}),
-		"individual-plots.json": fixedJSON(message.OrderedMap{}), // tools of Dask ask for it; here are no pages with a single plot
+		"individual-plots.json": fixedJSON(message.OrderedMap{}), // Dask tools request this; there are no single-plot pages
 	}
 }
 
-// replaceablePages give way to pages of the program with the same path, which may be older than they are.
+// replaceablePages returns the pages that programs may override, since a program's
+// handler may predate the built-in page.
 func (d *Dashboard) replaceablePages() map[string]http.Handler {
 	pages := map[string]http.Handler{
 		graphPath:               d.htmlPage(d.live.page("graph", "Graph")),
@@ -139,7 +141,8 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 	return pages
 }
 
-// morePagesOfDask has pages of Dask's dashboard that people have in their bookmarks, by the page that answers the same question.
+// morePagesOfDask maps each page to the equivalent paths in Dask's dashboard, so that
+// existing bookmarks keep working.
 var morePagesOfDask = map[string]string{
 	eventsPath:       "events individual-events",
 	errorsPath:       "individual-exceptions",
@@ -156,13 +159,14 @@ var morePagesOfDask = map[string]string{
 		"individual-workers-cpu-timeseries individual-workers-memory-timeseries",
 }
 
-// addHandler adds a page of the program that the scheduler is a part of. It gets requests without the prefix.
+// addHandler registers a handler supplied by the embedding program. The prefix is
+// stripped from its requests.
 func (m *pageMux) addHandler(path string, h http.Handler) (err error) {
 	if h == nil || !strings.HasPrefix(path, "/") || strings.Contains(path, " ") {
 		return fmt.Errorf("scheduler: Handlers has the path %q; give a handler, and a path such as /models/, which stands for all paths below it, too", path)
 	}
 	defer func() {
-		if r := recover(); r != nil { // of http.ServeMux, such as for wrong braces
+		if r := recover(); r != nil { // http.ServeMux panics on invalid patterns
 			err = fmt.Errorf("scheduler: the dashboard cannot have a page at %s: %v", path, r)
 		}
 	}()
@@ -180,7 +184,7 @@ func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("The pages of this dashboard are below %s: open %s/status.", m.prefix, m.prefix), http.StatusNotFound)
 		return
 	}
-	// Some proxies, such as that of Jupyter, decode the slashes in addresses of workers and in keys.
+	// Some proxies, such as Jupyter's, unescape the slashes in worker addresses and keys.
 	for _, folder := range []string{"worker", "logs", "call-stacks", "task", "call-stack", "kind", "plugin"} {
 		if name, ok := strings.CutPrefix(path, "/info/"+folder+"/"); ok && strings.HasSuffix(name, ".html") {
 			r = r.Clone(r.Context())
@@ -190,7 +194,7 @@ func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.mux.ServeHTTP(w, r)
 }
 
-// sitemap returns the pages whose address contains no name of a worker or task.
+// sitemap returns the paths that do not contain a worker or task name.
 func (d *Dashboard) sitemap() []string {
 	paths := strings.Fields(`/ /status /tasks /tasks/stream.html /profile /health /metrics /info /info/main/workers.html /info/main/graph.html
 		/info/main/tasks.html /info/main/programs.html /info/main/exceptions.html /info/main/events.html /info/main/logs.html /info/main/search.html

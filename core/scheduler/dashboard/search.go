@@ -15,10 +15,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxResults is how many results of one sort a search lists.
+// maxResults is the maximum number of search results per category.
 const maxResults = 50
 
-// searchResults are those of one sort, such as workers.
+// searchResults holds the results of one category, such as workers.
 type searchResults struct {
 	Title string
 	Links []status.Part
@@ -26,13 +26,13 @@ type searchResults struct {
 }
 
 type search struct {
-	text  string // in lower case
+	text  string // lowercased query
 	sorts []*searchResults
 	seen  map[string]bool
-	exact []string // pages of what has this very name
+	exact []string // pages of exact matches
 }
 
-// offer adds a result if one of its names has the text.
+// offer adds a result if any of its names contains the query.
 func (s *search) offer(sort *searchResults, link status.Part, names ...string) {
 	if !slices.ContainsFunc(names, s.matches) || s.seen[link.Page+link.Text] {
 		return
@@ -48,7 +48,8 @@ func (s *search) offer(sort *searchResults, link status.Part, names ...string) {
 
 func (s *search) matches(name string) bool { return strings.Contains(strings.ToLower(name), s.text) }
 
-// searchPage finds tasks, kinds of tasks, workers and programs. The whole name of one leads to its page at once.
+// searchPage searches tasks, task prefixes, workers and programs. A unique exact match
+// redirects to its page.
 func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error) {
 	text := strings.TrimSpace(r.query.Get("q"))
 	if text == "" {
@@ -64,7 +65,7 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	if err != nil {
 		return page{}, err
 	}
-	for _, k := range keys { // outside of the loop, since there may be a million
+	for _, k := range keys { // off the loop, since there may be a million
 		if name := k.String(); s.matches(name) {
 			s.offer(tasks, status.Part{Text: name, Page: diagnosis.TaskPage(name)}, name)
 		}
@@ -100,7 +101,8 @@ func (d *Dashboard) searchNames(s *search, kinds, workers, programs *searchResul
 	}
 }
 
-// rememberedKeys returns the tasks that have a page, some of them more than once.
+// rememberedKeys returns the keys of all tasks that have a page. The result may contain
+// duplicates.
 func rememberedKeys(m *state.Machine) []wire.Key {
 	keys := m.UnsortedKeys()
 	runs, _ := m.History().Stream(0, history.StreamLength)

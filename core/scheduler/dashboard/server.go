@@ -20,29 +20,30 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// Options of a dashboard.
+// Options configures a dashboard.
 type Options struct {
 	// Address returns the scheduler's contact address.
 	Address func() string
-	// Started is when the scheduler was created.
+	// Started is the time the scheduler was created.
 	Started time.Time
-	// Version of gdask, for the performance report.
+	// Version is the gdask version shown in the performance report.
 	Version string
-	// API serves /api/v1, where those who are authenticated can retire workers.
+	// API enables /api/v1, which lets authenticated callers retire workers.
 	API bool
-	// Access says who is authenticated.
+	// Access authenticates requests.
 	Access *security.Access
-	// OtherUsers has the pages served to other users of this machine, too.
+	// OtherUsers allows other users on this machine to view the dashboard.
 	OtherUsers bool
-	// Hosts are names by which browsers may ask for the server, besides those that it knows itself.
+	// Hosts lists additional host names that browsers may use to reach the server.
 	Hosts []string
-	// TLS makes the server one of HTTPS.
+	// TLS enables HTTPS.
 	TLS security.WebServer
-	// Prefix is the path below which all pages are, such as /foo; see [options.CompletePrefix].
+	// Prefix is the path under which all pages are served, such as /foo. See
+	// [options.CompletePrefix].
 	Prefix string
-	// Link is the template for the address of the status page; see [options.DashboardServer].
+	// Link is the template for the status page URL. See [options.DashboardServer].
 	Link string
-	// Handlers are more pages, by path.
+	// Handlers holds additional pages, keyed by path.
 	Handlers httpserver.Pages
 }
 
@@ -51,26 +52,26 @@ type Dashboard struct {
 	loop      *loop.Loop
 	requests  Requests
 	options   Options
-	templates func() (*template.Template, error) // parsed at the first use
+	templates func() (*template.Template, error) // parsed on first use
 	live      *live
 	server    *http.Server
 	serving   sync.WaitGroup
 
 	mu      sync.Mutex
-	address *net.TCPAddr // nil when there is no server
+	address *net.TCPAddr // nil if not serving
 	https   bool
 }
 
 const (
-	// bindAttempts is how often a port that is in use is tried before another one is
-	// chosen. Its last owner may be about to end.
+	// bindAttempts is the number of times to try a busy port before falling back to
+	// another. The process holding it may be about to exit.
 	bindAttempts = 3
 	bindInterval = 2 * time.Millisecond
-	// shutdownTimeout is the time for requests to finish when the server closes.
+	// shutdownTimeout is how long in-flight requests have to finish when the server closes.
 	shutdownTimeout = 2 * time.Second
 )
 
-// New returns a dashboard that shows the state of l. It serves pages after Start.
+// New returns a dashboard that shows the state of l. It does not serve until Start is called.
 func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
 	d := &Dashboard{
 		loop: l, requests: requests, options: o, templates: sync.OnceValues(parseTemplates),
@@ -80,11 +81,13 @@ func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
 	return d
 }
 
-// Start serves the pages at address until Close. An address is "host:port", or a port
-// alone for connections from this machine only. With an empty address or "none" there
-// is no server. When the port is in use, the system chooses another one; but if it is that of one
-// of the scheduler's listeners, which can serve pages, they share it. ctx bounds
-// only the start.
+// Start serves the dashboard at address until Close is called. The address is either
+// "host:port" or a bare port, which accepts only local connections. An empty address or
+// "none" disables the server.
+//
+// If the port belongs to one of the given scheduler listeners, the dashboard shares it.
+// If it is otherwise in use, the system picks a free port. The context applies only to
+// startup.
 func (d *Dashboard) Start(ctx context.Context, address string, scheduler ...httpserver.PageListener) error {
 	given := address
 	address, err := options.CompleteDashboardAddress(given)
@@ -128,14 +131,14 @@ func (d *Dashboard) Start(ctx context.Context, address string, scheduler ...http
 	return nil
 }
 
-// hasPort reports whether a listener has the port that an address names. Port 0 is a free one.
+// hasPort reports whether the listener is bound to the port in address. Port 0 never matches.
 func hasPort(address string, listener net.Addr) bool {
-	_, wanted, _ := net.SplitHostPort(address) // CompleteDashboardAddress has checked it
+	_, wanted, _ := net.SplitHostPort(address) // validated by CompleteDashboardAddress
 	_, port, err := net.SplitHostPort(listener.String())
 	return err == nil && port == wanted
 }
 
-// share serves the pages at the port of the scheduler.
+// share serves the dashboard on the scheduler's own port.
 func (d *Dashboard) share(l httpserver.PageListener, address string, pages http.Handler) error {
 	tcp, ok := l.Addr().(*net.TCPAddr)
 	if !ok {
@@ -156,9 +159,9 @@ func (d *Dashboard) setAddress(a *net.TCPAddr, https bool) {
 	d.address, d.https = a, https
 }
 
-// handler returns the handler of all pages, for a server with this address.
+// handler returns the root handler for a server at the given address.
 func (d *Dashboard) handler(address string) (http.Handler, error) {
-	host, _, _ := net.SplitHostPort(address) // CompleteDashboardAddress has checked it
+	host, _, _ := net.SplitHostPort(address) // validated by CompleteDashboardAddress
 	pages, err := d.routes()
 	if err != nil {
 		return nil, err
@@ -179,7 +182,7 @@ func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, e
 			return nil, err
 		}
 	}
-	host, _, _ := net.SplitHostPort(address) // CompleteDashboardAddress has checked it
+	host, _, _ := net.SplitHostPort(address) // validated by CompleteDashboardAddress
 	listener, err := config.Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
 		return nil, fmt.Errorf("scheduler: dashboard address %s: %w", address, inUse)
@@ -188,7 +191,8 @@ func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, e
 	return listener, nil
 }
 
-// Close ends the server. Requests have until ctx ends to finish, and 2 s at most.
+// Close shuts down the server. In-flight requests may finish until ctx is done, for at
+// most 2 seconds.
 func (d *Dashboard) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
@@ -200,7 +204,7 @@ func (d *Dashboard) Close(ctx context.Context) error {
 	return nil
 }
 
-// Port returns the port of the server, or 0 when there is none.
+// Port returns the server's port, or 0 if it is not serving.
 func (d *Dashboard) Port() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -210,9 +214,9 @@ func (d *Dashboard) Port() int {
 	return d.address.Port
 }
 
-// Link returns the address of the status page for a browser. It is empty when there is
-// no server. host is the scheduler's IP address, which is used when the server listens
-// on all addresses of the machine; any other text means 127.0.0.1.
+// Link returns the URL of the status page, or "" if the dashboard is not serving. If the
+// server listens on all interfaces, the URL uses host, the scheduler's IP address, or
+// 127.0.0.1 if host is not an IP address.
 func (d *Dashboard) Link(host string) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -233,7 +237,7 @@ func (d *Dashboard) Link(host string) string {
 		s.Host = "[" + s.Host + "]"
 	}
 	link, err := s.Link(d.options.Link)
-	if err != nil { // a variable of the environment that was there at the start
+	if err != nil { // an environment variable was unset after startup
 		d.loop.Log.Warn("there is no link to the dashboard", "error", err)
 	}
 	return link

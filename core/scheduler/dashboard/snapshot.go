@@ -13,21 +13,22 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// snapshot is all that the live pages and the report show. ui/src/types.ts is made from it.
+// snapshot holds all data shown by the live pages and the report. ui/src/types.ts is
+// generated from it.
 type snapshot struct {
-	Started float64         `json:"started"` // of the scheduler; tells it from the one before
+	Started float64         `json:"started"` // scheduler start time, used to detect restarts
 	Cluster *status.Cluster `json:"cluster"`
 	Chart   threadChart     `json:"chart"`
 	Stream  taskStream      `json:"stream"`
 
-	took time.Duration // of the loop's time
+	took time.Duration // time spent on the loop
 }
 
-// taskStream has the latest runs of tasks.
+// taskStream holds the most recent task runs.
 type taskStream struct {
-	Total   uint64      `json:"total"`   // number of all runs so far; Runs are the last of them
+	Total   uint64      `json:"total"`   // total runs so far; Runs holds the latest
 	Runs    []streamRun `json:"runs"`    // oldest first
-	Running []streamRun `json:"running"` // that have not ended
+	Running []streamRun `json:"running"` // runs still in progress
 }
 
 type streamRun struct {
@@ -43,12 +44,13 @@ type streamRun struct {
 }
 
 const (
-	// maxSnapshotPrefixes is how many kinds of tasks a snapshot has, and maxNewRuns how many runs since the one before.
+	// maxSnapshotPrefixes limits the task prefixes in a snapshot, and maxNewRuns the runs
+	// added since the previous one.
 	maxSnapshotPrefixes = 200
 	maxNewRuns          = 1000
 )
 
-// newSnapshot returns the state of the cluster, with the runs after the first n.
+// newSnapshot returns the cluster state, skipping the first n runs.
 func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error) {
 	s := &snapshot{Started: unixSeconds(d.options.Started)}
 	pools := status.NewPools(d.requests.Pools())
@@ -70,7 +72,8 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error
 	return s, nil
 }
 
-// streamRuns is what the loop copies for a taskStream. The rest takes longer, and is done outside.
+// streamRuns is the raw data for a taskStream. It is copied on the loop; the slower
+// conversion happens off the loop.
 type streamRuns struct {
 	total          uint64
 	ended, running []history.StreamRun
@@ -129,20 +132,21 @@ func toMicroseconds(p [2]float64) [2]float64 {
 
 func unixSeconds(t time.Time) float64 { return float64(t.UnixMicro()) / 1e6 }
 
-// latestRuns returns up to limit runs after the first n.
+// latestRuns returns up to limit runs, skipping the first n.
 func (d *Dashboard) latestRuns(ctx context.Context, n uint64, limit int) (taskStream, error) {
 	var runs streamRuns
 	err := d.loop.Read(ctx, func() { runs.read(d.loop.Machine, n, limit, time.Now()) })
 	return runs.describe(), err
 }
 
-// taskStreamJSON serves the runs that a page has missed: all that are remembered, or those after the number in the address.
+// taskStreamJSON serves the runs that a page missed: all retained runs, or only those
+// following the "after" query parameter.
 func (d *Dashboard) taskStreamJSON(ctx context.Context, r *http.Request) (any, error) {
-	after, _ := strconv.ParseUint(r.URL.Query().Get("after"), 10, 64) // 0 if there is none
+	after, _ := strconv.ParseUint(r.URL.Query().Get("after"), 10, 64) // 0 if missing
 	return d.latestRuns(ctx, after, history.StreamLength)
 }
 
-// snapshotJSON is for pages whose websocket does not get through a proxy.
+// snapshotJSON is the polling fallback for pages whose WebSocket is blocked by a proxy.
 func (d *Dashboard) snapshotJSON(ctx context.Context, _ *http.Request) (any, error) {
 	s, err := d.live.latest(ctx)
 	if err != nil {

@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// maxPrefixes is the number of kinds of tasks in the status.
+	// maxPrefixes is the maximum number of task prefixes in the status.
 	maxPrefixes = 50
-	// maxEvents is the number of the latest events in it, and that of the latest deaths.
+	// maxEvents limits the recent events in the status and, separately, the recent crashes.
 	maxEvents = 20
-	// rateSeconds is the time over which runs are counted for a rate.
+	// rateSeconds is the window over which the task rate is measured.
 	rateSeconds = 3
 )
 
-// Status returns the state of the cluster.
+// Status returns the current state of the cluster.
 func (d *Dashboard) Status(ctx context.Context) (s *status.Cluster, err error) {
 	pools := status.NewPools(d.requests.Pools())
 	err = d.loop.Read(ctx, func() {
@@ -36,7 +36,8 @@ func (d *Dashboard) Status(ctx context.Context) (s *status.Cluster, err error) {
 	return s, err
 }
 
-// status reads the state of the loop, with the reasons for the latest work.
+// status builds the cluster status, including a diagnosis of the most recent work. It
+// must be called on the loop.
 func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *status.Cluster {
 	m := d.loop.Machine
 	load, tasks := d.loop.Load(), taskStatsOf(m)
@@ -63,7 +64,7 @@ func setDiagnosis(s *status.Cluster, d diagnosis.Diagnosis) {
 	}
 }
 
-// runsPerSecond leaves out the second that has only begun.
+// runsPerSecond returns the recent task rate, ignoring the current, incomplete second.
 func runsPerSecond(steps []history.Step, now time.Time) float64 {
 	var runs int64
 	for i := len(steps) - 1; i >= 0 && steps[i].Start >= now.Unix()-rateSeconds; i-- {
@@ -74,7 +75,7 @@ func runsPerSecond(steps []history.Step, now time.Time) float64 {
 	return float64(runs) / rateSeconds
 }
 
-// latestEvents takes events with the oldest first, and returns the newest first.
+// latestEvents returns the most recent events, newest first. Its input is ordered oldest first.
 func latestEvents(all []status.Event) []status.Event {
 	latest, deaths := []status.Event{}, 0
 	for _, e := range slices.Backward(all) {
@@ -88,7 +89,7 @@ func latestEvents(all []status.Event) []status.Event {
 	return redactEvents(latest)
 }
 
-// workerStatuses returns the state of each worker, in the order of workersByName.
+// workerStatuses returns the status of each worker, ordered as in workersByName.
 func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 	workers, usual := []status.Worker{}, loop.UsualSilence(len(l.Workers))
 	for _, w := range workersByName(l) {
@@ -109,7 +110,8 @@ func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 	return workers
 }
 
-// exitsOf returns the unexpected ends of workers, also of those that nobody has started again.
+// exitsOf returns the unexpected worker exits, including those of workers that were not
+// restarted.
 func exitsOf(l *loop.Loop, now time.Time) status.Exits {
 	reasons, latest := l.Machine.UnexpectedExits()
 	exits := status.Exits{Latest: make([]status.Exit, len(latest))}
@@ -137,10 +139,10 @@ func workersByName(l *loop.Loop) []*loop.Worker {
 	return workers
 }
 
-// compareNames puts 10 after 9, since most names of workers end with a number.
+// compareNames sorts 10 after 9, since most worker names end in a number.
 func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) }
 
-// countsOf returns the data of /json/counts.json under Dask's names.
+// countsOf returns the contents of /json/counts.json, using Dask's field names.
 func countsOf(l *loop.Loop) message.OrderedMap {
 	tasks := taskStatsOf(l.Machine)
 	hosts := map[string]bool{}

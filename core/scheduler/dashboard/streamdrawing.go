@@ -13,17 +13,18 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state/history"
 )
 
-// Sizes in the plot, in pixels.
+// Plot dimensions, in pixels.
 const (
 	plotWidth  = 1200
-	labelWidth = 180 // for the names of workers, left of the bars
+	labelWidth = 180 // worker names, left of the bars
 	laneHeight = 14
 	axisHeight = 20
-	tickWidth  = 40 // for the text at a tick
+	tickWidth  = 40 // room for a tick label
 	maxTicks   = 6
 )
 
-// serveStreamDrawing serves the task stream for pages of others, with as many runs as the address says.
+// serveStreamDrawing serves the task stream for embedding in other pages. The "runs"
+// query parameter sets the number of runs.
 func (d *Dashboard) serveStreamDrawing(w http.ResponseWriter, r *http.Request) {
 	n, err := strconv.Atoi(r.URL.Query().Get("runs"))
 	if err != nil || n < 1 {
@@ -44,13 +45,13 @@ func (d *Dashboard) serveStreamDrawing(w http.ResponseWriter, r *http.Request) {
 	write(w, http.StatusOK, htmlText, html)
 }
 
-// taskStreamPlot is the task stream as an SVG drawing, for where no script runs: time from left to right, one
-// bar for each phase of a task, and a lane for each thread of a worker.
+// taskStreamPlot is an SVG rendering of the task stream that needs no JavaScript. Time
+// runs from left to right, with one bar per task phase and one lane per worker thread.
 type taskStreamPlot struct {
 	Width, Height int
 	Bars          []bar
-	Lanes         []label // the names of the workers
-	Ticks         []label // the time axis
+	Lanes         []label // worker names
+	Ticks         []label // time axis
 }
 
 type bar struct {
@@ -64,7 +65,7 @@ type label struct {
 	Text string
 }
 
-// phase is a part of a task's run.
+// phase is one part of a task run: compute, transfer or disk I/O.
 type phase struct {
 	Action      string
 	Start, Stop float64
@@ -107,12 +108,12 @@ func newTaskStreamPlot(runs []streamRun) taskStreamPlot {
 	return p
 }
 
-// addBars draws the phases of one worker from a lane on, and returns the number of
-// lanes that they need. Not all workers name their threads, so phases that overlap go to
+// addBars draws one worker's phases starting at firstLane and returns the number of lanes
+// used. Not all workers report thread IDs, so overlapping phases are simply placed in
 // different lanes.
 func (p *taskStreamPlot) addBars(phases []phase, firstLane int, start, pixelsPerSecond float64) int {
 	slices.SortStableFunc(phases, func(a, b phase) int { return cmp.Compare(a.Start, b.Start) })
-	var ends []float64 // of the last bar in each lane
+	var ends []float64 // end of the last bar in each lane
 	for _, ph := range phases {
 		lane := slices.IndexFunc(ends, func(end float64) bool { return end <= ph.Start })
 		if lane < 0 {
@@ -129,7 +130,7 @@ func (p *taskStreamPlot) addBars(phases []phase, firstLane int, start, pixelsPer
 	return len(ends)
 }
 
-// addTicks writes round times below the bars.
+// addTicks labels the time axis at round intervals.
 func (p *taskStreamPlot) addTicks(seconds, pixelsPerSecond float64) {
 	interval := roundInterval(seconds / maxTicks)
 	for i := 0; ; i++ {
@@ -142,7 +143,8 @@ func (p *taskStreamPlot) addTicks(seconds, pixelsPerSecond float64) {
 	}
 }
 
-// kindColours are those of ui/src/style.css, since the drawing may stand where that is missing.
+// kindColours duplicates the palette in ui/src/style.css, since the plot may be embedded
+// without the stylesheet.
 var kindColours = [history.Colours]string{"#0d49d2", "#d38108", "#008e8d", "#a7d7ff", "#b28bd6", "#f4cb34", "#784586", "#69c48a"}
 
 const failedColour = "#bb2a2a"

@@ -9,21 +9,21 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// taskListPage is the data of the page that a number of tasks leads to.
+// taskListPage is the template data for the task list that task counts link to.
 type taskListPage struct {
 	Filter  state.TaskFilter
 	Count   int
 	Rows    []taskRow
-	Explain []string // of the first one
+	Explain []string // explanation for the first task
 }
 
 type taskRow struct {
 	Key, State string
 	Workers    []status.Part
-	Bytes      int64 // -1 without a result
+	Bytes      int64 // -1 if there is no result
 }
 
-// maxTaskRows is how many tasks a list has.
+// maxTaskRows is the maximum number of tasks in a list.
 const maxTaskRows = 200
 
 func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, error) {
@@ -63,7 +63,8 @@ func (d *Dashboard) taskRow(k wire.Key) taskRow {
 	return row
 }
 
-// workerPart returns a link to a worker, with its name as long as that is known. It is called on the loop.
+// workerPart returns a link to a worker, labeled with its name if that is still known. It
+// must be called on the loop.
 func (d *Dashboard) workerPart(address string) status.Part {
 	if w := d.loop.Workers[address]; w != nil {
 		return status.WorkerPart(w.Name, address)

@@ -13,22 +13,22 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// taskPage is the data of the page about one task.
+// taskPage is the template data for a task's detail page.
 type taskPage struct {
 	Key, Kind                  string
 	Explain                    []string
-	Facts                      []fact // none when it is forgotten
+	Facts                      []fact // empty if the task was forgotten
 	Workers                    []status.Part
 	NDependencies, NDependents int
-	Dependencies, Dependents   []string // the first keys
-	Text, Traceback            string   // of its failure
-	Blame                      string   // the input whose failure is meant; empty if its own
+	Dependencies, Dependents   []string // truncated to the first keys
+	Text, Traceback            string   // set if the task failed
+	Blame                      string   // dependency that caused the failure; empty if the task itself failed
 	Runs                       []taskRun
-	Attempts                   []status.Attempt // that have failed
+	Attempts                   []status.Attempt // failed attempts
 	Story                      []state.Transition
 }
 
-// taskRun is a run of a task, with the seconds of its phases.
+// taskRun is one run of a task, with the duration of each phase in seconds.
 type taskRun struct {
 	Start                   float64
 	Worker                  status.Part
@@ -56,7 +56,7 @@ func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
 	return page{"task", "Task " + r.name, data}, err
 }
 
-// readTask adds what the scheduler has of a task, or of its failure.
+// readTask fills in the scheduler's record of a task or of its failure.
 func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 	m := d.loop.Machine
 	var workers []string
@@ -83,7 +83,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 	data.Kind, data.Explain, data.Story = key.Prefix(), m.Explain(key), m.Story(key)
 }
 
-// addPast adds what the history has of the task, also when that is forgotten.
+// addPast fills in the task's history, which is available even after the task is forgotten.
 func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup) {
 	length := func(phase [2]float64) float64 { return phase[1] - phase[0] }
 	for i := range runs {

@@ -4,12 +4,12 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
-// taskStats are the numbers about tasks that the status page, counts.json and the
-// metrics share. Prefixes are Dask's task prefixes: "inc" for the task "inc-1".
+// taskStats holds the task statistics shared by the status page, counts.json and the
+// metrics. Prefixes are Dask task prefixes, such as "inc" for the task "inc-1".
 type taskStats struct {
 	states    map[string]int // number of tasks in each state
-	bytes     int64          // size of all results
-	finished  int64          // successful runs since the start
+	bytes     int64          // total size of all results
+	finished  int64          // successful runs since startup
 	forgotten int64
 	groups    int
 	prefixes  []prefixStats
@@ -18,12 +18,12 @@ type taskStats struct {
 type prefixStats struct {
 	name            string
 	states          map[string]int // number of tasks in each state
-	entered         map[string]int // how often a task entered each state
+	entered         map[string]int // number of transitions into each state
 	bytes           int64
-	suspicious      int64 // how often a worker died while it ran a task
+	suspicious      int64 // worker deaths while running one of these tasks
 	computeSeconds  float64
 	transferSeconds float64
-	finished        int64 // successful runs since the start
+	finished        int64 // successful runs since startup
 	tasks           int
 	unfinished      int
 	inputs          []string
@@ -51,7 +51,7 @@ func taskStatsOf(m *state.Machine) *taskStats {
 	return s
 }
 
-// byState returns the counts of all states that a known task can have.
+// byState returns the count for every state that a known task can be in.
 func byState(c *state.Counts) map[string]int {
 	m := map[string]int{}
 	for s := range state.Forgotten {
@@ -60,7 +60,7 @@ func byState(c *state.Counts) map[string]int {
 	return m
 }
 
-// enteredStates returns the counts that are not 0. Tasks can also have been forgotten.
+// enteredStates returns the nonzero counts, including the forgotten state.
 func enteredStates(c *state.Counts) map[string]int {
 	m := map[string]int{}
 	for s := state.Released; s <= state.Forgotten; s++ {

@@ -11,18 +11,19 @@ import (
 )
 
 const (
-	// chartTime is how much of the latest work the status page is about.
+	// chartTime is how much recent activity the status page covers.
 	chartTime = 15 * time.Minute
-	// maxPoints is the length of a series, and maxSeries how many kinds have one of their own.
+	// maxPoints is the length of a series, and maxSeries is the number of task prefixes
+	// that get their own.
 	maxPoints = 181
 	maxSeries = 10
 )
 
-// threadChart says for each period of time what the threads did. Values are mean numbers of threads.
+// threadChart shows how threads spent each time period. Values are average thread counts.
 type threadChart struct {
-	Start    int64        `json:"start"` // of the first period, in Unix seconds
-	Step     int64        `json:"step"`  // seconds of each period
-	Kinds    []kindSeries `json:"kinds"` // those with the most time first
+	Start    int64        `json:"start"` // start of the first period, in Unix seconds
+	Step     int64        `json:"step"`  // period length in seconds
+	Kinds    []kindSeries `json:"kinds"` // sorted by total time, descending
 	Transfer []float64    `json:"transfer"`
 	Disk     []float64    `json:"disk"`
 	Idle     []float64    `json:"idle"`
@@ -34,7 +35,8 @@ type kindSeries struct {
 	Threads []float64 `json:"threads"`
 }
 
-// latestSteps end with the last work, so that they stay for those who come late.
+// latestSteps returns the timeline leading up to the most recent work, so that it remains
+// visible after the cluster goes idle.
 func latestSteps(m *state.Machine, now time.Time) []history.Step {
 	steps := m.Timeline(m.History().LastWork().Add(-chartTime), now)
 	for len(steps) > 0 && steps[0].Quiet() {
@@ -44,9 +46,9 @@ func latestSteps(m *state.Machine, now time.Time) []history.Step {
 }
 
 func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Time) threadChart {
-	const lastSample = 300 * time.Millisecond // may be so long ago
+	const lastSample = 300 * time.Millisecond // maximum age of the last sample
 	for len(steps) > 1 && steps[len(steps)-1].End > now.Add(-lastSample).Unix() {
-		steps = steps[:len(steps)-1] // it is not complete
+		steps = steps[:len(steps)-1] // drop the incomplete step
 	}
 	c := threadChart{Step: 1, Kinds: []kindSeries{}, Transfer: []float64{}, Disk: []float64{}, Idle: []float64{}}
 	if len(steps) == 0 {
@@ -54,7 +56,7 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 	}
 	first, end := steps[0].Start, steps[len(steps)-1].End
 	c.Step = int64(math.Ceil(roundInterval(float64(end-first) / (maxPoints - 1))))
-	c.Start = first - first%c.Step // so that the periods stay the same from one snapshot to the next
+	c.Start = first - first%c.Step // keep period boundaries stable across snapshots
 	points := int((end-1-c.Start)/c.Step) + 1
 	c.Transfer, c.Disk, c.Idle = make([]float64, points), make([]float64, points), make([]float64, points)
 	series := c.addSeries(steps, prefixes, points)
@@ -78,7 +80,7 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 	return c
 }
 
-// addSeries returns the series that each kind adds to.
+// addSeries creates the chart's series and maps each task prefix to the one it contributes to.
 func (c *threadChart) addSeries(steps []history.Step, prefixes []status.Prefix, points int) map[string][]float64 {
 	names, _ := history.ComputeByKind(steps)
 	series, others := map[string][]float64{}, []float64(nil)
@@ -99,7 +101,7 @@ func (c *threadChart) addSeries(steps []history.Step, prefixes []status.Prefix, 
 	return series
 }
 
-// round keeps the JSON short.
+// round rounds all values to keep the JSON small.
 func (c *threadChart) round() {
 	all := [][]float64{c.Transfer, c.Disk, c.Idle}
 	for _, k := range c.Kinds {
@@ -112,7 +114,8 @@ func (c *threadChart) round() {
 	}
 }
 
-// roundInterval returns the smallest of 1, 2, 5, 10, 20 and so on, or of their fractions, that is not below least.
+// roundInterval returns the smallest value of 1, 2 or 5 times a power of ten that is not
+// less than least.
 func roundInterval(least float64) float64 {
 	unit := math.Pow(10, math.Floor(math.Log10(least)))
 	for _, n := range []float64{1, 2, 5} {

@@ -14,7 +14,7 @@ var writeTypes = flag.Bool("write-types", false, "write "+typesFile+" anew")
 
 const typesFile = "ui/src/types.ts"
 
-// typeScript declares the JSON of Go's types.
+// typeScript generates TypeScript declarations for the JSON encoding of Go types.
 type typeScript struct {
 	declared map[reflect.Type]bool
 	text     strings.Builder

@@ -25,7 +25,7 @@ func (d *Dashboard) schedulerLogPage(context.Context, pageRequest) (page, error)
 	return page{"logs", "Scheduler log", d.logLines(time.Time{})}, nil
 }
 
-// logLines returns what the scheduler has logged since a time, newest first.
+// logLines returns the scheduler's log lines since the given time, newest first.
 func (d *Dashboard) logLines(since time.Time) (lines []LogLine) {
 	for _, line := range d.loop.Log.Newest(0) {
 		if line.Time.Before(since) {
@@ -46,20 +46,20 @@ func (d *Dashboard) workerLogPage(ctx context.Context, r pageRequest) (page, err
 
 func noWorker(address string) error { return &notFoundError{"no worker " + address} }
 
-// workerPage is the data of the page about one worker.
+// workerPage is the template data for a worker's detail page.
 type workerPage struct {
 	Name, Address          string
-	Dashboard, Plugin      string // link to its own, and its class if that has a page; "" when it has none
+	Dashboard, Plugin      string // its own dashboard link, and its class if that has a page; may be empty
 	Reasons                []status.Reason
-	Table                  []status.Worker // this worker only; none when it has left
+	Table                  []status.Worker // this worker only; empty if it has left
 	Facts                  []fact
 	Kinds                  []kindOnWorker
 	Events                 []status.Event // newest first
 	NProcessing, NInMemory int
-	Processing, InMemory   []string // the first keys
+	Processing, InMemory   []string // truncated to the first keys
 }
 
-// kindOnWorker compares the runs of a kind on one worker with those elsewhere.
+// kindOnWorker compares a task prefix's runs on one worker with its runs on all others.
 type kindOnWorker struct {
 	status.NamedRuns
 	Others status.Runs
@@ -91,7 +91,8 @@ func (d *Dashboard) readWorker(p *workerPage) {
 	p.Processing, p.InMemory = firstKeys(m.Processing(p.Address)), firstKeys(m.HasWhat(p.Address))
 }
 
-// addPast adds what the history has of workers with this name, also when this one has left.
+// addPast fills in the history of all workers with this name, which is available even
+// after the worker has left.
 func (p *workerPage) addPast(h *history.History) {
 	events := h.Events(time.Time{})
 	if i := slices.IndexFunc(events, func(e status.Event) bool { return e.Address == p.Address }); i >= 0 && p.Name == "" {

@@ -1,5 +1,6 @@
-// Package diagnosis says in sentences why the work of a cluster is not faster. It only reads the scheduler's state machine, so each
-// sentence is tested with a simulated cluster.
+// Package diagnosis explains a cluster's bottlenecks in plain sentences. It only reads
+// the scheduler's state machine, so every finding can be tested against a simulated
+// cluster.
 package diagnosis
 
 import (
@@ -18,35 +19,36 @@ import (
 )
 
 const (
-	// workTime is how much of the latest work is looked at. A pause of pauseSeconds sets it apart from earlier work.
+	// workTime is how much recent work is analyzed. An idle gap of pauseSeconds separates
+	// it from earlier work.
 	workTime     = 5 * time.Minute
 	pauseSeconds = 30
-	// eventTime is for how long deaths and failures are told.
+	// eventTime is how long crashes and failures continue to be reported.
 	eventTime = 10 * time.Minute
-	// endedAfter is how long nothing must have happened until the work counts as ended.
+	// endedAfter is how long the cluster must be idle before the work is considered finished.
 	endedAfter = 3 * time.Second
 )
 
-// Diagnosis is what is found about some work.
+// Diagnosis holds the findings for a period of work.
 type Diagnosis struct {
-	Reasons []status.Reason  // see Sort
-	Speeds  map[string]Speed // by the names of the workers
+	Reasons []status.Reason  // ordered by Sort
+	Speeds  map[string]Speed // keyed by worker name
 }
 
-// facts are what all reasons are computed from.
+// facts holds the inputs from which all reasons are computed.
 type facts struct {
 	m           *state.Machine
 	now         time.Time
 	eventsSince time.Time
-	lately      string // says eventsSince in a sentence
+	lately      string // eventsSince as a phrase
 	steps       []history.Step
-	goesOn      bool // the work has not ended
+	goesOn      bool // the work is still in progress
 	workers     []state.WorkerInfo
 	cells       []history.Cell
 	cpu         map[string]float64
 }
 
-// Latest explains the work that goes on, or else the last one.
+// Latest diagnoses the work in progress or, if the cluster is idle, the most recent work.
 func Latest(m *state.Machine, now time.Time) Diagnosis {
 	last := m.History().LastWork()
 	f := newFacts(m, now, afterLastPause(m.Timeline(last.Add(-workTime), now)))
@@ -63,7 +65,7 @@ func Latest(m *state.Machine, now time.Time) Diagnosis {
 	return d
 }
 
-// Since explains all work since a time, for a report.
+// Since diagnoses all work since the given time. It is used for reports.
 func Since(m *state.Machine, since, now time.Time) Diagnosis {
 	steps := m.Timeline(since, now)
 	for len(steps) > 0 && steps[0].Quiet() {
@@ -98,7 +100,7 @@ func (f *facts) diagnose() Diagnosis {
 	return Diagnosis{reasons, speeds}
 }
 
-// Sort puts the most urgent reasons first.
+// Sort orders reasons by severity, most severe first.
 func Sort(reasons []status.Reason) {
 	levels := []status.Level{status.Problem, status.Slow, status.Note}
 	slices.SortStableFunc(reasons, func(a, b status.Reason) int {
@@ -106,7 +108,8 @@ func Sort(reasons []status.Reason) {
 	})
 }
 
-// problemWhileWorking is the level of what is wrong with the cluster, as far as only the work shows it.
+// problemWhileWorking returns the level for a cluster fault that is only observable while
+// tasks are running.
 func (f *facts) problemWhileWorking() status.Level {
 	if f.goesOn {
 		return status.Problem
@@ -114,10 +117,10 @@ func (f *facts) problemWhileWorking() status.Level {
 	return status.Slow
 }
 
-// maxOfOneSort is how many reasons of one sort are told, such as slow workers.
+// maxOfOneSort is the maximum number of reasons reported per category, such as slow workers.
 const maxOfOneSort = 3
 
-// unrunnable tells of tasks that wait for a worker which is not there.
+// unrunnable reports tasks that no connected worker can run.
 func (f *facts) unrunnable() (reasons []status.Reason) {
 	for _, h := range f.m.HeldBack() {
 		if h.Missing != "" && len(f.workers) > 0 && len(reasons) < maxOfOneSort {
@@ -156,13 +159,13 @@ func (f *facts) failures() []status.Reason {
 	return []status.Reason{r}
 }
 
-// KindPage returns the address of the page about a kind of task.
+// KindPage returns the relative URL of a task prefix's page.
 func KindPage(name string) string { return "info/kind/" + url.PathEscape(name) + ".html" }
 
-// TaskPage returns the address of the page about a task.
+// TaskPage returns the relative URL of a task's page.
 func TaskPage(key string) string { return "info/task/" + url.PathEscape(key) + ".html" }
 
-// TasksPage returns the address of the list of some tasks.
+// TasksPage returns the relative URL of the list of tasks that match f.
 func TasksPage(f state.TaskFilter) string {
 	query := url.Values{}
 	for name, value := range map[string]string{"kind": f.Prefix, "state": f.State, "worker": f.Worker} {
@@ -177,7 +180,7 @@ func kindPart(name string) status.Part { return status.Part{Text: name, Page: Ki
 
 func percent(part, whole float64) string { return fmt.Sprintf("%.0f %%", 100*min(part/whole, 1)) }
 
-// largest returns the name with the largest amount; among equal ones the first by the alphabet.
+// largest returns the name with the largest amount, breaking ties alphabetically.
 func largest[N int64 | float64](amounts map[string]N) (name string, amount N) {
 	for n, a := range amounts {
 		if a > amount || a == amount && n < name {

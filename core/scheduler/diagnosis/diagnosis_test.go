@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// lastWorker changes the fourth worker.
+// lastWorker applies change to the fourth worker.
 func lastWorker(change func(w *worker)) func(int, *worker) {
 	return func(i int, w *worker) {
 		if i == 3 {
@@ -52,7 +52,7 @@ func TestSmallResultsAreNotTold(t *testing.T) {
 func TestASlowWorkerIsNamedWithItsCause(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(w *worker)
-		others float64 // cores for each of their tasks
+		others float64 // cores per task on the other workers
 		why    string
 	}{
 		"shared machine":  {func(w *worker) { w.cores = 0.2 }, 1, "its tasks get 20 % of a core each"},
@@ -175,7 +175,7 @@ func TestUnmanagedMemory(t *testing.T) {
 	c.saysOnly()
 	c.workers[3].metrics.Memory = 768 << 20
 	c.wait(10)
-	c.saysOnly() // a task may need it for a moment
+	c.saysOnly() // a task may need it briefly
 	c.wait(60)
 	c.says("unmanaged-memory", "worker w3 has 768.00 MiB of unmanaged memory, 75 % of its limit")
 }
@@ -183,7 +183,7 @@ func TestUnmanagedMemory(t *testing.T) {
 func TestTransfersOfOneKindTakeTheTime(t *testing.T) {
 	for _, seconds := range []float64{0.001, 1} {
 		c := newCluster(t, 2, func(_ int, w *worker) { w.fetchSeconds = seconds })
-		for range 2 { // one chain for each thread of a worker, from worker to worker
+		for range 2 { // one chain per worker thread, alternating between workers
 			for first := range 2 {
 				input := c.submit("load", 1, work{bytes: 100 << 20, on: c.workers[first].Name})
 				for i := range 20 {

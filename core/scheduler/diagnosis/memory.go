@@ -7,16 +7,18 @@ import (
 )
 
 const (
-	// highMemory is the share of its limit at which a worker writes results to disk by default.
+	// highMemory is the fraction of its memory limit at which a worker starts spilling by
+	// default.
 	highMemory = 0.7
-	// muchUnmanaged is the share of its limit from which on other memory than that of results is told.
+	// muchUnmanaged is the fraction of the memory limit at which unmanaged memory is reported.
 	muchUnmanaged = 0.5
-	// minResults is the size of all results from which on they are told, and minDisk the share of the threads' time for disks.
+	// minResults is the total result size at which memory use is reported. minDisk is the
+	// fraction of thread time at which disk I/O is reported.
 	minResults = 1 << 20
 	minDisk    = 0.01
 )
 
-// memory tells what fills the memory, and what follows from it.
+// memory reports what is using memory and how that affects the cluster.
 func (f *facts) memory() []status.Reason {
 	sizes, all := map[string]int64{}, int64(0)
 	for _, g := range f.m.Groups() {
@@ -56,7 +58,7 @@ func (f *facts) spilling() []status.Reason {
 	return []status.Reason{r.WithAdvice("Release results that are no longer needed, or give workers more memory.")}
 }
 
-// unmanaged tells of the worker with the most memory that is not results and has been in use for a while.
+// unmanaged reports the worker with the most long-lived unmanaged memory.
 func (f *facts) unmanaged() []status.Reason {
 	var worst *state.WorkerInfo
 	for i := range f.workers {

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// cluster is the scheduler's state machine with simulated workers, in simulated time.
+// cluster drives the scheduler's state machine with simulated workers and a simulated clock.
 type cluster struct {
 	t       *testing.T
 	m       *state.Machine
@@ -22,7 +22,7 @@ type cluster struct {
 	serial  int
 	workers []*worker
 	work    map[wire.Key]work
-	latency float64 // seconds of each message to a worker
+	latency float64 // latency of messages to workers, in seconds
 }
 
 type event struct {
@@ -31,22 +31,22 @@ type event struct {
 	do     func()
 }
 
-// work is what a task does.
+// work describes a simulated task.
 type work struct {
 	seconds   float64
 	bytes     int64
 	error     string
 	retries   int
 	resources wire.Resources
-	on        string // the only worker that may run it
+	on        string // restricts the task to this worker
 }
 
 type worker struct {
 	state.AddWorker
 	slowdown     float64
-	cores        float64 // that each running task uses
-	fetchSeconds float64 // for inputs from other workers
-	diskSeconds  float64 // for each task with inputs
+	cores        float64 // cores used per running task
+	fetchSeconds float64 // time to fetch inputs from other workers
+	diskSeconds  float64 // disk time per task with inputs
 	clockAhead   float64
 	metrics      wire.Metrics
 	dead         bool
@@ -62,7 +62,7 @@ type run struct {
 	began  time.Time
 }
 
-// newCluster starts workers w0, w1 and so on with two threads each.
+// newCluster starts workers named w0, w1 and so on, each with two threads.
 func newCluster(t *testing.T, workers int, change ...func(i int, w *worker)) *cluster {
 	t.Helper()
 	config := state.DefaultConfig()
@@ -108,7 +108,7 @@ func (c *cluster) wait(seconds float64) {
 	}
 }
 
-// submit submits n tasks of a kind. Each depends on the inputs.
+// submit submits n tasks with the given prefix, each depending on inputs.
 func (c *cluster) submit(kind string, n int, w work, inputs ...wire.Key) []wire.Key {
 	g := state.UpdateGraph{Client: "c"}
 	for range n {
@@ -199,7 +199,8 @@ func (c *cluster) reason(code string) (status.Reason, bool) {
 	return status.Reason{}, false
 }
 
-// says fails the test unless the diagnosis has a reason with this code whose sentence contains all the words.
+// says fails the test unless the diagnosis includes a reason with the given code that
+// contains all of words.
 func (c *cluster) says(code string, words ...string) status.Reason {
 	c.t.Helper()
 	r, found := c.reason(code)
@@ -214,7 +215,7 @@ func (c *cluster) says(code string, words ...string) status.Reason {
 	return r
 }
 
-// saysOnly checks that all reasons but notes have one of these codes.
+// saysOnly checks that every reason other than a note has one of the given codes.
 func (c *cluster) saysOnly(codes ...string) {
 	c.t.Helper()
 	for _, r := range Latest(c.m, c.now).Reasons {

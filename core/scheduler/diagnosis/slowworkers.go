@@ -14,31 +14,34 @@ import (
 )
 
 const (
-	// A worker is slow when it takes minSlowdown times as long as the others, in at least minRuns runs that have lost minLostSeconds.
+	// A worker is slow if it takes minSlowdown times as long as the others over at least
+	// minRuns runs, losing at least minLostSeconds in total.
 	minSlowdown    = 1.5
 	minRuns        = 3
 	minLostSeconds = 1.0
-	// minDeviations is by how many standard deviations it must differ. Among hundreds of workers some differ by three through chance.
+	// minDeviations is the required difference in standard deviations. Among hundreds of
+	// workers, some differ by three purely by chance.
 	minDeviations = 4.0
 )
 
-// Speed compares a worker with the others, in the kinds of tasks that both have run.
+// Speed compares a worker with the others, based on the task prefixes they have in common.
 type Speed struct {
-	Slowdown float64 // how many times as long it takes
+	Slowdown float64 // run time relative to the other workers
 	Slow     bool
 
-	kind        string  // in which it has lost the most time
-	own, others float64 // seconds of a typical run of that kind
-	bytes       float64 // how many times as large its results of that kind are; 0 if they are small
+	kind        string  // task prefix on which it lost the most time
+	own, others float64 // typical run time for that prefix, in seconds
+	bytes       float64 // relative result size for that prefix; 0 if results are small
 }
 
-// comparison sums up the kinds of one worker. Each counts by the time that the others would have taken for its runs.
+// comparison aggregates one worker's task prefixes, each weighted by the time the other
+// workers would have needed for the same runs.
 type comparison struct {
 	Speed
 	runs, expected, taken, variance, mostLost float64
 }
 
-// speedsOf compares geometric means, on which a few long tasks have little effect.
+// speedsOf compares workers by geometric mean, which is robust to a few long tasks.
 func speedsOf(cells []history.Cell) map[string]Speed {
 	byKind := map[string][]*history.Cell{}
 	for i := range cells {
@@ -64,10 +67,10 @@ func successes(c *history.Cell) float64 { return float64(c.Count - c.Failed) }
 
 func meanLog(c *history.Cell) float64 { return c.Logs / successes(c) }
 
-// typicalSeconds is the geometric mean of the durations.
+// typicalSeconds returns the geometric mean of the durations.
 func typicalSeconds(c *history.Cell) float64 { return math.Exp(meanLog(c)) / 1000 }
 
-// compareKind compares each worker with the median of the others.
+// compareKind compares each worker with the median of the others for one task prefix.
 func compareKind(cells []*history.Cell, sums map[string]*comparison) {
 	if len(cells) < 2 {
 		return
@@ -97,7 +100,8 @@ func compareKind(cells []*history.Cell, sums map[string]*comparison) {
 	}
 }
 
-// varianceWithinWorkers says how much the logarithms of durations differ on one worker. With few runs it assumes that they do.
+// varianceWithinWorkers returns the pooled within-worker variance of the log durations. A
+// prior keeps it from being underestimated when there are few runs.
 func varianceWithinWorkers(cells []*history.Cell) (variance, runs float64) {
 	const assumedSquares = 0.5
 	squares := assumedSquares
@@ -124,10 +128,11 @@ func (f *facts) slowWorkers(speeds map[string]Speed) (reasons []status.Reason) {
 	return reasons
 }
 
-// busyCores is the processor time for each second of a task from which on it counts as computing, and not as waiting.
+// busyCores is the CPU time per second at which a task counts as computing rather than waiting.
 const busyCores = 0.3
 
-// whySlow returns the end of the sentence about a slow worker.
+// whySlow returns the likely cause of a worker's slowness, as a sentence suffix, and
+// advice for fixing it.
 func (f *facts) whySlow(w *state.WorkerInfo, s Speed) (why, advice string) {
 	retire := "`gdask retire " + w.Name + "` gives its work to the others."
 	own, others, known := f.coresPerTask(w.Name)
@@ -148,7 +153,8 @@ func (f *facts) whySlow(w *state.WorkerInfo, s Speed) (why, advice string) {
 		"Look at the disk and the network of its machine; its profile shows where they wait. " + retire
 }
 
-// coresPerTask returns the processor time for each second of a run, on one worker and on all others.
+// coresPerTask returns the CPU time per second of run time, for the given worker and for
+// all others.
 func (f *facts) coresPerTask(worker string) (own, others float64, known bool) {
 	var ownTime, otherTime, otherCPU float64
 	for i := range f.cells {

@@ -12,28 +12,32 @@ import (
 )
 
 const (
-	// minSeconds is how long work must have taken until anything is said about idle threads.
+	// minSeconds is the minimum duration of work before idle threads are reported.
 	minSeconds = 3
-	// Shares of the threads' time from which on idle threads and transfers are told, and below which all threads count as busy.
+	// Fractions of thread time: idle time and transfers are reported from minIdle and
+	// minTransfer, and all threads count as busy below maxIdle.
 	minIdle, minTransfer, maxIdle = 0.25, 0.15, 0.15
-	// What holds for half of the time of the last seconds is told even if it is a small part of all the work.
+	// A condition that accounts for half of the last few seconds is reported even if it
+	// is a small part of the whole.
 	lastSeconds, minLastIdle = 15, 0.5
-	// submitSeconds is the longest time between two graphs of a client that still submits.
+	// submitSeconds is the longest gap between graphs for which a client still counts as
+	// submitting.
 	submitSeconds = 3
-	// shortTask is the mean duration below which the cost of scheduling may matter.
+	// shortTask is the mean task duration below which scheduling overhead can matter.
 	shortTask = 0.01
 )
 
-// threadTime is the time of all threads in some steps, in seconds.
+// threadTime is the total thread time over a range of steps, in seconds.
 type threadTime struct {
 	length, all             float64
 	compute, transfer, disk float64
-	// Idle time by its cause. overhead is that of threads which had a task.
+	// Idle time by cause. overhead is the idle time of threads that had a task assigned.
 	client, fewTasks, notForAll, overhead float64
 	runs, submitted                       int64
-	submissions                           int // steps with some
+	submissions                           int // steps in which a graph was submitted
 	computeOf, transferOf                 map[string]float64
-	// By the kind that ran most while there were too few tasks: idle time, time of the clock, and compute time.
+	// Idle time, wall time and compute time while there were too few tasks, keyed by the
+	// dominant task prefix.
 	idleBeside, aloneFor, aloneCompute map[string]float64
 }
 
@@ -57,7 +61,7 @@ func sumSteps(steps []history.Step) *threadTime {
 				most = k
 			}
 		}
-		free := min(idle/max(s.Sum(), 1e-9), 1) // samples miss short tasks
+		free := min(idle/max(s.Sum(), 1e-9), 1) // sampling misses short tasks
 		few := free * (s.AllRun + s.Waiting)
 		t.notForAll += free * s.NotForAll
 		t.overhead += idle - free*s.Sum()
@@ -78,13 +82,13 @@ func sumSteps(steps []history.Step) *threadTime {
 
 func hasGraphs(s history.Step) bool { return s.Graphs > 0 }
 
-// stillSubmits reports whether a step lies between graphs that follow each other closely.
+// stillSubmits reports whether step i falls between two closely spaced graph submissions.
 func stillSubmits(steps []history.Step, i int) bool {
 	before, after := steps[max(i-submitSeconds+1, 0):i+1], steps[i+1:min(i+1+submitSeconds, len(steps))]
 	return slices.ContainsFunc(before, hasGraphs) && slices.ContainsFunc(after, hasGraphs)
 }
 
-// threadTime tells where the time of the threads goes.
+// threadTime reports where thread time is spent.
 func (f *facts) threadTime() (reasons []status.Reason) {
 	whole := sumSteps(f.steps)
 	if whole.all <= 0 {
@@ -104,7 +108,7 @@ func (f *facts) threadTime() (reasons []status.Reason) {
 	return slices.Concat(reasons, f.mostTime(whole), f.allBusy(last))
 }
 
-// share begins a sentence about a part of the threads' time.
+// share starts a sentence about a fraction of thread time.
 func (f *facts) share(code string, t *threadTime, part float64) status.Reason {
 	r := status.NewReason(code, status.Slow, "%v of the threads' time", percent(part, t.all))
 	if f.goesOn {
@@ -163,7 +167,8 @@ func (f *facts) slowClient(t *threadTime, least float64) []status.Reason {
 		WithAdvice("Submit many tasks before waiting for a result, as a map does, and let tasks load the data.")}
 }
 
-// restricted tells of free threads that may not take the tasks which are ready.
+// restricted reports threads that are idle because restrictions keep them from running
+// the ready tasks.
 func (f *facts) restricted(t *threadTime, least float64) []status.Reason {
 	held := f.m.HeldBack()
 	i := slices.IndexFunc(held, func(h state.HeldBack) bool { return h.Missing == "" })
@@ -176,9 +181,9 @@ func (f *facts) restricted(t *threadTime, least float64) []status.Reason {
 		WithAdvice("Add workers that fit these tasks.")}
 }
 
-// betweenTasks tells of threads that have a task and do not run it.
+// betweenTasks reports threads that have a task assigned but are not running it.
 func (f *facts) betweenTasks(t *threadTime, least float64) []status.Reason {
-	// With few runs, that time may be of tasks or transfers that have not been reported yet.
+	// With few runs, the time may belong to tasks or transfers that have not been reported yet.
 	const minRuns, minRunsOfThread = 100, 10
 	if t.overhead < least*t.all || t.runs < minRuns || float64(t.runs) < minRunsOfThread*t.all/t.length {
 		return nil

@@ -16,37 +16,38 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Client is a registered client. One that comes back is kept for a grace period after it lost its connection.
+// Client is a registered client. Clients that can reconnect are kept for a grace period
+// after losing their connection.
 type Client struct {
 	id             string
-	Program        string // describes its process; "" if it has not
+	Program        string // description of the client's process, if provided
 	GDask          bool
 	out            batchedSend
 	Conn           *wire.Conn // nil while disconnected
-	removed        bool       // messages for it are dropped
-	closeSent      bool       // it knows that the scheduler closes and will not come back
+	removed        bool       // messages to it are dropped
+	closeSent      bool       // notified of shutdown, so it will not reconnect
 	disconnectedAt time.Time  // valid while Conn is nil
-	restored       bool       // it was a client of the scheduler before, and has not come back yet
+	restored       bool       // restored from the previous scheduler and not yet reconnected
 	Versions       wire.Opaque
-	host           string        // of the latest connection
-	taskWorker     string        // for a client inside a task: the worker that runs the task
-	lastSeen       *atomic.Int64 // when the last message arrived, in Unix nanoseconds
-	missesEvents   bool          // it reads too slowly
-	pythonWarned   bool          // it was warned that no worker runs Python
-	smallResults   bool          // a Python client that reads the results which Python workers send with their reports
+	host           string        // peer host of the latest connection
+	taskWorker     string        // if the client was created inside a task, the worker running that task
+	lastSeen       *atomic.Int64 // arrival time of the last message, in Unix nanoseconds
+	missesEvents   bool          // reading too slowly, so events are dropped
+	pythonWarned   bool          // already warned that no worker runs Python
+	smallResults   bool          // Python client that accepts results inlined in Python workers' reports
 	resumption
 }
 
-// comesBack reports whether the client connects again when its connection breaks, and then expects that its tasks have gone on. Dask's own
-// clients give up their futures.
+// comesBack reports whether the client reconnects after a connection failure and expects
+// its tasks to have kept running. Dask clients abandon their futures instead.
 func (c *Client) comesBack() bool { return c.GDask || c.resumes }
 
-// addClient adds a client, or gives a known one its new connection.
+// addClient registers a new client, or attaches a new connection to a known one.
 func (l *Loop) addClient(m *wire.RegisterClient, c *wire.Conn) *Client {
 	if old := l.Clients[m.Client]; old != nil {
 		if old.GDask && c.Peer().GDask > 0 || old.resumes {
 			l.resumeClient(old, c)
-			l.describeClient(old, m) // a scheduler that was restarted knows only its ID
+			l.describeClient(old, m) // a restarted scheduler knows only the ID
 			return old
 		}
 		l.removeClient(old, "registered again")
@@ -61,7 +62,8 @@ func (l *Loop) addClient(m *wire.RegisterClient, c *wire.Conn) *Client {
 	return client
 }
 
-// maxProcessText is how many characters are kept of what a client says about its process.
+// maxProcessText is the length, in characters, to which a client's process description is
+// truncated.
 const maxProcessText = 200
 
 func (l *Loop) describeClient(client *Client, m *wire.RegisterClient) {
@@ -71,15 +73,16 @@ func (l *Loop) describeClient(client *Client, m *wire.RegisterClient) {
 
 func (l *Loop) resumeClient(client *Client, c *wire.Conn) {
 	if client.Conn != nil {
-		_ = client.Conn.Close() // the client has noticed the loss of the old connection first
+		_ = client.Conn.Close() // the client noticed the lost connection before we did
 	}
 	client.Conn, client.disconnectedAt, client.host, client.restored = c, time.Time{}, comm.PeerHost(c.NetConn()), false
-	client.out.stream, client.out.batch = nil, nil // the client asks again for the state of its keys
+	client.out.stream, client.out.batch = nil, nil // the client will request the state of its keys again
 	l.Log.Info("client reconnected", "client", client.id)
 }
 
-// levelFor is the level of messages that a client comes and goes. Monitoring calls commands such as
-// `gdask status` all the time.
+// levelFor returns the log level for a client's connect and disconnect messages. Commands
+// such as `gdask status` log at debug level, because monitoring tools run them
+// constantly.
 func levelFor(client string) hclog.Level {
 	if strings.HasPrefix(client, "Client-"+status.CommandClient+"-") {
 		return hclog.Debug
@@ -87,8 +90,8 @@ func levelFor(client string) hclog.Level {
 	return hclog.Info
 }
 
-// clientDisconnected removes a client that has closed its connection. After a failure it
-// is removed only when the grace period is over.
+// clientDisconnected removes a client that closed its connection. If the connection
+// failed instead, the client is kept until the grace period expires.
 func (l *Loop) clientDisconnected(id string, c *wire.Conn, closed bool) {
 	client := l.Clients[id]
 	if client == nil || client.Conn != c {
@@ -109,8 +112,8 @@ func (l *Loop) clientDisconnected(id string, c *wire.Conn, closed bool) {
 	l.Log.Log(level, "client lost its connection", "client", id, "kept for", l.options.ClientGrace)
 }
 
-// endsWithWorker reports whether a client is inside a task whose worker ends or has ended. Then it is
-// no wonder that its connection ends, too.
+// endsWithWorker reports whether the client was created inside a task whose worker is
+// exiting or has exited, in which case losing its connection is expected.
 func (l *Loop) endsWithWorker(client *Client) bool {
 	w := l.Workers[client.taskWorker]
 	return client.taskWorker != "" && (w == nil || w.closing || w.ExpectedExit)
@@ -134,8 +137,8 @@ func (l *Loop) removeClient(client *Client, reason string) {
 	l.Log.Log(levelFor(client.id), "client removed", "client", client.id, "reason", reason)
 }
 
-// removeTaskClients removes the clients of the tasks that ran on a lost worker. The
-// tasks run again elsewhere.
+// removeTaskClients removes the clients created by tasks on a lost worker. The tasks are
+// rerun elsewhere.
 func (l *Loop) removeTaskClients(worker string) {
 	for _, client := range l.Clients {
 		if client.taskWorker == worker {
@@ -144,7 +147,7 @@ func (l *Loop) removeTaskClients(worker string) {
 	}
 }
 
-// AskClients sends a message to each gdask client and returns their IDs.
+// AskClients sends a message to every gdask client and returns their IDs.
 func (l *Loop) AskClients(newMessage func() wire.Msg) (ids []string) {
 	for id, client := range l.Clients {
 		if client.GDask {

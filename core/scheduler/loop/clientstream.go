@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ServeClient registers a client and reads its stream until that ends.
+// ServeClient registers a client and reads its stream until the stream closes.
 func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	if refusal := l.refuseRelease("client", m.Versions); refusal != "" {
 		l.Log.Warn("client refused", "client", m.Client, "address", c.NetConn().RemoteAddr(), "reason", refusal)
@@ -27,8 +27,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	}
 	seen := new(atomic.Int64)
 	seen.Store(time.Now().UnixNano())
-	// Add the client before it gets the answer, since its next requests use other
-	// connections.
+	// Add the client before replying, since its next requests arrive on other connections.
 	var onWorkers []wire.Opaque
 	var resumed resumedReader
 	ended := make(chan struct{})
@@ -44,7 +43,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	if err != nil {
 		return
 	}
-	// Dask requires a first batch of exactly one message, so it does not use the stream.
+	// Dask requires the first batch to contain exactly one message, so bypass the stream.
 	if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Warning: l.warnOfVersions(m.Versions, onWorkers)}}); err != nil {
 		l.Log.Debug("client left during its registration", "client", m.Client, "error", err)
 		l.Post(func() { l.clientDisconnected(m.Client, c, false) })
@@ -62,18 +61,18 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	l.Post(func() { l.clientDisconnected(m.Client, c, closed) })
 }
 
-// clientReader turns the messages on the stream of one client into items for the loop.
+// clientReader converts the messages on a client's stream into loop items.
 type clientReader struct {
 	l      *Loop
 	conn   *wire.Conn
 	id     string
 	items  []item
-	closed bool // the client has closed its stream
+	closed bool // the client closed its stream
 	resumedReader
 }
 
-// readClient reads the stream of a client until it ends. It reports whether the client
-// closed it on purpose.
+// readClient reads a client's stream until it closes. It reports whether the client
+// closed it deliberately.
 func (l *Loop) readClient(r *clientReader, lastSeen *atomic.Int64) (closed bool) {
 	for {
 		in, err := r.conn.Recv()
@@ -103,12 +102,11 @@ func (r *clientReader) push() {
 	r.items = r.items[:0]
 }
 
-// apply adds an event for the state machine, and do a function for the loop.
+// apply queues an event for the state machine; do queues a function for the loop.
 func (r *clientReader) apply(e state.Event) { r.items = append(r.items, item{ev: e}) }
 func (r *clientReader) do(fn func())        { r.items = append(r.items, item{fn: fn}) }
 
-// clientOr returns the client that a message is about: the sender unless the message
-// names another.
+// clientOr returns the client ID named in a message, defaulting to the sender's.
 func (r *clientReader) clientOr(id string) string {
 	if id == "" {
 		return r.id
@@ -135,7 +133,7 @@ func (r *clientReader) handle(m wire.Msg) {
 		})
 	case *wire.SubscribeTopic:
 		r.do(func() {
-			if l.Clients[r.id] != nil { // subscriptions end with the client, so a removed client must not add one
+			if l.Clients[r.id] != nil { // a removed client's subscription would never be cleaned up
 				l.Topics.subscribe(m.Topic, r.id)
 			}
 		})
@@ -155,7 +153,7 @@ func (r *clientReader) handle(m wire.Msg) {
 	}
 }
 
-// handleUntyped handles messages without a Go type.
+// handleUntyped handles messages that have no Go type.
 func (r *clientReader) handleUntyped(m wire.Msg) {
 	req, err := message.ParseFields(m)
 	if err == nil {
@@ -170,7 +168,7 @@ func (r *clientReader) handleFields(req *message.Fields) error {
 	l := r.l
 	switch req.Operation {
 	case "publish_flush_batched_send":
-		// Through the loop, so that everything sent before it has been applied.
+		// Go through the loop so that all earlier messages have been applied.
 		r.do(func() { l.Requests.StreamReached(string(req.Raw("uid"))) })
 	case "send-small-results":
 		r.do(func() {
@@ -196,14 +194,14 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	l := r.l
 	tasks, stimulus := m.Tasks, ""
 	if len(tasks) == 0 && !m.ExprSer.IsNil() {
-		r.push() // reading the graph may take long: apply earlier messages first
+		r.push() // reading the graph can be slow, so apply earlier messages first
 		var err error
 		if tasks, err = r.readGraph(m); err != nil {
 			r.failGraph(m.Keys, err)
 			return
 		}
 	}
-	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // it comes from Python
+	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // sent by a Python client
 		stimulus = fmt.Sprintf("update-graph-%f", message.UnixNow())
 		r.recordComputation(m, tasks)
 		r.do(func() { l.warnOfMissingPython(r.id) })
@@ -250,7 +248,7 @@ func (r *clientReader) failGraph(keys wire.KeySet, err error) {
 	})
 }
 
-// coordinate handles the messages about queues and variables.
+// coordinate handles queue and variable messages.
 func (r *clientReader) coordinate(req *message.Fields) error {
 	name, err := req.Name()
 	if err != nil {
@@ -262,7 +260,8 @@ func (r *clientReader) coordinate(req *message.Fields) error {
 		if key, _, err = wire.ParseKey(req.Raw("key")); err != nil {
 			return err
 		}
-		// Before the queue or variable lets go of the task: this may keep it alive.
+		// Take the client's reference before the queue or variable drops its own, which
+		// may be the last.
 		r.apply(state.ClientDesiresKeys{Client: r.id, Keys: []wire.Key{key}})
 	}
 	token := req.Text("token")
@@ -279,7 +278,8 @@ func (r *clientReader) coordinate(req *message.Fields) error {
 	return nil
 }
 
-// ReadUpdateData reads who_has, nbytes and the client that wants the keys.
+// ReadUpdateData parses an update-data message: who_has, nbytes and the client that wants
+// the keys.
 func ReadUpdateData(r *message.Fields, owner string) (state.UpdateData, error) {
 	e := state.UpdateData{Client: owner}
 	if r.Has("client") {

@@ -8,10 +8,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// FlushAndClose tells all workers and clients that the scheduler closes, and waits up
-// to flushTimeout until that is written. A peer that is still registering has no stream
-// yet. It is told as soon as it has one; otherwise it would take the closed connection
-// for a failure and reconnect.
+// FlushAndClose notifies all workers and clients of the shutdown and waits up to
+// flushTimeout for the messages to be written. A peer that is still registering is
+// notified as soon as it has a stream; otherwise it would treat the closed connection as
+// a failure and reconnect.
 func (l *Loop) FlushAndClose(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
@@ -43,16 +43,16 @@ func (l *Loop) FlushAndClose(ctx context.Context) {
 	}
 }
 
-// closingStream is a stream that is closed once its messages are written.
+// closingStream is a stream to be closed once its messages have been written.
 type closingStream struct {
 	*wire.Stream
-	// notify says that "close-stream" is the last message. Dask's own clients do not know it: they try to
-	// reconnect when their connection ends, and then cancel their futures.
+	// notify sends "close-stream" as the last message. Dask clients do not support it:
+	// they try to reconnect when the connection closes, and then cancel their futures.
 	notify bool
 }
 
-// closeStreams queues the last messages and returns the streams that are to be closed.
-// registering reports whether a connected peer has no stream yet.
+// closeStreams queues the final messages and returns the streams to close. It also
+// reports whether any connected peer is still waiting for its stream.
 func (l *Loop) closeStreams() (streams []closingStream, registering bool) {
 	l.Flush()
 	for _, w := range l.Workers {
@@ -78,14 +78,15 @@ func (l *Loop) closeStreams() (streams []closingStream, registering bool) {
 	return streams, registering
 }
 
-// closeFlushed closes a stream once its messages are written.
+// closeFlushed closes a stream once its messages have been written.
 func (l *Loop) closeFlushed(st *wire.Stream) {
 	ctx, cancel := context.WithTimeout(l.ctx, flushTimeout)
 	defer cancel()
 	_ = st.Close(ctx, true)
 }
 
-// closeAfterWorker closes the stream of a worker that is about to end, when the worker has closed it or is late.
+// closeAfterWorker closes an exiting worker's stream once the worker has closed its end
+// or endTimeout has passed.
 func (l *Loop) closeAfterWorker(st *wire.Stream) {
 	late := time.NewTimer(endTimeout)
 	defer late.Stop()
@@ -97,8 +98,8 @@ func (l *Loop) closeAfterWorker(st *wire.Stream) {
 	st.Abort()
 }
 
-// endTimeout is how long a worker may take from its retirement until its end.
+// endTimeout is how long a retired worker may take to exit.
 const endTimeout = time.Minute
 
-// flushTimeout bounds the time for writing the last messages to a worker or client.
+// flushTimeout limits the time spent writing the final messages to a worker or client.
 const flushTimeout = 2 * time.Second

@@ -11,30 +11,31 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Computation is what Python clients have submitted while the scheduler was busy all the time: Dask's Scheduler.computations has
-// them.
+// Computation groups the graphs that Python clients submitted during one continuous busy
+// period, as in Dask's Scheduler.computations.
 type Computation struct {
 	Start       time.Time
-	Groups      map[string]struct{} // names of task groups
-	Code        []wire.Opaque       // pickled: where the client was in its source code, for each graph where that differs
-	Annotations []wire.Opaque       // pickled: those of whole graphs
+	Groups      map[string]struct{} // task group names
+	Code        []wire.Opaque       // distinct client source locations, pickled
+	Annotations []wire.Opaque       // graph-level annotations, pickled
 }
 
 const (
-	// maxComputations is the number of computations that are remembered, Dask's default.
+	// maxComputations is the number of computations retained. It matches Dask's default.
 	maxComputations = 100
-	// maxComputationParts is the number of different places in the source code, and of annotations, in one of them.
+	// maxComputationParts limits the distinct source locations, and the distinct
+	// annotations, per computation.
 	maxComputationParts = 100
 )
 
-// recordComputation adds a graph to the current computation, or begins another one.
+// recordComputation adds a graph to the current computation, or starts a new one.
 func (r *clientReader) recordComputation(m *wire.UpdateGraph, tasks []wire.TaskDef) {
 	groups := map[string]struct{}{}
 	last := ""
 	for i := range tasks {
 		if g := tasks[i].Key.Group(); g != last {
 			last = g
-			groups[strings.Clone(g)] = struct{}{} // the key would keep its message in memory
+			groups[strings.Clone(g)] = struct{}{} // a substring would keep the whole message alive
 		}
 	}
 	code, annotations := message.Clone(m.Code), message.Clone(m.Annotations)
@@ -50,7 +51,7 @@ func (l *Loop) addToComputation(groups map[string]struct{}, code, annotations wi
 	c.Code, c.Annotations = addPart(c.Code, code), addPart(c.Annotations, annotations)
 }
 
-// addPart adds a value that a computation does not have yet.
+// addPart appends o to parts unless it is already present.
 func addPart(parts []wire.Opaque, o wire.Opaque) []wire.Opaque {
 	same := func(p wire.Opaque) bool {
 		return bytes.Equal(p.Raw, o.Raw) && slices.EqualFunc(p.Frames, o.Frames, bytes.Equal)

@@ -11,11 +11,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ErrCallerLeft ends a request whose caller has disconnected.
+// ErrCallerLeft is returned for a request whose caller has disconnected.
 var ErrCallerLeft = errors.New("the caller left")
 
 // coordination holds the state of locks, queues, variables and events, and the requests
-// that wait for them. The loop owns it.
+// waiting on them. It is owned by the loop.
 type coordination struct {
 	machine       *coord.Machine
 	waiting       map[coord.Ticket]chan coord.Answer
@@ -23,8 +23,8 @@ type coordination struct {
 	awaitingTasks []taskRequest
 }
 
-// taskRequest is a request about a task that the scheduler does not know yet, because
-// the graph may still be on its way on the stream of the client.
+// taskRequest is a request that refers to a task the scheduler does not know yet. The
+// graph may still be in flight on the client's stream.
 type taskRequest struct {
 	ticket coord.Ticket
 	key    wire.Key
@@ -35,15 +35,15 @@ func newCoordination(o options.Options) coordination {
 	return coordination{machine: coord.New(o.Coord), waiting: map[coord.Ticket]chan coord.Answer{}}
 }
 
-// WaitingRequests returns how many requests wait for locks, queues and the like, or for
-// copies of data.
+// WaitingRequests returns the number of requests waiting on coordination primitives or
+// data replication.
 func (l *Loop) WaitingRequests() int { return len(l.coordination.waiting) + len(l.operations.waiting) }
 
-// CoordinationMachine returns the state of locks, queues and the like.
+// CoordinationMachine returns the state machine for locks, queues and other coordination
+// primitives.
 func (l *Loop) CoordinationMachine() *coord.Machine { return l.coordination.machine }
 
-// coordinate applies an event to locks, queues and the like, and delivers what follows
-// from it.
+// coordinate applies an event to the coordination state machine and delivers its outputs.
 func (l *Loop) coordinate(e coord.Event) {
 	l.coordination.machine.Apply(l.now, e)
 	o := l.coordination.machine.Drain()
@@ -65,8 +65,8 @@ func (l *Loop) coordinate(e coord.Event) {
 	}
 }
 
-// answer delivers an answer. It does not block, since the channel has room for
-// the only answer.
+// answer delivers a response. It never blocks, because the channel is buffered and
+// receives only one.
 func (c *coordination) answer(a coord.Answer) {
 	if ch := c.waiting[a.Ticket]; ch != nil {
 		delete(c.waiting, a.Ticket)
@@ -74,7 +74,7 @@ func (c *coordination) answer(a coord.Answer) {
 	}
 }
 
-// submitForKnownTasks applies the waiting requests whose tasks are known by now.
+// submitForKnownTasks applies the deferred requests whose tasks have since arrived.
 func (l *Loop) submitForKnownTasks() {
 	left := l.coordination.awaitingTasks[:0]
 	var known []coord.Event
@@ -93,15 +93,15 @@ func (l *Loop) submitForKnownTasks() {
 	l.Flush()
 }
 
-// CoordinationRequest is a request about a lock, queue or the like.
+// CoordinationRequest is a request for a lock, queue or other coordination primitive.
 type CoordinationRequest struct {
-	Make    func(coord.Caller) coord.Event // makes the event for the machine
-	Key     wire.Key                       // a task that the scheduler must know first, or ""
-	Timeout time.Duration                  // negative: none
+	Make    func(coord.Caller) coord.Event // builds the state machine event
+	Key     wire.Key                       // task that must be known first, if any
+	Timeout time.Duration                  // negative means no timeout
 }
 
-// SubmitRequest applies a request, or keeps it until its task is known. answer gets the
-// answer and must have room for it.
+// SubmitRequest applies a request, or defers it until its task is known. The response is
+// sent on answer, which must be buffered.
 func (l *Loop) SubmitRequest(caller coord.Caller, answer chan coord.Answer, r CoordinationRequest) coord.Ticket {
 	l.coordination.lastTicket++
 	caller.Ticket = l.coordination.lastTicket
@@ -115,7 +115,7 @@ func (l *Loop) SubmitRequest(caller coord.Caller, answer chan coord.Answer, r Co
 	return caller.Ticket
 }
 
-// ExpireRequest answers a request whose timeout is over.
+// ExpireRequest completes a request that has timed out.
 func (l *Loop) ExpireRequest(t coord.Ticket) {
 	if l.coordination.removeAwaitingTask(t) {
 		l.coordination.answer(coord.Answer{Ticket: t, TimedOut: true})
@@ -124,7 +124,7 @@ func (l *Loop) ExpireRequest(t coord.Ticket) {
 	l.coordinate(coord.Expire{Ticket: t})
 }
 
-// AbandonRequest ends a request whose caller has disconnected.
+// AbandonRequest cancels a request whose caller has disconnected.
 func (l *Loop) AbandonRequest(t coord.Ticket) {
 	delete(l.coordination.waiting, t)
 	if !l.coordination.removeAwaitingTask(t) {
@@ -132,12 +132,12 @@ func (l *Loop) AbandonRequest(t coord.Ticket) {
 	}
 }
 
-// removeAwaitingTask removes a request that waits for its task, and reports whether it did.
+// removeAwaitingTask removes a deferred request and reports whether it was found.
 func (c *coordination) removeAwaitingTask(t coord.Ticket) bool {
 	n := len(c.awaitingTasks)
 	c.awaitingTasks = slices.DeleteFunc(c.awaitingTasks, func(r taskRequest) bool { return r.ticket == t })
 	return len(c.awaitingTasks) < n
 }
 
-// CoordinateLater has the loop apply an event and does not wait.
+// CoordinateLater queues an event for the loop and returns immediately.
 func (l *Loop) CoordinateLater(e coord.Event) { l.Post(func() { l.coordinate(e) }) }

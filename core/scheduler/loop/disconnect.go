@@ -7,20 +7,19 @@ import (
 	"net"
 )
 
-// LogDisconnect logs why a connection ended, unless the peer closed it normally.
+// LogDisconnect logs why a connection was lost, unless the peer closed it normally.
 func (l *Loop) LogDisconnect(nc net.Conn, err error) {
 	if l.ctx.Err() == nil && !isNormalDisconnect(err) {
 		l.Log.Debug("connection ended", "peer", nc.RemoteAddr(), "error", err)
 	}
 }
 
-// isNormalDisconnect reports whether the peer has closed the connection, rather than that
-// it failed.
+// isNormalDisconnect reports whether err indicates an orderly close rather than a failure.
 func isNormalDisconnect(err error) bool {
 	return err == nil || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe)
 }
 
-// disconnectReason says why the connection of a worker ended.
+// disconnectReason describes why a worker's connection was lost.
 func disconnectReason(err error) string {
 	if isNormalDisconnect(err) {
 		return "its connection ended"

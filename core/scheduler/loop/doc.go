@@ -1,8 +1,9 @@
-// Package loop connects workers and clients with the scheduler's state. One goroutine,
-// the loop, owns that state: the machines of packages state and coord, the connected
-// workers and clients, and the recorded events. So there are no locks around it.
+// Package loop connects workers and clients to the scheduler's state. A single goroutine,
+// the loop, owns that state, so it needs no locks. The state consists of the state
+// machines in packages state and coord, the connected workers and clients, and the
+// recorded events.
 //
-// Each connection has a goroutine that reads. It hands whole batches of messages to the
-// loop, which answers with one write for each destination. A task therefore costs no
-// channel operation and no switch between goroutines of its own.
+// Each connection has a reader goroutine that hands whole batches of messages to the
+// loop, which responds with one write per destination. Channel operations and goroutine
+// switches are therefore paid per batch, not per task.
 package loop

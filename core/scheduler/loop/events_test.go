@@ -11,7 +11,7 @@ import (
 
 func TestTopicsAreBounded(t *testing.T) {
 	tp := newTopics(10, time.Hour)
-	tp.isHere = func(topic string) bool { return topic == "client 0" } // it has come back
+	tp.isHere = func(topic string) bool { return topic == "client 0" } // it reconnected
 	for range 1000 {
 		tp.add("x", Event{})
 		if n := len(tp.events["x"]); n > 10 {
@@ -48,7 +48,7 @@ func TestWhoAsksForATopicTooManyGetsAnError(t *testing.T) {
 	}
 }
 
-// What tasks print could be without end.
+// Task output is unbounded.
 func TestOutputOfTasksIsNotRecorded(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	onLoop(t, l, func() {
@@ -60,7 +60,7 @@ func TestOutputOfTasksIsNotRecorded(t *testing.T) {
 	}
 }
 
-// A topic is kept when the worker or client that it is named after is back.
+// A topic is kept if the worker or client it is named after has reconnected.
 func TestTopicsOfPeersThatReconnectedAreKept(t *testing.T) {
 	tp := newTopics(10, time.Hour)
 	tp.add("back", Event{})

@@ -6,9 +6,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// FindKey returns the key of a task that somebody has typed, or that is in the address of a page.
-// Most keys are texts themselves; others, such as ('x', 1), are found by their written form. Any
-// goroutine but the loop may call it.
+// FindKey resolves a task key typed by a user or taken from a URL. Most keys are plain
+// strings; others, such as ('x', 1), are matched by their printed form. It must not be
+// called on the loop.
 func (l *Loop) FindKey(ctx context.Context, text string) (wire.Key, error) {
 	key := wire.StrKey(text)
 	var others []wire.Key
@@ -21,7 +21,7 @@ func (l *Loop) FindKey(ctx context.Context, text string) (wire.Key, error) {
 			others = append(append(others, f.Key), f.Dependents...)
 		}
 	})
-	for _, other := range others { // outside of Read, since there may be a million keys
+	for _, other := range others { // off the loop, since there may be a million keys
 		if other.String() == text {
 			return other, err
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// noRequests stands for the part of the scheduler that answers requests.
+// noRequests is a no-op RequestServer.
 type noRequests struct{}
 
 func (noRequests) AssignPlugins(*Worker, *wire.RegisterWorkerReply) {}
@@ -21,8 +21,8 @@ func (noRequests) StreamReached(string)                             {}
 func (noRequests) TaskForgotten(wire.Key)                           {}
 func (noRequests) ReplaceWorker(*Worker)                            {}
 
-// runLoop runs a loop without a scheduler until the end of the test. closed is closed
-// when the loop asks the scheduler to close.
+// runLoop runs a loop without a scheduler until the test finishes. The returned channel
+// is closed when the loop asks the scheduler to shut down.
 func runLoop(t *testing.T, o options.Options) (l *Loop, closed chan struct{}) {
 	t.Helper()
 	transports, err := comm.NewSet(comm.TCP())
@@ -48,7 +48,7 @@ func runLoop(t *testing.T, o options.Options) (l *Loop, closed chan struct{}) {
 	return l, closed
 }
 
-// onLoop has the loop call f and waits.
+// onLoop runs f on the loop and waits for it.
 func onLoop(t *testing.T, l *Loop, f func()) {
 	t.Helper()
 	if err := l.Do(t.Context(), f); err != nil {
@@ -56,7 +56,7 @@ func onLoop(t *testing.T, l *Loop, f func()) {
 	}
 }
 
-// connect returns both ends of a connection. Both are closed at the end of the test.
+// connect returns both ends of a connection, which are closed when the test finishes.
 func connect(t *testing.T) (near, far *wire.Conn) {
 	t.Helper()
 	a, b := net.Pipe()
@@ -74,8 +74,8 @@ func connect(t *testing.T) (near, far *wire.Conn) {
 	return near, far
 }
 
-// serve has the loop serve a worker or client, whose end of the connection it returns
-// with the answer to the registration.
+// serve has the loop serve a worker or client, and returns the peer's end of the
+// connection after the registration reply.
 func serve(t *testing.T, f func(c *wire.Conn)) *wire.Conn {
 	t.Helper()
 	near, far := connect(t)

@@ -6,18 +6,17 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
-// item is one piece of work for the loop: an event for the state machine, or a
-// function.
+// item is a unit of work for the loop: either a state machine event or a function.
 type item struct {
 	ev state.Event
 	fn func()
-	// from is the worker that sent the event. Its messages are dropped once it was
-	// removed, since another worker may have its address by then.
+	// from is the worker that sent the event. Messages from a removed worker are dropped,
+	// since its address may have been reused.
 	from *Worker
 }
 
-// inbox passes batches of items to the loop. Adding a batch takes one lock, and one
-// wake-up when the loop waits.
+// inbox passes batches of items to the loop. Adding a batch costs one lock acquisition,
+// plus one wakeup if the loop is waiting.
 type inbox struct {
 	mu      sync.Mutex
 	items   []item
@@ -28,7 +27,7 @@ type inbox struct {
 
 func newInbox() *inbox { return &inbox{wake: make(chan struct{}, 1)} }
 
-// push adds items in order. It reports false when the inbox is closed.
+// push appends items in order. It returns false if the inbox is closed.
 func (b *inbox) push(items ...item) bool {
 	b.mu.Lock()
 	if b.closed {
@@ -40,13 +39,13 @@ func (b *inbox) push(items ...item) bool {
 	b.waiting = false
 	b.mu.Unlock()
 	if wake {
-		b.wake <- struct{}{} // never blocks: only the caller that resets waiting sends a wake-up
+		b.wake <- struct{}{} // never blocks: only the caller that cleared waiting sends
 	}
 	return true
 }
 
-// take waits for items and returns all of them. spare is the buffer for the next ones.
-// After close it returns the remaining items, then false.
+// take waits for items and returns all of them, reusing spare as the buffer for the next
+// batch. Once the inbox is closed and drained, it returns false.
 func (b *inbox) take(spare []item) ([]item, bool) {
 	for {
 		b.mu.Lock()
@@ -66,7 +65,7 @@ func (b *inbox) take(spare []item) ([]item, bool) {
 	}
 }
 
-// close refuses further items. The loop ends after the remaining ones.
+// close rejects further items. The loop exits after processing the remaining ones.
 func (b *inbox) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

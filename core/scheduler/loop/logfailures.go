@@ -10,7 +10,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 )
 
-// logFailure logs that tasks have failed, at a level that is logged by default. m may be nil.
+// logFailure logs task failures at a level that is visible by default. It does nothing if
+// m is nil.
 func (l *Loop) logFailure(m *failure.Message) {
 	if m == nil {
 		return
@@ -34,14 +35,14 @@ func (l *Loop) logFailure(m *failure.Message) {
 	l.Log.Log(level, message, append(fields, "latest key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())...)
 }
 
-// logDueFailures logs how many tasks have failed since the last message about their kind.
+// logDueFailures logs the number of failures for each task prefix since its last log message.
 func (l *Loop) logDueFailures() {
 	for _, m := range l.failures.Due(l.now) {
 		l.logFailure(m)
 	}
 }
 
-// logRemainingFailures logs the failures that would have been logged later.
+// logRemainingFailures flushes the failures that have not been logged yet.
 func (l *Loop) logRemainingFailures() {
 	for _, m := range l.failures.Rest(time.Now()) {
 		l.logFailure(m)

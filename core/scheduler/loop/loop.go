@@ -21,7 +21,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ErrClosed is the error of requests to a scheduler that has closed. It has not handled them, so they can be repeated.
+// ErrClosed is returned for requests to a closed scheduler. The request was not handled,
+// so it is safe to retry.
 var ErrClosed error = closedError{}
 
 type closedError struct{}
@@ -29,108 +30,110 @@ type closedError struct{}
 // Error implements error.
 func (closedError) Error() string { return "scheduler: closed" }
 
-// Pickle implements wire.Pickler. Dask's workers and clients treat it as a lost connection, and not as an answer.
+// Pickle implements wire.Pickler. Dask workers and clients treat the resulting exception
+// as a lost connection rather than a response.
 func (e closedError) Pickle() []byte { return pickle.Error("ConnectionError", e.Error()) }
 
-// Is tells clients that they may ask the next scheduler.
+// Is matches ErrNotHandled, so that clients know they can retry with the next scheduler.
 func (closedError) Is(target error) bool { return target == knownerrors.ErrNotHandled }
 
-// flushEvery is the number of items after which outgoing messages are sent, so that
-// workers can start while a long batch is still processed.
+// flushEvery is the number of items between flushes of outgoing messages. It lets workers
+// start while a long batch is still being processed.
 const flushEvery = 512
 
-// Loop owns the state machine and everything that changes with it. Only functions that
-// are passed to Do, Read or Post may use its fields, and its methods that do not say
-// otherwise.
+// Loop owns the state machine and all state that changes with it. Unless documented
+// otherwise, its fields and methods may be used only from functions passed to Do, Read or
+// Post.
 type Loop struct {
 	Machine *state.Machine
 	inbox   *inbox
-	now     time.Time // when the current batch was taken
+	now     time.Time // start time of the current batch
 
 	peers
 	subscribers
 	coordination coordination
 	operations   pendingOperations
-	shuffleRuns  map[int64]runContext // those that requests wait for
+	shuffleRuns  map[int64]runContext // shuffle runs that requests are waiting on
 	statistics
 	environment
 	packages     schedulerPackages
 	failures     failure.Logger
-	Computations ring.Ring[*Computation] // the latest ones of Python clients
+	Computations ring.Ring[*Computation] // recent computations of Python clients
 
 	done      chan struct{}
 	suspended bool  // see Suspend
-	panicked  error // the panic that ended the loop; valid after done
+	panicked  error // panic that stopped the loop; valid once done is closed
 }
 
-// statistics say how busy the scheduler was.
+// statistics tracks the scheduler's load.
 type statistics struct {
 	loopStats
 	Totals    Totals
 	idleTimer idleTimer
-	lastTick  time.Time // to notice that this process was stopped for a while
+	lastTick  time.Time // used to detect that the process was suspended
 }
 
-// environment is what the scheduler passes to New.
+// environment holds the dependencies that the scheduler passes to New.
 type environment struct {
 	options        options.Options
 	Log            *logs.Logger
-	ctx            context.Context // ends when the scheduler closes
-	background     *sync.WaitGroup // goroutines that the scheduler waits for when it closes
-	closeScheduler func()          // closes the scheduler and waits for that
+	ctx            context.Context // cancelled when the scheduler closes
+	background     *sync.WaitGroup // goroutines that the scheduler waits for on close
+	closeScheduler func()          // closes the scheduler and blocks until it is done
 	Requests       RequestServer
-	Traces         *tracing.Exporter // nil when nobody wants them
+	Traces         *tracing.Exporter // nil if tracing is disabled
 }
 
-// RequestServer is the part of the scheduler that answers requests.
+// RequestServer is the part of the scheduler that handles requests.
 type RequestServer interface {
-	// AssignPlugins adds the plugins that a new worker installs to the answer to its registration.
+	// AssignPlugins adds the plugins that a new worker must install to its registration reply.
 	AssignPlugins(w *Worker, answer *wire.RegisterWorkerReply)
-	// StreamReached is called when the stream of a client has reached a mark that a
-	// request waits for.
+	// StreamReached is called when a client's stream reaches a marker that a request is
+	// waiting for.
 	StreamReached(mark string)
 	// TaskForgotten is called for keys that were passed to Machine.ReportForgotten.
 	TaskForgotten(k wire.Key)
-	// ReplaceWorker has the nanny of a silent worker start another one.
+	// ReplaceWorker asks an unresponsive worker's nanny to start a replacement.
 	ReplaceWorker(w *Worker)
 }
 
-// peers are the workers and clients, and what is to be sent to them.
+// peers holds the workers and clients, and their outgoing messages.
 type peers struct {
 	Workers map[string]*Worker
 	Clients map[string]*Client
 	unsent  []*batchedSend
-	// The receivers of the last message. The next message mostly goes to the same ones.
+	// Cached recipients of the last message, which usually receive the next one too.
 	lastWorker *Worker
 	lastClient *Client
 
 	startingNannies map[string]startingNanny
-	retired         map[string]*wire.Stream // of Dask's workers that were told to end and have not done so yet, by address
-	rejected        []state.RejectedWorker  // workers that the state machine refused
-	WorkersChanged  wait.Notifier           // when a worker or client joins, leaves or changes its status
+	retired         map[string]*wire.Stream // Dask workers that were asked to exit but are still running, by address
+	rejected        []state.RejectedWorker  // workers rejected by the state machine
+	WorkersChanged  wait.Notifier           // signaled when a worker or client joins, leaves or changes status
 }
 
-// subscribers want to know what happens: plugins, clients and cluster managers.
+// subscribers holds the plugins, clients and cluster managers that receive notifications.
 type subscribers struct {
 	SchedulerPlugins SchedulerPlugins
-	pluginRunners    []*PluginRunner // those of SchedulerPlugins that are notified
-	seenTransitions  uint64          // number of transitions that the plugins know
-	seenRuns         int64           // number of finished runs that they know
+	pluginRunners    []*PluginRunner // scheduler plugins that receive notifications
+	seenTransitions  uint64          // number of transitions delivered to plugins
+	seenRuns         int64           // number of finished runs delivered to plugins
 	Topics           Topics
 	statusWatchers   map[*statusWatcher]struct{}
 }
 
-// Totals counts since the start.
+// Totals holds cumulative counts since startup.
 type Totals struct {
 	WorkersAdded, WorkersRemoved int64
 	ClientsAdded, ClientsRemoved int64
 }
 
-// New creates a loop, which starts with Run. closeScheduler is called in a new
-// goroutine when the loop wants the scheduler to close. Set Requests before Run.
+// New returns a loop that is ready to be started with Run. Requests must be set first.
+// When the loop needs to shut down the scheduler, it calls closeScheduler in a new
+// goroutine.
 func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log *logs.Logger, closeScheduler func()) *Loop {
 	rules := *o.State
-	rules.WorkerTTL = 0 // checkWorkers applies it, since it sees every message of a worker and not only heartbeats
+	rules.WorkerTTL = 0 // enforced by checkWorkers, which sees all messages, not just heartbeats
 	l := &Loop{
 		Machine: state.New(rules), inbox: newInbox(), coordination: newCoordination(o),
 		peers: peers{
@@ -149,7 +152,7 @@ func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log
 	return l
 }
 
-// RunFunction is the name of Run in stacks.
+// RunFunction is the name of Run as it appears in stack traces.
 const RunFunction = "github.com/gdask/gdask/core/scheduler/loop.(*Loop).Run"
 
 // Run processes batches of items until the inbox is closed.
@@ -158,7 +161,7 @@ func (l *Loop) Run() {
 	defer l.closeAfterPanic()
 	defer l.logRemainingFailures()
 	l.now = time.Now()
-	l.Apply(state.AddClient{ID: "fire-and-forget"}) // wants the tasks of fire_and_forget, as in Dask
+	l.Apply(state.AddClient{ID: "fire-and-forget"}) // owns fire_and_forget tasks, as in Dask
 	var spare []item
 	for {
 		items, ok := l.inbox.take(spare)
@@ -213,15 +216,15 @@ func (l *Loop) Flush() {
 	l.deliver(&out)
 }
 
-// Push passes an event to the state machine and does not wait. It reports false when
-// the loop has ended. Any goroutine may call it.
+// Push queues an event for the state machine and returns immediately. It returns false if
+// the loop has stopped. It may be called from any goroutine.
 func (l *Loop) Push(e state.Event) bool { return l.inbox.push(item{ev: e}) }
 
-// Close ends the loop after the work that it has been given.
+// Close stops the loop once the queued work has been processed.
 func (l *Loop) Close() { l.inbox.close() }
 
-// Wait waits until the loop has ended. It returns an error when a panic has ended it, or
-// when ctx ends first.
+// Wait waits for the loop to exit. It returns an error if the loop panicked or ctx is
+// done first.
 func (l *Loop) Wait(ctx context.Context) error {
 	select {
 	case <-l.done:
@@ -231,15 +234,15 @@ func (l *Loop) Wait(ctx context.Context) error {
 	}
 }
 
-// Post has the loop call fn and does not wait. It reports false when the loop has
-// ended. Any goroutine may call it.
+// Post queues fn to run on the loop and returns immediately. It returns false if the loop
+// has stopped. It may be called from any goroutine.
 func (l *Loop) Post(fn func()) bool { return l.inbox.push(item{fn: fn}) }
 
-// Do has the loop call fn and waits. After an error fn has not run and never will,
-// unless fn panicked; then the scheduler closes. Any goroutine but the loop may call
-// it.
+// Do runs fn on the loop and waits for it to return. If Do returns an error, either fn
+// has not run and never will, or it panicked and the scheduler is closing. Do must not be
+// called on the loop.
 func (l *Loop) Do(ctx context.Context, fn func()) error {
-	var taken atomic.Bool // set by the loop when it starts fn, or by Do when it gives up
+	var taken atomic.Bool // claimed by the loop when it starts fn, or by Do when it gives up
 	done := make(chan struct{})
 	err := ErrClosed
 	if !l.Post(func() {
@@ -254,19 +257,18 @@ func (l *Loop) Do(ctx context.Context, fn func()) error {
 	select {
 	case <-done:
 		return err
-	case <-l.done: // the loop panicked, or it ended after fn
+	case <-l.done: // the loop panicked, or exited after running fn
 	case <-ctx.Done():
 	}
 	if taken.CompareAndSwap(false, true) {
 		return cmp.Or(context.Cause(ctx), ErrClosed)
 	}
-	<-done // fn has started: wait for it
+	<-done // fn has already started
 	return err
 }
 
-// Read is like Do, for functions that change nothing. When fn panics, the state is
-// still valid, so the panic becomes an error of this caller and the scheduler
-// continues.
+// Read is like Do, but for functions that do not modify state. A panic in fn leaves the
+// state valid, so it is returned as an error and the scheduler keeps running.
 func (l *Loop) Read(ctx context.Context, fn func()) error {
 	var failed error
 	err := l.Do(ctx, func() {
@@ -284,8 +286,8 @@ func (l *Loop) Read(ctx context.Context, fn func()) error {
 	return failed
 }
 
-// closeAfterPanic closes the scheduler after a panic, since the state may be half
-// changed. Close then returns the panic as an error.
+// closeAfterPanic shuts down the scheduler after a panic, since the state may be
+// inconsistent. Close then returns the panic as an error.
 func (l *Loop) closeAfterPanic() {
 	r := recover()
 	if r == nil {

@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// When Do returns an error, the caller cleans up, so the function must not run later.
+// Callers clean up when Do returns an error, so the function must not run afterward.
 func TestAFunctionDoesNotRunAfterDoHasFailed(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	gate, ran := make(chan struct{}), false
@@ -37,14 +37,14 @@ func TestAFunctionDoesNotRunAfterDoHasFailed(t *testing.T) {
 	}
 }
 
-// Once the function has started, Do waits for it, even when its context ends.
+// Once the function has started, Do waits for it even if its context is cancelled.
 func TestDoWaitsForAFunctionThatHasStarted(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	ctx, cancel := context.WithCancel(t.Context())
 	ran := false
 	err := l.Do(ctx, func() {
 		cancel()
-		<-time.After(time.Millisecond) // time for Do to return by mistake
+		<-time.After(time.Millisecond) // give Do a chance to return early
 		ran = true
 	})
 	if err != nil || !ran {
@@ -52,15 +52,15 @@ func TestDoWaitsForAFunctionThatHasStarted(t *testing.T) {
 	}
 }
 
-// closable is a scheduler plugin that reports when it is closed.
+// closable is a scheduler plugin that signals when it is closed.
 type closable struct{ closed chan struct{} }
 
 func (closable) Start(context.Context, hook.Scheduler) error { return nil }
 
 func (c closable) Close(context.Context) error { close(c.closed); return nil }
 
-// When two plugins of one name are registered at the same time, one stays and the other
-// is closed.
+// If two plugins with the same name are registered concurrently, one is kept and the
+// other is closed.
 func TestThePluginThatWasRegisteredLastReplacesTheOther(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	first, second := closable{make(chan struct{})}, closable{make(chan struct{})}
@@ -82,7 +82,7 @@ func TestThePluginThatWasRegisteredLastReplacesTheOther(t *testing.T) {
 	}
 }
 
-// Messages of a client may be processed after it was removed.
+// A client's messages may still be processed after it is removed.
 func TestARemovedClientCannotSubscribe(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	r := &clientReader{l: l, id: "gone"}
@@ -98,7 +98,7 @@ func TestARemovedClientCannotSubscribe(t *testing.T) {
 	}
 }
 
-// A client cannot reconnect while the process of the scheduler is stopped.
+// Clients cannot reconnect while the scheduler process is suspended.
 func TestTheGracePeriodDoesNotRunWhileTheSchedulerIsStopped(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	err := l.Do(t.Context(), func() {
@@ -144,7 +144,7 @@ func TestWorkersAreKeptAfterTheSchedulerWasStopped(t *testing.T) {
 		l.ServeWorker(c, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Runtimes: []string{"go"}})
 	})
 	onLoop(t, l, func() {
-		l.now = l.now.Add(time.Hour) // as if the process had been stopped for an hour
+		l.now = l.now.Add(time.Hour) // simulate an hour-long suspension
 		l.checkWorkers(time.Hour)
 		if len(l.Workers) != 1 {
 			t.Error("the worker is blamed for the time in which nobody listened")
@@ -157,7 +157,7 @@ func TestWorkersAreKeptAfterTheSchedulerWasStopped(t *testing.T) {
 	})
 }
 
-// A busy machine can keep a worker silent for long, in whatever language it is written.
+// On a busy machine any worker can go silent for a long time, whatever its language.
 func TestWorkersInGoFollowWorkerTTL(t *testing.T) {
 	for own, want := range map[time.Duration]time.Duration{0: 5 * time.Minute, -1: 0, time.Second: time.Second} {
 		l, _ := runLoop(t, options.Options{GDaskWorkerTTL: own})
@@ -169,7 +169,7 @@ func TestWorkersInGoFollowWorkerTTL(t *testing.T) {
 	}
 }
 
-// duringRegistration calls its function while a worker waits for the answer to its registration.
+// duringRegistration calls do while a worker is waiting for its registration reply.
 type duringRegistration struct {
 	noRequests
 	do func()
@@ -196,7 +196,7 @@ func TestAWorkerThatIsRetiredWhileItJoinsIsToldSo(t *testing.T) {
 	})
 }
 
-// Events must not pile up in the scheduler for a client that has stopped reading.
+// Events must not pile up for a client that has stopped reading.
 func TestAClientThatDoesNotReadMissesEvents(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	serve(t, func(c *wire.Conn) { l.ServeClient(c, &wire.RegisterClient{Client: "frozen"}) })
@@ -218,7 +218,8 @@ func TestAClientThatDoesNotReadMissesEvents(t *testing.T) {
 	})
 }
 
-// Dask's clients do not know "close-stream". When their connection ends they try to reconnect, and then cancel their futures.
+// Dask clients do not support "close-stream". When their connection closes, they try to
+// reconnect and then cancel their futures.
 func TestClientsLearnInTheirOwnWordsThatTheSchedulerCloses(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	peers := map[string]*wire.Conn{}
@@ -238,7 +239,7 @@ func TestClientsLearnInTheirOwnWordsThatTheSchedulerCloses(t *testing.T) {
 	}
 }
 
-// stuck is a plugin whose first call hangs until the test releases it.
+// stuck is a plugin whose first call blocks until the test releases it.
 type stuck struct {
 	entered, open chan struct{}
 	heard         int
@@ -252,7 +253,7 @@ func (p *stuck) AddClient(string) {
 	<-p.open
 }
 
-// The calls that wait for it are limited, and one log line says that it misses some.
+// The plugin's queue is bounded, and dropped calls are logged once.
 func TestAPluginThatHangsDelaysNothingElse(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	p := &stuck{entered: make(chan struct{}), open: make(chan struct{})}
@@ -285,7 +286,7 @@ func TestAPluginThatHangsDelaysNothingElse(t *testing.T) {
 	}
 }
 
-// A request that waits while the loop panics gets an error.
+// A request that is pending when the loop panics gets an error.
 func TestAPanicEndsWaitingRequests(t *testing.T) {
 	l, closed := runLoop(t, options.Options{})
 	started := make(chan struct{})
@@ -308,8 +309,8 @@ func TestAPanicEndsWaitingRequests(t *testing.T) {
 	}
 }
 
-// A broken invariant is reported with the transitions of its task, under Dask's names.
-// The loop continues.
+// An invariant violation is reported with the task's transitions, using Dask's field
+// names. The loop keeps running.
 func TestBrokenInvariantsAreLoggedAndRecordedAsEvents(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	story := []state.Transition{{Key: wire.StrKey("x"), From: state.Waiting, To: state.Processing, Stimulus: "why"}}

@@ -6,14 +6,14 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
-// pendingOperations are the operations of the state machine (replicate, rebalance,
-// retire) that requests wait for. The loop owns it.
+// pendingOperations tracks the state machine operations (replicate, rebalance, retire)
+// that requests are waiting on. It is owned by the loop.
 type pendingOperations struct {
 	lastID  int64
 	waiting map[int64]chan<- state.OperationResult
 }
 
-// finish passes the result of an operation to the request that waits for it.
+// finish delivers an operation's result to the waiting request.
 func (p *pendingOperations) finish(d state.OperationResult) {
 	if done := p.waiting[d.ID]; done != nil {
 		delete(p.waiting, d.ID)
@@ -30,15 +30,15 @@ func (l *Loop) RunOperation(ctx context.Context, event func(id int64) state.Even
 	return all[0], nil
 }
 
-// RunOperations starts several operations at once and waits for their results. plan is
-// called on the loop and returns the events that start them.
+// RunOperations starts several operations concurrently and waits for their results. The
+// plan function runs on the loop and returns the events that start them.
 func (l *Loop) RunOperations(ctx context.Context, plan func() []func(id int64) state.Event) ([]state.OperationResult, error) {
 	var results []chan state.OperationResult
 	var first int64
 	err := l.Do(ctx, func() {
 		first = l.operations.lastID + 1
 		for _, event := range plan() {
-			done := make(chan state.OperationResult, 1) // room for the result, so that the loop never waits
+			done := make(chan state.OperationResult, 1) // buffered so that the loop never blocks
 			results = append(results, done)
 			l.operations.lastID++
 			l.operations.waiting[l.operations.lastID] = done
@@ -60,7 +60,7 @@ func (l *Loop) RunOperations(ctx context.Context, plan func() []func(id int64) s
 	return out, nil
 }
 
-// abandonOperations cancels operations whose request has ended.
+// abandonOperations cancels the operations of a cancelled request.
 func (l *Loop) abandonOperations(first int64, n int) {
 	l.Post(func() {
 		for id := first; id < first+int64(n); id++ {

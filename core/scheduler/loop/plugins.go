@@ -18,53 +18,53 @@ import (
 
 // Limits for scheduler plugins.
 const (
-	maxPluginCalls      = 10_000          // calls that may wait for one plugin; the transitions of one batch are one call
-	pluginAnswerTimeout = time.Second     // for methods that return an answer
-	pluginCloseTimeout  = 2 * time.Second // for before_close and close of all plugins together
+	maxPluginCalls      = 10_000          // queue length per plugin; a batch of transitions counts as one call
+	pluginAnswerTimeout = time.Second     // for hooks that return a value
+	pluginCloseTimeout  = 2 * time.Second // for before_close and close, shared by all plugins
 )
 
-// pluginsTopic is the topic of events about scheduler plugins.
+// pluginsTopic is the event topic for scheduler plugins.
 const pluginsTopic = "scheduler-plugins"
 
-// SchedulerPlugins are the registered scheduler plugins.
+// SchedulerPlugins is the set of registered scheduler plugins.
 type SchedulerPlugins struct {
-	Registered atomic.Bool // whether there is one; read without the lock
+	Registered atomic.Bool // true if any plugin is registered; read without the lock
 	mu         sync.Mutex
 	byName     map[string]*PluginRunner
-	closed     bool // no more plugins are accepted
+	closed     bool // no longer accepting plugins
 }
 
-// PluginRunner calls the methods of one plugin, in order, in its own goroutine. A slow
-// plugin delays nobody else.
+// PluginRunner calls one plugin's methods in order on a dedicated goroutine, so a slow
+// plugin does not delay anything else.
 type PluginRunner struct {
 	l           *Loop
-	host        hook.Scheduler // what the plugin sees
+	host        hook.Scheduler // scheduler API exposed to the plugin
 	name        string
 	plugin      hook.SchedulerPlugin
 	queue       chan pluginCall
 	stop        chan struct{}
-	done        chan struct{} // closed when the goroutine has ended
+	done        chan struct{} // closed when the goroutine exits
 	stopped     sync.Once
-	missesCalls bool            // its queue is full; owned by the loop
+	missesCalls bool            // queue is full; owned by the loop
 	failed      map[string]bool // methods that have panicked; owned by the goroutine
 }
 
-// pluginCall is a queued call of a plugin's method.
+// pluginCall is a queued call to a plugin method.
 type pluginCall struct {
-	method string // Dask's name
+	method string // Dask's name for the method
 	f      func()
 }
 
-// Get returns the plugin with a name, or nil.
+// Get returns the named plugin, or nil if there is none.
 func (s *SchedulerPlugins) Get(name string) *PluginRunner {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.byName[name]
 }
 
-// add adds a plugin and starts its goroutine. It returns the plugin that had the same
-// name, if another request registered one in the meantime. It fails when the scheduler
-// closes.
+// add registers a plugin and starts its goroutine. If a concurrent request registered a
+// plugin with the same name, add returns the one it replaced. It fails if the scheduler
+// is closing.
 func (s *SchedulerPlugins) add(r *PluginRunner) (old *PluginRunner, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,11 +77,11 @@ func (s *SchedulerPlugins) add(r *PluginRunner) (old *PluginRunner, err error) {
 	old = s.byName[r.name]
 	s.byName[r.name] = r
 	s.Registered.Store(true)
-	go r.run() // close waits for it with a timeout, since a plugin may hang
+	go r.run() // close waits with a timeout, since a plugin may hang
 	return old, nil
 }
 
-// remove removes a plugin, unless another one has taken its name.
+// remove unregisters a plugin, unless it has already been replaced.
 func (s *SchedulerPlugins) remove(r *PluginRunner) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +91,7 @@ func (s *SchedulerPlugins) remove(r *PluginRunner) {
 	s.Registered.Store(len(s.byName) > 0)
 }
 
-// AddSchedulerPlugin notifies a plugin of everything that happens from now on.
+// AddSchedulerPlugin registers a plugin to be notified of all subsequent events.
 func (l *Loop) AddSchedulerPlugin(ctx context.Context, name string, p hook.SchedulerPlugin, host hook.Scheduler) error {
 	r := &PluginRunner{
 		l: l, host: host, name: name, plugin: p, failed: map[string]bool{},
@@ -106,7 +106,7 @@ func (l *Loop) AddSchedulerPlugin(ctx context.Context, name string, p hook.Sched
 	}
 	l.Log.Info("scheduler plugin started", "plugin", name)
 	return l.Do(ctx, func() {
-		if l.SchedulerPlugins.Get(name) != r { // it was replaced in the meantime
+		if l.SchedulerPlugins.Get(name) != r { // replaced concurrently
 			return
 		}
 		if len(l.pluginRunners) == 0 {
@@ -116,7 +116,7 @@ func (l *Loop) AddSchedulerPlugin(ctx context.Context, name string, p hook.Sched
 	})
 }
 
-// RemoveSchedulerPlugin removes and closes a plugin, which may take until ctx ends.
+// RemoveSchedulerPlugin unregisters and closes a plugin. It may block until ctx is done.
 func (l *Loop) RemoveSchedulerPlugin(ctx context.Context, r *PluginRunner) {
 	l.SchedulerPlugins.remove(r)
 	_ = l.Do(ctx, func() {
@@ -125,7 +125,7 @@ func (l *Loop) RemoveSchedulerPlugin(ctx context.Context, r *PluginRunner) {
 	r.close(ctx)
 }
 
-// run makes the queued calls until the plugin is closed.
+// run executes queued calls until the plugin is closed.
 func (r *PluginRunner) run() {
 	defer close(r.done)
 	for {
@@ -141,7 +141,7 @@ func (r *PluginRunner) run() {
 func (r *PluginRunner) call(c pluginCall) {
 	defer func() {
 		if v := recover(); v != nil {
-			if !r.failed[c.method] { // log it once for each method
+			if !r.failed[c.method] { // log once per method
 				r.failed[c.method] = true
 				r.l.LogPluginError(r.name, c.method, fmt.Errorf("panic: %v", v))
 			}
@@ -150,8 +150,7 @@ func (r *PluginRunner) call(c pluginCall) {
 	c.f()
 }
 
-// close makes the calls that are still queued, then closes the plugin. It gives up when
-// ctx ends.
+// close drains the queued calls and then closes the plugin. It gives up when ctx is done.
 func (r *PluginRunner) close(ctx context.Context) {
 	r.stopped.Do(func() {
 		if h, ok := r.plugin.(hook.Closer); ok {
@@ -165,7 +164,7 @@ func (r *PluginRunner) close(ctx context.Context) {
 	}
 }
 
-// callAndWait queues a call and waits for its end.
+// callAndWait queues a call and waits for it to return.
 func (r *PluginRunner) callAndWait(ctx context.Context, method string, f func(context.Context) error) {
 	done := make(chan struct{})
 	call := pluginCall{method, func() {
@@ -185,7 +184,7 @@ func (r *PluginRunner) callAndWait(ctx context.Context, method string, f func(co
 	}
 }
 
-// sorted returns the plugins in the order of their names.
+// sorted returns the plugins sorted by name.
 func (s *SchedulerPlugins) sorted() (rs []*PluginRunner) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -195,7 +194,7 @@ func (s *SchedulerPlugins) sorted() (rs []*PluginRunner) {
 	return rs
 }
 
-// Pagers returns the plugins that have a page, by name.
+// Pagers returns the plugins that provide a dashboard page, keyed by name.
 func (s *SchedulerPlugins) Pagers() map[string]hook.Pager {
 	pagers := map[string]hook.Pager{}
 	for _, r := range s.sorted() {
@@ -206,7 +205,7 @@ func (s *SchedulerPlugins) Pagers() map[string]hook.Pager {
 	return pagers
 }
 
-// BeforeClose calls before_close of all plugins.
+// BeforeClose calls the before_close hook of every plugin.
 func (s *SchedulerPlugins) BeforeClose(ctx context.Context) {
 	s.each(ctx, func(ctx context.Context, r *PluginRunner) {
 		if b, ok := r.plugin.(hook.BeforeCloser); ok {
@@ -215,7 +214,7 @@ func (s *SchedulerPlugins) BeforeClose(ctx context.Context) {
 	})
 }
 
-// Close closes all plugins and accepts no more.
+// Close closes all plugins and rejects new ones.
 func (s *SchedulerPlugins) Close(ctx context.Context) {
 	s.mu.Lock()
 	s.closed = true
@@ -233,7 +232,7 @@ func (s *SchedulerPlugins) each(ctx context.Context, f func(context.Context, *Pl
 	wg.Wait()
 }
 
-// LogPluginError reports the error of a plugin in the log and as an event.
+// LogPluginError logs a plugin error and records it as an event.
 func (l *Loop) LogPluginError(plugin, method string, err error) {
 	l.Log.Warn("a scheduler plugin failed", "plugin", plugin, "hook", method, "error", err)
 	l.Post(func() {
@@ -243,10 +242,11 @@ func (l *Loop) LogPluginError(plugin, method string, err error) {
 	})
 }
 
-// MethodFilter is a plugin that wants only some of the calls for which it has methods.
+// MethodFilter is implemented by plugins that want calls to only some of the methods they
+// define.
 type MethodFilter interface {
-	// WantsCalls reports whether the plugin wants calls of a method, by Dask's name. Any
-	// goroutine may ask.
+	// WantsCalls reports whether the plugin wants calls to the method with the given Dask
+	// name. It must be safe for concurrent use.
 	WantsCalls(method string) bool
 }
 
@@ -255,8 +255,8 @@ func (r *PluginRunner) wants(method string) bool {
 	return !ok || f.WantsCalls(method)
 }
 
-// NotifyPlugins queues a call for each plugin that is an M, and does not wait. method is
-// Dask's name of the plugin's method, for the log.
+// NotifyPlugins queues a call for every plugin that implements M and returns immediately.
+// The method argument is Dask's name for the hook and is used in log messages.
 func NotifyPlugins[M any](l *Loop, method string, call func(plugin M)) {
 	for _, r := range l.pluginRunners {
 		if p, ok := r.plugin.(M); ok && r.wants(method) {
@@ -265,7 +265,7 @@ func NotifyPlugins[M any](l *Loop, method string, call func(plugin M)) {
 	}
 }
 
-// WaitForPlugin waits until a plugin has handled everything that has happened so far.
+// WaitForPlugin waits until the named plugin has handled all events so far.
 func (l *Loop) WaitForPlugin(ctx context.Context, name string) error {
 	r := l.SchedulerPlugins.Get(name)
 	if r == nil {
@@ -294,35 +294,37 @@ func (r *PluginRunner) enqueue(c pluginCall) {
 	case r.queue <- c:
 		r.missesCalls = false
 	default:
-		if !r.missesCalls { // log it once each time
+		if !r.missesCalls { // log once per episode
 			r.missesCalls = true
 			r.l.LogPluginError(r.name, c.method, fmt.Errorf("it is too slow: %d calls wait, and further ones are dropped", maxPluginCalls))
 		}
 	}
 }
 
-// TransitionBatch are transitions, oldest first, with what Dask's plugins get beside them.
+// TransitionBatch holds transitions, oldest first, and the related data that Dask plugins
+// receive with them.
 type TransitionBatch struct {
 	Transitions []state.Transition
-	Runs        []state.FinishedRun // that have caused some of the transitions
+	Runs        []state.FinishedRun // runs that caused some of the transitions
 	Failures    map[wire.Key]state.TaskFailure
 }
 
-// BatchTransitioner is a plugin that takes many transitions at once.
+// BatchTransitioner is implemented by plugins that receive transitions in batches.
 type BatchTransitioner interface{ Transitions(b *TransitionBatch) }
 
-// SubmittedGraph is a graph that a client has submitted.
+// SubmittedGraph describes a graph submitted by a client.
 type SubmittedGraph struct {
 	Client      string
-	Keys        []wire.Key // of the results that the client wants
+	Keys        []wire.Key // results that the client wants
 	Tasks       []wire.Key
-	Annotations []wire.Opaque // of each of Tasks
+	Annotations []wire.Opaque // parallel to Tasks
 }
 
-// GraphReceiver is a plugin that gets more of a graph than a hook.GraphUpdater.
+// GraphReceiver is implemented by plugins that need more detail about a graph than
+// hook.GraphUpdater provides.
 type GraphReceiver interface{ ReceiveGraph(g *SubmittedGraph) }
 
-// notifyGraph tells the plugins which graph a client submits.
+// notifyGraph notifies plugins that a client submitted a graph.
 func (r *clientReader) notifyGraph(wanted []wire.Key, tasks []wire.TaskDef) {
 	g := &SubmittedGraph{Client: r.id, Keys: wanted, Tasks: make([]wire.Key, len(tasks)), Annotations: make([]wire.Opaque, len(tasks))}
 	for i := range tasks {
@@ -334,7 +336,7 @@ func (r *clientReader) notifyGraph(wanted []wire.Key, tasks []wire.TaskDef) {
 	})
 }
 
-// notifyTransitions passes the transitions since the last call to the plugins.
+// notifyTransitions sends plugins the transitions since the previous call.
 func (l *Loop) notifyTransitions() {
 	if !slices.ContainsFunc(l.pluginRunners, func(r *PluginRunner) bool { return r.wants("transition") }) {
 		l.seenTransitions = l.Machine.Transitions()
@@ -364,8 +366,8 @@ func (l *Loop) notifyTransitions() {
 	}
 }
 
-// RecordRuns makes the runs that finish from now on a part of the next TransitionBatch.
-// The loop calls it.
+// RecordRuns starts including finished runs in each TransitionBatch. It must be called on
+// the loop.
 func (l *Loop) RecordRuns() {
 	l.Machine.StartTaskStream(l.options.TaskStreamLength)
 	l.seenRuns = l.Machine.TaskStreamTotal()
@@ -388,7 +390,7 @@ func (l *Loop) transitionBatch(ts []state.Transition) *TransitionBatch {
 	return b
 }
 
-// ApproveScaleDown returns the workers that no plugin objects to closing.
+// ApproveScaleDown returns the subset of addresses that all plugins agree to close.
 func (l *Loop) ApproveScaleDown(ctx context.Context, addresses []string) []string {
 	for _, r := range l.SchedulerPlugins.sorted() {
 		h, ok := r.plugin.(hook.Downscaler)

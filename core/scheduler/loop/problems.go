@@ -7,11 +7,11 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
-// watchdogTopic is the topic of events about stuck and slow tasks.
+// watchdogTopic is the event topic for stuck and slow tasks.
 const watchdogTopic = "watchdog"
 
-// reportAlarm reports a stuck or slow task as an event that explains its state. A stuck
-// task is also logged as a warning.
+// reportAlarm records an event that explains the state of a stuck or slow task. Stuck
+// tasks are also logged as warnings.
 func (l *Loop) reportAlarm(a *state.Alarm) {
 	key, on := a.Task.Key.String(), a.Task.ProcessingOn
 	action := "slow-task"
@@ -28,7 +28,7 @@ func (l *Loop) reportAlarm(a *state.Alarm) {
 	})
 }
 
-// storyText writes transitions on one line.
+// storyText formats transitions on a single line.
 func storyText(story []state.Transition) string {
 	parts := make([]string, len(story))
 	for i, t := range story {
@@ -38,14 +38,14 @@ func storyText(story []state.Transition) string {
 }
 
 const (
-	// MachineDefect starts the log lines about broken invariants.
+	// MachineDefect is the log message for invariant violations.
 	MachineDefect = "defect of the scheduler's state"
-	// transitionsTopic is Dask's topic of failed transitions.
+	// transitionsTopic is Dask's event topic for failed transitions.
 	transitionsTopic = "transitions"
 )
 
-// reportDefect reports a broken invariant of the state machine in the log and as an
-// event. Failed transitions have the event that Dask sends. The scheduler continues.
+// reportDefect logs a state machine invariant violation and records it as an event.
+// Failed transitions use the same event as Dask. The scheduler keeps running.
 func (l *Loop) reportDefect(d *state.Defect) {
 	l.Log.Error(MachineDefect, "problem", d.String(), "stimulus", d.Stimulus, "story", storyText(d.Story))
 	event := message.OrderedMap{

@@ -12,25 +12,26 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Saved is what the loop leaves to the next scheduler when this one is restarted on purpose. Later releases read it, so fields may
-// be added and must keep their meaning.
+// Saved is the state that the loop hands to the next scheduler in a planned restart.
+// Later releases read it, so fields may be added but must never change meaning.
 type Saved struct {
 	Tasks        state.Saved
 	Coordination coord.Saved
 	Clients      []SavedClient
 }
 
-// SavedClient is a client that tries to reconnect.
+// SavedClient is a client that is expected to reconnect.
 type SavedClient struct {
 	ID, Host   string
-	TaskWorker string // the worker whose task uses the client; "" for other clients
-	Resumes    bool   // it is a gdask.Client in Python
-	Received   int64  // how many of its messages have arrived
+	TaskWorker string // worker running the task that created the client, if any
+	Resumes    bool   // the client is a Python gdask.Client
+	Received   int64  // number of messages received from it
 }
 
-// Suspend ends the loop without ending the session: workers and clients get the messages that wait for them, lose their connections,
-// and come back to the next scheduler. Nothing is handled from then on, so the result stays as it is. What a peer sends or
-// asks after that was not confirmed, and comes again.
+// Suspend stops the loop without terminating the session. Workers and clients receive
+// their pending messages, are disconnected, and reconnect to the next scheduler. Nothing
+// is processed afterward, so the returned state is final. Later messages and requests are
+// never acknowledged, so peers will resend them.
 func (l *Loop) Suspend(ctx context.Context) (saved Saved, err error) {
 	restarts, err := wire.NewRequest(wire.RestartsOp)
 	if err != nil {
@@ -64,14 +65,15 @@ func (l *Loop) Suspend(ctx context.Context) (saved Saved, err error) {
 	var flushed sync.WaitGroup
 	for _, st := range streams {
 		if st != nil {
-			flushed.Go(func() { _ = st.Close(ctx, false) }) // a peer that does not read misses messages, as when its connection breaks
+			flushed.Go(func() { _ = st.Close(ctx, false) }) // a stalled peer loses messages, as on a broken connection
 		}
 	}
 	flushed.Wait()
 	return saved, err
 }
 
-// awaitRegistrations waits until the clients that have just connected can be told that the scheduler restarts.
+// awaitRegistrations waits for newly connected clients to finish registering, so that
+// they can be notified of the restart.
 func (l *Loop) awaitRegistrations(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout/2)
 	defer cancel()
@@ -96,7 +98,8 @@ func (l *Loop) awaitRegistrations(ctx context.Context) {
 }
 
 func (l *Loop) save() Saved {
-	comesBack := func(id string) bool { return l.Clients[id] == nil || l.Clients[id].comesBack() } // others are datasets, queues and the like
+	// IDs that are not in l.Clients belong to datasets, queues and the like.
+	comesBack := func(id string) bool { return l.Clients[id] == nil || l.Clients[id].comesBack() }
 	s := Saved{Tasks: l.Machine.Save(comesBack), Coordination: l.coordination.machine.Save()}
 	for id, c := range l.Clients {
 		if c.comesBack() {
@@ -106,11 +109,11 @@ func (l *Loop) save() Saved {
 	return s
 }
 
-// restoredGrace is how long a client may take at least to come back to a scheduler that has started again, whatever the options say of
-// other connections.
+// restoredGrace is the minimum time a client has to reconnect after a scheduler restart,
+// regardless of the configured grace period.
 const restoredGrace = 30 * time.Second
 
-// clientGrace is how long a client without a connection is kept.
+// clientGrace returns how long a disconnected client is kept.
 func (l *Loop) clientGrace(c *Client) time.Duration {
 	if c.restored {
 		return max(l.options.ClientGrace, restoredGrace)
@@ -118,7 +121,7 @@ func (l *Loop) clientGrace(c *Client) time.Duration {
 	return l.options.ClientGrace
 }
 
-// Restore continues where the scheduler before has ended.
+// Restore resumes from the state saved by the previous scheduler.
 func (l *Loop) Restore(ctx context.Context, s Saved) error {
 	return l.Do(ctx, func() {
 		clients := map[string]bool{}
@@ -136,8 +139,8 @@ func (l *Loop) Restore(ctx context.Context, s Saved) error {
 	})
 }
 
-// releaseUnretained releases the tasks that a queue or variable kept for a caller that was waiting,
-// and who will repeat the request.
+// releaseUnretained releases tasks that a queue or variable was holding for a waiting
+// caller. The caller will retry its request.
 func (l *Loop) releaseUnretained(tasks []state.SavedTask) {
 	for i := range tasks {
 		for _, id := range tasks[i].Clients {

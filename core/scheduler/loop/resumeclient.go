@@ -5,25 +5,26 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A gdask.Client in Python keeps its futures when its connection breaks. It numbers its messages, and the scheduler counts them. So after a
-// reconnect the client learns which ones were lost on the way, and sends only those again. Clients in Go do without numbers: they repeat what
-// was not confirmed (see sdk/internal/client/unconfirmed.go).
+// A Python gdask.Client keeps its futures when its connection breaks. The client numbers
+// its messages and the scheduler counts them, so after reconnecting the client can tell
+// which ones were lost and resend only those. Go clients use no sequence numbers: they
+// resend whatever was not acknowledged (see sdk/internal/client/unconfirmed.go).
 
-// resumption is what the scheduler knows of a client in Python that comes back.
+// resumption holds the scheduler's state for a Python client that can reconnect.
 type resumption struct {
-	resumes  bool            // it has asked to be kept
-	received int64           // how many of its messages have been handled, on all connections
-	reading  <-chan struct{} // closed when its latest connection has been read to its end
+	resumes  bool            // the client asked to be kept across disconnects
+	received int64           // messages handled, across all connections
+	reading  <-chan struct{} // closed when the latest connection has been fully read
 }
 
-// resumedReader counts the messages on one connection of a client that comes back.
+// resumedReader counts the messages on one connection of a resumable client.
 type resumedReader struct {
-	previous <-chan struct{} // closed when the connection before has been read to its end; nil if there was none
+	previous <-chan struct{} // closed when the previous connection has been fully read; nil if none
 	counts   bool            // the client numbers its messages
-	handled  int64           // messages that are not in resumption.received yet
+	handled  int64           // messages not yet added to resumption.received
 }
 
-// count counts a message after it was handled, except those about the connection itself.
+// count counts a handled message, unless it concerns only the connection itself.
 func (r *clientReader) count(m wire.Msg) {
 	switch m.Op() {
 	case "heartbeat-client", "resume-client", "confirm-messages", "send-small-results":
@@ -34,7 +35,8 @@ func (r *clientReader) count(m wire.Msg) {
 	}
 }
 
-// addCount adds the count to the items that the messages have become, so that a scheduler which ends has handled both or neither.
+// addCount queues the count in the same batch as the messages it covers, so that a
+// stopping scheduler handles both or neither.
 func (r *clientReader) addCount() {
 	if r.handled == 0 {
 		return
@@ -48,7 +50,8 @@ func (r *clientReader) addCount() {
 	})
 }
 
-// resume answers what has become of the client's futures. First it waits for messages on the lost connection that are still being read.
+// resume replies with the state of the client's futures. It first waits until the
+// previous connection has been fully read.
 func (r *clientReader) resume(m *wire.ResumeClient) {
 	r.push()
 	r.awaitPrevious()
@@ -81,12 +84,12 @@ func (l *Loop) answerResume(id string, keys []wire.Key) {
 			answer.Unfinished = append(answer.Unfinished, k)
 		}
 	}
-	l.Apply(state.ClientDesiresKeys{Client: id, Keys: known}) // reports results and errors
-	l.Flush()                                                 // so that the answer comes after them
+	l.Apply(state.ClientDesiresKeys{Client: id, Keys: known}) // sends results and errors
+	l.Flush()                                                 // the reply must come after them
 	l.toClient(id, answer)
 }
 
-// confirm answers which messages have arrived, and which graphs the client may forget.
+// confirm replies with the number of messages received and which graphs the client may forget.
 func (r *clientReader) confirm(m *wire.ConfirmMessages) {
 	r.addCount()
 	r.do(func() {

@@ -7,10 +7,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// deliver passes on what the state machine has produced: messages to workers and clients,
-// results to requests, and reports to the log.
+// deliver dispatches the state machine's output: messages to workers and clients, results
+// to requests, and reports to the log.
 func (l *Loop) deliver(out *state.Output) {
-	for _, k := range out.ForgottenKeys { // before anybody is told
+	for _, k := range out.ForgottenKeys { // before any peer is notified
 		l.Requests.TaskForgotten(k)
 	}
 	for i := range out.WorkerMessages {
@@ -57,11 +57,11 @@ func (l *Loop) deliver(out *state.Output) {
 		}
 	}
 	if len(out.CloseWorkers) > 0 {
-		l.Flush() // the removals have produced messages too
+		l.Flush() // the removals produced more messages
 	}
 }
 
-// toWorker queues a message of the state machine.
+// toWorker queues a state machine message for a worker.
 func (l *Loop) toWorker(address string, m wire.Msg) {
 	w := l.lastWorker
 	if w == nil || w.Address != address || w.Removed {
@@ -81,9 +81,9 @@ func (l *Loop) toWorker(address string, m wire.Msg) {
 	}
 }
 
-// encodeRunSpec encodes a run spec that a client in this process passed by reference,
-// for a worker in another process. When that is impossible, the task fails and the
-// result is false.
+// encodeRunSpec serializes a run spec that an in-process client passed by reference, so
+// that it can be sent to a worker in another process. If that is not possible, it fails
+// the task and returns false.
 func (l *Loop) encodeRunSpec(w *Worker, m wire.Msg) bool {
 	ct, ok := m.(*wire.ComputeTask)
 	if !ok || ct.RunSpec.Ref == nil || len(ct.RunSpec.Raw) > 0 {
@@ -108,7 +108,7 @@ func (l *Loop) failUnsent(w *Worker, ct *wire.ComputeTask, err error) {
 	}}})
 }
 
-// tooLarge is called for messages that a worker of an older release would refuse.
+// tooLarge handles a message that a worker running an older release would reject for its size.
 func (l *Loop) tooLarge(w *Worker, m wire.Msg, err error) {
 	if ct, ok := m.(*wire.ComputeTask); ok {
 		l.failUnsent(w, ct, err)
@@ -117,7 +117,7 @@ func (l *Loop) tooLarge(w *Worker, m wire.Msg, err error) {
 	l.Log.Error("a message is too large for a worker and was not sent", "worker", w.Address, "op", m.Op(), "error", err)
 }
 
-// toClient queues a message.
+// toClient queues a message for a client.
 func (l *Loop) toClient(id string, m wire.Msg) {
 	c := l.lastClient
 	if c == nil || c.id != id || c.removed {
@@ -132,7 +132,7 @@ func (l *Loop) toClient(id string, m wire.Msg) {
 	}
 }
 
-// SendToWorker queues a message that does not come from the state machine.
+// SendToWorker queues a message that did not originate in the state machine.
 func (l *Loop) SendToWorker(w *Worker, m wire.Msg) {
 	if !w.Removed && w.out.add(m) {
 		l.unsent = append(l.unsent, &w.out)
@@ -140,18 +140,17 @@ func (l *Loop) SendToWorker(w *Worker, m wire.Msg) {
 }
 
 // batchedSend collects the messages for one worker or client while the loop processes a
-// batch, and sends them together, as Dask's BatchedSend does. The loop owns it.
+// batch, then sends them together, like Dask's BatchedSend. It is owned by the loop.
 type batchedSend struct {
-	// stream is nil until the peer has received the answer to its registration.
-	// Messages wait until then.
+	// stream is nil until the peer has received its registration reply. Messages are
+	// buffered until then.
 	stream *wire.Stream
 	batch  []wire.Msg
-	listed bool // it is in Loop.unsent
+	listed bool // already in Loop.unsent
 	closed bool // messages are discarded
 }
 
-// add queues a message. It reports true when the caller must add b to the
-// peers with unsent messages.
+// add queues a message. It reports whether the caller must append b to Loop.unsent.
 func (b *batchedSend) add(m wire.Msg) bool {
 	if b.closed {
 		return false
@@ -164,7 +163,7 @@ func (b *batchedSend) add(m wire.Msg) bool {
 	return true
 }
 
-// waiting returns the number of messages that were not written yet.
+// waiting returns the number of messages not yet written.
 func (b *batchedSend) waiting() int {
 	n := len(b.batch)
 	if b.stream != nil {
@@ -187,27 +186,27 @@ func (b *batchedSend) send() {
 	}
 }
 
-// maxKeptBatch is the largest buffer, in messages, that is kept for the next batch.
+// maxKeptBatch is the capacity, in messages, above which a buffer is not reused.
 const maxKeptBatch = 1 << 14
 
-// attach sets the stream and sends the messages that were waiting for it.
+// attach sets the stream and sends any buffered messages.
 func (b *batchedSend) attach(st *wire.Stream) {
 	b.stream = st
 	b.send()
 }
 
-// drop discards unsent messages and refuses new ones.
+// drop discards unsent messages and rejects new ones.
 func (b *batchedSend) drop() {
 	b.closed = true
 	b.stream, b.batch = nil, nil
 }
 
-// Dask's clients and workers refuse messages with unknown fields, so the fields
-// that only gdask uses are removed from messages to them.
+// dropExtensions strips gdask-only fields from a message, because Dask clients and
+// workers reject unknown fields.
 
 func (c *Client) dropExtensions(m wire.Msg) {
 	if k, ok := m.(*wire.KeyInMemory); ok && k.Value != nil {
-		pickled := !k.Type.IsNil() // only Python workers name the class
+		pickled := !k.Type.IsNil() // only Python workers report the class
 		if pickled && !c.smallResults || !pickled && !c.GDask {
 			k.Value = nil
 		}

@@ -6,12 +6,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Workers of Dask send pickled results, which Go cannot read, and those of gdask results that Python cannot read.
+// Dask workers send pickled results, which Go cannot read, and gdask workers send results
+// that Python cannot read.
 func TestSmallResultsGoOnlyToClientsThatReadThem(t *testing.T) {
 	class := wire.StringOpaque("pickled class")
 	for name, c := range map[string]struct {
 		client       Client
-		python, goes bool // whether the client gets the result of a worker of Dask, and of gdask
+		python, goes bool // whether the client gets results from Dask and gdask workers
 	}{
 		"Dask's client":         {client: Client{}},
 		"gdask's Python client": {client: Client{smallResults: true}, python: true},

@@ -8,16 +8,17 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
-// runContext ends with a run of a shuffle.
+// runContext is a context that is cancelled when a shuffle run is over.
 type runContext struct {
 	context.Context
 	cancel context.CancelCauseFunc
 }
 
-// ErrShuffleEnded is the error of requests about a run of a shuffle that has ended.
+// ErrShuffleEnded is returned for requests that refer to a shuffle run that is no longer active.
 var ErrShuffleEnded = errors.New("this run of the shuffle has ended; if its results are still needed, its tasks start again")
 
-// ShuffleContext returns a context that ends with a run of a shuffle. The run must be active.
+// ShuffleContext returns a context that is cancelled when the shuffle run is over. The
+// run must be active.
 func (l *Loop) ShuffleContext(runID int64) context.Context {
 	run, known := l.shuffleRuns[runID]
 	if !known {
@@ -27,8 +28,8 @@ func (l *Loop) ShuffleContext(runID int64) context.Context {
 	return run
 }
 
-// shufflesChanged wakes the requests about runs that have ended, and records failures as events, as Dask
-// does.
+// shufflesChanged wakes the requests waiting on runs that are over and, like Dask,
+// records failures as events.
 func (l *Loop) shufflesChanged(out *state.Output) {
 	for _, run := range out.EndedShuffles {
 		if r, known := l.shuffleRuns[run]; known {

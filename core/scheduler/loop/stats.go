@@ -2,43 +2,43 @@ package loop
 
 import "time"
 
-// Load tells how busy the loop is.
+// Load describes how busy the loop is.
 type Load struct {
-	// Saturation is the busy share of the last quarter of a second, from 0 to 1.
+	// Saturation is the fraction of the last 250ms that the loop was busy, from 0 to 1.
 	Saturation float64
-	// Busy is the total working time since the start. Longest is the longest time that
-	// one batch of messages took.
+	// Busy is the total busy time since startup. Longest is the longest time spent on a
+	// single batch.
 	Busy, Longest time.Duration
-	// LongestLately is like Longest, for the last 30 to 60 seconds.
+	// LongestLately is like Longest, but covers only the last 30 to 60 seconds.
 	LongestLately time.Duration
-	// Batches is the number of batches since the start, and Items the number of messages
-	// and other pieces of work in them.
+	// Batches is the number of batches since startup. Items is the number of messages and
+	// other work items they contained.
 	Batches, Items int64
 }
 
-// loopStats measures the load of the loop.
+// loopStats measures the loop's load.
 type loopStats struct {
-	total Load // without LongestLately
-	// The longest batch of the current time window and of the one before. Reading does
-	// not reset them, so several monitors can.
+	total Load // LongestLately is not set
+	// Longest batch in the current and previous windows. Reading does not reset them, so
+	// multiple monitors can coexist.
 	longestNow, longestBefore time.Duration
 	windowStart               time.Time
-	// The last call of updateSaturation.
+	// State as of the last call to updateSaturation.
 	sampledAt   time.Time
 	sampledBusy time.Duration
 }
 
-// longestWindow is the length of a time window for the longest batch.
+// longestWindow is the length of the window over which the longest batch is tracked.
 const longestWindow = 30 * time.Second
 
-// Load returns the current figures.
+// Load returns the current measurements.
 func (s *loopStats) Load() Load {
 	load := s.total
 	load.LongestLately = max(s.longestNow, s.longestBefore)
 	return load
 }
 
-// recordBatch adds a batch that took d.
+// recordBatch records a batch that took d.
 func (s *loopStats) recordBatch(d time.Duration, items int) {
 	s.total.Busy += d
 	s.total.Batches++
@@ -47,7 +47,8 @@ func (s *loopStats) recordBatch(d time.Duration, items int) {
 	s.longestNow = max(s.longestNow, d)
 }
 
-// updateSaturation also starts a new time window when the current one is over.
+// updateSaturation samples the saturation and starts a new window if the current one has
+// elapsed.
 func (s *loopStats) updateSaturation(now time.Time) {
 	if span := now.Sub(s.sampledAt); !s.sampledAt.IsZero() && span > 0 {
 		s.total.Saturation = min(1, float64(s.total.Busy-s.sampledBusy)/float64(span))

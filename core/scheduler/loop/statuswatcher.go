@@ -7,20 +7,18 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// statusWatcher is a connection of a cluster manager that follows which workers join
-// and leave.
+// statusWatcher is a cluster manager's subscription to workers joining and leaving.
 type statusWatcher struct {
 	mu      sync.Mutex
-	changes []any // that were not sent yet
+	changes []any // not yet sent
 	wake    chan struct{}
 	closed  bool
 }
 
-// maxWatchBacklog is the number of unsent changes after which a watcher is
-// disconnected.
+// maxWatchBacklog is the number of unsent changes at which a watcher is disconnected.
 const maxWatchBacklog = 100_000
 
-// ServeStatusWatcher sends the identity of the scheduler, and then lists of changes until
+// ServeStatusWatcher sends the scheduler's identity, followed by batches of changes until
 // the watcher disconnects.
 func (l *Loop) ServeStatusWatcher(c *wire.Conn, identity func() message.OrderedMap) {
 	w := &statusWatcher{wake: make(chan struct{}, 1)}
@@ -36,7 +34,7 @@ func (l *Loop) ServeStatusWatcher(c *wire.Conn, identity func() message.OrderedM
 	if c.SendValue(message.NewResponse(withoutFigures(first))) != nil {
 		return
 	}
-	l.background.Go(func() { // notice when the watcher disconnects
+	l.background.Go(func() { // detect when the watcher disconnects
 		for {
 			if _, err := c.Recv(); err != nil {
 				w.close()
@@ -52,7 +50,7 @@ func (l *Loop) ServeStatusWatcher(c *wire.Conn, identity func() message.OrderedM
 	}
 }
 
-// withoutFigures removes the fields that change all the time.
+// withoutFigures removes the constantly changing worker fields from identity.
 func withoutFigures(identity message.OrderedMap) message.OrderedMap {
 	workers, _ := identity.Get("workers").(message.OrderedMap)
 	plain := make(message.OrderedMap, len(workers))
@@ -79,7 +77,7 @@ func (w *statusWatcher) add(change any) {
 	w.signal()
 }
 
-// close disconnects the watcher once its changes are sent.
+// close disconnects the watcher once its pending changes have been sent.
 func (w *statusWatcher) close() {
 	w.mu.Lock()
 	w.closed = true
@@ -94,7 +92,7 @@ func (w *statusWatcher) signal() {
 	}
 }
 
-// drain returns the unsent changes, and whether further ones may come.
+// drain returns the unsent changes and reports whether more may follow.
 func (w *statusWatcher) drain() (changes []any, open bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

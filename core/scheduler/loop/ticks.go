@@ -13,10 +13,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// tickInterval is the time between two checks of all timeouts.
+// tickInterval is how often timeouts are checked.
 const tickInterval = 250 * time.Millisecond
 
-// tick checks the timeouts of everything that the loop owns.
+// tick checks all timeouts owned by the loop.
 func (l *Loop) tick() {
 	l.updateSaturation(l.now)
 	gap := time.Duration(0)
@@ -34,8 +34,8 @@ func (l *Loop) tick() {
 	l.checkIdle()
 }
 
-// suspendedFor returns how long this process was stopped or too busy to read messages,
-// given the time between two ticks. Peers must not be blamed for silence in that time.
+// suspendedFor returns how long this process was suspended or too busy to read messages,
+// given the gap between two ticks. That time must not count against peers' timeouts.
 func suspendedFor(gap time.Duration) time.Duration {
 	if gap <= 8*tickInterval {
 		return 0
@@ -43,9 +43,9 @@ func suspendedFor(gap time.Duration) time.Duration {
 	return gap
 }
 
-// checkWorkers removes workers that were silent for too long. gap is the time since the
-// last check. If this process was stopped, messages from that time are still unread, so
-// it does not count.
+// checkWorkers removes workers that have been unresponsive for too long. The gap is the
+// time since the last check. Time during which this process was suspended does not count,
+// because messages sent then are still unread.
 func (l *Loop) checkWorkers(gap time.Duration) {
 	for _, w := range l.Workers {
 		w.LastSeen.Add(int64(suspendedFor(gap)))
@@ -60,11 +60,11 @@ func (l *Loop) checkWorkers(gap time.Duration) {
 	}
 }
 
-// busyAfter is how long a worker may be silent until it may be too busy to read.
+// busyAfter is how long a worker must be silent before it is presumed too busy to read.
 const busyAfter = 5 * time.Second
 
-// awaitReader keeps the connection of a worker that is too busy to read what it has got, such as the arguments of its next task.
-// worker-ttl says how long that may take.
+// awaitReader keeps the connection open while a worker is too busy to read pending data,
+// such as the arguments of its next task. The wait is bounded by worker-ttl.
 func (w *Worker) awaitReader(silent time.Duration) {
 	switch {
 	case silent > busyAfter && w.readsAgain == nil:
@@ -75,8 +75,8 @@ func (w *Worker) awaitReader(silent time.Duration) {
 	}
 }
 
-// readTimeout is how long a worker may leave a message unread: as long as it may be silent, since it does not read while it is
-// in a long call of C.
+// readTimeout returns how long a worker may leave a message unread. It matches the
+// worker's TTL, because a worker does not read during a long C call.
 func (l *Loop) readTimeout() time.Duration {
 	if l.options.State.WorkerTTL <= 0 {
 		return math.MaxInt64
@@ -84,8 +84,8 @@ func (l *Loop) readTimeout() time.Duration {
 	return max(l.options.Wire.WriteTimeout, l.options.State.WorkerTTL)
 }
 
-// silentHosts returns the hosts with a worker or client of Dask that has missed some heartbeats, or with a worker whose Python
-// process is silent.
+// silentHosts returns the hosts on which a Dask worker or client has missed several
+// heartbeats, or a worker's Python process is unresponsive.
 func (l *Loop) silentHosts() (hosts []string) {
 	late := time.Duration(4 * WorkerHeartbeat(len(l.Workers)) * float64(time.Second))
 	for _, w := range l.Workers {
@@ -93,7 +93,8 @@ func (l *Loop) silentHosts() (hosts []string) {
 			hosts = addHost(hosts, w.conn)
 		}
 	}
-	// Nobody removes a silent client of Dask, so it counts only as long as a worker would.
+	// Unresponsive Dask clients are never removed, so count them only for as long as a
+	// worker would last.
 	late = time.Duration(3 * clientHeartbeat(len(l.Clients)) * float64(time.Second))
 	ttl := l.workerTTL(false)
 	for _, c := range l.Clients {
@@ -105,7 +106,7 @@ func (l *Loop) silentHosts() (hosts []string) {
 	return hosts
 }
 
-// addHost adds the host at the other end of a connection, if it has one.
+// addHost adds the connection's peer host to hosts, if it has one.
 func addHost(hosts []string, c *wire.Conn) []string {
 	if h := comm.PeerHost(c.NetConn()); h != "" && !slices.Contains(hosts, h) {
 		return append(hosts, h)
@@ -113,7 +114,7 @@ func addHost(hosts []string, c *wire.Conn) []string {
 	return hosts
 }
 
-// workerTTL is how long a worker may be silent. 0 means no limit.
+// workerTTL returns how long a worker may be unresponsive. Zero means no limit.
 func (l *Loop) workerTTL(gdask bool) time.Duration {
 	if own := l.options.GDaskWorkerTTL; gdask && own != 0 {
 		return max(0, own)
@@ -125,8 +126,8 @@ func (l *Loop) workerTTL(gdask bool) time.Duration {
 	return max(l.options.State.WorkerTTL, tenHeartbeats)
 }
 
-// WorkerHeartbeat is the interval of worker heartbeats in seconds. It grows with the
-// number of workers.
+// WorkerHeartbeat returns the worker heartbeat interval in seconds. It grows with the
+// number of workers, n.
 func WorkerHeartbeat(n int) float64 {
 	switch {
 	case n <= 10:
@@ -139,19 +140,19 @@ func WorkerHeartbeat(n int) float64 {
 	return float64(n)/200 + 1
 }
 
-// UsualSilence is how long one of n workers may send nothing before people are told: four heartbeats, and at least 3 s, as a busy
-// machine delays them.
+// UsualSilence returns how long a worker in a cluster of n may be silent before it is
+// shown as unresponsive. It is four heartbeats, but at least 3 seconds because heartbeats
+// are delayed on a busy machine.
 func UsualSilence(n int) time.Duration {
 	return max(time.Duration(4*WorkerHeartbeat(n)*float64(time.Second)), 3*time.Second)
 }
 
-// checkClients removes clients whose grace period is over, and closes the connections
-// of gdask clients that have sent no heartbeat for too long. gap is the time since the
-// last check.
+// checkClients removes clients whose grace period has expired and disconnects gdask
+// clients whose heartbeats have timed out. The gap is the time since the last check.
 func (l *Loop) checkClients(gap time.Duration) {
 	ttl := l.clientTTL()
 	for _, client := range l.Clients {
-		if d := suspendedFor(gap); d > 0 { // clients could not reconnect in that time
+		if d := suspendedFor(gap); d > 0 { // clients could not reconnect during the pause
 			client.lastSeen.Add(int64(d))
 			client.disconnectedAt = client.disconnectedAt.Add(d)
 		}
@@ -159,17 +160,16 @@ func (l *Loop) checkClients(gap time.Duration) {
 		switch {
 		case client.Conn != nil && client.GDask && ttl > 0 && silent > ttl:
 			l.Log.Warn("closing the connection of a silent client", "client", client.id, "silent for", silent)
-			_ = client.Conn.Close() // the goroutine that reads it reports the disconnect
+			_ = client.Conn.Close() // the reader goroutine reports the disconnect
 		case client.Conn == nil && l.now.Sub(client.disconnectedAt) > l.clientGrace(client):
 			l.removeClient(client, "did not come back in time")
 		case client.Conn == nil:
-			client.out.batch = nil // discard messages that nobody will read
+			client.out.batch = nil // discard undeliverable messages
 		}
 	}
 }
 
-// clientTTL is how long the connection of a gdask client may be silent. 0 means no
-// limit.
+// clientTTL returns how long a gdask client's connection may be silent. Zero means no limit.
 func (l *Loop) clientTTL() time.Duration {
 	switch {
 	case l.options.ClientTTL < 0:
@@ -180,20 +180,20 @@ func (l *Loop) clientTTL() time.Duration {
 	return time.Duration(6 * clientHeartbeat(len(l.Clients)) * float64(time.Second))
 }
 
-// clientHeartbeat is the interval of client heartbeats in seconds.
+// clientHeartbeat returns the client heartbeat interval in seconds.
 func clientHeartbeat(clients int) float64 { return 10 * WorkerHeartbeat(clients) }
 
-// idleTimer measures how long the scheduler was idle, by the rule of Dask's
-// distributed.scheduler.idle-timeout: no task has changed its state, and none runs or
-// waits for a worker. Connected clients and results in memory do not count as use.
+// idleTimer measures how long the scheduler has been idle, as defined by Dask's
+// distributed.scheduler.idle-timeout: no task has changed state, and none is running or
+// waiting for a worker. Connected clients and results in memory do not count as activity.
 type idleTimer struct {
-	limit       time.Duration // 0: no limit
-	since       time.Time     // of the last activity
-	transitions uint64        // number of transitions at that time
+	limit       time.Duration // 0 means no limit
+	since       time.Time     // time of the last activity
+	transitions uint64        // transition count at that time
 }
 
-// expired reports whether the limit is reached. busy is the number of tasks that run or
-// wait for a worker.
+// expired reports whether the idle limit has been reached. The busy argument is the
+// number of tasks that are running or waiting for a worker.
 func (i *idleTimer) expired(now time.Time, transitions uint64, busy int) bool {
 	if i.since.IsZero() || busy > 0 || transitions != i.transitions {
 		i.since, i.transitions = now, transitions
@@ -201,8 +201,8 @@ func (i *idleTimer) expired(now time.Time, transitions uint64, busy int) bool {
 	return i.limit > 0 && now.Sub(i.since) >= i.limit
 }
 
-// IdleSince returns when a task last ran or changed its state, in Unix seconds, as in
-// Dask. It is nil while tasks run or wait for a worker.
+// IdleSince returns the Unix time at which a task last ran or changed state, as in Dask.
+// It returns nil while any task is running or waiting for a worker.
 func (l *Loop) IdleSince() any {
 	if l.countBusy() > 0 || l.idleTimer.since.IsZero() {
 		return nil
@@ -210,13 +210,13 @@ func (l *Loop) IdleSince() any {
 	return message.UnixSeconds(l.idleTimer.since)
 }
 
-// countBusy returns the number of tasks that run or wait for a worker.
+// countBusy returns the number of tasks that are running or waiting for a worker.
 func (l *Loop) countBusy() int {
 	n := l.Machine.Counts()
 	return n[state.Processing] + n[state.Queued] + n[state.NoWorker]
 }
 
-// checkIdle closes a scheduler that was idle for too long.
+// checkIdle shuts down the scheduler if the idle timeout has expired.
 func (l *Loop) checkIdle() {
 	if !l.idleTimer.expired(l.now, l.Machine.Transitions(), l.countBusy()) {
 		return
@@ -226,7 +226,7 @@ func (l *Loop) checkIdle() {
 	go l.closeScheduler()
 }
 
-// RunTicks checks all timeouts regularly until the scheduler closes.
+// RunTicks checks timeouts periodically until the scheduler closes.
 func (l *Loop) RunTicks() {
 	t := time.NewTicker(tickInterval)
 	defer t.Stop()

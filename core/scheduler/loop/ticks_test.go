@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Reading the longest batch does not reset it, so several monitors can. It is forgotten
-// after 30 to 60 s.
+// Reading the longest batch does not reset it, so multiple monitors can coexist. It
+// expires after 30 to 60 seconds.
 func TestTheLongestBatchIsRememberedForAWhile(t *testing.T) {
 	var l loopStats
 	now := time.Unix(1e9, 0)
@@ -52,7 +52,7 @@ func TestTheIdleTimerRestartsWithEachActivity(t *testing.T) {
 	}{
 		{0, 0, 0, false},
 		{9 * time.Second, 0, 0, false},
-		{9500 * time.Millisecond, 3, 0, false}, // a task came and went since the last check
+		{9500 * time.Millisecond, 3, 0, false}, // a task ran since the last check
 		{19 * time.Second, 3, 0, false},
 		{20 * time.Second, 3, 2, false}, // a long task
 		{40 * time.Second, 3, 2, false},

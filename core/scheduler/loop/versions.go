@@ -13,25 +13,26 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// packageReporter is a GraphReader that knows the versions of the Python packages that it uses.
+// packageReporter is implemented by graph readers that can report the versions of their
+// Python packages.
 type packageReporter interface {
 	PackageVersions(ctx context.Context, names []string) (map[string]string, error)
 }
 
-// packageVersionsTimeout is how long clients wait for the versions of the graph reader, which takes
-// the start of a Python process.
+// packageVersionsTimeout is how long clients wait for the graph reader's versions, which
+// requires starting a Python process.
 const packageVersionsTimeout = 10 * time.Second
 
-// schedulerPackages are the Python packages of the graph reader. They are asked for when the first
-// Python worker or client registers.
+// schedulerPackages holds the graph reader's Python package versions. They are queried
+// when the first Python worker or client registers.
 type schedulerPackages struct {
 	once     sync.Once
-	known    chan struct{} // closed when versions is set
+	known    chan struct{} // closed once versions is set
 	versions map[string]string
 }
 
-// findPackageVersions begins to find out the versions of the scheduler's Python packages, unless that
-// has been done: of those that a Python worker or client has in its field versions.
+// findPackageVersions starts a one-time background query for the scheduler's versions of
+// the packages listed in a Python peer's versions field.
 func (l *Loop) findPackageVersions(of wire.Opaque) {
 	reader, can := l.options.GraphReader.(packageReporter)
 	names := slices.Sorted(maps.Keys(wire.PackageVersions(of)))
@@ -52,9 +53,9 @@ func (l *Loop) findPackageVersions(of wire.Opaque) {
 	})
 }
 
-// PackageVersions returns the versions of the Python packages with which the scheduler reads graphs;
-// nil if they are unknown. It looks for those that a Python worker or client has in its field
-// versions, and for more. Any goroutine but the loop may call it.
+// PackageVersions returns the versions of the Python packages that the scheduler uses to
+// read graphs, or nil if they are unknown. It covers the packages listed in a Python
+// peer's versions field, plus those in more. It must not be called on the loop.
 func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []string) map[string]string {
 	reader, can := l.options.GraphReader.(packageReporter)
 	names := wire.PackageVersions(of)
@@ -68,7 +69,7 @@ func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []strin
 		}
 		return versions
 	}
-	l.findPackageVersions(of) //nolint:contextcheck // later callers need the answer, too
+	l.findPackageVersions(of) //nolint:contextcheck // the result is shared with later callers
 	select {
 	case <-l.packages.known:
 		return l.packages.versions
@@ -77,19 +78,21 @@ func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []strin
 	}
 }
 
-// refuseRelease returns why a Python client or worker cannot be served, or "".
+// refuseRelease returns the reason a Python client or worker is unsupported, or "" if it
+// is supported.
 func (l *Loop) refuseRelease(who string, versions wire.Opaque) string {
 	if err := wire.CheckDaskRelease(who, wire.PackageVersions(versions)["distributed"]); err != nil {
 		return err.Error()
 	}
-	if wire.PackageVersions(versions)["distributed"] != "" { // those of Go programs do not name Python packages
+	if wire.PackageVersions(versions)["distributed"] != "" { // Go peers list no Python packages
 		l.findPackageVersions(versions)
 	}
 	return ""
 }
 
-// warnOfMissingPython tells a Python client, once, that all workers are of Go, so that its tasks would wait without a word.
-// While there are no workers at all it says nothing, since clients often come first.
+// warnOfMissingPython warns a Python client, once, if there are only Go workers, since
+// its tasks would otherwise wait silently. It does not warn while there are no workers at
+// all, because clients often connect first.
 func (l *Loop) warnOfMissingPython(client string) {
 	c := l.Clients[client]
 	if c == nil || c.pythonWarned || len(l.Workers) == 0 {
@@ -110,10 +113,10 @@ func (l *Loop) warnOfMissingPython(client string) {
 		l.Log.Warn("an event cannot be encoded", "topic", "warn", "error", err)
 		return
 	}
-	l.toClient(client, &wire.Event{Topic: "warn", Event: Event{l.now, msg}.Encode()}) // Dask's clients show it as a Python warning
+	l.toClient(client, &wire.Event{Topic: "warn", Event: Event{l.now, msg}.Encode()}) // Dask clients show this as a Python warning
 }
 
-// workerVersions returns the different versions fields of all Python workers.
+// workerVersions returns the distinct versions fields of all Python workers.
 func (l *Loop) workerVersions() (different []wire.Opaque) {
 	seen := map[string]bool{}
 	for _, w := range l.Workers {
@@ -129,12 +132,13 @@ func (l *Loop) workerVersions() (different []wire.Opaque) {
 	return different
 }
 
-// WorkerPythons returns the releases of Python that run the workers, such as 3.13, sorted.
+// WorkerPythons returns the sorted Python versions of the workers, such as "3.13".
 func (l *Loop) WorkerPythons() []string {
 	return releases(l.workerVersions(), "python")
 }
 
-// releases returns the different releases of a package on workers, sorted. For Python, those are releases such as 3.13.
+// releases returns the distinct versions of a package across workers, sorted. Python
+// versions are truncated to major.minor, such as "3.13".
 func releases(workers []wire.Opaque, name string) []string {
 	found := []string{}
 	for _, w := range workers {
@@ -153,8 +157,8 @@ func release(versions map[string]string, name string) string {
 	return versions[name]
 }
 
-// explainVersions says in a sentence what the worst difference between a client, the scheduler and the workers does; "" if there is none
-// that is known to do harm.
+// explainVersions describes the most serious version mismatch between a client, the
+// scheduler and the workers. It returns "" if no mismatch is known to be harmful.
 func explainVersions(client, scheduler map[string]string, workers []wire.Opaque) string {
 	for _, p := range []struct{ name, title, harm string }{
 		{"python", "Python", "functions that one release of Python has compiled can fail in another, or end its process"},
@@ -172,8 +176,8 @@ func explainVersions(client, scheduler map[string]string, workers []wire.Opaque)
 	return ""
 }
 
-// warnOfVersions returns a warning for a client if the Python packages that it has are not those with
-// which the scheduler reads its graphs and the workers run them; "" if they are.
+// warnOfVersions returns a warning if a client's Python packages differ from those of the
+// scheduler's graph reader or the workers, or "" if they match.
 func (l *Loop) warnOfVersions(client wire.Opaque, workers []wire.Opaque) string {
 	own := wire.PackageVersions(client)
 	if len(own) == 0 {
@@ -203,7 +207,7 @@ func (l *Loop) warnOfVersions(client wire.Opaque, workers []wire.Opaque) string 
 		"\nThe scheduler reads graphs with its own Python, which GDASK_PYTHON can name. Install the same versions there, on the workers and here."
 }
 
-// versionsOn returns the different versions of a package on workers, sorted.
+// versionsOn returns the distinct versions of a package across workers, sorted.
 func versionsOn(workers []wire.Opaque, name string) (versions []string) {
 	for _, w := range workers {
 		versions = append(versions, cmp.Or(wire.PackageVersions(w)[name], "None"))

@@ -19,37 +19,38 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Worker is a connected worker. The loop owns everything but LastSeen.
+// Worker is a connected worker. All fields except LastSeen are owned by the loop.
 type Worker struct {
 	Address      string
 	Name         string
-	Nanny        string // address of its nanny, or ""
-	NannyOfBoth  bool   // the nanny runs code of Go and of Python
+	Nanny        string // nanny address, if any
+	NannyOfBoth  bool   // the nanny runs both Go and Python code
 	Registration *wire.RegisterWorker
-	GDask        bool // it reads what only gdask's messages have, and comes back when its connection has ended
+	GDask        bool // supports gdask's protocol extensions and reconnects after a disconnect
 	Joined       time.Time
 	LastSeen     atomic.Int64 // Unix nanoseconds
-	Metrics      wire.Metrics // of its last heartbeat
+	Metrics      wire.Metrics // from the last heartbeat
 
 	Status       string
-	Reported     string // the last status that the worker itself has told after its registration
-	closing      bool   // it reported that it closes, so its disconnect is no failure
-	ExpectedExit bool   // it was told to close or restart, so its disconnect is no failure
-	readsAgain   func() // called when it is no longer silent; nil when its connection has its usual timeout
-	givenUp      string // why the scheduler removes it without being asked; "" when it does not
+	Reported     string // last status reported by the worker itself since registering
+	closing      bool   // reported that it is closing, so a disconnect is expected
+	ExpectedExit bool   // asked to close or restart, so a disconnect is expected
+	readsAgain   func() // restores the normal timeout once the worker responds; nil if not suspended
+	givenUp      string // reason the scheduler removed the worker on its own, if it did
 	Removed      bool
-	Ended        chan struct{} // closed when its connection has ended, which may be after its removal
+	Ended        chan struct{} // closed when the connection closes, possibly after removal
 
 	conn    *wire.Conn
-	byRef   bool // messages are passed by reference within this process
+	byRef   bool // in-process worker; messages are passed by reference
 	out     batchedSend
-	Context context.Context // ends with the worker, and with it requests to the worker
+	Context context.Context // cancelled when the worker is removed, aborting requests to it
 	cancel  context.CancelCauseFunc
-	// joined is called once messages can be sent; nil when nothing waits for that.
+	// joined, if non-nil, is called once messages can be sent.
 	joined func()
 }
 
-// Class returns the name of the worker's class and its version; "" when the worker has not told them, as Dask's own workers.
+// Class returns the name and version of the worker's class. Both are empty if the worker
+// did not report them, as is the case for Dask workers.
 func (w *Worker) Class() (name, version string) {
 	text := func(field string) string {
 		value, _ := w.Registration.Extra.Field(field)
@@ -58,7 +59,7 @@ func (w *Worker) Class() (name, version string) {
 	return text(wire.WorkerClass), text(wire.WorkerClassVersion)
 }
 
-// Runs reports whether the worker runs tasks of a runtime, such as "go" or "python".
+// Runs reports whether the worker supports the given runtime, such as "go" or "python".
 func (w *Worker) Runs(runtime string) bool {
 	if r := w.Registration.Runtimes; len(r) > 0 {
 		return slices.Contains(r, runtime)
@@ -66,14 +67,15 @@ func (w *Worker) Runs(runtime string) bool {
 	return runtime == "python"
 }
 
-// SpeaksPython reports whether the worker answers what Dask's clients ask of workers, such as to run a function, and takes plugins
-// of Python. Workers of gdask may do so beside what they do for Go.
+// SpeaksPython reports whether the worker accepts Python plugins and handles requests
+// from Dask clients, such as running a function. A gdask worker may do so in addition to
+// serving Go.
 func (w *Worker) SpeaksPython() bool { return !w.GDask || w.Registration.Python }
 
-// SetLastSeen records that the worker is alive. Any goroutine may call it.
+// SetLastSeen records that the worker is alive. It may be called from any goroutine.
 func (w *Worker) SetLastSeen(t time.Time) { w.LastSeen.Store(t.UnixNano()) }
 
-// addWorker adds a worker. It returns the reason when the worker is refused.
+// addWorker registers a worker. If the worker is rejected, it returns the reason.
 func (l *Loop) addWorker(w *Worker) (refusal string) {
 	if w.Address == "" {
 		return "a worker must give its address"
@@ -86,7 +88,7 @@ func (l *Loop) addWorker(w *Worker) (refusal string) {
 	}
 	l.Flush()
 	l.rejected = l.rejected[:0]
-	l.Workers[w.Address] = w // messages that the state machine sends at once need it
+	l.Workers[w.Address] = w // the state machine may send to it immediately
 	event := addWorkerEvent(w)
 	event.GDaskNanny = l.startingNannies[w.Nanny].gdask
 	l.Apply(event)
@@ -101,10 +103,10 @@ func (l *Loop) addWorker(w *Worker) (refusal string) {
 	return ""
 }
 
-// refuseReplacement returns why another connection with the same address must not replace
-// this one, or "". A worker may reconnect before the scheduler has noticed the loss
-// of its old connection. But two workers with one address would replace each other for
-// ever.
+// refuseReplacement returns the reason a new connection with the same address may not
+// replace w, or "" if it may. A worker can reconnect before the scheduler notices that
+// its old connection is gone, but two different workers with the same address would keep
+// replacing each other.
 func (w *Worker) refuseReplacement(by *Worker) string {
 	same, ofDask := w.Registration.ServerID == by.Registration.ServerID, !w.GDask || !by.GDask
 	switch {
@@ -143,8 +145,8 @@ func (l *Loop) workerAdded(w *Worker) {
 	}
 }
 
-// RemoveWorker removes a worker and closes its connection. Its tasks are suspected of
-// having killed it, unless it has ExpectedExit or has reported that it closes.
+// RemoveWorker removes a worker and closes its connection. Its tasks are marked as
+// suspicious, unless ExpectedExit is set or the worker reported that it is closing.
 func (l *Loop) RemoveWorker(w *Worker, reason string) {
 	if w.Removed {
 		return
@@ -153,7 +155,7 @@ func (l *Loop) RemoveWorker(w *Worker, reason string) {
 	_ = w.conn.Close()
 }
 
-// forgetWorker is RemoveWorker without closing the connection.
+// forgetWorker is like RemoveWorker but leaves the connection open.
 func (l *Loop) forgetWorker(w *Worker, reason string) {
 	expected := w.closing || w.ExpectedExit
 	w.Removed = true
@@ -178,7 +180,7 @@ func (l *Loop) forgetWorker(w *Worker, reason string) {
 	}
 }
 
-// workerName is the name of a worker as text; its address when it gave none.
+// workerName returns a worker's name as a string, defaulting to its address.
 func workerName(m *wire.RegisterWorker) string {
 	if n := message.Text(m.Name); n != "" {
 		return n
@@ -186,13 +188,13 @@ func workerName(m *wire.RegisterWorker) string {
 	return m.Address
 }
 
-// CloseWorker lets a worker leave on purpose. With tell it gets a message to close, and
-// with remove the scheduler forgets it at once.
+// CloseWorker marks a worker's departure as intentional. If tell is set, the worker is
+// asked to close. If remove is set, the scheduler forgets it immediately.
 func (l *Loop) CloseWorker(w *Worker, tell, remove bool) {
 	if w.Removed {
 		return
 	}
-	if tell && w.out.stream == nil { // it has just registered, and would do so again if its connection ended without the message
+	if tell && w.out.stream == nil { // still registering; without the message it would just reconnect
 		w.joined = func() { l.CloseWorker(w, tell, remove) }
 		return
 	}
@@ -204,7 +206,7 @@ func (l *Loop) CloseWorker(w *Worker, tell, remove bool) {
 	st := w.out.stream
 	switch {
 	case !remove:
-	case !w.GDask && st != nil: // Dask's workers do not end properly when the scheduler closes their connection
+	case !w.GDask && st != nil: // Dask workers do not exit cleanly if the scheduler closes the connection
 		l.forgetWorker(w, "retired")
 		l.retired[w.Address] = st
 		l.background.Go(func() {
@@ -215,7 +217,7 @@ func (l *Loop) CloseWorker(w *Worker, tell, remove bool) {
 				}
 			})
 		})
-	case tell && st != nil: // its connection stays open until the message is written
+	case tell && st != nil: // keep the connection open until the message is written
 		l.forgetWorker(w, "retired")
 		l.background.Go(func() { l.closeFlushed(st) })
 	default:
@@ -223,17 +225,18 @@ func (l *Loop) CloseWorker(w *Worker, tell, remove bool) {
 	}
 }
 
-// IsRetired reports whether a worker of Dask was told to end and has not done so yet. It still sends heartbeats, and would
-// warn that the scheduler does not know it.
+// IsRetired reports whether a Dask worker was asked to exit but is still running. Such a
+// worker keeps sending heartbeats and would otherwise warn that the scheduler does not
+// know it.
 func (l *Loop) IsRetired(address string) bool { return l.retired[address] != nil }
 
-// setWorkerStatus records the status that a worker has reported.
+// setWorkerStatus records a status reported by a worker.
 func (l *Loop) setWorkerStatus(w *Worker, status, stimulus string) {
 	l.statusChanged(w, status)
 	l.Apply(state.WorkerStatus{Address: w.Address, Status: status, StimulusID: stimulus})
 }
 
-// statusChanged records the new status of a worker everywhere but in the state machine.
+// statusChanged records a worker's new status everywhere except in the state machine.
 func (l *Loop) statusChanged(w *Worker, status string) {
 	w.Status = status
 	w.closing = status == "closing" || status == "closed" || status == "closing_gracefully"
@@ -241,8 +244,8 @@ func (l *Loop) statusChanged(w *Worker, status string) {
 	l.WorkersChanged.Notify()
 }
 
-// FindWorkers returns the workers with these names, each of them once. Nil names mean
-// all workers.
+// FindWorkers returns the workers that match names, without duplicates. If names is nil,
+// it returns all workers.
 func (p *peers) FindWorkers(names []string) []*Worker {
 	all := p.ListWorkers()
 	if names == nil {
@@ -251,7 +254,7 @@ func (p *peers) FindWorkers(names []string) []*Worker {
 	var found []*Worker
 	for _, n := range names {
 		address := n
-		if strings.Contains(n, ":") { // names of workers have no other form
+		if strings.Contains(n, ":") { // only addresses need normalizing
 			address, _ = comm.ReadAddress(n)
 		}
 		for _, w := range all {
@@ -270,7 +273,7 @@ func (w *Worker) hasName(name string) bool {
 	return name == w.Address || name == w.Name || name == message.Host(w.Address) || strings.HasSuffix(w.Address, "://"+name)
 }
 
-// ListWorkers returns all workers in the order in which they joined.
+// ListWorkers returns all workers in the order they joined.
 func (p *peers) ListWorkers() []*Worker {
 	ws := make([]*Worker, 0, len(p.Workers))
 	for _, w := range p.Workers {
@@ -282,7 +285,7 @@ func (p *peers) ListWorkers() []*Worker {
 	return ws
 }
 
-// Identity describes a worker under Dask's names.
+// Identity describes the worker using Dask's field names.
 func (w *Worker) Identity() message.OrderedMap {
 	name, services := w.Registration.Name, w.Registration.Services
 	var named any = &name
@@ -326,15 +329,15 @@ func (w *Worker) extra(known message.OrderedMap) (more message.OrderedMap) {
 	return more
 }
 
-// startingNanny is a nanny that has registered before its worker.
+// startingNanny is a nanny that has registered but whose worker has not.
 type startingNanny struct {
 	gdask bool
 	both  bool   // see Worker.NannyOfBoth
-	name  string // of the worker; "" when the nanny has not told it
+	name  string // worker name, if the nanny reported it
 	since time.Time
 }
 
-// startingNannyTimeout is how long such a nanny is remembered.
+// startingNannyTimeout is how long a startingNanny is remembered.
 const startingNannyTimeout = time.Minute
 
 // AddNanny remembers a nanny until its worker joins.
@@ -346,7 +349,8 @@ func (l *Loop) AddNanny(address, worker string, gdask, both bool) {
 	}
 }
 
-// PreparingWorkers returns the names of workers that have not joined, but whose nannies have registered.
+// PreparingWorkers returns the names of workers that have not joined yet but whose
+// nannies have registered.
 func (p *peers) PreparingWorkers() (names []string) {
 	for _, n := range p.startingNannies {
 		if n.name != "" {

@@ -9,9 +9,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ServeWorker registers a worker and reads its stream until that ends.
+// ServeWorker registers a worker and reads its stream until the stream closes.
 func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
-	if c.Peer().GDask > 0 { // it passes arguments on to programs, which may be newer
+	if c.Peer().GDask > 0 { // it forwards arguments to programs, which may be newer
 		c.ReadNotes()
 	}
 	w := &Worker{
@@ -46,7 +46,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	l.Post(func() { l.RemoveWorker(w, end) })
 }
 
-// workerJoined is called when messages can be sent to a worker.
+// workerJoined is called once messages can be sent to a worker.
 func (l *Loop) workerJoined(w *Worker, st *wire.Stream) {
 	if w.Removed {
 		return
@@ -58,9 +58,9 @@ func (l *Loop) workerJoined(w *Worker, st *wire.Stream) {
 	}
 }
 
-// answerRegistration sends the answer to a registration, which Dask expects as a plain
-// map before the first batch. It reports whether the worker was accepted and has
-// received that.
+// answerRegistration sends the registration reply, which Dask expects as a plain map
+// before the first batch. It reports whether the worker was accepted and the reply was
+// sent.
 func (l *Loop) answerRegistration(w *Worker, refusal string, interval float64) bool {
 	reply := &wire.RegisterWorkerReply{Status: "OK", Time: message.UnixNow(), HeartbeatInterval: interval}
 	if refusal != "" {
@@ -77,8 +77,7 @@ func (l *Loop) answerRegistration(w *Worker, refusal string, interval float64) b
 	return refusal == ""
 }
 
-// readWorker reads the stream of a worker until it ends, and returns the reason for
-// that.
+// readWorker reads a worker's stream until it closes, and returns the reason.
 func (l *Loop) readWorker(w *Worker) (end string) {
 	var items []item
 	for {
@@ -105,8 +104,8 @@ func (l *Loop) readWorker(w *Worker) (end string) {
 	}
 }
 
-// workerItem returns what the loop does for a message of a worker. It is empty for
-// messages that need no action.
+// workerItem converts a worker message into a loop item. The item is empty if no action
+// is needed.
 func (l *Loop) workerItem(w *Worker, m wire.Msg) item {
 	it := item{from: w}
 	switch m := m.(type) {
@@ -133,7 +132,7 @@ func (l *Loop) workerItem(w *Worker, m wire.Msg) item {
 		}
 	case *wire.LogEvent:
 		msg := message.Clone(m.Msg)
-		if !w.GDask && message.Text(m.Topic) != w.Address { // as Dask does; a Go program decodes the same type that it has logged
+		if !w.GDask && message.Text(m.Topic) != w.Address { // as in Dask; Go programs expect to decode the type they logged
 			msg = message.WithText(msg, "worker", w.Address)
 		}
 		it.fn = func() { l.RecordEventIn(m.Topic, msg) }

@@ -16,14 +16,15 @@ type pythonError struct{ class, text string }
 // Error implements error.
 func (e *pythonError) Error() string { return e.text }
 
-// PythonError returns an error that Python clients see as an exception of a class. This is one of
-// Python's builtins, such as "ValueError", or has the name of its module before it.
+// PythonError returns an error that Python clients see as an exception of the given
+// class. The class is either a builtin such as "ValueError" or a name qualified by its
+// module.
 func PythonError(class, format string, args ...any) error {
 	return &pythonError{class, fmt.Sprintf(format, args...)}
 }
 
-// Failure converts an error to Dask's answer for failed requests. The error of another
-// peer is passed on.
+// Failure converts an error to Dask's response for a failed request. Errors from another
+// peer are forwarded unchanged.
 func Failure(err error) *wire.Failure {
 	class := "Exception"
 	var remote *wire.RemoteError

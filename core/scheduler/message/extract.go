@@ -9,19 +9,18 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxNesting bounds the depth of a value, since each level takes stack.
+// maxNesting limits the depth of a value, since each level uses stack space.
 const maxNesting = 512
 
-// extractor copies a msgpack value while collecting the frames that it points to,
-// so that a part of a message can be kept or sent without the rest of it.
+// extractor copies a msgpack value and collects the frames it references, so that part of
+// a message can be kept or sent without the rest.
 type extractor struct {
 	from   [][]byte
 	frames [][]byte
 	out    []byte
 }
 
-// Extract returns o, a value out of a larger message, with only the frames that
-// belong to it.
+// Extract returns o, a value from a larger message, with only the frames that it references.
 func Extract(o wire.Opaque) (wire.Opaque, error) {
 	if len(o.Frames) == 0 || len(o.Raw) == 0 {
 		return o, nil
@@ -81,8 +80,8 @@ func (c *extractor) mapping(b []byte, depth int) ([]byte, error) {
 	return c.values(rest, 2*int(n), depth)
 }
 
-// placeholder copies the frames of one placeholder. b begins with the number of
-// its first frame.
+// placeholder copies the frames referenced by a placeholder. The index of the first frame
+// is at the start of b.
 func (c *extractor) placeholder(b []byte) ([]byte, error) {
 	i, rest, err := msgp.ReadInt64Bytes(b)
 	if err != nil {
@@ -107,7 +106,7 @@ func (c *extractor) placeholder(b []byte) ([]byte, error) {
 	return rest, nil
 }
 
-// Clone returns o in memory of its own. Clone values that outlive their message:
+// Clone returns a deep copy of o. Values that outlive their message must be cloned;
 // otherwise a few bytes keep the whole message in memory.
 func Clone(o wire.Opaque) wire.Opaque {
 	o = Encode(o)
@@ -121,8 +120,8 @@ func Clone(o wire.Opaque) wire.Opaque {
 	return wire.Opaque{Raw: bytes.Clone(o.Raw), Frames: frames}
 }
 
-// Encode returns o as msgpack, also when it holds a Go value that was handed over
-// within this process.
+// Encode returns o as msgpack, encoding it first if it holds a Go value passed by
+// reference within this process.
 func Encode(o wire.Opaque) wire.Opaque {
 	if o.Ref == nil || len(o.Raw) > 0 {
 		return o

@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A small value that is kept must not keep the megabytes that it arrived with.
+// Retaining a small value must not retain the megabytes it arrived with.
 func TestClonesShareNoMemoryWithTheMessage(t *testing.T) {
 	batch := []byte("\xa3one and all the rest")
 	frame := []byte("frame")

@@ -10,20 +10,20 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Fields are the fields of a received message that has no Go struct. They share
-// the memory of the message; see Clone.
+// Fields holds the fields of a received message that has no Go struct. The values alias
+// the message's memory; see Clone.
 type Fields struct {
 	Operation string
 	fields    map[string]wire.Opaque
 }
 
-// ParseFields returns the fields of m, whatever its Go type.
+// ParseFields returns the fields of m, regardless of its Go type.
 func ParseFields(m wire.Msg) (*Fields, error) {
 	f := new(Fields)
 	return f, f.Parse(m)
 }
 
-// Parse is ParseFields for a variable that exists.
+// Parse is like ParseFields but stores the result in f.
 func (f *Fields) Parse(m wire.Msg) error {
 	whole, err := wire.MapOf(m)
 	if err != nil {
@@ -36,11 +36,10 @@ func (f *Fields) Parse(m wire.Msg) error {
 	return nil
 }
 
-// Has reports whether the message has a field that is not nil.
+// Has reports whether the named field is present and not nil.
 func (f *Fields) Has(name string) bool { return !f.fields[name].IsNil() }
 
-// Others returns the names of the fields that are neither nil nor among the known ones, in
-// alphabetical order.
+// Others returns the sorted names of all non-nil fields that are not listed in known.
 func (f *Fields) Others(known ...string) (others []string) {
 	for name := range f.fields {
 		if f.Has(name) && !slices.Contains(known, name) {
@@ -51,23 +50,22 @@ func (f *Fields) Others(known ...string) (others []string) {
 	return others
 }
 
-// Lookup returns a field and whether the message has it; the value may be nil.
+// Lookup returns a field and reports whether it is present. The value may be nil.
 func (f *Fields) Lookup(name string) (wire.Opaque, bool) {
 	o, ok := f.fields[name]
 	return o, ok
 }
 
-// Raw returns the msgpack bytes of a field; nil when it is absent.
+// Raw returns the msgpack encoding of a field, or nil if it is absent.
 func (f *Fields) Raw(name string) []byte { return f.fields[name].Raw }
 
-// Opaque returns a field undecoded; the zero value when it is absent.
+// Opaque returns a field without decoding it, or the zero value if it is absent.
 func (f *Fields) Opaque(name string) wire.Opaque { return f.fields[name] }
 
-// Text returns a field as text, as the function Text does; "" when it is absent.
+// Text returns a field converted by the function Text, or "" if it is absent.
 func (f *Fields) Text(name string) string { return Text(f.fields[name]) }
 
-// Bool returns a truth value, or absent when the message has none. Numbers other
-// than 0 are true.
+// Bool returns a boolean field, or absent if it is missing. Nonzero numbers are true.
 func (f *Fields) Bool(name string, absent bool) bool {
 	if !f.Has(name) {
 		return absent
@@ -79,7 +77,7 @@ func (f *Fields) Bool(name string, absent bool) bool {
 	return v
 }
 
-// Float returns a number, or absent when the field holds none.
+// Float returns a numeric field, or absent if it is missing or not a number.
 func (f *Fields) Float(name string, absent float64) float64 {
 	v, _, err := msgp.ReadFloat64Bytes(f.Raw(name))
 	if err == nil {
@@ -91,8 +89,8 @@ func (f *Fields) Float(name string, absent float64) float64 {
 	return absent
 }
 
-// Duration reads a number of seconds or a text such as "30 s". It returns absent
-// when the field holds neither, or a time below 0 or above 1e9 seconds.
+// Duration returns a field given as seconds or as a string such as "30 s". It returns
+// absent if the field is neither, or if the value is negative or exceeds 1e9 seconds.
 func (f *Fields) Duration(name string, absent time.Duration) time.Duration {
 	var d wire.Duration
 	if !f.Has(name) {
@@ -104,8 +102,7 @@ func (f *Fields) Duration(name string, absent time.Duration) time.Duration {
 	return time.Duration(float64(d) * float64(time.Second))
 }
 
-// Items returns the elements of a field, as the function Elements does; none when
-// it is absent.
+// Items returns the elements of a field as the function Elements does, or nil if it is absent.
 func (f *Fields) Items(name string) ([]wire.Opaque, error) {
 	if !f.Has(name) {
 		return nil, nil
@@ -128,8 +125,8 @@ func (f *Fields) Keys(name string) ([]wire.Key, error) {
 	return keys, nil
 }
 
-// Texts returns the texts in a field. Numbers are written out, and pairs of host
-// and port become "host:port".
+// Texts returns the elements of a field as strings. Numbers are formatted, and host-port
+// pairs become "host:port".
 func (f *Fields) Texts(name string) ([]string, error) {
 	items, err := f.Items(name)
 	if err != nil {
@@ -145,8 +142,7 @@ func (f *Fields) Texts(name string) ([]string, error) {
 	return out, nil
 }
 
-// Name returns the name of a lock, queue or the like, which can be any value that can be
-// a key.
+// Name returns the name of a lock, queue or other primitive. Any valid key is a valid name.
 func (f *Fields) Name() (wire.Key, error) {
 	k, _, err := wire.ParseKey(f.Raw("name"))
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// FuzzFields feeds what a peer may send to every reader of fields.
+// FuzzFields feeds arbitrary peer input to every field accessor.
 func FuzzFields(f *testing.F) {
 	header := msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "num-sub-frames"), 1)
 	frames := [][]byte{header, []byte("payload")}
@@ -52,7 +52,7 @@ func FuzzFields(f *testing.F) {
 	})
 }
 
-// Reading sets in sets would take the square of their size.
+// Decoding nested sets would take quadratic time.
 func TestSetsInSetsAreRefused(t *testing.T) {
 	raw := msgp.AppendArrayHeader(nil, 0)
 	for range 2 {

@@ -1,5 +1,5 @@
-// Package message reads and writes messages that have no Go struct of their own:
-// most requests of Dask's clients and workers, and the answers to them.
+// Package message encodes and decodes messages that have no dedicated Go struct. These
+// include most requests from Dask clients and workers, and their responses.
 package message
 
 import (
@@ -16,31 +16,31 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// OrderedMap is a map that is written in the order of its entries. See wire.AppendValue
-// for the types of values; a wire.Opaque with frames is given by its address.
+// OrderedMap is a map that is encoded in entry order. See wire.AppendValue for the
+// supported value types. A wire.Opaque that has frames must be passed by pointer.
 type OrderedMap []Entry
 
-// Entry is one entry of an OrderedMap. It is an alias of a type without a name, so
-// that vet accepts {"name", value} in other packages.
+// Entry is an entry in an OrderedMap. It is an alias for an unnamed struct so that vet
+// accepts unkeyed literals such as {"name", value} in other packages.
 type Entry = struct {
 	Name  string
 	Value any
 }
 
-// KeyMap is a map by task keys, which need not be texts. It is written in the order of its entries.
+// KeyMap is a map keyed by task keys, which need not be strings. It is encoded in entry order.
 type KeyMap []KeyEntry
 
-// KeyEntry is one entry of a KeyMap. It is an alias for the same reason as Entry.
+// KeyEntry is an entry in a KeyMap. It is an alias for the same reason as Entry.
 type KeyEntry = struct {
 	Key   wire.Key
 	Value any
 }
 
-// Response is the answer to a request. It holds a value that OrderedMap allows and
-// is encoded when it is sent, outside of the scheduler's loop.
+// Response is the response to a request. It holds any value allowed in an OrderedMap and
+// is encoded only when sent, off the scheduler's loop.
 type Response struct{ v any }
 
-// NewResponse returns an answer with value v.
+// NewResponse returns a response with the value v.
 func NewResponse(v any) *Response { return &Response{v} }
 
 var errWriteOnly = errors.New("a message.Response can only be written; read the answer into a wire.Opaque")
@@ -51,7 +51,7 @@ func (r *Response) MarshalMsg(b []byte) ([]byte, error) { return wire.AppendValu
 // MarshalJSON implements json.Marshaler.
 func (r *Response) MarshalJSON() ([]byte, error) { return json.Marshal(JSONValue(r.v)) }
 
-// UnmarshalMsg implements msgp.Unmarshaler. It always fails: answers are only written.
+// UnmarshalMsg implements msgp.Unmarshaler. It always fails, because a Response is write-only.
 func (r *Response) UnmarshalMsg(b []byte) ([]byte, error) { return b, errWriteOnly }
 
 // Msgsize implements msgp.Sizer.
@@ -105,8 +105,8 @@ func eachOpaque(v any, f func(*wire.Opaque)) {
 	}
 }
 
-// MarshalJSON implements json.Marshaler. Entries keep their order. Those whose names say that they
-// are secret are redacted, since JSON is for files and web pages.
+// MarshalJSON implements json.Marshaler, preserving entry order. Entries with
+// secret-looking names are redacted, since the JSON goes to files and web pages.
 func (o OrderedMap) MarshalJSON() ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteByte('{')
@@ -134,7 +134,7 @@ func (o OrderedMap) MarshalJSON() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// JSONValue returns v in a form that encoding/json can write, without secrets.
+// JSONValue converts v to a form that encoding/json can encode, with secrets redacted.
 func JSONValue(v any) any {
 	switch v := v.(type) {
 	case *wire.Opaque:
@@ -152,7 +152,7 @@ func JSONValue(v any) any {
 	return v
 }
 
-// Get returns the value of the first entry of that name, or nil.
+// Get returns the value of the first entry with the given name, or nil if there is none.
 func (o OrderedMap) Get(name string) any {
 	for i := range o {
 		if o[i].Name == name {
@@ -162,7 +162,7 @@ func (o OrderedMap) Get(name string) any {
 	return nil
 }
 
-// Without returns a copy of o that lacks the named entries.
+// Without returns a copy of o with the named entries removed.
 func (o OrderedMap) Without(names ...string) OrderedMap {
 	return slices.DeleteFunc(slices.Clone(o), func(e Entry) bool { return slices.Contains(names, e.Name) })
 }

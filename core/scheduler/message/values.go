@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// SplitMap returns the values of a msgpack map with text keys. They share its memory.
+// SplitMap splits a msgpack map with string keys into its values, which alias the map's memory.
 func SplitMap(o wire.Opaque) (map[string]wire.Opaque, error) {
 	n, b, err := msgp.ReadMapHeaderBytes(o.Raw)
 	if err != nil {
@@ -42,8 +42,8 @@ func NextValue(b []byte) (value, rest []byte, err error) {
 	return b[:n:n], rest, nil
 }
 
-// WithText returns a map with another entry, or the same one if it has the key. Other values stay
-// as they are, and so do the maps that stand for sets and pickles.
+// WithText returns the map o with a string entry added. It returns o unchanged if the key
+// already exists, if o is not a map, or if the map encodes a set or pickle.
 func WithText(o wire.Opaque, key, text string) wire.Opaque {
 	fields, err := SplitMap(o)
 	if _, has := fields[key]; err != nil || has {
@@ -54,14 +54,14 @@ func WithText(o wire.Opaque, key, text string) wire.Opaque {
 			return o
 		}
 	}
-	_, rest, _ := msgp.ReadMapHeaderBytes(o.Raw) // SplitMap has read it
+	_, rest, _ := msgp.ReadMapHeaderBytes(o.Raw) // validated by SplitMap
 	b := append(msgp.AppendMapHeader(nil, uint32(len(fields)+1)), rest...)
 	o.Raw = msgp.AppendString(msgp.AppendString(b, key), text)
 	return o
 }
 
-// Elements returns the elements of an array or a set. Any other value counts as
-// the only element.
+// Elements returns the elements of an array or set. Any other value is treated as a
+// single element.
 func Elements(o wire.Opaque) ([]wire.Opaque, error) {
 	b := o.Raw
 	switch msgp.NextType(b) {
@@ -97,7 +97,7 @@ func Elements(o wire.Opaque) ([]wire.Opaque, error) {
 	return out, nil
 }
 
-// Text returns a msgpack str, bin or number as text, and "" for anything else.
+// Text returns a msgpack str, bin or number as a string. It returns "" for any other type.
 func Text(o wire.Opaque) string {
 	switch v := o.Ref.(type) {
 	case string:
@@ -123,13 +123,13 @@ func Host(address string) string {
 	return rest
 }
 
-// UnixNow is the current time in seconds, as Dask writes times.
+// UnixNow returns the current time in Dask's format, seconds since the Unix epoch.
 func UnixNow() float64 { return UnixSeconds(time.Now()) }
 
-// UnixSeconds is t in seconds since 1970, as Dask writes times.
+// UnixSeconds returns t in Dask's format, seconds since the Unix epoch.
 func UnixSeconds(t time.Time) float64 { return float64(t.UnixNano()) / 1e9 }
 
-// HasEntries reports whether o is a map that is not empty.
+// HasEntries reports whether o is a non-empty map.
 func HasEntries(o wire.Opaque) bool {
 	if len(o.Raw) == 0 || msgp.NextType(o.Raw) != msgp.MapType {
 		return false

@@ -13,13 +13,13 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// defaultDashboardLink is the template of the address that users get for the status page.
+// defaultDashboardLink is the default template for the status page URL.
 const defaultDashboardLink = "{scheme}://{host}:{port}{prefix}/status"
 
 var prefixPattern = regexp.MustCompile(`^(/[A-Za-z0-9._~-]+)+$`)
 
-// CompletePrefix returns the path below which all pages of the dashboard are, such as "/foo", and "" for none. A slash may be
-// missing at its beginning, or be too much at its end.
+// CompletePrefix normalizes the dashboard's path prefix to a form such as "/foo", or ""
+// if there is none. Leading and trailing slashes are optional.
 func CompletePrefix(text string) (string, error) {
 	text = strings.Trim(strings.TrimSpace(text), "/")
 	if text == "" {
@@ -31,8 +31,9 @@ func CompletePrefix(text string) (string, error) {
 	return text, nil
 }
 
-// CompleteDashboardAddress returns the host and port of an address that a user wrote, such as 127.0.0.1:8787 for 8787 and for the link
-// http://127.0.0.1:8787/status. The result is empty when there is to be no dashboard.
+// CompleteDashboardAddress normalizes a user-supplied address to host:port. For example,
+// both 8787 and http://127.0.0.1:8787/status become 127.0.0.1:8787. It returns "" if the
+// dashboard is disabled.
 func CompleteDashboardAddress(text string) (string, error) {
 	text = strings.TrimSpace(text)
 	if text == "" || strings.EqualFold(text, "none") {
@@ -55,11 +56,12 @@ func CompleteDashboardAddress(text string) (string, error) {
 	return net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port), nil
 }
 
-// DashboardServer is what names in braces stand for in the template of a link.
+// DashboardServer holds the values of the placeholders in a link template.
 type DashboardServer struct{ Scheme, Host, Port, Prefix string }
 
-// Link returns the address of the status page. In the template {scheme}, {host}, {port} and {prefix} stand for the fields of s,
-// and other names for variables of the environment; "" is the default template.
+// Link expands template into the status page URL. The placeholders {scheme}, {host},
+// {port} and {prefix} refer to the fields of s; any other name refers to an environment
+// variable. An empty template selects the default.
 func (s DashboardServer) Link(template string) (string, error) {
 	template = cmp.Or(template, defaultDashboardLink)
 	fields := map[string]string{"scheme": s.Scheme, "host": s.Host, "port": s.Port, "prefix": s.Prefix}

@@ -1,4 +1,4 @@
-// Package options has the options of a scheduler, which all its parts share.
+// Package options defines the scheduler options, which are shared by all parts of the scheduler.
 package options
 
 import (
@@ -22,124 +22,129 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Options of a scheduler. The zero value has Dask's defaults, but for Transports,
-// which is required.
+// Options configures a scheduler. Transports is required; all other fields default to
+// Dask's values.
 type Options struct {
-	// State has the rules by which tasks are placed, stolen and given up; nil means
-	// [state.DefaultConfig].
+	// State configures task placement, work stealing and failure limits. If nil,
+	// [state.DefaultConfig] is used.
 	State *state.Config
-	// Listen are the addresses to listen on, such as "tcp://127.0.0.1:8786"; workers
-	// and clients are told the first. Empty: a free port of loopback, by the default protocol.
+	// Listen lists the addresses to listen on, such as "tcp://127.0.0.1:8786". The first
+	// is advertised to workers and clients. If empty, the scheduler uses a free loopback
+	// port with the default protocol.
 	Listen []string
-	// DashboardAddress is where the HTTP server listens: host:port, or :port for loopback alone. "" is :8787, and "none" is no
-	// HTTP server. When the port is taken, the system chooses another one.
+	// DashboardAddress is the HTTP server's address: host:port, or :port for loopback
+	// only. The default is :8787, and "none" disables the server. If the port is in use,
+	// the system picks a free one.
 	DashboardAddress string
-	// DashboardPrefix is a path such as /foo, below which all pages are then.
+	// DashboardPrefix is an optional path, such as /foo, under which all pages are served.
 	DashboardPrefix string
-	// DashboardLink is the template for the address of the status page that users get. {scheme}, {host}, {port} and {prefix}
-	// are replaced, and so are names of environment variables in braces. "" is {scheme}://{host}:{port}{prefix}/status.
+	// DashboardLink is the template for the status page URL shown to users. It may
+	// contain {scheme}, {host}, {port}, {prefix} and environment variable names in
+	// braces. The default is {scheme}://{host}:{port}{prefix}/status.
 	DashboardLink string
-	// DashboardHandlers are pages that your program adds to the HTTP server, by path, such as /models/. They are protected like
-	// the others: from pages of other sites and from other users of this machine, and not from other machines that can reach the server.
+	// DashboardHandlers adds handlers to the HTTP server, keyed by a path such as
+	// /models/. Like the built-in pages, they are protected against cross-site requests
+	// and other local users, but not against other hosts that can reach the server.
 	DashboardHandlers httpserver.Pages
-	// DashboardHosts are names by which proxies and name servers know the HTTP server. It refuses requests
-	// for names that are not its own.
+	// DashboardHosts lists the host names under which the HTTP server is reached through
+	// proxies or DNS. Requests for unknown host names are rejected.
 	DashboardHosts []string
-	// DashboardAllowOtherUsers has the HTTP server serve all pages to other users of its machine, such as a proxy with an
-	// account of its own. Otherwise they get /health, /ready and /metrics alone.
+	// DashboardAllowOtherUsers serves all pages to other users on the same machine, such
+	// as a proxy running under its own account. By default they can access only /health,
+	// /ready and /metrics.
 	DashboardAllowOtherUsers bool
-	// DashboardTLS has the certificates of the HTTP server; the zero value is HTTP without encryption.
+	// DashboardTLS holds the HTTP server's certificates. The zero value means plain HTTP.
 	DashboardTLS security.WebServer
-	// HTTPAPI serves /api/v1. Its pages that change something are for processes of the scheduler's
-	// user on its machine, and for those who send the token.
+	// HTTPAPI enables /api/v1. Mutating endpoints require the token, unless the caller is
+	// a local process of the scheduler's user.
 	HTTPAPI bool
-	// Preload are functions and executables that run when the scheduler starts and
-	// ends.
+	// Preload lists functions and executables to run when the scheduler starts and stops.
 	Preload hook.Preload
-	// BlockedHandlers are operations that the scheduler does not answer.
+	// BlockedHandlers lists the operations that the scheduler rejects.
 	BlockedHandlers []string
 
-	// IdleTimeout ends the scheduler and its workers when no task ran or changed its
-	// state for that long; 0 means never.
+	// IdleTimeout shuts down the scheduler and its workers once no task has run or
+	// changed state for this long. Zero means no timeout.
 	IdleTimeout time.Duration
-	// ClientGrace is how long the futures of a gdask client outlive its connection;
-	// 0 means 30 s, as long as clients try to reconnect. Negative: not at all.
+	// ClientGrace is how long a gdask client's futures are kept after it loses its
+	// connection. Zero means 30 seconds, which is how long clients try to reconnect. A
+	// negative value disables the grace period.
 	ClientGrace time.Duration
-	// ClientTTL is how long the connection of a gdask client may be silent before it
-	// counts as lost; 0 means six heartbeats. Negative: for ever.
+	// ClientTTL is how long a gdask client may be unresponsive before its connection is
+	// considered lost. Zero means six heartbeats. A negative value means no limit.
 	ClientTTL time.Duration
-	// GDaskWorkerTTL is how long a gdask worker may be silent before it counts as
-	// lost; 0 means State.WorkerTTL, which counts for other workers. Negative: for ever.
+	// GDaskWorkerTTL is how long a gdask worker may be unresponsive before it is
+	// considered lost. Zero means State.WorkerTTL, which applies to all other workers. A
+	// negative value means no limit.
 	GDaskWorkerTTL time.Duration
-	// RequestTimeout is how long a worker or nanny may take to answer a request; 0
-	// means 30 s.
+	// RequestTimeout is how long a worker or nanny has to respond to a request. Zero
+	// means 30 seconds.
 	RequestTimeout time.Duration
-	// ConnectTimeout is how long a connection to a worker or nanny may take; 0 means
-	// 5 s.
+	// ConnectTimeout is the timeout for connecting to a worker or nanny. Zero means 5 seconds.
 	ConnectTimeout time.Duration
-	// Wire configures connections. WriteTimeout is how long a peer may leave a message
-	// unread before it counts as lost; 0 means 60 s.
+	// Wire configures connections. Its WriteTimeout is how long a peer may leave a
+	// message unread before it is considered lost; zero means 60 seconds.
 	Wire wire.Settings
 
-	// StateDirectory is where a scheduler leaves its state to the next one when it is restarted on purpose; "" is gdask in the user's
-	// cache directory.
+	// StateDirectory is where the scheduler saves its state for a planned restart. If
+	// empty, it is the gdask directory in the user's cache directory.
 	StateDirectory string
 
-	// Security has the scheduler's certificates, and says who may connect.
+	// Security holds the scheduler's certificates and controls who may connect.
 	Security security.Options
 
-	// LeaseTimeout is how long a lease of a Python client, or one of a semaphore that
-	// a Go client made, lasts without a refresh; 0 means 30 s. (Other leases of Go
-	// clients last as long as the client is connected.)
+	// LeaseTimeout is how long a lease lasts without being refreshed. Zero means 30
+	// seconds. It applies to leases held by Python clients and to semaphores created by
+	// Go clients. Other leases held by Go clients last as long as the client is
+	// connected.
 	LeaseTimeout time.Duration
-	// Coord has the other times of locks, queues and variables.
+	// Coord holds the remaining timing settings for locks, queues and variables.
 	Coord coord.Config
 
-	// EventLength is how many events of one topic are kept; 0 means 1000.
+	// EventLength is the number of events kept per topic. Zero means 1000.
 	EventLength int
-	// EventsCleanupDelay is how long the events of a worker or client outlive it; 0
-	// means an hour.
+	// EventsCleanupDelay is how long the events of a worker or client are kept after it
+	// leaves. Zero means one hour.
 	EventsCleanupDelay time.Duration
-	// LogLength is how many lines of its log the scheduler shows to clients; 0 means
-	// 10,000.
+	// LogLength is the number of log lines kept for clients to fetch. Zero means 10,000.
 	LogLength int
-	// TaskStreamLength is how many runs of tasks are kept once a client has asked for
-	// them; 0 means 100,000.
+	// TaskStreamLength is the number of task runs kept once a client has requested the
+	// task stream. Zero means 100,000.
 	TaskStreamLength int
-	// OTLPEndpoint is the address of an OpenTelemetry collector, such as http://localhost:4318, that gets traces of graphs and tasks.
-	// "" is that of the variable OTEL_EXPORTER_OTLP_ENDPOINT, if that is set. "none" is no traces.
+	// OTLPEndpoint is the URL of an OpenTelemetry collector that receives graph and task
+	// traces, such as http://localhost:4318. If empty, the OTEL_EXPORTER_OTLP_ENDPOINT
+	// environment variable is used. "none" disables tracing.
 	OTLPEndpoint string
-	// Programs say which programs of clients may run on the workers.
+	// Programs controls which client programs may run on workers.
 	Programs Programs
-	// DumpDirectory is where clients may have the scheduler write dumps of its state;
-	// "" is nowhere.
+	// DumpDirectory is the directory in which clients may have the scheduler write state
+	// dumps. If empty, such requests are rejected.
 	DumpDirectory string
 
-	// The program that the scheduler is a part of.
+	// The remaining fields are supplied by the program that embeds the scheduler.
 
-	// Transports are the protocols of this process.
+	// Transports is the set of comm protocols available in this process.
 	Transports *comm.Set
-	// Functions are the functions of this program that clients may have the scheduler
-	// run, and the constructors of its plugins; nil means none.
+	// Functions holds the functions that clients may run on the scheduler, and the
+	// constructors of scheduler plugins. It may be nil.
 	Functions *task.Registry
-	// GraphReader reads the graphs of Python clients; nil refuses them with an error
-	// that says what to install.
+	// GraphReader reads graphs from Python clients. If nil, such graphs are rejected with
+	// an error that explains what to install.
 	GraphReader GraphReader
-	// Version is what the scheduler says of itself; "" means "dev".
+	// Version is the version that the scheduler reports. The default is "dev".
 	Version string
-	// Logger gets what operators should know; nil means nobody.
+	// Logger receives the scheduler's log. If nil, the log is discarded.
 	Logger hclog.Logger
 }
 
-// GraphReader turns the graph of a Python client, which the scheduler cannot read,
-// into tasks.
+// GraphReader converts a Python client's graph, which is opaque to the scheduler, into tasks.
 type GraphReader interface {
-	// Read returns the tasks of g, with their dependencies, annotations and order.
-	// Only the client that sent g waits for it. Several calls may run at once.
+	// Read returns the tasks in g with their dependencies, annotations and order. It
+	// blocks only the client that sent g, and may be called concurrently.
 	Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef, error)
 }
 
-// DefaultOptions has what fields that are 0 or "" stand for.
+// DefaultOptions returns the values used for fields that are left unset.
 func DefaultOptions() Options {
 	return Options{
 		State: new(state.DefaultConfig()), DashboardAddress: ":8787",
@@ -151,7 +156,7 @@ func DefaultOptions() Options {
 	}
 }
 
-// WithDefaults checks the options and replaces zero values by their defaults.
+// WithDefaults validates the options and replaces zero values with their defaults.
 func (o Options) WithDefaults() (_ Options, err error) {
 	if o.Transports == nil {
 		return o, errors.New("scheduler: no protocols given; set Options.Transports")

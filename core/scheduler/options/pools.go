@@ -6,20 +6,22 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// Pools are the workers of a cluster that somebody can start and end. Clients scale them through the scheduler.
+// Pools is a cluster's set of managed worker pools. Clients scale them through the scheduler.
 type Pools interface {
-	// Name is that of the cluster.
+	// Name returns the name of the cluster.
 	Name() string
 	// Pools returns the state of all pools.
 	Pools() []scaling.Pool
-	// Scale sets how many workers the pool should have, and returns at once. It ends automatic scaling.
+	// Scale sets the pool's target size and returns immediately. It disables adaptive scaling.
 	Scale(pool string, target scaling.Target) error
-	// Adapt begins automatic scaling, or ends it when the options are nil.
+	// Adapt enables adaptive scaling, or disables it if o is nil.
 	Adapt(pool string, o *scaling.Adaptive) error
-	// JobLogs returns the last lines that a worker's job has printed, oldest first, also when it has not joined the scheduler.
+	// JobLogs returns the last lines of output from a worker's job, oldest first. It
+	// works even if the worker never joined the scheduler.
 	JobLogs(ctx context.Context, worker string, lines int) ([]string, error)
-	// ClusterLogs returns the lines that the cluster itself has logged, oldest first.
+	// ClusterLogs returns the cluster's own log lines, oldest first.
 	ClusterLogs() []string
-	// WorkersRetired tells that a client has retired workers, given by name. They are not to be replaced. It returns at once.
+	// WorkersRetired reports that a client retired the named workers, which must not be
+	// replaced. It returns immediately.
 	WorkersRetired(names []string)
 }

@@ -10,20 +10,20 @@ import (
 
 // Values of Programs.Senders.
 const (
-	// Authenticated are all clients of the cluster, since others cannot connect.
+	// Authenticated accepts programs from all clients, since only authenticated clients
+	// can connect.
 	Authenticated = "authenticated"
-	// Nobody means that workers run only functions that they have themselves.
+	// Nobody accepts no programs, so workers run only their built-in functions.
 	Nobody = "nobody"
 )
 
-// Programs say which programs of clients may run on the workers, and how much room they get.
+// Programs controls which client programs may run on workers and how much storage they may use.
 type Programs struct {
-	// Senders says whose programs run: [Authenticated] or [Nobody]; "" is
-	// Authenticated.
+	// Senders controls who may send programs: [Authenticated], the default, or [Nobody].
 	Senders string
-	// MaxSize is the size in bytes of the largest executable; 0 means 1 GiB.
+	// MaxSize is the maximum size of an executable, in bytes. Zero means 1 GiB.
 	MaxSize int64
-	// Store is where executables are kept.
+	// Store configures where executables are stored.
 	Store program.StoreOptions
 }
 
@@ -37,5 +37,5 @@ func (p Programs) withDefaults(d Programs) (Programs, error) {
 	return p, nil
 }
 
-// SendersOfPrograms are the values that Programs.Senders may have.
+// SendersOfPrograms returns the valid values of Programs.Senders.
 func SendersOfPrograms() []string { return []string{Authenticated, Nobody} }

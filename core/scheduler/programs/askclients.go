@@ -9,22 +9,23 @@ import (
 )
 
 const (
-	// repeatAfter is the time after which clients are asked again, since some may have been
-	// reconnecting.
+	// repeatAfter is the interval at which the request is repeated, since some clients
+	// may have been reconnecting.
 	repeatAfter = 3 * time.Second
-	// answerTimeout is the time that clients have to answer. It ends before findTimeout.
+	// answerTimeout is how long clients have to respond. It is shorter than findTimeout.
 	answerTimeout = 15 * time.Second
 )
 
-// question is one to all clients: who has this program?
+// question is a request for a program, broadcast to all clients.
 type question struct {
-	first, last time.Time       // when it was asked
-	waitingFor  map[string]bool // clients that have not answered; nil while they are being asked
-	early       []string        // clients that have answered while others were being asked
-	refusal     error           // why an offer was refused
+	first, last time.Time       // when it was first and last sent
+	waitingFor  map[string]bool // clients yet to respond; nil while the request is being sent
+	early       []string        // clients that responded while it was still being sent
+	refusal     error           // why an offer was rejected
 }
 
-// wasAsked reports whether the clients were asked for a program since that time and have answered.
+// wasAsked reports whether a request for the program was sent at or after since and has
+// completed.
 func (p *Programs) wasAsked(id string, since time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -32,8 +33,8 @@ func (p *Programs) wasAsked(id string, since time.Time) bool {
 	return e != nil && e.question == nil && !e.askedAt.Before(since)
 }
 
-// ask asks the clients for a program, unless they were asked or one is sending it. It returns
-// an error when nobody has it.
+// ask requests a program from the clients, unless a request is pending or an upload is in
+// progress. It returns an error if no client has the program.
 func (p *Programs) ask(ctx context.Context, id, executable string) error {
 	q, err := p.nextQuestion(id, executable)
 	if q == nil || err != nil {
@@ -42,7 +43,7 @@ func (p *Programs) ask(ctx context.Context, id, executable string) error {
 	clients, err := p.cluster.AskClients(ctx, &delivery.Wanted{Program: id})
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil { // perhaps only this worker has left, and another one asks
+	if err != nil { // this worker may have left; let another one retry
 		if e := p.entries[id]; e != nil && e.question == q {
 			e.question, e.askedAt = nil, time.Time{}
 		}
@@ -53,7 +54,7 @@ func (p *Programs) ask(ctx context.Context, id, executable string) error {
 	return err
 }
 
-// nextQuestion returns the question that is to be sent now, or nil if there is none.
+// nextQuestion returns the request to send now, or nil if none is due.
 func (p *Programs) nextQuestion(id, executable string) (*question, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -61,7 +62,7 @@ func (p *Programs) nextQuestion(id, executable string) (*question, error) {
 	if e == nil {
 		return nil, fmt.Errorf("the program %.12s was removed from the scheduler while a worker waited for it; submit its tasks again to have it accepted again", id)
 	}
-	if u := p.uploads[executable]; u != nil && time.Since(u.lastPiece) < answerTimeout { // a client is giving it
+	if u := p.uploads[executable]; u != nil && time.Since(u.lastPiece) < answerTimeout { // an upload is in progress
 		return nil, nil
 	}
 	now, q := time.Now(), e.question
@@ -91,11 +92,11 @@ func (q *question) sentTo(clients []string) {
 	q.early = nil
 }
 
-// isAnswered reports whether no client is left that may give the program.
+// isAnswered reports whether all clients have responded.
 func (q *question) isAnswered() bool { return q.waitingFor != nil && len(q.waitingFor) == 0 }
 
-// answered records that a client does not give the program, and why if it was refused. The caller has
-// the lock.
+// answered records that a client will not provide the program, with the reason if its
+// offer was rejected. The caller must hold the lock.
 func (e *entry) answered(client string, refusal error) {
 	q := e.question
 	if q == nil {
@@ -111,7 +112,7 @@ func (e *entry) answered(client string, refusal error) {
 	delete(q.waitingFor, client)
 }
 
-// failure is the error when no client gives the program.
+// failure returns the error to report when no client provides the program.
 func (q *question) failure(id string) error {
 	if q.refusal != nil {
 		return q.refusal

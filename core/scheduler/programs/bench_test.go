@@ -9,7 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-// BenchmarkProgramForManyMachines has 20 machines get this test's executable at the same time.
+// BenchmarkProgramForManyMachines measures 20 machines fetching the test executable
+// concurrently.
 func BenchmarkProgramForManyMachines(b *testing.B) {
 	id, err := program.Self()
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package programs has the programs of clients at the scheduler: which ones may run, and their
-// executables, which workers copy from here.
+// Package programs manages client programs on the scheduler. It decides which programs
+// may run and stores their executables for workers to download.
 //
-// It asks the clients for a program when a worker needs it; see package delivery of the sdk for the
-// messages.
+// A program is requested from the clients when a worker needs it. The messages are
+// defined in the SDK's delivery package.
 package programs

@@ -23,16 +23,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// cluster is a scheduler with its clients.
+// cluster simulates a scheduler and its clients.
 type cluster struct {
 	t         testing.TB
 	programs  *Programs
-	dir       string // for all files of the test
+	dir       string // root of all test files
 	clients   []*client
-	workers   []string // platforms of those that are connected and not the clients' program
-	connected int      // number of the others
-	used      []string // platforms of the last UsePlatforms
-	// beforeAsking is called before clients are asked; nil does nothing.
+	workers   []string // platforms of connected workers that run a different executable
+	connected int      // number of other connected workers
+	used      []string // argument of the last UsePlatforms call
+	// beforeAsking, if non-nil, is called before clients are asked.
 	beforeAsking func(context.Context) error
 	answers      sync.WaitGroup
 }
@@ -94,7 +94,7 @@ func (c *cluster) UsePlatforms(_ context.Context, _ string, platforms []string) 
 // Address implements Cluster.
 func (c *cluster) Address() string { return "tcp://10.0.0.1:8786" }
 
-// addClient adds a client with a store of its own.
+// addClient adds a client with its own store.
 func (c *cluster) addClient(name string) *client {
 	x := new(client)
 	x.Sender = &delivery.Sender{
@@ -109,7 +109,8 @@ func (c *cluster) addClient(name string) *client {
 	return x
 }
 
-// call passes a request to the method that answers it. Errors arrive as they do from other processes.
+// call dispatches a request to its handler. Errors are converted as if they came from
+// another process.
 func (c *cluster) call(ctx context.Context, request wire.Msg, reply wire.Body) error {
 	var answer any
 	var err error
@@ -133,7 +134,7 @@ func (c *cluster) call(ctx context.Context, request wire.Msg, reply wire.Body) e
 	return nil
 }
 
-// open gets a program as a worker does that has a store of that name.
+// open fetches a program the way a worker with the named store would.
 func (c *cluster) open(store, id string) (content string, err error) {
 	e, err := c.fetcher(store).Open(c.t.Context(), id)
 	if err != nil {
@@ -146,7 +147,7 @@ func (c *cluster) open(store, id string) (content string, err error) {
 
 var lastProgram int
 
-// provide makes a program of that size known to the clients, which cannot be compressed.
+// provide gives the clients an incompressible program of the given size.
 func provide(t *testing.T, size int) (content, id string) {
 	t.Helper()
 	lastProgram++

@@ -12,7 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// List returns the accepted programs, the newest first. Clients and workers may have left since.
+// List returns the accepted programs, newest first. The clients and workers it lists may
+// no longer be connected.
 func (p *Programs) List() []delivery.Info {
 	store, err := p.openStore()
 	p.mu.Lock()
@@ -40,9 +41,9 @@ func (p *Programs) List() []delivery.Info {
 	return list
 }
 
-// Remove removes a program, which is named by its ID, by a beginning of it, or by its name if no other
-// program has that. It is accepted again when a client offers it again. Workers that have started
-// it go on.
+// Remove removes the program with the given ID, ID prefix or unique name. Workers that
+// already started the program keep running it, and it is accepted again if a client
+// offers it.
 func (p *Programs) Remove(name string) (delivery.Info, error) {
 	var found []delivery.Info
 	for _, i := range p.List() {
@@ -76,5 +77,5 @@ func (p *Programs) Remove(name string) (delivery.Info, error) {
 	return found[0], err
 }
 
-// minShortID is the least number of digits that name a program.
+// minShortID is the minimum length of an ID prefix.
 const minShortID = 4

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// Offer handles what a client on that host says about a program.
+// Offer handles a program offer from a client on the given host.
 func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*delivery.OfferReply, error) {
 	if len(m.Executables) == 0 {
 		p.mu.Lock()
@@ -50,8 +50,8 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 	return reply, err
 }
 
-// neededLater returns the platforms for which tasks may need the program when its client has left: those of the workers
-// that are another program.
+// neededLater returns the platforms on which tasks may need the program after its client
+// disconnects. These are the platforms of the workers that run a different executable.
 func (p *Programs) neededLater(ctx context.Context, m *delivery.Offer) ([]string, error) {
 	if !m.Leaving {
 		return nil, nil
@@ -60,13 +60,14 @@ func (p *Programs) neededLater(ctx context.Context, m *delivery.Offer) ([]string
 	if err != nil || connected > 0 {
 		return platforms, err
 	}
-	for _, x := range m.Executables { // nobody knows what workers will come
+	for _, x := range m.Executables { // future workers could be on any platform
 		platforms = append(platforms, x.OS+"/"+x.Arch)
 	}
 	return platforms, nil
 }
 
-// checkExecutables returns an error for what cannot be a program or is too large, and if no programs are accepted.
+// checkExecutables returns an error if the offer is invalid or too large, or if programs
+// are disabled.
 func (p *Programs) checkExecutables(m *delivery.Offer) error {
 	if p.options.Senders == options.Nobody {
 		return fmt.Errorf("the scheduler %s accepts no programs, since its configuration has programs.senders: %s; its workers run only functions that they have themselves",
@@ -93,16 +94,16 @@ func (p *Programs) checkExecutables(m *delivery.Offer) error {
 	return nil
 }
 
-// maxLabel is the number of bytes that the name of a file can have on most systems.
+// maxLabel is the maximum length of a file name on most systems, in bytes.
 const maxLabel = 255
 
-// isLabel reports whether a text can be shown in a terminal as it is.
+// isLabel reports whether s is short enough and safe to print in a terminal.
 func isLabel(s string) bool {
 	return len(s) <= maxLabel && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-// accept adds the program of a client, and says which executables are missing. needed are the
-// platforms of workers that may need it later.
+// accept adds a client's program and replies with the executables that are missing. The
+// needed argument lists the platforms of workers that may need the program later.
 func (p *Programs) accept(m *delivery.Offer, needed []string) (*delivery.OfferReply, error) {
 	store, err := p.openStore()
 	if err != nil {
@@ -125,8 +126,8 @@ func (p *Programs) accept(m *delivery.Offer, needed []string) (*delivery.OfferRe
 	return reply, nil
 }
 
-// add adds an accepted program, and returns the executables for those platforms and for the workers that
-// wait.
+// add records an accepted program. It returns the executables for the needed platforms
+// and for any waiting workers.
 func (p *Programs) add(m *delivery.Offer, needed []string) (wanted []delivery.Executable) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -154,8 +155,8 @@ func (p *Programs) add(m *delivery.Offer, needed []string) (wanted []delivery.Ex
 	return wanted
 }
 
-// forgetOldest keeps the number of programs within its limit. Clients offer a program again if
-// it is needed again.
+// forgetOldest evicts the oldest program if there are more than maxPrograms. Clients
+// offer it again if it is needed.
 func (p *Programs) forgetOldest() {
 	if len(p.entries) <= maxPrograms {
 		return

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// Read returns a piece of an executable for a worker.
+// Read returns a chunk of an executable to a worker.
 func (p *Programs) Read(m *delivery.Read) (*delivery.ReadReply, error) {
 	if !p.mayRead(m.ID) {
 		return nil, fmt.Errorf("the scheduler has not accepted program %.12s", m.ID)
@@ -38,13 +38,13 @@ func (p *Programs) mayRead(id string) bool {
 	return false
 }
 
-// pieceCache has compressed pieces of executables for some time, since many workers ask for them at
-// once when a program is new. Each is read and compressed once.
+// pieceCache briefly caches compressed chunks of executables, because many workers
+// request a new program at the same time. Each chunk is read and compressed only once.
 type pieceCache struct {
 	mu     sync.Mutex
 	pieces map[pieceName]func() ([]byte, error)
-	order  []pieceName // the oldest first
-	idle   *time.Timer // empties the cache
+	order  []pieceName // oldest first
+	idle   *time.Timer // clears the cache
 }
 
 type pieceName struct {
@@ -53,13 +53,13 @@ type pieceName struct {
 }
 
 const (
-	// maxPieces is the number of pieces in the cache, which have about 2 MiB each.
+	// maxPieces is the cache's capacity in chunks of about 2 MiB each.
 	maxPieces = 16
-	// cacheTimeout is the time without a request after which the cache is emptied.
+	// cacheTimeout is the idle time after which the cache is cleared.
 	cacheTimeout = time.Minute
 )
 
-// get returns a compressed piece. read reads it from the store.
+// get returns a compressed chunk, calling read on a cache miss.
 func (c *pieceCache) get(name pieceName, read func() ([]byte, error)) ([]byte, error) {
 	c.mu.Lock()
 	piece := c.pieces[name]
@@ -75,7 +75,7 @@ func (c *pieceCache) get(name pieceName, read func() ([]byte, error)) ([]byte, e
 	}
 	c.mu.Unlock()
 	data, err := piece()
-	if err != nil { // the next request tries again
+	if err != nil { // let the next request retry
 		c.mu.Lock()
 		delete(c.pieces, name)
 		c.mu.Unlock()

@@ -17,51 +17,52 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// Cluster is what Programs need of the rest of the scheduler.
+// Cluster is the interface from Programs to the rest of the scheduler.
 type Cluster interface {
-	// AskClients sends a question to all clients that could answer it, and returns their IDs.
+	// AskClients sends m to all clients that support it and returns their IDs.
 	AskClients(ctx context.Context, m *delivery.Wanted) ([]string, error)
-	// WorkerPlatforms returns the platforms, such as "linux/amd64", of the connected workers that are
-	// not this program, and how many workers are connected in all.
+	// WorkerPlatforms returns the platforms, such as "linux/amd64", of the connected
+	// workers whose own executable is not this program. It also returns the total number
+	// of connected workers.
 	WorkerPlatforms(ctx context.Context, program string) (platforms []string, connected int, err error)
-	// UsePlatforms has tasks of a program run on workers of these platforms. It reports whether such a
-	// worker is running. Otherwise it changes nothing.
+	// UsePlatforms restricts a program's tasks to workers on the given platforms. It
+	// reports whether any such worker is running; if none is, it has no effect.
 	UsePlatforms(ctx context.Context, program string, platforms []string) (possible bool, err error)
-	// Address is the scheduler's address.
+	// Address returns the scheduler's address.
 	Address() string
 }
 
-// Programs are the programs of one scheduler. Any goroutine may call its methods.
+// Programs holds a scheduler's programs. It is safe for concurrent use.
 type Programs struct {
 	options options.Programs
 	cluster Cluster
 	log     hclog.Logger
 	pieces  pieceCache
-	changed wait.Notifier // when a waiting worker should look again
+	changed wait.Notifier // signaled when waiting workers should check again
 
-	mu      sync.Mutex // guards the rest, and the entries
+	mu      sync.Mutex // guards the fields below and all entries
 	entries map[string]*entry
-	uploads map[string]*upload // by ID of the executable
+	uploads map[string]*upload // keyed by executable ID
 }
 
-// entry is one program: accepted, or asked for by a worker.
+// entry is a program that has been accepted, or requested by a worker.
 type entry struct {
 	id          string
-	executables []delivery.Executable // of an accepted program
-	since       time.Time             // when it was accepted; zero if it was not
-	clients     []string              // that have offered it, the latest at the end
-	workers     []string              // that have got it, likewise
-	waiting     map[string]int        // number of workers that wait, by platform
-	question    *question             // to the clients; nil if none is open
-	askedAt     time.Time             // when the last question was asked first
-	failure     error                 // why the last attempt to get an executable failed
+	executables []delivery.Executable // set once accepted
+	since       time.Time             // time of acceptance; zero if not accepted
+	clients     []string              // clients that offered it, most recent last
+	workers     []string              // workers that received it, most recent last
+	waiting     map[string]int        // number of waiting workers by platform
+	question    *question             // pending request to clients, if any
+	askedAt     time.Time             // when the latest request was first sent
+	failure     error                 // error from the last attempt to get an executable
 	failedAt    time.Time
 }
 
-// maxUsers is how many clients and workers are remembered for each program.
+// maxUsers is the number of clients and workers remembered per program.
 const maxUsers = 1000
 
-// remember puts a name at the end of a list of bounded length.
+// remember moves or appends name to the end of a bounded list.
 func remember(names []string, name string) []string {
 	names = slices.DeleteFunc(names, func(n string) bool { return n == name })
 	if len(names) == maxUsers {
@@ -71,15 +72,15 @@ func remember(names []string, name string) []string {
 }
 
 const (
-	// findTimeout is the time after which a waiting worker is told to ask again.
+	// findTimeout is how long a worker waits before it is told to retry.
 	findTimeout = 20 * time.Second
-	// maxExecutables is the number of executables of one program.
+	// maxExecutables is the maximum number of executables per program.
 	maxExecutables = 100
-	// maxPrograms is the number of programs that are remembered.
+	// maxPrograms is the maximum number of programs remembered.
 	maxPrograms = 1000
 )
 
-// New returns Programs that have none yet.
+// New returns an empty Programs.
 func New(o options.Programs, cluster Cluster, log hclog.Logger) *Programs {
 	return &Programs{
 		options: o, cluster: cluster, log: log,
@@ -95,8 +96,8 @@ func (p *Programs) openStore() (*program.Store, error) {
 	return s, nil
 }
 
-// Find returns the executable of a program for a worker, once the scheduler has it. It asks the
-// clients for a program that it does not have.
+// Find returns a program's executable for a worker, once the scheduler has it. A missing
+// program is requested from the clients.
 func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindReply, error) {
 	if !program.ValidID(m.Program) {
 		return nil, fmt.Errorf("%q is no ID of a program", m.Program)
@@ -117,7 +118,7 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 		if isMismatch && p.wasAsked(m.Program, start) {
 			return p.findElsewhere(ctx, m, mismatch)
 		}
-		if err != nil && !isMismatch { // a client may have more executables by now
+		if err != nil && !isMismatch { // on a mismatch, a client may have more executables by now
 			return nil, err
 		}
 		if x.ID != "" && store.Has(x.ID) {
@@ -146,8 +147,8 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 	}
 }
 
-// findElsewhere is the answer for a worker whose platform the program was not built for: that others can run it, or
-// an error.
+// findElsewhere builds the reply for a worker whose platform the program was not built
+// for. It returns an error unless another worker can run the program.
 func (p *Programs) findElsewhere(ctx context.Context, m *delivery.Find, mismatch *PlatformError) (*delivery.FindReply, error) {
 	platforms := make([]string, len(mismatch.Program))
 	for i, x := range mismatch.Program {
@@ -160,14 +161,14 @@ func (p *Programs) findElsewhere(ctx context.Context, m *delivery.Find, mismatch
 	return &delivery.FindReply{Elsewhere: true}, nil
 }
 
-// wait changes the number of workers of a platform that wait for a program.
+// wait adjusts the number of workers on a platform that are waiting for a program.
 func (p *Programs) wait(id, platform string, change int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e := p.entries[id]
 	if e == nil {
 		if change < 0 {
-			return // removed meanwhile
+			return // already removed
 		}
 		e = &entry{id: id, waiting: map[string]int{}}
 		p.entries[id] = e
@@ -180,8 +181,8 @@ func (p *Programs) wait(id, platform string, change int) {
 	}
 }
 
-// accepted returns the executable for a worker, if the program was accepted. Failures since
-// start are returned.
+// accepted returns the executable for a worker if the program has been accepted. It also
+// returns any failure that occurred since start.
 func (p *Programs) accepted(m *delivery.Find, start time.Time) (x delivery.Executable, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -208,13 +209,13 @@ func choose(xs []delivery.Executable, platform string) (delivery.Executable, boo
 	return xs[i], true
 }
 
-// PlatformError is the error of a worker whose platform a program was not built for.
+// PlatformError reports that a program was not built for a worker's platform.
 type PlatformError struct {
 	Worker, Platform string
 	Program          []delivery.Executable
 }
 
-// Error says what to do.
+// Error implements error.
 func (e *PlatformError) Error() string {
 	var have []string
 	for _, x := range e.Program {
@@ -224,7 +225,7 @@ func (e *PlatformError) Error() string {
 		e.Worker, e.Platform, e.Program[0].Name, strings.Join(have, ", "))
 }
 
-// delivered records that a worker has got a program.
+// delivered records that a worker has received a program.
 func (p *Programs) delivered(m *delivery.Find) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -26,7 +26,7 @@ func TestProgramReachesWorkers(t *testing.T) {
 	c.addClient("without")
 	c.addClient("with")
 	content, id := provide(t, twoPieces)
-	for _, store := range []string{"worker-1", "worker-2", "scheduler"} { // the last one is on the scheduler's machine
+	for _, store := range []string{"worker-1", "worker-2", "scheduler"} { // the last one shares the scheduler's machine
 		if got, err := c.open(store, id); err != nil || got != content {
 			t.Errorf("%s: got %d bytes, %v", store, len(got), err)
 		}
@@ -66,7 +66,7 @@ func TestInterruptedUploadContinues(t *testing.T) {
 				case 2:
 					return errors.New("the connection is lost for a moment")
 				case 4:
-					end() // the client ends, and another one follows
+					end() // the client exits and another takes over
 					return ctx.Err()
 				}
 			}
@@ -79,10 +79,10 @@ func TestInterruptedUploadContinues(t *testing.T) {
 		if err := x.Leave(t.Context(), id); err != nil {
 			t.Fatal(err)
 		}
-		if pieces != 5 { // two of them were lost
+		if pieces != 5 { // two were lost
 			t.Errorf("%d pieces were sent, want 5", pieces)
 		}
-		c.clients = nil // it has left
+		c.clients = nil // the client has left
 		if got, err := c.open("worker", id); err != nil || got != content {
 			t.Errorf("got %d bytes, %v", len(got), err)
 		}
@@ -152,12 +152,12 @@ func TestProgramThatNobodyHas(t *testing.T) {
 	})
 }
 
-// A client whose tasks outlive it asks what the workers will need.
+// A client whose tasks will outlive it asks which executables the workers need.
 func TestNothingIsSentToWorkersThatAreTheProgram(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	x := c.addClient("a")
 	_, id := provide(t, 100)
-	c.connected = 2 // and none of another program
+	c.connected = 2 // all run this same program
 	if err := x.Leave(t.Context(), id); err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func TestClientThatReconnectsIsAskedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		x := c.addClient("a")
-		x.frozen.Store(true) // the question gets lost
+		x.frozen.Store(true) // the request is lost
 		content, id := provide(t, 100)
 		time.AfterFunc(repeatAfter/2, func() { x.frozen.Store(false) })
 		if got, err := c.open("worker", id); err != nil || got != content {
@@ -256,7 +256,7 @@ func TestHostileUploads(t *testing.T) {
 		"more than its size":    {ID: id, Ticket: reply.Ticket, Data: delivery.Compress(make([]byte, 101))},
 		"content of other hash": {ID: id, Ticket: reply.Ticket, Data: delivery.Compress(make([]byte, 100))},
 	} {
-		if name == "content of other hash" || name == "more than its size" { // each ends the upload
+		if name == "content of other hash" || name == "more than its size" { // both abort the upload
 			if reply, err = offer(delivery.Executable{ID: id, Name: "a", Size: 100}); err != nil {
 				t.Fatal(err)
 			}
@@ -270,7 +270,7 @@ func TestHostileUploads(t *testing.T) {
 		t.Error("a file was read that belongs to no accepted program")
 	}
 	files, err := os.ReadDir(c.path("scheduler"))
-	if err != nil || len(files) != 1 { // the store's ID
+	if err != nil || len(files) != 1 { // only the store's ID file
 		t.Errorf("left behind: %v, %v", files, err)
 	}
 }
@@ -313,7 +313,7 @@ func TestProgramForAnotherPlatform(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	x := c.addClient("a")
 	call := x.Call
-	var platforms []string // that the client's program was built for
+	var platforms []string // platforms the client's program was built for
 	x.Call = func(ctx context.Context, request wire.Msg, reply wire.Body) error {
 		if o, ok := request.(*delivery.Offer); ok && len(o.Executables) > 0 {
 			files := []delivery.Executable{o.Executables[0]}
@@ -338,7 +338,7 @@ func TestProgramForAnotherPlatform(t *testing.T) {
 	if _, err := c.open("worker", id); !errors.Is(err, delivery.ErrElsewhere) || !slices.Equal(c.used, platforms) {
 		t.Errorf("with another worker: %v", err)
 	}
-	platforms = append(platforms, platform) // the client was started again with another option
+	platforms = append(platforms, platform) // the client restarted with different options
 	if got, err := c.open("worker", id); err != nil || got != content {
 		t.Errorf("with an executable for the worker: %q, %v", got, err)
 	}

@@ -8,8 +8,9 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// Saved is a program that a scheduler has accepted, for the next one. Later releases read it, so fields may be added and must keep
-// their meaning. The executables are in the store.
+// Saved is an accepted program, saved for the next scheduler. The executables remain in
+// the store. Later releases read this type, so fields may be added but must never change
+// meaning.
 type Saved struct {
 	ID          string
 	Executables []delivery.Executable
@@ -29,7 +30,8 @@ func (p *Programs) Save() (all []Saved) {
 	return all
 }
 
-// Restore accepts the programs that the scheduler before had accepted, if this one accepts any.
+// Restore adds the programs accepted by the previous scheduler, if this scheduler accepts
+// programs.
 func (p *Programs) Restore(all []Saved) {
 	for _, s := range all {
 		if p.checkExecutables(&delivery.Offer{Program: s.ID, Executables: s.Executables}) != nil || len(s.Executables) == 0 {

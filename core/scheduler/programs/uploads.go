@@ -15,28 +15,29 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// upload is an executable that clients send or may send. Several may do so at once.
+// upload is a pending or in-progress upload of an executable. Several clients may send it
+// concurrently.
 type upload struct {
 	executable delivery.Executable
-	tickets    map[string]bool // that allow to send it
-	lastPiece  time.Time       // when a piece arrived, or the upload was allowed
+	tickets    map[string]bool // tickets that authorize the upload
+	lastPiece  time.Time       // time of the last chunk, or of the authorization
 
-	mu     sync.Mutex      // held while a piece is written
-	writer *program.Writer // nil before the first piece
-	done   bool            // the store has the executable
-	idle   *time.Timer     // discards what has arrived when nothing follows
+	mu     sync.Mutex      // held while writing a chunk
+	writer *program.Writer // nil until the first chunk
+	done   bool            // the executable is in the store
+	idle   *time.Timer     // discards a stalled upload
 }
 
 const (
-	// idleTimeout is the time without a piece after which an upload is given up. Until then clients can
-	// continue it over another connection.
+	// idleTimeout is how long an upload may stall before it is abandoned. Until then,
+	// clients can resume it on another connection.
 	idleTimeout = 2 * time.Minute
-	// storeTimeout limits the wait for another process that stores the same executable.
+	// storeTimeout limits the wait for another process that is storing the same executable.
 	storeTimeout = time.Minute
 )
 
-// allowUpload returns a ticket, with which a client may send an executable. If the client has one for
-// other executables already, that ticket is for this one too; otherwise ticket is "".
+// allowUpload returns a ticket that authorizes a client to upload x. If ticket is
+// non-empty, that existing ticket is extended to cover x.
 func (p *Programs) allowUpload(x delivery.Executable, ticket string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,13 +56,13 @@ func (p *Programs) allowUpload(x delivery.Executable, ticket string) string {
 	return ticket
 }
 
-// Upload takes a piece of an executable.
+// Upload receives a chunk of an executable.
 func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.UploadReply, error) {
 	u := p.findUpload(m)
 	if u == nil {
 		store, err := p.openStore()
 		if err == nil && store.Has(m.ID) {
-			return &delivery.UploadReply{Done: true}, nil // another client was faster
+			return &delivery.UploadReply{Done: true}, nil // another client finished first
 		}
 		return nil, errors.Join(errors.New("the scheduler does not expect this executable; offer the program again"), err)
 	}
@@ -79,7 +80,7 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 	return reply, err
 }
 
-// findUpload returns the upload that a piece belongs to, or nil if its sender has no right to send it.
+// findUpload returns the upload that a chunk belongs to, or nil if the sender is not authorized.
 func (p *Programs) findUpload(m *delivery.Upload) *upload {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -99,11 +100,11 @@ func (p *Programs) findUpload(m *delivery.Upload) *upload {
 	return u
 }
 
-// write writes a piece, unless another one is due, and returns which one that is.
+// write writes a chunk if it is at the expected offset, and replies with the next offset.
 func (u *upload) write(ctx context.Context, p *Programs, offset int64, piece []byte) (*delivery.UploadReply, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.done { // by another client, a moment ago
+	if u.done { // another client just finished it
 		return &delivery.UploadReply{Done: true}, nil
 	}
 	if u.writer == nil {
@@ -135,8 +136,9 @@ func (u *upload) write(ctx context.Context, p *Programs, offset int64, piece []b
 	return &delivery.UploadReply{Done: true}, nil
 }
 
-// endUpload ends the upload of an executable, if there is one, and has waiting workers look again. What has
-// arrived is discarded unless it is complete. With failure, the workers fail that wait for it.
+// endUpload closes an executable's upload, if any, and wakes the waiting workers.
+// Incomplete data is discarded. If failure is non-nil, the waiting workers receive it as
+// their error.
 func (p *Programs) endUpload(id string, failure error) {
 	p.mu.Lock()
 	u := p.uploads[id]
@@ -161,7 +163,7 @@ func (p *Programs) endUpload(id string, failure error) {
 	}
 }
 
-// Close discards the uploads that are not complete. No other method may be called afterwards.
+// Close discards all incomplete uploads. No other method may be called afterward.
 func (p *Programs) Close() {
 	p.pieces.clear()
 	p.mu.Lock()

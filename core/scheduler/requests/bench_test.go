@@ -6,7 +6,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// BenchmarkRequests measures requests that clients and workers make often.
+// BenchmarkRequests measures the most frequent client and worker requests.
 func BenchmarkRequests(b *testing.B) {
 	key := wire.StrKey("x")
 	for name, fields := range map[string][]any{

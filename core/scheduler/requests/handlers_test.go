@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 )
 
-// operations are those that peers of older versions may ask for. None may go.
+// operations lists the operations that older peers may request. None may be removed.
 const operations = `
 adapt adaptive_target add_keys amm_handler benchmark_hardware broadcast call_stack
 check_idle cluster_logs dump_cluster_state_to_url dump_state echo errors event_clear event_is_set

@@ -21,8 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// runRequests answers requests with a loop, but without a scheduler, until the end of the
-// test.
+// runRequests runs a server with a loop but no scheduler until the test finishes.
 func runRequests(t testing.TB) *Server {
 	t.Helper()
 	transports, err := comm.NewSet(comm.TCP())
@@ -54,7 +53,7 @@ func runRequests(t testing.TB) *Server {
 	return s
 }
 
-// connectTo returns a connection that the server serves until the end of the test.
+// connectTo returns a connection that s serves until the test finishes.
 func connectTo(t testing.TB, s *Server) *wire.Conn {
 	t.Helper()
 	near, far := net.Pipe()
@@ -68,7 +67,7 @@ func connectTo(t testing.TB, s *Server) *wire.Conn {
 	return c
 }
 
-// ask makes a request and returns the answer.
+// ask sends a request and returns the response.
 func ask(t *testing.T, c *wire.Conn, op string, fields ...any) wire.Incoming {
 	t.Helper()
 	m, err := wire.NewRequest(op, append(fields, "reply", true)...)
@@ -85,7 +84,7 @@ func ask(t *testing.T, c *wire.Conn, op string, fields ...any) wire.Incoming {
 	return in
 }
 
-// The end of the scheduler closes all connections, also that of the client who asked for it.
+// Shutting down closes all connections, including that of the client requesting the shutdown.
 func TestTheSchedulerClosesAfterItsAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := runRequests(t)
@@ -113,7 +112,7 @@ func TestTheSchedulerClosesAfterItsAnswer(t *testing.T) {
 	})
 }
 
-// An item that was taken from a queue while its caller disconnected returns to the queue.
+// An item dequeued for a caller that is disconnecting is put back.
 func TestItemsThatALostCallerHasTakenReturnToTheQueue(t *testing.T) {
 	s := runRequests(t)
 	c := connectTo(t, s)

@@ -10,25 +10,27 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// Saved is what requests have left in the scheduler, for the next one.
+// Saved is the request handlers' state, saved for the next scheduler.
 type Saved struct {
 	Data             data.Saved
 	Workers          workers.Saved
 	SchedulerPlugins []usercode.SavedPlugin
 }
 
-// AwaitAnswers waits until the answers to all requests are sent, or ctx ends. The scheduler must refuse new ones.
+// AwaitAnswers waits until all pending responses have been sent or ctx is done. The
+// scheduler must already be rejecting new requests.
 func (s *Server) AwaitAnswers(ctx context.Context) {
 	for s.answering.Load() > 0 && wait.Sleep(ctx, 5*time.Millisecond) == nil {
 	}
 }
 
-// Save returns what requests have left.
+// Save returns the request handlers' state.
 func (s *Server) Save() Saved {
 	return Saved{Data: s.Data.Save(), Workers: s.Workers.Save(), SchedulerPlugins: s.code.Save()}
 }
 
-// Restore takes over what the scheduler before has saved. Its loop must have the tasks already.
+// Restore loads the state saved by the previous scheduler. The loop's tasks must be
+// restored first.
 func (s *Server) Restore(ctx context.Context, saved Saved) error {
 	s.Workers.Restore(saved.Workers)
 	s.code.Restore(ctx, saved.SchedulerPlugins)

@@ -1,7 +1,7 @@
-// Package requests answers what clients, workers and cluster managers ask of the scheduler: Dask's
-// operations, such as gather, scatter, restart and retire_workers. Each operation is named once,
-// beside its handler in one of the packages below: data, tasks, coordination, workers, operators
-// and usercode.
+// Package requests handles the requests that clients, workers and cluster managers send
+// to the scheduler. These are Dask's operations, such as gather, scatter, restart and
+// retire_workers. Each operation is registered once, next to its handler, in one of the
+// subpackages data, tasks, coordination, workers, operators and usercode.
 package requests
 
 import (
@@ -25,21 +25,21 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Scheduler is the scheduler as requests need it.
+// Scheduler is the view of the scheduler that request handlers use.
 type Scheduler = request.Scheduler
 
-// Server answers the requests of workers and clients.
+// Server handles requests from workers and clients.
 type Server struct {
-	*data.Data // this and Workers have what the loop calls, see loop.RequestServer
+	*data.Data // Data and Workers together implement loop.RequestServer
 	*workers.Workers
 	scheduler      *Scheduler
 	code           *usercode.Code
 	handlers       request.Handlers
-	pythonHandlers request.Handlers // of what only Python code in the scheduler may ask
-	answering      atomic.Int64     // number of requests whose answers are not sent
+	pythonHandlers request.Handlers // available only to Python code running in the scheduler
+	answering      atomic.Int64     // number of requests awaiting a response
 }
 
-// New creates a server that answers requests with the state of the scheduler.
+// New returns a server that handles requests for the given scheduler.
 func New(scheduler *Scheduler) (s *Server, err error) {
 	s = &Server{scheduler: scheduler, Data: data.New(), Workers: workers.New(scheduler)}
 	s.code = usercode.New(scheduler, func(conn *request.Conn, m wire.Msg) any {
@@ -57,12 +57,12 @@ func New(scheduler *Scheduler) (s *Server, err error) {
 	return s, err
 }
 
-// Close releases what requests have left. No request may follow.
+// Close releases the handlers' resources. No requests may be served afterward.
 func (s *Server) Close() { s.Programs.Close() }
 
-// answer processes a request. It returns the answer and, if the request has acquired
-// something, a function that releases it; confirm says whether the caller confirms the
-// answer.
+// answer handles a request and returns the response. If the request acquired something,
+// undo releases it. The confirm result reports whether the caller will acknowledge the
+// response.
 func (s *Server) answer(conn *request.Conn, m wire.Msg) (answer any, undo func(), confirm bool) {
 	op := m.Op()
 	defer func() {
@@ -110,7 +110,7 @@ func (s *Server) unknownOp(op string) error {
 	return fmt.Errorf("no operation %q here%s", op, suggest.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
 }
 
-// ServeConn does the handshake and answers requests until the peer disconnects or
+// ServeConn performs the handshake, then serves requests until the peer disconnects or
 // registers as a worker or client.
 func (s *Server) ServeConn(nc net.Conn) {
 	c, err := wire.AcceptConn(s.scheduler.Lifetime, nc, s.scheduler.Options.Wire)
@@ -126,7 +126,7 @@ func (s *Server) ServeConn(nc net.Conn) {
 			s.scheduler.Loop.LogDisconnect(nc, err)
 			return
 		}
-		if len(in.Msgs) == 0 { // a bare value: a nanny confirms its registration with one
+		if len(in.Msgs) == 0 { // a nanny confirms its registration with a bare value
 			if c.SendValue(nil) != nil {
 				return
 			}
@@ -138,14 +138,15 @@ func (s *Server) ServeConn(nc net.Conn) {
 	}
 }
 
-// preparer is a GraphReader that can start before the first graph comes.
+// preparer is implemented by graph readers that can start before the first graph arrives.
 type preparer interface {
-	// Prepare starts it in the background. It is called for each client in Python.
+	// Prepare starts the reader in the background. It is called for every Python client.
 	Prepare()
 }
 
-// prepareGraphReader starts the graph reader when Python clients connect, since its start takes
-// longer than most first graphs. Workers connect earlier, and need the processors for their own start.
+// prepareGraphReader starts the graph reader when a Python client connects, because
+// starting it takes longer than reading most first graphs. Workers connect earlier, but
+// they need the CPU for their own startup.
 func (s *Server) prepareGraphReader() {
 	if r, can := s.scheduler.Options.GraphReader.(preparer); can {
 		r.Prepare()
@@ -183,7 +184,7 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 	r.ReplyExpected = in.Reply
 	value, undo, confirm := s.answer(r, in.Msgs[0])
 	if r.AfterAnswer != nil {
-		defer func() { go r.AfterAnswer() }() // it may wait for this connection
+		defer func() { go r.AfterAnswer() }() // it may wait for this connection to close
 	}
 	if !in.Reply {
 		return in.Close

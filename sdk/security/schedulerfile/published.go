@@ -18,18 +18,19 @@ import (
 )
 
 const (
-	directory  = "schedulers" // in the private directory of the user; each scheduler has a directory there
+	directory  = "schedulers" // inside the user's private directory; one subdirectory per scheduler
 	lockSuffix = ".pid"
-	fileSuffix = ".json" // of a file, whose name is the escaped address
+	fileSuffix = ".json" // appended to the escaped address
 )
 
-// bases are the directories in which schedulers of this user may have published their files.
+// bases returns the directories in which the current user's schedulers may have published files.
 func bases() []string {
 	return process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))
 }
 
-// Publish writes a scheduler file for each address of a scheduler, where [Find] sees it. remove takes them
-// away again. Those of processes that have ended without that are removed by the next ones.
+// Publish writes a scheduler file for each of a scheduler's addresses, where [Find] can
+// locate it. The returned function removes the files. Files left behind by a crashed
+// process are cleaned up by later ones.
 func Publish(addresses []string, identity []byte, s security.Options) (remove func() error, err error) {
 	user, err := process.UserDir(bases()...)
 	if err != nil {
@@ -51,7 +52,9 @@ func Publish(addresses []string, identity []byte, s security.Options) (remove fu
 	return dir.Close, nil
 }
 
-// Find returns the file of the scheduler of this user that runs now and has the address, as [comm.ReadAddress] returns it, or nil.
+// Find returns the file of the current user's running scheduler with the given address,
+// or nil if there is none. The address must be in the form returned by
+// [comm.ReadAddress].
 func Find(address string) *File {
 	if !strings.Contains(address, "://") {
 		address = "tcp://" + address
@@ -63,38 +66,39 @@ func Find(address string) *File {
 	return nil
 }
 
-// Published returns the files of all schedulers of this user that run now on this machine, one for each, in order of their addresses.
+// Published returns one file for each of the current user's running schedulers on this
+// machine, sorted by address.
 func Published() []*File {
 	all := readPublished("*" + fileSuffix)
 	slices.SortFunc(all, func(a, b *File) int { return strings.Compare(a.Address, b.Address) })
 	return slices.CompactFunc(all, func(a, b *File) bool { return a.ID == b.ID && a.Address == b.Address })
 }
 
-// RemoveAbandoned removes what schedulers of this user have published that were killed.
+// RemoveAbandoned removes the files published by the current user's schedulers that were killed.
 func RemoveAbandoned() {
 	for _, parent := range parents() {
-		_ = lockeddir.RemoveAbandoned(parent, "", lockSuffix) // the next process of this user tries again
+		_ = lockeddir.RemoveAbandoned(parent, "", lockSuffix) // the next process will retry
 	}
 }
 
-// parents are the directories that have those of schedulers.
+// parents returns the directories that contain the per-scheduler directories.
 func parents() (all []string) {
 	for _, base := range bases() {
 		parent := filepath.Join(base, directory)
-		if lockeddir.CheckPrivate(base) == nil && lockeddir.CheckPrivate(parent) == nil { // there may be none, or another user has made it
+		if lockeddir.CheckPrivate(base) == nil && lockeddir.CheckPrivate(parent) == nil { // may be missing or owned by another user
 			all = append(all, parent)
 		}
 	}
 	return all
 }
 
-// readPublished reads the published files whose names match a pattern.
+// readPublished reads the published files whose names match pattern.
 func readPublished(pattern string) (files []*File) {
 	RemoveAbandoned()
 	for _, parent := range parents() {
 		paths, _ := filepath.Glob(filepath.Join(parent, "*", pattern))
 		for _, path := range paths {
-			if f, err := Read(path); err == nil { // its scheduler may have ended just now
+			if f, err := Read(path); err == nil { // the scheduler may have just exited
 				files = append(files, f)
 			}
 		}
@@ -102,8 +106,9 @@ func readPublished(pattern string) (files []*File) {
 	return files
 }
 
-// FromEnvironment returns the address of the scheduler that the environment names by GDASK_SCHEDULER_ADDRESS or
-// DASK_SCHEDULER_ADDRESS, or else the path of the scheduler file that GDASK_SCHEDULER_FILE names. getenv looks these up.
+// FromEnvironment returns the scheduler address from GDASK_SCHEDULER_ADDRESS or
+// DASK_SCHEDULER_ADDRESS or, if neither is set, the scheduler file path from
+// GDASK_SCHEDULER_FILE. It looks up the environment variables with getenv.
 func FromEnvironment(getenv func(name string) string) (address, path string) {
 	address = cmp.Or(strings.TrimSpace(getenv("GDASK_SCHEDULER_ADDRESS")), strings.TrimSpace(getenv("DASK_SCHEDULER_ADDRESS")))
 	if address != "" {
@@ -112,8 +117,10 @@ func FromEnvironment(getenv func(name string) string) (address, path string) {
 	return "", getenv("GDASK_SCHEDULER_FILE")
 }
 
-// Locate returns what is known of the scheduler that an address or the path of a scheduler file names, or else the environment, see
-// [FromEnvironment]. It waits until the file exists and is complete. Without any of these, the result has no address.
+// Locate returns the connection details of the scheduler given by an address or a
+// scheduler file path, falling back to [FromEnvironment]. For a path, it waits until the
+// file exists and is complete. If no scheduler is specified, the result has an empty
+// address.
 func Locate(ctx context.Context, address, path string, getenv func(name string) string) (*File, error) {
 	if address == "" && path == "" {
 		address, path = FromEnvironment(getenv)

@@ -1,9 +1,11 @@
-// Package schedulerfile has the files by which clients and workers find a scheduler. Such a file is JSON with the
-// scheduler's identity, as Dask's clients read it too, and with the token and the certificates for it. Everybody
-// who can read it may use the cluster.
+// Package schedulerfile reads and writes the files that clients and workers use to find a
+// scheduler. A scheduler file is JSON that contains the scheduler's identity, in a format
+// that Dask clients also read, plus the token and certificates needed to connect. Anyone
+// who can read the file can use the cluster.
 //
-// Users name a file that a scheduler is to write. Besides, schedulers publish theirs in a private
-// directory, where other processes of the same user on the same machine find them by address.
+// Users can tell a scheduler to write its file to a given path. Schedulers also publish
+// their files in a private directory, where the same user's processes on the same machine
+// can look them up by address.
 package schedulerfile
 
 import (
@@ -19,18 +21,19 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// File is what a scheduler file says, as far as gdask uses it.
+// File holds the parts of a scheduler file that gdask uses.
 type File struct {
 	Address string `json:"address"`
 	ID      string `json:"id"`
-	Cluster string `json:"gdask_cluster"` // the name of the cluster; "" when the scheduler was started alone
-	Path    string `json:"-"`             // of the file, if the user or the environment has named it
-	// Security has what clients and workers need to connect.
+	Cluster string `json:"gdask_cluster"` // cluster name; empty for a standalone scheduler
+	Path    string `json:"-"`             // file path, if given by the user or the environment
+	// Security holds the credentials that clients and workers need to connect.
 	Security security.Options `json:"security,omitzero"`
 }
 
-// ForClient returns what a client needs to connect. others are options that the user has set for any cluster, so what this
-// scheduler has written comes first. If that has no certificate for clients, they use their own.
+// ForClient returns the options that a client needs to connect. The scheduler's options
+// take precedence over others, the user's general settings. If the file has no client
+// certificate, the user's settings take precedence instead.
 func (f *File) ForClient(others security.Options) security.Options {
 	written := f.Security.ForClients()
 	if written.Client == (security.Certificate{}) {
@@ -39,7 +42,8 @@ func (f *File) ForClient(others security.Options) security.Options {
 	return written.WithDefaults(others)
 }
 
-// Unreachable completes the error of a connection to the address in the scheduler file at path. Without a path, the error stays as it is.
+// Unreachable annotates a connection error with the scheduler file that the address came
+// from. If path is empty, it returns err unchanged.
 func Unreachable(path string, err error) error {
 	if path == "" || err == nil {
 		return err
@@ -47,7 +51,7 @@ func Unreachable(path string, err error) error {
 	return fmt.Errorf("%w; the address is that of the scheduler file %s, which stays when its scheduler is killed: start the scheduler again, or remove the file", err, path)
 }
 
-// errIncomplete is the error for a file that somebody may still be writing.
+// errIncomplete is returned for a file that may still be being written.
 var errIncomplete = errors.New("not a scheduler file, or not complete")
 
 // Read reads a scheduler file.
@@ -64,10 +68,10 @@ func Read(path string) (*File, error) {
 	return f, err
 }
 
-// pollInterval is how often Wait reads a file that is not complete yet.
+// pollInterval is how often Wait rereads an incomplete file.
 const pollInterval = 50 * time.Millisecond
 
-// Wait reads a scheduler file once it exists and is complete.
+// Wait waits for a scheduler file to exist and be complete, then reads it.
 func Wait(ctx context.Context, path string) (*File, error) {
 	start, again := time.Now(), time.NewTicker(pollInterval)
 	defer again.Stop()
@@ -88,11 +92,13 @@ func Wait(ctx context.Context, path string) (*File, error) {
 	}
 }
 
-// ErrReplaced is the cause by which a context of [File.UntilReplaced] ends.
+// ErrReplaced is the cancellation cause of a context returned by [File.UntilReplaced].
 var ErrReplaced = errors.New("another scheduler has written the scheduler file")
 
-// UntilReplaced returns a context for connecting to the scheduler. It ends when the file at Path has the address of another one, since the
-// file of a killed scheduler stays until the next one has started. Call stop when the connection is there. Without a path, the context is ctx.
+// UntilReplaced returns a context for connecting to the scheduler. The context is
+// cancelled if another scheduler overwrites the file at Path, since a killed scheduler's
+// file remains until the next one starts. Call stop once connected. If Path is empty, it
+// returns ctx.
 func (f *File) UntilReplaced(ctx context.Context) (_ context.Context, stop func()) {
 	if f.Path == "" {
 		return ctx, func() {}
@@ -118,8 +124,8 @@ func (f *File) UntilReplaced(ctx context.Context) (_ context.Context, stop func(
 	return ctx, func() { cancel(nil); <-watched }
 }
 
-// Write writes a scheduler file that only this user can read. identity is the scheduler's identity as JSON. The file is
-// complete from its first moment on.
+// Write atomically writes a scheduler file that only the current user can read. The
+// identity argument is the scheduler's identity as JSON.
 func Write(path string, identity []byte, s security.Options) (err error) {
 	content := map[string]json.RawMessage{}
 	if err = json.Unmarshal(identity, &content); err == nil {
@@ -138,8 +144,10 @@ func Write(path string, identity []byte, s security.Options) (err error) {
 	return nil
 }
 
-// forPeers returns what clients and workers need to connect to a scheduler with these options: also the token itself, if there
-// is one, and not the scheduler's certificate. They may work in other directories.
+// forPeers returns the options that clients and workers need to connect to a scheduler
+// configured with o. It includes the token itself, if there is one, and omits the
+// scheduler's certificate. Paths are made absolute because peers may have a different
+// working directory.
 func forPeers(o security.Options) security.Options {
 	if token, err := o.ReadToken(); err == nil {
 		o.Token = token
@@ -148,10 +156,10 @@ func forPeers(o security.Options) security.Options {
 	return o.WithAbsolutePaths()
 }
 
-// replace writes a file under another name first.
+// replace writes a file atomically, by way of a temporary name.
 func replace(path string, b []byte) error {
 	next := path + ".new"
-	if err := os.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) { // it could be open to others
+	if err := os.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) { // a leftover file may be readable by others
 		return err
 	}
 	f, err := os.OpenFile(next, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)

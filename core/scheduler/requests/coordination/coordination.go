@@ -1,5 +1,5 @@
-// Package coordination answers the requests of Dask's Queue, Variable, Event, Semaphore, Lock
-// and MultiLock.
+// Package coordination handles requests for Dask's Queue, Variable, Event, Semaphore,
+// Lock and MultiLock.
 package coordination
 
 import (
@@ -12,13 +12,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Handlers returns the handlers of this package.
+// Handlers returns the package's request handlers.
 func Handlers() []request.Handlers {
 	return []request.Handlers{lockHandlers, queueHandlers, variableHandlers}
 }
 
-// submit submits a request and waits for the answer until the timeout is
-// over, the caller disconnects or the scheduler closes.
+// submit submits a request and waits until it completes or times out, the caller
+// disconnects, or the scheduler closes.
 func submit(c *request.Call, r loop.CoordinationRequest) (coord.Answer, error) {
 	c.Conn.MayOwn = true
 	ch := make(chan coord.Answer, 1)
@@ -34,7 +34,7 @@ func submit(c *request.Call, r loop.CoordinationRequest) (coord.Answer, error) {
 			caller.Ticket = l.SubmitRequest(caller, ch, r)
 		}
 	})
-	if unknown { // what it acquires would be released at once
+	if unknown { // anything it acquired would be released immediately
 		err = message.PythonError("RuntimeError", "the scheduler does not know client %s; it may be coming back after it lost its connection: try again", c.Text("client"))
 	}
 	if err != nil {
@@ -65,15 +65,15 @@ func awaitAnswer(c *request.Call, t coord.Ticket, ch chan coord.Answer, timeout 
 		if err := c.Change(func(l *loop.Loop) { l.ExpireRequest(t) }); err != nil {
 			return coord.Answer{}, err
 		}
-		a := <-ch // ExpireRequest answers, unless there was an answer already
+		a := <-ch // ExpireRequest guarantees a response
 		return a, answerError(a)
 	case <-ctx.Done():
 		return giveUp(c, t, ch)
 	}
 }
 
-// giveUp ends a request whose caller has disconnected. When it was granted in the
-// meantime, the caller of giveUp must undo that.
+// giveUp cancels a request whose caller has disconnected. If the request was granted in
+// the meantime, the function calling giveUp must undo it.
 func giveUp(c *request.Call, t coord.Ticket, ch chan coord.Answer) (coord.Answer, error) {
 	err := c.Change(func(l *loop.Loop) { l.AbandonRequest(t) })
 	if err == nil {
@@ -81,7 +81,7 @@ func giveUp(c *request.Call, t coord.Ticket, ch chan coord.Answer) (coord.Answer
 		err = loop.ErrCallerLeft
 	}
 	select {
-	case a := <-ch: // also when the scheduler has ended just after that
+	case a := <-ch: // even if the scheduler closed right afterward
 		return a, answerError(a)
 	default:
 		return coord.Answer{}, err
@@ -95,7 +95,7 @@ func answerError(a coord.Answer) error {
 	return nil
 }
 
-// timeoutField reads the field timeout: a number of seconds or a text such as "2 s". A
+// timeoutField reads the timeout field, given in seconds or as a string such as "2 s". A
 // negative result means no limit.
 func timeoutField(c *request.Call, absent time.Duration) time.Duration {
 	d := c.Duration("timeout", absent)
@@ -105,11 +105,11 @@ func timeoutField(c *request.Call, absent time.Duration) time.Duration {
 	return d
 }
 
-// noTimeout lets a request wait for ever.
+// noTimeout lets a request wait indefinitely.
 const noTimeout = time.Duration(-1)
 
-// submitNamed submits a request about the lock, queue or the like that the field name names,
-// and waits for the answer.
+// submitNamed submits a request for the primitive given by the name field and waits for
+// the response.
 func submitNamed(c *request.Call, timeout time.Duration, event func(by coord.Caller, name wire.Key) coord.Event) (coord.Answer, error) {
 	name, err := c.Name()
 	if err != nil {
@@ -118,7 +118,7 @@ func submitNamed(c *request.Call, timeout time.Duration, event func(by coord.Cal
 	return submit(c, loop.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event { return event(by, name) }})
 }
 
-// coordinate is submitNamed for requests that have no answer but an error.
+// coordinate is like submitNamed, for requests that return only an error.
 func coordinate(c *request.Call, event func(by coord.Caller, name wire.Key) coord.Event) (any, error) {
 	_, err := submitNamed(c, noTimeout, event)
 	return nil, err

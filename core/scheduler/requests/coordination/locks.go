@@ -10,7 +10,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// lockHandlers answer Dask's Semaphore, Lock (a semaphore with one lease), MultiLock and Event.
+// lockHandlers implement Dask's Semaphore, Lock (a semaphore with one lease), MultiLock
+// and Event.
 var lockHandlers = request.Handlers{
 	"semaphore_register":       semaphoreRegister,
 	"semaphore_acquire":        semaphoreAcquire,

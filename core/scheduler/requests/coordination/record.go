@@ -12,8 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// recordField reads the item of a queue or variable: a future in the field key, or a
-// value in the field data.
+// recordField reads a queue or variable item: either a future from the key field or a
+// value from the data field.
 func recordField(c *request.Call) (coord.Record, error) {
 	if c.Has("key") {
 		k, _, err := wire.ParseKey(c.Raw("key"))
@@ -30,7 +30,7 @@ func recordField(c *request.Call) (coord.Record, error) {
 	return coord.Record{Value: v}, nil
 }
 
-// recordReplies is recordReply for several items.
+// recordReplies calls recordReply for each item.
 func recordReplies(c *request.Call, rs []coord.Record, token string) ([]any, error) {
 	out := make([]any, len(rs))
 	err := c.Loop.Do(c.Ctx, func() {
@@ -41,9 +41,9 @@ func recordReplies(c *request.Call, rs []coord.Record, token string) ([]any, err
 	return out, err
 }
 
-// recordReply returns an item of a queue or variable as clients expect it: a value, or a
-// future with the state of its task. token identifies the answer in the confirmation of a
-// variable.
+// recordReply formats a queue or variable item as clients expect it: either a value, or a
+// future with its task's state. For variables, token identifies the response in the
+// client's acknowledgment.
 func recordReply(m *state.Machine, r coord.Record, token string) message.OrderedMap {
 	if r.Key == "" {
 		return message.OrderedMap{{"type", "msgpack"}, {"value", &r.Value}}
@@ -66,8 +66,8 @@ func recordReply(m *state.Machine, r coord.Record, token string) message.Ordered
 	return o
 }
 
-// timeoutError explains why a request timed out. When it was about a task, the
-// scheduler probably never heard of that task.
+// timeoutError explains why a request timed out. If the request referred to a task, the
+// likely cause is that the scheduler never received it.
 func timeoutError(c *request.Call, timeout time.Duration, what string, name, key wire.Key) error {
 	known := key == ""
 	if !known {

@@ -1,21 +1,21 @@
-// Package data answers requests about results and other data: where they are, to fetch,
-// store and copy them, and what clients publish for each other.
+// Package data handles requests to locate, fetch, store and replicate results, and to
+// publish datasets for other clients.
 package data
 
 import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 )
 
-// Data has what clients have stored in the scheduler itself.
+// Data holds the data that clients have stored in the scheduler itself.
 type Data struct {
 	*metadata
 	*published
 }
 
-// New returns a Data that has nothing yet.
+// New returns an empty Data.
 func New() *Data { return &Data{metadata: newMetadata(), published: newPublished()} }
 
-// Handlers returns the handlers of this package.
+// Handlers returns the package's request handlers.
 func (d *Data) Handlers() []request.Handlers {
 	return []request.Handlers{
 		gatherHandlers, scatterHandlers(), whoHasHandlers, replicateHandlers, rebalanceHandlers,

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Marks whose requests never arrive are forgotten, oldest first.
+// Markers whose requests never arrive are evicted, oldest first.
 func TestMarksInStreamsOfClientsAreBounded(t *testing.T) {
 	m := newStreamMarks()
 	for i := range 2 * maxStreamMarks {

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// FuzzRequestFields feeds what a peer may send to the readers of nested fields.
+// FuzzRequestFields feeds arbitrary peer input to the decoders for nested fields.
 func FuzzRequestFields(f *testing.F) {
 	x := wire.Opaque{Raw: []byte("\x81\xae__Serialized__\x00"), Frames: [][]byte{[]byte("\x81\xaenum-sub-frames\x01"), []byte("payload")}}
 	for _, o := range []message.OrderedMap{

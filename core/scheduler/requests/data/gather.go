@@ -16,18 +16,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// gatherRun fetches results from workers for a client that cannot reach the workers
-// itself.
+// gatherRun fetches results from workers on behalf of a client that cannot reach them directly.
 type gatherRun struct {
 	*request.Call
 	data          wire.DataMap
 	failed        []wire.Key
-	failedWorkers map[string]bool              // workers that failed to answer
-	missingKeys   map[string]map[wire.Key]bool // by worker: keys that it does not have, although the scheduler thought so
+	failedWorkers map[string]bool              // workers whose request failed
+	missingKeys   map[string]map[wire.Key]bool // by worker, keys it turned out not to have
 	serializers   []string                     // see wire.GetData
 }
 
-// retryDelay is the pause before workers that were busy are asked again.
+// retryDelay is the delay before retrying a busy worker.
 const retryDelay = 50 * time.Millisecond
 
 var gatherHandlers = request.Handlers{"gather": request.WithKeys(gather)}
@@ -54,7 +53,7 @@ func gather(c *request.Call, keys []wire.Key) (_ any, err error) {
 	return &wire.GetDataReply{Status: "OK", Data: g.data}, nil
 }
 
-// encodeValues encodes values that a worker in this process handed over by reference.
+// encodeValues serializes values that an in-process worker passed by reference.
 func encodeValues(data wire.DataMap) error {
 	for i := range data {
 		v := &data[i].Value
@@ -70,7 +69,7 @@ func encodeValues(data wire.DataMap) error {
 	return nil
 }
 
-// run repeats until each key was fetched or no worker is left that has it.
+// run retries until every key has been fetched or has no replicas left to try.
 func (g *gatherRun) run(keys []wire.Key) error {
 	for len(keys) > 0 {
 		plan, ctxs, err := g.plan(keys)
@@ -94,7 +93,7 @@ func (g *gatherRun) run(keys []wire.Key) error {
 	return nil
 }
 
-// plan chooses a worker for each key. A key without a usable worker has failed.
+// plan picks a worker for each key. Keys with no usable worker are marked as failed.
 func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]context.Context, error) {
 	plan, ctxs := map[string][]wire.Key{}, map[string]context.Context{}
 	err := g.Read(func(l *loop.Loop) {
@@ -112,8 +111,8 @@ func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]con
 	return plan, ctxs, err
 }
 
-// usableHolders returns the connected workers that have the key, but for those that failed
-// to hand it over.
+// usableHolders returns the connected workers that hold the key, excluding those that
+// already failed to provide it.
 func (g *gatherRun) usableHolders(k *wire.KeyAddress) (holders []*loop.Worker) {
 	for _, a := range k.Addresses {
 		if w := g.Loop.Workers[a]; w != nil && !g.failedWorkers[a] && !g.missingKeys[a][k.Key] {
@@ -123,14 +122,14 @@ func (g *gatherRun) usableHolders(k *wire.KeyAddress) (holders []*loop.Worker) {
 	return holders
 }
 
-// gatherReply is what one worker answered.
+// gatherReply is one worker's response.
 type gatherReply struct {
 	data  wire.DataMap
-	retry []wire.Key // keys to ask for again
+	retry []wire.Key // keys to request again
 	busy  bool
 }
 
-// fetch sends the requests to all workers of the plan at the same time.
+// fetch sends the planned requests to all workers concurrently.
 func (g *gatherRun) fetch(plan map[string][]wire.Key, ctxs map[string]context.Context) []gatherReply {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -149,12 +148,11 @@ func (g *gatherRun) fetch(plan map[string][]wire.Key, ctxs map[string]context.Co
 	return answers
 }
 
-// readReply decides which keys must be asked for again. The caller holds the lock of
-// fetch.
+// readReply determines which keys must be retried. The caller must hold fetch's lock.
 func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDataReply, err error) gatherReply {
 	a := gatherReply{}
 	switch {
-	case request.IsBusy(err): // a task or plugin holds its interpreter; another worker may have the values, too
+	case request.IsBusy(err): // a task or plugin holds the GIL; another worker may have replicas
 		a.busy, a.retry = true, keys
 		return a
 	case err != nil:
@@ -185,7 +183,7 @@ func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDa
 	return a
 }
 
-// reportMissing tells the state machine that a worker does not have these keys.
+// reportMissing notifies the state machine that a worker does not have the given keys.
 func (g *gatherRun) reportMissing(address string, keys []wire.Key) {
 	if g.missingKeys[address] == nil {
 		g.missingKeys[address] = map[wire.Key]bool{}

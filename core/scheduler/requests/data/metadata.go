@@ -14,8 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// metadata is a tree of values that clients and cluster managers read and write by
-// paths of keys.
+// metadata is a tree of values that clients and cluster managers access by key path.
 type metadata struct {
 	mu   sync.Mutex
 	root *metadataNode
@@ -41,7 +40,7 @@ func newMetadata() *metadata {
 	return &metadata{root: &metadataNode{children: map[wire.Key]*metadataNode{}}}
 }
 
-// set writes the value at path and creates the maps that lead there.
+// set stores value at path, creating intermediate maps as needed.
 func (m *metadata) set(path []wire.Key, value wire.Opaque) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -57,7 +56,7 @@ func (m *metadata) set(path []wire.Key, value wire.Opaque) {
 	n.children[path[len(path)-1]] = newMetadataNode(value, 0)
 }
 
-// newMetadataNode turns maps into nodes, so that paths can lead into them.
+// newMetadataNode converts maps to nodes so that paths can descend into them.
 func newMetadataNode(o wire.Opaque, depth int) *metadataNode {
 	leaf := &metadataNode{value: o}
 	if depth > maxMetadataDepth || len(o.Raw) == 0 || msgp.NextType(o.Raw) != msgp.MapType {
@@ -76,7 +75,7 @@ func newMetadataNode(o wire.Opaque, depth int) *metadataNode {
 		if v, b, err = message.NextValue(b); err != nil {
 			return leaf
 		}
-		if strings.HasPrefix(message.Text(wire.Opaque{Raw: k}), "__") { // a placeholder for a frame is a value, not a map
+		if strings.HasPrefix(message.Text(wire.Opaque{Raw: k}), "__") { // a frame placeholder is a value, not a map
 			return leaf
 		}
 		node.children[wire.Key(k)] = newMetadataNode(wire.Opaque{Raw: v, Frames: o.Frames}, depth+1)
@@ -84,8 +83,8 @@ func newMetadataNode(o wire.Opaque, depth int) *metadataNode {
 	return node
 }
 
-// get returns the value at path and whether it exists. A path that leads into a value that is not a
-// map is a TypeError, as in Dask, even for callers with a default.
+// get returns the value at path and reports whether it exists. As in Dask, descending
+// into a value that is not a map is a TypeError, even if the caller supplied a default.
 func (m *metadata) get(path []wire.Key) (any, bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -137,18 +136,18 @@ func (m *metadata) setMetadata(c *request.Call, path []wire.Key) (any, error) {
 	})
 }
 
-// TaskForgotten removes the metadata under the key of a task, as Dask does.
+// TaskForgotten removes the metadata stored under a task's key, as Dask does.
 func (m *metadata) TaskForgotten(k wire.Key) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.root.children, k)
 }
 
-// clusterInfoKey is where cluster managers of Dask tell about themselves.
+// clusterInfoKey is the key under which Dask cluster managers describe themselves.
 const clusterInfoKey = "cluster-manager-info"
 
-// describeCluster brings what the metadata say about the cluster of this scheduler up to date. What
-// others have added there stays.
+// describeCluster refreshes the metadata that describes this scheduler's cluster. Entries
+// added by others are preserved.
 func (m *metadata) describeCluster(cluster options.Pools) error {
 	pools := []any{}
 	for _, p := range cluster.Pools() {
@@ -183,7 +182,7 @@ func (m *metadata) getMetadata(c *request.Call, path []wire.Key) (any, error) {
 	return nil, message.PythonError("KeyError", "no metadata at %s", joinKeys(path))
 }
 
-// isNoDefault recognises Python's marker for "no default was given".
+// isNoDefault reports whether o is Python's no_default sentinel.
 func isNoDefault(o wire.Opaque) bool {
 	if len(o.Raw) == 0 || msgp.NextType(o.Raw) != msgp.MapType {
 		return false

@@ -15,9 +15,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// published holds the datasets that clients have published. For the state
-// machine each dataset is a client of its own, which wants the keys, so they stay in
-// memory.
+// published holds the datasets that clients have published. The state machine treats each
+// dataset as a separate client that wants its keys, which keeps them in memory.
 type published struct {
 	marks  *streamMarks
 	mu     sync.Mutex
@@ -26,7 +25,7 @@ type published struct {
 
 type dataset struct {
 	data wire.Opaque
-	keys []wire.Key // of the futures in data
+	keys []wire.Key // keys of the futures in data
 }
 
 func newPublished() *published {
@@ -43,11 +42,11 @@ func (p *published) handlers() request.Handlers {
 	}
 }
 
-// StreamReached records that the stream of a client has reached a mark.
+// StreamReached records that a client's stream has reached a marker.
 func (p *published) StreamReached(mark string) { p.marks.reach(mark) }
 
-// awaitEarlierMessages waits for what the client sent on its stream before this request.
-// New clients put the same mark into both.
+// awaitEarlierMessages waits for the messages that the client sent on its stream before
+// this request. Recent clients put the same marker in the stream and the request.
 func (p *published) awaitEarlierMessages(c *request.Call) error {
 	if !c.Has("uid") {
 		return nil
@@ -55,10 +54,11 @@ func (p *published) awaitEarlierMessages(c *request.Call) error {
 	return p.marks.await(c.Ctx, string(c.Raw("uid")))
 }
 
-// waitFlush does only that. Clients before 2026.6 ask for it before they publish.
+// waitFlush only waits for earlier messages. Clients older than 2026.6 call it before
+// publishing.
 func (p *published) waitFlush(c *request.Call) (any, error) { return nil, p.awaitEarlierMessages(c) }
 
-// listOrSingle reads a list, or the single value that Dask clients before 2026.6 send.
+// listOrSingle reads a list, or the single value sent by Dask clients older than 2026.6.
 func listOrSingle(c *request.Call, plural, singular string) ([]wire.Opaque, error) {
 	if c.Has(plural) {
 		return c.Items(plural)
@@ -102,7 +102,7 @@ func (p *published) put(c *request.Call) (any, error) {
 	return nil, nil
 }
 
-// newDataset returns a dataset that keeps nothing else of the message.
+// newDataset returns a dataset that does not retain the rest of the message.
 func newDataset(keys, data wire.Opaque) (d dataset, err error) {
 	if d.data, err = message.Extract(message.Encode(data)); err != nil {
 		return d, fmt.Errorf("publish_put: data: %w", err)
@@ -162,7 +162,7 @@ func (p *published) delete(c *request.Call) (any, error) {
 
 func (p *published) list(*request.Call) (any, error) { return message.NewResponse(p.Datasets()), nil }
 
-// Datasets returns the names of all datasets, in order.
+// Datasets returns the sorted names of all datasets.
 func (p *published) Datasets() []wire.Key {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -197,25 +197,25 @@ func (p *published) get(c *request.Call) (any, error) {
 	return message.NewResponse(out), nil
 }
 
-// streamMarks says which marks have come on the streams of clients. A client that publishes
-// puts the same mark into its stream and into the request, which comes over another connection.
+// streamMarks tracks the markers received on client streams. A publishing client puts the
+// same marker in its stream and in the request, which arrives on a different connection.
 type streamMarks struct {
 	mu      sync.Mutex
-	come    map[string]chan struct{} // closed once the mark has come on a stream
-	reached []string                 // marks that have come, oldest first
+	come    map[string]chan struct{} // closed once the marker is received on a stream
+	reached []string                 // received markers, oldest first
 }
 
-// maxStreamMarks limits the marks whose requests have not arrived. They never arrive
-// when the client is gone.
+// maxStreamMarks limits the number of markers still waiting for their request, which
+// never arrives if the client is gone.
 const maxStreamMarks = 10_000
 
-// publishTimeout bounds the wait for messages that the client sent on its stream before
+// publishTimeout limits the wait for messages that the client sent on its stream before
 // the request.
 const publishTimeout = 30 * time.Second
 
 func newStreamMarks() *streamMarks { return &streamMarks{come: map[string]chan struct{}{}} }
 
-// channel returns the channel of a mark. The caller holds the lock.
+// channel returns the channel for a marker. The caller must hold the lock.
 func (m *streamMarks) channel(mark string) chan struct{} {
 	if m.come[mark] == nil {
 		m.come[mark] = make(chan struct{})
@@ -223,13 +223,13 @@ func (m *streamMarks) channel(mark string) chan struct{} {
 	return m.come[mark]
 }
 
-// reach records that the stream of a client has reached a mark.
+// reach records that a client's stream has reached a marker.
 func (m *streamMarks) reach(mark string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	come := m.channel(mark)
 	select {
-	case <-come: // it has come before
+	case <-come: // already reached
 		return
 	default:
 		close(come)
@@ -240,8 +240,8 @@ func (m *streamMarks) reach(mark string) {
 	}
 }
 
-// await waits until a stream has reached the mark. Then the scheduler knows the tasks of
-// the dataset.
+// await waits until a stream reaches the marker, at which point the scheduler knows the
+// dataset's tasks.
 func (m *streamMarks) await(ctx context.Context, mark string) error {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()

@@ -14,8 +14,8 @@ var rebalanceHandlers = request.Handlers{
 	"amm_handler": manageMemory,
 }
 
-// rebalance moves data from workers with much of it to workers with little. When the
-// caller named keys, the answer lists those that do not exist or could not be moved.
+// rebalance moves data from the fullest workers to the emptiest. If the caller specified
+// keys, the response lists those that do not exist or could not be moved.
 func rebalance(c *request.Call) (any, error) {
 	e := state.Rebalance{Timeout: c.Duration("timeout", copyTimeout)}
 	var err error
@@ -40,8 +40,8 @@ func rebalance(c *request.Call) (any, error) {
 	return message.NewResponse(message.OrderedMap{{"status", "OK"}}), nil
 }
 
-// addressesOf reads a field with names of workers. All of them must exist. The result
-// is nil when the field is absent.
+// addressesOf resolves a field of worker names to addresses. Every worker must exist. It
+// returns nil if the field is absent.
 func addressesOf(c *request.Call, name string) ([]string, error) {
 	if !c.Has(name) {
 		return nil, nil
@@ -68,7 +68,7 @@ func addressesOf(c *request.Call, name string) ([]string, error) {
 	return addresses, err
 }
 
-// manageMemory starts, stops or runs the active memory manager, or tells whether it is
+// manageMemory starts, stops or runs the active memory manager, or reports whether it is
 // running.
 func manageMemory(c *request.Call) (any, error) {
 	method := c.Text("method")

@@ -13,8 +13,8 @@ import (
 
 var replicateHandlers = request.Handlers{"replicate": replicate}
 
-// replicate makes n copies of each key (default: one on every worker) on the given
-// workers. The answer lists the keys that could not be copied.
+// replicate creates n replicas of each key on the given workers, by default one per
+// worker. The response lists the keys that could not be replicated.
 func replicate(c *request.Call) (any, error) {
 	e, err := replicateFields(c)
 	if err != nil {
@@ -38,7 +38,7 @@ func partialFailReply(d state.OperationResult) any {
 	return message.NewResponse(message.OrderedMap{{"status", "partial-fail"}, {"keys", d.Keys}})
 }
 
-// replicateFields reads and checks the fields of a replicate request.
+// replicateFields reads and validates the fields of a replicate request.
 func replicateFields(c *request.Call) (e state.Replicate, err error) {
 	if e.Keys, err = c.Keys("keys"); err != nil {
 		return e, err
@@ -75,7 +75,7 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 	return e, err
 }
 
-// copyTo makes n copies of each key on the given workers.
+// copyTo creates n replicas of each key on the given workers.
 func copyTo(c *request.Call, keys []wire.Key, workers []string, n int) error {
 	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
 		return state.Replicate{ID: id, Keys: keys, Workers: workers, N: n, Timeout: copyTimeout}
@@ -86,5 +86,5 @@ func copyTo(c *request.Call, keys []wire.Key, workers []string, n int) error {
 	return err
 }
 
-// copyTimeout bounds replicate and rebalance when the caller gives no timeout.
+// copyTimeout is the default timeout for replicate and rebalance.
 const copyTimeout = 5 * time.Minute

@@ -10,8 +10,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Saved is what clients have stored in the scheduler, for the next one. Later releases read it, so fields may be added and must
-// keep their meaning.
+// Saved is the data that clients stored in the scheduler, saved for the next scheduler.
+// Later releases read it, so fields may be added but must never change meaning.
 type Saved struct {
 	Datasets []SavedDataset
 	Metadata []SavedMetadata
@@ -24,13 +24,13 @@ type SavedDataset struct {
 	Keys []wire.Key
 }
 
-// SavedMetadata is one value in the tree of metadata.
+// SavedMetadata is a single value in the metadata tree.
 type SavedMetadata struct {
 	Path  []wire.Key
 	Value wire.Opaque
 }
 
-// Save returns what clients have stored.
+// Save returns the data that clients have stored.
 func (d *Data) Save() (s Saved) {
 	for _, name := range d.Datasets() {
 		d.published.mu.Lock()
@@ -44,7 +44,7 @@ func (d *Data) Save() (s Saved) {
 	return s
 }
 
-// save adds the values below a node, which path leads to.
+// save appends all values under n, the node at path.
 func (n *metadataNode) save(path []wire.Key, all *[]SavedMetadata) {
 	if n.children == nil {
 		*all = append(*all, SavedMetadata{slices.Clone(path), n.value})
@@ -59,7 +59,8 @@ func (n *metadataNode) save(path []wire.Key, all *[]SavedMetadata) {
 	}
 }
 
-// Restore stores what the scheduler before has saved. The loop has its tasks already.
+// Restore loads the data saved by the previous scheduler. The loop's tasks must be
+// restored first.
 func (d *Data) Restore(ctx context.Context, l *loop.Loop, s Saved) error {
 	for _, x := range s.Datasets {
 		if err := d.publish(l, x.Name, dataset{data: message.Encode(x.Data), keys: x.Keys}, true); err != nil {

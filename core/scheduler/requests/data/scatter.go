@@ -18,19 +18,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// scatterTimeout is how long scatter waits for a running worker, when the caller gives
-// no timeout.
+// scatterTimeout is how long scatter waits for a running worker by default.
 const scatterTimeout = 30 * time.Second
 
 func scatterHandlers() request.Handlers {
-	var scattered atomic.Uint32 // number of values so far
+	var scattered atomic.Uint32 // number of values scattered so far
 	return request.Handlers{
 		"scatter": func(c *request.Call) (any, error) { return scatter(c, &scattered) },
 	}
 }
 
-// scatter distributes values of a client among the workers and registers them as
-// results.
+// scatter distributes a client's values among the workers and registers them as results.
 func scatter(c *request.Call, scattered *atomic.Uint32) (any, error) {
 	values, err := readDataMap(c.Opaque("data"))
 	if err != nil {
@@ -57,7 +55,7 @@ func scatter(c *request.Call, scattered *atomic.Uint32) (any, error) {
 	return message.NewResponse(keys), copyScattered(c, keys, workers)
 }
 
-// scatterShare is the part of the values that one worker gets.
+// scatterShare is the subset of values sent to one worker.
 type scatterShare struct {
 	to    request.Target
 	data  wire.DataMap
@@ -74,7 +72,7 @@ func distribute(values wire.DataMap, workers []request.Target, first int) []scat
 	return shares
 }
 
-// readDataMap reads {key: value}. Each value keeps only its own frames.
+// readDataMap decodes a {key: value} map. Each value retains only its own frames.
 func readDataMap(o wire.Opaque) (wire.DataMap, error) {
 	n, b, err := msgp.ReadMapHeaderBytes(o.Raw)
 	if err != nil {
@@ -102,8 +100,8 @@ func readDataMap(o wire.Opaque) (wire.DataMap, error) {
 	return data, nil
 }
 
-// scatterTargets returns the requested workers that are running. It waits until there
-// is one.
+// scatterTargets returns the requested workers that are running, waiting until there is
+// at least one.
 func scatterTargets(c *request.Call) ([]request.Target, error) {
 	names, err := c.WorkerNames()
 	if err != nil {
@@ -130,7 +128,7 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 	}
 }
 
-// sendShares sends all shares at the same time.
+// sendShares sends all shares concurrently.
 func sendShares(c *request.Call, shares []scatterShare) error {
 	errs := make([]error, len(shares))
 	var wg sync.WaitGroup
@@ -157,12 +155,12 @@ func sendShare(c *request.Call, s *scatterShare) error {
 	return err
 }
 
-// undoScatter has workers delete the values of a failed scatter.
+// undoScatter tells workers to delete the values from a failed scatter.
 func undoScatter(c *request.Call, shares []scatterShare) {
 	l := c.Loop
 	l.Post(func() {
 		for i := range shares {
-			w := l.Workers[shares[i].to.Address] // may be a new connection of the same worker
+			w := l.Workers[shares[i].to.Address] // the worker may have reconnected
 			if w == nil {
 				continue
 			}
@@ -180,9 +178,9 @@ func undoScatter(c *request.Call, shares []scatterShare) {
 	})
 }
 
-// registerScattered registers the values with the state machine. It fails when a worker
-// was lost in the meantime: if it has reconnected, it was told to delete values that
-// the scheduler did not know.
+// registerScattered registers the values with the state machine. It fails if a worker was
+// lost in the meantime, because a worker that reconnects is told to delete any values the
+// scheduler does not know.
 func registerScattered(c *request.Call, shares []scatterShare) error {
 	e := state.UpdateData{Client: c.Text("client")}
 	for i := range shares {
@@ -205,8 +203,8 @@ func registerScattered(c *request.Call, shares []scatterShare) error {
 	return errors.Join(err, lost)
 }
 
-// copyScattered copies the values to all workers, or to as many as the field broadcast
-// says.
+// copyScattered replicates the values to all workers, or to the number given in the
+// broadcast field.
 func copyScattered(c *request.Call, keys []wire.Key, workers []request.Target) error {
 	n := int(c.Float("broadcast", 0))
 	if c.Bool("broadcast", false) && n == 0 {
@@ -222,8 +220,8 @@ func copyScattered(c *request.Call, keys []wire.Key, workers []request.Target) e
 	return copyTo(c, keys, names, min(n, len(names)))
 }
 
-// nextWorker chooses the first worker for the next n values, so that scatters of
-// single values use all workers in turn.
+// nextWorker returns the first worker for the next n values, so that single-value
+// scatters are distributed round-robin.
 func nextWorker(scattered *atomic.Uint32, n int) int {
 	return int((scattered.Add(uint32(n)) - uint32(n)) & (1<<30 - 1))
 }

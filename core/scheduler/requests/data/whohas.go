@@ -32,7 +32,7 @@ func whoHas(c *request.Call, keys []wire.Key) (_ any, err error) {
 	return &answer, err
 }
 
-// hasWhat returns the keys that workers hold. A worker that is gone holds none.
+// hasWhat returns the keys held by each worker. The list is empty for an unknown worker.
 func hasWhat(c *request.Call) (any, error) {
 	names, err := c.WorkerNames()
 	if err != nil {
@@ -52,7 +52,7 @@ func hasWhat(c *request.Call) (any, error) {
 	return message.NewResponse(out), err
 }
 
-// nbytes returns the size of each key, or the sum for each prefix.
+// nbytes returns the size of each key, or the total per task prefix.
 func nbytes(c *request.Call, keys []wire.Key) (_ any, err error) {
 	if !c.Has("keys") {
 		keys = nil // all keys
@@ -79,14 +79,13 @@ func nbytes(c *request.Call, keys []wire.Key) (_ any, err error) {
 	return message.NewResponse(out), nil
 }
 
-// addKeys is sent by workers that have fetched copies.
+// addKeys handles a worker's report that it has fetched replicas.
 func addKeys(c *request.Call, keys []wire.Key) (any, error) {
 	m := &wire.AddKeys{Keys: keys, StimulusID: c.Text("stimulus_id")}
 	return "OK", c.Apply(state.AddKeys{Worker: c.Text("worker"), AddKeys: m})
 }
 
-// missingWorkers is asked by older Dask clients while they gather. There is nothing to
-// report.
+// missingWorkers is a no-op. Older Dask clients call it while gathering.
 func missingWorkers(c *request.Call) (any, error) { return nil, nil }
 
 func updateData(c *request.Call) (any, error) {

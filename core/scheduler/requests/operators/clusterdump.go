@@ -19,9 +19,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// dumps makes one dump at a time, since that of a large state takes much memory.
+// dumps produces state dumps one at a time, since dumping a large state uses a lot of memory.
 type dumps struct {
-	lock     chan struct{}     // holds a token while the state is dumped
+	lock     chan struct{}     // held while a dump is in progress
 	datasets func() []wire.Key // returns the names of published datasets
 }
 
@@ -34,15 +34,15 @@ func dumpHandlers(datasets func() []wire.Key) request.Handlers {
 	}
 }
 
-// clusterState returns the state of the scheduler and all workers in the format of
-// Dask's dumps, without the fields named in exclude.
+// clusterState returns the state of the scheduler and all workers in Dask's dump format,
+// omitting the fields listed in exclude.
 func (d *dumps) clusterState(c *request.Call) (any, error) {
 	var state message.OrderedMap
 	err := d.withClusterState(c, func(o message.OrderedMap) error { state = o; return nil })
 	return message.NewResponse(state), err
 }
 
-// dumpState returns the scheduler's part of that.
+// dumpState is like clusterState but returns only the scheduler's state.
 func (d *dumps) dumpState(c *request.Call) (any, error) {
 	exclude, err := c.Texts("exclude")
 	if err != nil {
@@ -57,8 +57,8 @@ func (d *dumps) dumpState(c *request.Call) (any, error) {
 	return message.NewResponse(state), err
 }
 
-// dumpToURL writes a dump in the directory that the operator allowed. Without such a
-// directory, the client has to write the dump.
+// dumpToURL writes a dump to the configured dump directory. If none is configured, the
+// client must write the dump itself.
 func (d *dumps) dumpToURL(c *request.Call) (any, error) {
 	path, local := strings.CutPrefix(c.Text("url"), "file://")
 	switch {
@@ -82,8 +82,8 @@ func (d *dumps) dumpToURL(c *request.Call) (any, error) {
 	return nil, d.writeDump(c, name, format)
 }
 
-// writeDump writes the state to a file in the allowed directory. Neither the name nor
-// symbolic links can lead out of it.
+// writeDump writes the state to a file in the dump directory. Neither the name nor
+// symbolic links can escape that directory.
 func (d *dumps) writeDump(c *request.Call, name, format string) (err error) {
 	directory := c.Options.DumpDirectory
 	root, err := os.OpenRoot(directory)
@@ -104,7 +104,7 @@ func (d *dumps) writeDump(c *request.Call, name, format string) (err error) {
 	})
 }
 
-// withClusterState passes the state to use.
+// withClusterState calls use with the cluster state while holding the dump lock.
 func (d *dumps) withClusterState(c *request.Call, use func(state message.OrderedMap) error) error {
 	defer c.EndWithCaller()()
 	unlock, err := d.wait(c.Ctx)
@@ -123,7 +123,7 @@ func (d *dumps) withClusterState(c *request.Call, use func(state message.Ordered
 	return use(state)
 }
 
-// wait waits until no other dump is being made.
+// wait blocks until no other dump is in progress.
 func (d *dumps) wait(ctx context.Context) (unlock func(), err error) {
 	select {
 	case d.lock <- struct{}{}:
@@ -158,7 +158,7 @@ func (d *dumps) readClusterState(c *request.Call, exclude []string) (message.Ord
 	}, nil
 }
 
-// hideConfig removes passwords and tokens from the configuration that a worker sent.
+// hideConfig redacts passwords and tokens in a worker's configuration.
 func hideConfig(o *wire.Opaque) any {
 	fields, err := message.SplitMap(*o)
 	if err != nil || fields["config"].IsNil() {

@@ -20,7 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// newDashboard returns the scheduler's pages.
+// newDashboard returns the scheduler's dashboard.
 func newDashboard(s *request.Scheduler, sampler *loopSampler, w *workers.Workers) *dashboard.Dashboard {
 	return dashboard.New(s.Loop, dashboardRequests{s, sampler, w}, dashboard.Options{
 		Address: s.Address, Started: s.Started, Version: s.Options.Version, API: s.Options.HTTPAPI,
@@ -29,7 +29,7 @@ func newDashboard(s *request.Scheduler, sampler *loopSampler, w *workers.Workers
 	})
 }
 
-// dashboardRequests answers the requests of the dashboard.
+// dashboardRequests implements dashboard.Requests.
 type dashboardRequests struct {
 	*request.Scheduler
 	sampler *loopSampler
@@ -57,8 +57,7 @@ func (d dashboardRequests) TaskRuns(ctx context.Context, since time.Time) ([]sta
 	return taskRuns(d.NewCall(ctx), streamQuery{start: message.UnixSeconds(since), count: -1})
 }
 
-// profileTimeout is how long pages wait for the profiles of workers. They do without those that
-// take longer.
+// profileTimeout is how long a page waits for worker profiles. Slower workers are omitted.
 const profileTimeout = 2 * time.Second
 
 // Profile implements dashboard.Requests.
@@ -77,9 +76,9 @@ func (d dashboardRequests) Profile(ctx context.Context, q dashboard.ProfileQuery
 	ctx, cancel := context.WithTimeout(ctx, profileTimeout)
 	defer cancel()
 	if q.Prefix == "" {
-		return profileByKind(d.NewCall(ctx), workers, q.Start, fields) //nolint:contextcheck // the call has it
+		return profileByKind(d.NewCall(ctx), workers, q.Start, fields) //nolint:contextcheck // the call carries ctx
 	}
-	profiles, err := workerProfiles(d.NewCall(ctx), workers, append(fields, "key", q.Prefix)...) //nolint:contextcheck // the call has it
+	profiles, err := workerProfiles(d.NewCall(ctx), workers, append(fields, "key", q.Prefix)...) //nolint:contextcheck // the call carries ctx
 	return sumOf(profiles), err
 }
 
@@ -91,7 +90,7 @@ func (d dashboardRequests) WorkerLog(ctx context.Context, address string) (lines
 	}
 	answers, errs := d.CallAll(ctx, targets, "get_logs", "n", nil)
 	lines = readLogLines(answers[0])
-	if errs[0] != nil { // shown in place of the log
+	if errs[0] != nil { // show the error instead of the log
 		lines = []dashboard.LogLine{{Level: "ERROR", Text: "the worker did not answer: " + errs[0].Error()}}
 	}
 	return lines, true, nil
@@ -109,7 +108,7 @@ func (d dashboardRequests) WorkerPage(ctx context.Context, address string) (stri
 
 // CallStacks implements dashboard.Requests.
 func (d dashboardRequests) CallStacks(ctx context.Context, keys []wire.Key) (stacks []dashboard.CallStack, err error) {
-	answers, err := tasks.CallStacks(d.NewCall(ctx), keys, true) //nolint:contextcheck // the call has it
+	answers, err := tasks.CallStacks(d.NewCall(ctx), keys, true) //nolint:contextcheck // the call carries ctx
 	for _, a := range answers {
 		if b, err := wire.AppendValue(nil, a.Value); err == nil {
 			stacks = append(stacks, readCallStacks(a.Name, b)...)
@@ -118,8 +117,7 @@ func (d dashboardRequests) CallStacks(ctx context.Context, keys []wire.Key) (sta
 	return stacks, err
 }
 
-// readCallStacks reads a worker's answer to the request "call_stack": a map from keys to
-// texts.
+// readCallStacks decodes a worker's "call_stack" response, which maps keys to stack traces.
 func readCallStacks(worker string, b []byte) (stacks []dashboard.CallStack) {
 	n, b, err := msgp.ReadMapHeaderBytes(b)
 	for i := uint32(0); i < n && err == nil; i++ {
@@ -156,5 +154,5 @@ func (d dashboardRequests) RetireWorkers(ctx context.Context, by net.Conn, n int
 	if err := c.Parse(m); err != nil {
 		return nil, err
 	}
-	return d.workers.RetireWorkers(c) //nolint:contextcheck // the call has it
+	return d.workers.RetireWorkers(c) //nolint:contextcheck // the call carries ctx
 }

@@ -12,16 +12,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// bandwidths are bytes per second by the size of the data, as workers have measured them.
+// bandwidths holds the workers' measurements in bytes per second, by data size.
 type bandwidths struct {
-	sizes    []string // such as "1 MiB", in the order of the first answer
+	sizes    []string // such as "1 MiB"; ordered as in the first response
 	measured map[string][]float64
 }
 
 var hardwareHandlers = request.Handlers{"benchmark_hardware": benchmarkHardware}
 
-// benchmarkHardware has all workers measure the bandwidths of their disks, of their memory, and of
-// the network between pairs of them. The answer has the means by size. It takes half a minute.
+// benchmarkHardware has all workers measure their disk and memory bandwidth, and the
+// network bandwidth between pairs of workers. It responds with the mean for each size and
+// takes about 30 seconds.
 func benchmarkHardware(c *request.Call) (any, error) {
 	defer c.EndWithCaller()()
 	targets, err := c.FindTargets(nil, false)
@@ -29,7 +30,7 @@ func benchmarkHardware(c *request.Call) (any, error) {
 		return nil, err
 	}
 	out := message.OrderedMap{}
-	for _, part := range []string{"disk", "memory", "network"} { // in turn, since each would disturb the others
+	for _, part := range []string{"disk", "memory", "network"} { // sequentially, or they would interfere
 		var b bandwidths
 		if part == "network" {
 			b, err = benchmarkNetwork(c, targets)
@@ -49,8 +50,9 @@ func benchmarkWorkers(c *request.Call, op string, targets []request.Target) (b b
 	return b, b.addAll(op, targets, answers, errs)
 }
 
-// benchmarkNetwork has pairs of workers send data to each other. The pairs are random: workers on
-// one machine have mostly joined one after the other, but the network is to be measured.
+// benchmarkNetwork has pairs of workers exchange data. The pairs are random because
+// workers on the same machine usually join consecutively, and pairing those would bypass
+// the network.
 func benchmarkNetwork(c *request.Call, targets []request.Target) (b bandwidths, err error) {
 	const op = "benchmark_network"
 	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
@@ -80,7 +82,7 @@ func (b *bandwidths) addAll(op string, targets []request.Target, answers []wire.
 	return nil
 }
 
-// add adds the answer of a worker: a map from sizes to bandwidths.
+// add adds a worker's response, which maps sizes to bandwidths.
 func (b *bandwidths) add(o wire.Opaque) error {
 	if b.measured == nil {
 		b.measured = map[string][]float64{}

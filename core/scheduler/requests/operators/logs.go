@@ -21,8 +21,8 @@ var logHandlers = request.Handlers{
 	"events":      events,
 }
 
-// WorkerLogs returns the latest log lines of all workers, newest first, by address.
-// Workers that do not answer before ctx ends are left out.
+// WorkerLogs returns the most recent log lines of each worker, newest first, keyed by
+// address. Workers that do not respond before the call's context is done are omitted.
 func WorkerLogs(c *request.Call) map[string][]string {
 	answers, err := callAllWorkers(c, "get_logs", "n", nil)
 	if err != nil {
@@ -41,8 +41,7 @@ func WorkerLogs(c *request.Call) map[string][]string {
 	return logs
 }
 
-// readLogLines reads a worker's answer to the request "get_logs": pairs of a level and
-// a text.
+// readLogLines decodes a worker's "get_logs" response, a list of (level, message) pairs.
 func readLogLines(o wire.Opaque) (lines []dashboard.LogLine) {
 	rows, err := message.Elements(message.Encode(o))
 	if err != nil {
@@ -56,7 +55,7 @@ func readLogLines(o wire.Opaque) (lines []dashboard.LogLine) {
 	return lines
 }
 
-// schedulerLogs returns the latest log lines since the time in the field start, newest first.
+// schedulerLogs returns the log lines since the time in the start field, newest first.
 func schedulerLogs(c *request.Call) (any, error) {
 	out := []any{}
 	since, times := c.Float("start", 0), c.Bool("timestamps", false)
@@ -72,7 +71,7 @@ func schedulerLogs(c *request.Call) (any, error) {
 	return message.NewResponse(out), nil
 }
 
-// workerLogs collects the logs of workers.
+// workerLogs collects logs from workers.
 func workerLogs(c *request.Call) (any, error) {
 	targets, err := c.TargetsFromFields()
 	if err != nil {
@@ -101,7 +100,7 @@ func logEvent(c *request.Call) (any, error) {
 	return nil, cmp.Or(err, notRecorded)
 }
 
-// events returns the recorded events of one topic, or of all topics by name.
+// events returns the recorded events for one topic, or for all topics keyed by name.
 func events(c *request.Call) (any, error) {
 	topic := c.Text("topic")
 	var notRecorded error
@@ -131,8 +130,8 @@ func listEvents(es []loop.Event) []any {
 	return out
 }
 
-// callAllWorkers sends the same request to all workers. When a worker fails or does not
-// answer, its answer is the text of the error.
+// callAllWorkers sends the same request to all workers. If a worker fails or does not
+// respond, its entry is the error message.
 func callAllWorkers(c *request.Call, op string, fields ...any) (message.OrderedMap, error) {
 	targets, err := c.FindTargets(nil, false)
 	if err != nil {

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	maxMemorySamplers = 1000 // that run at the same time
-	// maxMemorySamples is the number of samples that a sampler keeps. When it has more, it drops
-	// every second one, and waits twice as long from then on.
+	maxMemorySamplers = 1000 // running concurrently
+	// maxMemorySamples is the number of samples a sampler keeps. When full, the sampler
+	// drops every other sample and doubles its interval.
 	maxMemorySamples     = 1 << 16
 	minMemorySampleDelay = time.Millisecond
 )
 
-// memorySamplers record how much memory the cluster uses, each for a client.
+// memorySamplers records the cluster's memory use on behalf of clients.
 type memorySamplers struct {
 	mu      sync.Mutex
 	running map[string]*memorySampler
@@ -47,8 +47,9 @@ type memorySample struct {
 	nbytes int64
 }
 
-// start begins to record one of Dask's measures of the memory that all workers use. It
-// ends with memory_sampler_stop, or when the client leaves. The answer is the key for that.
+// start starts recording one of Dask's memory measures, summed over all workers.
+// Recording continues until memory_sampler_stop is called or the client disconnects. The
+// response is the sampler's key.
 func (s *memorySamplers) start(c *request.Call) (any, error) {
 	m := &memorySampler{client: c.Text("client"), measure: c.Text("measure"), stop: make(chan struct{})}
 	if _, ok := (state.MemoryUse{}).Measure(m.measure); !ok {
@@ -74,7 +75,7 @@ func (s *memorySamplers) start(c *request.Call) (any, error) {
 	return key, nil
 }
 
-// stop ends a sampler. The answer is its samples: pairs of Unix seconds and bytes.
+// stop stops a sampler and responds with its samples as (Unix seconds, bytes) pairs.
 func (s *memorySamplers) stop(c *request.Call) (any, error) {
 	m := s.remove(c.Text("key"))
 	if m == nil {
@@ -88,7 +89,8 @@ func (s *memorySamplers) stop(c *request.Call) (any, error) {
 	return message.NewResponse(out), nil
 }
 
-// remove returns the sampler with that key, or nil. Its samples no longer change.
+// remove removes and returns the sampler with the given key, or nil if there is none. Its
+// samples no longer change afterward.
 func (s *memorySamplers) remove(key string) *memorySampler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,7 +121,7 @@ func (s *memorySamplers) run(scheduler *request.Scheduler, key string, m *memory
 	}
 }
 
-// sample takes a sample. It returns false when the client has left.
+// sample takes one sample. It returns false if the client has disconnected.
 func (s *memorySamplers) sample(scheduler *request.Scheduler, m *memorySampler) (clientConnected bool, err error) {
 	var use state.MemoryUse
 	err = scheduler.NewCall(scheduler.Lifetime).Read(func(l *loop.Loop) {

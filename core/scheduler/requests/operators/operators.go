@@ -1,4 +1,4 @@
-// Package operators answers what people ask who watch over a cluster: status, logs, profiles,
+// Package operators handles monitoring and debugging requests: status, logs, profiles,
 // measurements and dumps.
 package operators
 
@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
 )
 
-// New gives s its dashboard, and returns the handlers of this package.
+// New sets s.Dashboard and returns the package's request handlers.
 func New(s *request.Scheduler, d *data.Data, w *workers.Workers) []request.Handlers {
 	sampler := newLoopSampler(loop.RunFunction)
 	s.Dashboard = newDashboard(s, sampler, w)

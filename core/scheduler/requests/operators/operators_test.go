@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A second dump waits for the first one, until its caller disconnects.
+// A second dump waits for the first, unless its caller disconnects.
 func TestDumpsAreMadeOneAtATime(t *testing.T) {
 	d := &dumps{lock: make(chan struct{}, 1)}
 	unlock, err := d.wait(t.Context())
@@ -38,7 +38,7 @@ func TestDumpsAreMadeOneAtATime(t *testing.T) {
 	unlock()
 }
 
-// Readers of dumps take only texts as keys of maps.
+// Dump readers accept only string map keys.
 func TestKeysOfMapsInDumpsAreTexts(t *testing.T) {
 	digests, err := wire.AppendValue(nil, message.OrderedMap{{"digests", message.KeyMap{{wire.TupleKey(wire.StrKey("execute"), wire.StrKey("x")), 1.5}}}})
 	if err != nil {
@@ -50,7 +50,7 @@ func TestKeysOfMapsInDumpsAreTexts(t *testing.T) {
 	}
 }
 
-// A sampler that runs for days keeps its first and its last samples.
+// A sampler that runs for days keeps its first and last samples.
 func TestMemorySamplersAreBounded(t *testing.T) {
 	m := &memorySampler{interval: 1}
 	for i := range 3 * maxMemorySamples {

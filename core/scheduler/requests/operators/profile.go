@@ -15,10 +15,10 @@ func profileHandlers(s *loopSampler) request.Handlers {
 	return request.Handlers{"profile": func(c *request.Call) (any, error) { return requestedProfile(c, s) }}
 }
 
-// requestedProfile says in which functions workers spend their time, as samples of their stacks have found:
-// for all tasks, for those with the prefix in the field key, or with server=true for what the
-// workers do beside their tasks. With scheduler=true it is the profile of the scheduler's loop.
-// start and stop are Unix seconds.
+// requestedProfile returns a sampling profile of the workers. It covers all tasks by
+// default, only the task prefix in the key field if that is set, or the workers' own
+// activity with server=true. With scheduler=true, it profiles the scheduler's loop
+// instead. The start and stop fields are in Unix seconds.
 func requestedProfile(c *request.Call, s *loopSampler) (any, error) {
 	defer c.EndWithCaller()()
 	if c.Bool("scheduler", false) {
@@ -44,7 +44,7 @@ func requestedProfile(c *request.Call, s *loopSampler) (any, error) {
 	return message.NewResponse(sumOf(profiles)), nil
 }
 
-// sumOf adds up what workerProfiles has returned.
+// sumOf merges the profiles returned by workerProfiles.
 func sumOf(profiles message.OrderedMap) *profile.Tree {
 	sum := profile.New()
 	for i := range profiles {
@@ -53,8 +53,8 @@ func sumOf(profiles message.OrderedMap) *profile.Tree {
 	return sum
 }
 
-// workerProfiles returns a *profile.Tree for each worker that answers; no names stand for all
-// workers.
+// workerProfiles returns a *profile.Tree for each worker that responds. If names is nil,
+// all workers are queried.
 func workerProfiles(c *request.Call, names []string, fields ...any) (message.OrderedMap, error) {
 	targets, err := c.FindTargets(names, false)
 	if err != nil {
@@ -87,32 +87,32 @@ func timeOf(unixSeconds float64) time.Time {
 
 const (
 	sampleInterval = 10 * time.Millisecond // as in Dask
-	// maxShare limits the time that sampling takes: one part in so many.
+	// maxShare limits sampling overhead to 1/maxShare of the elapsed time.
 	maxShare    = 100
-	firstTime   = time.Second // for which the first caller waits
+	firstTime   = time.Second // how long the first caller waits for samples
 	keptSamples = 50_000
-	// recordingTime is how long samples are taken after somebody has asked for them.
+	// recordingTime is how long sampling continues after the last request.
 	recordingTime = time.Hour
 )
 
-// loopSampler takes samples of the goroutines that run one function. It begins when somebody asks
-// for a profile, and ends when nobody has done so for an hour, so that a scheduler whose profile
-// interests nobody does nothing for it.
+// loopSampler samples the goroutines that run a given function. It starts on the first
+// profile request and stops after an hour without one, so it costs nothing on a scheduler
+// that is never profiled.
 type loopSampler struct {
-	function string // as the runtime names it: its package, receiver and name
+	function string // fully qualified, as reported by the runtime
 
 	mu       sync.Mutex
 	running  bool
 	until    time.Time
 	began    time.Time
-	first    chan struct{} // closed when firstTime has passed
-	endFirst func()        // closes it
+	first    chan struct{} // closed once firstTime has elapsed
+	endFirst func()        // closes first
 	samples  *profile.Samples
 	records  []runtime.StackRecord
-	belongTo map[uintptr]bool // whether a program counter is inside of function
+	belongTo map[uintptr]bool // whether each program counter is inside function
 }
 
-// newLoopSampler returns a sampler for the goroutines that run a function, such as
+// newLoopSampler returns a sampler for the goroutines running the named function, such as
 // "example.com/x.(*Server).Run".
 func newLoopSampler(function string) *loopSampler {
 	first := make(chan struct{})
@@ -122,7 +122,7 @@ func newLoopSampler(function string) *loopSampler {
 	}
 }
 
-// Start begins to take samples, or goes on with it for another hour.
+// Start starts sampling, or extends it for another hour.
 func (s *loopSampler) Start(c *request.Call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,8 +136,8 @@ func (s *loopSampler) Start(c *request.Call) {
 	c.Background.Go(func() { s.run(c.Lifetime) })
 }
 
-// Profile returns the samples that were taken between two times; a zero time is no limit. It waits
-// for those of the first second, so that the first caller gets some, too.
+// Profile returns the samples taken between start and stop. A zero time means no limit.
+// It waits for the first second of sampling, so that even the first caller gets samples.
 func (s *loopSampler) Profile(c *request.Call, start, stop time.Time) (*profile.Tree, error) {
 	s.Start(c)
 	select {
@@ -167,7 +167,7 @@ func (s *loopSampler) run(ctx context.Context) {
 	}
 }
 
-// sample takes one sample. It returns false when nobody has asked for a profile for a long time.
+// sample takes one sample. It returns false once recordingTime has passed without a request.
 func (s *loopSampler) sample(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,7 +179,7 @@ func (s *loopSampler) sample(now time.Time) bool {
 		return false
 	}
 	n, complete := runtime.GoroutineProfile(s.records)
-	if !complete { // for the next time
+	if !complete { // grow the buffer for next time
 		s.records = make([]runtime.StackRecord, n+n/4+16)
 		return true
 	}
@@ -191,8 +191,8 @@ func (s *loopSampler) sample(now time.Time) bool {
 	return true
 }
 
-// runsFunction reports whether a goroutine was started for the function. Only the calls near the
-// start of the goroutine are looked at, since there may be thousands of goroutines.
+// runsFunction reports whether a goroutine was started to run the function. It checks
+// only the outermost frames, since there may be thousands of goroutines.
 func (s *loopSampler) runsFunction(stack []uintptr) bool {
 	for _, pc := range stack[max(0, len(stack)-4):] {
 		belongs, known := s.belongTo[pc]

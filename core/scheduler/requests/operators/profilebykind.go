@@ -12,12 +12,14 @@ import (
 	"github.com/gdask/gdask/sdk/helper/profile"
 )
 
-// maxProfiledKinds is for how many kinds of tasks a Python worker is asked, each by a request of its own.
+// maxProfiledKinds is the number of task prefixes requested from a Python worker. Each
+// takes a separate request.
 const maxProfiledKinds = 12
 
-// profileByKind returns the sum of the profiles of some workers, or all, with the kinds of tasks as the outermost calls. Those of
-// Go have that by themselves. In Python all tasks begin with the same function of Dask, or with one that many kinds share.
-// fields are those of the request to workers, and say start, too.
+// profileByKind returns the merged profile of the named workers, or of all workers, with
+// task prefixes as the root frames. Go profiles already have that shape. In Python, all
+// tasks start in the same Dask function, or in one shared by many prefixes. The fields
+// are forwarded to the workers and must include start as well.
 func profileByKind(c *request.Call, names []string, start time.Time, fields []any) (*profile.Tree, error) {
 	python, others, kinds := []string{}, []string{}, []string(nil)
 	err := c.Read(func(l *loop.Loop) {
@@ -40,7 +42,7 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 	var asking sync.WaitGroup
 	ask := func(i int, workers []string, more ...any) {
 		asking.Go(func() {
-			profiles, _ := workerProfiles(c, workers, slices.Concat(fields, more)...) // it fails only when the request has ended
+			profiles, _ := workerProfiles(c, workers, slices.Concat(fields, more)...) // fails only if the request is cancelled
 			trees[i] = sumOf(profiles)
 		})
 	}
@@ -59,6 +61,7 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 	return sum, nil
 }
 
-// isDasksCaller is true for the functions by which Dask calls that of a task. Its workers leave out the innermost call, so these
-// would seem to take all the time.
+// isDasksCaller reports whether file contains the Dask functions that invoke a task's
+// function. Dask workers omit the innermost frame, so those wrappers would appear to take
+// all the time.
 func isDasksCaller(file string) bool { return strings.HasSuffix(file, "dask/_task_spec.py") }

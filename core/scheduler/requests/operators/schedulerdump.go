@@ -16,14 +16,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// dumpScheduler returns the state of the scheduler under Dask's names.
+// dumpScheduler returns the scheduler's state using Dask's field names.
 func (d *dumps) dumpScheduler(c *request.Call, exclude []string) (message.OrderedMap, error) {
 	var o message.OrderedMap
 	var keys []wire.Key
 	var story []state.Transition
 	var events map[string][]loop.Event
 	var semaphores []coord.SemaphoreStats
-	err := c.Change(func(l *loop.Loop) { // copy only what must be consistent; convert it after
+	err := c.Change(func(l *loop.Loop) { // copy only what must be consistent; convert it afterward
 		o = append(Identity(c.Scheduler, -1).Without("workers"), message.Entry{"status", "running"})
 		o = append(o, message.Entry{"transition_counter", int64(l.Machine.Transitions())},
 			message.Entry{"workers", dumpWorkers(l, exclude)}, message.Entry{"clients", dumpClients(l)},
@@ -67,8 +67,8 @@ func dumpTasks(c *request.Call, keys []wire.Key, exclude []string) (message.Orde
 	return tasks, err
 }
 
-// TaskFields returns a task under Dask's names, without its run spec, which the
-// scheduler cannot read.
+// TaskFields describes a task using Dask's field names. It omits the run spec, which is
+// opaque to the scheduler.
 func TaskFields(t *state.TaskInfo) message.OrderedMap {
 	o := message.OrderedMap{
 		{"key", t.Key}, {"state", t.State.String()}, {"prefix", t.Prefix}, {"group", t.Group}, {"runtime", t.Runtime}, {"program", t.Program},
@@ -86,7 +86,7 @@ func TaskFields(t *state.TaskInfo) message.OrderedMap {
 	return o
 }
 
-// SortedMap returns m in the order of its keys.
+// SortedMap returns the entries of m sorted by key.
 func SortedMap(m map[string]float64) message.OrderedMap {
 	o := message.OrderedMap{}
 	for _, name := range slices.Sorted(maps.Keys(m)) {
@@ -95,7 +95,7 @@ func SortedMap(m map[string]float64) message.OrderedMap {
 	return o
 }
 
-// dumpWorkers returns the workers as the scheduler sees them.
+// dumpWorkers returns the scheduler's view of the workers.
 func dumpWorkers(l *loop.Loop, exclude []string) message.OrderedMap {
 	out := message.OrderedMap{}
 	for _, w := range l.ListWorkers() {
@@ -112,8 +112,7 @@ func dumpWorkers(l *loop.Loop, exclude []string) message.OrderedMap {
 	return out
 }
 
-// readableValue turns all keys of maps into texts, since readers of dumps accept no
-// others.
+// readableValue converts all map keys to strings, the only key type that dump readers accept.
 func readableValue(raw []byte) any {
 	v, err := dump.Decode(raw)
 	if err != nil {
@@ -126,8 +125,8 @@ func readableValue(raw []byte) any {
 	return &o
 }
 
-// keyList is keys that are written out as texts only with the answer, outside of
-// the loop.
+// keyList is a list of keys that is converted to strings only when the response is
+// encoded, off the loop.
 type keyList []wire.Key
 
 // MarshalMsg implements msgp.Marshaler.
@@ -149,12 +148,12 @@ func dumpClients(l *loop.Loop) message.OrderedMap {
 	return out
 }
 
-// ShownStates are the states of tasks that dumps count.
+// ShownStates lists the task states that are counted in dumps.
 var ShownStates = [...]state.State{
 	state.Released, state.Waiting, state.Queued, state.NoWorker, state.Processing, state.Memory, state.Erred,
 }
 
-// GroupFields returns the task groups under Dask's names.
+// GroupFields describes the task groups using Dask's field names.
 func GroupFields(l *loop.Loop) message.OrderedMap {
 	out := message.OrderedMap{}
 	for _, g := range l.Machine.Groups() {
@@ -170,7 +169,7 @@ func GroupFields(l *loop.Loop) message.OrderedMap {
 	return out
 }
 
-// dumpEvents returns the recorded events. Binary data is left out.
+// dumpEvents returns the recorded events, omitting binary data.
 func dumpEvents(events map[string][]loop.Event) message.OrderedMap {
 	out := message.OrderedMap{}
 	for _, t := range slices.Sorted(maps.Keys(events)) {
@@ -187,7 +186,7 @@ func dumpEvents(events map[string][]loop.Event) message.OrderedMap {
 	return out
 }
 
-// failureRows returns the latest failed tasks under Dask's names, newest first.
+// failureRows describes the most recent task failures using Dask's field names, newest first.
 func failureRows(fs []state.FailedTask) []any {
 	rows := make([]any, len(fs))
 	for i, f := range fs {

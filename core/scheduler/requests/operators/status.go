@@ -28,7 +28,7 @@ var statusHandlers = request.Handlers{
 	"terminate":          terminate,
 }
 
-// Identity describes the scheduler and up to limit workers; -1 means all workers.
+// Identity describes the scheduler and up to limit workers. A limit of -1 includes all workers.
 func Identity(s *request.Scheduler, limit int) message.OrderedMap {
 	workers := s.Loop.ListWorkers()
 	threads, memory := 0, int64(0)
@@ -60,8 +60,8 @@ func services(s *request.Scheduler) message.OrderedMap {
 	return message.OrderedMap{}
 }
 
-// IdentityJSON returns the content of a scheduler file as JSON: address, id, services and
-// the current workers.
+// IdentityJSON returns the JSON contents of a scheduler file: the address, ID, services
+// and current workers.
 func IdentityJSON(c *request.Call) ([]byte, error) {
 	o, err := request.Ask(c, func(*loop.Loop) message.OrderedMap { return Identity(c.Scheduler, -1) })
 	if err != nil {
@@ -76,15 +76,15 @@ func identity(c *request.Call) (any, error) {
 	return message.NewResponse(o), err
 }
 
-// echo returns the field data, to measure the connection.
+// echo returns the data field unchanged. It is used to measure the connection.
 func echo(c *request.Call) (any, error) {
 	data := message.Clone(c.Opaque("data"))
 	return &data, nil
 }
 
-// versions returns the versions of packages. A Python client compares them with its own, so it gets
-// those of the Python with which the scheduler reads graphs, or if there is none, those of the
-// first Python worker or client. The field packages has the names of further ones.
+// versions returns package versions. A Python client compares them with its own, so it
+// receives the versions of the scheduler's graph reader, falling back to those of the
+// first Python worker or client. The packages field names additional packages to include.
 func versions(c *request.Call) (any, error) {
 	own := ownVersions(c.Scheduler)
 	if !c.FromDask() {
@@ -103,7 +103,7 @@ func versions(c *request.Call) (any, error) {
 	if found := c.Loop.PackageVersions(ctx, known, names); found != nil {
 		packages := message.OrderedMap{}
 		for _, name := range slices.Sorted(maps.Keys(found)) {
-			var version any // None if it is not installed
+			var version any // None if not installed
 			if found[name] != "" {
 				version = found[name]
 			}
@@ -119,7 +119,7 @@ func versions(c *request.Call) (any, error) {
 
 // ownVersions returns the versions of this process.
 func ownVersions(s *request.Scheduler) message.OrderedMap {
-	host, _ := os.Hostname() // for information only
+	host, _ := os.Hostname() // informational only
 	return message.OrderedMap{
 		{"host", message.OrderedMap{{"OS", runtime.GOOS}, {"machine", runtime.GOARCH}, {"host", host}}},
 		{"packages", message.OrderedMap{{"gdask", s.Options.Version}, {"go", runtime.Version()}}},
@@ -140,12 +140,12 @@ func pythonVersions(l *loop.Loop) wire.Opaque {
 	return wire.Opaque{}
 }
 
-// checkIdle returns since when nothing runs or waits for a worker, in Unix seconds.
+// checkIdle returns the Unix time since which no task has been running or waiting for a worker.
 func checkIdle(c *request.Call) (any, error) {
 	return request.Ask(c, func(l *loop.Loop) any { return l.IdleSince() })
 }
 
-// status returns the state of the cluster, as the dashboard shows it.
+// status returns the cluster status as shown on the dashboard.
 func status(c *request.Call) (any, error) {
 	s, err := c.Dashboard.Status(c.Ctx)
 	if err != nil {
@@ -156,7 +156,8 @@ func status(c *request.Call) (any, error) {
 	return message.NewResponse(string(b)), err
 }
 
-// sinceLast answers with what the dashboard has about the seconds in the field last, as JSON.
+// sinceLast returns a handler that responds with the dashboard's data as JSON, covering
+// the number of seconds in the last field.
 func sinceLast[T any](read func(*dashboard.Dashboard, context.Context, time.Duration) (T, error)) request.Handler {
 	return func(c *request.Call) (any, error) {
 		found, err := read(c.Dashboard, c.Ctx, c.Duration("last", 0))
@@ -168,14 +169,14 @@ func sinceLast[T any](read func(*dashboard.Dashboard, context.Context, time.Dura
 	}
 }
 
-// performanceReport returns a page about everything since the time in the field start.
+// performanceReport returns an HTML report of all activity since the time in the start field.
 func performanceReport(c *request.Call) (any, error) {
 	since := time.Unix(0, int64(c.Float("start", 0)*1e9))
 	return c.Dashboard.PerformanceReport(c.Ctx, since, c.Text("code"))
 }
 
-// terminate closes the scheduler once the caller has the answer, which otherwise could be lost
-// with its connection.
+// terminate shuts down the scheduler after the response is sent. Shutting down earlier
+// could drop the response along with the connection.
 func terminate(c *request.Call) (any, error) {
 	c.Log.Info("closing at a client's request")
 	c.Conn.AfterAnswer = c.Close

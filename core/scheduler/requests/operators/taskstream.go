@@ -15,15 +15,15 @@ func taskStreamHandlers(s *loopSampler) request.Handlers {
 	}
 }
 
-// taskStream returns finished runs of tasks: those between the times start and stop, at
-// most count, or all from number start_index on. A time is in Unix seconds, or a text
-// such as "5 s" for that long ago. Recording starts with the first request.
+// taskStream returns finished task runs: up to count runs between start and stop, or all
+// runs from start_index on. Times are in Unix seconds, or are strings such as "5 s"
+// meaning that long ago. Recording starts with the first request.
 func taskStream(c *request.Call, s *loopSampler) (any, error) {
 	q, err := readQuery(c)
 	if err != nil {
 		return nil, err
 	}
-	if q.none { // a performance report begins, which also shows the scheduler's profile
+	if q.none { // a performance report is starting, and it includes the scheduler's profile
 		s.Start(c)
 		c.Loop.Push(state.ReportBegins{})
 	}
@@ -38,12 +38,12 @@ func taskStream(c *request.Call, s *loopSampler) (any, error) {
 	return message.NewResponse(out), nil
 }
 
-// taskStreamIndex returns how many runs were recorded so far.
+// taskStreamIndex returns the number of runs recorded so far.
 func taskStreamIndex(c *request.Call) (any, error) {
 	var n int64
 	err := c.Change(func(l *loop.Loop) {
 		l.Machine.StartTaskStream(c.Options.TaskStreamLength)
-		l.Apply(state.ReportBegins{}) // those of Go begin so
+		l.Apply(state.ReportBegins{}) // Go clients start a report this way
 		n = l.Machine.TaskStreamTotal()
 	})
 	return n, err
@@ -51,10 +51,10 @@ func taskStreamIndex(c *request.Call) (any, error) {
 
 // streamQuery selects runs.
 type streamQuery struct {
-	first       int64   // number of the first run
+	first       int64   // index of the first run
 	start, stop float64 // Unix seconds; no limit if not positive
 	count       int     // no limit if negative
-	none        bool    // only start the recording
+	none        bool    // only start recording
 }
 
 func readQuery(c *request.Call) (q streamQuery, err error) {
@@ -73,7 +73,7 @@ func readQuery(c *request.Call) (q streamQuery, err error) {
 	return q, nil
 }
 
-// timeField reads a time: Unix seconds, or a text that says how long ago.
+// timeField reads a time given in Unix seconds or as a duration string meaning that long ago.
 func timeField(c *request.Call, name string) (float64, error) {
 	if !c.Has(name) {
 		return 0, nil
@@ -116,7 +116,7 @@ func taskRuns(c *request.Call, q streamQuery) (runs []state.FinishedRun, err err
 	return runs[from:to], err
 }
 
-// endTime returns when a run ended, in Unix seconds by the clock of its worker.
+// endTime returns the time a run finished, in Unix seconds on its worker's clock.
 func endTime(r *state.FinishedRun) float64 {
 	last := 0.0
 	for i := range r.StartStops {
@@ -128,7 +128,7 @@ func endTime(r *state.FinishedRun) float64 {
 	return last
 }
 
-// RunFields returns a run under Dask's names.
+// RunFields describes a run using Dask's field names.
 func RunFields(r *state.FinishedRun) message.OrderedMap {
 	status := "OK"
 	if r.Erred {
@@ -152,7 +152,7 @@ func RunFields(r *state.FinishedRun) message.OrderedMap {
 	return fields
 }
 
-// orNil returns a value of a message, or nil for one that was not sent.
+// orNil returns o, or nil if the value was not sent.
 func orNil(o *wire.Opaque) any {
 	if o.IsNil() {
 		return nil

@@ -12,29 +12,29 @@ import (
 // Conn is a connection on which a peer sends requests.
 type Conn struct {
 	*wire.Conn
-	Owner         coord.Owner   // who sends the requests, for locks and leases
+	Owner         coord.Owner   // identifies the sender for locks and leases
 	MayOwn        bool          // a request may have acquired a lock or lease for Owner
-	FromPython    bool          // it is for Python code that runs in the scheduler
-	ReplyExpected bool          // the caller waits for the answer to the current request
-	AfterAnswer   func()        // is called when that has been sent; nil: nothing
-	next          chan received // the next request, while it is read during the current one; else nil
+	FromPython    bool          // used by Python code running in the scheduler
+	ReplyExpected bool          // the caller is waiting for a response to the current request
+	AfterAnswer   func()        // if non-nil, called after the response is sent
+	next          chan received // delivers the next request during read-ahead; otherwise nil
 }
 
-// received is what a read from the connection returned.
+// received is the result of a read from the connection.
 type received struct {
 	in  wire.Incoming
 	err error
 }
 
-// NewConn returns a connection for requests. Finish ends its use.
+// NewConn wraps c for serving requests. The caller must call Finish when done.
 func (s *Scheduler) NewConn(c *wire.Conn) *Conn {
 	return &Conn{Conn: c, Owner: coord.Owner{Conn: s.lastConnID.Add(1), Host: comm.PeerHost(c.NetConn())}}
 }
 
-// Finish closes the connection and releases what only this connection owned.
+// Finish closes the connection and releases anything that only it owned.
 func (s *Scheduler) Finish(c *Conn) {
 	_ = c.Close()
-	if c.next != nil { // wait for the goroutine of CancelOnDisconnect
+	if c.next != nil { // wait for CancelOnDisconnect's goroutine
 		<-c.next
 	}
 	if c.MayOwn {
@@ -61,7 +61,7 @@ func (c *Conn) receive() (wire.Incoming, error) {
 
 var errNoConfirmation = errors.New("the caller did not confirm the answer")
 
-// AwaitConfirmation waits until the caller confirms that the answer arrived.
+// AwaitConfirmation waits for the caller to acknowledge the response.
 func (c *Conn) AwaitConfirmation() error {
 	in, err := c.Next()
 	if err == nil && len(in.Msgs) > 0 {
@@ -70,13 +70,14 @@ func (c *Conn) AwaitConfirmation() error {
 	return err
 }
 
-// CancelOnDisconnect returns a context that ends when the connection does. It reads the
-// next request while the current one runs, since only a read notices the disconnect.
+// CancelOnDisconnect returns a context that is cancelled when the connection closes. Only
+// a read can detect a disconnect, so it reads the next request while the current one is
+// running.
 func (c *Conn) CancelOnDisconnect(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	ahead := make(chan received, 1)
 	c.next = ahead
-	go func() { // Next or Finish waits for it
+	go func() { // awaited by Next or Finish
 		in, err := c.Recv()
 		if err != nil {
 			cancel()

@@ -13,20 +13,21 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// RecordChange tells the history what the caller has changed.
+// RecordChange records a change made by the caller in the cluster history.
 func (c *Call) RecordChange(t status.EventType, text string) {
 	by := c.Caller
 	if by == "" {
 		by = c.describeConn()
 	}
-	// retire_workers refuses fields that it does not know, so there the client's ID is the stimulus.
+	// retire_workers rejects unknown fields, so it passes the client ID as the stimulus.
 	ids := []string{c.Text("client"), c.Text("stimulus_id")}
 	c.Loop.Post(func() {
 		c.Loop.Apply(state.Changed{Type: t, By: withClient(c.Loop, ids, by), Text: text})
 	})
 }
 
-// withClient puts what a client says of itself before what is sure of its connection.
+// withClient prefixes the verified description of a connection with the client's
+// self-reported identity.
 func withClient(l *loop.Loop, ids []string, conn string) string {
 	for _, id := range ids {
 		switch client := l.Clients[id]; {
@@ -50,7 +51,8 @@ func (c *Call) describeConn() string {
 	return DescribePeer(c.Conn.NetConn())
 }
 
-// DescribePeer says what the system or a certificate tells of the other end of a connection.
+// DescribePeer describes the other end of a connection, as identified by its certificate
+// or by the operating system.
 func DescribePeer(c net.Conn) string {
 	where := "this machine"
 	if host := comm.PeerHost(c); host != "" && !net.ParseIP(host).IsLoopback() {

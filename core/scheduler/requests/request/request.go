@@ -1,5 +1,5 @@
-// Package request has what the handlers of all requests share: the request itself, the
-// connection that it came over, and the scheduler.
+// Package request defines the types shared by all request handlers: the request itself,
+// the connection it arrived on, and the scheduler.
 package request
 
 import (
@@ -13,29 +13,29 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Call is a request that is being processed.
+// Call is a request in progress.
 type Call struct {
 	*Scheduler
-	message.Fields                 // none for heartbeats, which have a Go struct in Msg
-	Ctx            context.Context // ends with the scheduler; see EndWithCaller
+	message.Fields                 // empty for heartbeats, which are a Go struct in Msg
+	Ctx            context.Context // cancelled when the scheduler closes; see EndWithCaller
 	Msg            wire.Msg
-	Conn           *Conn  // nil if the scheduler itself asks
-	Caller         string // describes who asks when there is no Conn; "" for the scheduler itself
-	Undo           func() // releases what the request has acquired; called when the answer cannot be sent
-	CallerGone     bool   // nobody waits for the answer
-	// Confirm is set when the caller confirms the answer. Without a confirmation Undo
-	// is called too.
+	Conn           *Conn  // nil for internal requests
+	Caller         string // describes the caller if Conn is nil; empty for the scheduler itself
+	Undo           func() // releases what the request acquired if the response cannot be sent
+	CallerGone     bool   // the caller is no longer waiting for the response
+	// Confirm is set if the caller will acknowledge the response. Undo is also called if
+	// no acknowledgment arrives.
 	Confirm bool
 }
 
-// Handler processes a request and returns the answer. An error is sent in the form that
+// Handler handles a request and returns the response. Errors are sent in the format that
 // Dask expects.
 type Handler func(c *Call) (any, error)
 
-// Handlers has a handler for each operation, by its name.
+// Handlers maps operation names to their handlers.
 type Handlers map[string]Handler
 
-// Join joins the handlers of several files. Two for the same operation are an error.
+// Join merges sets of handlers. It returns an error if an operation appears twice.
 func Join(all ...Handlers) (Handlers, error) {
 	joined := Handlers{}
 	for _, handlers := range all {
@@ -49,7 +49,7 @@ func Join(all ...Handlers) (Handlers, error) {
 	return joined, nil
 }
 
-// WithKeys returns a handler that reads the field keys.
+// WithKeys returns a handler that parses the keys field and passes it to h.
 func WithKeys(h func(c *Call, keys []wire.Key) (any, error)) Handler {
 	return func(c *Call) (any, error) {
 		keys, err := c.Keys("keys")
@@ -60,8 +60,9 @@ func WithKeys(h func(c *Call, keys []wire.Key) (any, error)) Handler {
 	}
 }
 
-// PerWorker returns a handler that answers with a value for each worker that the field workers
-// names, or for all. nil leaves a worker out.
+// PerWorker returns a handler that responds with a value for each worker listed in the
+// workers field, or for all workers if there is none. Workers whose value is nil are
+// omitted.
 func PerWorker(value func(l *loop.Loop, w *loop.Worker) any) Handler {
 	return func(c *Call) (any, error) {
 		names, err := c.WorkerNames()
@@ -80,7 +81,7 @@ func PerWorker(value func(l *loop.Loop, w *loop.Worker) any) Handler {
 	}
 }
 
-// Find returns a handler that answers with what find has found in the scheduler's state.
+// Find returns a handler that runs find on the loop and responds with its result.
 func Find(find func(l *loop.Loop) any) Handler {
 	return func(c *Call) (any, error) {
 		found, err := Ask(c, find)
@@ -88,32 +89,32 @@ func Find(find func(l *loop.Loop) any) Handler {
 	}
 }
 
-// Ask returns what find has found in the scheduler's state. find must change nothing.
+// Ask runs find on the loop and returns its result. The function must not modify state.
 func Ask[T any](c *Call, find func(l *loop.Loop) T) (found T, err error) {
 	err = c.Loop.Read(c.Ctx, func() { found = find(c.Loop) })
 	return found, err
 }
 
-// Read is Ask for functions that find several things.
+// Read is like Ask, for functions that produce several results.
 func (c *Call) Read(read func(l *loop.Loop)) error {
 	return c.Loop.Read(c.Ctx, func() { read(c.Loop) })
 }
 
-// Change changes the scheduler's state.
+// Change runs a function that modifies the scheduler's state on the loop.
 func (c *Call) Change(change func(l *loop.Loop)) error {
 	return c.Loop.Do(c.Ctx, func() { change(c.Loop) })
 }
 
-// Apply changes the scheduler's state by one event.
+// Apply applies a single event to the scheduler's state.
 func (c *Call) Apply(e state.Event) error {
 	return c.Loop.Do(c.Ctx, func() { c.Loop.Apply(e) })
 }
 
-// FromDask reports whether a peer of Dask has sent the request, and not one of gdask.
+// FromDask reports whether the request came from a Dask peer rather than a gdask peer.
 func (c *Call) FromDask() bool { return c.Conn == nil || c.Conn.Peer().GDask == 0 }
 
-// EndWithCaller ends the context of the request when its caller disconnects. Requests use
-// it that wait for workers, which may be frozen.
+// EndWithCaller arranges for the request's context to be cancelled when the caller
+// disconnects. Use it for requests that wait on workers, which may hang.
 func (c *Call) EndWithCaller() (stop context.CancelFunc) {
 	if c.Conn == nil || !c.Conn.ReplyExpected {
 		return func() {}
@@ -122,7 +123,7 @@ func (c *Call) EndWithCaller() (stop context.CancelFunc) {
 	return stop
 }
 
-// WorkerNames reads the field workers. Nil means all workers.
+// WorkerNames reads the workers field. A nil result means all workers.
 func (c *Call) WorkerNames() ([]string, error) {
 	if !c.Has("workers") {
 		return nil, nil
@@ -130,11 +131,11 @@ func (c *Call) WorkerNames() ([]string, error) {
 	return c.Texts("workers")
 }
 
-// Chunk is the number of tasks that a request reads from the loop at a time. Other work
-// runs in between.
+// Chunk is the number of tasks that a request reads from the loop at a time, so that
+// other work can run in between.
 const Chunk = 1000
 
-// ReadChunks calls read with a few of the keys at a time.
+// ReadChunks calls read on the loop with up to Chunk keys at a time.
 func (c *Call) ReadChunks(keys []wire.Key, read func(l *loop.Loop, chunk []wire.Key)) error {
 	for chunk := range slices.Chunk(keys, Chunk) {
 		if err := c.Loop.Read(c.Ctx, func() { read(c.Loop, chunk) }); err != nil {

@@ -14,32 +14,32 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Scheduler is the scheduler as requests need it.
+// Scheduler is the view of the scheduler that request handlers use.
 type Scheduler struct {
 	ID      string
 	Started time.Time
 	Address func() string
-	Close   func() // closes the scheduler and waits for that
+	Close   func() // closes the scheduler and blocks until it is done
 
 	Options    options.Options
 	Log        *logs.Logger
 	Loop       *loop.Loop
 	Peers      *wire.Pool      // connections to workers and nannies
-	Lifetime   context.Context // ends when the scheduler closes
-	Background *sync.WaitGroup // goroutines that the scheduler waits for when it closes
+	Lifetime   context.Context // cancelled when the scheduler closes
+	Background *sync.WaitGroup // goroutines that the scheduler waits for on close
 	Dashboard  *dashboard.Dashboard
 
 	pools      atomic.Pointer[options.Pools]
 	lastConnID atomic.Uint64 // number of connections so far
 }
 
-// NewCall returns a request that the scheduler itself makes.
+// NewCall returns an internal request made by the scheduler itself.
 func (s *Scheduler) NewCall(ctx context.Context) *Call { return &Call{Scheduler: s, Ctx: ctx} }
 
-// SetPools lets clients see and scale the workers of the cluster that the scheduler belongs to.
+// SetPools lets clients list and scale the worker pools of the scheduler's cluster.
 func (s *Scheduler) SetPools(p options.Pools) { s.pools.Store(&p) }
 
-// Pools returns the workers of the cluster; nil when the scheduler was started alone.
+// Pools returns the cluster's worker pools, or nil for a standalone scheduler.
 func (s *Scheduler) Pools() options.Pools {
 	if p := s.pools.Load(); p != nil {
 		return *p
@@ -47,7 +47,7 @@ func (s *Scheduler) Pools() options.Pools {
 	return nil
 }
 
-// ClusterName returns the name of the cluster; "" when the scheduler was started alone.
+// ClusterName returns the cluster's name, or "" for a standalone scheduler.
 func (s *Scheduler) ClusterName() string {
 	if p := s.Pools(); p != nil {
 		return p.Name()
@@ -55,25 +55,25 @@ func (s *Scheduler) ClusterName() string {
 	return ""
 }
 
-// LimitTime bounds a request to a worker or nanny by Options.RequestTimeout.
+// LimitTime applies Options.RequestTimeout to a worker or nanny request.
 func (s *Scheduler) LimitTime(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, s.Options.RequestTimeout)
 }
 
-// PythonProcess is a GraphReader whose process also runs the Python code that Dask's
-// clients have the scheduler run.
+// PythonProcess is a GraphReader whose process also executes the Python code that Dask
+// clients run on the scheduler.
 type PythonProcess interface {
-	// SetScheduler sets the function that answers what the code asks of the scheduler.
+	// SetScheduler sets the function that handles the code's requests to the scheduler.
 	SetScheduler(answer func(ctx context.Context, call wire.Opaque) any)
-	// Call runs code and returns the answer. An exception is a *wire.RemoteError.
+	// Call runs code and returns the response. Exceptions are returned as a *wire.RemoteError.
 	Call(ctx context.Context, m wire.Msg) (wire.Opaque, error)
-	// StartPlugin registers a plugin, also in processes that are started later.
+	// StartPlugin registers a plugin in the current process and in any that replace it.
 	StartPlugin(ctx context.Context, name string, m wire.Msg) error
-	// ForgetPlugin says that a plugin was removed.
+	// ForgetPlugin records that a plugin was removed.
 	ForgetPlugin(name string)
 }
 
-// CallPython has a process answer a request.
+// CallPython sends a request to p and returns the response.
 func CallPython(ctx context.Context, p PythonProcess, op string, fields ...any) (wire.Opaque, error) {
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
@@ -82,7 +82,8 @@ func CallPython(ctx context.Context, p PythonProcess, op string, fields ...any) 
 	return p.Call(ctx, m)
 }
 
-// Python returns what runs Python code. Without it, the error tells users what to do instead.
+// Python returns the process that runs Python code. If there is none, the error suggests
+// instead as an alternative.
 func (s *Scheduler) Python(instead string) (PythonProcess, error) {
 	if p, ok := s.Options.GraphReader.(PythonProcess); ok {
 		return p, nil

@@ -11,28 +11,28 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Target is a worker that gets a request.
+// Target is the recipient of a request to a worker or nanny.
 type Target struct {
-	Name     string // the key of its answer
-	Address  string // where the request goes: the worker, or its nanny
+	Name     string // key under which its response is reported
+	Address  string // address of the worker or its nanny
 	Ctx      context.Context
 	Starting bool // a nanny whose worker has not joined yet
-	Go       bool // it runs functions of Go
-	Python   bool // it runs functions of Python
+	Go       bool // runs Go functions
+	Python   bool // runs Python functions
 }
 
-// ToWorker returns a worker as the target of a request.
+// ToWorker returns the target for a worker.
 func ToWorker(w *loop.Worker) Target {
 	return Target{Name: w.Address, Address: w.Address, Ctx: w.Context, Go: w.GDask, Python: w.SpeaksPython()}
 }
 
-// ToNanny returns a worker's nanny as the target of a request.
+// ToNanny returns the target for a worker's nanny.
 func (s *Scheduler) ToNanny(w *loop.Worker) Target {
 	return Target{Name: w.Address, Address: w.Nanny, Ctx: s.Lifetime, Go: w.GDask || w.NannyOfBoth, Python: !w.GDask || w.NannyOfBoth}
 }
 
-// FindTargets finds workers by address, name, host:port or host, or their nannies. Nil names
-// mean all workers.
+// FindTargets looks up workers, or their nannies, by address, name, host:port or host. If
+// names is nil, it returns all of them.
 func (c *Call) FindTargets(names []string, nanny bool) ([]Target, error) {
 	return Ask(c, func(l *loop.Loop) (targets []Target) {
 		for _, w := range l.FindWorkers(names) {
@@ -46,8 +46,8 @@ func (c *Call) FindTargets(names []string, nanny bool) ([]Target, error) {
 	})
 }
 
-// TargetsFromFields finds the workers that the fields workers and hosts name, or their
-// nannies when the field nanny is true.
+// TargetsFromFields returns the workers selected by the workers and hosts fields, or
+// their nannies if the nanny field is true.
 func (c *Call) TargetsFromFields() ([]Target, error) {
 	names, err := c.Texts("workers")
 	if err != nil {
@@ -83,9 +83,10 @@ func (c *Call) WorkerAddresses() ([]string, error) {
 	})
 }
 
-// CallAll sends a request to all targets at the same time. It ends with ctx or when the worker
-// is lost, and has no other timeout, since it may start long work. A worker whose interpreter a
-// user's code holds answers not even the handshake until that has ended: that is waited for, too.
+// CallAll sends a request to all targets concurrently. A call is aborted when ctx is done
+// or its worker is lost. There is no other timeout, since the request may start
+// long-running work. CallAll also waits for a worker that cannot complete the handshake
+// because user code is holding the GIL.
 func (s *Scheduler) CallAll(ctx context.Context, targets []Target, op string, fields ...any) ([]wire.Opaque, []error) {
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
@@ -94,7 +95,7 @@ func (s *Scheduler) CallAll(ctx context.Context, targets []Target, op string, fi
 	return s.Forward(ctx, targets, m)
 }
 
-// Forward is CallAll for a message that exists.
+// Forward is like CallAll but sends an existing message.
 func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) ([]wire.Opaque, []error) {
 	answers, errs := make([]wire.Opaque, len(targets)), make([]error, len(targets))
 	ask := s.Peers.CallRaw
@@ -116,7 +117,7 @@ func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) (
 	return answers, errs
 }
 
-// AwaitBusy calls a worker again and again until it answers, fails, or ctx ends.
+// AwaitBusy retries call until the worker responds, the call fails, or ctx is done.
 func AwaitBusy(ctx context.Context, call func() error) error {
 	for {
 		if err := call(); !IsBusy(err) || ctx.Err() != nil {
@@ -125,15 +126,15 @@ func AwaitBusy(ctx context.Context, call func() error) error {
 	}
 }
 
-// IsBusy reports whether a peer has taken a connection but did not answer the handshake in time.
-// It has not got the request then.
+// IsBusy reports whether a peer accepted the connection but timed out during the
+// handshake. In that case it has not received the request.
 func IsBusy(err error) bool {
 	_, connected := errors.AsType[*wire.HandshakeError](err)
 	return connected && errors.Is(err, context.DeadlineExceeded)
 }
 
-// EndWith returns a context that ends when ctx or other does. Requests to a worker use it
-// to end with the worker.
+// EndWith returns a context that is cancelled when either ctx or other is. It is used to
+// abort a request when its worker is removed.
 func EndWith(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })

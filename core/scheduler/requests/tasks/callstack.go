@@ -12,24 +12,24 @@ import (
 
 var callStackHandlers = request.Handlers{"call_stack": request.WithKeys(callStack)}
 
-// callStack returns what the workers are executing right now: the tasks in the field
-// keys and their dependencies, or all tasks. When a worker does not answer, its tasks
-// have the error in place of a stack.
+// callStack returns the current call stacks of the tasks in the keys field and their
+// dependencies, or of all tasks. If a worker does not respond, its tasks show the error
+// instead of a stack.
 func callStack(c *request.Call, keys []wire.Key) (any, error) {
 	defer c.EndWithCaller()()
 	stacks, err := CallStacks(c, keys, c.Has("keys"))
 	return message.NewResponse(stacks), err
 }
 
-// stackRequest asks one worker for the stacks of its tasks.
+// stackRequest is a request to one worker for the stacks of its tasks.
 type stackRequest struct {
 	request.Target
-	keys    any        // of the wanted tasks; nil for all
-	running []wire.Key // the wanted tasks that the scheduler assigned to it
+	keys    any        // requested keys; nil for all
+	running []wire.Key // requested tasks that are assigned to this worker
 }
 
-// CallStacks returns the stacks of these tasks, by worker, or of all tasks unless
-// selected is true.
+// CallStacks returns call stacks grouped by worker. It covers the given keys if selected
+// is true, and all tasks otherwise.
 func CallStacks(c *request.Call, keys []wire.Key, selected bool) (message.OrderedMap, error) {
 	asks, err := stackRequests(c, keys, selected)
 	if err != nil {
@@ -73,7 +73,7 @@ func stackRequests(c *request.Call, keys []wire.Key, selected bool) (asks []stac
 	return asks, err
 }
 
-// workerStacks returns the answer of one worker, or nil when it runs none of the tasks.
+// workerStacks returns one worker's response, or nil if it is running none of the tasks.
 func workerStacks(ctx context.Context, c *request.Call, a *stackRequest) any {
 	m, err := wire.NewRequest("call_stack", "keys", a.keys)
 	var o wire.Opaque

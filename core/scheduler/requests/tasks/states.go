@@ -16,7 +16,7 @@ var stateHandlers = request.Handlers{
 	"stop_task_metadata":     stopMetadata,
 }
 
-// taskStatus returns the state of each key; None for those that the scheduler does not know.
+// taskStatus returns the state of each key, or None for unknown keys.
 func taskStatus(c *request.Call, keys []wire.Key) (any, error) {
 	out := make(message.KeyMap, 0, len(keys))
 	err := c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) {
@@ -31,8 +31,8 @@ func taskStatus(c *request.Call, keys []wire.Key) (any, error) {
 	return message.NewResponse(out), err
 }
 
-// prefixStates returns how many tasks of each prefix are in which state, for prefixes that have
-// such tasks.
+// prefixStates returns the number of tasks in each state per task prefix, omitting
+// prefixes with no such tasks.
 func prefixStates(l *loop.Loop) any {
 	out := message.OrderedMap{}
 	for _, p := range l.Machine.Prefixes() {
@@ -48,11 +48,11 @@ func prefixStates(l *loop.Loop) any {
 	return out
 }
 
-// processing returns the tasks that workers have been given and not finished.
+// processing returns the unfinished tasks assigned to a worker.
 func processing(l *loop.Loop, w *loop.Worker) any { return l.Machine.Processing(w.Address) }
 
-// startMetadata begins to record how the tasks end that clients submit from now on, and what
-// plugins of workers have noted about them.
+// startMetadata starts recording the final state of subsequently submitted tasks, along
+// with any metadata that worker plugins attach to them.
 func startMetadata(c *request.Call) (any, error) {
 	if !c.Has("name") {
 		return nil, message.PythonError("TypeError", "start_task_metadata: the field name is missing")
@@ -61,7 +61,8 @@ func startMetadata(c *request.Call) (any, error) {
 	return nil, c.Change(func(l *loop.Loop) { l.Machine.CollectTasks(name) })
 }
 
-// stopMetadata ends that. The answer has the metadata and the state of each finished task.
+// stopMetadata stops the recording and responds with the metadata and state of each
+// finished task.
 func stopMetadata(c *request.Call) (any, error) {
 	name := c.Text("name")
 	var finished []state.FinishedTask
@@ -76,7 +77,7 @@ func stopMetadata(c *request.Call) (any, error) {
 	metadata, states := make(message.KeyMap, len(finished)), make(message.KeyMap, len(finished))
 	for i := range finished {
 		f := &finished[i]
-		var noted any // None, as in Dask, when there is nothing
+		var noted any // None if empty, as in Dask
 		if message.HasEntries(f.Metadata) {
 			noted = &f.Metadata
 		}

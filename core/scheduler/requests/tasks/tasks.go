@@ -1,5 +1,5 @@
-// Package tasks answers requests about tasks: what they do, why they do not run, and how they
-// have ended.
+// Package tasks handles requests about tasks: what they are doing, why they are not
+// running, and how they completed.
 package tasks
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Handlers returns the handlers of this package.
+// Handlers returns the package's request handlers.
 func Handlers() []request.Handlers {
 	return []request.Handlers{taskHandlers, stateHandlers, callStackHandlers}
 }
@@ -34,8 +34,8 @@ var taskHandlers = request.Handlers{
 // maxExplained is the maximum number of keys in one request.
 const maxExplained = 100
 
-// explain returns, for each key, the reasons why its task is not running. Keys are
-// explained one at a time, so that other work of the loop goes on.
+// explain returns the reasons why each key's task is not running. Keys are explained one
+// at a time to avoid blocking the loop.
 func explain(c *request.Call, keys []wire.Key) (any, error) {
 	if len(keys) > maxExplained {
 		return nil, message.PythonError("ValueError", "explain: %d keys; ask for at most %d at once", len(keys), maxExplained)
@@ -48,7 +48,7 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 		}
 		seen[k] = true
 		meant := k
-		if text, _ := k.Str(); strings.HasPrefix(text, "(") { // somebody has typed the key of a collection's part
+		if text, _ := k.Str(); strings.HasPrefix(text, "(") { // a tuple key typed by a user, such as a collection chunk
 			var err error
 			if meant, err = c.Loop.FindKey(c.Ctx, text); err != nil {
 				return nil, fmt.Errorf("explain %v: %w", k, err)
@@ -63,7 +63,7 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 	return message.NewResponse(out), nil
 }
 
-// runSpec returns the run spec of a task, so that the client can run it locally.
+// runSpec returns a task's run spec so that the client can run it locally.
 func runSpec(c *request.Call) (any, error) {
 	k, _, err := wire.ParseKey(c.Raw("key"))
 	if err != nil {
@@ -86,7 +86,7 @@ func runSpec(c *request.Call) (any, error) {
 	return nil, fmt.Errorf("a run spec of type %T cannot leave the process of its client", spec.Ref)
 }
 
-// errorCause returns the key of the task whose failure made the given keys fail.
+// errorCause returns the key of the task whose failure caused the given keys to fail.
 func errorCause(c *request.Call, keys []wire.Key) (any, error) {
 	blame, err := request.Ask(c, func(l *loop.Loop) wire.Key { return l.Machine.Blame(keys) })
 	if err != nil || blame == "" {
@@ -104,8 +104,8 @@ func story(c *request.Call) (any, error) {
 	return message.NewResponse(loop.StoryRows(story)), err
 }
 
-// retry runs tasks again. The answer has the keys of those that are not done: Dask's clients
-// wait for a new result of each key in the answer.
+// retry reruns tasks. The response lists only the keys that are not done, because Dask
+// clients wait for a new result for every key in it.
 func retry(c *request.Call, keys []wire.Key) (any, error) {
 	err := c.Change(func(l *loop.Loop) {
 		l.Apply(state.RetryKeys{Keys: keys})
@@ -117,8 +117,8 @@ func retry(c *request.Call, keys []wire.Key) (any, error) {
 	return message.NewResponse(keys), err
 }
 
-// setRestrictions changes which workers may run some tasks. The field worker maps keys
-// to names of workers or hosts, or to nil for all workers.
+// setRestrictions changes which workers may run the given tasks. The worker field maps
+// each key to worker or host names, or to nil for any worker.
 func setRestrictions(c *request.Call) (any, error) {
 	e, err := restrictionFields(c)
 	if err != nil {
@@ -159,7 +159,7 @@ func restrictionFields(c *request.Call) (e state.SetRestrictions, err error) {
 	return e, nil
 }
 
-// workerNamesOf reads a list, a set or a single name. Nil means no names.
+// workerNamesOf decodes a list, a set or a single name. Nil decodes to no names.
 func workerNamesOf(o wire.Opaque) ([]string, error) {
 	if o.IsNil() {
 		return nil, nil

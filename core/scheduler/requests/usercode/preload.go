@@ -20,18 +20,20 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// preloadsEndTime is for the ends of all preloads in Python.
+// preloadsEndTime is the total time allowed for tearing down Python preloads.
 const preloadsEndTime = 5 * time.Second
 
-// preloads are Options.Preload by where they run: functions and executables here, Python
-// modules in the process that runs the Python code of clients.
+// preloads is Options.Preload split by where each entry runs. Functions and executables
+// run from this process; Python modules run in the process that executes clients' Python
+// code.
 type preloads struct {
 	own    hook.Preload
 	python []string
 	args   []string
 }
 
-// splitPreloads finds the Python code among the preloads. Without a process for it, all are in own.
+// splitPreloads separates the Python preloads from the rest. If there is no Python
+// process, all preloads go in own.
 func splitPreloads(o *options.Options) preloads {
 	p := preloads{own: o.Preload, args: o.Preload.Args}
 	if _, ok := o.GraphReader.(request.PythonProcess); !ok {
@@ -50,8 +52,9 @@ func splitPreloads(o *options.Options) preloads {
 
 var pythonModule = regexp.MustCompile(`^\w+(\.\w+)*$`)
 
-// isPython reports whether Dask would take the name for Python code: a module, its file, its
-// address or its text. A file that can be executed is Python if it has Dask's functions.
+// isPython reports whether Dask would treat name as Python code: a module name, file, URL
+// or source text. An executable file counts as Python if it defines Dask's preload
+// functions.
 func isPython(name string) bool {
 	if path, err := exec.LookPath(name); err == nil {
 		if !strings.HasSuffix(path, ".py") {
@@ -68,8 +71,8 @@ func isPythonFile(name string) bool {
 	return strings.HasSuffix(name, ".py") && !strings.Contains(name, "://")
 }
 
-// CheckPreloads returns an error if one of Options.Preload is missing. Whether Python has a module
-// is only known at the start.
+// CheckPreloads returns an error if an entry in Options.Preload does not exist. Python
+// modules cannot be checked until startup.
 func CheckPreloads(o *options.Options) error {
 	p := splitPreloads(o)
 	err := p.own.Check(o.Functions)
@@ -84,12 +87,12 @@ func CheckPreloads(o *options.Options) error {
 	return nil
 }
 
-// Preloads are the preloads of a running scheduler.
+// Preloads tracks the preloads of a running scheduler.
 type Preloads struct {
-	python atomic.Bool // some have been started in Python
+	python atomic.Bool // at least one Python preload was started
 }
 
-// Start runs all preloads, those in Python last.
+// Start runs all preloads, with Python preloads last.
 func (r *Preloads) Start(ctx context.Context, s *request.Scheduler) error {
 	p := splitPreloads(&s.Options)
 	p.own.Setup(ctx, "scheduler", SchedulerFor(s), s.Options.Functions)
@@ -102,15 +105,16 @@ func (r *Preloads) Start(ctx context.Context, s *request.Scheduler) error {
 	return nil
 }
 
-// startPythonPreload returns when the code has run, or after a while, when it goes on beside the
-// scheduler. The error is that of its import: what dask_setup raises is logged, as in Dask.
+// startPythonPreload waits for the code to finish or, after a timeout, leaves it running
+// in the background. Only import errors are returned; exceptions from dask_setup are
+// logged, as in Dask.
 func startPythonPreload(ctx context.Context, s *request.Scheduler, name string, args []string) error {
 	process, err := s.Python("remove it from the preloads")
 	if err != nil {
 		return err
 	}
 	if isPythonFile(name) {
-		if name, err = filepath.Abs(name); err != nil { // the process has another working directory
+		if name, err = filepath.Abs(name); err != nil { // the Python process has a different working directory
 			return err
 		}
 	}
@@ -119,7 +123,7 @@ func startPythonPreload(ctx context.Context, s *request.Scheduler, name string, 
 		return err
 	}
 	done := make(chan error, 1)
-	s.Background.Go(func() { done <- process.StartPlugin(s.Lifetime, "preload "+name, m) }) // it may take longer than the start
+	s.Background.Go(func() { done <- process.StartPlugin(s.Lifetime, "preload "+name, m) }) // may outlast startup
 	limit := s.Options.Preload.SetupLimit()
 	wait := time.NewTimer(limit)
 	defer wait.Stop()
@@ -139,7 +143,7 @@ func startPythonPreload(ctx context.Context, s *request.Scheduler, name string, 
 	}
 }
 
-// End runs the ends of all preloads, in the opposite order.
+// End tears down all preloads in reverse order.
 func (r *Preloads) End(ctx context.Context, s *request.Scheduler) {
 	p := splitPreloads(&s.Options)
 	if process, ok := s.Options.GraphReader.(request.PythonProcess); ok && r.python.Load() {

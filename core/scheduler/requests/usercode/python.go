@@ -13,11 +13,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// pythonEventsTimeout is how long a function waits until Python's scheduler plugins have
-// handled earlier events.
+// pythonEventsTimeout is how long a function waits for Python scheduler plugins to handle
+// earlier events.
 const pythonEventsTimeout = 10 * time.Second
 
-// runPythonFunction runs the function of Dask's Client.run_on_scheduler.
+// runPythonFunction implements Dask's Client.run_on_scheduler.
 func (u *Code) runPythonFunction(c *request.Call) (any, error) {
 	process, err := c.Python("use Client.run on the workers")
 	if err != nil {
@@ -28,8 +28,8 @@ func (u *Code) runPythonFunction(c *request.Call) (any, error) {
 	return process.Call(c.Ctx, c.Msg)
 }
 
-// awaitEvents waits until Python's plugins know everything that has happened, as they do
-// in Dask when a function runs.
+// awaitEvents waits until Python plugins have seen all events so far, which Dask
+// guarantees when a function runs.
 func (u *Code) awaitEvents(ctx context.Context) {
 	if !u.plugins.wanted() {
 		return
@@ -41,8 +41,8 @@ func (u *Code) awaitEvents(ctx context.Context) {
 	}
 }
 
-// setHandlers is asked by the Python process when plugins have added operations, or removed some:
-// the names of all of them.
+// setHandlers is called by the Python process with the full list of plugin-defined
+// operations whenever that list changes.
 func (u *Code) setHandlers(c *request.Call) (any, error) {
 	names, err := c.Texts("names")
 	if err == nil {
@@ -51,7 +51,8 @@ func (u *Code) setHandlers(c *request.Call) (any, error) {
 	return nil, err
 }
 
-// HandlerOf returns the handler of an operation that a Python plugin has added, or nil.
+// HandlerOf returns the handler for an operation added by a Python plugin, or nil if
+// there is none.
 func (u *Code) HandlerOf(op string) request.Handler {
 	if names := u.handlers.Load(); names == nil || !slices.Contains(*names, op) {
 		return nil
@@ -59,29 +60,29 @@ func (u *Code) HandlerOf(op string) request.Handler {
 	return u.askPlugin
 }
 
-// askPlugin has the Python plugin answer that has added the operation.
+// askPlugin forwards a request to the Python plugin that added the operation.
 func (u *Code) askPlugin(c *request.Call) (any, error) {
 	defer c.EndWithCaller()()
 	return u.process.Call(c.Ctx, c.Msg)
 }
 
-// answer answers what Python code asks of the scheduler: any request of a client, and those
-// of Code.PythonHandlers.
+// answer handles a request from Python code to the scheduler. The code may use any client
+// operation, plus those in Code.PythonHandlers.
 func (u *Code) answer(_ context.Context, call wire.Opaque) any {
 	op, _ := call.Field("op")
-	near, far := net.Pipe() // for requests that look at their connection
+	near, far := net.Pipe() // some handlers need a connection
 	conn := u.NewConn(wire.NewPlainConn(near, u.Options.Wire))
 	conn.FromPython = true
 	defer func() { _ = far.Close(); u.Finish(conn) }()
 	return u.respond(conn, &wire.UnknownMsg{Name: op.Text(), Map: call})
 }
 
-// ServeFeed sends a client the results of a function again and again, until the client
+// ServeFeed repeatedly sends a function's result to a client until the client
 // disconnects. Dask's progress bars use it.
 func (u *Code) ServeFeed(conn *request.Conn, m wire.Msg) {
 	fail := func(err error) {
 		u.Log.Warn("the Python code of a progress bar or another feed failed", "error", err)
-		_ = conn.SendValue(message.Failure(err)) // the client may have left
+		_ = conn.SendValue(message.Failure(err)) // the client may have disconnected
 	}
 	if err := hook.Blocked(m.Op(), "Scheduler", u.Options.BlockedHandlers); err != nil {
 		fail(err)
@@ -111,13 +112,13 @@ func (u *Code) feed(ctx context.Context, process request.PythonProcess, conn *re
 	if err != nil {
 		return err
 	}
-	defer u.stopFeed(process, id) //nolint:contextcheck // its client has left, which ends ctx
+	defer u.stopFeed(process, id) //nolint:contextcheck // ctx is cancelled once the client disconnects
 	for {
 		value, err := request.CallPython(ctx, process, "feed_next", "feed", id)
 		if err != nil {
 			return err
 		}
-		if conn.SendValue(value) != nil { // the client has left
+		if conn.SendValue(value) != nil { // the client disconnected
 			return nil
 		}
 		if wait.Sleep(ctx, interval) != nil {
@@ -126,7 +127,7 @@ func (u *Code) feed(ctx context.Context, process request.PythonProcess, conn *re
 	}
 }
 
-// stopFeed calls the feed's teardown. Its caller has gone, so an error is only logged.
+// stopFeed calls the feed's teardown function. The caller is gone, so errors are only logged.
 func (u *Code) stopFeed(process request.PythonProcess, id wire.Opaque) {
 	ctx, cancel := u.LimitTime(u.Lifetime)
 	defer cancel()

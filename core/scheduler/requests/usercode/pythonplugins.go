@@ -19,15 +19,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// pythonPluginsName is the name of the plugin that passes events to the Python process.
-// That has the plugins of Python clients.
+// pythonPluginsName is the name of the plugin that forwards events to the Python process,
+// which hosts the plugins of Python clients.
 const pythonPluginsName = "gdask-python-plugins"
 
-// pythonCallTimeout is how long the methods of Python plugins may take for one event.
-// After that the process is killed if they block it.
+// pythonCallTimeout is how long Python plugins may take to handle one event. If they are
+// still blocking the process after that, it is killed.
 const pythonCallTimeout = 5 * time.Minute
 
-// registerPythonPlugin starts the plugin of a Dask client in the Python process.
+// registerPythonPlugin starts a Dask client's plugin in the Python process.
 func (u *Code) registerPythonPlugin(c *request.Call) error {
 	process, err := c.Python("register a Go plugin (gdask.RegisterSchedulerPlugin)")
 	if err != nil {
@@ -50,14 +50,14 @@ func (u *Code) unregisterPythonPlugin(c *request.Call) error {
 	return err
 }
 
-// pythonPlugins is one plugin for the scheduler's loop. It passes events to the Python
-// process as long as a plugin there has the method.
+// pythonPlugins presents all Python plugins to the loop as a single plugin. It forwards
+// an event only if at least one of them implements the method.
 type pythonPlugins struct {
 	code    *Code
 	methods atomic.Pointer[pythonMethods]
 }
 
-// pythonMethods are the methods that plugins in the Python process override.
+// pythonMethods lists the methods that plugins in the Python process override.
 type pythonMethods struct {
 	plugins int // number of plugins
 	names   []string
@@ -79,7 +79,7 @@ func (p *pythonPlugins) WantsCalls(method string) bool {
 	return m != nil && slices.Contains(m.names, method)
 }
 
-// pluginHandlers answer the process when its plugins have changed.
+// pluginHandlers returns the handlers that the Python process calls when its plugins change.
 func (u *Code) pluginHandlers() request.Handlers {
 	return request.Handlers{
 		"plugin_methods":  u.changeMethods,
@@ -87,9 +87,9 @@ func (u *Code) pluginHandlers() request.Handlers {
 	}
 }
 
-// changeMethods is asked by the Python process when its plugins have changed: how many
-// there are, and which methods they override. Events that happen after the answer are
-// passed to them.
+// changeMethods is called by the Python process when its plugins change, with their
+// number and the methods they override. They receive all events that occur after the
+// response.
 func (u *Code) changeMethods(c *request.Call) (any, error) {
 	names, err := c.Texts("methods")
 	if err != nil {
@@ -120,13 +120,13 @@ func (u *Code) setMethods(ctx context.Context, m *pythonMethods) error {
 // Start implements hook.SchedulerPlugin.
 func (p *pythonPlugins) Start(context.Context, hook.Scheduler) error { return nil }
 
-// send passes an event to the plugins, and waits until they have handled it.
+// send forwards an event to the plugins and waits for them to handle it.
 func (p *pythonPlugins) send(ctx context.Context, method string, fields ...any) (wire.Opaque, error) {
 	return request.CallPython(ctx, p.code.process, "plugin_event", append([]any{"method", method}, fields...)...)
 }
 
-// notify is send for events without an answer. Errors of the plugins are in the log of
-// the process already.
+// notify is like send, for events that have no response. Plugin errors have already been
+// logged by the Python process.
 func (p *pythonPlugins) notify(method string, fields ...any) {
 	ctx, cancel := context.WithTimeout(p.code.Lifetime, pythonCallTimeout)
 	defer cancel()

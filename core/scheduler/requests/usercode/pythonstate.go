@@ -15,8 +15,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// stateHandlers return parts of the scheduler's state, in the form that the package gdask_graph
-// makes Dask's objects of. The last ones change what clients change by messages on their streams.
+// stateHandlers return parts of the scheduler's state, from which the gdask_graph package
+// builds Dask objects. The last few make changes that clients would make through their
+// streams.
 var stateHandlers = request.Handlers{
 	"state_keys":           request.Find(stateKeys),
 	"state_tasks":          request.WithKeys(stateTasks),
@@ -34,7 +35,7 @@ var stateHandlers = request.Handlers{
 // stateKeys returns the keys of all tasks.
 func stateKeys(l *loop.Loop) any { return keyRows(l.Machine.UnsortedKeys()) }
 
-// keyRows is a list of keys. Unlike a []wire.Key it is written as a list and not as a set.
+// keyRows is a list of keys that, unlike []wire.Key, is encoded as a list rather than a set.
 type keyRows []wire.Key
 
 // MarshalMsg implements msgp.Marshaler.
@@ -46,8 +47,8 @@ func (l keyRows) MarshalMsg(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// stateTasks returns the most important fields of the tasks in the field keys, and of the
-// tasks that they depend on, directly or not, up to a number of limit.
+// stateTasks returns the main fields of the tasks in the keys field, and of up to limit
+// of their transitive dependencies.
 func stateTasks(c *request.Call, keys []wire.Key) (any, error) {
 	limit := len(keys) + max(int(c.Float("limit", 0)), 0)
 	seen := make(map[wire.Key]struct{}, len(keys))
@@ -78,7 +79,7 @@ func stateTasks(c *request.Call, keys []wire.Key) (any, error) {
 	return message.NewResponse(rows), nil
 }
 
-// taskRows are tasks, each as a list of its fields, since there may be very many.
+// taskRows encodes each task compactly as a list of fields, since there may be very many.
 type taskRows []state.TaskSummary
 
 // MarshalMsg implements msgp.Marshaler.
@@ -99,7 +100,7 @@ func (l taskRows) MarshalMsg(b []byte) (_ []byte, err error) {
 	return b, nil
 }
 
-// stateDetails returns all other fields of tasks.
+// stateDetails returns the task fields that stateTasks omits.
 func stateDetails(c *request.Call, keys []wire.Key) (any, error) {
 	out := message.KeyMap{}
 	err := c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) {
@@ -112,7 +113,8 @@ func stateDetails(c *request.Call, keys []wire.Key) (any, error) {
 	return message.NewResponse(out), err
 }
 
-// detailFields returns a task under Dask's names, with keys that can be looked up.
+// detailFields describes a task using Dask's field names, with keys in a form that can be
+// looked up.
 func detailFields(t *state.TaskInfo) message.OrderedMap {
 	var blame any
 	if t.Blame != "" {
@@ -141,8 +143,8 @@ func stateWorkers(l *loop.Loop) any {
 	return out
 }
 
-// executing returns the tasks that a worker was running at its last heartbeat, with the seconds
-// since their start. Those that the scheduler has forgotten since are left out.
+// executing returns the tasks that a worker was running at its last heartbeat, with their
+// elapsed seconds. Tasks that have since been forgotten are omitted.
 func executing(l *loop.Loop, w *state.WorkerInfo) message.KeyMap {
 	running := message.KeyMap{}
 	for _, t := range w.Executing {
@@ -153,7 +155,7 @@ func executing(l *loop.Loop, w *state.WorkerInfo) message.KeyMap {
 	return running
 }
 
-// stateClients returns all clients with the keys that they want.
+// stateClients returns all clients and the keys they want.
 func stateClients(l *loop.Loop) any {
 	out := message.OrderedMap{}
 	for _, i := range l.Machine.Clients() {
@@ -162,7 +164,7 @@ func stateClients(l *loop.Loop) any {
 	return out
 }
 
-// stateGroups returns the statistics of all task groups and task prefixes.
+// stateGroups returns statistics for all task groups and task prefixes.
 func stateGroups(l *loop.Loop) any {
 	var groups, prefixes message.OrderedMap
 	groups = operators.GroupFields(l)
@@ -179,7 +181,7 @@ func stateGroups(l *loop.Loop) any {
 	return message.OrderedMap{{"groups", groups}, {"prefixes", prefixes}}
 }
 
-// stateComputations returns what Python clients have computed, oldest first.
+// stateComputations returns the computations of Python clients, oldest first.
 func stateComputations(l *loop.Loop) any {
 	rows := []any{}
 	for x := range l.Computations.All() {
@@ -199,7 +201,7 @@ func opaqueValues(all []wire.Opaque) []any {
 	return values
 }
 
-// stateSummary returns the numbers and sets of the scheduler as a whole.
+// stateSummary returns scheduler-wide counters and sets.
 func stateSummary(c *request.Call) (any, error) {
 	var o message.OrderedMap
 	err := c.Read(func(l *loop.Loop) {
@@ -214,7 +216,7 @@ func stateSummary(c *request.Call) (any, error) {
 	return message.NewResponse(o), err
 }
 
-// secondsOrNone returns a limit as Dask's scheduler has it: None if there is no limit.
+// secondsOrNone returns a limit in Dask's format: seconds, or None if there is no limit.
 func secondsOrNone(limit time.Duration) any {
 	if limit == 0 {
 		return nil
@@ -222,19 +224,19 @@ func secondsOrNone(limit time.Duration) any {
 	return limit.Seconds()
 }
 
-// clientReleasesKeys says that a client does not want results any more.
+// clientReleasesKeys releases a client's interest in the given results.
 func clientReleasesKeys(c *request.Call, keys []wire.Key) (any, error) {
 	return nil, c.Apply(state.ClientReleasesKeys{Client: c.Text("client"), Keys: keys})
 }
 
-// cancelKeys cancels tasks for a client, or with force for all.
+// cancelKeys cancels tasks for one client, or for all clients if force is set.
 func cancelKeys(c *request.Call, keys []wire.Key) (any, error) {
 	return nil, c.Change(func(l *loop.Loop) {
 		l.Apply(state.CancelKeys{Client: c.Text("client"), Keys: keys, Force: c.Bool("force", false), Reason: c.Text("reason"), Msg: c.Text("msg")})
 	})
 }
 
-// closeWorker closes a worker for good, without moving its results.
+// closeWorker closes a worker permanently, without moving its results.
 func closeWorker(c *request.Call) (any, error) {
 	name, known := c.Text("worker"), false
 	err := c.Change(func(l *loop.Loop) {

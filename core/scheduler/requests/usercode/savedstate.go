@@ -11,14 +11,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// SavedPlugin is the request that has registered a plugin of the scheduler. The next scheduler makes it again. Later releases
-// read it, so fields may be added and must keep their meaning.
+// SavedPlugin is the request that registered a scheduler plugin. The next scheduler
+// replays it. Later releases read this type, so fields may be added but must never change
+// meaning.
 type SavedPlugin struct {
 	Name    string
 	Request wire.Opaque
 }
 
-// registrations are the requests for the plugins that run, in their order.
+// registrations holds the requests that registered the running plugins, in order.
 type registrations struct {
 	mu  sync.Mutex
 	all []SavedPlugin
@@ -27,7 +28,7 @@ type registrations struct {
 func (r *registrations) add(c *request.Call) {
 	fields, err := wire.MapOf(c.Msg)
 	if err != nil {
-		return // it was read, so it can be written
+		return // cannot fail: the message was just decoded
 	}
 	r.remove(c.Text("name"))
 	r.mu.Lock()
@@ -41,18 +42,18 @@ func (r *registrations) remove(name string) {
 	r.all = slices.DeleteFunc(r.all, func(p SavedPlugin) bool { return p.Name == name })
 }
 
-// Save returns the plugins of the scheduler.
+// Save returns the registered scheduler plugins.
 func (u *Code) Save() []SavedPlugin {
 	u.registered.mu.Lock()
 	defer u.registered.mu.Unlock()
 	return slices.Clone(u.registered.all)
 }
 
-// Restore registers the plugins of the scheduler before. Those in Python follow in the background, since their process takes long to start. One that
-// fails is logged.
+// Restore registers the previous scheduler's plugins. Python plugins are registered in
+// the background, since their process is slow to start. Failures are logged.
 func (u *Code) Restore(ctx context.Context, plugins []SavedPlugin) {
 	u.registered.mu.Lock()
-	u.registered.all = slices.Clone(plugins) // the next restart may come before all have started
+	u.registered.all = slices.Clone(plugins) // another restart may come before all have started
 	u.registered.mu.Unlock()
 	var python []*request.Call
 	for _, p := range plugins {
@@ -61,14 +62,14 @@ func (u *Code) Restore(ctx context.Context, plugins []SavedPlugin) {
 		if err := c.Parse(c.Msg); err != nil {
 			u.logLost(p.Name, err)
 		} else if c.Has(hook.PluginField) {
-			u.startAgain(c) //nolint:contextcheck // the call has ctx
+			u.startAgain(c) //nolint:contextcheck // the call carries ctx
 		} else {
 			c.Ctx = u.Lifetime
 			python = append(python, c)
 		}
 	}
 	if len(python) > 0 {
-		u.Background.Go(func() { //nolint:contextcheck // the calls have the context of the scheduler
+		u.Background.Go(func() { //nolint:contextcheck // the calls carry the scheduler's context
 			for _, c := range python {
 				u.startAgain(c)
 			}

@@ -30,8 +30,7 @@ func (u *Code) registerSchedulerPlugin(c *request.Call) (any, error) {
 	return answer, err
 }
 
-// startSchedulerPlugin starts a plugin whose constructor is registered in this
-// program.
+// startSchedulerPlugin starts a plugin whose constructor is registered in this program.
 func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 	name := c.Text("name")
 	if !c.Has(hook.PluginField) {
@@ -46,7 +45,7 @@ func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 		if c.Bool("idempotent", false) {
 			return nil, nil
 		}
-		c.Loop.RemoveSchedulerPlugin(c.Ctx, old) // before the new one starts, since both may need the same port or file
+		c.Loop.RemoveSchedulerPlugin(c.Ctx, old) // first, since the new one may need the same port or file
 	}
 	scheduler := SchedulerFor(c.Scheduler)
 	ctx := hook.WithHost(c.Ctx, scheduler)
@@ -73,8 +72,7 @@ func (u *Code) unregisterSchedulerPlugin(c *request.Call) (any, error) {
 	return nil, nil
 }
 
-// runFunction runs a registered function in the scheduler, as Dask's run_on_scheduler
-// does.
+// runFunction runs a registered function in the scheduler, like Dask's run_on_scheduler.
 func (u *Code) runFunction(c *request.Call) (any, error) {
 	if !c.Has(hook.CallField) {
 		return u.runPythonFunction(c)
@@ -86,21 +84,22 @@ func (u *Code) runFunction(c *request.Call) (any, error) {
 	return hook.Run(c.Ctx, SchedulerFor(c.Scheduler), c.Options.Functions, m.Map, c.Background.Go), nil
 }
 
-// scheduler is the scheduler as plugins and functions see it that run in its process.
+// scheduler implements hook.Scheduler for plugins and functions running in the
+// scheduler's process.
 type scheduler struct {
 	shared *request.Scheduler
 }
 
-// SchedulerFor returns the scheduler for a plugin or function.
+// SchedulerFor returns the view of s that is passed to plugins and functions.
 func SchedulerFor(s *request.Scheduler) hook.Scheduler { return scheduler{s} }
 
-// Address returns the contact address of the scheduler.
+// Address returns the scheduler's contact address.
 func (s scheduler) Address() string { return s.shared.Address() }
 
-// ID identifies the scheduler.
+// ID returns the scheduler's unique ID.
 func (s scheduler) ID() string { return s.shared.ID }
 
-// Logger writes to the log of the scheduler.
+// Logger returns the scheduler's logger.
 func (s scheduler) Logger() hclog.Logger { return s.shared.Log }
 
 // Workers returns the addresses of all workers.

@@ -17,11 +17,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// These requests come from Dask's worker plugin "shuffle". It reacts to the class of errors, so
-// that most errors are a P2PConsistencyError.
+// shuffles handles requests from Dask's "shuffle" worker plugin. The plugin dispatches on
+// the exception class, so most errors are sent as P2PConsistencyError.
 
 type shuffles struct {
-	starting chan struct{} // holds a token while a shuffle starts
+	starting chan struct{} // held while a shuffle is starting
 }
 
 func shuffleHandlers() request.Handlers {
@@ -34,16 +34,16 @@ func shuffleHandlers() request.Handlers {
 	}
 }
 
-// errNoShuffle says that a shuffle is not running.
+// errNoShuffle indicates that a shuffle is not running.
 var errNoShuffle = errors.New("the shuffle is not running")
 
-// shuffleGet returns the run spec of a running shuffle to a worker that takes part in it.
+// shuffleGet returns the run spec of a running shuffle to a participating worker.
 func shuffleGet(c *request.Call) (any, error) {
 	run, err := joinShuffle(c, c.Text("id"), c.Text("worker"))
 	return shuffleAnswer(run, err), nil
 }
 
-// getOrCreate also starts the shuffle if no other worker has done so.
+// getOrCreate is like shuffleGet, but starts the shuffle if no other worker has.
 func (s *shuffles) getOrCreate(c *request.Call) (any, error) {
 	id, worker := c.Text("shuffle_id"), c.Text("worker")
 	key, _, err := wire.ParseKey(c.Raw("key"))
@@ -64,7 +64,7 @@ func shuffleAnswer(run state.ShuffleRun, err error) any {
 	return message.NewResponse(message.OrderedMap{{"status", "OK"}, {"run_spec", &run.RunSpec}})
 }
 
-// inconsistentShuffle is an answer from which the worker raises a P2PConsistencyError.
+// inconsistentShuffle returns a response that makes the worker raise P2PConsistencyError.
 func inconsistentShuffle(err error) any {
 	exception := wire.BytesOpaque(pickle.Call("distributed.shuffle._exceptions", "P2PConsistencyError", pickle.Text(err.Error())).Bytes())
 	return message.NewResponse(message.OrderedMap{
@@ -90,11 +90,11 @@ func joinShuffle(c *request.Call, id, worker string) (run state.ShuffleRun, err 
 	return run, errors.Join(failed, err)
 }
 
-// maxShufflePlans is how often a run is planned when workers leave or join meanwhile.
+// maxShufflePlans is the number of attempts to plan a run while workers are joining or leaving.
 const maxShufflePlans = 10
 
-// start starts a run. One shuffle starts at a time, because those with the same output tasks must
-// choose the same workers for them.
+// start starts a run. Shuffles start one at a time, because shuffles that share output
+// tasks must assign them to the same workers.
 func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run state.ShuffleRun, err error) {
 	planner, ok := c.Options.GraphReader.(graph.ShufflePlanner)
 	if !ok {
@@ -131,7 +131,7 @@ func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run 
 	return run, fmt.Errorf("shuffle %s could not start: workers left again and again meanwhile", id)
 }
 
-// shuffleRestrictTask binds an output task to the worker that has its partition.
+// shuffleRestrictTask pins an output task to the worker that holds its partition.
 func shuffleRestrictTask(c *request.Call) (any, error) {
 	key, _, err := wire.ParseKey(c.Raw("key"))
 	if err != nil {
@@ -155,12 +155,13 @@ func endedRunError(id string, runID int64) error {
 	return fmt.Errorf("shuffle %s, run %d: %w", id, runID, loop.ErrShuffleEnded)
 }
 
-// shuffleBarrier is asked when all parts of the inputs have been sent. It waits until all workers
-// have received theirs. If the inputs are not from one run, the shuffle starts again.
+// shuffleBarrier is called once all input shards have been sent, and waits until every
+// worker has received its shards. If the inputs come from different runs, the shuffle is
+// restarted.
 func shuffleBarrier(c *request.Call) (any, error) {
 	id, runID, consistent := c.Text("id"), int64(c.Float("run_id", 0)), c.Bool("consistent", true)
 	var run state.ShuffleRun
-	var runContext context.Context // nil if the run has ended
+	var runContext context.Context // nil if the run is no longer active
 	err := c.Change(func(l *loop.Loop) {
 		var active bool
 		if run, active = l.Machine.Shuffle(id); !active || run.RunID != runID {
@@ -189,12 +190,12 @@ func shuffleBarrier(c *request.Call) (any, error) {
 
 const (
 	inputsRetryDelay = 100 * time.Millisecond // as in Dask
-	maxInputsRetries = 20                     // without any worker that succeeded
+	maxInputsRetries = 20                     // consecutive retries in which no worker succeeds
 )
 
-// finishInputs tells all workers of a shuffle that no more parts will be sent, and waits until each
-// has received those that are under way. It tries again while connections fail: either they
-// recover, or the scheduler notices the loss of a worker, which ends the context.
+// finishInputs tells all workers in a shuffle that no more shards will be sent, and waits
+// until each has received those in flight. It retries on connection errors: either the
+// connection recovers, or the scheduler detects the lost worker and cancels the context.
 func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 	missing := run.Workers
 	for retries := 0; len(missing) > 0; retries++ {
@@ -223,13 +224,13 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 		}
 		missing = failed
 		if len(missing) > 0 {
-			_ = wait.Sleep(c.Ctx, inputsRetryDelay) // the next attempt notices the end of the context
+			_ = wait.Sleep(c.Ctx, inputsRetryDelay) // the next attempt detects cancellation
 		}
 	}
 	return nil
 }
 
-// isConnectionError reports whether a worker could not be reached, or could not reach another one.
+// isConnectionError reports whether a worker was unreachable or could not reach another worker.
 func isConnectionError(err error) bool {
 	remote, answered := errors.AsType[*wire.RemoteError](err)
 	if !answered {

@@ -1,6 +1,6 @@
-// Package usercode answers requests that have the scheduler run code of its users: plugins and
-// functions. Go's run in this process, Python's in that of the graph reader, which asks for the
-// state of the scheduler in turn.
+// Package usercode handles requests that run user code on the scheduler: plugins and
+// functions. Go code runs in this process. Python code runs in the graph reader's
+// process, which calls back for the scheduler's state.
 package usercode
 
 import (
@@ -11,19 +11,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Code is the code of users that the scheduler runs.
+// Code manages the user code running on the scheduler.
 type Code struct {
 	*request.Scheduler
-	process request.PythonProcess // nil if nothing runs Python code
+	process request.PythonProcess // nil if Python is unavailable
 	respond func(*request.Conn, wire.Msg) any
 
-	registering sync.Mutex // held while plugins is registered with the loop
+	registering sync.Mutex // held while registering plugins with the loop
 	plugins     pythonPlugins
-	handlers    atomic.Pointer[[]string] // operations that Python plugins have added
-	registered  registrations            // for the next scheduler
+	handlers    atomic.Pointer[[]string] // operations added by Python plugins
+	registered  registrations            // saved for the next scheduler
 }
 
-// New returns the code that s runs: none yet. respond answers the requests of Python code.
+// New returns an empty Code for s. The respond function handles requests from Python code.
 func New(s *request.Scheduler, respond func(*request.Conn, wire.Msg) any) *Code {
 	u := &Code{Scheduler: s, respond: respond}
 	u.plugins.code = u
@@ -34,12 +34,13 @@ func New(s *request.Scheduler, respond func(*request.Conn, wire.Msg) any) *Code 
 	return u
 }
 
-// Handlers returns the handlers of this package.
+// Handlers returns the package's request handlers.
 func (u *Code) Handlers() []request.Handlers {
 	return []request.Handlers{u.schedulerPluginHandlers(), shuffleHandlers()}
 }
 
-// PythonHandlers returns the handlers of what only Python code in the scheduler may ask.
+// PythonHandlers returns the handlers that are available only to Python code running in
+// the scheduler.
 func (u *Code) PythonHandlers() []request.Handlers {
 	return []request.Handlers{stateHandlers, u.pluginHandlers()}
 }

@@ -19,7 +19,7 @@ var broadcastHandlers = request.Handlers{
 	"proxy":     proxy,
 }
 
-// broadcast sends one message to many workers and returns the answer of each.
+// broadcast sends a message to multiple workers and returns their responses.
 func broadcast(c *request.Call) (any, error) {
 	m, err := forwardedMessage(c)
 	if err != nil {
@@ -33,7 +33,8 @@ func broadcast(c *request.Call) (any, error) {
 		targets = preferAble(targets, m)
 	}
 	if m.Name == "versions" && c.FromDask() {
-		// Client.get_versions(check=True) would report all packages as missing on them.
+		// Otherwise Client.get_versions(check=True) would report every package as missing
+		// on Go workers.
 		targets = withPython(targets)
 	}
 	onError := c.Text("on_error")
@@ -57,8 +58,8 @@ func broadcast(c *request.Call) (any, error) {
 	return message.NewResponse(out), nil
 }
 
-// preferAble leaves out the targets that do not run functions of the language in which that of m is written, unless there are no others:
-// then their answers say why.
+// preferAble drops the targets that cannot run the language of m's function. If none
+// would remain, it keeps them all so that their responses explain the problem.
 func preferAble(targets []request.Target, m *wire.UnknownMsg) []request.Target {
 	fields, err := message.SplitMap(m.Map)
 	able := targets
@@ -80,7 +81,7 @@ func withPython(targets []request.Target) []request.Target {
 	return slices.DeleteFunc(slices.Clone(targets), func(t request.Target) bool { return !t.Python })
 }
 
-// proxy forwards a message to one worker and returns its answer.
+// proxy forwards a message to one worker and returns its response.
 func proxy(c *request.Call) (any, error) {
 	m, err := forwardedMessage(c)
 	if err != nil {
@@ -91,7 +92,7 @@ func proxy(c *request.Call) (any, error) {
 		return nil, err
 	}
 	if len(targets) == 0 {
-		// It may have left a moment ago. Dask's actors wait for ever after any other error.
+		// The worker may have just left. Dask actors hang on any other exception class.
 		return nil, message.PythonError("OSError", "no worker %q", c.Text("worker"))
 	}
 	defer c.EndWithCaller()()
@@ -99,11 +100,11 @@ func proxy(c *request.Call) (any, error) {
 	return answers[0], asCommClosedError(errs[0], targets[0].Address)
 }
 
-// commClosedError is the class of Dask's error for a lost connection. It is an OSError.
+// commClosedError is Dask's exception class for a lost connection, a subclass of OSError.
 const commClosedError = "distributed.comm.core.CommClosedError"
 
-// asCommClosedError turns the loss of a worker into Dask's error for that, so that clients can tell
-// it from an error that the worker answered.
+// asCommClosedError converts a connection failure to a CommClosedError, so that clients
+// can distinguish it from an error returned by the worker.
 func asCommClosedError(err error, address string) error {
 	if _, answered := errors.AsType[*wire.RemoteError](err); err == nil || answered {
 		return err
@@ -111,8 +112,8 @@ func asCommClosedError(err error, address string) error {
 	return message.PythonError(commClosedError, "worker %s did not answer: %v", address, err)
 }
 
-// forwardedMessage takes the message to forward out of the field msg, without decoding
-// it. The worker must answer with the serializers that the caller reads, if it named any.
+// forwardedMessage extracts the message to forward from the msg field without decoding
+// it. If the caller listed the serializers it supports, they are passed on to the worker.
 func forwardedMessage(c *request.Call) (*wire.UnknownMsg, error) {
 	o := c.Opaque("msg")
 	fields, err := message.SplitMap(o)

@@ -18,17 +18,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// shufflePlugin is the pickle of the plugin that Python workers need for
-// peer-to-peer shuffles.
+// shufflePlugin is the pickled plugin that Python workers need for peer-to-peer shuffles.
 var shufflePlugin = pickle.Call("distributed.shuffle._worker_plugin", "ShuffleWorkerPlugin").Bytes()
 
-// Plugins of ours for Python workers.
+// Built-in plugins for Python workers.
 var (
-	smallResultsPlugin = pluginWithSource(gdaskworker.SmallResults, "SmallResults") // sends small results with their reports
-	returningPlugin    = pluginWithSource(gdaskworker.Returning, "Returning")       // brings the worker back when its connection breaks
+	smallResultsPlugin = pluginWithSource(gdaskworker.SmallResults, "SmallResults") // inlines small results in task reports
+	returningPlugin    = pluginWithSource(gdaskworker.Returning, "Returning")       // reconnects the worker after a lost connection
 )
 
-// pluginWithSource pickles a plugin together with its source text, since Python workers need no package of gdask.
+// pluginWithSource pickles a plugin together with its source code, so that Python workers
+// do not need gdask installed.
 func pluginWithSource(source, class string) []byte {
 	return pickle.Call("builtins", "eval",
 		pickle.Text("exec(source, names) or names[class_]()"),
@@ -39,8 +39,8 @@ func pluginWithSource(source, class string) []byte {
 		})).Bytes()
 }
 
-// AssignPlugins adds the plugins that a new worker installs to the answer to its registration. Dask's own workers need some more, such as
-// that for peer-to-peer shuffles.
+// AssignPlugins adds the plugins that a new worker must install to its registration
+// reply. Dask workers get some additional ones, such as the peer-to-peer shuffle plugin.
 func (w *Workers) AssignPlugins(worker *loop.Worker, answer *wire.RegisterWorkerReply) {
 	if !worker.GDask {
 		ours := map[string][]byte{"shuffle": shufflePlugin, "small-results": smallResultsPlugin, "returning": returningPlugin}
@@ -53,10 +53,10 @@ func (w *Workers) AssignPlugins(worker *loop.Worker, answer *wire.RegisterWorker
 	}
 }
 
-// plugins are the plugins of workers, or those of nannies.
+// plugins holds either the worker plugins or the nanny plugins.
 type plugins struct {
 	python, golang  pluginList
-	addOp, removeOp string // the operations of peers that install and remove a plugin
+	addOp, removeOp string // peer operations that install and remove a plugin
 	nannies         bool
 }
 
@@ -70,7 +70,7 @@ func (w *Workers) pluginHandlers() request.Handlers {
 	}
 }
 
-// forPeers returns the plugins for gdask peers or for Python peers.
+// forPeers returns the plugin list for either gdask peers or Python peers.
 func (p *plugins) forPeers(gdask bool) *pluginList {
 	if gdask {
 		return &p.golang
@@ -78,8 +78,8 @@ func (p *plugins) forPeers(gdask bool) *pluginList {
 	return &p.python
 }
 
-// register stores a plugin and installs it on all connected peers. It returns the
-// answer of each peer, including errors of the plugin's setup.
+// register stores a plugin and installs it on all connected peers. It returns each peer's
+// response, including any setup errors.
 func (p *plugins) register(c *request.Call) (any, error) {
 	name, field, gdask := c.Text("name"), "plugin", c.Has(hook.PluginField)
 	if gdask {
@@ -118,14 +118,15 @@ func (p *plugins) unregister(c *request.Call) (any, error) {
 		}
 	}
 	fields := []any{"name", name}
-	if gdask { // the peer may have one of Python with that name, too
+	if gdask { // the peer may also have a Python plugin with this name
 		fields = append(fields, hook.GoField, true)
 	}
 	return p.sendToPeers(c, gdask, p.removeOp, fields...)
 }
 
-// sendToPeers sends a request to all workers that take plugins of Go, or all that take those of Python, or to the nannies that take such plugins,
-// and returns the answers. A peer that leaves in the meantime has none.
+// sendToPeers sends a request to all workers or nannies that accept the given type of
+// plugin, Go or Python, and returns their responses. Peers that leave in the meantime are
+// omitted.
 func (p *plugins) sendToPeers(c *request.Call, gdask bool, op string, fields ...any) (any, error) {
 	var targets []request.Target
 	err := c.Read(func(l *loop.Loop) {
@@ -146,14 +147,14 @@ func (p *plugins) sendToPeers(c *request.Call, gdask bool, op string, fields ...
 	if err != nil {
 		return nil, err
 	}
-	answers, errs := c.CallAll(c.Ctx, targets, op, fields...) // a plugin may take as long as it needs
+	answers, errs := c.CallAll(c.Ctx, targets, op, fields...) // no timeout: plugin setup can be slow
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		switch {
 		case errs[i] == nil:
 			out = append(out, message.Entry{t.Name, &answers[i]})
 		case t.Ctx.Err() != nil || t.Starting || p.nannies && hasLeft(c, t, errs[i]):
-		case gdask: // report the error and keep the other answers
+		case gdask: // report the error and keep the other responses
 			out = append(out, message.Entry{t.Name, message.OrderedMap{{"status", "error"}, {"exception_text", errs[i].Error()}}})
 		default:
 			return nil, errs[i]
@@ -162,7 +163,7 @@ func (p *plugins) sendToPeers(c *request.Call, gdask bool, op string, fields ...
 	return message.NewResponse(out), nil
 }
 
-// hasLeft reports whether a nanny did not answer because it has ended with its worker.
+// hasLeft reports whether a nanny failed to respond because it exited along with its worker.
 func hasLeft(c *request.Call, t request.Target, err error) bool {
 	if _, answered := errors.AsType[*wire.RemoteError](err); answered || c.Ctx.Err() != nil {
 		return false
@@ -173,9 +174,8 @@ func hasLeft(c *request.Call, t request.Target, err error) bool {
 	return err == nil && !here
 }
 
-// registerNanny answers a nanny with the plugins to install. The nanny is remembered
-// until its worker joins, so that it also gets the plugins that are registered in
-// between.
+// registerNanny responds to a nanny with the plugins to install. The nanny is remembered
+// until its worker joins, so that it also receives plugins registered in the meantime.
 func (p *plugins) registerNanny(c *request.Call) (any, error) {
 	gdask, both := !c.FromDask(), c.Bool(hook.PythonField, false)
 	known, ofPython := p.forPeers(gdask).message(nil), p.python.message(nil)
@@ -192,12 +192,12 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 	return message.NewResponse(answer), err
 }
 
-// forwardLoggingPrefix starts the names of the worker plugins that Dask's
-// Client.forward_logging registers.
+// forwardLoggingPrefix is the name prefix of the worker plugins registered by Dask's
+// Client.forward_logging.
 const forwardLoggingPrefix = "forward-logging-"
 
-// forwardLogs turns log forwarding on or off on gdask workers too. They cannot run the
-// Python plugin, but its name says all that they need.
+// forwardLogs enables or disables log forwarding on gdask workers as well. They cannot
+// run the Python plugin, but its name carries all the information they need.
 func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 	if !strings.HasPrefix(name, forwardLoggingPrefix) {
 		return nil
@@ -214,18 +214,18 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 	return err
 }
 
-// pluginList holds plugins that clients registered for workers or nannies: pickles for
-// Python peers, encoded constructor calls for Go peers. Peers that join later get them
-// too, as in Dask.
+// pluginList holds the plugins that clients registered for workers or nannies: pickles
+// for Python peers, and encoded constructor calls for Go peers. As in Dask, peers that
+// join later also receive them.
 type pluginList struct {
 	mu       sync.Mutex
-	byName   map[string][]byte // the msgpack-encoded pickle or call
-	programs map[string]string // the programs of the calls, see hook.ProgramField
-	order    []string          // names by time of registration
+	byName   map[string][]byte // msgpack-encoded pickle or call
+	programs map[string]string // program of each call; see hook.ProgramField
+	order    []string          // names in registration order
 }
 
-// add adds or replaces a plugin. It reports false for an idempotent plugin that exists
-// already; then the peers need no message.
+// add adds or replaces a plugin. It returns false if the plugin is idempotent and already
+// exists, in which case peers need not be notified.
 func (p *pluginList) add(name string, plugin []byte, program string, idempotent bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -273,7 +273,7 @@ func (p *pluginList) message(first map[string][]byte) wire.Opaque {
 	return wire.Opaque{Raw: b}
 }
 
-// programsByName returns the programs of the plugins that are in one.
+// programsByName maps each plugin that is defined in a client program to that program.
 func (p *pluginList) programsByName() map[string]string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

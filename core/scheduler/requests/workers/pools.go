@@ -17,8 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// PoolLoads tells the scheduler which workers may still start, and returns the work that counts for
-// each pool.
+// PoolLoads registers the pools from which workers can be started and returns the load on each.
 func PoolLoads(c *request.Call, pools []state.WorkerPool) (loads []state.PoolLoad, err error) {
 	mayClose, err := mayClose(c)
 	if err != nil {
@@ -39,10 +38,10 @@ var poolHandlers = request.Handlers{
 	"cluster_logs": clusterLogs,
 }
 
-// The structs of packages scaling and status travel as JSON, in which peers of other versions
-// ignore fields that they do not know.
+// Structs from packages scaling and status are sent as JSON, so that peers running other
+// versions can ignore unknown fields.
 
-// ListPools returns the state of the cluster's pools; nil when nobody here starts workers.
+// ListPools returns the state of the cluster's pools, or nil for a standalone scheduler.
 func ListPools(s *request.Scheduler) []scaling.Pool {
 	if p := s.Pools(); p != nil {
 		return p.Pools()
@@ -72,7 +71,7 @@ func scalePool(c *request.Call) (any, error) {
 	return nil, nil
 }
 
-// DescribeScale says for the history that somebody has set the size of a pool.
+// DescribeScale returns the history message for resizing a pool.
 func DescribeScale(pool string, t scaling.Target) string {
 	var sizes []string
 	if t.Cores > 0 {
@@ -87,7 +86,7 @@ func DescribeScale(pool string, t scaling.Target) string {
 	return fmt.Sprintf("scaled %s to %s", poolText(pool), strings.Join(sizes, " and "))
 }
 
-// DescribeAdapt says for the history that somebody has begun or ended automatic scaling.
+// DescribeAdapt returns the history message for enabling or disabling adaptive scaling.
 func DescribeAdapt(pool string, o *scaling.Adaptive) string {
 	switch {
 	case o == nil:
@@ -128,8 +127,7 @@ func jobLogs(c *request.Call) (any, error) {
 	return message.NewResponse(lines), err
 }
 
-// clusterLogs returns what the cluster has logged, oldest first. There is nothing when the
-// scheduler was started alone.
+// clusterLogs returns the cluster's log, oldest first. It is empty for a standalone scheduler.
 func clusterLogs(c *request.Call) (any, error) {
 	lines := []string{}
 	if p := c.Pools(); p != nil {
@@ -138,7 +136,7 @@ func clusterLogs(c *request.Call) (any, error) {
 	return message.NewResponse(lines[max(0, len(lines)-lineLimit(c)):]), nil
 }
 
-// lineLimit reads how many lines are wanted. 0 is all.
+// lineLimit returns the requested number of lines. A request for 0 means no limit.
 func lineLimit(c *request.Call) int {
 	if n := int(c.Float("n", 0)); n > 0 {
 		return n
@@ -146,7 +144,7 @@ func lineLimit(c *request.Call) int {
 	return math.MaxInt32
 }
 
-// clusterPools returns the pools, or an error that says who starts workers instead.
+// clusterPools returns the pools, or an error that explains how to manage workers manually.
 func clusterPools(c *request.Call) (options.Pools, error) {
 	if p := c.Pools(); p != nil {
 		return p, nil
@@ -155,8 +153,8 @@ func clusterPools(c *request.Call) (options.Pools, error) {
 		"start more with `gdask worker %s`, and end some with `gdask retire`", c.Address())
 }
 
-// findPool returns the pools and the name of the one that the request is about, and reads the
-// request's options. A cluster with a single pool needs no name.
+// findPool returns the pools and the name of the requested pool, and decodes the
+// request's options into o. The name is optional if the cluster has only one pool.
 func findPool(c *request.Call, o any) (pools options.Pools, name string, err error) {
 	if pools, err = clusterPools(c); err != nil {
 		return nil, "", err

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// programCluster is the cluster as package programs needs it.
+// programCluster implements programs.Cluster.
 type programCluster struct{ s *request.Scheduler }
 
 // AskClients implements programs.Cluster.
@@ -67,7 +67,7 @@ func (w *Workers) programHandlers() request.Handlers {
 	}
 }
 
-// typed returns a handler that reads the whole request into its Go struct.
+// typed returns a handler that decodes the whole request into a Go struct.
 func typed[M any, P interface {
 	*M
 	wire.Body
@@ -91,7 +91,8 @@ func (w *Workers) listPrograms(c *request.Call) (any, error) {
 	return &delivery.InfoList{Programs: list}, err
 }
 
-// ListPrograms returns the accepted programs with the clients and workers that are connected.
+// ListPrograms returns the accepted programs, listing only clients and workers that are
+// still connected.
 func (w *Workers) ListPrograms(c *request.Call) ([]delivery.Info, error) {
 	list := w.Programs.List()
 	err := c.Read(func(l *loop.Loop) {
@@ -103,7 +104,7 @@ func (w *Workers) ListPrograms(c *request.Call) ([]delivery.Info, error) {
 	return list, err
 }
 
-// removeProgram removes the program that the field "program" names, and returns what it was.
+// removeProgram removes and returns the program named in the program field.
 func (w *Workers) removeProgram(c *request.Call) (any, error) {
 	removed, err := w.Programs.Remove(c.Text("program"))
 	return &removed, err

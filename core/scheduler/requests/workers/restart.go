@@ -18,11 +18,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// restartTimeout bounds the end of the old workers plus the start of the new ones, when
-// the caller gives no timeout.
+// restartTimeout is the default time allowed for stopping the old workers and starting
+// the new ones.
 const restartTimeout = 30 * time.Second
 
-// Results of a restart in Dask's words.
+// Restart outcomes, as named by Dask.
 const (
 	restartOK       = "OK"
 	restartRemoved  = "removed"
@@ -32,12 +32,12 @@ const (
 // workerRestart restarts some or all workers.
 type workerRestart struct {
 	*request.Scheduler
-	timeout time.Duration // for the end of the old workers and the start of the new ones
-	strict  bool          // a worker that does not end or start in time is an error
+	timeout time.Duration // covers stopping the old workers and starting the new ones
+	strict  bool          // fail if a worker does not stop or start in time
 
-	workers      []*loop.Worker // those with a nanny, which starts them again
+	workers      []*loop.Worker // workers with a nanny to restart them
 	expected     int            // number of workers before the restart
-	withoutNanny []string       // these are closed and do not come back
+	withoutNanny []string       // closed and not restarted
 	outcomes     map[string]string
 }
 
@@ -46,7 +46,7 @@ var restartHandlers = request.Handlers{
 	"restart_workers": restartWorkers,
 }
 
-// restart forgets all tasks, tells the clients, and restarts all workers.
+// restart forgets all tasks, notifies the clients, and restarts all workers.
 func restart(c *request.Call) (any, error) {
 	c.RecordChange(status.Restarted, "restarted the cluster: all tasks were forgotten")
 	err := c.Change(func(l *loop.Loop) {
@@ -61,7 +61,7 @@ func restart(c *request.Call) (any, error) {
 	return nil, err
 }
 
-// restartWorkers restarts the named workers, or all, and returns the result for each.
+// restartWorkers restarts the named workers, or all of them, and returns the outcome for each.
 func restartWorkers(c *request.Call) (any, error) {
 	names, err := c.WorkerNames()
 	if err != nil {
@@ -79,8 +79,8 @@ func restartWorkers(c *request.Call) (any, error) {
 	return message.NewResponse(answer), nil
 }
 
-// restartAndWait ends the workers and waits for new ones, both within the field
-// timeout. It returns the outcome for each worker.
+// restartAndWait stops the workers and waits for their replacements, all within the
+// request's timeout. It returns the outcome for each worker.
 func restartAndWait(c *request.Call, names []string, strict bool) (map[string]string, error) {
 	r := &workerRestart{Scheduler: c.Scheduler, timeout: c.Duration("timeout", restartTimeout), strict: strict, outcomes: map[string]string{}}
 	ctx, cancel := context.WithTimeout(c.Ctx, r.timeout)
@@ -97,8 +97,8 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 	return r.outcomes, r.awaitWorkers(ctx)
 }
 
-// selectWorkers chooses the workers on the loop. Those without a nanny are told to
-// close, since nobody could start them again.
+// selectWorkers selects the workers to restart. Workers without a nanny cannot be
+// restarted, so they are closed. It must be called on the loop.
 func (r *workerRestart) selectWorkers(names []string) {
 	l := r.Loop
 	r.expected = len(l.Workers)
@@ -120,14 +120,14 @@ func (r *workerRestart) selectWorkers(names []string) {
 	l.RecordFields("all", message.OrderedMap{{"action", "restart-workers"}, {"workers", strings.Join(restarted, " ")}})
 }
 
-// killWorkers has the nannies kill the workers, and removes the workers. With strict it
-// fails when a nanny does not confirm that in time.
+// killWorkers asks the nannies to kill their workers, then removes the workers. In strict
+// mode it fails if a nanny does not confirm in time.
 func (r *workerRestart) killWorkers(ctx context.Context) error {
 	targets := make([]request.Target, len(r.workers))
 	for i, w := range r.workers {
 		targets[i] = r.ToNanny(w)
 	}
-	killing, cancel := r.LimitTime(ctx) // a nanny answers fast unless it is frozen
+	killing, cancel := r.LimitTime(ctx) // a nanny responds quickly unless it hangs
 	defer cancel()
 	_, errs := r.CallAll(killing, targets, "kill", "reason", "scheduler-restart")
 	var failed []error
@@ -145,7 +145,7 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 			late = append(late, fmt.Sprintf("%s (nanny %s)", w.Address, w.Nanny))
 		}
 	}
-	err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // also when the time is over
+	err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // must run even after the timeout
 		for _, w := range r.workers {
 			r.Loop.RemoveWorker(w, "restarted")
 		}
@@ -159,11 +159,11 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 
 // awaitWorkers waits until there are as many workers as before.
 func (r *workerRestart) awaitWorkers(ctx context.Context) error {
-	var nannies []string // of the connected workers
+	var nannies []string // nannies of the connected workers
 	var have int
 	for {
 		var changed <-chan struct{}
-		err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // what is missing when the time is over counts
+		err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // must run even after the timeout
 			l := r.Loop
 			changed, have, nannies = l.WorkersChanged.Next(), len(l.Workers), nannies[:0]
 			for _, w := range l.Workers {
@@ -181,8 +181,8 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 	}
 }
 
-// reportMissing returns or logs which workers did not come back in time. have is the
-// number of workers, and nannies has the nannies of these.
+// reportMissing returns or logs the workers that did not come back in time. Its arguments
+// are the number of connected workers and their nannies.
 func (r *workerRestart) reportMissing(have int, nannies []string) error {
 	var missing []string
 	for _, w := range r.workers {
@@ -207,7 +207,7 @@ func (r *workerRestart) reportMissing(have int, nannies []string) error {
 	return nil
 }
 
-// ReplaceWorker has the nanny replace a worker that was removed because it was silent.
+// ReplaceWorker asks the nanny to replace a worker that was removed for being unresponsive.
 func (w *Workers) ReplaceWorker(silent *loop.Worker) {
 	s := w.scheduler
 	if silent.Nanny == "" {

@@ -17,18 +17,17 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// retireTimeout is how long a worker may take to finish its tasks and hand over its
-// data, when the caller gives no timeout. After that it is closed if no data would be
-// lost, and otherwise stays.
+// retireTimeout is the default time a worker has to finish its tasks and hand off its
+// data. After that it is closed if no data would be lost, and kept otherwise.
 const retireTimeout = 60 * time.Second
 
 func (w *Workers) retireHandlers() request.Handlers {
 	return request.Handlers{"retire_workers": w.RetireWorkers}
 }
 
-// RetireWorkers closes workers without losing data that only they hold. The answer
-// describes the retired workers. gdask clients also ask for a report of the workers
-// that stay, and why.
+// RetireWorkers closes workers without losing data that has no other replica. The
+// response describes the retired workers. A gdask client can also request a report of the
+// workers that were kept, and why.
 func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
 	names, err := retireNames(c)
 	if err != nil {
@@ -38,7 +37,7 @@ func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
 		names: names, timeout: c.Duration("timeout", retireTimeout), stimulus: c.Text("stimulus_id"),
 		close: c.Bool("close_workers", false), remove: c.Bool("remove", true),
 	}
-	if !r.close && !r.remove { // sent by a worker that is about to close by itself
+	if !r.close && !r.remove { // sent by a worker that is shutting itself down
 		r.workerLeaves = true
 	} else if p := c.Pools(); p != nil {
 		r.beforeEnd = p.WorkersRetired
@@ -55,11 +54,11 @@ func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
 	return message.NewResponse(r.retired), nil
 }
 
-// choiceFields are the fields by which the scheduler chooses workers to close.
+// choiceFields are the fields that control how the scheduler selects workers to close.
 var choiceFields = []string{"memory_ratio", "n", "key", "minimum", "target", "attribute"}
 
-// retireNames reads the names of the workers. When the caller gives none, the scheduler
-// chooses.
+// retireNames returns the workers named in the request. If there are none, the scheduler
+// selects them.
 func retireNames(c *request.Call) ([]string, error) {
 	if c.Has("workers") && c.Has("names") {
 		return nil, message.PythonError("TypeError", "retire_workers: workers and names are mutually exclusive; give one of them")
@@ -82,22 +81,22 @@ func retireNames(c *request.Call) ([]string, error) {
 	return chooseWorkersToClose(c)
 }
 
-// retirement is one request to retire workers, and its result.
+// retirement holds a request to retire workers, and its result.
 type retirement struct {
 	names         []string
 	timeout       time.Duration
 	stimulus      string
 	close, remove bool
-	workerLeaves  bool                 // the worker asked for it and closes by itself
-	byPool        bool                 // a pool asks, which tells people why workers stay, and has time as long as results are copied
-	beforeEnd     func(names []string) // gets the names of the workers that are about to end; nil when nobody needs them
+	workerLeaves  bool                 // requested by the worker, which closes itself
+	byPool        bool                 // requested by a pool, which reports kept workers itself and waits while results are being copied
+	beforeEnd     func(names []string) // if non-nil, called with the workers that are about to exit
 
 	workers       []*loop.Worker
-	retired, kept message.OrderedMap // by address: the identity of the worker, or the reason why it stays
+	retired, kept message.OrderedMap // by address: the worker's identity, or the reason it was kept
 }
 
-// retire runs all retirements of r at the same time and waits for them. After an error all workers
-// stay.
+// retire retires all workers in r concurrently and waits for them. On error, all workers
+// are kept.
 func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 	r.retired, r.kept = message.OrderedMap{}, message.OrderedMap{}
 	if r.workerLeaves && w.SkipRetirement.Load() {
@@ -130,8 +129,8 @@ func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 	return err
 }
 
-// resumeRetired lets workers work again that had retired before the others of their request, which
-// has failed.
+// resumeRetired puts workers back into service that had already retired when the rest of
+// the request failed.
 func (r *retirement) resumeRetired(l *loop.Loop) {
 	workers := r.workers
 	l.Post(func() {
@@ -141,8 +140,8 @@ func (r *retirement) resumeRetired(l *loop.Loop) {
 	})
 }
 
-// awaitEnd waits until Dask's workers have ended. They talk to their nanny then, and hang when a
-// cluster manager, which got the answer, has ended that.
+// awaitEnd waits for Dask workers to exit. They contact their nanny while exiting, and
+// would hang if a cluster manager had already stopped it on receiving the response.
 func (r *retirement) awaitEnd(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
@@ -156,8 +155,9 @@ func (r *retirement) awaitEnd(ctx context.Context) {
 	}
 }
 
-// awaitRetiring waits until Dask's workers know that they retire. A cluster manager ends them as
-// soon as it has the answer, and to a worker that is ending already the news would be an error.
+// awaitRetiring waits until Dask workers know that they are retiring. A cluster manager
+// stops them as soon as it has the response, and a worker that is already exiting treats
+// the notification as an error.
 func (r *retirement) awaitRetiring(c *request.Call) {
 	ctx, cancel := context.WithTimeout(c.Ctx, retiringTimeout)
 	defer cancel()
@@ -179,11 +179,11 @@ func (r *retirement) awaitRetiring(c *request.Call) {
 }
 
 const (
-	retiringTimeout = 2 * time.Second // of awaitRetiring
-	endTimeout      = 5 * time.Second // of awaitEnd
+	retiringTimeout = 2 * time.Second // timeout for awaitRetiring
+	endTimeout      = 5 * time.Second // timeout for awaitEnd
 )
 
-// finish removes the workers that could retire and records events.
+// finish removes the workers that retired successfully and records events.
 func (r *retirement) finish(l *loop.Loop, ends []state.OperationResult) {
 	if r.beforeEnd != nil {
 		var names []string
@@ -212,13 +212,13 @@ func (r *retirement) finishWorker(l *loop.Loop, w *loop.Worker, d state.Operatio
 		return
 	}
 	if back := l.Workers[w.Address]; w.Removed && back != nil && d.Status == state.OperationOK {
-		w = back // the worker has reconnected in the meantime and is retired all the same
+		w = back // the worker reconnected in the meantime; retire it anyway
 	}
 	r.retired = append(r.retired, message.Entry{w.Address, w.Identity()})
 	l.CloseWorker(w, r.close, r.remove)
 }
 
-// recordEvents records events about the result.
+// recordEvents records the outcome as events.
 func (r *retirement) recordEvents(l *loop.Loop) {
 	gone, kept := addressesIn(r.retired), addressesIn(r.kept)
 	stimulus := message.Entry{"stimulus_id", r.stimulus}
@@ -239,11 +239,12 @@ func addressesIn(o message.OrderedMap) []string {
 	return out
 }
 
-// Retire closes workers, given by address or name, after they have finished their tasks and handed
-// over data that only they hold. A worker stays when that is impossible, or when no data has moved
-// within the timeout; kept has the reasons by the names of the workers.
+// Retire closes the given workers, identified by address or name, once they have finished
+// their tasks and handed off any data with no other replica. A worker is kept if that is
+// impossible or if no data moves within the timeout; kept maps the names of those workers
+// to the reason.
 func (w *Workers) Retire(c *request.Call, workers []string, timeout time.Duration) (kept map[string]string, err error) {
-	names := append([]string{}, workers...) // not nil, which would mean all workers
+	names := append([]string{}, workers...) // nil would mean all workers
 	r := retirement{names: names, timeout: timeout, stimulus: "retire-workers", byPool: true}
 	if err := w.retire(c, &r); err != nil {
 		return nil, err
@@ -259,10 +260,11 @@ func (w *Workers) Retire(c *request.Call, workers []string, timeout time.Duratio
 	return kept, nil
 }
 
-// maxNamedWorkers is how many workers an event of the history names.
+// maxNamedWorkers is the maximum number of workers listed in a history event.
 const maxNamedWorkers = 10
 
-// recordWorkers tells the history what the caller does with some workers; nil names stand for all.
+// recordWorkers records the caller's action on the named workers in the history. Nil
+// names means all workers.
 func recordWorkers(c *request.Call, t status.EventType, verb string, names []string) {
 	found, err := request.Ask(c, func(l *loop.Loop) []*loop.Worker { return l.FindWorkers(names) })
 	if err != nil || len(found) == 0 {

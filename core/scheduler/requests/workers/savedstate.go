@@ -4,15 +4,16 @@ import (
 	"github.com/gdask/gdask/core/scheduler/programs"
 )
 
-// Saved is what a scheduler has for workers that join later, for the next one. Later releases read it, so fields may be
-// added and must keep their meaning.
+// Saved holds the plugins and programs for workers that join later, saved for the next
+// scheduler. Later releases read it, so fields may be added but must never change
+// meaning.
 type Saved struct {
-	// Plugins and NannyPlugins are those of gdask's workers and nannies, the others are Dask's.
+	// Plugins and NannyPlugins are for gdask workers and nannies; the others are for Dask's.
 	Plugins, DaskPlugins, NannyPlugins, DaskNannyPlugins []SavedPlugin
 	Programs                                             []programs.Saved
 }
 
-// SavedPlugin is a plugin, in the order of registration.
+// SavedPlugin is a registered plugin. Plugins are saved in registration order.
 type SavedPlugin struct {
 	Name, Program string
 	Plugin        []byte
@@ -26,7 +27,7 @@ func (w *Workers) Save() Saved {
 	}
 }
 
-// Restore takes the plugins and programs of the scheduler before.
+// Restore loads the previous scheduler's plugins and programs.
 func (w *Workers) Restore(s Saved) {
 	w.plugins.golang.restore(s.Plugins)
 	w.plugins.python.restore(s.DaskPlugins)

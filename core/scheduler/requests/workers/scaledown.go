@@ -40,12 +40,12 @@ func workersToClose(c *request.Call) (any, error) {
 	return message.NewResponse(out), err
 }
 
-// workerAttributes are the attributes that callers can ask for or group by.
+// workerAttributes lists the attributes that callers can request or group by.
 var workerAttributes = [...]string{"address", "name", "host", "nanny"}
 
 func isAttribute(name string) bool { return slices.Contains(workerAttributes[:], name) }
 
-// workerAttribute returns an attribute of the worker. A name that was a number stays one, as
+// workerAttribute returns an attribute of the worker. Numeric names stay numeric, as
 // cluster managers expect.
 func workerAttribute(w *loop.Worker, name string) any {
 	switch name {
@@ -62,8 +62,8 @@ func workerAttribute(w *loop.Worker, name string) any {
 	return w.Address
 }
 
-// chooseWorkersToClose returns the addresses of the workers that are cheapest to close:
-// n of them, or as many as leave target workers, or else the idle ones.
+// chooseWorkersToClose returns the addresses of the workers that are cheapest to close.
+// It picks n workers, or enough to leave target workers, or by default the idle ones.
 func chooseWorkersToClose(c *request.Call) (addresses []string, err error) {
 	want := state.ScaleDown{N: -1, Minimum: int(c.Float("minimum", 0)), MemoryRatio: c.Float("memory_ratio", 0)}
 	if want.Valid, err = mayClose(c); err != nil {
@@ -78,7 +78,7 @@ func chooseWorkersToClose(c *request.Call) (addresses []string, err error) {
 		} else if c.Has("target") {
 			want.N = max(0, len(l.Workers)-int(c.Float("target", 0)))
 		}
-		addresses = append([]string{}, l.Machine.WorkersToClose(want)...) // not nil, which would mean all workers
+		addresses = append([]string{}, l.Machine.WorkersToClose(want)...) // nil would mean all workers
 	})
 	if err != nil {
 		return nil, fmt.Errorf("operation %s: %w", c.Operation, err)
@@ -86,8 +86,8 @@ func chooseWorkersToClose(c *request.Call) (addresses []string, err error) {
 	return addresses, nil
 }
 
-// CheapestToClose returns up to n of the workers with these names, those that are cheapest to close
-// first. Among equals, they keep their order.
+// CheapestToClose returns up to n of the named workers, sorted by the cost of closing
+// them. The sort is stable.
 func CheapestToClose(c *request.Call, names []string, n int) (cheapest []string, err error) {
 	err = c.Read(func(l *loop.Loop) {
 		workers := l.FindWorkers(names)
@@ -102,8 +102,8 @@ func CheapestToClose(c *request.Call, names []string, n int) (cheapest []string,
 	return cheapest, err
 }
 
-// mayClose returns the workers that the scheduler plugins allow to close, or nil
-// when there are no plugins.
+// mayClose returns the workers that the scheduler plugins allow to be closed, or nil if
+// there are no plugins.
 func mayClose(c *request.Call) ([]string, error) {
 	if !c.Loop.SchedulerPlugins.Registered.Load() {
 		return nil, nil
@@ -115,8 +115,8 @@ func mayClose(c *request.Call) ([]string, error) {
 	return append([]string{}, c.Loop.ApproveScaleDown(c.Ctx, all)...), nil
 }
 
-// groupBy reads the field key, by which workers are grouped: the name of an attribute, or a
-// pickled function of Python.
+// groupBy returns the grouping function for the key field, which is either an attribute
+// name or a pickled Python function.
 func groupBy(c *request.Call) (func(state.WorkerInfo) string, error) {
 	if !c.Has("key") {
 		return nil, nil
@@ -136,9 +136,9 @@ func groupBy(c *request.Call) (func(state.WorkerInfo) string, error) {
 	}, nil
 }
 
-// groupByPython has the function called for each worker in the Python process.
+// groupByPython evaluates the key function for each worker in the Python process.
 func groupByPython(c *request.Call) (func(state.WorkerInfo) string, error) {
-	if text, isText := c.Opaque("key").AsString(); isText && !strings.HasPrefix(text, "\x80") { // which begins each pickle
+	if text, isText := c.Opaque("key").AsString(); isText && !strings.HasPrefix(text, "\x80") { // every pickle starts with this byte
 		return nil, message.PythonError("ValueError", "%s: key is %q; give \"host\", \"name\", \"address\", \"nanny\" or a function of a worker", c.Operation, text)
 	}
 	p, err := c.Python(`group by "host", "name", "address" or "nanny"`)
@@ -157,12 +157,12 @@ func groupByPython(c *request.Call) (func(state.WorkerInfo) string, error) {
 		if group, ok := groups[w.Address]; ok {
 			return string(group.Raw)
 		}
-		return w.Address // it has joined meanwhile
+		return w.Address // joined in the meantime
 	}, nil
 }
 
-// attributeFromPickle returns the attribute that a text or a pickled attrgetter names,
-// or "".
+// attributeFromPickle returns the attribute named by a string or a pickled attrgetter, or
+// "" if there is none.
 func attributeFromPickle(o wire.Opaque) string {
 	text := message.Text(o)
 	if isAttribute(text) {
@@ -174,7 +174,7 @@ func attributeFromPickle(o wire.Opaque) string {
 	return ""
 }
 
-// adaptiveTarget returns how many workers the current work needs.
+// adaptiveTarget returns the number of workers needed for the current workload.
 func adaptiveTarget(c *request.Call) (any, error) {
 	duration := c.Duration("target_duration", state.DefaultTargetDuration)
 	return request.Ask(c, func(l *loop.Loop) any { return l.Machine.AdaptiveTarget(duration) })

@@ -1,5 +1,5 @@
-// Package workers answers what workers report, and requests that start, end, change or reach
-// workers.
+// Package workers handles reports from workers, and requests that start, stop, configure
+// or contact workers.
 package workers
 
 import (
@@ -18,15 +18,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Workers has what workers get when they join, and may need to know when they leave.
+// Workers holds the state needed to set up joining workers and to retire departing ones.
 type Workers struct {
 	scheduler             *request.Scheduler
 	plugins, nannyPlugins *plugins
 	Programs              *programs.Programs
-	SkipRetirement        atomic.Bool // workers may close without moving their data, since all close
+	SkipRetirement        atomic.Bool // all workers are closing, so data need not be moved
 }
 
-// New returns a Workers for a scheduler.
+// New returns a Workers for the given scheduler.
 func New(s *request.Scheduler) *Workers {
 	return &Workers{
 		scheduler:    s,
@@ -36,7 +36,7 @@ func New(s *request.Scheduler) *Workers {
 	}
 }
 
-// Handlers returns the handlers of this package.
+// Handlers returns the package's request handlers.
 func (w *Workers) Handlers() []request.Handlers {
 	return []request.Handlers{
 		workerHandlers, broadcastHandlers, restartHandlers, scaleDownHandlers, poolHandlers,
@@ -53,8 +53,8 @@ var workerHandlers = request.Handlers{
 	"ncores_running":   request.PerWorker(runningCores),
 }
 
-// heartbeat records the metrics of a worker. The answer "missing" tells an unknown
-// worker to register again.
+// heartbeat records a worker's metrics. The status "missing" tells an unknown worker to
+// register again.
 func heartbeat(c *request.Call) (any, error) {
 	m, ok := c.Msg.(*wire.HeartbeatWorker)
 	if !ok {
@@ -81,8 +81,7 @@ func heartbeat(c *request.Call) (any, error) {
 	return reply, err
 }
 
-// readDurations reads the durations of running tasks, {key: seconds}. Entries that cannot
-// be read are left out.
+// readDurations decodes the {key: seconds} map of running tasks, skipping invalid entries.
 func readDurations(o wire.Opaque) []state.KeyDuration {
 	if d, ok := o.Ref.([]state.KeyDuration); ok {
 		return d
@@ -106,7 +105,7 @@ func readDurations(o wire.Opaque) []state.KeyDuration {
 	return out
 }
 
-// unregister is sent for a worker that closes, by itself or by its nanny.
+// unregister handles the message that a closing worker, or its nanny, sends.
 func unregister(c *request.Call) (any, error) {
 	answer := "already-removed"
 	err := c.Change(func(l *loop.Loop) {
@@ -119,8 +118,8 @@ func unregister(c *request.Call) (any, error) {
 	return answer, err
 }
 
-// workerExited takes the report of a nanny about the end of its worker's process. Only gdask's
-// nannies send it, and workers whose Python process has ended.
+// workerExited handles a report that a worker process exited. It is sent only by gdask
+// nannies, and by workers whose Python process exited.
 func workerExited(c *request.Call) (any, error) {
 	lines, err := c.Texts("last_log")
 	if err != nil {
@@ -138,7 +137,7 @@ func workerExited(c *request.Call) (any, error) {
 	return "OK", nil
 }
 
-// setResources is sent by a worker whose resources have changed.
+// setResources handles a worker's report that its resources have changed.
 func setResources(c *request.Call) (any, error) {
 	fields, err := message.SplitMap(c.Opaque("resources"))
 	if err != nil {

@@ -50,8 +50,8 @@ func TestPluginsAreStoredByName(t *testing.T) {
 	}
 }
 
-// A retirement may wait for others. A worker that loses its connection in the meantime
-// and reconnects is still retired.
+// A retirement may have to wait for others. A worker that reconnects during the wait is
+// still retired.
 func TestAWorkerThatReconnectedIsRetired(t *testing.T) {
 	l := loop.New(t.Context(), new(sync.WaitGroup), options.DefaultOptions(), logs.New(nil, "test", 100, nil), func() {})
 	lost := &loop.Worker{Address: "tcp://127.0.0.1:1", Removed: true}
@@ -63,7 +63,7 @@ func TestAWorkerThatReconnectedIsRetired(t *testing.T) {
 	}
 }
 
-// FuzzDurations feeds what a worker may send to the reader of durations.
+// FuzzDurations feeds arbitrary worker input to readDurations.
 func FuzzDurations(f *testing.F) {
 	f.Add(msgp.AppendFloat64(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "x"), 2.5))
 	f.Fuzz(func(_ *testing.T, b []byte) { readDurations(wire.Opaque{Raw: b}) })
