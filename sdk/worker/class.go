@@ -14,18 +14,18 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/engine"
 )
 
-// Kind is the kind of plugin that a worker class is.
+// Kind is the plugin kind of worker classes.
 const Kind = "worker"
 
-// Names of the builtin worker classes.
+// Names of the built-in worker classes.
 const (
-	Threadpool = "threadpool" // Dask's Worker: runs in the process that starts it
-	Subprocess = "subprocess" // Dask's Nanny: the same in a supervised process
-	Python     = "python"     // the same with a Python process, which runs what Dask's clients submit
-	Dask       = "dask"       // workers of Dask itself, supervised in the same way; an installed plugin of this name goes first
+	Threadpool = "threadpool" // runs in the process that starts it, like Dask's Worker
+	Subprocess = "subprocess" // runs in a supervised process, like Dask's Nanny
+	Python     = "python"     // like Subprocess, plus a Python process for tasks from Dask clients
+	Dask       = "dask"       // supervised Dask workers; an installed plugin named "dask" takes precedence
 )
 
-// Aliases are Dask's names of the builtin worker classes.
+// Aliases returns a map from Dask's class names to the names of the built-in worker classes.
 func Aliases() map[string]string {
 	return map[string]string{
 		"Worker": Threadpool, "distributed.Worker": Threadpool, "dask.distributed.Worker": Threadpool,
@@ -33,21 +33,21 @@ func Aliases() map[string]string {
 	}
 }
 
-// Class is a worker class. [New] makes one of an executor. It is safe for concurrent use.
+// A Class is a worker class. Use [New] to create one. A Class is safe for concurrent use.
 //
-// gdask calls it in this order:
+// gdask calls its methods in this order:
 //
-//  1. Validate, as often as it likes: it changes nothing.
-//  2. Configure, before the first worker, and again when the configuration changes. It
-//     applies to the workers that are started afterwards.
-//  3. Start, for each worker. See [Executor] for what happens then.
-//  4. Drain or Stop of each [Running] worker that has not ended by itself.
+//  1. Validate, any number of times. It has no side effects.
+//  2. Configure, before the first worker starts and whenever the configuration changes.
+//     The configuration applies only to workers started afterward.
+//  3. Start, once per worker. See [Executor] for the calls that follow.
+//  4. Drain or Stop, on each [Running] worker that has not already exited.
 //
-// Without Configure, workers have the defaults of the configuration.
+// If Configure is never called, workers use the default configuration.
 type Class struct {
 	core    *pluginclass.Core[Executor]
 	opts    classOptions
-	process *engine.Process // shared by the workers of this process
+	process *engine.Process // shared by all workers in this process
 
 	mu sync.Mutex // guards opts.logger
 }
@@ -63,53 +63,55 @@ type classOptions struct {
 	logger       hclog.Logger
 }
 
-// ClassOption is an optional property of a worker class. The options of its workers are
-// [StartOptions].
+// A ClassOption configures a worker class. To configure individual workers, use [StartOptions].
 type ClassOption func(*classOptions)
 
-// Version sets the semantic version of the class; default "0.0.0".
+// Version sets the semantic version of the class. The default is "0.0.0".
 func Version(v string) ClassOption { return func(o *classOptions) { o.version = v } }
 
-// Capabilities adds names of optional abilities to the description of the class.
+// Capabilities adds the named optional features to the description of the class.
 func Capabilities(names ...string) ClassOption {
 	return func(o *classOptions) { o.capabilities = append(o.capabilities, names...) }
 }
 
-// Runtimes sets the runtimes of the tasks that the executor understands; default "go"
-// alone, which are registered Go functions.
+// Runtimes sets the task runtimes that the executor supports. The default is "go", the
+// runtime of registered Go functions.
 func Runtimes(names ...string) ClassOption {
 	return func(o *classOptions) { o.runtimes = append(o.runtimes, names...) }
 }
 
-// PythonTasks has the workers also run the tasks of Dask's Python clients, in a process that each
-// worker starts. script returns what to execute for it with the environment env, and writes the
-// files that it needs below dir.
+// PythonTasks enables tasks from Dask's Python clients, which each worker runs in a
+// Python subprocess. The script function writes any files the subprocess needs under dir
+// and returns the command to run in the environment env.
 func PythonTasks(script func(ctx context.Context, dir string, env []string) (path string, args []string, err error)) ClassOption {
 	return func(o *classOptions) { o.python, o.runtimes = script, append(o.runtimes, "go", "python") }
 }
 
-// Functions sets the Go functions that the workers can run; default none.
+// Functions sets the Go functions that workers can run. By default there are none.
 func Functions(reg *task.Registry) ClassOption { return func(o *classOptions) { o.registry = reg } }
 
-// OneCallPerThread has [Executor.Execute] called at most as many times at once as a worker has
-// threads, also for short tasks of other programs. It is for classes whose Execute needs something
-// that each thread has once, such as a GPU. Such tasks then take several times as long,
-// about 0.1 ms each.
+// OneCallPerThread limits concurrent calls to [Executor.Execute] to the worker's thread
+// count, even for short tasks that run in a program host. Use it when Execute needs a
+// per-thread resource, such as a GPU. It makes short tasks several times slower, at about
+// 0.1 ms each.
 func OneCallPerThread() ClassOption { return func(o *classOptions) { o.oneCall = true } }
 
-// Transports sets the protocols that the workers can use; default those of package transports.
+// Transports sets the comm protocols that workers can use. The default is the set
+// provided by package transports.
 func Transports(set *comm.Set) ClassOption { return func(o *classOptions) { o.transports = set } }
 
-// Logger sets where the log lines of the workers go; default nowhere.
+// Logger sets the logger that workers use. By default, logs are discarded.
 func Logger(l hclog.Logger) ClassOption { return func(o *classOptions) { o.logger = l } }
 
-// New makes a worker class. C is the struct of its configuration: json tags name the
-// fields, tags default:"..." have their defaults, and doc:"..." explains them.
+// New returns a worker class with the given name. C is its configuration struct: json
+// tags name the fields, default:"..." tags set their defaults, and doc:"..." tags
+// describe them.
 //
-// For each worker, build gets a configuration of its own and returns the executor. If
-// build or the executor is nil, tasks run as with [Task.Run]. build is also called to check a
-// configuration, so it must not open or start anything: [Setup] and [Teardown] are for that. By
-// sdk.FieldErrorf it says which field is wrong.
+// The build function is called for each worker with a fresh copy of the configuration,
+// and returns that worker's executor. If build is nil or returns a nil executor, tasks
+// are run with [Task.Run]. Because build is also called to validate configurations, it
+// must not open or start anything; implement [Setup] and [Teardown] for that. It can
+// report an invalid field with sdk.FieldErrorf.
 func New[C any](name string, build func(cfg *C) (Executor, error), options ...ClassOption) *Class {
 	if build == nil {
 		build = func(*C) (Executor, error) { return nil, nil }
@@ -125,10 +127,10 @@ func New[C any](name string, build func(cfg *C) (Executor, error), options ...Cl
 // Kind returns "worker".
 func (c *Class) Kind() string { return Kind }
 
-// Name returns the name by which users choose the class.
+// Name returns the name that users specify to select the class.
 func (c *Class) Name() string { return c.core.Name() }
 
-// Description describes a class to gdask and to users.
+// A Description holds the metadata that a class reports to gdask and its users.
 type Description struct {
 	Kind         string          `json:"kind"`
 	Name         string          `json:"name"`
@@ -150,18 +152,18 @@ func (c *Class) Describe() Description {
 	return d
 }
 
-// RunsPython reports whether the workers run the tasks of Dask's Python clients, see [PythonTasks].
+// RunsPython reports whether the class runs tasks from Dask's Python clients. See [PythonTasks].
 func (c *Class) RunsPython() bool { return c.opts.python != nil }
 
-// Validate checks a configuration, a JSON object. The error for an unknown field
-// suggests a known one.
+// Validate checks config, which must be a JSON object. If a field is unknown, the error
+// suggests a valid one.
 func (c *Class) Validate(config []byte) error { return c.core.Validate(config) }
 
-// Configure sets the configuration, a JSON object, of the workers that are started
-// afterwards. Empty data means the defaults.
+// Configure sets the configuration for workers started after the call. The config must be
+// a JSON object, or empty to use the defaults.
 func (c *Class) Configure(config []byte) error { return c.core.Configure(config) }
 
-// executor makes the executor of one worker, and calls its Setup.
+// executor builds the executor for one worker and calls its Setup method.
 func (c *Class) executor(ctx context.Context) (Executor, error) {
 	ex, err := c.core.Make()
 	if err != nil {
@@ -175,9 +177,9 @@ func (c *Class) executor(ctx context.Context) (Executor, error) {
 	return ex, nil
 }
 
-// SetDefaultLogger gives the class a logger unless it was made with one. A plugin
-// process sends the log lines of its workers to gdask this way. It must be called
-// before the first worker is started.
+// SetDefaultLogger sets the logger unless the class was created with one. Plugin
+// processes use it to forward worker logs to gdask. It must be called before the first
+// worker starts.
 func (c *Class) SetDefaultLogger(l hclog.Logger) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,13 +1,15 @@
-// Package worker is for authors of worker classes. [New] makes a [Class] of an
-// [Executor], which runs the tasks of a worker. All else is the same in each class:
-// joining the scheduler, copying inputs, keeping results, handing them on at the end.
+// Package worker provides the API for writing worker classes. An [Executor] runs a
+// worker's tasks, and [New] turns it into a [Class]. The package implements everything
+// that classes have in common: registering with the scheduler, fetching inputs, storing
+// results, and handing them off at shutdown.
 //
-// Execute runs in another process than the functions of most tasks. These are in the programs of users,
-// which a worker starts as its children, while Execute runs in the worker itself, with the code of the
-// class. [Task.Run] has the function called there, and waits. So the function does not see the variables,
-// the environment or the thread of Execute: [Task.RunWith] gives it what it needs of them. Its
-// result stays there too: Execute gets a [HostedValue].
+// Most task functions do not run in the same process as Execute. Execute is part of the
+// class and runs in the worker, while the functions belong to user programs, which the
+// worker starts as child processes. [Task.Run] calls the function in that process and
+// waits for it to return. The function therefore shares no variables, environment or
+// thread with Execute; use [Task.RunWith] to pass values to it. The result also stays in
+// the child process, and Execute receives a [HostedValue] that refers to it.
 //
-// Package workertest runs tasks in a test, without a cluster. The page core/docs/write-a-worker-class.md leads from an
-// empty folder to a class on a cluster.
+// Package workertest runs tasks in tests, without a cluster. For a step-by-step tutorial,
+// see core/docs/write-a-worker-class.md.
 package worker

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/workertest"
 )
 
-// traced prints each run of a function. A tracer would begin and end a span there.
+// traced prints a line for each function call. A real tracer would record a span instead.
 type traced struct {
 	Prefix string `json:"prefix" default:"trace:" doc:"what each line begins with"`
 }
@@ -23,7 +23,7 @@ type traced struct {
 func (c *traced) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
 	result, err := t.Run(ctx)
 	switch {
-	case errors.Is(err, worker.ErrCalledLater): // the function has not run, and Execute is called again
+	case errors.Is(err, worker.ErrCalledLater): // the function did not run; Execute will be called again
 	case err != nil:
 		fmt.Println(c.Prefix, t.Function(), "failed:", err)
 	default:
@@ -32,7 +32,8 @@ func (c *traced) Execute(ctx context.Context, t worker.Task) (worker.Result, err
 	return result, err
 }
 
-// A class that traces functions. A plugin's main function gives it to sdk.Serve; here a test runs it.
+// This example defines a class that traces function calls. A plugin's main function would
+// pass the class to sdk.Serve; here it runs in a test worker.
 func Example_tracing() {
 	class := worker.New("traced", func(c *traced) (worker.Executor, error) { return c, nil }, worker.Version("1.0.0"))
 
@@ -51,7 +52,7 @@ func Example_tracing() {
 	// > Remove failed: remove /no/such/file: no such file or directory
 }
 
-// gpus gives each function a GPU that no other one uses at the moment.
+// gpus assigns each function call exclusive use of a GPU.
 type gpus struct {
 	Devices []string `json:"devices" default:"[\"0\",\"1\"]" doc:"the GPUs of the machine, as in CUDA_VISIBLE_DEVICES"`
 
@@ -76,8 +77,9 @@ func (g *gpus) Execute(ctx context.Context, t worker.Task) (worker.Result, error
 	}
 }
 
-// train is a function of a user. Several can run in one process, which has only one environment: so it
-// gives the variable to the command that it starts. A library for GPUs would get the number itself.
+// train is a user function. Concurrent calls share the process environment, so it sets
+// the variable only on the command it starts. With a GPU library, it would pass the
+// device number directly.
 func train(ctx context.Context, model string) (string, error) {
 	task, err := gdask.CurrentTask(ctx)
 	if err != nil {
@@ -89,8 +91,9 @@ func train(ctx context.Context, model string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// A class whose threads have a GPU each. With OneCallPerThread, Execute is called at most once for each
-// thread at a time, so that none waits for a GPU while functions could run.
+// This example defines a class with one GPU per thread. OneCallPerThread limits Execute
+// to one call per thread at a time, so no call blocks on a GPU while functions are ready
+// to run.
 func ExampleTask_RunWith() {
 	class := worker.New("gpus", func(g *gpus) (worker.Executor, error) { return g, nil }, worker.OneCallPerThread())
 
@@ -105,7 +108,7 @@ func ExampleTask_RunWith() {
 	// Output: resnet on GPU 3 <nil>
 }
 
-// cached keeps results, and counts how often that helped.
+// cached caches results and counts cache hits.
 type cached struct {
 	hits    atomic.Int64
 	results sync.Map
@@ -122,7 +125,7 @@ func (c *cached) Execute(ctx context.Context, t worker.Task) (worker.Result, err
 		return worker.Result{Value: result}, nil
 	}
 	result, err := t.Run(ctx)
-	if hosted, ok := result.Value.(*worker.HostedValue); ok { // it is in another program until somebody needs it here
+	if hosted, ok := result.Value.(*worker.HostedValue); ok { // the value is still in the program host
 		var value any
 		if err := hosted.Decode(&value); err != nil {
 			return result, err
@@ -136,7 +139,8 @@ func (c *cached) Metrics(context.Context) []worker.Metric {
 	return []worker.Metric{{Name: "cache_hits_total", Help: "Tasks whose result was known.", Value: float64(c.hits.Load())}}
 }
 
-// A class whose figures are in /metrics of its workers and of the scheduler.
+// This example defines a class that exports metrics at the /metrics endpoints of its
+// workers and the scheduler.
 func ExampleMetrics() {
 	class := worker.New("cached", func(*struct{}) (worker.Executor, error) { return &cached{}, nil })
 

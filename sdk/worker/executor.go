@@ -13,48 +13,54 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// Executor runs the tasks of one worker. The interfaces below are optional: an executor
-// implements those that it needs.
+// An Executor runs the tasks of one worker. It may also implement any of the optional
+// interfaces [Setup], [Teardown], [Resources], [Pause], [Metrics], [Page] and
+// [ProgramCommand].
 //
-// The calls for each worker come in this order:
+// Each worker calls its executor in this order:
 //
-//  1. The function given to [New] makes the executor. If it fails, the worker does not
+//  1. The function passed to [New] builds the executor. If it fails, the worker does not
 //     start.
-//  2. Setup. If it fails, the worker does not start, and no other call follows.
-//  3. Resources, once. Then the worker joins the scheduler. If that fails, Teardown
-//     follows.
-//  4. Execute for each task, from as many goroutines as the worker has threads; short tasks of
-//     other programs have more calls at a time, see Execute. Pause, Metrics, Page and
-//     ProgramCommand may come at the same time.
-//  5. Teardown, when all tasks have ended and the worker has left the scheduler.
+//  2. Setup is called. If it fails, the worker does not start and makes no further calls.
+//  3. Resources is called once, and the worker registers with the scheduler. If
+//     registration fails, the next call is Teardown.
+//  4. Execute is called for each task, from one goroutine per worker thread (or more for
+//     short tasks in a program host; see Execute). Pause, Metrics, Page and
+//     ProgramCommand may be called concurrently with it.
+//  5. Teardown is called after all tasks have finished and the worker has left the
+//     cluster.
 //
-// A panic in Execute fails the task. A panic in Pause is logged, and one in Teardown is
-// the error with which the worker ends.
+// A panic in Execute fails the task. A panic in Pause is logged. A panic in Teardown
+// becomes the worker's exit error.
 type Executor interface {
-	// Execute runs one task, for instance with [Task.Run]. ctx ends when the task is
-	// cancelled, its timeout passes or the worker stops. After its timeout a task fails, whatever
-	// Execute returns then, and also if it does not return. An error is the task's failure,
-	// unless it wraps ErrReschedule of package task: then the scheduler has the task run
-	// again, perhaps on another worker.
+	// Execute runs one task, typically by calling [Task.Run]. The context is done when
+	// the task is cancelled, the task times out, or the worker stops. A task that times
+	// out fails regardless of what Execute returns, or whether it returns at all. A
+	// non-nil error fails the task, unless it wraps task.ErrReschedule, in which case the
+	// scheduler runs the task again, possibly on another worker.
 	//
-	// The functions of most tasks are in the programs of users, and not in that of the class. A
-	// worker runs such a program as a child process, the program host, and [Task.Run] has the
-	// function called there. Execute need not care, but can notice it:
+	// Most task functions belong to a user's program rather than to the class. The worker
+	// runs that program as a child process, the program host, and [Task.Run] calls the
+	// function there. This is mostly transparent to Execute, with these exceptions:
 	//
-	//   - It is called for several short tasks at the same time, while their functions still run one
-	//     after the other in each thread. [OneCallPerThread] prevents that, and costs speed.
-	//   - If other functions take long before it is the turn of a task, Run returns [ErrCalledLater]:
-	//     the function was not called, and Execute is called again for the task.
-	//   - The function gets the deadline and the end of ctx, but neither its values nor the thread,
-	//     environment or directory of Execute. [Task.RunWith] gives it what it needs of them.
-	//   - See also the methods of Task, and HostedValue.
+	//   - Execute is called concurrently for several short tasks, although each thread
+	//     still runs their functions sequentially. [OneCallPerThread] disables this at
+	//     some cost in speed.
+	//   - If a task is queued behind slow functions, Run returns [ErrCalledLater] without
+	//     calling the function, and Execute is called again for that task.
+	//   - The function inherits the deadline and cancellation of ctx, but not its values,
+	//     nor the thread, environment or working directory of Execute. Use [Task.RunWith]
+	//     to pass values to it.
+	//   - Arguments and results are represented differently; see the methods of [Task]
+	//     and [HostedValue].
 	Execute(ctx context.Context, t Task) (Result, error)
 }
 
-// ErrCalledLater is the error of [Task.Run] when the function was not called, because others of its
-// program take long. It is not a failure: whatever Execute returns then is ignored, and it is called
-// again for the task, perhaps on another worker. So Execute returns at once. Classes that count,
-// time or log runs leave this one out, and those that try again after errors do not do so here:
+// ErrCalledLater is returned by [Task.Run] when the function was not called because it
+// was queued behind slow functions of the same program. It does not indicate a failure:
+// the worker ignores whatever Execute returns, and Execute is called again for the task,
+// possibly on another worker. Execute should return immediately, without counting,
+// timing, logging or retrying the run:
 //
 //	result, err := t.Run(ctx)
 //	if errors.Is(err, worker.ErrCalledLater) {
@@ -62,91 +68,99 @@ type Executor interface {
 //	}
 var ErrCalledLater = workerexec.ErrCalledLater
 
-// Setup is an Executor that prepares itself before the worker joins the scheduler. ctx
-// ends when the start takes too long.
+// Setup is implemented by executors that need to initialize before the worker registers
+// with the scheduler. The context is done if startup times out.
 type Setup interface {
 	Setup(ctx context.Context) error
 }
 
-// Teardown is an Executor that cleans up after the last task. It has 10 s; its error is
-// the error of the worker.
+// Teardown is implemented by executors that need to clean up after the last task. The
+// call has a 10-second timeout, and its error becomes the worker's exit error.
 type Teardown interface {
 	Teardown(ctx context.Context) error
 }
 
-// Resources is an Executor whose workers have abstract resources. The start options may
-// give other amounts of them.
+// Resources is implemented by executors that provide abstract resources. [StartOptions]
+// can override the amounts.
 type Resources interface{ Resources() map[string]float64 }
 
-// Pause is an Executor that is told when the worker pauses because its memory is short
-// (true), and when it goes on (false).
+// Pause is implemented by executors that need to know when the worker pauses under memory
+// pressure (paused is true) and when it resumes (paused is false).
 type Pause interface{ Pause(paused bool) }
 
-// Metrics is an Executor that has figures of its own for Prometheus. They are on the page /metrics of the
-// worker, and for all workers on that of the scheduler, with the label worker.
+// Metrics is implemented by executors that export Prometheus metrics. They are served at
+// the worker's /metrics endpoint, and at the scheduler's with a "worker" label.
 type Metrics interface {
-	// Metrics is called again and again, beside the tasks: before each heartbeat, so it should be quick.
-	// ctx ends after 5 s. When it hangs or panics, only its figures are missing.
+	// Metrics returns the current values. It is called before each heartbeat,
+	// concurrently with tasks, and should return quickly. The context expires after 5
+	// seconds. If Metrics hangs or panics, its metrics are omitted and the worker is
+	// otherwise unaffected.
 	Metrics(ctx context.Context) []Metric
 }
 
-// Page is an Executor with a page on the scheduler's dashboard, below the name of its class. There people choose the worker
-// whose page they see.
+// Page is implemented by executors that add a page to the scheduler's dashboard. The page
+// is listed under the class name and lets users select the worker to view.
 type Page interface {
-	// Page returns the content as HTML, without html, head and body. It gets the styles of the dashboard, and its scripts do not
-	// run. Page is called beside the tasks whenever somebody opens it. ctx ends after 3 s.
+	// Page returns an HTML fragment, without html, head or body elements. The dashboard's
+	// styles apply to it, and scripts in it are not run. Page is called each time a user
+	// opens the page, concurrently with tasks. The context expires after 3 seconds.
 	Page(ctx context.Context) (html string, err error)
 }
 
-// Metric is one figure of [Metrics].
+// A Metric is a single sample reported by [Metrics].
 type Metric struct {
-	// Name has letters, digits and _. Prometheus wants the unit at the end: cache_size_bytes. A name that ends in
-	// _total is that of a counter, which only grows; all others can go up and down.
+	// Name consists of letters, digits and underscores. By Prometheus convention it ends
+	// with the unit, as in cache_size_bytes. A name ending in _total denotes a counter,
+	// which only increases; any other name denotes a gauge.
 	Name   string
-	Help   string // a sentence for people
+	Help   string // one-sentence description
 	Value  float64
-	Labels map[string]string // tell figures of one name apart: the number of a GPU
+	Labels map[string]string // distinguish samples with the same name, for example by GPU index
 }
 
-// ProgramCommand is an Executor that changes how its worker starts the programs of users: with
-// other variables, by another command, or in a container.
+// ProgramCommand is implemented by executors that customize how the worker starts user
+// programs, for example to set environment variables, add a wrapper command, or use a
+// container.
 type ProgramCommand interface {
-	// ProgramCommand is called before each start of a program. It may change cmd.Path, cmd.Args
-	// and cmd.Env, and no other field. At first Args has only the path of the program; another
-	// command gets that as an argument:
+	// ProgramCommand is called each time a program is about to start. It may modify only
+	// cmd.Path, cmd.Args and cmd.Env. Args initially holds just the program's path, which
+	// can be passed to a wrapper command:
 	//
 	//	cmd.Path, cmd.Args = "/usr/bin/nice", append([]string{"nice", "-n", "10"}, cmd.Args...)
 	//
-	// The program needs the variables that begin with GDASK_PROGRAM_, and access to the socket
-	// that one of them names. An error fails the tasks that wait for the program.
+	// The program must receive the environment variables prefixed with GDASK_PROGRAM_ and
+	// be able to reach the socket that one of them names. Returning an error fails the
+	// tasks that are waiting for the program.
 	ProgramCommand(cmd *exec.Cmd) error
 }
 
-// Result is the result of a task.
+// A Result holds the result of a task.
 type Result struct {
-	// Value is the result. The worker keeps this Go value and gives it to other tasks, so
-	// it must not be changed any more; see package task. That of a function in another program
-	// is a *[HostedValue].
+	// Value is the value that the task produced. The worker stores it and shares it with
+	// other tasks, so it must not be modified afterward; see package task. If the
+	// function ran in a program host, Value is a *[HostedValue].
 	//
-	// Nil is an error for a task that calls a function, unless [Task.Run] has called it and it returned
-	// nothing or nil.
+	// For a task that calls a function, a nil Value is an error unless [Task.Run] called
+	// the function and it returned nil or no value.
 	Value any
 }
 
-// HostedValue is the result of a function in another program than the worker class. The value
-// itself stays in the program host until somebody needs it elsewhere. It is valid until Execute
-// returns. To keep the value, Execute returns this in its Result; it may instead return a value of
-// its own.
+// A HostedValue refers to the result of a function that ran in a program host. The value
+// stays in that process until it is needed elsewhere. A HostedValue is valid only until
+// Execute returns. Execute can keep the value by returning the HostedValue in its Result,
+// or return a different value instead.
 type HostedValue struct{ result *workerexec.Result }
 
-// Type is the name of the value's type in its program, such as "[]float64" or "main.Report".
+// Type returns the name of the value's type in the user's program, such as "[]float64" or
+// "main.Report".
 func (v *HostedValue) Type() string { return v.result.Type }
 
-// Nbytes is the size of the value in memory in bytes.
+// Nbytes returns the in-memory size of the value in bytes.
 func (v *HostedValue) Nbytes() int64 { return v.result.Nbytes }
 
-// Decode copies the value to the variable to which into points. That can have another type than
-// the value, if it is encoded alike: *any gets a struct as a map[string]any by the names of its fields.
+// Decode copies the value into the variable that into points to. The variable may have
+// any type with a compatible encoding. For example, decoding a struct into an *any yields
+// a map[string]any keyed by field name.
 func (v *HostedValue) Decode(into any) error {
 	target := reflect.ValueOf(into)
 	if target.Kind() != reflect.Pointer || target.IsNil() {
@@ -169,16 +183,16 @@ func (v *HostedValue) Decode(into any) error {
 	return nil
 }
 
-// Task is one run of a task. It is valid until Execute returns.
+// A Task represents a single run of a task. It is valid only until Execute returns.
 type Task struct{ run *workerexec.Run }
 
-// Key is the task's key.
+// Key returns the task's key.
 func (t Task) Key() wire.Key { return t.run.Key() }
 
-// String is the key as text, for logs.
+// String returns the task's key formatted for logging.
 func (t Task) String() string { return t.run.Key().String() }
 
-// Function is the name of the Go function. It is "" for tasks of other runtimes.
+// Function returns the name of the task's Go function, or "" if the task uses another runtime.
 func (t Task) Function() string {
 	c, err := t.run.Call()
 	if err != nil {
@@ -187,18 +201,19 @@ func (t Task) Function() string {
 	return c.Name
 }
 
-// Args returns the arguments as the function gets them. Others use the same values: do
-// not change them.
+// Args returns the arguments that will be passed to the function. The values are shared
+// and must not be modified.
 //
-// For a function in another program the types are not known here: lists are []any, structs are
-// map[string]any by the names of their fields, and integers may be int64. Results of other tasks
-// that are in the program host are copied from there, so call Args only when you need it.
+// If the function runs in a program host, the worker does not know the argument types:
+// lists are returned as []any, structs as map[string]any keyed by field name, and
+// integers possibly as int64. Results of other tasks are copied out of the program host,
+// so avoid calling Args unnecessarily.
 func (t Task) Args() ([]any, error) { return t.run.Args() }
 
-// Run calls the function of the task in this goroutine. A function in another program is called
-// in its program host, while this goroutine waits; the result is a *[HostedValue] then. It may
-// be called again, for instance after an error other than [ErrCalledLater], but only when the call
-// before has returned.
+// Run calls the task's function in the current goroutine. If the function belongs to
+// another program, Run calls it in the program host, blocks until it returns, and yields
+// a *[HostedValue]. Run may be called more than once, for example to retry after an error
+// other than [ErrCalledLater], but calls must not overlap.
 func (t Task) Run(ctx context.Context) (Result, error) {
 	v, err := t.run.Invoke(ctx)
 	if result, ok := v.(*workerexec.Result); ok {
@@ -207,31 +222,32 @@ func (t Task) Run(ctx context.Context) (Result, error) {
 	return Result{v}, err
 }
 
-// RunWith is like [Task.Run], and tells the function what the class has for this call alone, such as
-// the GPU or the account that no other task uses at the moment. The class chooses the names. In Go the
-// function finds the values in TaskInfo.Assigned of gdask.CurrentTask, in Python in
-// gdask_program.current_task().assigned.
+// RunWith is like [Task.Run] but also passes the function values assigned to this call,
+// such as a GPU or an account reserved for the task. The class defines the keys. Go
+// functions read the values from the TaskInfo.Assigned field returned by
+// gdask.CurrentTask, and Python functions from gdask_program.current_task().assigned.
 //
-// Several functions can run in one process at the same time, so these values are not environment
-// variables. A function that starts a command can make one of them:
+// The values are not set as environment variables, because several functions may run
+// concurrently in one process. A function that starts a command can set the variable
+// itself:
 //
 //	cmd.Env = append(os.Environ(), "CUDA_VISIBLE_DEVICES="+task.Assigned["gpu"])
 func (t Task) RunWith(ctx context.Context, assigned map[string]string) (Result, error) {
 	return t.Run(workerexec.WithAssigned(ctx, maps.Clone(assigned)))
 }
 
-// Runtime is the runtime of the task: "go", or another one of [Runtimes].
+// Runtime returns the task's runtime, which is "go" or one of the names passed to [Runtimes].
 func (t Task) Runtime() string { return t.run.Runtime() }
 
-// Spec is what a task of another runtime is to do, in the encoding of that runtime.
+// Spec returns the specification of a non-Go task, in the encoding used by its runtime.
 func (t Task) Spec() wire.Opaque { return t.run.Spec() }
 
-// Annotations are what the client attached to the task.
+// Annotations returns the annotations that the client attached to the task.
 func (t Task) Annotations() wire.Opaque { return t.run.Annotations() }
 
-// Inputs returns the results that the task depends on, by their keys. They are decoded
-// without knowing their types, see DecodeValue of package task. Those in program hosts are
-// copied from there, so call Inputs only when you need it.
+// Inputs returns the results of the task's dependencies, by key. They are decoded without
+// type information; see task.DecodeValue. Results held by program hosts are copied out,
+// so avoid calling Inputs unnecessarily.
 func (t Task) Inputs() (map[wire.Key]any, error) {
 	in := make(map[wire.Key]any)
 	var first error

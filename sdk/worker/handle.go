@@ -6,52 +6,55 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/localdir"
 )
 
-// Handle is a worker that this process has started and supervises. When the worker's own
-// process dies, another one may be started; the handle stays the same.
+// A Handle represents a worker started and supervised by this process. It remains valid
+// if the worker's process dies and is replaced.
 type Handle interface {
 	Name() string
-	// Address is the contact address of the present process.
+	// Address returns the contact address of the current worker process.
 	Address() string
-	// Pid is the id of the worker's process. Workers in this process have its own.
+	// Pid returns the worker's process ID. For an in-process worker, this is the ID of
+	// the calling process.
 	Pid() int
-	// Stop hands the worker's data on and ends it before ctx is over. A process that
-	// has not ended by then is killed. Stop may be called more than once.
+	// Stop hands off the worker's data and shuts the worker down. If its process is still
+	// running when ctx is done, it is killed. Stop may be called more than once.
 	Stop(ctx context.Context, reason string) error
-	// Done is closed when the worker has ended and will not be started again.
+	// Done returns a channel that is closed once the worker has exited and will not be
+	// restarted.
 	Done() <-chan struct{}
-	// Err says why the worker ended; nil when somebody asked for it.
+	// Err returns the error that caused the worker to exit, or nil if it was asked to stop.
 	Err() error
 }
 
-// Restarter is a Handle whose worker can be ended and started anew.
+// Restarter is implemented by a Handle whose worker can be restarted.
 type Restarter interface {
-	// Restart returns when the new process has joined the scheduler.
+	// Restart replaces the worker's process and waits for the new one to register with
+	// the scheduler.
 	Restart(ctx context.Context, reason string) error
 }
 
-// ExitReport is what a supervisor knows of a worker's process that has ended, or is
-// about to end.
+// An ExitReport is a supervisor's account of a worker process that has exited or is about to.
 type ExitReport struct {
 	Class    string   // worker class
-	Address  string   // contact address of the worker; "" when it ended before it had one
-	Pid      int      // 0 when there was no process
-	Code     int      // exit code; -1 when a signal ended the process
-	Signal   string   // name of that signal; "" when there was none
-	OOM      bool     // there is evidence that memory ran out
-	LastLog  []string // the last lines of its standard error, oldest first
-	Ending   bool     // the process is being ended and still runs; another report may follow
-	Expected bool     // somebody asked for the end, or the work was done: no task is to blame
-	Cause    string   // why the supervisor has killed the process; "" when it has not, or the fields above say why
-	Reason   string   // one word for the cause, such as frozen or panic; "" when the supervisor gives none
+	Address  string   // worker's contact address, or "" if it exited before it had one
+	Pid      int      // 0 if no process was started
+	Code     int      // exit code, or -1 if killed by a signal
+	Signal   string   // name of the signal, if any
+	OOM      bool     // evidence suggests the process ran out of memory
+	LastLog  []string // last lines of stderr, oldest first
+	Ending   bool     // the process is still being terminated; another report may follow
+	Expected bool     // the exit was requested or the work was done, so no task is at fault
+	Cause    string   // why the supervisor killed the process; "" if it did not or the fields above explain it
+	Reason   string   // optional one-word cause, such as "frozen" or "panic"
 }
 
-// PurgeLeftovers removes the local directories that killed workers have left under
-// parent, which is a StartOptions.LocalDirectory. Each worker does that when it
-// starts. gdask also does it at its end, since no other worker might ever start there.
+// PurgeLeftovers removes local directories that killed workers left under parent, a
+// StartOptions.LocalDirectory. Every worker does this at startup. gdask also does it on
+// exit, in case no other worker ever starts there.
 func PurgeLeftovers(parent string) { localdir.PurgeLeftovers(parent) }
 
-// MakeLocalDirectory makes a private directory under parent, as workers do at their start. PurgeLeftovers removes it
-// when this process has ended without calling remove.
+// MakeLocalDirectory creates a private directory under parent, as workers do at startup.
+// If the process exits without calling remove, [PurgeLeftovers] deletes the directory
+// later.
 func MakeLocalDirectory(parent string) (path string, remove func() error, err error) {
 	d, err := localdir.Open(parent)
 	if err != nil {

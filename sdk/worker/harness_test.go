@@ -12,7 +12,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// scheduler is a fake one that starts workers.
+// scheduler is a fake scheduler that can start workers.
 type scheduler struct {
 	*fakescheduler.Scheduler
 	t *testing.T
@@ -27,7 +27,7 @@ func newScheduler(t *testing.T) scheduler {
 	return scheduler{fakescheduler.New(t, set, "tcp://127.0.0.1:0"), t}
 }
 
-// start starts a worker of the class, which is stopped at the end of the test.
+// start starts a worker of class c and stops it when the test finishes.
 func (s scheduler) start(c *Class, o StartOptions) *Running {
 	s.t.Helper()
 	o.Scheduler, o.LocalDirectory = s.Address, s.t.TempDir()

@@ -8,8 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/instance"
 )
 
-// Instance is for package workertest: it makes an executor and calls its Setup, as the start of a
-// worker does.
+// Instance builds an executor and calls its Setup method, as a starting worker would. It
+// is intended for use by package workertest.
 func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 	ex, err := c.executor(ctx)
 	if err != nil {

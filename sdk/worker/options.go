@@ -2,24 +2,24 @@ package worker
 
 import "github.com/gdask/gdask/sdk/worker/options"
 
-// The options of workers are declared in package options, which explains each field.
+// Worker options are declared in package options, which documents their fields.
 type (
-	// StartOptions are the options of one worker: where it joins, and Options.
+	// StartOptions configures a single worker. It combines Options with the scheduler to join.
 	StartOptions = options.StartOptions
-	// Options are what all workers of a cluster have in common. The zero value has the
-	// defaults.
+	// Options holds the settings shared by all workers in a cluster. The zero value uses
+	// the defaults.
 	Options = options.Options
-	// Memory says what a worker does as its memory fills.
+	// Memory configures how a worker responds to memory pressure.
 	Memory = options.Memory
-	// Tuning has sizes and timeouts of workers.
+	// Tuning holds a worker's size limits and timeouts.
 	Tuning = options.Tuning
 )
 
-// DefaultDeathTimeout is the default of Options.DeathTimeout.
+// DefaultDeathTimeout is the default value of Options.DeathTimeout.
 const DefaultDeathTimeout = options.DefaultDeathTimeout
 
-// DefaultOptions has Dask's defaults: what fields that are 0 or nil stand for.
+// DefaultOptions returns Dask's defaults, which apply to fields that are zero or nil.
 func DefaultOptions() Options { return options.DefaultOptions() }
 
-// DefaultMemory returns Dask's defaults.
+// DefaultMemory returns Dask's default memory settings.
 func DefaultMemory() Memory { return options.DefaultMemory() }

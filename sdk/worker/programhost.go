@@ -12,22 +12,23 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/child"
 )
 
-// isProgramHost says that ServeProgram was called.
+// isProgramHost records whether ServeProgram has been called.
 var isProgramHost atomic.Bool
 
-// ProgramHostRequested reports whether a worker has started this process to run functions of
-// its program there, and ServeProgram was not called yet. See package programhost.
+// ProgramHostRequested reports whether a worker started this process as a program host
+// and ServeProgram has not been called yet. See package programhost.
 func ProgramHostRequested() bool { return os.Getenv(programhost.SocketEnv) != "" }
 
-// IsProgramHost reports whether this process is a program host: ServeProgram was called.
+// IsProgramHost reports whether this process is a program host, that is, whether
+// ServeProgram has been called.
 func IsProgramHost() bool { return isProgramHost.Load() }
 
-// ServeProgram runs functions for the worker that has started this process as a program host.
-// It returns when the worker has stopped the program host or is gone, or ctx ends. Then the process
-// must end, since some functions may still run.
+// ServeProgram runs functions on behalf of the worker that started this process as a
+// program host. It returns when the worker stops the program host or disconnects, or when
+// ctx is done. The process must then exit, because some functions may still be running.
 func ServeProgram(ctx context.Context, functions *task.Registry, transports *comm.Set) error {
 	isProgramHost.Store(true)
-	process.CloseExecutable() // before functions start processes, which would inherit it
+	process.CloseExecutable() // keep subprocesses started by tasks from inheriting it
 	s := child.Settings{
 		Socket: os.Getenv(programhost.SocketEnv), Token: os.Getenv(programhost.TokenEnv), Registry: functions, Transports: transports,
 	}

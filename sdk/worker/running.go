@@ -18,10 +18,10 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
-// teardownTimeout bounds an executor's Teardown.
+// teardownTimeout limits how long an executor's Teardown may take.
 const teardownTimeout = 10 * time.Second
 
-// Running is a worker that was started in this process. It implements [Handle].
+// Running is a worker started in this process. It implements [Handle].
 type Running struct {
 	worker   *engine.Worker
 	executor Executor
@@ -31,10 +31,10 @@ type Running struct {
 
 var _ Handle = (*Running)(nil)
 
-// Start starts a worker and returns when it has joined the scheduler. When ctx ends
-// before that, Start fails; afterwards ctx has no effect.
+// Start starts a worker and waits for it to register with the scheduler. It fails if ctx
+// is done first. Once Start has returned, ctx has no effect on the worker.
 func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
-	if err := o.Preload.Check(c.opts.registry); err != nil && !c.RunsPython() { // whose preloads may be modules
+	if err := o.Preload.Check(c.opts.registry); err != nil && !c.RunsPython() { // Python preloads may name modules
 		return nil, fmt.Errorf("worker class %s: preload %w", c.Name(), err)
 	}
 	set := c.opts.transports
@@ -54,7 +54,7 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 	if r.worker, err = engine.Start(ctx, settings); err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
 	}
-	go r.followStatus() // until the worker ends
+	go r.followStatus() // returns when the worker exits
 	return r, nil
 }
 
@@ -62,7 +62,7 @@ func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 	c.mu.Lock()
 	logger := c.opts.logger
 	c.mu.Unlock()
-	ownProcess := os.Getenv(process.PluginEnv) == Kind // it runs one worker and nothing else
+	ownProcess := os.Getenv(process.PluginEnv) == Kind // a plugin process runs exactly one worker
 	if ownProcess {
 		program.SetSelf(o.Program)
 	}
@@ -86,8 +86,8 @@ func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 	return s
 }
 
-// execute runs a task as the executor says. Without a check, a program would take the result that an Execute has forgotten for
-// the zero value of its type.
+// execute runs a task through the executor. It rejects a result that Execute forgot to
+// set, which the client would otherwise mistake for the zero value of its type.
 func (c *Class) execute(ctx context.Context, ex Executor, run *exec.Run) (any, error) {
 	r, err := ex.Execute(ctx, Task{run})
 	if hosted, ok := r.Value.(*HostedValue); ok && hosted != nil {
@@ -121,8 +121,8 @@ func resources(o StartOptions, ex Executor) map[string]float64 {
 	return all
 }
 
-// followStatus tells the executor when the worker pauses, and calls its Teardown at the
-// worker's end.
+// followStatus notifies the executor when the worker pauses or resumes, and calls
+// Teardown when the worker exits.
 func (r *Running) followStatus() {
 	defer close(r.done)
 	p, _ := r.executor.(Pause)
@@ -142,7 +142,7 @@ func (r *Running) followStatus() {
 	}
 }
 
-// notifyPause calls Pause. A panic there must not end the process.
+// notifyPause calls Pause, recovering from any panic so that it cannot crash the process.
 func (r *Running) notifyPause(p Pause, paused bool) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -170,21 +170,22 @@ func teardown(ex Executor) (err error) {
 	return nil
 }
 
-// Name is the worker's name.
+// Name returns the worker's name.
 func (r *Running) Name() string { return r.worker.Name() }
 
-// Address is the worker's contact address.
+// Address returns the worker's contact address.
 func (r *Running) Address() string { return r.worker.Address() }
 
-// Pid is the id of this process.
+// Pid returns the ID of the current process.
 func (r *Running) Pid() int { return os.Getpid() }
 
-// Status is what the worker does, in Dask's words: running, paused, closing_gracefully,
-// closing or closed.
+// Status returns the worker's status, using Dask's names: "running", "paused",
+// "closing_gracefully", "closing" or "closed".
 func (r *Running) Status() string { return r.worker.Status() }
 
-// Watch yields the present status and then each change, until the worker or ctx ends. A
-// slow caller can miss changes, but not the last one.
+// Watch returns an iterator that yields the current status and then each change, until
+// the worker exits or ctx is done. A slow caller may miss intermediate changes but always
+// sees the last one.
 func (r *Running) Watch(ctx context.Context) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for {
@@ -201,14 +202,15 @@ func (r *Running) Watch(ctx context.Context) iter.Seq[string] {
 	}
 }
 
-// Drain hands the worker's data and tasks on to others, and then ends it. The worker
-// ends even when ctx is over before all is handed on; that is an error.
+// Drain hands off the worker's data and tasks to other workers and then shuts it down. If
+// ctx is done before the handoff completes, the worker still shuts down and Drain returns
+// an error.
 func (r *Running) Drain(ctx context.Context) error {
 	return errors.Join(r.worker.Drain(ctx), r.wait(ctx))
 }
 
-// Stop ends the worker before ctx is over. At most half of that time is for handing on
-// the data that only this worker has. Stop may be called more than once.
+// Stop shuts the worker down within the deadline of ctx. It spends at most half of that
+// time handing off data that no other worker holds. Stop may be called more than once.
 func (r *Running) Stop(ctx context.Context, reason string) error {
 	return errors.Join(r.worker.Stop(ctx, reason), r.wait(ctx))
 }
@@ -219,7 +221,7 @@ func (r *Running) wait(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
-	select { // the end counts even when ctx has ended as well
+	select { // if both are ready, prefer r.done
 	case <-r.done:
 		return nil
 	default:
@@ -227,11 +229,12 @@ func (r *Running) wait(ctx context.Context) error {
 	}
 }
 
-// Done is closed when the worker has ended and its executor has cleaned up.
+// Done returns a channel that is closed once the worker has exited and its executor has
+// been torn down.
 func (r *Running) Done() <-chan struct{} { return r.done }
 
-// Err says why the worker ended. It is nil while the worker runs, and when it ended
-// because somebody asked for it.
+// Err returns the error that caused the worker to exit. It returns nil if the worker is
+// still running or was asked to stop.
 func (r *Running) Err() error {
 	select {
 	case <-r.done:

@@ -20,11 +20,11 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
 )
 
-// recordingExecutor implements all optional interfaces, and records the calls.
+// recordingExecutor implements every optional interface and records the calls.
 type recordingExecutor struct {
 	mu        sync.Mutex
 	calls     []string
-	changed   chan struct{} // gets a token for each note
+	changed   chan struct{} // receives once per recorded call
 	reactions map[string]func() error
 	execute   func(ctx context.Context, t Task) (Result, error)
 }
@@ -122,7 +122,7 @@ func TestExecutorIsCalledInTheDocumentedOrder(t *testing.T) {
 	}
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	for range 20 { // what has ended is not late
+	for range 20 { // an exited worker never reports a timeout
 		if err := errors.Join(r.Stop(over, "again"), r.Drain(over)); err != nil {
 			t.Fatal(err)
 		}
@@ -259,7 +259,7 @@ func TestExecutorSeesTheTaskAndItsWorker(t *testing.T) {
 	}
 }
 
-// The client would take it for the zero value of the function's type.
+// Otherwise the client would mistake it for the zero value of the result type.
 func TestAnEmptyResultIsAnError(t *testing.T) {
 	s, e := newScheduler(t), newRecordingExecutor()
 	reg, number := registry(t, "number", func() int { return 7 })
@@ -290,7 +290,7 @@ func TestAnEmptyResultIsAnError(t *testing.T) {
 	fakescheduler.Receive[*wire.TaskFinished](ss)
 }
 
-// gdask may do both in different goroutines.
+// gdask may do these concurrently.
 func TestLoggerCanBeSetWhileWorkersStart(t *testing.T) {
 	s := newScheduler(t)
 	c := New[struct{}]("plain", nil)
@@ -312,7 +312,7 @@ func TestLoggerCanBeSetWhileWorkersStart(t *testing.T) {
 	}
 }
 
-// gpuExecutor starts programs with a variable.
+// gpuExecutor adds an environment variable when starting programs.
 type gpuExecutor struct{ Executor }
 
 func (gpuExecutor) ProgramCommand(c *exec.Cmd) error {
@@ -339,7 +339,7 @@ func TestAWorkerWithoutItsPreloadDoesNotStart(t *testing.T) {
 	}
 }
 
-// Functions that are in the program of the class get the same as those of other programs.
+// The class's own functions receive assigned values just as functions in a program host do.
 func TestFunctionsOfTheClassGetWhatItHasForThem(t *testing.T) {
 	s, e := newScheduler(t), newRecordingExecutor()
 	reg, f := registry(t, "f", func(ctx context.Context) string { return FromContext(ctx).Assigned()["gpu"] })
@@ -364,7 +364,7 @@ func TestFunctionsOfTheClassGetWhatItHasForThem(t *testing.T) {
 	}
 }
 
-// measured is an executor with figures of its own.
+// measured is an executor that exports metrics.
 type measured struct{ *recordingExecutor }
 
 func (measured) Metrics(context.Context) []Metric {

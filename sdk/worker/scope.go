@@ -12,14 +12,14 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
-// Scope gives a running task access to itself and to its worker.
+// A Scope gives a running task access to its own metadata and to its worker.
 type Scope struct {
 	run      *exec.Run
 	worker   scopeWorker
-	assigned *map[string]string // nil if there is nothing; a pointer keeps scopes comparable
+	assigned *map[string]string // nil if none; a pointer keeps Scope comparable
 }
 
-// scopeWorker is the worker in this process, or that of a program host.
+// scopeWorker is either the worker in this process or, in a program host, a proxy for it.
 type scopeWorker interface {
 	hook.Worker
 	Transports() *comm.Set
@@ -28,8 +28,7 @@ type scopeWorker interface {
 	PublishEvent(msg wire.Opaque, topics ...string) error
 }
 
-// FromContext returns the scope of the task to which ctx belongs, or nil outside of
-// tasks.
+// FromContext returns the scope of the task associated with ctx, or nil if there is none.
 func FromContext(ctx context.Context) *Scope {
 	run := exec.FromContext(ctx)
 	if run == nil {
@@ -46,42 +45,42 @@ func FromContext(ctx context.Context) *Scope {
 	return s
 }
 
-// Key is the key of the running task.
+// Key returns the key of the running task.
 func (s *Scope) Key() wire.Key { return s.run.Key() }
 
-// Worker is the contact address of the worker.
+// Worker returns the worker's contact address.
 func (s *Scope) Worker() string { return s.worker.Address() }
 
-// Name is the worker's name.
+// Name returns the worker's name.
 func (s *Scope) Name() string { return s.worker.Name() }
 
-// Scheduler is the contact address of the scheduler. A client that connects to it can
-// submit tasks from inside of a task.
+// Scheduler returns the scheduler's contact address. A task can connect a client to it to
+// submit more tasks.
 func (s *Scope) Scheduler() string { return s.worker.Scheduler() }
 
-// Transports are the protocols that the worker can dial with.
+// Transports returns the comm protocols that the worker can dial.
 func (s *Scope) Transports() *comm.Set { return s.worker.Transports() }
 
-// LocalDirectory is the worker's private directory for files. It is removed when the
-// worker ends.
+// LocalDirectory returns the worker's private scratch directory, which is removed when
+// the worker exits.
 func (s *Scope) LocalDirectory() string { return s.worker.LocalDirectory() }
 
-// Actors calls the methods of actors from this worker.
+// Actors returns the Caller used to invoke actor methods from this worker.
 func (s *Scope) Actors() *actor.Caller { return s.worker.Actors() }
 
-// Go runs f in a goroutine that the worker waits for when it ends. It returns false,
-// and does not run f, when the worker is ending.
+// Go runs f in a goroutine that the worker waits for during shutdown. If the worker is
+// already shutting down, Go returns false without running f.
 func (s *Scope) Go(f func()) bool { return s.worker.Go(f) }
 
-// CallChain lists the actors whose methods wait for this code, outermost first and
-// the running actor last. It is nil outside of actors.
+// CallChain returns the keys of the actors whose methods are waiting on the caller, from
+// the outermost to the currently running actor. It returns nil outside an actor.
 func (s *Scope) CallChain() []wire.Key { return s.run.CallChain() }
 
-// Annotations are what the client attached to the task.
+// Annotations returns the annotations that the client attached to the task.
 func (s *Scope) Annotations() wire.Opaque { return s.run.Annotations() }
 
-// Assigned is what the worker class has given the function by [Task.RunWith], such as the number of
-// a GPU. Do not change it.
+// Assigned returns the values that the worker class passed to [Task.RunWith], such as a
+// GPU index. The caller must not modify the map.
 func (s *Scope) Assigned() map[string]string {
 	if s.assigned == nil {
 		return nil
@@ -89,22 +88,22 @@ func (s *Scope) Assigned() map[string]string {
 	return *s.assigned
 }
 
-// Priority is the task's place in the order of tasks: smaller numbers run first.
+// Priority returns the task's scheduling priority. Lower values run first.
 func (s *Scope) Priority() []float64 { return s.run.Priority() }
 
-// Secede gives the task's slot to another task, while this one goes on. A task that
-// waits for tasks that it submitted must secede, or it may wait for ever.
+// Secede releases the task's slot for use by another task while this one keeps running. A
+// task that waits for tasks it submitted must secede, or it may deadlock.
 func (s *Scope) Secede() { s.run.Secede() }
 
-// Rejoin waits for a slot after Secede. When ctx or the task is cancelled before, it
-// returns an error, and the task goes on without a slot.
+// Rejoin waits to reacquire a slot after Secede. If ctx or the task is cancelled first,
+// Rejoin returns an error and the task continues without a slot.
 func (s *Scope) Rejoin(ctx context.Context) error { return s.run.Rejoin(ctx) }
 
-// LogEvent publishes a message under topics. Clients that have subscribed to one of
-// them get it from the scheduler.
+// LogEvent publishes msg to the given topics. The scheduler delivers it to clients
+// subscribed to any of them.
 func (s *Scope) LogEvent(msg wire.Opaque, topics ...string) error {
 	return s.worker.PublishEvent(msg, topics...)
 }
 
-// Logger writes to the worker's log, which clients can read and have forwarded.
+// Logger returns the worker's logger. Clients can read its output or have it forwarded to them.
 func (s *Scope) Logger() hclog.Logger { return s.worker.Logger() }

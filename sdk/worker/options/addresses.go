@@ -5,7 +5,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// WithReadAddresses returns the options with their addresses in the form that protocols know; see [comm.ReadAddress].
+// WithReadAddresses returns a copy of o with its addresses normalized for use by comm
+// protocols. See [comm.ReadAddress].
 func (o StartOptions) WithReadAddresses() (StartOptions, error) {
 	for _, a := range []struct {
 		option  field.Name
@@ -26,8 +27,9 @@ func (o StartOptions) WithReadAddresses() (StartOptions, error) {
 	return o, nil
 }
 
-// ReadDashboardAddress returns host:port for the address of a worker's dashboard that somebody has typed, also when it is a link. Without a
-// host, as in :8790, it is that of all interfaces. It stays "" when it is that.
+// ReadDashboardAddress converts a user-supplied worker dashboard address, which may be a
+// URL, to host:port. An address with no host, such as :8790, means all interfaces. An
+// empty string is returned unchanged.
 func ReadDashboardAddress(text string) (string, error) {
 	if text == "" {
 		return "", nil

@@ -8,39 +8,40 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// Memory says what a worker does as its memory fills. The fractions are parts of its
-// memory limit; 0 switches one off.
+// Memory configures how a worker responds to memory pressure. Each threshold is a
+// fraction of the worker's memory limit, and 0 disables it.
 //
-// The workers of one process share its memory: each is charged with its own values, and
-// with a part of the rest that corresponds to its memory limit.
+// Workers in the same process share its memory. Each is charged for its own values plus a
+// share of the remainder proportional to its memory limit.
 type Memory struct {
-	// Target is for the values in memory. Above it the least recently used go to disk.
+	// Target is the size of in-memory values above which the least recently used ones are
+	// spilled to disk.
 	Target float64
-	// Spill is for the process. Above it values go to disk.
+	// Spill is the process memory above which values are spilled to disk.
 	Spill float64
-	// Pause is for the process. Above it no task and no copy starts.
+	// Pause is the process memory above which no new tasks or transfers start.
 	Pause float64
-	// Terminate is for the process. Above it gdask ends the process and starts another
-	// one; it cannot do that with workers in its own process. Where functions of other programs
-	// run for the worker, their processes count as well, and the largest of these is ended.
+	// Terminate is the process memory above which gdask kills and restarts the worker
+	// process, which is not possible for in-process workers. Program hosts count toward
+	// this threshold too, and if there are any, the largest is killed.
 	Terminate float64
-	// Transfer is for the values that are being copied from peers. Above it no copy starts.
+	// Transfer is the total size of incoming transfers above which no new transfer starts.
 	Transfer float64
-	// MaxSpill is the number of bytes that the values on disk may take; 0: no limit.
+	// MaxSpill is the maximum number of bytes spilled to disk. Zero means no limit.
 	MaxSpill int64
-	// Compression of the values on disk is "auto" or "none".
+	// Compression is the compression mode for spilled values, either "auto" or "none".
 	Compression string
-	// Interval is the time between two measurements of the process; 0 means 100 ms.
+	// Interval is how often process memory is sampled. Zero means 100 ms.
 	Interval time.Duration
 }
 
-// DefaultMemory returns Dask's defaults: Target 0.6, Spill 0.7, Pause 0.8, Terminate
-// 0.95 and Transfer 0.1, measured every 100 ms.
+// DefaultMemory returns Dask's defaults: Target 0.6, Spill 0.7, Pause 0.8, Terminate 0.95
+// and Transfer 0.1, sampled every 100 ms.
 func DefaultMemory() Memory {
 	return Memory{Target: 0.60, Spill: 0.70, Pause: 0.80, Terminate: 0.95, Transfer: 0.10, Compression: "auto", Interval: 100 * time.Millisecond}
 }
 
-// Check returns an error that names each field with a wrong value.
+// Check returns an error that lists every invalid field.
 func (m Memory) Check() error {
 	var errs []error
 	for name, f := range map[string]float64{"Target": m.Target, "Spill": m.Spill, "Pause": m.Pause, "Terminate": m.Terminate, "Transfer": m.Transfer} {

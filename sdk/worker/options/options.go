@@ -1,5 +1,5 @@
-// Package options has the options of workers. Package worker has other names for its
-// types, so that most programs need not import it.
+// Package options defines the options for workers. Package worker provides aliases for
+// its types, so most programs do not need to import it.
 package options
 
 import (
@@ -11,102 +11,112 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// StartOptions are the options of one worker. gdask passes them to every worker class,
-// in its own process or in that of a plugin.
+// StartOptions configures a single worker. gdask passes it to every worker class, whether
+// the class runs in-process or as a plugin.
 type StartOptions struct {
-	Scheduler      string // contact address of the scheduler; required
-	Name           string // "" is the worker's address
-	NThreads       int    // tasks that run at a time; at least 1
-	MemoryLimit    int64  // bytes; 0 is no limit
-	ListenAddress  string // such as "tcp://127.0.0.1:0"; "" is the scheduler's protocol, on loopback if the scheduler is there
-	ContactAddress string // where others reach the worker; "" is where it listens
-	Nanny          string // address of the worker's nanny; "" when it has none
-	Program        string // ID of the program that the worker's process is; "" is computed from its executable
-	NannyListen    string // where the worker's nanny listens; "" is beside the scheduler
+	Scheduler   string // scheduler's contact address; required
+	Name        string // defaults to the worker's address
+	NThreads    int    // number of concurrent tasks; at least 1
+	MemoryLimit int64  // in bytes; 0 means no limit
+	// ListenAddress is an address such as "tcp://127.0.0.1:0". By default the worker uses
+	// the scheduler's protocol, and listens on loopback if the scheduler does.
+	ListenAddress  string
+	ContactAddress string // address advertised to peers; defaults to the listen address
+	Nanny          string // address of the worker's nanny, if any
+	Program        string // program ID of the worker process; computed from its executable if empty
+	NannyListen    string // nanny's listen address; by default derived from the scheduler's
 	Options
 }
 
-// Options are what all workers of a cluster have in common. The zero value has the
+// Options holds the settings shared by all workers in a cluster. The zero value uses the
 // defaults.
 //
-// They reach other processes as JSON. The first ones have fields of their own in the contract of worker plugins, since
-// workers that are not made with this SDK need them, too.
+// Options are passed to other processes as JSON. The first few also have dedicated fields
+// in the worker plugin protocol, because workers not built with this SDK need them too.
 type Options struct {
-	// Resources are the amounts that each worker has, by name.
+	// Resources maps resource names to the amount available on each worker.
 	Resources map[string]float64 `json:"resources,omitempty"`
-	// LocalDirectory is where workers keep files; "" is a private directory below the
-	// system's one for temporary files.
+	// LocalDirectory is the directory in which workers store files. The default is a
+	// private directory under the system temporary directory.
 	LocalDirectory string `json:"local_directory,omitempty"`
-	// DashboardAddress is where each worker serves /health and /metrics, such as
-	// "127.0.0.1:0"; "" means that it does not.
+	// DashboardAddress is the address at which each worker serves /health and /metrics,
+	// such as "127.0.0.1:0". If empty, these endpoints are disabled.
 	DashboardAddress string `json:"dashboard_address,omitempty"`
-	// DashboardHosts are names by which name servers know the machines of workers. The server at
-	// DashboardAddress refuses requests for names that are not its own.
+	// DashboardHosts lists DNS names of the workers' hosts. The server at
+	// DashboardAddress rejects requests for host names that it does not recognize.
 	DashboardHosts []string `json:"dashboard_hosts,omitempty"`
-	// DeathTimeout is how long a worker goes on without a scheduler before it ends with an error: when it starts, and later with its
-	// results when the scheduler has gone, for instance to start again as a newer release. 0 means DefaultDeathTimeout, but for the start, where it
-	// means until the worker is stopped.
+	// DeathTimeout is how long a worker waits for a scheduler before exiting with an
+	// error. It applies at startup and after losing the scheduler, for example during an
+	// upgrade; the worker keeps its results in the meantime. If zero, the worker waits
+	// indefinitely at startup and for DefaultDeathTimeout after that.
 	DeathTimeout time.Duration `json:"death_timeout,omitempty"`
-	// Memory says what a worker does as its memory fills; nil is [DefaultMemory].
+	// Memory configures the response to memory pressure. If nil, [DefaultMemory] is used.
 	Memory *Memory `json:"memory,omitempty"`
-	// Preload are functions and executables that run when a worker starts and ends.
+	// Preload lists functions and executables to run at worker startup and shutdown.
 	Preload hook.Preload `json:"preload,omitzero"`
-	// BlockedHandlers are operations that workers do not answer.
+	// BlockedHandlers lists the operations that workers reject.
 	BlockedHandlers []string `json:"blocked_handlers,omitempty"`
-	// Programs is where workers keep the programs of clients. Those of one machine share it.
+	// Programs configures where workers store client programs. Workers on the same host
+	// share the store.
 	Programs program.StoreOptions `json:"programs,omitzero"`
-	// Tuning has sizes and timeouts.
+	// Tuning holds size limits and timeouts.
 	Tuning Tuning `json:"tuning,omitzero"`
-	// Security has the certificates of workers, and says who may connect to them.
+	// Security holds the workers' certificates and controls who may connect to them.
 	Security security.Options `json:"security,omitzero"`
 }
 
-// DefaultDeathTimeout is long enough for an upgrade of the scheduler.
+// DefaultDeathTimeout is the default value of Options.DeathTimeout. It is long enough to
+// cover a scheduler upgrade.
 const DefaultDeathTimeout = 5 * time.Minute
 
-// GaveUp is in the error of a worker that has ended because its scheduler did not come back in time. The nanny, in another process, gets the
-// error as a text, and then starts no other worker.
+// GaveUp appears in the error of a worker that exited because its scheduler did not
+// return in time. The nanny, which runs in another process and receives the error as a
+// string, looks for it and does not restart the worker.
 const GaveUp = "could not be made again within"
 
-// DefaultOptions has Dask's defaults: what fields that are 0 or nil stand for.
+// DefaultOptions returns Dask's defaults, which apply to fields that are zero or nil.
 func DefaultOptions() Options {
 	return Options{Memory: new(DefaultMemory()), Tuning: DefaultTuning()}
 }
 
-// Tuning has sizes and timeouts of workers, named in Dask's configuration as well; 0 is
-// the default of each.
+// Tuning holds a worker's size limits and timeouts, which can also be set in Dask's
+// configuration. Zero-valued fields use the defaults.
 type Tuning struct {
-	// LogLength is how many lines of its log a worker keeps for clients; default 10,000.
+	// LogLength is the number of log lines a worker retains for clients. The default is 10,000.
 	LogLength int `json:"log_length,omitempty"`
-	// StoryLength is how many changes of the states of its tasks a worker remembers;
-	// default 1,000. Negative means none.
+	// StoryLength is the number of task transitions a worker retains. The default is
+	// 1,000, and a negative value disables the history.
 	StoryLength int `json:"story_length,omitempty"`
-	// Incoming is how many peers on other hosts may copy values from a worker at the
-	// same time; default 10. On the same host it is twice as many.
+	// Incoming is the number of peers that may fetch from a worker concurrently. The
+	// default is 10. The limit is doubled for peers on the same host.
 	Incoming int `json:"incoming,omitempty"`
-	// Outgoing is from how many peers a worker copies values at the same time; default 50.
+	// Outgoing is the number of peers that a worker fetches from concurrently. The
+	// default is 50.
 	Outgoing int `json:"outgoing,omitempty"`
-	// MessageBytes is the size of the values that a worker asks a peer for in one
-	// request; default 50 MB.
+	// MessageBytes limits the total size of the values fetched from a peer in one
+	// request. The default is 50 MB.
 	MessageBytes int64 `json:"message_bytes,omitempty"`
-	// PeerTimeout is how long a peer may not read what it is sent before the connection
-	// is closed; default a minute.
+	// PeerTimeout is how long a peer may stop reading before its connection is closed.
+	// The default is 1 minute.
 	PeerTimeout time.Duration `json:"peer_timeout,omitempty"`
-	// ConnectTimeout is how long the connection to a peer may take; default 30 s.
+	// ConnectTimeout is the timeout for connecting to a peer. The default is 30 seconds.
 	ConnectTimeout time.Duration `json:"connect_timeout,omitempty"`
-	// ProgramIdleTimeout is how long the process of a client's program goes on that has no tasks,
-	// results, actors and plugins; default a minute.
+	// ProgramIdleTimeout is how long a program host keeps running with no tasks, results,
+	// actors or plugins. The default is 1 minute.
 	ProgramIdleTimeout time.Duration `json:"program_idle_timeout,omitempty"`
-	// ProfileInterval is the least time between two looks at what tasks do, for profiles; default 100 ms. It is longer
-	// where this would take more than 1 % of a processor. NoProfiles switches it off.
+	// ProfileInterval is the minimum interval between profile samples. The default is 100
+	// ms. The interval is extended if sampling would use more than 1% of a CPU.
+	// NoProfiles disables profiling.
 	ProfileInterval time.Duration `json:"profile_interval,omitempty"`
 	NoProfiles      bool          `json:"no_profiles,omitempty"`
-	// NoSharedMemory has processes of one machine send large values, in place of reading them at the same memory. It concerns all of a process
-	// that has such workers or starts them, and the processes that it starts later.
+	// NoSharedMemory makes processes on the same host send large values to each other
+	// instead of sharing memory. It affects the entire process that runs or starts such
+	// workers, and any processes that it starts later.
 	NoSharedMemory bool `json:"no_shared_memory,omitempty"`
 }
 
-// DefaultTuning is Dask's, but for PeerTimeout and ProgramIdleTimeout.
+// DefaultTuning returns the default tuning, which matches Dask's except for PeerTimeout
+// and ProgramIdleTimeout.
 func DefaultTuning() Tuning {
 	return Tuning{
 		LogLength: 10_000, StoryLength: 1_000, Incoming: 10, Outgoing: 50, MessageBytes: 50e6,
@@ -115,7 +125,7 @@ func DefaultTuning() Tuning {
 	}
 }
 
-// WithDefaults returns the tuning with the defaults in place of what is 0.
+// WithDefaults returns a copy of t with zero-valued fields set to their defaults.
 func (t Tuning) WithDefaults() Tuning {
 	d := DefaultTuning()
 	if t.StoryLength == 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Check returns an error that names each violated invariant. Tests call it after
-// events.
+// Check returns an error that lists every violated invariant. Tests call it after
+// applying events.
 func (m *Machine) Check() error {
 	var errs []error
 	report := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
@@ -75,7 +75,7 @@ func (m *Machine) Check() error {
 	return errors.Join(errs...)
 }
 
-// checkResources checks that the free resources and those in use add up to the resources of the worker.
+// checkResources verifies that free and used resources add up to the worker's total.
 func (m *Machine) checkResources(report func(format string, args ...any)) {
 	free := make(map[string]float64)
 	maps.Copy(free, m.config.Resources)
@@ -100,7 +100,7 @@ func (m *Machine) checkResources(report func(format string, args ...any)) {
 	}
 }
 
-// checkPeers verifies that each peer counts its values, and that none is kept without a reason.
+// checkPeers verifies each peer's value count and the consistency of the peer list.
 func (m *Machine) checkPeers() error {
 	values, asked, inFlightBytes := make(map[*peer]int), 0, int64(0)
 	for t := range m.tasks.All() {
@@ -127,7 +127,7 @@ func (m *Machine) checkPeers() error {
 	return nil
 }
 
-// checkTask verifies what must be true of one task in its state.
+// checkTask verifies the invariants for t's current state.
 func (m *Machine) checkTask(t *Task) error {
 	problem := ""
 	switch t.State {
@@ -192,7 +192,7 @@ func (m *Machine) checkTask(t *Task) error {
 	return fmt.Errorf("task %q, %s: %s", t.Key, t.State, problem)
 }
 
-// mayBeCopied reports whether the machine may remember who has the value of the task.
+// mayBeCopied reports whether t is in a state in which its holders may be tracked.
 func (t *Task) mayBeCopied() bool {
 	switch t.State {
 	case Fetch, Flight, Missing, Cancelled, Resumed:
@@ -201,7 +201,7 @@ func (t *Task) mayBeCopied() bool {
 	return false
 }
 
-// countMissingInputs counts the inputs that a waiting task does not have yet.
+// countMissingInputs returns the number of inputs that a waiting task still needs.
 func (t *Task) countMissingInputs() int {
 	n := 0
 	for _, d := range t.Deps {
@@ -212,12 +212,12 @@ func (t *Task) countMissingInputs() int {
 	return n
 }
 
-// waitsFor reports whether the task will learn when the input is here.
+// waitsFor reports whether t is registered as a waiter on d.
 func (t *Task) waitsFor(d *Task) bool {
 	return slices.ContainsFunc(d.waiters, func(w waiter) bool { return w.task == t && w.epoch == t.epoch })
 }
 
-// valueCounts has how many values are where, counted anew.
+// valueCounts holds per-location totals, recomputed from scratch.
 type valueCounts struct {
 	spillable, onDisk                  int
 	writingBytes, spilledMemory, files int64
@@ -236,7 +236,7 @@ func (h *valueCounts) add(t *Task) {
 	}
 }
 
-// checkMemory verifies the list of values that may go to disk, and the sums of sizes.
+// checkMemory verifies the spill list and the size totals.
 func (m *Machine) checkMemory(h valueCounts) error {
 	n := 0
 	var newer *Task

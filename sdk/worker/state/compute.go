@@ -6,7 +6,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// compute handles the order to run a task.
+// compute handles a compute-task message.
 func (m *Machine) compute(msg *wire.ComputeTask) {
 	t := m.getOrCreateTask(msg.Key)
 	t.RunID = msg.RunID
@@ -25,11 +25,11 @@ func (m *Machine) compute(msg *wire.ComputeTask) {
 		t.replicaWanted = false
 		t.next, t.Msg = Waiting, msg
 		m.setState(t, Resumed)
-	default: // the scheduler repeats an order
+	default: // duplicate request
 	}
 }
 
-// toWaiting has a task wait for its inputs, and starts to copy those that are missing.
+// toWaiting moves t to Waiting and starts fetching its missing inputs.
 func (m *Machine) toWaiting(t *Task, msg *wire.ComputeTask) {
 	t.Msg, t.Needs, t.replicaWanted, t.Actor, t.transfers = msg, msg.ResourceRestrictions, false, msg.Actor, nil
 	m.setState(t, Waiting)
@@ -70,8 +70,8 @@ func (m *Machine) addInputs(t *Task, msg *wire.ComputeTask) {
 	}
 }
 
-// sizeOf finds the size of a key. It looks at position i first, since the lists mostly
-// have the same order.
+// sizeOf returns the size of k. It checks index i first, since the lists are usually in
+// the same order.
 func sizeOf(sizes wire.KeySizes, i int, k wire.Key) int64 {
 	if i < len(sizes) && sizes[i].Key == k {
 		return sizes[i].Nbytes
@@ -84,7 +84,7 @@ func sizeOf(sizes wire.KeySizes, i int, k wire.Key) int64 {
 	return 0
 }
 
-// toReady queues a task that has all its inputs.
+// toReady queues a task whose inputs are all available.
 func (m *Machine) toReady(t *Task) {
 	if len(t.Msg.ResourceRestrictions) > 0 {
 		m.setState(t, Constrained)
@@ -95,8 +95,7 @@ func (m *Machine) toReady(t *Task) {
 	m.slots.ready.push(t)
 }
 
-// startTasks gives tasks to the executor while there are free slots. Tasks that rejoin
-// come first.
+// startTasks hands tasks to the executor while slots are free. Rejoining tasks take precedence.
 func (m *Machine) startTasks() {
 	for m.slots.executing < m.config.NThreads && len(m.slots.rejoining) > 0 {
 		t := m.slots.rejoining[0]
@@ -128,8 +127,8 @@ func (m *Machine) startTasks() {
 	}
 }
 
-// waitForLostInputs has a ready task wait again when inputs were freed meanwhile. It
-// returns whether that is so.
+// waitForLostInputs moves a ready task back to Waiting if any of its inputs have since
+// been freed, and reports whether it did.
 func (m *Machine) waitForLostInputs(t *Task) bool {
 	t.missingInputs = 0
 	for _, d := range t.Deps {
@@ -146,18 +145,18 @@ func (m *Machine) waitForLostInputs(t *Task) bool {
 	return t.missingInputs > 0
 }
 
-// handleRevoked queues a task again whose function was not called.
+// handleRevoked requeues a task whose function was not called.
 func (m *Machine) handleRevoked(k wire.Key) {
 	t := m.tasks.Get(k)
 	if t == nil || t.State != Executing {
-		m.handleDone(&Done{Key: k, Failure: &Failure{}}) // nobody needs it any more, or not for that run
+		m.handleDone(&Done{Key: k, Failure: &Failure{}}) // this run is no longer needed
 		return
 	}
 	m.endRun(t)
 	m.toReady(t)
 }
 
-// endRun frees the slot and the resources of a task that has run.
+// endRun frees the slot and resources of a finished run.
 func (m *Machine) endRun(t *Task) {
 	t.Run = nil
 	m.freeSlot(t)
@@ -171,7 +170,7 @@ func (m *Machine) freeSlot(t *Task) {
 	}
 }
 
-// handleDone handles the end of a run.
+// handleDone handles the completion of a run.
 func (m *Machine) handleDone(e *Done) {
 	t := m.tasks.Get(e.Key)
 	if t == nil || !t.Running() {
@@ -194,7 +193,7 @@ func (m *Machine) handleDone(e *Done) {
 	case replacement != nil && (previous == Cancelled || !e.succeeded()):
 		m.discardResult(e)
 		m.storeItem(t, replacement)
-		if previous != Cancelled && (previous != Resumed || t.next == Waiting) { // the scheduler still waits for the task
+		if previous != Cancelled && (previous != Resumed || t.next == Waiting) { // the scheduler is still waiting for the task
 			m.sendFinished(t, nil)
 		}
 	case previous == Cancelled:
@@ -203,12 +202,12 @@ func (m *Machine) handleDone(e *Done) {
 	case previous == Resumed && e.succeeded():
 		m.storeResumedResult(t, e)
 	case previous == Resumed && t.next == Waiting:
-		m.setWhoHas(t, nil) // its value may have been wanted from a peer in the meantime
+		m.setWhoHas(t, nil) // a fetch may have been requested in the meantime
 		m.toWaiting(t, t.Msg)
 	case previous == Resumed:
 		t.Msg = nil
 		m.toFetch(t)
-	case len(e.Lost) > 0: // run it again with inputs from elsewhere
+	case len(e.Lost) > 0: // rerun after fetching the lost inputs
 		m.dropInputs(t)
 		m.toWaiting(t, t.Msg)
 	case e.Reschedule:
@@ -228,13 +227,13 @@ func (m *Machine) storeResult(t *Task, e *Done) {
 	m.toMemory(t, e.Data, e.Nbytes, e.DiskBytes, e.Type)
 }
 
-// storeItem stores a value that came from a peer or a client.
+// storeItem stores a value received from a peer or client.
 func (m *Machine) storeItem(t *Task, item *Item) {
 	t.Hosted = item.Hosted
 	m.toMemory(t, item.Data, item.Nbytes, 0, item.Type)
 }
 
-// storeResumedResult stores the result of a cancelled run that succeeded and is wanted again.
+// storeResumedResult stores the result of a cancelled run that succeeded and is needed again.
 func (m *Machine) storeResumedResult(t *Task, e *Done) {
 	next := t.next
 	m.storeResult(t, e)
@@ -252,8 +251,8 @@ func (m *Machine) fail(t *Task, why *Failure, e *Done) {
 	m.sendErred(t, e)
 }
 
-// toMemory stores a value, and queues the tasks that have waited for it alone.
-// diskBytes is the size of its file when the value is on disk already, else 0.
+// toMemory stores a value and queues the tasks for which it was the last missing input.
+// If the value is already on disk, diskBytes is its file size; otherwise it is 0.
 func (m *Machine) toMemory(t *Task, data any, nbytes, diskBytes int64, typ string) {
 	m.dropInputs(t)
 	if len(t.whoHas) > 0 {
@@ -274,8 +273,8 @@ func (m *Machine) toMemory(t *Task, data any, nbytes, diskBytes int64, typ strin
 	}
 }
 
-// secede frees the slot of a running task. That happens the first time, after each
-// rejoin, and when a task no longer waits for a slot.
+// secede frees a running task's slot. It is called when the task first secedes, when it
+// secedes again after rejoining, and when it abandons a rejoin.
 func (m *Machine) secede(e *Secede) {
 	t := m.tasks.Get(e.Key)
 	if t == nil {
@@ -283,14 +282,14 @@ func (m *Machine) secede(e *Secede) {
 	}
 	switch t.State {
 	case Executing:
-		m.freeSlot(t) // but not its resources, which it goes on using
+		m.freeSlot(t) // it keeps its resources
 		m.setState(t, LongRunning)
 		m.slots.longRunning++
 		m.out.Send = append(m.out.Send, &wire.LongRunning{Key: t.Key, RunID: t.RunID, ComputeDuration: e.Seconds})
 	case LongRunning:
 		m.stopRejoining(t)
 		m.freeSlot(t)
-	case Cancelled, Resumed: // the function ignores that its context has ended
+	case Cancelled, Resumed: // the function is ignoring cancellation
 		if t.previous == Executing {
 			m.freeSlot(t)
 			t.previous = LongRunning
@@ -299,12 +298,12 @@ func (m *Machine) secede(e *Secede) {
 	}
 }
 
-// rejoin gives a task a slot again, or has it wait for one.
+// rejoin grants a seceded task a slot, or queues it for one.
 func (m *Machine) rejoin(k wire.Key) {
 	t := m.tasks.Get(k)
 	switch {
 	case t == nil:
-	case t.State != LongRunning || t.hasSlot: // it has a slot, or is cancelled and need not wait
+	case t.State != LongRunning || t.hasSlot: // already has a slot, or is cancelled and need not wait
 		m.out.Rejoined = append(m.out.Rejoined, k)
 	case !slices.Contains(m.slots.rejoining, t):
 		m.slots.rejoining = append(m.slots.rejoining, t)

@@ -1,13 +1,13 @@
-// Package state decides what a worker does. Its [Machine] takes events and returns
-// orders: tasks to run, values to copy or to write to disk, messages to send. It does no
-// I/O, reads no clock and starts no goroutine. Only one goroutine at a time may use a
-// Machine. Tests without a worker use it too.
+// Package state implements the worker's state machine. A [Machine] consumes events and
+// produces instructions: tasks to run, values to fetch or spill, and messages to send. It
+// performs no I/O, reads no clock and starts no goroutines, so tests can drive it without
+// a worker. A Machine is not safe for concurrent use.
 //
-// The states of tasks are those of Dask's workers, with these differences:
+// Task states match those of Dask workers, with these differences:
 //
-//   - The inputs of a task are dropped when it ends, not when it is forgotten.
-//   - A task that waits for a resource does not block tasks that need another one.
-//   - When a cancelled function is needed again, its result is used if it succeeds.
-//     Otherwise it runs again.
-//   - Tasks may have a timeout. A function that ignores it is an [Overdue].
+//   - A task's inputs are dropped when it finishes rather than when it is forgotten.
+//   - A task waiting for one resource does not block tasks that need a different one.
+//   - If a cancelled task is needed again while still running, its result is used if it
+//     succeeds. Otherwise the task is rerun.
+//   - Tasks may have a timeout. A function that ignores it is tracked as an [Overdue].
 package state

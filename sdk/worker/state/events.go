@@ -6,16 +6,18 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Event is something that has happened. It is one of these messages of the scheduler:
-// *wire.ComputeTask, *wire.FreeKeys, *wire.AcquireReplicas, *wire.RemoveReplicas,
-// *wire.RefreshWhoHas, *wire.StealRequest and *wire.RemoveWorker; or one of these:
-//   - of tasks: *Done, *Revoked, *Secede, *Rejoin, *EndOverdue, SetPrefetch
-//   - of values from peers and clients: *Gathered, *PeerRetry, FindMissing, *UpdateData
-//   - of memory and disk: *MemorySample, *Spilled, *SpillFailed, *Unspilled, []Lost, ForceResume
-//   - of the worker: Pause, Unpause, Blocked, Reset
+// An Event is an input to the machine. It is either a scheduler message
+// (*wire.ComputeTask, *wire.FreeKeys, *wire.AcquireReplicas, *wire.RemoveReplicas,
+// *wire.RefreshWhoHas, *wire.StealRequest or *wire.RemoveWorker) or one of the following:
+//
+//   - task events: *Done, *Revoked, *Secede, *Rejoin, *EndOverdue, SetPrefetch
+//   - transfer events: *Gathered, *PeerRetry, FindMissing, *UpdateData
+//   - memory and disk events: *MemorySample, *Spilled, *SpillFailed, *Unspilled, []Lost,
+//     ForceResume
+//   - worker events: Pause, Unpause, Blocked, Reset
 type Event any
 
-// Done says that a run has ended. It has exactly one outcome: a value, a Failure,
+// Done reports that a run has completed. It has exactly one outcome: a value, Failure,
 // Reschedule or Lost.
 type Done struct {
 	Key        wire.Key
@@ -26,144 +28,146 @@ type Done struct {
 	Stop       float64
 	Failure    *Failure
 	Reschedule bool
-	// Death says how the program host has ended in which the function ran. It is only set
-	// with Reschedule.
+	// Death describes the exit of the program host that was running the function. It is
+	// set only with Reschedule.
 	Death *wire.WorkerDeath
-	// DiskRead is the time in which inputs were read from disk; nil if none was.
+	// DiskRead is the time spent reading spilled inputs, or nil if there were none.
 	DiskRead *wire.StartStop
-	// DiskBytes is the size of the file when the value is on disk already, else 0.
+	// DiskBytes is the file size if the value has already been spilled, and 0 otherwise.
 	DiskBytes int64
-	// Hosted says that Data is a value in a program host, see Task.Hosted.
+	// Hosted indicates that Data is a value in a program host. See Task.Hosted.
 	Hosted bool
-	// Encoded is a small value in the form for clients, which is sent with the report; nil for others.
+	// Encoded, if non-nil, is a small value encoded for clients, to be sent with the report.
 	Encoded *wire.Opaque
-	// Python is nil unless the task is one of Dask's.
+	// Python is nil except for Dask tasks.
 	Python *PythonReport
-	// Lost are inputs that could not be read, so that the task did not run.
+	// Lost lists the unreadable inputs that prevented the task from running.
 	Lost []Lost
-	// Overdue is the function if it still runs. It is only set with Failure.
+	// Overdue is non-nil if the function is still running. It is set only with Failure.
 	Overdue *Overdue
 }
 
 func (e *Done) succeeded() bool { return e.Failure == nil && !e.Reschedule && len(e.Lost) == 0 }
 
-// Failure says why a task failed.
+// A Failure describes why a task failed.
 type Failure struct {
-	Exception     wire.Opaque // a text, or a pickle for Python clients
+	Exception     wire.Opaque // a string, or a pickle for Python clients
 	Traceback     wire.Opaque
 	Text          string
 	TracebackText string
-	KnownErrors   []byte // see package knownerrors; nil for none
+	KnownErrors   []byte // see package knownerrors; may be nil
 }
 
-// Revoked says that the executor gives back a task whose function it has not called.
+// Revoked reports that the executor returned a task without calling its function.
 type Revoked struct{ Key wire.Key }
 
-// Gathered has the answer to a Gather.
+// Gathered holds the result of a Gather.
 type Gathered struct {
 	Peer  string
-	Keys  []wire.Key // that the peer was asked for
-	Items []Item     // what it sent
-	Busy  bool       // it serves too many others at the moment
-	Err   error      // it counts as gone
+	Keys  []wire.Key // keys requested
+	Items []Item     // values received
+	Busy  bool       // the peer is serving too many other requests
+	Err   error      // if non-nil, the peer is considered lost
 	Start float64    // Unix seconds
 	Stop  float64
 }
 
-// Item is a value that came from a peer or a client.
+// An Item is a value received from a peer or client.
 type Item struct {
 	Key    wire.Key
 	Data   any
 	Nbytes int64
 	Type   string
-	// Hosted says that Data is a value in a program host, see Task.Hosted.
+	// Hosted indicates that Data is a value in a program host. See Task.Hosted.
 	Hosted bool
-	// Err says why the peer cannot send the value. When others cannot either, the tasks
-	// that wait for it fail.
+	// Err is the reason the peer could not send the value. If no other peer can send it
+	// either, the tasks waiting for it fail.
 	Err error
 }
 
-// PeerRetry says that a peer that was busy may be asked again.
+// PeerRetry reports that a busy peer may be tried again.
 type PeerRetry struct{ Peer string }
 
-// FindMissing asks the scheduler who has the missing inputs. The worker sends it about
-// once a second.
+// FindMissing makes the machine ask the scheduler for the holders of missing inputs. The
+// worker posts it about once per second.
 type FindMissing struct{}
 
-// UpdateData has values that a client scattered.
+// UpdateData holds values scattered by a client.
 type UpdateData struct{ Items []Item }
 
-// PythonReport has the fields of a task-finished that only Python knows.
+// PythonReport holds the Python-specific fields of a task-finished message.
 type PythonReport struct {
-	Class    wire.Opaque // of the value, pickled
+	Class    wire.Opaque // pickled class of the value
 	Thread   wire.Opaque
-	Metadata wire.Opaque // that plugins have written
+	Metadata wire.Opaque // written by plugins
 }
 
-// Pause stops the start of tasks and copies until Unpause.
+// Pause prevents tasks and transfers from starting until Unpause.
 type Pause struct{}
 
-// Unpause ends a Pause.
+// Unpause reverses a Pause.
 type Unpause struct{}
 
-// SetResources changes the amounts of these resources that the worker has. Running tasks keep what they use.
+// SetResources sets the worker's amounts of the named resources. Running tasks keep what
+// they have acquired.
 type SetResources map[string]float64
 
-// Secede says that a running task gives up its slot, or no longer waits for one.
-// Seconds is how long it has run.
+// Secede reports that a running task has released its slot or stopped waiting for one.
+// Seconds is its running time so far.
 type Secede struct {
 	Key     wire.Key
 	Seconds float64
 }
 
-// Rejoin says that a task that has seceded wants a slot again. It has one when it is in
-// Output.Rejoined.
+// Rejoin requests a slot for a seceded task. The task appears in Output.Rejoined when the
+// slot is granted.
 type Rejoin struct{ Key wire.Key }
 
-// Reset says that the connection with the scheduler is lost. The machine keeps the
-// values, and forgets all else.
+// Reset reports that the scheduler connection was lost. The machine keeps its values and
+// discards everything else.
 type Reset struct{}
 
-// SetPrefetch sets how many tasks the executor gets beyond those that have a slot, so
-// that very short tasks need not be handed over one by one.
+// SetPrefetch sets the number of tasks given to the executor beyond those that have a
+// slot, so that very short tasks can be submitted in batches.
 type SetPrefetch struct{ Tasks int }
 
-// Output is what the worker must do after an event. It is valid until the second Drain
-// from now.
+// Output holds the instructions that the worker must carry out after an event. It remains
+// valid until Drain has been called twice more.
 type Output struct {
-	Execute     []*Task    // to be run, in this order
-	Cancel      []wire.Key // running tasks whose contexts must end
-	Rejoined    []wire.Key // tasks that have a slot again
+	Execute     []*Task    // tasks to run, in order
+	Cancel      []wire.Key // running tasks whose contexts must be cancelled
+	Rejoined    []wire.Key // tasks that have reacquired a slot
 	Gather      []Gather
-	Send        []wire.Msg // to the scheduler, in this order
+	Send        []wire.Msg // messages for the scheduler, in order
 	Timers      []Timer
 	Spill       []Spill // values to write to disk
-	DropFiles   []any   // Spilled.Data of values whose files are not needed any more
+	DropFiles   []any   // Spilled.Data of values whose files can be removed
 	Memory      MemoryOrders
-	EndedActors []any // values of actors that nobody needs any more
-	FreedValues []any // values in program hosts that nobody needs any more, see Task.Hosted
+	EndedActors []any // actor values that are no longer needed
+	FreedValues []any // hosted values that are no longer needed; see Task.Hosted
 }
 
-// Empty returns whether there is nothing to do.
+// Empty reports whether o contains no instructions.
 func (o *Output) Empty() bool {
 	return len(o.Execute)+len(o.Cancel)+len(o.Rejoined)+len(o.Gather)+len(o.Send)+len(o.Timers)+len(o.Spill)+len(o.DropFiles)+len(o.EndedActors)+len(o.FreedValues) == 0 && o.Memory == MemoryOrders{}
 }
 
-// Gather orders the copy of Keys from Peer. The worker must answer with a Gathered.
+// Gather instructs the worker to fetch Keys from Peer. The worker must respond with a
+// Gathered event.
 type Gather struct {
 	Peer   string
 	Keys   []wire.Key
 	Nbytes int64
-	// Program is that of the tasks that wait for the value, if Keys has only one and
-	// they all have the same program.
+	// Program is set if there is a single key and all tasks waiting for it belong to the
+	// same program.
 	Program string
 }
 
-// Timer orders an event after some time.
+// Timer instructs the worker to post Event after a delay.
 type Timer struct {
 	After time.Duration
 	Event Event
 }
 
-// UnixSeconds returns a time as events and messages have it.
+// UnixSeconds converts t to the representation used in events and messages.
 func UnixSeconds(t time.Time) float64 { return float64(t.UnixNano()) / 1e9 }

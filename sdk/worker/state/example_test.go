@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// A test plays the scheduler and the executor: it sends events to the machine, and looks
-// at what the worker would do.
+// This example acts as both scheduler and executor: it feeds events to the machine and
+// inspects the resulting instructions.
 func ExampleMachine() {
 	m := state.New(state.Config{Address: "tcp://10.0.0.1:1", NThreads: 2})
 	x := wire.StrKey("x")

@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ensureFetch starts the copy of an input unless that has happened already. addresses
-// are the holders that the scheduler named; nil means that it named none now.
+// ensureFetch starts fetching an input if it is not being fetched already. The addresses
+// are the holders named by the scheduler, or nil if it named none this time.
 func (m *Machine) ensureFetch(d *Task, addresses []string, priority *Priority) {
 	switch d.State {
 	case Released, Error:
@@ -31,7 +31,7 @@ func (m *Machine) ensureFetch(d *Task, addresses []string, priority *Priority) {
 			d.priority = *priority
 		}
 		m.copies.fetching--
-		m.toFetch(d) // queue it anew, with the new holders and priority
+		m.toFetch(d) // requeue with the new holders and priority
 	case Cancelled:
 		if d.previous == Flight {
 			m.setState(d, Flight)
@@ -43,8 +43,8 @@ func (m *Machine) ensureFetch(d *Task, addresses []string, priority *Priority) {
 	}
 }
 
-// toFetch queues a copy at each peer that has the value. Without such a peer the value
-// is missing.
+// toFetch queues a request at each peer that holds the value. If there are none, the task
+// becomes Missing.
 func (m *Machine) toFetch(t *Task) {
 	if len(t.whoHas) == 0 {
 		m.toMissing(t)
@@ -69,7 +69,7 @@ func (m *Machine) stopMissing(t *Task) {
 	m.setState(t, Released)
 }
 
-// stopFetch ends the search for a value, and the wait for its copy.
+// stopFetch stops locating a value and cancels its queued fetch.
 func (m *Machine) stopFetch(t *Task) {
 	switch t.State {
 	case Fetch:
@@ -112,14 +112,14 @@ func (m *Machine) removeHolder(t *Task, p *peer) {
 	case i < 0:
 		return
 	case len(t.whoHas) == 1:
-		t.whoHas = nil // not changed, since it may be shared
+		t.whoHas = nil // the slice may be shared, so do not modify it
 	default:
 		t.whoHas = slices.Delete(t.whoHas, i, i+1)
 	}
 	p.values--
 }
 
-// handleGathered handles the answer of a peer.
+// handleGathered handles a peer's response.
 func (m *Machine) handleGathered(e *Gathered) {
 	p := m.getOrCreatePeer(e.Peer)
 	if p.inFlight {
@@ -146,7 +146,7 @@ func (m *Machine) handleGathered(e *Gathered) {
 	m.reportCopies()
 }
 
-// storeCopy handles one value in the answer of a peer.
+// storeCopy handles one value in a peer's response.
 func (m *Machine) storeCopy(item *Item, p *peer) {
 	t := m.tasks.Get(item.Key)
 	if t == nil || t.source != p {
@@ -175,25 +175,25 @@ func (m *Machine) storeCopy(item *Item, p *peer) {
 			return
 		}
 		m.toFetch(t)
-	default: // a client has scattered the value meanwhile
+	default: // a client scattered the value in the meantime
 		m.discardCopy(item)
 	}
 }
 
-// discardCopy frees a value that is not needed any more, if it is in a program host.
+// discardCopy frees an unneeded value if it is in a program host.
 func (m *Machine) discardCopy(item *Item) {
 	if item.Hosted {
 		m.out.FreedValues = append(m.out.FreedValues, item.Data)
 	}
 }
 
-// maxSendFailures is how often holders may refuse to send a value before the tasks that
-// wait for it fail.
+// maxSendFailures is the number of times holders may fail to send a value before the
+// tasks waiting for it fail.
 const maxSendFailures = 3
 
-// failWaiters fails the tasks that wait for a value that no holder can send. The
-// scheduler runs them again elsewhere if they have retries. If it wants a copy itself, it
-// learns in Dask's way that none will come: by a failure of the value's key.
+// failWaiters fails the tasks waiting for a value that no holder can send. The scheduler
+// reruns them elsewhere if they have retries left. If the scheduler itself requested a
+// replica, it is sent a task-erred message for the value's key, as in Dask.
 func (m *Machine) failWaiters(t *Task, item *Item) {
 	if t.replicaWanted {
 		m.sequence++
@@ -205,7 +205,7 @@ func (m *Machine) failWaiters(t *Task, item *Item) {
 	t.replicaWanted, t.sendFailures = false, 0
 	waiting := t.waiters
 	t.waiters = nil
-	t.dependents++ // keeps it until all waiters have failed
+	t.dependents++ // keep t alive until all waiters have failed
 	for _, w := range waiting {
 		if !w.outdated() {
 			m.fail(w.task, &Failure{Text: item.Err.Error(), Exception: wire.StringOpaque(item.Err.Error())}, nil)
@@ -215,7 +215,7 @@ func (m *Machine) failWaiters(t *Task, item *Item) {
 	m.forget(t)
 }
 
-// reportCopies tells the scheduler of all new copies in one message.
+// reportCopies reports all new replicas to the scheduler in one message.
 func (m *Machine) reportCopies() {
 	if len(m.copies.newCopies) > 0 {
 		m.out.Send = append(m.out.Send, &wire.AddKeys{Keys: m.copies.newCopies})
@@ -223,7 +223,7 @@ func (m *Machine) reportCopies() {
 	}
 }
 
-// copyFailed handles a key that a peer was asked for and did not send.
+// copyFailed handles a key that was requested from a peer but not received.
 func (m *Machine) copyFailed(t *Task, p *peer, e *Gathered) {
 	t.source = nil
 	if !e.Busy {
@@ -239,12 +239,12 @@ func (m *Machine) copyFailed(t *Task, p *peer, e *Gathered) {
 		m.setState(t, Released)
 		m.toFetch(t)
 		if e.Busy && len(t.whoHas) == 1 {
-			m.copies.keysToLocate = append(m.copies.keysToLocate, t.Key) // the scheduler may know of other holders by now
+			m.copies.keysToLocate = append(m.copies.keysToLocate, t.Key) // the scheduler may know of other holders now
 		}
 	}
 }
 
-// acquireReplicas starts the copies that the scheduler orders.
+// acquireReplicas starts fetching the replicas that the scheduler requested.
 func (m *Machine) acquireReplicas(e *wire.AcquireReplicas) {
 	for i := range e.WhoHas {
 		t := m.getOrCreateTask(e.WhoHas[i].Key)
@@ -256,12 +256,12 @@ func (m *Machine) acquireReplicas(e *wire.AcquireReplicas) {
 			t.Nbytes = n
 		}
 		m.sequence++
-		priority := Priority{1, 0, 0, m.sequence} // behind all inputs of tasks
+		priority := Priority{1, 0, 0, m.sequence} // after all task inputs
 		m.ensureFetch(t, e.WhoHas[i].Addresses, &priority)
 	}
 }
 
-// refreshWhoHas handles the answer of the scheduler who has some missing values.
+// refreshWhoHas handles the scheduler's response listing the holders of missing values.
 func (m *Machine) refreshWhoHas(e *wire.RefreshWhoHas) {
 	for i := range e.WhoHas {
 		t := m.tasks.Get(e.WhoHas[i].Key)
@@ -278,7 +278,7 @@ func (m *Machine) refreshWhoHas(e *wire.RefreshWhoHas) {
 				m.toFetch(t)
 				continue
 			}
-			m.setState(t, Missing) // until FindMissing asks again
+			m.setState(t, Missing) // until the next FindMissing
 			m.copies.missing++
 		}
 	}

@@ -12,27 +12,28 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Config has the settings of a Machine. Zero fields take the defaults.
+// Config configures a Machine. Zero-valued fields use the defaults.
 type Config struct {
-	Address   string             // of this worker, which is never asked for inputs
-	NThreads  int                // slots; default 1
-	Resources map[string]float64 // that tasks may use
+	Address   string             // this worker's address, which is never fetched from
+	NThreads  int                // number of slots; default 1
+	Resources map[string]float64 // resources available to tasks
 	Memory    MemoryLimits
-	// Host returns the host of an address. Peers on the worker's own host are asked first;
-	// by default none is preferred.
+	// Host returns the host part of an address. Peers on the worker's own host are
+	// preferred. If nil, all peers are treated equally.
 	Host func(address string) string
-	// MaxPeers is how many peers are asked for values at the same time; default 50. It
-	// applies only while at least ThrottleFrom bytes are being copied; default 10 MB.
+	// MaxPeers is the number of peers to fetch from concurrently (default 50). It is
+	// enforced only while at least ThrottleFrom bytes (default 10 MB) are in flight.
 	MaxPeers     int
 	ThrottleFrom int64
-	// BatchBytes is the size of the values that a peer is asked for at once; default 50 MB.
+	// BatchBytes limits the total size of the values in one request. The default is 50 MB.
 	BatchBytes int64
-	// TransferLimit is in bytes: no copy starts while so many are being copied; 0: no limit.
+	// TransferLimit is the number of bytes in flight at which no new transfer starts.
+	// Zero means no limit.
 	TransferLimit int64
-	// BusyRetry is the time after which a busy peer is asked again; default 150 ms.
+	// BusyRetry is the delay before retrying a busy peer. The default is 150 ms.
 	BusyRetry time.Duration
-	LogLength int    // transitions to remember; default 1000, negative: none
-	Seed      uint64 // of the random choice between equal peers
+	LogLength int    // transitions to retain; default 1000, negative for none
+	Seed      uint64 // seed for breaking ties between peers
 }
 
 func (c Config) withDefaults() Config {
@@ -58,19 +59,19 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Machine is all that a worker knows of its tasks. Events change it through Apply, or
-// through Handle and Schedule; Drain returns what the worker must do then.
+// A Machine holds the state of a worker's tasks. Feed it events with Apply, or with
+// Handle and Schedule, and then call Drain to get the resulting instructions.
 type Machine struct {
 	config Config
-	host   string // of this worker, see Config.Host
+	host   string // this worker's host; see Config.Host
 	rng    *rand.Rand
 
-	now             int64  // of the present events
-	stimulus        string // of the present event
+	now             int64  // time of the current events
+	stimulus        string // stimulus of the current event
 	paused          bool
 	blocked         bool    // see Blocked
 	reportFreedKeys bool    // see SetReportFreedKeys
-	sequence        float64 // number of the last task that came, see Priority
+	sequence        float64 // sequence number of the latest task; see Priority
 
 	tasks      *keytable.Table[Task]
 	slots      slots
@@ -82,44 +83,45 @@ type Machine struct {
 	out, spare *Output
 }
 
-// slots has the tasks that can run, and what they need.
+// slots tracks runnable tasks and the slots and resources they need.
 type slots struct {
 	ready         taskQueue
-	constrained   []*resourceQueue // of ready tasks that need resources
+	constrained   []*resourceQueue // ready tasks that need resources
 	freeResources map[string]float64
-	rejoining     []*Task // that have seceded and wait for a slot again, in the order of their requests
+	rejoining     []*Task // seceded tasks waiting for a slot, in request order
 	executing     int     // slots in use
 	longRunning   int     // tasks that have seceded
-	prefetch      int     // tasks that the executor gets beyond the slots
+	prefetch      int     // tasks given to the executor beyond its slots
 	overdue       []*Overdue
 }
 
-// copies has the inputs that are to come from peers.
+// copies tracks the inputs to be fetched from peers.
 type copies struct {
 	peers         map[string]*peer
 	peerList      []*peer
-	inFlight      int        // peers that are sending values
-	inFlightBytes int64      // of these values
+	inFlight      int        // peers with a transfer in progress
+	inFlightBytes int64      // total size of those transfers
 	fetching      int        // tasks in Fetch
 	missing       int        // tasks in Missing
-	newCopies     []wire.Key // that the scheduler is told of after the event
-	keysToLocate  []wire.Key // the scheduler is asked for their holders after the event
+	newCopies     []wire.Key // replicas to report to the scheduler after the event
+	keysToLocate  []wire.Key // keys whose holders to request after the event
 }
 
-// Stats are the present counts of tasks and values.
+// Stats holds the current counts of tasks and values.
 type Stats struct {
 	Executing, Ready, InFlight, Fetching, LongRunning, Missing, Tasks int
-	// InMemory counts the tasks with a value, OnDisk those whose value is on disk.
+	// InMemory is the number of tasks that have a value, and OnDisk is how many of those
+	// values are spilled.
 	InMemory, OnDisk int
-	// Managed is the size of all values, SpilledMemory what those on disk took in memory,
-	// and SpilledDisk the size of their files, all in bytes.
+	// Managed is the total size of all values. SpilledMemory is the in-memory size of the
+	// spilled values, and SpilledDisk is the size of their files. All are in bytes.
 	Managed, SpilledMemory, SpilledDisk int64
-	// Reads counts the uses of values in memory, ReadBytes their bytes.
+	// Reads and ReadBytes count accesses to in-memory values.
 	Reads, ReadBytes int64
-	InFlightBytes    int64 // of the values that are being copied from peers
+	InFlightBytes    int64 // size of the values being fetched from peers
 }
 
-// New returns a machine without tasks.
+// New returns an empty machine.
 func New(c Config) *Machine {
 	c = c.withDefaults()
 	m := &Machine{
@@ -131,21 +133,21 @@ func New(c Config) *Machine {
 	return m
 }
 
-// SetReportFreedKeys has free-keys answered with release-worker-data, as Dask's own workers
-// do. gdask's scheduler needs no answer.
+// SetReportFreedKeys controls whether free-keys is acknowledged with release-worker-data,
+// as Dask workers do. The gdask scheduler does not need this.
 func (m *Machine) SetReportFreedKeys(on bool) { m.reportFreedKeys = on }
 
-// Task returns the task of that key, or nil.
+// Task returns the task with key k, or nil.
 func (m *Machine) Task(k wire.Key) *Task { return m.tasks.Get(k) }
 
-// Each calls f for all tasks.
+// Each calls f for each task.
 func (m *Machine) Each(f func(*Task)) {
 	for t := range m.tasks.All() {
 		f(t)
 	}
 }
 
-// Stats returns the present counts.
+// Stats returns the current counts.
 func (m *Machine) Stats() Stats {
 	s := m.stats
 	s.Executing, s.LongRunning, s.Fetching, s.InFlight = m.slots.executing, m.slots.longRunning, m.copies.fetching, m.copies.inFlight
@@ -157,7 +159,7 @@ func (m *Machine) Stats() Stats {
 	return s
 }
 
-// Drain returns what the worker must do, and begins a new Output.
+// Drain returns the accumulated instructions and starts a new Output.
 func (m *Machine) Drain() *Output {
 	o := m.out
 	m.out, m.spare = m.spare, o
@@ -181,8 +183,8 @@ func (o *Output) reset() {
 	}
 }
 
-// Apply handles one event, and then starts the tasks and copies that can start. An
-// event of an unknown type is an error and changes nothing.
+// Apply handles one event and then starts any tasks and transfers that it can. For an
+// unknown event type, it returns an error and changes nothing.
 func (m *Machine) Apply(e Event) error {
 	if err := m.Handle(e); err != nil {
 		return err
@@ -191,8 +193,8 @@ func (m *Machine) Apply(e Event) error {
 	return nil
 }
 
-// Handle handles one event without starting anything. After several events, one call of
-// Schedule is enough.
+// Handle handles one event without starting anything. A single call to Schedule suffices
+// after a batch of events.
 func (m *Machine) Handle(e Event) error {
 	switch e := e.(type) {
 	case *Done:
@@ -283,7 +285,7 @@ func (m *Machine) handleOther(e Event) error {
 	return nil
 }
 
-// Schedule starts tasks and copies as far as slots, resources and limits allow.
+// Schedule starts as many tasks and transfers as slots, resources and limits allow.
 func (m *Machine) Schedule() {
 	m.stimulus = "schedule"
 	if m.blocked {

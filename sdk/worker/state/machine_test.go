@@ -13,7 +13,7 @@ const (
 	peerB = "tcp://10.0.0.2:1"
 )
 
-// apply applies events, and returns what the worker must do after the last one.
+// apply applies events and returns the output of the last one.
 func apply(t *testing.T, m *Machine, es ...Event) Output {
 	t.Helper()
 	var o Output
@@ -84,7 +84,8 @@ func TestPeersOnTheSameHostAreAskedFirst(t *testing.T) {
 	}
 }
 
-// While tasks use the first values, a peer sends the next ones. But one task cannot start before it has all.
+// Tasks can use the first batch while the next is in flight, but a single task cannot
+// start until it has all its inputs.
 func TestSmallInputsOfSeveralTasksAreCopiedInSeveralBatches(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	first := task(999, 0, at(0, peerB))
@@ -388,7 +389,7 @@ func TestEachSecedeFreesOneSlot(t *testing.T) {
 	if len(m.slots.rejoining) != 1 {
 		t.Fatalf("%d wait for a slot, there is one", len(m.slots.rejoining))
 	}
-	apply(t, m, &Secede{Key: key(1)}) // gave up
+	apply(t, m, &Secede{Key: key(1)}) // abandons the rejoin
 	if o := apply(t, m, &Done{Key: key(2), Data: 2}); len(o.Rejoined) > 0 || m.Stats().Executing != 0 {
 		t.Fatalf("a slot for a task that does not wait: %+v", o)
 	}
@@ -427,7 +428,8 @@ func TestOnlyActorsAreReportedAsEnded(t *testing.T) {
 	}
 }
 
-// BenchmarkManyInputs runs a task with 10,000 inputs. Half of them must be copied from another worker.
+// BenchmarkManyInputs runs a task with 10,000 inputs, half of which must be fetched from
+// another worker.
 func BenchmarkManyInputs(b *testing.B) {
 	const inputs = 10_000
 	m := New(Config{NThreads: 1, Address: peerB})

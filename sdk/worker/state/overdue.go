@@ -6,22 +6,22 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Overdue is a function that still runs although its task has failed, because the timeout of the
-// task has passed. Nothing can stop a function of Go. Until EndOverdue it keeps the slot and the
-// resources that its task had, so that the worker does not run more than it can.
+// An Overdue is a function that is still running after its task timed out and failed. A
+// Go function cannot be stopped, so it keeps the task's slot and resources until
+// EndOverdue to avoid oversubscribing the worker.
 //
-// The task itself has nothing to do with the function any more. It can run again, also on this
-// worker, while the old function goes on.
+// The task is no longer tied to the function. It can run again, even on this worker,
+// while the old function is still running.
 type Overdue struct {
 	hasSlot       bool
 	usedResources wire.Resources
 }
 
-// EndOverdue says that an overdue function has returned, or that the worker has waited long enough
-// for it. Its slot and its resources are free then.
+// EndOverdue reports that an overdue function has returned or that the worker has stopped
+// waiting for it. Its slot and resources are freed.
 type EndOverdue struct{ Function *Overdue }
 
-// keepSlot gives the slot and the resources of a run to its overdue function.
+// keepSlot transfers a run's slot and resources to its overdue function.
 func (m *Machine) keepSlot(t *Task, o *Overdue) {
 	o.hasSlot, o.usedResources = t.hasSlot, t.usedResources
 	t.hasSlot, t.usedResources = false, nil
@@ -31,7 +31,7 @@ func (m *Machine) keepSlot(t *Task, o *Overdue) {
 func (m *Machine) endOverdue(o *Overdue) {
 	i := slices.Index(m.slots.overdue, o)
 	if i < 0 {
-		return // the worker did not wait for it any more
+		return // the worker had already stopped waiting for it
 	}
 	m.slots.overdue = slices.Delete(m.slots.overdue, i, i+1)
 	if o.hasSlot {

@@ -6,7 +6,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// timeout says that a task has failed, while its function still runs.
+// timeout returns the event for a task that failed while its function is still running.
 func timeout(k int) (*Done, *Overdue) {
 	o := &Overdue{}
 	return &Done{Key: key(k), Failure: &Failure{Text: "timeout"}, Overdue: o}, o
@@ -55,7 +55,7 @@ func TestATaskRunsAgainWhileItsOverdueFunctionGoesOn(t *testing.T) {
 	}
 }
 
-// The function was cancelled, and its task is wanted again.
+// The task was cancelled and is then requested again.
 func TestATaskThatIsWantedAgainNeedNotWaitForAnOverdueFunction(t *testing.T) {
 	m := New(Config{NThreads: 2})
 	apply(t, m, task(1, 0), &wire.FreeKeys{Keys: []wire.Key{key(1)}}, task(1, 0))

@@ -6,27 +6,27 @@ import (
 	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
-// peer is another worker that has inputs of tasks here.
+// A peer is another worker that holds inputs of local tasks.
 type peer struct {
 	address       string
 	host          string
-	values        int                      // how many tasks have it in whoHas
-	alone         []*peer                  // whoHas of the tasks that only this peer has
-	queue         heap.Heap[*fetchRequest] // the most urgent one first
-	newest        *fetchRequest            // in queue; nil if unknown
+	values        int                      // number of tasks that list it in whoHas
+	alone         []*peer                  // shared whoHas slice for tasks held only by this peer
+	queue         heap.Heap[*fetchRequest] // most urgent first
+	newest        *fetchRequest            // latest request in queue, or nil if unknown
 	inFlight      bool
-	inFlightBytes int64 // of the values that it is sending
+	inFlightBytes int64 // size of the transfer in progress
 	busy          bool
 }
 
-// fetchRequest has the values that a peer is to be asked for because one task needs them.
+// A fetchRequest holds the values that one task needs from a peer.
 type fetchRequest struct {
 	priority Priority
 	values   []requestedValue
-	first    [1]requestedValue // memory for values, since most tasks need one
+	first    [1]requestedValue // inline storage for values, since most tasks need only one
 }
 
-// requestedValue is outdated when the epoch of the task has changed.
+// A requestedValue becomes stale when the task's epoch changes.
 type requestedValue struct {
 	task  *Task
 	epoch uint32
@@ -43,8 +43,8 @@ func (p *peer) addRequest(t *Task) {
 	r.values = append(r.values, requestedValue{t, t.epoch})
 }
 
-// nextRequested returns the most urgent task that the peer is to be asked for, or nil. It
-// removes outdated requests.
+// nextRequested returns the most urgent task to fetch from p, or nil. It discards stale
+// requests.
 func (p *peer) nextRequested() *Task {
 	for p.queue.Len() > 0 {
 		r := p.queue.First()
@@ -75,7 +75,7 @@ func (m *Machine) getOrCreatePeer(address string) *peer {
 	return p
 }
 
-// startCopies asks as many peers for values as the limits allow.
+// startCopies starts fetching from as many peers as the limits allow.
 func (m *Machine) startCopies() {
 	for m.copies.fetching > 0 && !m.throttled() {
 		p := m.bestPeer()
@@ -86,16 +86,16 @@ func (m *Machine) startCopies() {
 	}
 }
 
-// takesWhilePaused returns whether a paused worker copies a value: a result that the scheduler
-// wants to be saved, because its worker leaves, and for which there is room halfway to the limit at
-// which this process would be ended.
+// takesWhilePaused reports whether a paused worker should still fetch t. It does so for
+// replicas that the scheduler is rescuing from a retiring worker, as long as memory use
+// stays below the midpoint between the pause and terminate thresholds.
 func (m *Machine) takesWhilePaused(t *Task) bool {
 	used := m.memory.process + m.memory.added + m.copies.inFlightBytes
 	return t.replicaWanted && used+max(t.Nbytes, 1) <= m.config.Memory.Pause/8*9
 }
 
-// throttled returns whether enough values are being copied. The number of peers counts
-// only when the copies are not small.
+// throttled reports whether the transfer limits have been reached. The peer limit is
+// ignored while transfers are small.
 func (m *Machine) throttled() bool {
 	if m.copies.inFlight == 0 {
 		return false
@@ -104,8 +104,8 @@ func (m *Machine) throttled() bool {
 		m.config.TransferLimit > 0 && m.copies.inFlightBytes >= m.config.TransferLimit
 }
 
-// bestPeer returns the peer with the most urgent request. Among equals it prefers this
-// host, then the one with the most values, then any.
+// bestPeer returns the peer with the most urgent request. Ties go to a peer on this host,
+// then to the peer with the most values, and are otherwise broken randomly.
 func (m *Machine) bestPeer() *peer {
 	var best *peer
 	ties := 1
@@ -129,7 +129,8 @@ func (m *Machine) bestPeer() *peer {
 	return best
 }
 
-// comparePeers is positive when p is better than q, and negative when it is worse.
+// comparePeers returns a positive number if p is better than q, and a negative number if
+// it is worse.
 func (m *Machine) comparePeers(p, q *peer) int {
 	a, b := p.queue.First().priority, q.queue.First().priority
 	switch {
@@ -147,18 +148,19 @@ func (m *Machine) comparePeers(p, q *peer) int {
 	return p.values - q.values
 }
 
-// maxGatheredTogether is how many values a peer is asked for at once. While tasks use them, it sends the next ones. More
-// are only asked for together if one task needs them, since that cannot start earlier.
+// maxGatheredTogether is the number of values requested from a peer at a time, so that
+// tasks can use one batch while the next is in flight. It is exceeded only if a single
+// task needs more, since that task could not start any sooner.
 const maxGatheredTogether = 128
 
-// startGather asks a peer for its most urgent values, up to the size of a batch.
+// startGather requests one batch of p's most urgent values.
 func (m *Machine) startGather(p *peer) {
 	g := Gather{Peer: p.address}
 	limit := m.config.BatchBytes
 	if l := m.config.TransferLimit; l > 0 {
 		limit = min(limit, l-m.copies.inFlightBytes)
 	}
-	var last Priority // it is the same for values that one task needs
+	var last Priority // values needed by the same task share a priority
 	for t := p.nextRequested(); t != nil; t = p.nextRequested() {
 		size := max(t.Nbytes, 1)
 		if len(g.Keys) > 0 && g.Nbytes+size > limit || len(g.Keys) >= maxGatheredTogether && t.priority != last {
@@ -180,7 +182,8 @@ func (m *Machine) startGather(p *peer) {
 	m.out.Gather = append(m.out.Gather, g)
 }
 
-// programOfWaiters returns the program of the tasks that wait for a value; "" if they have several.
+// programOfWaiters returns the program of the tasks waiting for t, or "" if they do not
+// all share one.
 func programOfWaiters(t *Task) (program string) {
 	for _, w := range t.waiters {
 		switch {
@@ -226,7 +229,7 @@ func (m *Machine) removePeer(address string) {
 	m.forgetIdlePeer(p)
 }
 
-// forgetIdlePeer forgets a peer that has nothing for this worker.
+// forgetIdlePeer removes p if this worker needs nothing from it.
 func (m *Machine) forgetIdlePeer(p *peer) {
 	if p.inFlight || p.busy || p.values > 0 || p.nextRequested() != nil {
 		return

@@ -2,79 +2,81 @@ package state
 
 import "time"
 
-// MemoryLimits are thresholds in bytes; 0 switches one off.
+// MemoryLimits holds memory thresholds in bytes. Zero disables a threshold.
 type MemoryLimits struct {
-	// Target is for the values in memory. Above it the least recently used go to disk.
+	// Target is the size of in-memory values above which the least recently used ones are
+	// spilled.
 	Target int64
-	// Spill is for the process. Above it values go to disk, until the process is below
-	// Floor.
+	// When process memory exceeds Spill, values are spilled until it drops below Floor.
 	Spill, Floor int64
-	// Pause is for the process. Above it no task and no copy starts, until the process is
-	// below Floor, or has been below Resume for a while.
+	// When process memory exceeds Pause, no tasks or transfers start until it drops below
+	// Floor or has been below Resume for a while.
 	Pause, Resume int64
-	// FreesAtOnce says that a value which has gone to disk leaves no garbage, as in Python. Writing then waits for no garbage
-	// collection, and a pause ends as soon as the process is below Resume.
+	// FreesAtOnce indicates that spilling a value frees its memory immediately, as in
+	// Python. If so, spilling does not wait for garbage collection, and the worker
+	// resumes as soon as process memory is below Resume.
 	FreesAtOnce bool
 }
 
-// Times of the measures against full memory.
+// Timing of the responses to memory pressure.
 const (
-	collectionShare       = 20                     // garbage collections take one part in so many of the time at most
-	minCollectionInterval = 500 * time.Millisecond // from the end of one to the next
+	collectionShare       = 20                     // garbage collection takes at most 1/20 of the time
+	minCollectionInterval = 500 * time.Millisecond // measured from the end of the previous collection
 	warningInterval       = 5 * time.Minute
-	minWriteBackoff       = time.Second // pause after a failed write; doubled each time up to maxWriteBackoff
+	minWriteBackoff       = time.Second // delay after a failed write; doubles up to maxWriteBackoff
 	maxWriteBackoff       = time.Minute
-	stuckPauseTimeout     = 5 * time.Second  // after which endStuckPause acts
-	stuckPauseRepeat      = 30 * time.Second // after which it acts again
-	// minPause is the shortest pause that ends above Floor. Tasks that make large values would
-	// otherwise end and begin pauses several times a second, and the scheduler moves tasks each time.
+	stuckPauseTimeout     = 5 * time.Second  // before endStuckPause first acts
+	stuckPauseRepeat      = 30 * time.Second // before it acts again
+	// minPause is the minimum length of a pause while memory is above Floor. Without it,
+	// tasks that produce large values would pause and resume the worker several times per
+	// second, and the scheduler would move tasks each time.
 	minPause = 2 * time.Second
 )
 
-// monitor is what the machine knows of the memory of the worker's process.
+// monitor tracks the memory use of the worker process.
 type monitor struct {
 	now                 time.Duration
-	process             int64 // bytes of the process at the last measurement
-	added               int64 // bytes of the values that have come into memory since then
+	process             int64 // process memory at the last sample, in bytes
+	added               int64 // bytes of values added since the last sample
 	results             resultSizes
-	spilling            bool          // the process was above Spill, and is not below Floor yet
-	collecting          bool          // a garbage collection is under way
-	collectedSinceWrite bool          // no value was written since the last garbage collection
-	nextCollection      time.Duration // earliest time of the next one
+	spilling            bool          // memory exceeded Spill and is not yet below Floor
+	collecting          bool          // a garbage collection is in progress
+	collectedSinceWrite bool          // nothing has been spilled since the last collection
+	nextCollection      time.Duration // earliest time of the next collection
 	heapRaised          bool          // see MemoryOrders.HeapLimit
-	pausedSince         time.Duration // when the last pause was ordered
+	pausedSince         time.Duration // start of the most recent pause
 	warned              bool
 	nextWarning         time.Duration
 	nextSlowdown        time.Duration // earliest time of the next MemoryOrders.Slowdown
-	nextWrite           time.Duration // earliest time of the next write after a failed one
-	failedWrites        int           // since the last that succeeded
-	stuckSince          time.Duration // when the worker was last seen running, or with a way to free memory
-	pauseDisabled       bool          // after ForceResume, until there is enough memory again
+	nextWrite           time.Duration // earliest time to retry after a failed write
+	failedWrites        int           // consecutive failed writes
+	stuckSince          time.Duration // last time the worker was running or could free memory
+	pauseDisabled       bool          // set by ForceResume until memory recovers
 }
 
-// MemorySample is a measurement of the memory of the process.
+// A MemorySample is a measurement of process memory.
 type MemorySample struct {
-	Now     time.Duration // since a fixed moment
-	Process int64         // bytes of the process, or of this worker's share
-	Status  string        // of the worker
-	// Collected is the duration of a garbage collection that has just ended, or 0.
+	Now     time.Duration // time since an arbitrary fixed point
+	Process int64         // bytes used by the process, or this worker's share
+	Status  string        // worker status
+	// Collected is the duration of the garbage collection that just finished, or 0.
 	Collected time.Duration
 }
 
-// MemoryOrders are what the worker must do after a MemorySample.
+// MemoryOrders holds the instructions that result from a MemorySample.
 type MemoryOrders struct {
-	Collect bool   // collect garbage, give the memory back to the system, and measure again
-	Status  string // the new status of the worker, "paused" or "running"; "": no change
-	Warn    bool   // log that the process has too much memory, and no value is left that could go to disk
-	// Slowdown has the worker log that tasks wait until values are written to disk.
+	Collect bool   // collect garbage, return memory to the OS, and sample again
+	Status  string // new worker status, "paused" or "running"; "" if unchanged
+	Warn    bool   // log that memory is high and nothing is left to spill
+	// Slowdown tells the worker to log that tasks are waiting for values to be spilled.
 	Slowdown bool
-	// Restart asks for a new process, which alone can help a paused worker. If there will
-	// be none, the worker must answer with ForceResume.
+	// Restart requests a new process, as the last resort for a paused worker. If a
+	// restart is not possible, the worker must respond with ForceResume.
 	Restart     bool
-	MemoryShort bool // Status is "running" although the memory is short
-	// HeapLimit changes the memory limit of the Go runtime: to HeapRaised when tasks need
-	// the memory above Spill, so that constant garbage collections would not help, and to
-	// HeapNormal when that is over.
+	MemoryShort bool // Status is "running" even though memory is low
+	// HeapLimit changes the Go runtime's memory limit. It is HeapRaised when tasks need
+	// more memory than Spill, so that constant garbage collection would not help, and
+	// HeapNormal when they no longer do.
 	HeapLimit string
 }
 
@@ -92,7 +94,7 @@ func (m *Machine) sampleMemory(e *MemorySample) {
 	m.endStuckPause(e)
 }
 
-// ForceResume ends the pause of a worker although its memory is short.
+// ForceResume resumes a paused worker even though memory is low.
 type ForceResume struct{}
 
 func (m *Machine) forceResume() {
@@ -102,10 +104,10 @@ func (m *Machine) forceResume() {
 	}
 }
 
-// endStuckPause ends a pause that would otherwise last for ever: no task runs whose end could
-// free memory, no value can go to disk, and collecting garbage does not help. A new
-// process has the memory again. But the worker goes on in this one if a restart would
-// lose values, or tasks that have seceded.
+// endStuckPause ends a pause that would otherwise last forever, because no running task
+// could free memory, nothing can be spilled, and garbage collection does not help. It
+// requests a restart, unless that would lose values or seceded tasks, in which case the
+// worker resumes in the current process.
 func (m *Machine) endStuckPause(e *MemorySample) {
 	mem := &m.memory
 	canWrite := mem.failedWrites == 0 && (mem.tail != nil || mem.writingBytes > 0) // a full disk may stay full
@@ -125,8 +127,7 @@ func (m *Machine) endStuckPause(e *MemorySample) {
 	m.out.Memory.Restart = true
 }
 
-// pauseOrResume collects garbage first, and pauses the worker only if that does not
-// help.
+// pauseOrResume updates the paused status. It pauses only if garbage collection does not help.
 func (m *Machine) pauseOrResume(e *MemorySample) {
 	l := &m.config.Memory
 	if e.Process < l.Resume {
@@ -145,8 +146,8 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 	}
 }
 
-// orderCollection orders a garbage collection, unless there was one a short while ago.
-// It returns whether it has.
+// orderCollection requests a garbage collection unless one ran recently, and reports
+// whether it did.
 func (m *Machine) orderCollection() bool {
 	mem := &m.memory
 	if mem.collecting || mem.now < mem.nextCollection {
@@ -156,9 +157,9 @@ func (m *Machine) orderCollection() bool {
 	return true
 }
 
-// spillForProcess orders values to be written while the process is too large: as many
-// bytes as it is above the floor. Then a garbage collection shows how much that has
-// helped, and it begins again.
+// spillForProcess spills values while process memory is too high. Each round spills as
+// many bytes as the process is above Floor and then collects garbage to measure the
+// effect.
 func (m *Machine) spillForProcess(e *MemorySample) {
 	mem, l := &m.memory, &m.config.Memory
 	mem.spilling = l.Spill > 0 && (e.Process > l.Spill || mem.spilling && e.Process > l.Floor)
@@ -176,7 +177,7 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 		return
 	}
 	if !mem.collectedSinceWrite || !m.canWrite() {
-		return // wait for the next garbage collection, or for room on the disk
+		return // wait for the next collection or for disk space
 	}
 	mem.collectedSinceWrite = false
 	if mem.tail == nil {
@@ -186,7 +187,7 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 	m.spillBytes(e.Process - l.Floor)
 }
 
-// spillBytes orders the least recently used values to be written, until they have this size together.
+// spillBytes spills the least recently used values until they total need bytes.
 func (m *Machine) spillBytes(need int64) {
 	for mem := &m.memory; need > 0 && mem.tail != nil && m.canWrite(); {
 		need -= max(mem.tail.Nbytes, 1)
@@ -208,18 +209,18 @@ func (m *Machine) warnNothingToSpill() {
 
 func (m *Machine) writeSucceeded() { m.memory.failedWrites, m.memory.collectedSinceWrite = 0, false }
 
-// writeFailed stops the writing for a while, since the disk is probably full.
+// writeFailed suspends spilling for a while, since the disk is probably full.
 func (m *Machine) writeFailed() {
 	mem := &m.memory
 	if mem.failedWrites > 0 && mem.now < mem.nextWrite {
-		return // it was written at the same time as one that has failed already
+		return // concurrent with a write that already failed
 	}
 	mem.nextWrite = mem.now + min(minWriteBackoff<<min(mem.failedWrites, 10), maxWriteBackoff)
 	mem.failedWrites++
 }
 
-// canWrite returns whether a value may be written now. After a failure they are written
-// one at a time, until one succeeds.
+// canWrite reports whether a value may be spilled now. After a failure, values are
+// written one at a time until a write succeeds.
 func (m *Machine) canWrite() bool {
 	mem := &m.memory
 	return mem.failedWrites == 0 || mem.now >= mem.nextWrite && mem.writingBytes == 0

@@ -7,17 +7,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// limitedMachine has thresholds for a process of 100 bytes.
+// limitedMachine returns a machine with thresholds for a 100-byte memory limit.
 func limitedMachine() *Machine {
 	return New(Config{Memory: MemoryLimits{Target: 60, Spill: 70, Floor: 60, Pause: 80, Resume: 78}})
 }
 
-// sampleAt is a measurement so many seconds after the start.
+// sampleAt returns a memory sample taken at the given time.
 func sampleAt(seconds float64, process int64, status string) *MemorySample {
 	return &MemorySample{Now: time.Duration(seconds * float64(time.Second)), Process: process, Status: status}
 }
 
-// sampleAfterCollection is a measurement after a garbage collection.
+// sampleAfterCollection returns a memory sample taken after a garbage collection.
 func sampleAfterCollection(seconds float64, process int64, status string) *MemorySample {
 	s := sampleAt(seconds, process, status)
 	s.Collected = time.Millisecond
@@ -32,14 +32,14 @@ func TestPausesWhenACollectionDoesNotHelp(t *testing.T) {
 	}{
 		{sampleAt(0, 80, "running"), MemoryOrders{}},
 		{sampleAt(1, 81, "running"), MemoryOrders{Collect: true}},
-		{sampleAt(1.1, 85, "running"), MemoryOrders{}}, // it goes on
+		{sampleAt(1.1, 85, "running"), MemoryOrders{}}, // still collecting
 		{sampleAfterCollection(1.2, 79, "running"), MemoryOrders{}},
 		{sampleAt(2, 81, "running"), MemoryOrders{Collect: true}},
 		{sampleAfterCollection(2.1, 82, "running"), MemoryOrders{Status: "paused"}},
-		{sampleAt(2.2, 82, "paused"), MemoryOrders{}}, // not again at once
+		{sampleAt(2.2, 82, "paused"), MemoryOrders{}}, // too soon to collect again
 		{sampleAt(3, 79, "paused"), MemoryOrders{Collect: true}},
 		{sampleAfterCollection(3.1, 78, "paused"), MemoryOrders{}},
-		{sampleAt(3.2, 77, "paused"), MemoryOrders{}}, // too early
+		{sampleAt(3.2, 77, "paused"), MemoryOrders{}}, // too soon to resume
 		{sampleAt(4.2, 77, "paused"), MemoryOrders{Status: "running"}},
 	}
 	m.config.Memory.Spill = 0
@@ -50,7 +50,7 @@ func TestPausesWhenACollectionDoesNotHelp(t *testing.T) {
 	}
 }
 
-// Otherwise tasks that make large values would end and begin pauses all the time.
+// Otherwise tasks that produce large values would constantly pause and resume the worker.
 func TestPauseEndsAtOnceOnlyWhenMuchMemoryIsFree(t *testing.T) {
 	m := limitedMachine()
 	apply(t, m, sampleAfterCollection(1, 81, "running"), sampleAfterCollection(1.1, 82, "running"))
@@ -94,7 +94,7 @@ func TestValuesGoToDiskUntilTheProcessIsSmallEnough(t *testing.T) {
 	if o = apply(t, m, sampleAt(2, 71, "running")); !o.Memory.Collect {
 		t.Errorf("wants to see what that helped: %+v", o)
 	}
-	wantSpills(t, apply(t, m, sampleAfterCollection(2.1, 65, "running")), 2) // below spill, above floor: goes on
+	wantSpills(t, apply(t, m, sampleAfterCollection(2.1, 65, "running")), 2) // between Floor and Spill, so spilling continues
 	m.memory.writingBytes = 0
 	m.Task(key(2)).location = unspillable
 	if apply(t, m, sampleAt(3, 60, "running")); m.memory.spilling {
@@ -141,8 +141,8 @@ func TestUnmanagedMemoryIsReportedSometimes(t *testing.T) {
 	}
 }
 
-// pausedFor returns what the worker must do after so many seconds of a pause. Garbage
-// collections do not help.
+// pausedFor returns the instructions after the worker has been paused for the given time
+// and garbage collection has not helped.
 func pausedFor(t *testing.T, m *Machine, seconds float64) MemoryOrders {
 	t.Helper()
 	return apply(t, m, sampleAfterCollection(seconds, 85, "paused")).Memory
@@ -189,7 +189,7 @@ func TestPauseLastsWhileMemoryMayBecomeFree(t *testing.T) {
 	}
 }
 
-// A new process would lose such values and tasks.
+// A restart would lose these values and tasks.
 func TestWorkerWithIrreplaceableDataIsNotRestarted(t *testing.T) {
 	for name, begin := range map[string]func(m *Machine){
 		"a value that cannot be written": func(m *Machine) {
@@ -236,11 +236,11 @@ func TestResumedWorkerPausesAgainOnlyAfterMemoryWasThere(t *testing.T) {
 	}
 }
 
-// A worker that leaves can save its results at one that is paused, as long as they fit.
+// A paused worker accepts a retiring worker's results as long as they fit.
 func TestAPausedWorkerTakesSmallResultsThatWouldBeLost(t *testing.T) {
 	for name, tt := range map[string]struct {
 		process, nbytes int64
-		want            int // values that it asks for
+		want            int // number of values requested
 	}{
 		"there is room":                 {82, 5, 1},
 		"the value is too large":        {82, 9, 0},

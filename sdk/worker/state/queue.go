@@ -2,8 +2,8 @@ package state
 
 import "github.com/gdask/gdask/sdk/helper/heap"
 
-// taskQueue has tasks by priority. A task knows its queue, so that it can be removed
-// before its turn.
+// taskQueue is a priority queue of tasks. Each task records its queue so that it can be
+// removed early.
 type taskQueue struct{ tasks heap.Heap[*Task] }
 
 func newTaskQueue() taskQueue {

@@ -10,8 +10,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// world sends random events to a machine. It plays the executor, the peers and the
-// scheduler, each as unreliable as it may be.
+// world sends random events to a machine. It simulates the executor, peers and scheduler,
+// each as unreliable as is allowed.
 type world struct {
 	t       *testing.T
 	rng     *rand.Rand
@@ -22,8 +22,8 @@ type world struct {
 	timers  []Event
 	runID   int64
 	step    int
-	copies  map[wire.Key]bool // that the scheduler has ordered and not withdrawn
-	busy    map[string]bool   // peers
+	copies  map[wire.Key]bool // replicas requested by the scheduler and not withdrawn
+	busy    map[string]bool   // busy peers
 	disk
 }
 
@@ -59,7 +59,8 @@ func (w *world) apply(e Event) {
 	}
 }
 
-// checkOrderedCopies checks that no copy is made for the scheduler once it has withdrawn its order.
+// checkOrderedCopies checks that no replica is fetched after the scheduler withdraws its
+// request.
 func (w *world) checkOrderedCopies(e Event, o Output) {
 	w.t.Helper()
 	switch e := e.(type) {
@@ -94,8 +95,8 @@ func (w *world) withdraw(ks ...wire.Key) {
 	}
 }
 
-// checkGathers checks that busy peers are left alone for a while, and that only a single value is copied
-// beyond the limit, since it must come in any case.
+// checkGathers checks that busy peers are not retried immediately, and that the transfer
+// limit is exceeded only by a single value, which has to be fetched regardless.
 func (w *world) checkGathers(e Event, o Output) {
 	w.t.Helper()
 	switch e := e.(type) {
@@ -153,7 +154,7 @@ func (w *world) computeTask() *wire.ComputeTask {
 	w.runID++
 	i := w.rng.IntN(worldKeys)
 	e := &wire.ComputeTask{Key: key(i), RunID: w.runID, Priority: wire.Priority{0, 1, float64(w.rng.IntN(5))}}
-	var deps []wire.Key // of smaller number only: graphs have no cycles
+	var deps []wire.Key // only lower-numbered keys, to keep the graph acyclic
 	for range w.rng.IntN(4) {
 		if i > 0 {
 			if k := key(w.rng.IntN(i)); !slices.Contains(deps, k) {
@@ -192,7 +193,7 @@ func (w *world) finish() {
 		d.Failure = &Failure{Text: "no"}
 		if w.rng.IntN(2) == 0 {
 			d.Overdue = &Overdue{}
-			w.overdue = append(w.overdue, d.Overdue, d.Overdue) // that it is over may be said twice
+			w.overdue = append(w.overdue, d.Overdue, d.Overdue) // EndOverdue may be sent twice
 		}
 	case 1:
 		d.Reschedule = true
@@ -290,14 +291,15 @@ func (w *world) randomUnstarted() {
 	if !ok {
 		return
 	}
-	if t := w.m.Task(k); t != nil && (t.State == LongRunning || t.previous == LongRunning) { // it has begun
+	if t := w.m.Task(k); t != nil && (t.State == LongRunning || t.previous == LongRunning) { // it has started
 		w.running = append(w.running, k)
 		return
 	}
 	w.apply(&Revoked{k})
 }
 
-// settle ends all runs and copies and frees all keys. The machine must then be empty.
+// settle completes all runs and transfers and frees all keys, which must leave the
+// machine empty.
 func (w *world) settle() {
 	w.apply(Unpause{})
 	w.apply(Blocked(false))
@@ -350,7 +352,7 @@ func TestRandomEventsKeepTheInvariants(t *testing.T) {
 	}
 }
 
-// left returns what the machine still has.
+// left returns the machine's remaining counts.
 func (w *world) left() Stats {
 	s := w.m.Stats()
 	s.Reads, s.ReadBytes = 0, 0

@@ -6,18 +6,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// disk plays the disk and the program hosts of a world. It knows which files and values
-// exist.
+// disk simulates the disk and program hosts of a world, tracking which files and values exist.
 type disk struct {
 	spills []Spill
 	files  map[*fakeFile]bool
 	hosted map[*fakeHosted]bool
 	clock  time.Duration
 	values int
-	reads  []Lost // values on disk that a task has begun to read
+	reads  []Lost // spilled values that a task has started reading
 }
 
-// value returns a value that no other task has.
+// value returns a unique value.
 func (w *world) value() any {
 	w.values++
 	return w.values
@@ -39,7 +38,7 @@ func (w *world) hostedValue() *fakeHosted {
 	return v
 }
 
-// orders does what the machine says about files.
+// orders carries out the machine's file instructions.
 func (w *world) orders(o Output) {
 	w.spills = append(w.spills, o.Spill...)
 	for _, d := range o.DropFiles {
@@ -58,7 +57,8 @@ func (w *world) orders(o Output) {
 	}
 }
 
-// applyRead applies the end of a write or a read. It fails if the task has another value afterwards than before.
+// applyRead applies the completion of a write or read, and fails the test if that changes
+// the task's value.
 func (w *world) applyRead(e Event, k wire.Key, was, is any) {
 	w.t.Helper()
 	var before any
@@ -71,7 +71,7 @@ func (w *world) applyRead(e Event, k wire.Key, was, is any) {
 	}
 }
 
-// write ends the writing of a value, with or without success.
+// write completes a spill, which may succeed or fail.
 func (w *world) write() {
 	s, ok := takeAny(w, &w.spills)
 	switch {
@@ -84,7 +84,7 @@ func (w *world) write() {
 	}
 }
 
-// onDisk returns all values that are on disk or in program hosts, as if they were lost.
+// onDisk returns a Lost event for every value on disk or in a program host.
 func (w *world) onDisk() (lost []Lost) {
 	for i := range worldKeys {
 		if t := w.m.Task(key(i)); t != nil && (t.location == onDisk || t.Hosted) {
@@ -94,7 +94,7 @@ func (w *world) onDisk() (lost []Lost) {
 	return lost
 }
 
-// unreadable returns one of them.
+// unreadable returns at most one of the events from onDisk.
 func (w *world) unreadable() []Lost {
 	if all := w.onDisk(); len(all) > 0 {
 		return all[:1]
@@ -115,7 +115,7 @@ func (w *world) randomMemory() {
 		w.apply(e)
 	case 3:
 		w.reads = append(w.reads, all...)
-		if r, ok := takeAny(w, &w.reads); ok { // the value may be another one by now
+		if r, ok := takeAny(w, &w.reads); ok { // the value may have been replaced since
 			v := w.value()
 			w.applyRead(&Unspilled{Key: r.Key, From: r.From, Data: v}, r.Key, r.From, v)
 		}

@@ -11,8 +11,8 @@ func (m *Machine) getOrCreateTask(k wire.Key) *Task {
 	return t
 }
 
-// freeKey ends a task in whatever state it is, because the scheduler does not need it
-// here.
+// freeKey cancels or releases a task that the scheduler no longer needs on this worker,
+// regardless of its state.
 func (m *Machine) freeKey(k wire.Key, stimulus string) {
 	t := m.tasks.Get(k)
 	if t == nil {
@@ -25,8 +25,8 @@ func (m *Machine) freeKey(k wire.Key, stimulus string) {
 	m.cancel(t)
 }
 
-// cancel ends a task. When it runs, or its value is being copied, the task stays in
-// state Cancelled until that is over.
+// cancel releases a task. If it is running or in flight, it stays in the Cancelled state
+// until that completes.
 func (m *Machine) cancel(t *Task) {
 	t.replacement = nil
 	switch t.State {
@@ -36,7 +36,7 @@ func (m *Machine) cancel(t *Task) {
 		m.setState(t, Cancelled)
 		m.out.Cancel = append(m.out.Cancel, t.Key)
 	case Flight:
-		if t.dependents > 0 { // a task still needs it
+		if t.dependents > 0 { // still needed by a dependent
 			return
 		}
 		t.previous = Flight
@@ -57,8 +57,7 @@ func (m *Machine) cancel(t *Task) {
 	}
 }
 
-// release forgets what the machine knows of a task. The task itself stays as long as
-// others have it as an input.
+// release discards a task's state. The task itself is kept as long as it has dependents.
 func (m *Machine) release(t *Task) {
 	if t.queue != nil {
 		t.queue.remove(t)
@@ -79,7 +78,7 @@ func (m *Machine) release(t *Task) {
 	}
 }
 
-// hasWaiters returns whether a task waits for this one.
+// hasWaiters reports whether any task is waiting for t.
 func (t *Task) hasWaiters() bool {
 	for _, w := range t.waiters {
 		if !w.outdated() {
@@ -96,8 +95,9 @@ func (m *Machine) forget(t *Task) {
 	}
 }
 
-// dropInputs ends the use of the inputs of a task. Copies that are here stay until the
-// scheduler frees them; others need not come.
+// dropInputs releases t's references to its inputs. Inputs that have arrived are kept
+// until the scheduler frees them; pending fetches that are no longer needed are
+// abandoned.
 func (m *Machine) dropInputs(t *Task) {
 	deps := t.Deps
 	t.Deps = nil
@@ -122,8 +122,8 @@ func (m *Machine) dropInputs(t *Task) {
 	}
 }
 
-// removeReplicas removes copies, except actors and the inputs of tasks here. The
-// scheduler is told which ones stay.
+// removeReplicas removes replicas, except for actors and inputs of local tasks. It
+// reports the ones it keeps to the scheduler.
 func (m *Machine) removeReplicas(e *wire.RemoveReplicas) {
 	var kept []wire.Key
 	for _, k := range e.Keys {
@@ -135,7 +135,7 @@ func (m *Machine) removeReplicas(e *wire.RemoveReplicas) {
 		case t.State == Memory:
 			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: e.StimulusID})
 			m.release(t)
-		case t.replicaWanted: // the copy still comes if a task needs it
+		case t.replicaWanted: // still fetched if a task needs it
 			t.replicaWanted = false
 			m.cancel(t)
 		}
@@ -145,8 +145,7 @@ func (m *Machine) removeReplicas(e *wire.RemoveReplicas) {
 	}
 }
 
-// answerStealRequest gives a task back to the scheduler if it has not started. The
-// answer has its state.
+// answerStealRequest gives up a task if it has not started, and replies with its state.
 func (m *Machine) answerStealRequest(e *wire.StealRequest) {
 	answer := &wire.StealResponse{Key: e.Key, StimulusID: e.StimulusID}
 	if t := m.tasks.Get(e.Key); t != nil {
@@ -158,15 +157,15 @@ func (m *Machine) answerStealRequest(e *wire.StealRequest) {
 	m.out.Send = append(m.out.Send, answer)
 }
 
-// updateData stores values that a client scattered.
+// updateData stores values scattered by a client.
 func (m *Machine) updateData(e *UpdateData) {
 	for i := range e.Items {
 		item := &e.Items[i]
 		t := m.getOrCreateTask(item.Key)
-		if t.Actor { // the client has scattered a handle of it
+		if t.Actor { // the client scattered a handle to the actor
 			continue
 		}
-		if t.Running() { // handleDone decides between the value and the result
+		if t.Running() { // handleDone chooses between this value and the result
 			t.replacement = item
 			continue
 		}
@@ -186,14 +185,14 @@ func (m *Machine) updateData(e *UpdateData) {
 	}
 }
 
-// reset forgets all but the values, because the connection with the scheduler is lost.
+// reset discards everything except values after the scheduler connection is lost.
 func (m *Machine) reset() {
 	all := make([]*Task, 0, m.tasks.Len())
 	for t := range m.tasks.All() {
 		all = append(all, t)
 	}
-	sortTasks(all)          // for the same order of messages in each run
-	for _, t := range all { // first tasks, then their inputs
+	sortTasks(all)          // for a deterministic message order
+	for _, t := range all { // tasks first, then their inputs
 		if t.queued() || t.Running() || t.State == Error {
 			m.cancel(t)
 		}

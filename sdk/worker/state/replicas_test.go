@@ -7,7 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The scheduler wants a copy of an input for its own sake. It arrives although the task that needed it is gone.
+// The scheduler also requested a replica of the input, so it is fetched even after the
+// task that needed it is gone.
 func TestWantedCopiesOutliveTheTasksThatNeedThem(t *testing.T) {
 	acquire := &wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(1, peerA)}}
 	free := &wire.FreeKeys{Keys: []wire.Key{key(9)}}
@@ -49,7 +50,8 @@ func TestTheSchedulerLearnsThatACopyCannotCome(t *testing.T) {
 	}
 }
 
-// The scheduler frees the key of an input, which it had wanted here as well. The input comes as long as a task needs it.
+// The scheduler frees an input for which it had also requested a replica. The input is
+// still fetched as long as a task needs it.
 func TestFreedInputsComeOnlyForTheirTasks(t *testing.T) {
 	freeInput, freeTask := &wire.FreeKeys{Keys: []wire.Key{key(1)}}, &wire.FreeKeys{Keys: []wire.Key{key(9)}}
 	m := New(Config{})
@@ -63,8 +65,8 @@ func TestFreedInputsComeOnlyForTheirTasks(t *testing.T) {
 	}
 }
 
-// The scheduler has the same task run again, and then frees it. Its result is not needed, though another task waits for it as an input: that
-// gets it from elsewhere.
+// The scheduler requests the same task again and then frees it. Its result is not needed,
+// even though another task depends on it, because that task fetches it from a peer.
 func TestFreedTasksEndAlthoughTheyAreInputs(t *testing.T) {
 	free := &wire.FreeKeys{Keys: []wire.Key{key(1)}}
 	m := New(Config{})
@@ -77,7 +79,7 @@ func TestFreedTasksEndAlthoughTheyAreInputs(t *testing.T) {
 	}
 }
 
-// It may fail, and run again, while a peer is known to have its value.
+// A task may fail and rerun while a peer is known to hold its value.
 func TestATaskThatIsToRunAgainHasNoHolders(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	apply(t, m, task(1, 0), &wire.FreeKeys{Keys: keys(1)}, task(9, 0, at(1, peerA)), task(1, 0))
@@ -90,7 +92,7 @@ func TestATaskThatIsToRunAgainHasNoHolders(t *testing.T) {
 	}
 }
 
-// A running task still counts as a user of the value, which was freed meanwhile.
+// A running task still counts as a dependent of the value, which has since been freed.
 func TestAValueThatNobodyCanSendIsForgottenWithItsUser(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	apply(t, m, &UpdateData{Items: []Item{{Key: key(9), Data: 1, Nbytes: 1}}}, task(8, 0, at(9)), &wire.FreeKeys{Keys: keys(9)},

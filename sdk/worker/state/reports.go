@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// slabSize is the number of messages that are allocated at once. Allocated one by one
-// they would be most of the garbage that a worker makes.
+// slabSize is the number of messages allocated together. Allocating them individually
+// would account for most of a worker's garbage.
 const slabSize = 64
 
 type slabs struct {
@@ -38,7 +38,8 @@ func (s *slabs) startStop(e *Done) []wire.StartStop {
 	return one
 }
 
-// sendFinished reports a value. e is nil when no run has produced it just now.
+// sendFinished reports t's value to the scheduler. If the value was not just produced by
+// a run, e is nil.
 func (m *Machine) sendFinished(t *Task, e *Done) {
 	f := m.slabs.taskFinished()
 	f.Key, f.RunID, f.Nbytes, f.Typename, f.Status = t.Key, t.RunID, t.Nbytes, t.Type, "OK"
@@ -67,14 +68,14 @@ func sortTasks(ts []*Task) {
 	slices.SortFunc(ts, func(a, b *Task) int { return cmp.Compare(a.Key, b.Key) })
 }
 
-// transferList has the transfers of inputs, the last one first.
+// transferList is a linked list of input transfers, most recent first.
 type transferList struct {
 	wire.StartStop
 	previous *transferList
 }
 
-// recordTransfer adds a transfer to the report of one task that waits for a value from
-// it. A transfer can serve many tasks, but like Dask the worker reports it once.
+// recordTransfer attributes a transfer to one of the tasks waiting for its values. As in
+// Dask, it is reported only once, even if it served many tasks.
 func (m *Machine) recordTransfer(e *Gathered) {
 	if e.Stop <= e.Start {
 		return
@@ -94,7 +95,7 @@ func (m *Machine) recordTransfer(e *Gathered) {
 	}
 }
 
-// withTransfers returns the times of a run together with those of the task's transfers.
+// withTransfers returns the timings of t's transfers followed by those in run.
 func (t *Task) withTransfers(run []wire.StartStop) []wire.StartStop {
 	if t.transfers == nil {
 		return run

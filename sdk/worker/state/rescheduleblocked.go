@@ -6,12 +6,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Blocked says whether the threads cannot begin tasks, because a task of Python holds the interpreter lock. Report the worker as
-// paused first, or the scheduler would assign the returned tasks to it again.
+// Blocked reports whether the threads are unable to start tasks because a Python task
+// holds the GIL. The worker must first report itself as paused, or the scheduler would
+// assign the returned tasks to it again.
 type Blocked bool
 
-// returnReadyTasks has the scheduler find other workers for the tasks that could run. Those with an input in a program host stay,
-// since no other worker could get that meanwhile.
+// returnReadyTasks asks the scheduler to move runnable tasks to other workers. Tasks with
+// an input in a program host are kept, since no other worker could fetch that input in
+// the meantime.
 func (m *Machine) returnReadyTasks() {
 	m.returnTasksOf(&m.slots.ready)
 	for _, c := range m.slots.constrained {

@@ -9,8 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// resourceQueue has the tasks that need the same resources. Since each need has a queue
-// of its own, tasks wait for their own resources only.
+// A resourceQueue holds tasks with identical resource requirements. Keeping a queue per
+// requirement means that tasks wait only for the resources they need.
 type resourceQueue struct {
 	name  string
 	needs wire.Resources
@@ -34,8 +34,8 @@ func (m *Machine) resourceQueueFor(needs wire.Resources) *resourceQueue {
 	return c
 }
 
-// bestConstrained returns the first in order of t and of the first tasks of all queues
-// whose resources are free.
+// bestConstrained returns the most urgent task among t and the heads of all queues whose
+// resources are available.
 func (m *Machine) bestConstrained(t *Task) *Task {
 	for _, c := range m.slots.constrained {
 		head := c.queue.first()
@@ -48,7 +48,7 @@ func (m *Machine) bestConstrained(t *Task) *Task {
 }
 
 func (m *Machine) setResources(amounts SetResources) {
-	all := make(map[string]float64, len(m.config.Resources)+len(amounts)) // the caller of New still has the first map
+	all := make(map[string]float64, len(m.config.Resources)+len(amounts)) // the original map belongs to the caller of New
 	maps.Copy(all, m.config.Resources)
 	for name, n := range amounts {
 		m.slots.freeResources[name] += n - all[name]
@@ -57,7 +57,7 @@ func (m *Machine) setResources(amounts SetResources) {
 	m.config.Resources = all
 }
 
-// Resources returns the amounts that the worker has. The caller must not change them.
+// Resources returns the worker's total resources. The caller must not modify the map.
 func (m *Machine) Resources() map[string]float64 { return m.config.Resources }
 
 func (m *Machine) hasFreeResources(needs wire.Resources) bool {

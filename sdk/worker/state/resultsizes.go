@@ -1,15 +1,16 @@
 package state
 
-// largeResult is the size in bytes from which on a result matters for the memory of the process.
+// largeResult is the size in bytes at which a result significantly affects process memory.
 const largeResult = 1 << 20
 
-// maxPrefixes limits how many names of tasks resultSizes has, since clients may give each task another one.
+// maxPrefixes limits the number of task prefixes in resultSizes, since clients may use a
+// different one for every task.
 const maxPrefixes = 1000
 
-// resultSizes knows how much memory tasks will probably need for their results.
+// resultSizes estimates how much memory task results will need.
 type resultSizes struct {
-	largest  int64            // bytes; shrinks by half in 4 s while no result is as large, at the default interval of measurements
-	byPrefix map[string]int64 // bytes of large results, by what the keys of such tasks begin with
+	largest  int64            // in bytes; decays by half in 4s at the default sample interval
+	byPrefix map[string]int64 // size of large results, by task prefix
 }
 
 func (r *resultSizes) add(t *Task, nbytes int64) {
@@ -23,16 +24,17 @@ func (r *resultSizes) add(t *Task, nbytes int64) {
 	r.largest = max(r.largest, nbytes)
 }
 
-// age is called with each measurement.
+// age decays the estimates. It is called for each memory sample.
 func (r *resultSizes) age() {
 	if r.largest -= r.largest / 64; r.largest < largeResult {
 		r.largest, r.byPrefix = 0, nil
 	}
 }
 
-// waitsForMemory returns whether a task may not start yet: its result would probably make the process exceed Pause, and memory becomes
-// free soon, because a value is being written to disk, or was written and is not collected yet. Tasks can make large values much
-// faster than a disk takes them, so the next measurement might come too late to pause the worker.
+// waitsForMemory reports whether t should be delayed because its result would probably
+// push the process above Pause and memory is about to be freed, by a spill in progress or
+// by the collection that follows one. Tasks can produce large values much faster than the
+// disk can absorb them, so the next sample might come too late to pause the worker.
 func (m *Machine) waitsForMemory(t *Task) bool {
 	mem, pause := &m.memory, m.config.Memory.Pause
 	expected := mem.process + mem.added + int64(m.slots.executing)*mem.results.largest
@@ -40,12 +42,12 @@ func (m *Machine) waitsForMemory(t *Task) bool {
 		return false
 	}
 	if own := mem.results.byPrefix[t.Key.Prefix()]; own == 0 || expected+own <= pause {
-		return false // it may even free memory, when it is the last one to use its inputs
+		return false // it may even free memory if it is the last user of its inputs
 	}
 	if mem.writingBytes == 0 && !mem.collectedSinceWrite {
 		m.orderCollection()
 	}
-	// After a collection that took very long, the next one may be far away.
+	// After a very slow collection, the next one may not be due for a long time.
 	collectedSoon := mem.collecting || !mem.collectedSinceWrite && mem.nextCollection-mem.now <= minPause
 	if mem.writingBytes == 0 && !collectedSoon {
 		return false

@@ -10,8 +10,9 @@ import (
 
 const mebibyte = 1 << 20
 
-// machineWithResult is a machine that has run a task with a result of 15 MiB, and has two further tasks of that kind. Its process may have
-// 100 MiB. There is another value of 61 MiB, which is being written to disk.
+// machineWithResult returns a machine with a 100 MiB limit that has run one task with a
+// 15 MiB result and has two more with the same prefix. Another value, of 61 MiB, is being
+// spilled.
 func machineWithResult(t *testing.T) (m *Machine, other Spill) {
 	t.Helper()
 	m = New(Config{Memory: MemoryLimits{Target: 60 * mebibyte, Spill: 70 * mebibyte, Floor: 60 * mebibyte, Pause: 80 * mebibyte, Resume: 78 * mebibyte}})
@@ -24,12 +25,12 @@ func machineWithResult(t *testing.T) (m *Machine, other Spill) {
 	return m, other
 }
 
-// mebibytesAt is a measurement so many seconds after the start.
+// mebibytesAt returns a memory sample of process MiB taken at the given time.
 func mebibytesAt(seconds float64, process int64) *MemorySample {
 	return sampleAt(seconds, process*mebibyte, "running")
 }
 
-// Such a task could make the process too large before the next measurement.
+// Such a task could exceed the memory limit before the next sample.
 func TestTasksWaitUntilValuesHaveLeftTheMemory(t *testing.T) {
 	m, other := machineWithResult(t)
 	apply(t, m, mebibytesAt(0, 66))
@@ -52,7 +53,7 @@ func TestTasksWaitUntilValuesHaveLeftTheMemory(t *testing.T) {
 	}
 }
 
-// Collections may take so long that the next one is not due for a while.
+// A slow collection can push the next one far into the future.
 func TestTasksDoNotWaitLongForACollection(t *testing.T) {
 	for took, waits := range map[time.Duration]bool{90 * time.Millisecond: true, 200 * time.Millisecond: false} {
 		m, other := machineWithResult(t)
@@ -74,7 +75,7 @@ func TestTasksWithSmallResultsDoNotWaitForTheDisk(t *testing.T) {
 	}
 }
 
-// Values that came since the last measurement count, too.
+// Values added since the last sample count too.
 func TestNewValuesCountBeforeTheNextMeasurement(t *testing.T) {
 	m, _ := machineWithResult(t)
 	apply(t, m, mebibytesAt(0, 60))
@@ -89,7 +90,7 @@ func TestNewValuesCountBeforeTheNextMeasurement(t *testing.T) {
 	}
 }
 
-// Tasks of the same name may have other results later.
+// Later tasks with the same prefix may have smaller results.
 func TestLargeResultsAreForgotten(t *testing.T) {
 	m, _ := machineWithResult(t)
 	for range 200 {

@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The scheduler has been told that the worker has them.
+// The scheduler has already been told that the worker holds the values.
 func TestScatteredValuesAreStoredInEveryState(t *testing.T) {
 	bring := &UpdateData{Items: []Item{{Key: key(9), Data: 5, Nbytes: 8}}}
 	free := func(k int) Event { return &wire.FreeKeys{Keys: []wire.Key{key(k)}} }
@@ -65,7 +65,7 @@ func arrival(k int, data any) *Gathered {
 	return &Gathered{Peer: peerA, Keys: []wire.Key{key(k)}, Items: []Item{{Key: key(k), Data: data, Nbytes: 8}}}
 }
 
-// The function may wait for the tasks that get the slot.
+// The function may be waiting for the tasks that would get its slot.
 func TestCancelledFunctionThatSecedesFreesItsSlot(t *testing.T) {
 	for name, again := range map[string][]Event{"cancelled": nil, "resumed": {task(1, 0)}} {
 		t.Run(name, func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestCancelledFunctionThatSecedesFreesItsSlot(t *testing.T) {
 			if len(o.Execute) != 1 || o.Execute[0].Key != key(2) {
 				t.Errorf("execute %v", o.Execute)
 			}
-			apply(t, m, &Secede{Key: key(1), Seconds: 2}) // changes nothing
+			apply(t, m, &Secede{Key: key(1), Seconds: 2}) // no-op
 			if s := m.Stats(); s.LongRunning != 1 || s.Executing != 1 {
 				t.Errorf("stats %+v", s)
 			}

@@ -2,27 +2,27 @@ package state
 
 import "github.com/gdask/gdask/sdk/wire"
 
-// valueLocation says where the value of a task in state Memory is.
+// valueLocation is the location of the value of a task in state Memory.
 type valueLocation uint8
 
 const (
-	noValue      valueLocation = iota // the task has none
-	spillable                         // in memory, and may go to disk
-	beingWritten                      // in memory, until it is written
-	unspillable                       // in memory, and cannot be written
+	noValue      valueLocation = iota // the task has no value
+	spillable                         // in memory and eligible for spilling
+	beingWritten                      // in memory until the write completes
+	unspillable                       // in memory and cannot be spilled
 	onDisk
 )
 
-// memory has the values that may go to disk: a list through their tasks, with the most
-// recently used one at its head.
+// memory holds the spillable values in a list linked through their tasks, with the most
+// recently used at the head.
 type memory struct {
 	head, tail   *Task
-	writingBytes int64 // size of the values that are being written
+	writingBytes int64 // size of the values being written
 	monitor
 }
 
-// Spill orders a value to be written to disk. The worker must answer with a Spilled or
-// a SpillFailed.
+// Spill instructs the worker to write a value to disk. The worker must respond with
+// Spilled or SpillFailed.
 type Spill struct {
 	Key    wire.Key
 	Data   any
@@ -33,30 +33,30 @@ type Spill struct {
 	epoch uint32
 }
 
-// Spilled says that a value is on disk. The task has Data in its place from now on.
+// Spilled reports that a value has been written to disk. Data replaces the task's value.
 type Spilled struct {
 	Spill     Spill
 	Data      any
 	DiskBytes int64
 }
 
-// SpillFailed says that a value could not be written and stays in memory. Permanent
-// says that another try would fail too.
+// SpillFailed reports that a value could not be written and remains in memory. Permanent
+// indicates that a retry would also fail.
 type SpillFailed struct {
 	Spill     Spill
 	Permanent bool
 }
 
-// Unspilled says that a task has read a value from disk. From is what the task had in
-// its place.
+// Unspilled reports that a value was read back from disk. From is the placeholder that
+// Data replaces.
 type Unspilled struct {
 	Key  wire.Key
 	From any
 	Data any
 }
 
-// Lost says that a value cannot be read: its file is damaged, or its program host has
-// ended. From is what the task has in its place.
+// Lost reports that a value is unreadable because its file is corrupt or its program host
+// exited. From is the task's placeholder for the value.
 type Lost struct {
 	Key  wire.Key
 	From any
@@ -86,8 +86,8 @@ func (m *Machine) removeFromSpillList(t *Task) {
 	t.older, t.newer = nil, nil
 }
 
-// addValue counts a new value, and may order others to be written. diskBytes is the
-// size of its file when it is on disk already, else 0.
+// addValue accounts for a new value and may spill others. If the value is already on
+// disk, diskBytes is its file size; otherwise it is 0.
 func (m *Machine) addValue(t *Task, diskBytes int64) {
 	m.stats.InMemory++
 	m.stats.Managed += t.Nbytes
@@ -96,13 +96,13 @@ func (m *Machine) addValue(t *Task, diskBytes int64) {
 		return
 	}
 	m.memory.added += t.Nbytes
-	if t.Actor { // never leaves the memory
+	if t.Actor { // actors are never spilled
 		m.spillToTarget()
 		return
 	}
 	m.addToSpillList(t)
 	if target := m.config.Memory.Target; target > 0 && t.Nbytes > target && m.canWrite() {
-		m.spill(t) // otherwise all others would have to go
+		m.spill(t) // otherwise it would evict everything else
 	}
 	m.spillToTarget()
 }
@@ -123,7 +123,7 @@ func (m *Machine) removeValue(t *Task) {
 	t.location, t.Scattered = noValue, false
 }
 
-// freeHosted lets the program host forget a value that is there.
+// freeHosted releases t's value if it is in a program host.
 func (m *Machine) freeHosted(t *Task) {
 	if t.Hosted {
 		m.out.FreedValues = append(m.out.FreedValues, t.Data)
@@ -131,8 +131,7 @@ func (m *Machine) freeHosted(t *Task) {
 	}
 }
 
-// discardResult removes the file of a result that is not needed, or frees it in its
-// program host.
+// discardResult frees an unneeded result that is on disk or in a program host.
 func (m *Machine) discardResult(e *Done) {
 	switch {
 	case e.DiskBytes > 0:
@@ -149,7 +148,7 @@ func (m *Machine) markOnDisk(t *Task, diskBytes int64) {
 	m.stats.SpilledDisk += diskBytes
 }
 
-// dropFile orders the file of a value to be removed.
+// dropFile schedules the removal of a value's file.
 func (m *Machine) dropFile(t *Task) {
 	m.stats.OnDisk--
 	m.stats.SpilledMemory -= t.Nbytes
@@ -158,8 +157,8 @@ func (m *Machine) dropFile(t *Task) {
 	m.out.DropFiles = append(m.out.DropFiles, t.Data)
 }
 
-// MarkUsed counts a use of a value, and makes it the most recently used one. A value on
-// disk stays there: only a task that reads it brings it back.
+// MarkUsed records an access to t's value and marks it as most recently used. A spilled
+// value stays on disk until a task reads it.
 func (m *Machine) MarkUsed(t *Task) {
 	switch t.location {
 	case spillable:
@@ -174,13 +173,12 @@ func (m *Machine) MarkUsed(t *Task) {
 	m.stats.ReadBytes += t.Nbytes
 }
 
-// bytesInMemory is the size of the values that are in memory and not about to leave it.
+// bytesInMemory returns the size of the in-memory values that are not being spilled.
 func (m *Machine) bytesInMemory() int64 {
 	return m.stats.Managed - m.stats.SpilledMemory - m.memory.writingBytes
 }
 
-// spillToTarget orders the least recently used values to be written, until those in
-// memory are within the target.
+// spillToTarget spills the least recently used values until the rest fit within the target.
 func (m *Machine) spillToTarget() {
 	target := m.config.Memory.Target
 	for target > 0 && m.bytesInMemory() > target && m.memory.tail != nil && m.canWrite() {
@@ -196,8 +194,8 @@ func (m *Machine) spill(t *Task) {
 	m.out.Spill = append(m.out.Spill, Spill{Key: t.Key, Data: t.Data, Nbytes: t.Nbytes, Type: t.Type, task: t, epoch: t.epoch})
 }
 
-// isBeingWritten returns whether the value of an order is still wanted on disk: it may
-// have been freed, or replaced, since then.
+// isBeingWritten reports whether s is still current. Its value may have been freed or
+// replaced since it was issued.
 func (s *Spill) isBeingWritten() bool {
 	return s.task != nil && s.task.location == beingWritten && s.task.epoch == s.epoch
 }
@@ -226,7 +224,7 @@ func (m *Machine) handleSpillFailed(e *SpillFailed) {
 	m.memory.writingBytes -= t.Nbytes
 	if e.Permanent {
 		t.location = unspillable
-		m.spillToTarget() // with others in its place
+		m.spillToTarget() // spill other values instead
 		return
 	}
 	m.addToSpillList(t)
@@ -238,7 +236,7 @@ func (m *Machine) handleUnspilled(e *Unspilled) {
 		return
 	}
 	if target := m.config.Memory.Target; target > 0 && t.Nbytes > target {
-		return // all others would have to go, and then this one again
+		return // it would evict everything else and then be spilled again
 	}
 	m.dropFile(t)
 	t.Data = e.Data
@@ -246,8 +244,7 @@ func (m *Machine) handleUnspilled(e *Unspilled) {
 	m.spillToTarget()
 }
 
-// handleLost tells the scheduler that the worker does not have some values any more, so
-// that it has them computed again.
+// handleLost reports lost values to the scheduler so that they are recomputed.
 func (m *Machine) handleLost(lost []Lost) {
 	for i := range lost {
 		t := m.tasks.Get(lost[i].Key)

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// storeValues stores values of the given sizes, one after the other.
+// storeValues stores values of the given sizes in order.
 func storeValues(t *testing.T, m *Machine, sizes ...int64) (o Output) {
 	t.Helper()
 	for i, n := range sizes {
@@ -68,7 +68,7 @@ func TestInputsOfTasksAreRecentlyUsed(t *testing.T) {
 	}
 }
 
-// Otherwise all other values would have to go.
+// Otherwise it would evict all other values.
 func TestValueLargerThanTheTargetGoesToDiskItself(t *testing.T) {
 	m := targetOf(100)
 	storeValues(t, m, 40, 40)
@@ -87,7 +87,7 @@ func TestValueThatCannotBeWrittenStays(t *testing.T) {
 func TestFullDiskIsTriedAgainLater(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 60, 60)
-	wantSpills(t, o, 1) // the first went when the second came
+	wantSpills(t, o, 1) // the first was spilled when the second arrived
 	wantSpills(t, apply(t, m, &SpillFailed{Spill: o.Spill[0]}))
 	stored := &UpdateData{Items: []Item{{Key: key(4), Data: 4, Nbytes: 60}}}
 	wantSpills(t, apply(t, m, stored))
@@ -171,7 +171,7 @@ func TestValueAsLargeAsTheTargetComesBackFromDisk(t *testing.T) {
 	}
 }
 
-// The scheduler is told that the value is not here.
+// The scheduler is notified that the value is lost.
 func TestTaskWaitsForAnInputThatCannotBeRead(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 50)
@@ -292,8 +292,8 @@ func TestValuesOfAnEndedProgramHostAreLost(t *testing.T) {
 	}
 }
 
-// The program host gives back what it has not begun. Meanwhile the task can have been cancelled,
-// and then wanted again.
+// The program host returns runs that it has not started. By then the task may have been
+// cancelled and requested again.
 func TestRunThatIsGivenBackAfterItsTaskWasCancelled(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), &wire.FreeKeys{Keys: []wire.Key{key(1)}}, &Revoked{key(1)})

@@ -6,8 +6,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The answer has the state of task 9, which leaves the worker only if it has not
-// started.
+// The response reports the state of task 9, which is given up only if it has not started.
 func TestAnswersToStealRequests(t *testing.T) {
 	gpu := func(k int) *wire.ComputeTask {
 		c := task(k, float64(k))
@@ -50,7 +49,7 @@ func TestAnswersToStealRequests(t *testing.T) {
 	}
 }
 
-// Inputs that no other task waits for need not come any more. The task can come back.
+// Fetches that no other task needs are abandoned. The task can be assigned again later.
 func TestAStolenTaskLeavesNothingBehind(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(8, 0, at(1, peerA)), task(9, 0, at(1, peerA), at(2, peerB)))

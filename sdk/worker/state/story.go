@@ -2,22 +2,22 @@ package state
 
 import "github.com/gdask/gdask/sdk/wire"
 
-// Transition is a change of the state of a task.
+// A Transition is a change in a task's state.
 type Transition struct {
 	Key      wire.Key
-	Stimulus string // cause: the stimulus id of an event, or its name
-	At       int64  // Unix nanoseconds, see [Machine.SetNow]
+	Stimulus string // stimulus ID or name of the event that caused it
+	At       int64  // Unix nanoseconds; see [Machine.SetNow]
 	From, To State
 }
 
-// DefaultLogLength is the default of Config.LogLength.
+// DefaultLogLength is the default value of Config.LogLength.
 const DefaultLogLength = 1000
 
-// SetNow sets the time of the following events in Unix nanoseconds. Only Transition.At
-// shows it.
+// SetNow sets the time of subsequent events, in Unix nanoseconds. It is used only for
+// Transition.At.
 func (m *Machine) SetNow(now int64) { m.now = now }
 
-// setState changes the state of a task and remembers the transition.
+// setState changes a task's state and logs the transition.
 func (m *Machine) setState(t *Task, s State) {
 	if t.State != s {
 		r := m.log.Next()
@@ -26,15 +26,14 @@ func (m *Machine) setState(t *Task, s State) {
 	}
 }
 
-// TransitionsSince returns the transitions after the first n, oldest first, and how
-// many there were in all. Old ones are forgotten.
+// TransitionsSince returns the retained transitions after the first n, oldest first, and
+// the total number of transitions so far.
 func (m *Machine) TransitionsSince(n uint64) (ts []Transition, total uint64) {
 	return m.log.Since(n), m.log.Total()
 }
 
-// Story returns the transitions of the given keys, and those that events with the given
-// names or stimulus ids caused, oldest first. Without arguments it returns all that the
-// machine remembers.
+// Story returns the transitions that match the given keys, event names or stimulus IDs,
+// oldest first. With no arguments, it returns all retained transitions.
 func (m *Machine) Story(keysOrStimuli ...wire.Key) (story []Transition) {
 	keys := make(map[wire.Key]bool, len(keysOrStimuli))
 	stimuli := make(map[string]bool, len(keysOrStimuli))

@@ -62,7 +62,7 @@ func TestStoryHasAMaximumLength(t *testing.T) {
 	}
 }
 
-// BenchmarkTaskWithStory measures one task with and without remembered transitions.
+// BenchmarkTaskWithStory measures one task with and without the transition log.
 func BenchmarkTaskWithStory(b *testing.B) {
 	for name, length := range map[string]int{"story": DefaultLogLength, "none": -1} {
 		b.Run(name, func(b *testing.B) {

@@ -2,25 +2,25 @@ package state
 
 import "github.com/gdask/gdask/sdk/wire"
 
-// State is the state of a task at a worker. String returns Dask's name of it.
+// State is the state of a task on a worker.
 type State uint8
 
-// The states of a task.
+// Task states.
 const (
-	Released    State = iota // known, but not needed now
-	Waiting                  // to be run, but inputs are missing
-	Ready                    // to be run when a slot is free
-	Constrained              // to be run when a slot and its resources are free
-	Executing                // the executor has it
-	LongRunning              // runs without a slot, because it has seceded
-	Rescheduled              // asked to be run elsewhere; a task never stays in this state
-	Fetch                    // an input to be copied from a peer
-	Flight                   // being copied
-	Missing                  // an input that nobody is known to have
-	Memory                   // the worker has its value
-	Error                    // its function failed
-	Cancelled                // not needed any more, but still running or being copied
-	Resumed                  // cancelled, and then needed again for another purpose
+	Released    State = iota // known but not currently needed
+	Waiting                  // waiting for inputs
+	Ready                    // waiting for a slot
+	Constrained              // waiting for a slot and resources
+	Executing                // submitted to the executor
+	LongRunning              // running without a slot after seceding
+	Rescheduled              // asked to run elsewhere; transient
+	Fetch                    // input queued for fetching from a peer
+	Flight                   // being fetched
+	Missing                  // input with no known holder
+	Memory                   // value is stored on the worker
+	Error                    // function failed
+	Cancelled                // no longer needed, but still running or in flight
+	Resumed                  // cancelled and then needed again for another purpose
 	Forgotten                // removed from the machine
 )
 
@@ -29,12 +29,11 @@ var stateNames = [...]string{
 	"fetch", "flight", "missing", "memory", "error", "cancelled", "resumed", "forgotten",
 }
 
-// String is Dask's name of the state.
+// String returns Dask's name for the state.
 func (s State) String() string { return stateNames[s] }
 
-// Priority orders tasks, the smallest first. It has the three numbers of the scheduler
-// and a number of this machine, so that equal tasks run in the order in which they
-// came.
+// A Priority orders tasks, lowest first. It consists of the scheduler's three-part
+// priority and a local sequence number, so that ties run in arrival order.
 type Priority [4]float64
 
 func (p *Priority) less(q *Priority) bool {
@@ -46,64 +45,65 @@ func (p *Priority) less(q *Priority) bool {
 	return false
 }
 
-// Task is a task to run, or the input of one. The worker may read the exported fields
-// while it uses the machine, and set Run.
+// A Task is either a task to run or an input of one. While it has exclusive access to the
+// machine, the worker may read the exported fields and set Run.
 type Task struct {
 	Key   wire.Key
 	State State
-	// Actor says that Data is an actor: it is never copied or written to disk, and
-	// Output.EndedActors has it when it is not needed any more.
+	// Actor indicates that Data is an actor. Actors are never transferred or spilled, and
+	// appear in Output.EndedActors when no longer needed.
 	Actor bool
-	// Hosted says that Data is a value in a program host, which keeps it until
-	// Output.FreedValues has it.
+	// Hosted indicates that Data is a value in a program host, which keeps it until it
+	// appears in Output.FreedValues.
 	Hosted bool
-	// Scattered says that a client has sent the value: no task can compute it again.
+	// Scattered indicates that a client sent the value, so it cannot be recomputed.
 	Scattered bool
 	RunID     int64
-	Msg       *wire.ComputeTask // how to run it; nil for inputs, and after the run
-	Needs     wire.Resources    // those of Msg, also after the run
-	Deps      []*Task           // its inputs; nil after the run
-	Data      any               // the value, which the machine never looks at
+	Msg       *wire.ComputeTask // nil for inputs and after the run
+	Needs     wire.Resources    // resources required by Msg; kept after the run
+	Deps      []*Task           // inputs; nil after the run
+	Data      any               // the value; opaque to the machine
 	Nbytes    int64
-	Run       any // for the worker, while the executor has the task
-	// Type is the name of the type of the value; "" when it is not known.
+	Run       any // for the worker's use while the task is executing
+	// Type is the name of the value's type, or "" if unknown.
 	Type string
-	// Failure says why the task failed, in state Error.
+	// Failure describes the error of a task in state Error.
 	Failure *Failure
 
 	priority      Priority
-	queue         *taskQueue // in which it waits, or nil
+	queue         *taskQueue // queue that holds the task, or nil
 	index         int
 	previous      State // in Cancelled and Resumed: Executing, LongRunning or Flight
 	next          State // in Resumed: Waiting or Fetch
-	hasSlot       bool  // it occupies a slot
-	replicaWanted bool  // the scheduler has ordered a copy, whether a task needs it or not
+	hasSlot       bool  // occupies a slot
+	replicaWanted bool  // the scheduler requested a replica, regardless of dependents
 	location      valueLocation
-	sendFailures  uint8          // how often a holder could not send it
-	epoch         uint32         // grows when the task begins to wait, to be fetched or to be written, so that earlier entries in lists are outdated
-	missingInputs int32          // that a task in Waiting does not have yet
-	dependents    int32          // how many tasks have it in Deps
-	usedResources wire.Resources // while it runs
-	replacement   *Item          // a value that a client scattered while its function runs
+	sendFailures  uint8          // number of times a holder failed to send it
+	epoch         uint32         // incremented on each wait, fetch or spill to invalidate stale list entries
+	missingInputs int32          // number of inputs still needed in Waiting
+	dependents    int32          // number of tasks that list it in Deps
+	usedResources wire.Resources // resources held while running
+	replacement   *Item          // value scattered by a client while the function was running
 	waiters       []waiter
-	transfers     *transferList // of its inputs, for the report
-	whoHas        []*peer       // in Fetch, Flight and Missing
-	source        *peer         // that is sending it, or nil
+	transfers     *transferList // input transfers, for the report
+	whoHas        []*peer       // holders; used in Fetch, Flight and Missing
+	source        *peer         // peer currently sending the value, or nil
 
-	older, newer *Task // neighbours in the list of memory
-	diskBytes    int64 // size of its file
+	older, newer *Task // neighbors in the spill list
+	diskBytes    int64 // size of the spill file
 }
 
-// waiter is a task that waits for an input.
+// A waiter is a task that is waiting for an input.
 type waiter struct {
 	task  *Task
-	epoch uint32 // of the task when it began to wait
+	epoch uint32 // the task's epoch when it started waiting
 }
 
-// outdated returns whether the task no longer waits, or waits anew, which has added another waiter.
+// outdated reports whether the task has stopped waiting or has started a new wait with a
+// new waiter.
 func (w waiter) outdated() bool { return w.task.State != Waiting || w.task.epoch != w.epoch }
 
-// Running returns whether the executor has the task.
+// Running reports whether the task is in the executor.
 func (t *Task) Running() bool {
 	switch t.State {
 	case Executing, LongRunning:
@@ -114,7 +114,7 @@ func (t *Task) Running() bool {
 	return false
 }
 
-// queued returns whether the task waits to be run.
+// queued reports whether the task is waiting to run.
 func (t *Task) queued() bool {
 	return t.State == Waiting || t.State == Ready || t.State == Constrained
 }

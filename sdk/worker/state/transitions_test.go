@@ -7,14 +7,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// refusal says that a peer cannot send a value, located that the peer has it.
+// refusal reports that a peer cannot send a value, and located reports that the peer holds it.
 var (
 	refusal = &Gathered{Peer: peerA, Keys: keys(9), Items: []Item{{Key: key(9), Err: errors.New("no")}}}
 	located = &wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{at(9, peerA)}}
 )
 
-// daskRows are the transitions that Dask declares for its workers. Each row has events,
-// and the state of task 9 after each of them.
+// daskRows lists the transitions that Dask defines for its workers. Each row gives a
+// sequence of events and the state of task 9 after each one.
 var daskRows = []struct {
 	name   string
 	events []Event
@@ -145,7 +145,7 @@ func TestTransitionsOfDasksWorkers(t *testing.T) {
 	}
 }
 
-// The executor would hold the resources while the task waits for its slot.
+// Otherwise the task would hold its resources while waiting for a slot.
 func TestTasksWithResourcesAreNotGivenToTheExecutorInAdvance(t *testing.T) {
 	m := New(Config{NThreads: 1, Resources: map[string]float64{"gpu": 1}})
 	o := apply(t, m, SetPrefetch{1}, task(1, 0), onGPU(2))

@@ -1,5 +1,6 @@
-// Package workertest runs tasks by the executor of a worker class in the process of a test, without a
-// scheduler, workers or programs, as package httptest calls a handler:
+// Package workertest provides utilities for testing worker classes. Much as package
+// httptest calls a handler directly, it runs tasks through a class's executor in the test
+// process, with no scheduler, workers or program hosts:
 //
 //	w, err := workertest.Start(t.Context(), class, workertest.Options{Output: t.Output()})
 //	if err != nil {
@@ -10,9 +11,10 @@
 //		t.Errorf("got %v, %v", got, err)
 //	}
 //
-// The functions are real ones, and Execute meets what it meets in a cluster: several calls at the
-// same time, results that are in another program, errors that have come from there, timeouts. What
-// concerns the process of a plugin, such as its start, is tested by package conformance.
+// The task functions really run, and Execute sees the same behavior as in a cluster:
+// concurrent calls, results and errors that come from a program host, and timeouts. To
+// test the plugin process itself, such as its startup, use package conformance.
 //
-// Functions cannot reach a scheduler or actors here. One that calls gdask.Secede keeps its thread.
+// Task functions cannot reach a scheduler or actors, and a function that calls
+// gdask.Secede keeps its thread.
 package workertest

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// programHost calls functions in this process as if it were another program.
+// programHost simulates a program host by calling functions in this process.
 type programHost struct {
 	worker *Worker
 
@@ -48,10 +48,10 @@ func (h *programHost) Run(runs []programhost.Run, report func([]programhost.Resu
 	return nil
 }
 
-// call calls the function of one task.
+// call runs one task's function.
 func (h *programHost) call(sent *programhost.Run) programhost.Result {
 	t := h.worker.find(sent.Key)
-	if t == nil { // its timeout has passed meanwhile
+	if t == nil { // the task has already timed out
 		return programhost.Result{Run: sent.ID, Outcome: programhost.Failed, Failure: &programhost.Failure{Text: context.DeadlineExceeded.Error()}}
 	}
 	done := make(chan *state.Done, 1)
@@ -92,7 +92,7 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 	return resultOf(sent.ID, d)
 }
 
-// resultOf returns the message for a function that has returned. The value itself goes with it.
+// resultOf builds the result message for a finished function, including the value itself.
 func resultOf(id uint64, d *state.Done) programhost.Result {
 	r := programhost.Result{Run: id, Start: int64(d.Start * 1e9), Stop: int64(d.Stop * 1e9)}
 	switch {
@@ -122,7 +122,7 @@ func (h *programHost) Cancel(id uint64, cause string) {
 	run.Cancel(context.Canceled)
 }
 
-// Kill implements calls.Connection. This process cannot end for one function.
+// Kill implements calls.Connection. It never kills the test process.
 func (h *programHost) Kill(error) bool { return false }
 
 // IsStarting implements calls.Connection.
@@ -137,7 +137,7 @@ func (h *programHost) Stored(r *programhost.Result) any {
 // Return implements calls.Connection.
 func (h *programHost) Return() {}
 
-// hostedValue is the result of a function, as if it were in another program.
+// hostedValue simulates a result held by a program host.
 type hostedValue struct {
 	value any
 	err   error
@@ -168,7 +168,7 @@ func (v *hostedValue) EncodeExact() (wire.Opaque, error) { return v.Encode() }
 // Lost implements values.Hosted.
 func (v *hostedValue) Lost() error { return nil }
 
-// Retain implements values.Retained. The garbage collector frees the value.
+// Retain implements values.Retained. It is a no-op because the value is garbage collected.
 func (v *hostedValue) Retain() {}
 
 // Release implements values.Retained.

@@ -19,10 +19,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// address is what the worker has in place of the address of a worker and of a scheduler.
+// address is the placeholder for both the worker's and the scheduler's address.
 const address = "workertest"
 
-// host is the worker as the class and functions see it.
+// host is the worker as exposed to the class and to task functions.
 type host struct {
 	threads    int
 	directory  string
@@ -75,7 +75,8 @@ func (h *host) LogEvent(topic string, msg any) error {
 	return h.PublishEvent(o, topic)
 }
 
-// PublishEvent writes the events of gdask.Print and gdask.Warn as clients do, and others with their topics.
+// PublishEvent writes gdask.Print and gdask.Warn events as a client would, and other
+// events prefixed with their topics.
 func (h *host) PublishEvent(msg wire.Opaque, topics ...string) error {
 	v, err := task.DecodeValue(msg, nil)
 	if err != nil {
@@ -92,7 +93,7 @@ func (h *host) PublishEvent(msg wire.Opaque, topics ...string) error {
 	return err
 }
 
-// output writes whole lines, also of several goroutines.
+// output serializes writes so that lines from different goroutines do not interleave.
 type output struct {
 	mu sync.Mutex
 	to io.Writer

@@ -18,26 +18,26 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Programs of tasks, for the worker.
+// Program IDs used for tasks.
 const (
-	otherProgram = "other" // whose functions are called
-	busyProgram  = "busy"  // that calls its functions later
+	otherProgram = "other" // calls its functions immediately
+	busyProgram  = "busy"  // defers its function calls
 )
 
-// startedTask is a task that has no outcome yet.
+// A startedTask is a task that has no outcome yet.
 type startedTask struct {
-	ctx       context.Context // of the caller of Run
+	ctx       context.Context // context passed to Run
 	msg       *wire.ComputeTask
-	functions *task.Registry // has the task's function
+	functions *task.Registry // holds the task's function
 	inputs    []*state.Task
 	outcome   chan Outcome
 
-	// The lock of the worker guards these.
+	// The remaining fields are guarded by Worker.mu.
 	run *exec.Run
-	err error // that Execute has returned
+	err error // error returned by Execute
 }
 
-// add prepares a task, without running it.
+// add prepares a task without running it.
 func (w *Worker) add(ctx context.Context, o Task) (*startedTask, error) {
 	t := &startedTask{ctx: ctx, functions: task.NewRegistry(), outcome: make(chan Outcome, 1)}
 	t.msg = &wire.ComputeTask{Timeout: o.Timeout.Seconds()}
@@ -71,8 +71,9 @@ func (w *Worker) newRun(t *startedTask) *exec.Run {
 	return w.executor.NewRun(&state.Task{Key: t.msg.Key, Msg: t.msg, Deps: t.inputs})
 }
 
-// ResultOf returns an argument for a task that is the result of another task. The key is that of the other
-// task. Execute finds the value by the methods Args and Inputs of its task.
+// ResultOf returns a task argument that simulates a dependency: value is treated as the
+// result of the task with the given key. Execute can read it with [worker.Task.Args] or
+// [worker.Task.Inputs].
 func ResultOf(key string, value any) any { return &result{key, value} }
 
 type result struct {
@@ -88,7 +89,7 @@ func (r *result) TaskKey() wire.Key { return wire.StrKey(r.key) }
 // TaskType implements task.Reference.
 func (r *result) TaskType() reflect.Type { return reflect.TypeOf(r.value) }
 
-// setWork says what the task is to do.
+// setWork sets the task's runtime and run spec.
 func (t *startedTask) setWork(o Task, runtimes []string) (err error) {
 	if o.Runtime != "" && o.Runtime != exec.RuntimeGo {
 		if !slices.Contains(runtimes, o.Runtime) {
@@ -122,14 +123,15 @@ func (t *startedTask) setWork(o Task, runtimes []string) (err error) {
 	return err
 }
 
-// nameOf returns the name of a function without its package, such as "ToUpper".
+// nameOf returns a function's name without its package, such as "ToUpper".
 func nameOf(function any) string {
 	name := runtime.FuncForPC(reflect.ValueOf(function).Pointer()).Name()
 	_, name, _ = strings.Cut(name[strings.LastIndex(name, "/")+1:], ".")
 	return name
 }
 
-// cancel ends tasks as a scheduler does when nobody needs them any more. Nil elements never began.
+// cancel cancels tasks the way a scheduler would when they are no longer needed. It skips
+// nil elements, which never started.
 func (w *Worker) cancel(tasks []*startedTask) {
 	var running []*exec.Run
 	for _, t := range tasks {
@@ -145,12 +147,12 @@ func (w *Worker) cancel(tasks []*startedTask) {
 			running = append(running, run)
 		}
 	}
-	for _, r := range running { // last, since the end of one lets the next begin
+	for _, r := range running { // last, because finishing one run lets the next start
 		r.Cancel(context.Canceled)
 	}
 }
 
-// end gives the caller of Run the outcome of a task.
+// end delivers a task's outcome to the caller of Run.
 func (w *Worker) end(t *startedTask, o Outcome) {
 	o.Key = t.msg.Key.String()
 	w.mu.Lock()
@@ -165,7 +167,7 @@ func (w *Worker) find(key wire.Key) *startedTask {
 	return w.tasks[key.String()]
 }
 
-// execute calls the Execute of the class, and notes its error.
+// execute calls the class's Execute and records its error.
 func (w *Worker) execute(ctx context.Context, r *exec.Run) (any, error) {
 	execute := w.instance.Execute
 	if execute == nil {
@@ -180,7 +182,7 @@ func (w *Worker) execute(ctx context.Context, r *exec.Run) (any, error) {
 	return v, err
 }
 
-// post gets what the executor tells the state machine of a worker.
+// post handles the events that the executor would send to a worker's state machine.
 func (w *Worker) post(event state.Event) {
 	switch e := event.(type) {
 	case []state.Event:
@@ -198,14 +200,14 @@ func (w *Worker) post(event state.Event) {
 	}
 }
 
-// runAgain runs a task whose function was not called.
+// runAgain resubmits a task whose function was not called.
 func (w *Worker) runAgain(t *startedTask) {
 	w.mu.Lock()
 	t.msg.Program = otherProgram
 	run := w.newRun(t)
 	t.run = run
 	w.mu.Unlock()
-	if t.ctx.Err() != nil { // cancel may have seen the run before
+	if t.ctx.Err() != nil { // cancel may have seen only the previous run
 		w.cancel([]*startedTask{t})
 		return
 	}
@@ -231,7 +233,7 @@ func (w *Worker) outcomeOf(t *startedTask, d *state.Done) (o Outcome) {
 	return o
 }
 
-// valueOf returns a result that a worker has stored.
+// valueOf returns the Go value of a stored result.
 func valueOf(stored any) (any, error) {
 	switch v := stored.(type) {
 	case *hostedValue:
@@ -244,8 +246,8 @@ func valueOf(stored any) (any, error) {
 	return stored, nil
 }
 
-// failure is the error of a task that has failed otherwise than by the error that Execute has returned, such
-// as by a panic or its timeout.
+// failure is the error for a task that failed for a reason other than the error from
+// Execute, such as a panic or timeout.
 type failure struct {
 	failure *state.Failure
 	causes  []error
@@ -254,12 +256,12 @@ type failure struct {
 // Error implements error.
 func (f *failure) Error() string { return f.failure.Text }
 
-// Unwrap implements errors.Is and errors.As.
+// Unwrap supports errors.Is and errors.As.
 func (f *failure) Unwrap() []error {
 	return slices.DeleteFunc(slices.Clone(f.causes), func(err error) bool { return err == nil })
 }
 
-// remote has the functions of tasks called, but those of a busy program only later.
+// remote calls task functions, but defers those of busyProgram.
 type remote struct {
 	*calls.Sender
 	worker *Worker
@@ -282,7 +284,7 @@ func (r *remote) RunInSlot(run *exec.Run) {
 	r.Sender.RunInSlot(run)
 }
 
-// laterCall is the call of a function that is not called, since others take long.
+// laterCall simulates a call that is deferred because it is queued behind slow functions.
 type laterCall struct {
 	worker *Worker
 	key    wire.Key
@@ -297,7 +299,7 @@ func (c *laterCall) Cancel(error) {}
 // Kill implements exec.RemoteCall.
 func (c *laterCall) Kill() bool { return false }
 
-// Finish implements exec.RemoteCall. What Execute has returned is ignored.
+// Finish implements exec.RemoteCall. It ignores the result of Execute.
 func (c *laterCall) Finish(float64, float64, any, error) { c.worker.post(&state.Revoked{Key: c.key}) }
 
 var errClosed = errors.New("workertest: the worker is closed")

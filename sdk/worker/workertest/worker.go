@@ -19,18 +19,20 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/spill"
 )
 
-// Options of a Worker. The zero value has the defaults.
+// Options configures a Worker. The zero value uses the defaults.
 type Options struct {
-	// Config is the configuration of the class, a JSON object; default that of the class.
+	// Config is the class's configuration as a JSON object. If empty, the class's current
+	// configuration is used.
 	Config string
-	// Threads is how many functions run at a time; default 1.
+	// Threads is the number of functions that can run concurrently. The default is 1.
 	Threads int
-	// Output gets what the class and functions log (gdask.Logger) and print at clients (gdask.Print);
-	// default os.Stderr. What they print with package fmt is the output of the test itself.
+	// Output receives log output from the class and from task functions (gdask.Logger),
+	// and messages printed for clients (gdask.Print). The default is os.Stderr. Anything
+	// printed with package fmt goes to the test's own output.
 	Output io.Writer
 }
 
-// Worker runs tasks as a worker of the class does. Its methods can be called at the same time.
+// A Worker runs tasks the way a real worker of the class would. It is safe for concurrent use.
 type Worker struct {
 	instance  *instance.Instance
 	executor  *exec.Executor
@@ -39,11 +41,11 @@ type Worker struct {
 
 	mu    sync.Mutex
 	tasks map[string]*startedTask // by key
-	keys  int                     // that were made
+	keys  int                     // number of keys generated
 }
 
-// Start makes an executor of the class and calls its Setup. ctx is that of Setup. The worker must be
-// closed.
+// Start builds an executor for class and calls its Setup method with ctx. The caller must
+// call Close when finished.
 func Start(ctx context.Context, class *worker.Class, o Options) (*Worker, error) {
 	if o.Config != "" {
 		if err := class.Configure([]byte(o.Config)); err != nil {
@@ -70,16 +72,16 @@ func Start(ctx context.Context, class *worker.Class, o Options) (*Worker, error)
 	return w, nil
 }
 
-// Pause tells the executor that the worker pauses because its memory is short, or that it goes on. It
-// does nothing if the executor does not want to know.
+// Pause notifies the executor that the worker has paused under memory pressure or has
+// resumed. It does nothing if the executor does not implement [worker.Pause].
 func (w *Worker) Pause(paused bool) {
 	if w.instance.Pause != nil {
 		w.instance.Pause(paused)
 	}
 }
 
-// Metrics returns the figures of the executor that Prometheus gets. The error is about those that it does
-// not get, such as one whose name is not valid.
+// Metrics returns the executor's metrics as they would be exported to Prometheus. The
+// error describes any that would be dropped, such as those with invalid names.
 func (w *Worker) Metrics(ctx context.Context) ([]worker.Metric, error) {
 	if w.instance.Metrics == nil {
 		return nil, nil
@@ -92,57 +94,63 @@ func (w *Worker) Metrics(ctx context.Context) ([]worker.Metric, error) {
 	return metrics, errors.Join(wrong...)
 }
 
-// Close cancels the tasks that still run, waits for them, and calls the Teardown of the executor, whose
-// error it returns.
+// Close cancels any running tasks, waits for them to finish, and calls the executor's
+// Teardown method. It returns the error from Teardown.
 func (w *Worker) Close() error {
 	<-w.executor.Close(context.Canceled)
 	return errors.Join(w.instance.Teardown(), w.host.close())
 }
 
-// Task is a task for [Worker.Run]: a call of a function, or what the class does for another runtime.
+// A Task describes a task for [Worker.Run]. It is either a function call or a
+// specification for another runtime.
 type Task struct {
-	// Function is any function that a task can call, see package task. It runs in this process, but
-	// arguments and result are encoded as for another program.
+	// Function is the function to call; see package task for the supported signatures. It
+	// runs in the test process, but its arguments and result are encoded as if it ran in
+	// a program host.
 	Function any
-	Args     []any // also results of other tasks, see [ResultOf]
-	// Name is the name of the function, for Task.Function; default that in the source text.
+	Args     []any // may include dependencies; see [ResultOf]
+	// Name is the name reported by [worker.Task.Function]. The default is the function's
+	// declared name.
 	Name string
-	// Key is the name of the task; default one that is new.
+	// Key is the task's key. If empty, a unique key is generated.
 	Key string
-	// Timeout ends the context of Execute and of the function; 0 means never.
+	// Timeout is the time after which the contexts of Execute and the function expire.
+	// Zero means no timeout.
 	Timeout     time.Duration
 	Annotations map[string]any
-	// CalledLater has the worker refuse the first call of the function, as when others of its program take
-	// long: Task.Run returns worker.ErrCalledLater, and Execute is called again for the task. Classes with
-	// OneCallPerThread do not meet that.
+	// CalledLater simulates a call that is queued behind slow functions: the first
+	// [worker.Task.Run] returns [worker.ErrCalledLater], and Execute is called again for
+	// the task. It has no effect on classes that use [worker.OneCallPerThread].
 	CalledLater bool
-	// Runtime and Spec are for classes that understand other runtimes than Go. Spec consists of texts,
-	// numbers, slices and maps. There is no Function then.
+	// Runtime and Spec replace Function for classes that support runtimes other than Go.
+	// Spec may contain strings, numbers, slices and maps.
 	Runtime string
 	Spec    any
 }
 
-// Outcome is what became of a task.
+// An Outcome is the result of running a task.
 type Outcome struct {
 	Key string
-	// Value is the result that clients would get. That of a function is the value itself.
+	// Value is the result that clients would receive. If it is a function's result, it is
+	// the original value.
 	Value any
-	// Err is the error of the task. It wraps what Execute has returned. Of the errors of functions, errors.Is
-	// and errors.As find those that would be found in another program, see gdask.RegisterError. When the
-	// task wants to run again elsewhere, it is gdask.ErrReschedule.
+	// Err is the task's error, and wraps the error returned by Execute. As with a real
+	// program host, errors.Is and errors.As match a function's error only if it can cross
+	// process boundaries; see gdask.RegisterError. If the task asked to be rescheduled,
+	// Err is gdask.ErrReschedule.
 	Err error
 }
 
-// Call runs one task, which calls a function, and returns its result. When ctx ends, the task is
-// cancelled; Call still waits until Execute has returned.
+// Call runs a single task that calls function, and returns its result. If ctx is done,
+// the task is cancelled, but Call still waits for Execute to return.
 func (w *Worker) Call(ctx context.Context, function any, args ...any) (any, error) {
 	outcome := w.Run(ctx, Task{Function: function, Args: args})[0]
 	return outcome.Value, outcome.Err
 }
 
-// Run gives the worker tasks at once, as a scheduler does, and returns what became of each. Tasks with a
-// timeout may end before their functions return. When ctx ends, the tasks are cancelled; Run still waits
-// until Execute has returned.
+// Run submits tasks as a single batch, as a scheduler would, and returns their outcomes.
+// A task with a timeout may complete before its function returns. If ctx is done, the
+// tasks are cancelled, but Run still waits for Execute to return.
 func (w *Worker) Run(ctx context.Context, tasks ...Task) []Outcome {
 	outcomes, started := make([]Outcome, len(tasks)), make([]*startedTask, len(tasks))
 	var runs []*exec.Run

@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// custom is an executor whose parts a test chooses.
+// custom is an executor whose behavior is supplied by the test.
 type custom struct {
 	execute  func(context.Context, worker.Task) (worker.Result, error)
 	setup    error
@@ -100,13 +100,14 @@ func TestResultsOfAllKindsReachTheTest(t *testing.T) {
 	}
 }
 
-// Execute meets short tasks together, as in a cluster, but functions of one thread run one after the other.
+// As in a cluster, Execute is called concurrently for short tasks, but each thread runs
+// their functions sequentially.
 func TestExecuteIsCalledForSeveralShortTasksAtATime(t *testing.T) {
 	var together sync.WaitGroup
 	together.Add(5)
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
 		together.Done()
-		together.Wait() // would hang if they came one after the other
+		together.Wait() // would deadlock if the calls were sequential
 		return task.Run(ctx)
 	}}), workertest.Options{})
 	var function sync.Mutex
@@ -129,7 +130,7 @@ func TestOneCallPerThreadHoldsInTests(t *testing.T) {
 	w.Run(t.Context(), fiveTasks(t, &function)...)
 }
 
-// fiveTasks returns tasks whose functions must not run at the same time.
+// fiveTasks returns tasks whose functions must not run concurrently.
 func fiveTasks(t *testing.T, running *sync.Mutex) []workertest.Task {
 	tasks := make([]workertest.Task, 5)
 	for i := range tasks {
@@ -174,7 +175,7 @@ func TestErrorsAreThoseOfACluster(t *testing.T) {
 	own := errors.New("only this program knows it")
 	for _, c := range []struct {
 		task workertest.Task
-		is   error // nil for any
+		is   error // nil matches any error
 		text string
 	}{
 		{workertest.Task{Key: "refused", Function: nothing}, errOfClass, "no: refused by the class"},
@@ -314,7 +315,7 @@ func TestTheExecutorIsPreparedAndCleansUp(t *testing.T) {
 	}
 }
 
-// A class without an executor runs tasks as Task.Run does.
+// A class without an executor runs tasks with Task.Run.
 func TestAClassWithoutAnExecutorCallsFunctions(t *testing.T) {
 	w := start(t, worker.New[struct{}]("plain", nil), workertest.Options{})
 	if got, err := w.Call(t.Context(), strings.ToUpper, "a"); got != "A" || err != nil {
@@ -322,7 +323,7 @@ func TestAClassWithoutAnExecutorCallsFunctions(t *testing.T) {
 	}
 }
 
-// counting is an executor with metrics.
+// counting is an executor that exports metrics.
 type counting struct {
 	custom
 	metrics []worker.Metric

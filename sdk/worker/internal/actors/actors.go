@@ -1,5 +1,5 @@
-// Package actors has the actors that live in a worker: objects whose methods are
-// called from other processes.
+// Package actors manages a worker's actors, which are objects whose methods are called
+// from other processes.
 package actors
 
 import (
@@ -19,34 +19,34 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// ErrStopping is the answer to calls that a worker cannot finish because it ends.
+// ErrStopping is returned for calls that cannot complete because the worker is shutting down.
 var ErrStopping = errors.New(actor.StoppingText)
 
 var errActorEnded = errors.New("worker: the actor has ended: nobody holds a future of it any more")
 
-// Settings of the actors of one worker.
+// Settings configures the actors of a worker.
 type Settings struct {
-	Address  string // contact address of the worker
+	Address  string // worker's contact address
 	Executor *exec.Executor
 	Logger   hclog.Logger
 }
 
-// Actors are those of one worker. They are safe for concurrent use.
+// Actors is the set of actors on one worker. It is safe for concurrent use.
 type Actors struct {
 	settings Settings
-	ctx      context.Context // ends with the worker
+	ctx      context.Context // cancelled when the worker stops
 
 	mu    sync.Mutex
 	byKey map[wire.Key]*Actor
 }
 
-// New returns an empty set of actors, whose calls end with ctx.
+// New returns an empty set of actors. Their calls are cancelled when ctx is done.
 func New(ctx context.Context, s Settings) *Actors {
 	return &Actors{settings: s, ctx: ctx}
 }
 
-// Actor is an object that lives in this worker. Its calls run one at a time, in the
-// order in which they came. The goroutine for them ends when there are none.
+// An Actor is an object hosted by this worker. Its calls run one at a time, in arrival
+// order, on a goroutine that exits when the queue is empty.
 type Actor struct {
 	actors *Actors
 	key    wire.Key
@@ -54,25 +54,25 @@ type Actor struct {
 
 	mu        sync.Mutex
 	queue     []*call
-	running   bool // there is a goroutine for the calls
+	running   bool // a goroutine is processing the queue
 	ended     bool
-	current   *exec.Run // of the call that runs
+	current   *exec.Run // call in progress
 	closeOnce sync.Once
 }
 
 var _ values.Convertible = (*Actor)(nil)
 
-// call is one call of a method, or the reading of a field.
+// A call is a single method call or field read.
 type call struct {
-	name  string     // of the method or field
-	chain []wire.Key // the actors that wait for the call, outermost first
+	name  string     // method or field name
+	chain []wire.Key // actors waiting on this call, outermost first
 	do    func(ctx context.Context) any
 	done  chan struct{}
-	reply any // valid after done
+	reply any // valid once done is closed
 }
 
-// Create makes an actor of the object that its task returned. It can be called only after
-// Add.
+// Create wraps the object returned by a task in an Actor. The actor cannot be called
+// until it is passed to Add.
 func (as *Actors) Create(key wire.Key, object any) (any, error) {
 	if object == nil {
 		return nil, errors.New("worker: an actor's constructor returned nil; return the object, or an error")
@@ -80,8 +80,8 @@ func (as *Actors) Create(key wire.Key, object any) (any, error) {
 	return &Actor{actors: as, key: key, object: object}, nil
 }
 
-// Add lets calls find an actor whose task has ended. An actor that nobody needs any
-// more ends instead; when the worker is ending, Close ends it.
+// Add makes an actor callable once its task has finished. If the actor is no longer
+// needed, Add stops it instead, or leaves that to Close if the worker is shutting down.
 func (as *Actors) Add(a *Actor, needed bool) {
 	if !needed && a.end() {
 		return
@@ -94,8 +94,8 @@ func (as *Actors) Add(a *Actor, needed bool) {
 	as.byKey[a.key] = a
 }
 
-// Remove ends an actor that no client needs any more. When the worker is ending,
-// Close does it instead.
+// Remove stops an actor that is no longer needed by any client. If the worker is shutting
+// down, it leaves that to Close.
 func (as *Actors) Remove(a *Actor) {
 	if !a.end() {
 		return
@@ -107,7 +107,7 @@ func (as *Actors) Remove(a *Actor) {
 	}
 }
 
-// Close ends all actors. No call may run any more: the executor is closed first.
+// Close stops all actors. The executor must be closed first, so that no calls are running.
 func (as *Actors) Close() {
 	as.mu.Lock()
 	all := as.byKey
@@ -125,18 +125,18 @@ func (as *Actors) find(k wire.Key) *Actor {
 	return as.byKey[k]
 }
 
-// Key is the key of the task that made the actor.
+// Key returns the key of the task that created the actor.
 func (a *Actor) Key() wire.Key { return a.key }
 
 func (a *Actor) ref() actor.Ref {
 	return actor.Ref{Key: a.key, Address: a.actors.settings.Address, Type: values.TypeName(a.object)}
 }
 
-// Encode implements values.Convertible: peers get a handle of the actor.
+// Encode implements values.Convertible by encoding a handle to the actor.
 func (a *Actor) Encode() (wire.Opaque, error) { return a.ref().Opaque(), nil }
 
-// As implements values.Convertible: a task that has the actor among its arguments
-// gets a handle.
+// As implements values.Convertible. A task that takes the actor as an argument receives a
+// handle to it.
 func (a *Actor) As(t reflect.Type) (any, error) {
 	if t.Kind() == reflect.Interface {
 		return a.ref(), nil
@@ -148,7 +148,7 @@ func (a *Actor) As(t reflect.Type) (any, error) {
 	return v, nil
 }
 
-// call queues a call and waits for its reply, or for the worker's end.
+// call queues c and waits until it completes or the worker stops.
 func (a *Actor) call(c *call) any {
 	c.done = make(chan struct{})
 	if err := a.submit(c); err != nil {
@@ -178,8 +178,8 @@ func (a *Actor) submit(c *call) error {
 	return nil
 }
 
-// runCalls runs the queued calls one after the other. A method that ends its
-// goroutine fails its own call only: another goroutine goes on with the rest.
+// runCalls runs the queued calls in order. If a method calls runtime.Goexit, only that
+// call fails, and a new goroutine takes over the queue.
 func (a *Actor) runCalls() {
 	defer a.actors.settings.Executor.ProfileActor(a.key)()
 	var c *call
@@ -210,8 +210,8 @@ func (c *call) answer(reply any) {
 	close(c.done)
 }
 
-// next takes the first call from the queue. It returns nil when there is none, and
-// the goroutine must end.
+// next dequeues the next call. It returns nil if the queue is empty, in which case the
+// goroutine must exit.
 func (a *Actor) next() *call {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -227,23 +227,24 @@ func (a *Actor) next() *call {
 	return c
 }
 
-// run runs one call. Its context ends with the call, the actor or the worker.
+// run executes c. The call's context is cancelled when the call returns or the actor or
+// worker stops.
 func (a *Actor) run(c *call) any {
 	a.mu.Lock()
 	r := a.current
 	a.mu.Unlock()
 	stop := context.AfterFunc(a.actors.ctx, func() { r.Cancel(ErrStopping) })
 	defer stop()
-	defer r.Cancel(context.Canceled) // goroutines that the method left must not call other actors
+	defer r.Cancel(context.Canceled) // keep leaked goroutines from calling other actors
 	return c.do(r.Context())
 }
 
-// end fails the queued calls, cancels the one that runs, and closes the object. It
-// returns false when the worker is ending and the object is still open.
+// end fails the queued calls, cancels the running one, and closes the object. It returns
+// false if the object was left open because the worker is shutting down.
 func (a *Actor) end() bool {
 	a.mu.Lock()
 	a.ended = true
-	a.failQueued() // before the running call can return, or the next one would begin
+	a.failQueued() // first, or the next call could start when the current one returns
 	if a.current != nil {
 		a.current.Cancel(context.Canceled)
 	}
@@ -252,7 +253,7 @@ func (a *Actor) end() bool {
 	return !idle || a.actors.settings.Executor.Go(a.closeObject)
 }
 
-// failQueued fails the calls that have not begun. The caller holds a.mu.
+// failQueued fails all calls that have not started. The caller must hold a.mu.
 func (a *Actor) failQueued() {
 	for _, c := range a.queue {
 		c.answer(wire.FailureOf(errActorEnded))
@@ -260,7 +261,7 @@ func (a *Actor) failQueued() {
 	a.queue = nil
 }
 
-// closeObject closes the object of an actor that has ended, if it can be closed.
+// closeObject closes the object if the actor has stopped and the object is an io.Closer.
 func (a *Actor) closeObject() {
 	a.mu.Lock()
 	ended := a.ended

@@ -14,13 +14,13 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
-// The operations of Dask's protocol by which actors are used.
+// Actor operations in Dask's protocol.
 const (
 	OpExecute   = "actor_execute"   // calls a method
 	OpAttribute = "actor_attribute" // reads a field
 )
 
-// Call answers one of these operations.
+// Call handles an OpExecute or OpAttribute request and returns the reply.
 func (as *Actors) Call(op string, request wire.Opaque) any {
 	a, c, err := as.parse(op, request)
 	if err != nil {
@@ -58,7 +58,7 @@ func (as *Actors) parse(op string, request wire.Opaque) (*Actor, *call, error) {
 	return a, c, nil
 }
 
-// parseChain reads which actors wait for a call.
+// parseChain returns the keys of the actors that are waiting on the call.
 func parseChain(request wire.Opaque) ([]wire.Key, error) {
 	field, ok := request.Field("gdask_chain")
 	if !ok {
@@ -89,7 +89,7 @@ func (a *Actor) callMethod(ctx context.Context, name string, request wire.Opaque
 	return method.Invoke(ctx, args)
 }
 
-// decodeArgs decodes the arguments of a request to the types of the parameters.
+// decodeArgs decodes the request's arguments into the method's parameter types.
 func decodeArgs(method *task.Function, request wire.Opaque) ([]any, error) {
 	if byName, ok := request.Field("kwargs"); ok {
 		if n, _, err := msgp.ReadMapHeaderBytes(byName.Raw); err == nil && n > 0 {
@@ -123,7 +123,7 @@ func decodeArgs(method *task.Function, request wire.Opaque) ([]any, error) {
 	return args, nil
 }
 
-// readField reads an exported field of the object.
+// readField returns the value of an exported field of the object.
 func (a *Actor) readField(name string) (any, error) {
 	v := reflect.ValueOf(a.object)
 	for v.Kind() == reflect.Pointer && !v.IsNil() {
@@ -141,10 +141,10 @@ func (a *Actor) readField(name string) (any, error) {
 	return nil, fmt.Errorf("worker: a %T has no exported field %s", a.object, name)
 }
 
-// encodeReply encodes a result or an error as Dask does. It must be called before
-// the actor's next call, which may change what the result points to.
+// encodeReply encodes a result or error in Dask's format. It must run before the actor's
+// next call, which may modify data that the result points to.
 func encodeReply(v any, err error) (reply any) {
-	defer func() { // methods of values and errors are code of users
+	defer func() { // encoding calls user-defined methods
 		if p := recover(); p != nil {
 			reply = encodeFailure(task.NewPanicError(p))
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// diary is an actor that tells the test what happens to it.
+// diary is an actor that records its calls for the test.
 type diary struct {
 	Lines  []string
 	closed chan struct{}
@@ -43,7 +43,7 @@ func actorTask(key string) *wire.ComputeTask {
 	return c
 }
 
-// callActor calls a method as a peer does.
+// callActor calls an actor method the way a peer would.
 func callActor(t *testing.T, w *Worker, method string, args ...any) (any, error) {
 	t.Helper()
 	call := &ref.Call{Ref: ref.Ref{Key: wire.StrKey("a"), Address: w.Address()}, Method: method}

@@ -12,15 +12,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// dashboard is the worker's HTTP server; nil when it has none.
+// dashboard is the worker's HTTP server. A nil *dashboard means it is disabled.
 type dashboard struct {
 	server *http.Server
 	port   int
 	done   chan struct{}
 }
 
-// serveDashboard serves /health and /metrics when the settings have an address for
-// them.
+// serveDashboard serves /health and /metrics if a dashboard address is configured.
 func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	if w.settings.DashboardAddress == "" {
 		return nil, nil
@@ -36,7 +35,7 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 		(&collector{w}).collect(page)
 		page.ServeHTTP(rw, r)
 	})
-	host, _, _ := net.SplitHostPort(w.settings.DashboardAddress) // the listener has read it
+	host, _, _ := net.SplitHostPort(w.settings.DashboardAddress) // already validated by Listen
 	hosts := append([]string{host}, w.settings.DashboardHosts...)
 	d := &dashboard{server: httpserver.New(httpserver.Protect(mux, "cluster.dashboard-hosts", hosts...)), done: make(chan struct{})}
 	if a, ok := listener.Addr().(*net.TCPAddr); ok {
@@ -51,7 +50,7 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	return d, nil
 }
 
-// services is the field of the registration that says where the dashboard is.
+// services returns the registration field that advertises the dashboard port.
 func (d *dashboard) services() wire.Opaque {
 	if d == nil {
 		return mapOpaque(nil)
@@ -63,6 +62,6 @@ func (d *dashboard) close() {
 	if d == nil {
 		return
 	}
-	_ = d.server.Close() // interrupts requests
+	_ = d.server.Close() // aborts in-flight requests
 	<-d.done
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// families are Dask's metrics of workers that may write values to disk.
+// families lists the metrics that Dask exports for a worker with spilling enabled.
 var families = []string{
 	"dask_worker_tasks", "dask_worker_gc_collection_seconds_total", "dask_worker_threads", "dask_worker_latency_seconds",
 	"dask_worker_memory_bytes", "dask_worker_transfer_incoming_bytes", "dask_worker_transfer_incoming_count",
@@ -62,7 +62,7 @@ func TestDashboardServesHealthAndMetrics(t *testing.T) {
 		}
 		return outcomes == 2
 	})
-	for range 2 { // the counts change after the messages are sent, at the end of the batch
+	for range 2 { // stats are updated at the end of a batch, after messages are sent
 		w.inbox.Do(func(ts *taskState) {})
 	}
 	base := fmt.Sprint("http://127.0.0.1:", w.dashboard.port)

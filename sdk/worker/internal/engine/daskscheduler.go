@@ -10,15 +10,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Dask's own scheduler calls a Python function for each message, with the fields as its
-// arguments. If one is missing or unknown, it removes the worker.
+// Dask's scheduler handles each message by calling a Python function with the fields as
+// arguments. A missing or unknown field causes it to remove the worker.
 
-// errDaskScheduler is why a worker for Go functions does not join Dask's scheduler. That knows no runtimes: it would
-// send Python tasks, which would all fail.
+// errDaskScheduler is returned when a Go-only worker connects to a Dask scheduler. Dask
+// has no notion of runtimes and would send it Python tasks, all of which would fail.
 var errDaskScheduler = &comm.FatalError{Err: errors.New("the scheduler is Dask's own, whose tasks are Python functions, and this worker runs Go functions; " +
 	"start workers for it with `gdask worker --worker-class=python` or `dask worker`, or start `gdask scheduler` in its place")}
 
-// checkScheduler returns an error if the worker could run nothing that the scheduler has.
+// checkScheduler returns an error if the worker cannot run any of the scheduler's tasks.
 func (w *Worker) checkScheduler(peer wire.Peer) error {
 	if peer.GDask > 0 || slices.Contains(w.settings.Runtimes, "python") {
 		return nil
@@ -26,25 +26,26 @@ func (w *Worker) checkScheduler(peer wire.Peer) error {
 	return errDaskScheduler
 }
 
-// schedulerIsGDask reports whether the worker's latest scheduler is one of gdask.
+// schedulerIsGDask reports whether the most recent scheduler is a gdask scheduler.
 func (w *Worker) schedulerIsGDask() bool {
 	c := w.session.conn.Load()
 	return c == nil || c.Peer().GDask > 0
 }
 
-// sendsResults reports whether the latest scheduler passes small results on to clients. Within one process
-// values stay as they are, and clients fetch them by reference.
+// sendsResults reports whether the most recent scheduler relays small results to clients.
+// This is unnecessary within a single process, where clients fetch values by reference.
 func (w *Worker) sendsResults() bool {
 	c := w.session.conn.Load()
 	return c != nil && c.Peer().GDask > 0 && !c.ByReference()
 }
 
-// adaptForDask changes messages to what Dask's own scheduler requires.
+// adaptForDask rewrites messages into the form that Dask's scheduler requires.
 func adaptForDask(messages []wire.Msg) {
 	for i, m := range messages {
 		switch m := m.(type) {
 		case *wire.TaskFinished:
-			m.StimulusID, m.Value = cmp.Or(m.StimulusID, "task-finished"), nil // a task may have ended before the worker joined this scheduler
+			// The task may have finished before the worker joined this scheduler.
+			m.StimulusID, m.Value = cmp.Or(m.StimulusID, "task-finished"), nil
 			if m.StartStops == nil {
 				m.StartStops = []wire.StartStop{}
 			}
@@ -53,15 +54,15 @@ func adaptForDask(messages []wire.Msg) {
 		case *wire.Reschedule:
 			messages[i] = &wire.Reschedule{Key: m.Key, StimulusID: cmp.Or(m.StimulusID, "reschedule")}
 		case *wire.StealResponse:
-			if m.State == "" { // the worker does not know the task, which is None in Dask
+			if m.State == "" { // Dask expects None for an unknown task
 				messages[i] = replaceBy(m, "steal-response", "key", m.Key, "state", nil, "stimulus_id", m.StimulusID)
 			}
 		}
 	}
 }
 
-// taskErredForDask has all fields, also those that are empty. Clients of Dask need an
-// exception, and Go functions return an error without one.
+// taskErredForDask returns m with every field present, even if empty. It also synthesizes
+// an exception for Go errors, because Dask clients require one.
 func taskErredForDask(m *wire.TaskErred) wire.Msg {
 	exception := m.Exception
 	if exception.IsNil() {
@@ -76,7 +77,7 @@ func taskErredForDask(m *wire.TaskErred) wire.Msg {
 		"status", "error", "stimulus_id", cmp.Or(m.StimulusID, "task-erred"))
 }
 
-// replaceBy returns a message with these fields, or m itself if they cannot be encoded.
+// replaceBy returns a message with the given op and fields, or m if they cannot be encoded.
 func replaceBy(m wire.Msg, op string, fields ...any) wire.Msg {
 	if other, err := wire.NewRequest(op, fields...); err == nil {
 		return other

@@ -13,8 +13,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
 )
 
-// dasksScheduler answers each connection with the handshake that distributed has sent. It returns its address, and what
-// each connection has received.
+// dasksScheduler starts a server that replays a handshake recorded from distributed. It
+// returns the server's address and a channel that yields the bytes received on each
+// connection.
 func dasksScheduler(t *testing.T) (address string, received chan []byte) {
 	t.Helper()
 	handshake, err := os.ReadFile("../../../wire/testdata/golden/handshake.bin")
@@ -48,7 +49,7 @@ func dasksScheduler(t *testing.T) (address string, received chan []byte) {
 	return "tcp://" + l.Addr().String(), received
 }
 
-// Dask's scheduler would send Python tasks to a worker for Go functions, which all fail.
+// A Dask scheduler would send Python tasks to a Go-only worker, and they would all fail.
 func TestOnlyWorkersForPythonJoinDasksScheduler(t *testing.T) {
 	address, received := dasksScheduler(t)
 	start := func(runtimes ...string) error {
@@ -80,7 +81,7 @@ func TestOnlyWorkersForPythonJoinDasksScheduler(t *testing.T) {
 	}
 }
 
-// The names are the arguments without default of the functions in Dask's scheduler.
+// The expected fields are the required parameters of the handlers in Dask's scheduler.
 func TestMessagesHaveWhatDasksSchedulerRequires(t *testing.T) {
 	k := wire.StrKey("x")
 	messages := []wire.Msg{

@@ -16,9 +16,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// versions describes the host and the program.
+// versions returns version information about the host and the program.
 func versions() map[string]any {
-	host, _ := os.Hostname() // only informs people
+	host, _ := os.Hostname() // informational only
 	packages := map[string]any{"go": runtime.Version()}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		packages["program"] = info.Main.Path + " " + info.Main.Version
@@ -29,7 +29,7 @@ func versions() map[string]any {
 	}
 }
 
-// keysField reads a list of keys from a request; it is nil when the request has none.
+// keysField returns the keys in the named request field, or nil if it is absent.
 func keysField(request wire.Opaque, name string) ([]wire.Key, error) {
 	field, ok := request.Field(name)
 	if !ok || field.IsNil() {
@@ -42,7 +42,7 @@ func keysField(request wire.Opaque, name string) ([]wire.Key, error) {
 	return set, nil
 }
 
-// story answers the operation get_story: the transitions of some tasks.
+// story handles get_story, which returns the transitions of the requested tasks.
 func (w *Worker) story(request wire.Opaque) (any, error) {
 	keys, err := keysField(request, "keys_or_stimuli")
 	if err != nil {
@@ -56,8 +56,8 @@ func (w *Worker) story(request wire.Opaque) (any, error) {
 	return storyRows(transitions), nil
 }
 
-// storyRows returns transitions as Dask's workers have them: key, state before, state
-// asked for, state after, transitions that followed, stimulus and time.
+// storyRows converts transitions to the format used by Dask workers: key, start state,
+// requested state, final state, follow-up transitions, stimulus and time.
 func storyRows(transitions []state.Transition) []any {
 	rows := make([]any, len(transitions))
 	for i := range transitions {
@@ -67,7 +67,7 @@ func storyRows(transitions []state.Transition) []any {
 	return rows
 }
 
-// callStacks answers where the running tasks are, in this process and in program hosts.
+// callStacks returns the call stacks of tasks running in this process and in program hosts.
 func (w *Worker) callStacks(request wire.Opaque) (any, error) {
 	own, err := exec.AnswerCallStack(request, w.executor)
 	if err != nil {
@@ -92,8 +92,8 @@ func (w *Worker) callStacks(request wire.Opaque) (any, error) {
 	return wire.Opaque{Raw: append(msgp.AppendMapHeader(nil, total), entries...)}, nil
 }
 
-// dumpState answers the operation dump_state: all that the worker knows, except
-// values, run specs, and what the field exclude names.
+// dumpState handles dump_state. It returns the worker's entire state except values, run
+// specs and the fields listed in the request's exclude field.
 func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 	exclude, err := excludeField(request)
 	if err != nil {
@@ -107,7 +107,7 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 	}
 	var tasks []taskDump
 	var log []state.Transition
-	w.inbox.Do(func(s *taskState) { // only copies: encoding takes long, and tasks must go on
+	w.inbox.Do(func(s *taskState) { // only copy here; encoding is slow and would block tasks
 		tasks, log = dumpTasks(s.machine), s.machine.Story()
 		dump["stats"] = statsMap(s.machine.Stats())
 	})
@@ -121,7 +121,7 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 	return dump, nil
 }
 
-// taskStates answers programhost.OpTasks.
+// taskStates handles programhost.OpTasks.
 func (w *Worker) taskStates(request wire.Opaque) (wire.Opaque, error) {
 	rows := []any{}
 	add := func(t *state.Task) {
@@ -143,7 +143,7 @@ func (w *Worker) taskStates(request wire.Opaque) (wire.Opaque, error) {
 	return wire.OpaqueOf(rows)
 }
 
-// excludeField reads the names of fields that a dump is to leave out.
+// excludeField returns the names of the fields to omit from a dump.
 func excludeField(request wire.Opaque) ([]string, error) {
 	keys, err := keysField(request, "exclude")
 	names := make([]string, 0, len(keys))
@@ -155,7 +155,7 @@ func excludeField(request wire.Opaque) ([]string, error) {
 	return names, err
 }
 
-// taskDump is what a dump says of a task.
+// taskDump is a task's entry in a state dump.
 type taskDump struct {
 	key     wire.Key
 	state   state.State
@@ -178,7 +178,7 @@ func dumpTasks(m *state.Machine) []taskDump {
 	return tasks
 }
 
-// encodeTasks makes a map from the texts of keys, like Dask's dumps.
+// encodeTasks encodes tasks as a map indexed by stringified key, as in Dask's dumps.
 func encodeTasks(tasks []taskDump, exclude []string) (wire.Opaque, error) {
 	raw := msgp.AppendMapHeader(nil, uint32(len(tasks)))
 	var err error

@@ -36,7 +36,7 @@ func TestStoryHasTheTransitionsOfATask(t *testing.T) {
 	}
 }
 
-// waitsInside must be in the stack.
+// waitsInside is the function expected in the call stack.
 func waitsInside(ctx context.Context) { <-ctx.Done() }
 
 func TestCallStackShowsTheTaskAndItsGoroutines(t *testing.T) {

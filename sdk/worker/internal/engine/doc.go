@@ -1,9 +1,9 @@
-// Package engine is what all worker classes of the SDK have in common: it joins the
-// scheduler, runs tasks, copies their inputs from peers, sends results to others, and
-// hands on its data before it ends.
+// Package engine implements the behavior shared by all of the SDK's worker classes. It
+// registers with the scheduler, runs tasks, fetches their inputs from peers, serves
+// results, and hands off data at shutdown.
 //
-// Package state decides what a worker does. The engine brings it events (messages of
-// the scheduler, results of tasks, copies from peers) through an inbox, and carries
-// out what it answers. Parts with little to do with the rest are packages of their
-// own: exec runs tasks, actors calls actors, spill writes values to disk.
+// All decisions are made by package state. The engine feeds it events (scheduler
+// messages, task results and completed transfers) through an inbox and carries out the
+// instructions it returns. Self-contained parts live in separate packages: exec runs
+// tasks, actors handles actor calls, and spill writes values to disk.
 package engine

@@ -12,18 +12,18 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// taskState is what a worker knows of its tasks. Only functions that the inbox calls may
-// use it, one at a time.
+// taskState holds the state of the worker's tasks. It may be accessed only from functions
+// called by the inbox, which serializes them.
 type taskState struct {
 	machine  *state.Machine
-	runs     []*exec.Run                   // to be submitted; empty between batches
-	gathers  map[string]context.CancelFunc // of the copies under way, by peer
+	runs     []*exec.Run                   // pending submission; empty between batches
+	gathers  map[string]context.CancelFunc // cancels in-flight fetches, by peer
 	prefetch exec.PrefetchTuner
 
-	// For plugins that follow the states of tasks:
-	sendTransitions bool   // there is such a plugin
-	transitionsSent uint64 // how many transitions these plugins have got
-	transitionsLost bool   // the last ones did not fit into the queue
+	// State for plugins that observe task transitions.
+	sendTransitions bool   // at least one such plugin is installed
+	transitionsSent uint64 // number of transitions delivered so far
+	transitionsLost bool   // the last batch was dropped because the queue was full
 }
 
 func newTaskState(c state.Config) taskState {
@@ -33,14 +33,14 @@ func newTaskState(c state.Config) taskState {
 // beforeBatch is called before each batch of events.
 func (w *Worker) beforeBatch(s *taskState) { s.machine.SetNow(time.Now().UnixNano()) }
 
-// handle handles one event of a batch.
+// handle processes a single event from a batch.
 func (w *Worker) handle(s *taskState, event any) {
 	switch e := event.(type) {
-	case []wire.Msg: // a batch of the scheduler's stream
+	case []wire.Msg: // batch from the scheduler stream
 		for _, msg := range e {
 			w.handleMessage(s, msg)
 		}
-	case []state.Event: // of several runs
+	case []state.Event: // events from several runs
 		for _, one := range e {
 			w.handle(s, one)
 		}
@@ -91,8 +91,8 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 	w.apply(s, msg)
 }
 
-// revoke takes back runs that no slot has started, so that the machine can drop
-// their tasks like any that wait.
+// revoke withdraws runs that have not started yet, so that the state machine can drop
+// their tasks like any other waiting task.
 func (w *Worker) revoke(s *taskState, keys ...wire.Key) {
 	for _, k := range keys {
 		t := s.machine.Task(k)
@@ -106,8 +106,8 @@ func (w *Worker) revoke(s *taskState, keys ...wire.Key) {
 	}
 }
 
-// afterBatch starts what can start after a batch of events, and carries out what
-// the machine says.
+// afterBatch schedules runnable tasks after a batch of events and carries out the state
+// machine's instructions.
 func (w *Worker) afterBatch(s *taskState) {
 	if tasks, changed := s.prefetch.Update(w.settings.NThreads); changed {
 		w.apply(s, state.SetPrefetch{Tasks: tasks})
@@ -139,19 +139,19 @@ func (w *Worker) afterBatch(s *taskState) {
 			w.actors.Remove(a)
 		}
 	}
-	for _, v := range o.FreedValues { // after all that may need them longer
+	for _, v := range o.FreedValues { // last, because the steps above may retain them
 		if hosted, ok := v.(values.Hosted); ok {
 			hosted.Release()
 		}
 	}
 	if stats := s.machine.Stats(); *w.stats.Load() != stats {
-		changed := stats // a copy, so that only changes are allocated
+		changed := stats // copy so that the allocation happens only on a change
 		w.stats.Store(&changed)
 		w.rest.end()
 	}
 }
 
-// updateRuns cancels runs, gives slots to those that rejoin, and submits new ones.
+// updateRuns cancels runs, grants slots to rejoining runs, and submits new ones.
 func (w *Worker) updateRuns(s *taskState, o *state.Output) {
 	for _, k := range o.Cancel {
 		if r := runOf(s, k); r != nil {
@@ -184,7 +184,7 @@ func runOf(s *taskState, key wire.Key) *exec.Run {
 	return nil
 }
 
-// startTimer posts an event after some time.
+// startTimer posts the timer's event after its delay.
 func (w *Worker) startTimer(t state.Timer) {
 	w.wg.Go(func() {
 		if wait.Sleep(w.ctx, t.After) == nil {

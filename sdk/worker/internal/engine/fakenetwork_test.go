@@ -12,8 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// memoryNetwork is a transport of pipes without buffers. It works with the fake time of
-// synctest, and a worker that relies on a peer to read at once hangs.
+// memoryNetwork is a transport made of unbuffered pipes. It works with synctest's fake
+// clock, and deadlocks a worker that assumes its peer reads immediately.
 type memoryNetwork struct {
 	mu        sync.Mutex
 	next      int
@@ -41,7 +41,7 @@ func newMemoryNetwork() *memoryNetwork {
 // Scheme implements comm.Transport.
 func (*memoryNetwork) Scheme() string { return "mem" }
 
-// Listen implements comm.Transport. Addresses with port 0 are replaced by new ones.
+// Listen implements comm.Transport. It allocates a new address if the port is 0.
 func (m *memoryNetwork) Listen(_ context.Context, address string) (net.Listener, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -76,7 +76,7 @@ func (m *memoryNetwork) Dial(ctx context.Context, address string) (net.Conn, err
 	}
 }
 
-// ownConn is a connection within this process.
+// ownConn is an in-process connection.
 type ownConn struct{ net.Conn }
 
 func (ownConn) PeerAuthenticated() bool { return true }

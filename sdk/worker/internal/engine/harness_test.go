@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// The test binary is also the other program of programs_test.go.
+// The test binary doubles as the program host used in programs_test.go.
 func TestMain(m *testing.M) {
 	if os.Getenv(programhost.SocketEnv) != "" {
 		if len(os.Args) > 1 && os.Args[1] == pythonArgument {
@@ -27,11 +27,11 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	_ = os.Setenv("GORACE", "atexit_sleep_ms=0") // else each program host takes a second to end
+	_ = os.Setenv("GORACE", "atexit_sleep_ms=0") // otherwise each program host takes a second to exit
 	goleak.VerifyTestMain(m)
 }
 
-// scheduler is a fake one that starts workers.
+// scheduler is a fake scheduler that can start workers.
 type scheduler struct {
 	*fakescheduler.Scheduler
 	t   *testing.T
@@ -48,12 +48,12 @@ func schedulerAt(t *testing.T, set *comm.Set, address string) scheduler {
 	return scheduler{fakescheduler.New(t, set, address), t, set}
 }
 
-// startOptions are the options of a worker that joins a scheduler and keeps files in a directory.
+// startOptions returns options for a worker with the given scheduler and local directory.
 func startOptions(scheduler, directory string) options.StartOptions {
 	return options.StartOptions{Scheduler: scheduler, Options: options.Options{LocalDirectory: directory}}
 }
 
-// start starts a worker, which is stopped at the end of the test.
+// start starts a worker and stops it when the test finishes.
 func (s scheduler) start(set Settings) (*Worker, *fakescheduler.Session) {
 	s.t.Helper()
 	set.Scheduler, set.Transports = s.Address, s.set
@@ -76,7 +76,7 @@ func (s scheduler) start(set Settings) (*Worker, *fakescheduler.Session) {
 	return w, s.NextSession()
 }
 
-// waitEnded waits until the worker has ended.
+// waitEnded waits for the worker to exit.
 func waitEnded(t *testing.T, w *Worker) {
 	t.Helper()
 	select {
@@ -104,17 +104,17 @@ func hasOp(ms []wire.Msg, op string) bool {
 	return false
 }
 
-// compute is the order to run a task.
+// compute returns a compute-task message for key.
 func compute(key string, deps ...wire.KeyAddress) *wire.ComputeTask {
 	return &wire.ComputeTask{Key: wire.StrKey(key), RunID: 1, Runtime: exec.RuntimeGo, WhoHas: deps}
 }
 
-// heldBy says which workers have a key.
+// heldBy pairs key with the workers that hold it.
 func heldBy(key string, addresses ...string) wire.KeyAddress {
 	return wire.KeyAddress{Key: wire.StrKey(key), Addresses: addresses}
 }
 
-// runTasks runs tasks one after the other.
+// runTasks runs tasks sequentially.
 func runTasks(t *testing.T, ss *fakescheduler.Session, keys ...string) {
 	t.Helper()
 	for _, k := range keys {
@@ -124,7 +124,7 @@ func runTasks(t *testing.T, ss *fakescheduler.Session, keys ...string) {
 	synctest.Wait()
 }
 
-// waitFailed waits for the failure of a task, which must be the next to fail.
+// waitFailed waits for the next task failure and checks that it is for key.
 func waitFailed(t *testing.T, ss *fakescheduler.Session, key string) *wire.TaskErred {
 	t.Helper()
 	m := fakescheduler.Receive[*wire.TaskErred](ss)
@@ -134,7 +134,7 @@ func waitFailed(t *testing.T, ss *fakescheduler.Session, key string) *wire.TaskE
 	return m
 }
 
-// waitFinished waits for the result of a task, which must be the next to finish.
+// waitFinished waits for the next task to finish and checks that it is key.
 func waitFinished(t *testing.T, ss *fakescheduler.Session, key string) *wire.TaskFinished {
 	t.Helper()
 	m := fakescheduler.Receive[*wire.TaskFinished](ss)

@@ -10,11 +10,11 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// setHeartbeatInterval changes the time between two heartbeats.
+// setHeartbeatInterval sets the interval between heartbeats.
 func (w *Worker) setHeartbeatInterval(seconds float64) {
 	d := max(time.Duration(seconds*float64(time.Second)), 10*time.Millisecond)
 	select {
-	case <-w.session.heartbeatInterval: // replace one that was not taken yet
+	case <-w.session.heartbeatInterval: // discard a pending value
 	default:
 	}
 	select {
@@ -23,8 +23,8 @@ func (w *Worker) setHeartbeatInterval(seconds float64) {
 	}
 }
 
-// sendHeartbeats tells the scheduler regularly how the worker does. It has a
-// goroutine of its own, so that no task can delay it.
+// sendHeartbeats periodically reports the worker's health to the scheduler. It runs in a
+// dedicated goroutine so that tasks cannot delay it.
 func (w *Worker) sendHeartbeats() {
 	interval := defaultHeartbeat
 	timer := time.NewTimer(interval)
@@ -67,7 +67,7 @@ func (w *Worker) sendHeartbeats() {
 	}
 }
 
-// sendHeartbeat returns whether the scheduler answered.
+// sendHeartbeat sends one heartbeat and reports whether the scheduler replied.
 func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 	if w.session.stream.Load() == nil {
 		return false
@@ -99,7 +99,7 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 	return true
 }
 
-// heartbeatMetrics are what a heartbeat says of the worker's load.
+// heartbeatMetrics returns the load metrics to include in a heartbeat.
 func (w *Worker) heartbeatMetrics() wire.Metrics {
 	s, usage, t := w.stats.Load(), w.settings.Process.usage, &w.transfers
 	_, tick := w.memory.ticks.last()
@@ -123,7 +123,7 @@ func (w *Worker) heartbeatMetrics() wire.Metrics {
 	return m
 }
 
-// addText adds a text to the figures, unless it is "".
+// addText adds a string-valued entry to m unless text is empty.
 func addText(m *wire.Metrics, name, text string) {
 	if text != "" {
 		extra := map[string]any{name: text}
@@ -132,7 +132,7 @@ func addText(m *wire.Metrics, name, text string) {
 	}
 }
 
-// latency is the mean time between a heartbeat and its answer.
+// latency tracks the moving average of the heartbeat round-trip time.
 type latency struct {
 	mu   sync.Mutex
 	mean time.Duration

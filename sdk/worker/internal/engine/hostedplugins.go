@@ -11,8 +11,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// changeHostedPlugin answers the operations plugin-add and plugin-remove for plugins of other
-// programs. It returns false for those of this process.
+// changeHostedPlugin handles plugin-add and plugin-remove for plugins that run in a
+// program host. It returns false if the plugin belongs to this process.
 func (w *Worker) changeHostedPlugin(ctx context.Context, op, name string, request wire.Opaque) (answer any, other bool) {
 	var err error
 	switch program, isOther := w.otherProgram(request); {
@@ -28,7 +28,7 @@ func (w *Worker) changeHostedPlugin(ctx context.Context, op, name string, reques
 	return answer, other
 }
 
-// installPlugin sets up a plugin that the scheduler has assigned, in its program.
+// installPlugin sets up a plugin assigned by the scheduler, in the program that defines it.
 func (w *Worker) installPlugin(ctx context.Context, name string, constructor []byte, program string) error {
 	request, err := wire.OpaqueOf(map[string]any{"name": name, hook.PluginField: constructor, hook.ProgramField: program})
 	if err != nil {
@@ -38,7 +38,7 @@ func (w *Worker) installPlugin(ctx context.Context, name string, constructor []b
 		_, err = w.plugins.installed.Add(ctx, name, constructor)
 		return err
 	}
-	if w.programs.HasPlugin(program, name) { // from an earlier session
+	if w.programs.HasPlugin(program, name) { // installed in an earlier session
 		return nil
 	}
 	answer, err := w.programs.AddPlugin(ctx, program, name, request)
@@ -48,7 +48,7 @@ func (w *Worker) installPlugin(ctx context.Context, name string, constructor []b
 	return pluginError(answer)
 }
 
-// pluginError returns why a plugin has not started, from the answer of its process.
+// pluginError extracts the error, if any, from a process's reply to a plugin setup request.
 func pluginError(answer wire.Opaque) error {
 	if status, _ := answer.Field("status"); status.Text() != "OK" {
 		text, _ := answer.Field("exception_text")
@@ -57,7 +57,7 @@ func pluginError(answer wire.Opaque) error {
 	return nil
 }
 
-// transitionsBody is the body of programhost.OpTransitions.
+// transitionsBody encodes the body of a programhost.OpTransitions request.
 func transitionsBody(transitions []state.Transition) wire.Opaque {
 	raw := msgp.AppendArrayHeader(nil, uint32(len(transitions)))
 	for i := range transitions {

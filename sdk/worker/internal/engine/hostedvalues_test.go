@@ -21,7 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// secret has values that are empty after they were encoded and decoded.
+// secret loses its contents in an encoding round trip.
 type secret struct {
 	b []byte `msgpack:"-"`
 }
@@ -32,13 +32,13 @@ func (s secret) SizeBytes() int64 { return int64(len(s.b)) }
 // counter is an actor.
 type counter struct{ N int }
 
-// Add adds to the sum and returns it.
+// Add adds n to the total and returns the new total.
 func (c *counter) Add(n int) int {
 	c.N += n
 	return c.N
 }
 
-// addValueFunctions adds functions of the other program that the tests of this file call.
+// addValueFunctions registers the program host functions used in this file.
 func addValueFunctions(reg *task.Registry) {
 	for name, f := range map[string]any{
 		"fill":    func(s string, n int) []byte { return bytes.Repeat([]byte(s), n) },
@@ -54,7 +54,7 @@ func addValueFunctions(reg *task.Registry) {
 	}
 }
 
-// resultOf is an argument that is the result of another task.
+// resultOf is an argument that refers to another task's result.
 type resultOf string
 
 // TaskKey implements task.Reference.
@@ -63,7 +63,7 @@ func (r resultOf) TaskKey() wire.Key { return wire.StrKey(string(r)) }
 // TaskType implements task.Reference.
 func (r resultOf) TaskType() reflect.Type { return nil }
 
-// computeWith is computeOther for a task that needs the result of another one on the same worker.
+// computeWith is like computeOther, but the task depends on a result on the same worker.
 func computeWith(t *testing.T, w *Worker, key, function, input string) *wire.ComputeTask {
 	t.Helper()
 	c := computeOther(t, key, function, resultOf(input))
@@ -71,7 +71,8 @@ func computeWith(t *testing.T, w *Worker, key, function, input string) *wire.Com
 	return c
 }
 
-// smallTarget is a memory limit that values reach with so many bytes, while processes do not.
+// smallTarget returns options with a spill target of the given size and a limit that the
+// process never reaches.
 func smallTarget(bytes float64) options.StartOptions {
 	const limit = 1 << 40
 	memory := options.DefaultMemory()
@@ -124,7 +125,7 @@ func TestResultsStayInTheirProgramHost(t *testing.T) {
 	}
 }
 
-// A large value would otherwise need memory in the worker, too.
+// Otherwise a large value would also take up memory in the worker.
 func TestProgramHostCopiesALargeValueThatItsTasksNeed(t *testing.T) {
 	s, w, ss := startWithPrograms(t, Settings{})
 	peer, peerSession := s.start(Settings{OpenProgram: w.settings.OpenProgram})
@@ -152,7 +153,7 @@ func TestProgramHostCopiesALargeValueThatItsTasksNeed(t *testing.T) {
 	if m := fakescheduler.Receive[*wire.ReleaseWorkerData](peerSession); m.Key != wire.StrKey("a") {
 		t.Errorf("lost %s with the program host", m.Key)
 	}
-	useCopy("used again", otherProgram) // there is no program host at first
+	useCopy("used again", otherProgram) // no program host is running yet
 }
 
 func TestHostedValuesGoToDiskAndComeBack(t *testing.T) {
@@ -183,7 +184,7 @@ func TestHostedValuesGoToDiskAndComeBack(t *testing.T) {
 	}
 }
 
-// Their functions would get other values than without a short memory.
+// Spilling such values would make a function's inputs depend on memory pressure.
 func TestHostedValuesThatWouldChangeDoNotGoToDisk(t *testing.T) {
 	var process atomic.Int64
 	lines := make(chan struct{}, 1)
@@ -229,16 +230,16 @@ func TestTimeoutAndCancelOfAFunctionInAProgramHost(t *testing.T) {
 			t.Errorf("%s: %s", name, m.ExceptionText)
 		}
 		ss.Send(computeOther(t, "cancelled", "wait"), &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("cancelled")}})
-		ss.Send(computeOther(t, "next", "pid")) // would wait for ever behind it
+		ss.Send(computeOther(t, "next", "pid")) // would block forever if the first task kept running
 		fakescheduler.Receive[*wire.TaskFinished](ss)
 	}
 }
 
-// addFileFunctions adds functions of the other program that read a value whose file has become shorter. They do that themselves, since
-// the worker checks the file before it sends it.
+// addFileFunctions registers program host functions that read a value from a truncated
+// file. They truncate it themselves because the worker checks the file before sending it.
 func addFileFunctions(reg *task.Registry) {
 	read := func(path string, b []byte) int {
-		if os.Chmod(path, 0o600) == nil { // else the value was computed again, and is in another file
+		if os.Chmod(path, 0o600) == nil { // otherwise the value was recomputed into another file
 			_ = os.Truncate(path, 1<<20)
 		}
 		return bytes.Count(b, []byte("x"))
@@ -247,7 +248,7 @@ func addFileFunctions(reg *task.Registry) {
 		"read cut file": read,
 		"read cut file in Python": func(path string, b []byte) (n int) {
 			if err := sharedmemory.CatchReadError(func() error { n = read(path, b); return nil }); err != nil {
-				_ = syscall.Exec("/bin/sh", []string{"sh", "-c", "kill -BUS $$"}, nil) // Python ends by that signal, and Go does not
+				_ = syscall.Exec("/bin/sh", []string{"sh", "-c", "kill -BUS $$"}, nil) // mimic Python, which dies from SIGBUS
 			}
 			return n
 		},

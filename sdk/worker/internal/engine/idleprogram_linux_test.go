@@ -18,7 +18,7 @@ func TestAnIdleProgramEndsAfterTheConfiguredTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	process, err := unix.PidfdOpen(pid.(int), 0)
-	if err == unix.ESRCH { //nolint:errorlint // it has ended already
+	if err == unix.ESRCH { //nolint:errorlint // already exited
 		return
 	}
 	if err != nil {
@@ -26,7 +26,7 @@ func TestAnIdleProgramEndsAfterTheConfiguredTime(t *testing.T) {
 	}
 	defer func() { _ = unix.Close(process) }()
 	ended := []unix.PollFd{{Fd: int32(process), Events: unix.POLLIN}}
-	for err = unix.EINTR; err == unix.EINTR; { //nolint:errorlint // system calls return it as it is
+	for err = unix.EINTR; err == unix.EINTR; { //nolint:errorlint // system calls return unwrapped errors
 		_, err = unix.Poll(ended, 20_000)
 	}
 	if err != nil || ended[0].Revents == 0 {

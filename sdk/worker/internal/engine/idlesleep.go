@@ -7,18 +7,18 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// restInterval is the time between two looks at memory and tasks while a worker with a Python process has nothing to do. Looking ten
-// times a second would be most of its processor time.
+// restInterval is how often an idle worker with a Python process polls its memory and
+// tasks. Polling ten times per second would account for most of its CPU time.
 const restInterval = time.Second
 
-// rest lets the goroutines that watch the worker sleep until it has work.
+// rest lets the monitoring goroutines sleep until the worker has work.
 type rest struct {
-	wake atomic.Pointer[chan struct{}] // nil while nobody sleeps
+	wake atomic.Pointer[chan struct{}] // nil if no goroutine is sleeping
 }
 
-// end wakes all that sleep.
+// end wakes all sleeping goroutines.
 func (r *rest) end() {
-	if r.wake.Load() == nil { // as after nearly all batches of events
+	if r.wake.Load() == nil { // fast path, taken after almost every batch
 		return
 	}
 	if wake := r.wake.Swap(nil); wake != nil {
@@ -26,7 +26,7 @@ func (r *rest) end() {
 	}
 }
 
-// woken returns the channel that the next call of end closes.
+// woken returns a channel that is closed by the next call to end.
 func (r *rest) woken() <-chan struct{} {
 	for {
 		if wake := r.wake.Load(); wake != nil {
@@ -36,19 +36,21 @@ func (r *rest) woken() <-chan struct{} {
 	}
 }
 
-// isIdle reports whether nothing has happened since the worker had the figures last, and nothing is under way.
+// isIdle reports whether the worker's stats are unchanged since last and no work is in progress.
 func (w *Worker) isIdle(last *state.Stats) bool {
 	return w.settings.Python != nil && w.stats.Load() == last && last.Executing+last.LongRunning+last.InFlight == 0 &&
 		w.memory.used.Load() <= w.settings.MemoryLimit/2
 }
 
-// restWhileIdle sleeps for up to restInterval if the worker is idle, and returns its figures for the next call.
+// restWhileIdle sleeps for up to restInterval if the worker is idle. It returns the stats
+// to pass to the next call.
 func (w *Worker) restWhileIdle(last *state.Stats) *state.Stats {
 	if w.isIdle(last) {
 		wake := w.rest.woken()
-		timer := time.NewTimer(time.Until(time.Now().Truncate(restInterval).Add(restInterval))) // so that all wake together
+		// Align the timers so that all goroutines wake up together.
+		timer := time.NewTimer(time.Until(time.Now().Truncate(restInterval).Add(restInterval)))
 		defer timer.Stop()
-		if w.isIdle(last) { // else the work came before there was a channel
+		if w.isIdle(last) { // work may have arrived before the channel existed
 			select {
 			case <-wake:
 			case <-timer.C:

@@ -10,18 +10,17 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// A client can have log lines forwarded to it. It installs a plugin whose name is
-// forwardPlugin and the name of a logger, or <root> for all. The lines are then
-// published under a topic with the same name behind forwardTopic. Python's client uses
-// the same names.
+// A client requests log forwarding by installing a plugin named forwardPlugin followed by
+// a logger name, or by <root> for all loggers. Log lines are then published to the topic
+// forwardTopic followed by the plugin name. The Python client uses the same names.
 const (
 	forwardPlugin = "forward-logging-"
 	forwardTopic  = "forwarded-log-record-"
 	rootLogger    = "<root>"
 )
 
-// forwardLogs starts or stops the forwarding for a plugin. It returns false when the
-// plugin has another purpose.
+// forwardLogs turns log forwarding on or off for a plugin. It returns false if plugin is
+// not a log forwarding plugin.
 func (p *plugins) forwardLogs(plugin string, on bool) bool {
 	if !strings.HasPrefix(plugin, forwardPlugin) {
 		return false
@@ -34,12 +33,12 @@ func (p *plugins) forwardLogs(plugin string, on bool) bool {
 	return true
 }
 
-// forwardAssignedLogs starts the forwarding for plugins that the scheduler named at
-// the registration.
+// forwardAssignedLogs enables log forwarding for the plugins that the scheduler assigned
+// at registration.
 func (p *plugins) forwardAssignedLogs(assigned wire.Opaque) {
 	names, _, err := hook.DecodePlugins(assigned)
 	if err != nil {
-		return // installPlugins logs it
+		return // installPlugins logs the error
 	}
 	for _, name := range names {
 		p.forwardLogs(name, true)
@@ -51,13 +50,13 @@ func forwardsLogger(plugin, logger string) bool {
 	return name == rootLogger || name == logger || strings.HasPrefix(logger, name+".")
 }
 
-// pythonLevels are the numbers of log levels in Python.
+// pythonLevels maps log level names to Python's numeric levels.
 var pythonLevels = map[string]int{"DEBUG": 10, "INFO": 20, "WARNING": 30, "ERROR": 40}
 
-// forwardLine publishes a log line for the plugins that want it, with the fields of
-// Python's log records.
+// forwardLine publishes line, formatted as a Python log record, to the matching
+// forwarding plugins.
 func (w *Worker) forwardLine(line logs.Line) {
-	if w.settings.Python != nil { // the same plugin is in the Python process, and forwards what tasks log
+	if w.settings.Python != nil { // the Python process runs the same plugin and forwards task logs
 		return
 	}
 	var topics []string
@@ -74,6 +73,6 @@ func (w *Worker) forwardLine(line logs.Line) {
 		"created": state.UnixSeconds(line.Time), "process": os.Getpid(), "worker": w.address,
 	})
 	if err == nil {
-		_ = w.PublishEvent(record, topics...) // lines are lost while the scheduler is away
+		_ = w.PublishEvent(record, topics...) // lines are dropped while disconnected
 	}
 }

@@ -19,14 +19,15 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// noise returns n bytes that cannot be compressed.
+// noise returns n incompressible bytes.
 func noise(n int) []byte {
 	b := make([]byte, n)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(b)
 	return b
 }
 
-// A task reads a large value in its file, so no other value has to go to disk in its place.
+// A task reads a large value directly from its file, so no other value has to be spilled
+// to make room.
 func TestLargeValueStaysOnDiskWhenATaskHasReadIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := noise(4<<20), noise(4<<20)
@@ -56,7 +57,8 @@ func TestLargeValueStaysOnDiskWhenATaskHasReadIt(t *testing.T) {
 	})
 }
 
-// The file gets shorter while a function uses the value, as if the disk had an error. The value is computed again, and then the task.
+// The file is truncated while a function uses the value, simulating a disk error. The
+// value is recomputed and the task then runs again.
 func TestValuesThatBecomeUnreadableAreComputedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w *Worker
@@ -77,7 +79,7 @@ func TestValuesThatBecomeUnreadableAreComputedAgain(t *testing.T) {
 		if m := fakescheduler.Receive[*wire.ReleaseWorkerData](ss); m.Key != wire.StrKey("a") {
 			t.Errorf("%+v", m)
 		}
-		ss.Send(compute("a")) // the scheduler has it computed again
+		ss.Send(compute("a")) // the scheduler recomputes it
 		waitFinished(t, ss, "a")
 		waitFinished(t, ss, "uses a")
 		if !getResult[bool](t, w, "uses a") || runs != 2 {
@@ -86,7 +88,7 @@ func TestValuesThatBecomeUnreadableAreComputedAgain(t *testing.T) {
 	})
 }
 
-// A program host maps the file, too. In Python the disk's error ends it.
+// Program hosts also map the file. A disk error kills a Python program host.
 func TestValuesThatProgramsCannotReadAreComputedAgain(t *testing.T) {
 	for _, function := range []string{"read cut file", "read cut file in Python"} {
 		t.Run(function, func(t *testing.T) {
@@ -101,7 +103,7 @@ func TestValuesThatProgramsCannotReadAreComputedAgain(t *testing.T) {
 			if m := fakescheduler.Receive[*wire.ReleaseWorkerData](ss); m.Key != wire.StrKey("a") {
 				t.Errorf("%+v", m)
 			}
-			ss.Send(computeOther(t, "a", "fill", "x", 2<<20)) // the scheduler has it computed again
+			ss.Send(computeOther(t, "a", "fill", "x", 2<<20)) // the scheduler recomputes it
 			waitFinished(t, ss, "a")
 			waitFinished(t, ss, "uses a")
 			if n := getResult[int](t, w, "uses a"); n != 2<<20 {

@@ -16,15 +16,15 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// storageDirectory is the directory of spilled values in a worker's local directory.
+// storageDirectory is the subdirectory of the local directory that holds spilled values.
 const storageDirectory = "storage"
 
-// resumeFraction of the pause threshold is where a paused worker goes on. It is less than
-// 1, so that the status does not change all the time.
+// resumeFraction is the fraction of the pause threshold at which a paused worker resumes.
+// It is less than 1 to keep the status from flapping.
 const resumeFraction = 0.975
 
-// memoryLimits returns the worker's thresholds in bytes; without a memory limit it has
-// none.
+// memoryLimits returns the worker's memory thresholds in bytes. They are all zero if
+// there is no memory limit.
 func (w *Worker) memoryLimits() state.MemoryLimits {
 	if w.settings.MemoryLimit <= 0 {
 		return state.MemoryLimits{}
@@ -41,16 +41,16 @@ func (w *Worker) memoryLimits() state.MemoryLimits {
 	return l
 }
 
-// memoryIsShort returns whether the worker uses more memory than the threshold at which it pauses.
+// memoryIsShort reports whether memory use exceeds the pause threshold.
 func (w *Worker) memoryIsShort() bool {
 	pause := w.memoryLimits().Pause
 	return pause > 0 && w.memory.used.Load() > pause
 }
 
-// heapLimit is the memory limit for the Go runtime, see debug.SetMemoryLimit. It is
-// a little less than the threshold at which values go to disk, so that garbage is
-// collected before. When tasks need more than that, it is raised: collecting all the
-// time would only slow them down.
+// heapLimit returns the memory limit for the Go runtime; see debug.SetMemoryLimit. It is
+// slightly below the spill threshold so that garbage is collected before values are
+// spilled. The limit is raised if tasks need more, since constant collection would only
+// slow them down.
 func (w *Worker) heapLimit() int64 {
 	m := w.settings.Memory
 	fraction := max(0.9, m.Spill)
@@ -64,8 +64,8 @@ func (w *Worker) heapLimit() int64 {
 	return int64(max(fraction, 0.1) * float64(w.settings.MemoryLimit))
 }
 
-// room is how much memory the process may take for values that could be elsewhere as well. The rest is for what tasks take
-// meanwhile, before the process is ended.
+// room returns how much memory the process may use for values that could also be stored
+// elsewhere. The remainder, up to the terminate threshold, is headroom for running tasks.
 func (w *Worker) room() int64 {
 	fraction := 0.85
 	if end := w.settings.Memory.Terminate; end > 0 {
@@ -74,22 +74,22 @@ func (w *Worker) room() int64 {
 	return int64(max(fraction, 0.1) * float64(w.settings.MemoryLimit))
 }
 
-// memoryMonitor has what watchMemory measures.
+// memoryMonitor holds the measurements taken by watchMemory.
 type memoryMonitor struct {
-	used          atomic.Int64  // bytes at the last measurement, with those of program hosts
+	used          atomic.Int64  // bytes at the last sample, including program hosts
 	heapRaised    atomic.Bool   // see heapLimit
-	lastHeapLimit int64         // what the Go runtime got last; only watchPrograms uses it
-	excessSince   time.Time     // when program hosts began to use too much; zero: they do not; only watchPrograms uses it
-	mostValues    int64         // bytes of values in memory, at most, since hasFreedMuch was true; only watchMemory uses it
-	collect       chan struct{} // has an order for watchMemory to collect garbage
+	lastHeapLimit int64         // last limit set on the Go runtime; owned by watchPrograms
+	excessSince   time.Time     // when program hosts exceeded the threshold, or zero; owned by watchPrograms
+	mostValues    int64         // peak bytes of values in memory since hasFreedMuch was true; owned by watchMemory
+	collect       chan struct{} // asks watchMemory to collect garbage
 	ticks         ticks
 }
 
 func newMemoryMonitor() memoryMonitor { return memoryMonitor{collect: make(chan struct{}, 1)} }
 
-// watchMemory measures the memory until the worker ends; the machine decides what to
-// do about it. Garbage is collected here too, since only the next measurement has to
-// wait for that.
+// watchMemory samples memory use until the worker stops and posts the samples to the
+// state machine. It also runs garbage collections, so that they delay only the next
+// sample.
 func (w *Worker) watchMemory() {
 	start := time.Now()
 	ticker := time.NewTicker(w.settings.Memory.Interval)
@@ -115,7 +115,7 @@ func (w *Worker) watchMemory() {
 			continue
 		}
 		if spill := w.memoryLimits().Spill; spill > 0 && w.memory.used.Load() > spill {
-			sharedmemory.FreeUnused() // else new values and unused memory together could exceed the limit
+			sharedmemory.FreeUnused() // unused memory plus new values could exceed the limit
 		}
 		sample.Now, sample.Process, sample.Status = time.Since(start), w.memoryInUse(), w.Status()
 		w.memory.used.Store(sample.Process)
@@ -126,8 +126,9 @@ func (w *Worker) watchMemory() {
 	}
 }
 
-// hasFreedMuch reports whether large values were freed whose memory the process may still have. A
-// new value of their size would take it over its limit before Go collects garbage.
+// hasFreedMuch reports whether the process may still hold the memory of large freed
+// values. If so, a new value of the same size could exceed the limit before the next
+// garbage collection.
 func (m *memoryMonitor) hasFreedMuch(values, process, limit int64) bool {
 	m.mostValues = max(m.mostValues, values)
 	if process < limit/2 || m.mostValues-values < limit/4 {
@@ -137,14 +138,14 @@ func (m *memoryMonitor) hasFreedMuch(values, process, limit int64) bool {
 	return true
 }
 
-// memoryInUse returns the bytes that the worker uses with its program hosts.
+// memoryInUse returns the bytes used by the worker and its program hosts.
 func (w *Worker) memoryInUse() int64 {
 	return w.settings.Process.memoryOf(w) + w.programs.Usage().Memory
 }
 
-// watchPrograms divides the memory between this process and its program hosts, until the worker
-// ends. It ends a program host when they use too much together, also while watchMemory waits for a
-// garbage collection.
+// watchPrograms divides the memory budget between this process and its program hosts
+// until the worker stops. It kills a program host if their combined use is too high, even
+// while watchMemory is blocked on a garbage collection.
 func (w *Worker) watchPrograms() {
 	ticker := time.NewTicker(w.settings.Memory.Interval)
 	defer ticker.Stop()
@@ -159,20 +160,21 @@ func (w *Worker) watchPrograms() {
 		own := w.settings.Process.memoryOf(w)
 		heap := w.programs.LimitMemory(own, w.heapLimit())
 		if change := heap - w.memory.lastHeapLimit; w.settings.OwnProcess && (change > heap/20 || change < -heap/20) {
-			w.memory.lastHeapLimit = heap // not at each small change, since all goroutines stop for it
+			w.memory.lastHeapLimit = heap // skip small changes, since setting the limit stops the world
 			limitHeap(heap)
 		}
 		w.endLargestProgramHost(own, time.Now())
 	}
 }
 
-// maxExcess is how long program hosts may use more than the threshold for termination. Much of it
-// may be garbage, which is collected meanwhile.
+// maxExcess is how long program hosts may stay above the terminate threshold. Much of the
+// excess may be garbage, and this allows time to collect it.
 const maxExcess = time.Second
 
-// endLargestProgramHost ends the largest program host when all of them and this process, which uses
-// own bytes, use too much together: at once if that is more than the memory limit, and else if
-// garbage collection does not help.
+// endLargestProgramHost kills the largest program host if the program hosts and this
+// process, which uses own bytes, together exceed the terminate threshold. It does so
+// immediately if they also exceed the memory limit, and otherwise only if garbage
+// collection does not help.
 func (w *Worker) endLargestProgramHost(own int64, now time.Time) {
 	m, limit := &w.memory, w.settings.MemoryLimit
 	allowed := int64(w.settings.Memory.Terminate * float64(limit))
@@ -190,11 +192,11 @@ func (w *Worker) endLargestProgramHost(own int64, now time.Time) {
 	}
 }
 
-// orderCollection has watchMemory collect garbage.
+// orderCollection asks watchMemory to collect garbage.
 func (w *Worker) orderCollection() {
 	select {
 	case w.memory.collect <- struct{}{}:
-	default: // a collection is due already
+	default: // a collection is already pending
 	}
 }
 
@@ -209,15 +211,15 @@ func (w *Worker) collectGarbage() {
 	others.Wait()
 }
 
-// bytesInMemory is the size of the values that are not on disk.
+// bytesInMemory returns the total size of the values that have not been spilled.
 func (w *Worker) bytesInMemory() int64 {
 	s := w.stats.Load()
 	return s.Managed - s.SpilledMemory
 }
 
-// applyMemoryOrders does what the machine decides after a measurement.
+// applyMemoryOrders carries out the state machine's response to a memory sample.
 func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
-	if *o == (state.MemoryOrders{}) { // as after nearly all events
+	if *o == (state.MemoryOrders{}) { // common case
 		return
 	}
 	if o.Collect {
@@ -257,9 +259,9 @@ var (
 	errNoOtherWorker = errors.New("scattered data would be lost: no other running worker could take it")
 )
 
-// restartProcess asks the nanny to replace this process. The nanny ends the worker in
-// the ordinary way: its data is handed on, and no task is blamed. When there will be no
-// new process, the worker goes on in this one.
+// restartProcess asks the nanny to replace this process. The nanny stops the worker
+// gracefully, so its data is handed off and no task is blamed. If the restart is not
+// possible, the worker resumes in the current process.
 func (w *Worker) restartProcess() {
 	err := errNoNanny
 	if w.settings.Nanny != "" {
@@ -273,7 +275,7 @@ func (w *Worker) restartProcess() {
 	}
 }
 
-// requestRestart returns when the nanny has refused, or when this worker ends.
+// requestRestart blocks until the nanny refuses the restart or the worker stops.
 func (w *Worker) requestRestart() error {
 	if w.hasScatteredValues() {
 		if others, err := w.otherWorkersRun(); err != nil || !others {
@@ -295,8 +297,8 @@ func (w *Worker) hasScatteredValues() (found bool) {
 	return found
 }
 
-// otherWorkersRun asks the scheduler whether it has a running worker. This one is
-// paused.
+// otherWorkersRun reports whether the scheduler has any running workers. This worker is
+// paused and therefore not counted.
 func (w *Worker) otherWorkersRun() (bool, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, heartbeatTimeout)
 	defer cancel()

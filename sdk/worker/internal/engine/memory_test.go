@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// workerWithMemory returns a worker that has not started, with a memory limit of 1,000 bytes.
+// workerWithMemory returns an unstarted worker with a memory limit of 1,000 bytes.
 func workerWithMemory(m options.Memory) *Worker {
 	return &Worker{settings: Settings{StartOptions: options.StartOptions{MemoryLimit: 1000, Options: options.Options{Memory: &m}}}}
 }
@@ -73,7 +73,7 @@ func TestTicksHaveTheLongestInterval(t *testing.T) {
 	}
 }
 
-// startPausedWorker starts a worker and fills its process with memory that no value takes.
+// startPausedWorker starts a worker and fills its process with unmanaged memory.
 func startPausedWorker(t *testing.T, s scheduler, nanny string) (*Worker, *fakescheduler.Session, *atomic.Int64) {
 	t.Helper()
 	var process atomic.Int64
@@ -86,8 +86,8 @@ func startPausedWorker(t *testing.T, s scheduler, nanny string) (*Worker, *fakes
 	return w, ss, &process
 }
 
-// The nanny ends the worker like any other. Its data is handed on, and it closes its
-// stream, so that no task is blamed.
+// The nanny stops the worker gracefully: the worker hands off its data and closes its
+// stream, so no task is blamed.
 func TestPausedWorkerAsksItsNannyForANewProcess(t *testing.T) {
 	for name, scattered := range map[string]bool{"computed data": false, "scattered data": true} {
 		t.Run(name, func(t *testing.T) {
@@ -160,7 +160,7 @@ func TestPausedWorkerThatCannotBeReplacedGoesOn(t *testing.T) {
 	}
 }
 
-// The pause ends a little below the threshold.
+// The worker resumes slightly below the pause threshold.
 func TestWorkerPausesWhileMemoryIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 1 << 40
@@ -175,8 +175,8 @@ func TestWorkerPausesWhileMemoryIsShort(t *testing.T) {
 		if st := w.stats.Load(); st.Ready != 1 || st.Executing != 0 {
 			t.Errorf("a paused worker: %+v", st)
 		}
-		occupies(limit * 79 / 100)    // not low enough to go on
-		<-time.After(3 * time.Second) // many measurements
+		occupies(limit * 79 / 100)    // not low enough to resume
+		<-time.After(3 * time.Second) // long enough for many samples
 		if w.Status() != "paused" {
 			t.Errorf("%s a little below the threshold", w.Status())
 		}
@@ -186,7 +186,7 @@ func TestWorkerPausesWhileMemoryIsShort(t *testing.T) {
 	})
 }
 
-// The function is called after each event.
+// applyMemoryOrders runs after every event.
 func TestNoOrdersAboutMemoryCostNothing(t *testing.T) {
 	w := &Worker{}
 	if n := testing.AllocsPerRun(100, func() { w.applyMemoryOrders(&state.MemoryOrders{}) }); n > 0 {
@@ -202,8 +202,8 @@ func TestMemoryOfFreedLargeValuesIsCollected(t *testing.T) {
 		want            bool
 	}{
 		{55, 60, false}, {50, 60, false}, // little was freed
-		{0, 60, true}, {0, 60, false}, // once
-		{30, 35, false}, {0, 35, false}, // there is room for another one
+		{0, 60, true}, {0, 60, false}, // triggers only once
+		{30, 35, false}, {0, 35, false}, // another such value would fit
 		{0, 55, true},
 	} {
 		if got := m.hasFreedMuch(tt.values, tt.process, limit); got != tt.want {

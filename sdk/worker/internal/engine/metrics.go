@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// collector collects the metrics for Prometheus, with Dask's names and descriptions.
+// collector gathers Prometheus metrics, using Dask's names and help strings.
 type collector struct{ worker *Worker }
 
 func (c *collector) collect(out *metricsPage) {
@@ -29,8 +29,8 @@ func (c *collector) collect(out *metricsPage) {
 	out.counter("dask_worker_tasks_failed_total", "Number of runs that failed since the start.", float64(failed))
 }
 
-// collectTasks counts the tasks in each state. Like Dask, it counts values on disk as
-// a state of their own.
+// collectTasks counts tasks by state. As in Dask, spilled values are reported as a
+// separate state.
 func (c *collector) collectTasks(out *metricsPage) {
 	counts := make(map[string]int)
 	c.worker.inbox.Do(func(s *taskState) { s.machine.Each(func(t *state.Task) { counts[t.State.String()]++ }) })
@@ -65,7 +65,7 @@ func (c *collector) collectTransfers(out *metricsPage) {
 		float64(t.sent.Load()))
 }
 
-// collectSpilling has no metrics for workers that never write values to disk.
+// collectSpilling reports spill metrics, unless spilling is disabled.
 func (c *collector) collectSpilling(out *metricsPage) {
 	l := c.worker.memoryLimits()
 	if l.Target <= 0 && l.Spill <= 0 {
@@ -93,12 +93,12 @@ func (c *collector) collectTicks(out *metricsPage) {
 	out.counter("dask_worker_tick_count_total", "Total number of ticks observed since the server started", float64(count))
 }
 
-// collectionSeconds is the processor time that garbage collections have taken.
+// collectionSeconds returns the total CPU time spent on garbage collection.
 func collectionSeconds() float64 {
 	s := []metrics.Sample{{Name: "/cpu/classes/gc/total:cpu-seconds"}}
 	metrics.Read(s)
 	if s[0].Value.Kind() != metrics.KindFloat64 {
-		return 0 // this Go version does not have it
+		return 0 // not supported by this Go version
 	}
 	return s[0].Value.Float64()
 }

@@ -12,13 +12,14 @@ import (
 	"github.com/gdask/gdask/sdk/helper/usermetrics"
 )
 
-// metricsPage has the metrics of one answer. It writes them with Prometheus' package for that, and does without its registry:
-// a worker has all figures already, and plugins would link four more modules.
+// metricsPage holds the metrics for one response. It uses the Prometheus encoder but not
+// the registry, because the worker already has all the values and the registry would add
+// four modules to every plugin.
 type metricsPage struct{ families map[string]*dto.MetricFamily }
 
 func newMetricsPage() *metricsPage { return &metricsPage{families: map[string]*dto.MetricFamily{}} }
 
-// gauge adds a metric. label is empty, or a name and a value.
+// gauge adds a gauge. The optional label is a name followed by a value.
 func (p *metricsPage) gauge(name, help string, v float64, label ...string) {
 	p.addTo(name, help, dto.MetricType_GAUGE, &dto.Metric{Label: labelPairs(label), Gauge: &dto.Gauge{Value: &v}})
 }
@@ -27,7 +28,7 @@ func (p *metricsPage) counter(name, help string, v float64, label ...string) {
 	p.addTo(name, help, dto.MetricType_COUNTER, &dto.Metric{Label: labelPairs(label), Counter: &dto.Counter{Value: &v}})
 }
 
-// add adds a metric of a worker class or program.
+// add adds a metric reported by a worker class or program.
 func (p *metricsPage) add(m usermetrics.Metric) {
 	var labels []string
 	for _, name := range slices.Sorted(maps.Keys(m.Labels)) {
@@ -40,7 +41,7 @@ func (p *metricsPage) add(m usermetrics.Metric) {
 	}
 }
 
-// labelPairs returns labels from their names and values in turn.
+// labelPairs builds labels from alternating names and values.
 func labelPairs(texts []string) (pairs []*dto.LabelPair) {
 	for pair := range slices.Chunk(texts, 2) {
 		pairs = append(pairs, &dto.LabelPair{Name: &pair[0], Value: &pair[1]})
@@ -57,7 +58,7 @@ func (p *metricsPage) addTo(name, help string, typ dto.MetricType, m *dto.Metric
 	f.Metric = append(f.Metric, m)
 }
 
-// sorted returns the metrics in the order of their names, and those with one name in the order of their labels.
+// sorted returns the metrics sorted by name and then by label values.
 func (p *metricsPage) sorted() []*dto.MetricFamily {
 	all := slices.SortedFunc(maps.Values(p.families), func(a, b *dto.MetricFamily) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	for _, f := range all {
@@ -68,14 +69,15 @@ func (p *metricsPage) sorted() []*dto.MetricFamily {
 	return all
 }
 
-// ServeHTTP answers in the format that the request asks for: the text that Prometheus reads, or protocol buffers.
+// ServeHTTP writes the metrics in the requested format, either Prometheus text or
+// protocol buffers.
 func (p *metricsPage) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	format := expfmt.NegotiateAccept(r.Header, expfmt.DefaultAcceptedFormats()...)
 	rw.Header().Set("Content-Type", string(format))
 	encoder := expfmt.NewEncoder(rw, format)
 	for _, f := range p.sorted() {
 		if err := encoder.Encode(f); err != nil {
-			return // the client has left
+			return // client disconnected
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/usermetrics"
 )
 
-// constants collects the metrics of the test by Prometheus' own package.
+// constants is a Prometheus collector that yields a fixed set of metrics.
 type constants []prometheus.Metric
 
 func (constants) Describe(chan<- *prometheus.Desc) {}

@@ -8,16 +8,17 @@ import (
 	"time"
 )
 
-// maxTimeWithoutFiles is how long a worker process goes on without a free file descriptor. Nobody can connect to it, so others would wait
-// for its results. A new process has none of the files that functions have opened and not closed.
+// maxTimeWithoutFiles is how long a worker process may be out of file descriptors before
+// it exits. In that state it cannot accept connections, so peers would block on its
+// results. Restarting releases any files leaked by tasks.
 const maxTimeWithoutFiles = 5 * time.Second
 
-// fileWatch notices when this process cannot open files any more.
+// fileWatch detects file descriptor exhaustion.
 type fileWatch struct {
-	since time.Time // zero: it can
+	since time.Time // when descriptors ran out, or zero
 }
 
-// check returns an error when there was no free file descriptor for too long.
+// check returns an error if file descriptors have been exhausted for too long.
 func (f *fileWatch) check(now time.Time) error {
 	file, err := os.Open(os.DevNull)
 	if err == nil {

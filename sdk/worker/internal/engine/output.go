@@ -11,33 +11,33 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// hostedOutput shows what functions of other programs print.
+// hostedOutput forwards the output of functions that run in program hosts.
 type hostedOutput struct {
-	printer   *printer.Printer // of all of it, on stderr
-	title     string           // before each line there
+	printer   *printer.Printer // writes all output to stderr
+	title     string           // prefix for each line on stderr
 	toClients outputLimit
 }
 
 func newHostedOutput(w *Worker) *hostedOutput {
 	o := &hostedOutput{printer: printer.New(os.Stderr)}
-	if !w.settings.OwnProcess { // else the process that has started this one adds it
+	if !w.settings.OwnProcess { // otherwise the parent process adds the prefix
 		o.title = "worker " + w.name
 	}
 	return o
 }
 
-// maxOutput is how many bytes of output a worker sends to clients in a second.
+// maxOutput is the maximum number of bytes of output sent to clients per second.
 const maxOutput = 1 << 20
 
-// outputLimit counts the output that was sent to clients.
+// outputLimit rate-limits the output sent to clients.
 type outputLimit struct {
-	mu     sync.Mutex // guards the rest
-	second time.Time  // when counting began
-	sent   int        // bytes since then
+	mu     sync.Mutex // guards the fields below
+	second time.Time  // start of the current window
+	sent   int        // bytes in the current window
 }
 
-// add counts more output. It returns false when that is too much, and first for the first such
-// output in a second.
+// add records n more bytes and reports whether they are within the limit. If not, first
+// reports whether this is the first excess in the current window.
 func (l *outputLimit) add(n int, now time.Time) (ok, first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,8 +49,7 @@ func (l *outputLimit) add(n int, now time.Time) (ok, first bool) {
 	return l.sent <= maxOutput, before <= maxOutput
 }
 
-// printHosted shows lines that functions of another program have printed: on stderr, and at the
-// clients that use the program.
+// printHosted writes a program host's output to stderr and sends it to the program's clients.
 func (w *Worker) printHosted(program string, lines []string) {
 	w.output.printer.Print(w.output.title, lines)
 	size := 0
@@ -65,5 +64,6 @@ func (w *Worker) printHosted(program string, lines []string) {
 	default:
 		return
 	}
-	_ = w.LogEvent(wire.OutputTopic(program), map[string]any{"worker": w.name, "lines": lines}) // without a scheduler the lines only appear here
+	// While disconnected from the scheduler, the lines appear only on stderr.
+	_ = w.LogEvent(wire.OutputTopic(program), map[string]any{"worker": w.name, "lines": lines})
 }

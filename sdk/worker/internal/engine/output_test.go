@@ -12,8 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// Clients may close as soon as they have a result, so what its task has printed must not come
-// after it.
+// A client may disconnect as soon as it has a result, so the task's output must arrive first.
 func TestTheOutputOfTasksIsSentBeforeTheirResults(t *testing.T) {
 	const tasks, lines = 50, 100
 	_, _, ss := startWithPrograms(t, Settings{StartOptions: options.StartOptions{Name: "w1"}})
@@ -65,7 +64,7 @@ func TestOutputForClientsIsLimited(t *testing.T) {
 	}
 }
 
-// A task that prints without end must not keep others from their results.
+// A task that prints endlessly must not delay other tasks' results.
 func TestAFloodOfOutputDoesNotHoldUpResults(t *testing.T) {
 	_, _, ss := startWithPrograms(t, Settings{StartOptions: options.StartOptions{NThreads: 2}})
 	ss.Send(computeOther(t, "flood", "print", 30_000))

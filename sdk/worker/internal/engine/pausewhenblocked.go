@@ -5,8 +5,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// setBlocked is called when tasks have begun to wait for one that holds Python's interpreter lock, and when that is over. Meanwhile
-// the worker is paused for the scheduler, which is how those of Dask and gdask learn that it takes no tasks.
+// setBlocked is called when tasks start or stop waiting behind a task that holds the GIL.
+// While blocked, the worker reports itself as paused, which stops both Dask and gdask
+// schedulers from sending it tasks.
 func (w *Worker) setBlocked(blocked bool) {
 	if blocked {
 		w.logs.Info("a task holds Python's interpreter lock; the tasks that have not begun go to other workers")

@@ -15,24 +15,24 @@ import (
 )
 
 const (
-	transitionsTimeout  = 30 * time.Second // for the plugins to handle a batch of transitions
-	closePluginsTimeout = 5 * time.Second  // for the teardown of all plugins together
-	// maxQueuedTransitions is the number of batches of transitions that wait for slow
-	// plugins. What comes beyond that is lost for them.
+	transitionsTimeout  = 30 * time.Second // limit for plugins to handle a batch of transitions
+	closePluginsTimeout = 5 * time.Second  // limit for tearing down all plugins
+	// maxQueuedTransitions is the number of transition batches buffered for slow plugins.
+	// Further batches are dropped.
 	maxQueuedTransitions = 1000
 )
 
-// plugins are the plugins of users that run in the worker.
+// plugins holds the user plugins installed on the worker.
 type plugins struct {
 	installed   *hook.Set[hook.Worker]
 	userMetrics *userMetrics
-	transitions chan []state.Transition // for plugins that follow the states of tasks
+	transitions chan []state.Transition // queue for plugins that observe task transitions
 
-	logForwarders sync.Map // names of the plugins that have log lines forwarded
+	logForwarders sync.Map // names of the log forwarding plugins
 
 	mu       sync.Mutex
-	assigned wire.Opaque       // what the scheduler named at the last registration
-	programs map[string]string // of assigned plugins that are in one, by name
+	assigned wire.Opaque       // plugins assigned at the last registration
+	programs map[string]string // program of each assigned plugin that has one, by plugin name
 }
 
 func newPlugins(w *Worker) plugins {
@@ -42,14 +42,14 @@ func newPlugins(w *Worker) plugins {
 	}
 }
 
-// assignPlugins remembers the plugins that the scheduler names at the registration.
-// Those of Dask's schedulers are pickled Python objects, and are ignored.
+// assignPlugins records the plugins that the scheduler assigned at registration. Plugins
+// from a Dask scheduler are pickled Python objects and are ignored.
 func (w *Worker) assignPlugins(scheduler wire.Peer, assigned wire.Opaque, programs map[string]string) {
 	if scheduler.GDask == 0 {
 		return
 	}
 	if m, ok := assigned.Ref.(msgp.Marshaler); ok && len(assigned.Raw) == 0 {
-		assigned.Raw, _ = m.MarshalMsg(nil) // a map of bytes can always be encoded
+		assigned.Raw, _ = m.MarshalMsg(nil) // encoding a map of byte slices cannot fail
 	}
 	w.plugins.forwardAssignedLogs(assigned)
 	w.plugins.mu.Lock()
@@ -57,8 +57,8 @@ func (w *Worker) assignPlugins(scheduler wire.Peer, assigned wire.Opaque, progra
 	w.plugins.assigned, w.plugins.programs = assigned, programs
 }
 
-// installPlugins sets up the assigned plugins, except those that are here from an
-// earlier session. Plugins that fail are logged, and the worker goes on.
+// installPlugins sets up the assigned plugins, skipping any installed in an earlier
+// session. Failures are logged and do not stop the worker.
 func (w *Worker) installPlugins() {
 	p := &w.plugins
 	p.mu.Lock()
@@ -83,7 +83,8 @@ func (w *Worker) installPlugins() {
 	w.updateTransitionPlugins()
 }
 
-// changePlugin answers the operations plugin-add and plugin-remove. ctx ends with the worker or its caller.
+// changePlugin handles plugin-add and plugin-remove. The context is done when the worker
+// stops or the caller disconnects.
 func (w *Worker) changePlugin(ctx context.Context, op string, request wire.Opaque) any {
 	name, _ := request.Field("name")
 	if w.plugins.forwardLogs(name.Text(), op == "plugin-add") {
@@ -100,7 +101,7 @@ func (w *Worker) changePlugin(ctx context.Context, op string, request wire.Opaqu
 	return reply
 }
 
-// closePlugins tears down all plugins at the worker's end, and then the preloads.
+// closePlugins tears down all plugins and then the preloads during shutdown.
 func (w *Worker) closePlugins() {
 	ctx, cancel := context.WithTimeout(context.Background(), closePluginsTimeout)
 	defer cancel()
@@ -110,8 +111,8 @@ func (w *Worker) closePlugins() {
 	w.settings.Preload.Teardown("worker", w, w.settings.Registry)
 }
 
-// updateTransitionPlugins checks, after plugins have come or gone, whether one of them
-// follows the states of tasks. Without such a plugin transitions cost nothing.
+// updateTransitionPlugins rechecks whether any plugin observes task transitions after
+// plugins are added or removed. If none does, transitions add no overhead.
 func (w *Worker) updateTransitionPlugins() {
 	found := w.programs.FollowsTasks() || w.pythonTasks.follows.Load()
 	_ = w.plugins.installed.Each(w.ctx, func(_ string, p hook.Plugin[hook.Worker]) {
@@ -119,14 +120,14 @@ func (w *Worker) updateTransitionPlugins() {
 		found = found || follows
 	})
 	w.inbox.Do(func(s *taskState) {
-		if found && !s.sendTransitions { // begin with the next transition
+		if found && !s.sendTransitions { // start from the next transition
 			_, s.transitionsSent = s.machine.TransitionsSince(^uint64(0))
 		}
 		s.sendTransitions = found
 	})
 }
 
-// queueTransitions queues what has changed since the last call, without waiting.
+// queueTransitions queues the transitions since the previous call without blocking.
 func (w *Worker) queueTransitions(s *taskState) {
 	var transitions []state.Transition
 	if transitions, s.transitionsSent = s.machine.TransitionsSince(s.transitionsSent); len(transitions) == 0 {
@@ -143,8 +144,7 @@ func (w *Worker) queueTransitions(s *taskState) {
 	}
 }
 
-// notifyTransitions calls the plugins that follow the states of tasks, until the
-// worker ends.
+// notifyTransitions delivers task transitions to plugins until the worker stops.
 func (w *Worker) notifyTransitions() {
 	for {
 		select {
@@ -168,7 +168,7 @@ func (w *Worker) notifyTransitions() {
 	}
 }
 
-// notifyPlugin calls one plugin, and goes on without it when ctx ends.
+// notifyPlugin calls one plugin, abandoning the call if ctx is done first.
 func (w *Worker) notifyPlugin(ctx context.Context, name string, plugin hook.WorkerTransition, transitions []state.Transition) {
 	err := hook.Guard(ctx, "transition", func(context.Context) error {
 		for _, t := range transitions {

@@ -19,7 +19,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// journal has what the plugins of a test did, in order.
+// journal records plugin calls in order.
 type journal struct {
 	mu    sync.Mutex
 	lines []string
@@ -37,7 +37,7 @@ func (d *journal) all() []string {
 	return slices.Clone(d.lines)
 }
 
-// journalPlugin writes into a journal.
+// journalPlugin records its calls in a journal.
 type journalPlugin struct {
 	journal *journal
 	text    string
@@ -59,7 +59,8 @@ func (p *journalPlugin) Teardown(context.Context, hook.Worker) error {
 	return nil
 }
 
-// pluginRegistry has a function that makes plugins. pack encodes its calls.
+// pluginRegistry returns a registry with a plugin constructor, the plugins' journal, and
+// a function that encodes calls to the constructor.
 func pluginRegistry(t *testing.T) (*task.Registry, *journal, func(text string) []byte) {
 	t.Helper()
 	reg, d := task.NewRegistry(), &journal{}
@@ -94,7 +95,7 @@ func TestPluginsAreSetUpReplacedAndTornDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg, d, pack := pluginRegistry(t)
 		s := newScheduler(t, memoryTransport(t))
-		s.OnRegister = func(*wire.RegisterWorker) any { // a plugin that works, and one whose setup fails
+		s.OnRegister = func(*wire.RegisterWorker) any { // one working plugin and one whose setup fails
 			b := msgp.AppendMapHeader(nil, 2)
 			b = msgp.AppendBytes(msgp.AppendString(b, "early"), pack("early"))
 			b = msgp.AppendBytes(msgp.AppendString(b, "broken"), pack("bad"))
@@ -130,7 +131,7 @@ func TestPluginsAreSetUpReplacedAndTornDown(t *testing.T) {
 	})
 }
 
-// follower is a plugin that follows the states of tasks.
+// follower is a plugin that observes task transitions.
 type follower struct {
 	journalPlugin
 	heard chan string

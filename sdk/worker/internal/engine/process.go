@@ -16,12 +16,12 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/taskprofile"
 )
 
-// Process is what the workers of one process share. Its memory is divided among
-// them: each worker is charged with its own values, and with a part of the rest that
-// corresponds to its memory limit.
+// Process holds the state shared by all workers in one process. Each worker is charged
+// for its own values plus a share of the remaining process memory proportional to its
+// memory limit.
 type Process struct {
 	usage      *usage
-	freeMemory func() // gives unused memory back to the system
+	freeMemory func() // returns unused memory to the OS
 	sampler    *taskprofile.Sampler
 
 	mu             sync.Mutex
@@ -29,10 +29,10 @@ type Process struct {
 	lastCollection time.Time
 }
 
-// maxCollectionAge is the time for which one garbage collection serves all workers.
+// maxCollectionAge is the window within which workers share a single garbage collection.
 const maxCollectionAge = 100 * time.Millisecond
 
-// NewProcess returns a process without workers.
+// NewProcess returns a Process with no workers.
 func NewProcess() *Process {
 	return &Process{usage: newUsage(), freeMemory: sharedmemory.FreeOSMemory, sampler: taskprofile.NewSampler(), workers: make(map[*Worker]struct{})}
 }
@@ -49,7 +49,7 @@ func (p *Process) remove(w *Worker) {
 	delete(p.workers, w)
 }
 
-// memoryOf returns the bytes with which a worker is charged.
+// memoryOf returns the number of bytes charged to w.
 func (p *Process) memoryOf(w *Worker) int64 {
 	total := p.usage.memory()
 	p.mu.Lock()
@@ -68,14 +68,14 @@ func (p *Process) memoryOf(w *Worker) int64 {
 	if allLimited {
 		part = float64(w.settings.MemoryLimit) / float64(limits)
 	}
-	if values > total { // the sizes of values are estimates
+	if values > total { // value sizes are estimates
 		return int64(float64(total) * float64(w.bytesInMemory()) / float64(values))
 	}
 	return w.bytesInMemory() + int64(part*float64(total-values))
 }
 
-// collectGarbage collects garbage and gives the memory back to the system. Workers
-// that ask at the same time share one collection.
+// collectGarbage runs a garbage collection and returns memory to the OS. Concurrent
+// callers share one collection.
 func (p *Process) collectGarbage() {
 	p.mu.Lock()
 	if time.Since(p.lastCollection) < maxCollectionAge {
@@ -88,31 +88,30 @@ func (p *Process) collectGarbage() {
 	p.usage.forgetMemory()
 }
 
-// limitHeap sets the memory limit of the Go runtime, unless the user has set it with
-// GOMEMLIMIT.
+// limitHeap sets the Go runtime's memory limit unless the user has set GOMEMLIMIT.
 func limitHeap(bytes int64) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(bytes + garbage.Minimum) // which counts, although it takes no memory
+		debug.SetMemoryLimit(bytes + garbage.Minimum) // counts toward the limit but uses no memory
 	}
 }
 
-// Measuring costs system calls. A measurement serves all that ask until it is this old.
+// Measurements require system calls, so they are cached for these durations.
 const (
 	maxMemoryAge = 20 * time.Millisecond
 	maxCPUAge    = 100 * time.Millisecond
-	maxHostIOAge = 2 * time.Second // it takes a millisecond where there are many disks
+	maxHostIOAge = 2 * time.Second // takes a millisecond on hosts with many disks
 )
 
-// usage measures what the process uses.
+// usage measures the resource usage of the process.
 type usage struct {
-	measureMemory func() int64 // resident bytes, without what the process reads of others
+	measureMemory func() int64 // resident bytes, excluding memory shared by other processes
 
 	mu         sync.Mutex
-	process    *process.Process // nil where the system does not say; then all is 0
-	memoryTime time.Time        // of the last measurement
+	process    *process.Process // nil if unsupported, in which case all measurements are 0
+	memoryTime time.Time        // time of the last memory measurement
 	resident   int64
-	cpuTime    time.Time // of the last measurement
-	cpuPercent float64   // of one core, between the last two measurements
+	cpuTime    time.Time // time of the last CPU measurement
+	cpuPercent float64   // percent of one core between the last two measurements
 	cpuRate    cpuRate
 }
 
@@ -136,7 +135,7 @@ func (u *usage) readResident() int64 {
 	return int64(m.RSS) - sharedmemory.CountedElsewhere(os.Getpid())
 }
 
-// memory returns the resident bytes.
+// memory returns the resident set size in bytes.
 func (u *usage) memory() int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -146,14 +145,14 @@ func (u *usage) memory() int64 {
 	return u.resident
 }
 
-// forgetMemory has the next call of memory measure again.
+// forgetMemory invalidates the cached memory measurement.
 func (u *usage) forgetMemory() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.memoryTime = time.Time{}
 }
 
-// cpu returns the processor time in per cent of one core.
+// cpu returns CPU usage as a percentage of one core.
 func (u *usage) cpu() float64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -168,15 +167,15 @@ func (u *usage) cpu() float64 {
 	return u.cpuPercent
 }
 
-// cpuRate makes a rate of the processor time of one process, or of several together.
+// cpuRate converts the cumulative CPU time of one or more processes to a rate.
 type cpuRate struct {
-	mu      sync.Mutex // guards the rest
-	time    time.Time  // of the last call
+	mu      sync.Mutex // guards the fields below
+	time    time.Time  // time of the last call
 	seconds float64
 }
 
-// percent returns the processor time since the last call in per cent of one core, and 0 at the first
-// call. seconds is the processor time since the start.
+// percent takes the cumulative CPU time in seconds and returns the usage since the
+// previous call as a percentage of one core. The first call returns 0.
 func (r *cpuRate) percent(seconds float64, now time.Time) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -201,14 +200,14 @@ func (u *usage) files() int {
 	return int(n)
 }
 
-// hostIO measures how fast the whole host reads and writes, on the network and on disks.
+// hostIO measures host-wide network and disk throughput.
 type hostIO struct {
 	mu        sync.Mutex
 	measured  time.Time
 	net, disk ioCounters
 }
 
-// ioCounters are two counters of the system, and how fast they grow.
+// ioCounters holds the system's read and write counters and their rates of change.
 type ioCounters struct {
 	read, written uint64
 	rates         wire.Rates
@@ -237,8 +236,8 @@ func (h *hostIO) rates() (network, disks wire.Rates) {
 	return h.net.rates, h.disk.rates
 }
 
-// update takes the counters' new values. When they have become smaller, the system has
-// started again at 0, and the rates stay as they are.
+// update records new counter values. If they have decreased, the system reset them, and
+// the previous rates are kept.
 func (c *ioCounters) update(read, written uint64, passed time.Duration, first bool) {
 	if !first && read >= c.read && written >= c.written {
 		c.rates = wire.Rates{Read: float64(read-c.read) / passed.Seconds(), Write: float64(written-c.written) / passed.Seconds()}

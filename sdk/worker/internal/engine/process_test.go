@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// fakeProcess has as many bytes of memory as the test says.
+// fakeProcess returns a Process that reads its memory use from bytes.
 func fakeProcess(bytes *atomic.Int64) *Process {
 	p := NewProcess()
 	p.usage.measureMemory, p.freeMemory = bytes.Load, func() {}
@@ -60,7 +60,7 @@ func TestHostRatesFollowTheCounters(t *testing.T) {
 	if c.rates != (wire.Rates{Read: 100}) {
 		t.Errorf("%+v", c.rates)
 	}
-	c.update(5, 5, time.Second, false) // the system has started its counters again
+	c.update(5, 5, time.Second, false) // the system reset its counters
 	if c.rates.Read < 0 || c.rates.Write < 0 {
 		t.Errorf("%+v", c.rates)
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// profileInterval returns the least time between two looks at what tasks do; 0 when nobody is to look.
+// profileInterval returns the minimum interval between profile samples, or 0 if profiling
+// is disabled.
 func (w *Worker) profileInterval() time.Duration {
 	if w.settings.Tuning.NoProfiles {
 		return 0
@@ -19,7 +20,7 @@ func (w *Worker) profileInterval() time.Duration {
 	return w.settings.Tuning.ProfileInterval
 }
 
-// profileTasks records what the tasks of this process do, until the worker ends.
+// profileTasks samples the tasks in this process until the worker stops.
 func (w *Worker) profileTasks() {
 	if interval := w.profileInterval(); interval > 0 {
 		var stats *state.Stats
@@ -30,7 +31,8 @@ func (w *Worker) profileTasks() {
 	}
 }
 
-// sampleTasks records what the tasks of all workers do at this moment, and returns how long to wait until the next call.
+// sampleTasks takes one sample of every worker's tasks and returns the delay until the
+// next sample.
 func (p *Process) sampleTasks(interval time.Duration) time.Duration {
 	p.mu.Lock()
 	recorders := make([]*taskprofile.Recorder, 0, len(p.workers))
@@ -43,7 +45,7 @@ func (p *Process) sampleTasks(interval time.Duration) time.Duration {
 	return p.sampler.Sample(interval, recorders)
 }
 
-// answerProfile answers in which functions tasks have spent their time, in this process and in program hosts.
+// answerProfile returns the combined profile of the tasks in this process and in program hosts.
 func (w *Worker) answerProfile(request wire.Opaque) *profile.Tree {
 	sum := w.profile.Answer(request)
 	ctx, cancel := context.WithTimeout(w.ctx, callStackTimeout)

@@ -13,13 +13,13 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// worksInside must be in the profile.
+// worksInside is the function expected in the profile.
 func worksInside(ctx context.Context) {
 	for ctx.Err() == nil {
 	}
 }
 
-// functionsOf returns the functions in the profile that a worker answers.
+// functionsOf returns the function names in the worker's profile.
 func functionsOf(t *testing.T, w *Worker, fields map[string]any) string {
 	t.Helper()
 	var names []string
@@ -34,7 +34,7 @@ func functionsOf(t *testing.T, w *Worker, fields map[string]any) string {
 	return strings.Join(names, " ")
 }
 
-// awaitFunction waits until a function is in the profile.
+// awaitFunction waits until the named function appears in the profile.
 func awaitFunction(t *testing.T, w *Worker, fields map[string]any, name string) {
 	t.Helper()
 	for limit := time.Now().Add(time.Minute); ; {
@@ -50,7 +50,7 @@ func awaitFunction(t *testing.T, w *Worker, fields map[string]any, name string) 
 
 func TestProfileShowsWhatTasksDo(t *testing.T) {
 	waits := func(ctx context.Context, _ *exec.Run) (any, error) {
-		pprof.Do(ctx, pprof.Labels("mine", "x"), func(context.Context) {}) // the task can still be found after that
+		pprof.Do(ctx, pprof.Labels("mine", "x"), func(context.Context) {}) // must not hide the task from the profiler
 		waitsInside(ctx)
 		return nil, nil
 	}
@@ -102,7 +102,7 @@ func TestProfilesCanBeSwitchedOff(t *testing.T) {
 	})
 	ss.Send(compute("a"))
 	<-up
-	w.settings.Process.sampleTasks(time.Nanosecond) // as another worker of the process does
+	w.settings.Process.sampleTasks(time.Nanosecond) // as another worker in the process would
 	if got := functionsOf(t, w, nil); strings.TrimSpace(got) != "" {
 		t.Errorf("got %s", got)
 	}

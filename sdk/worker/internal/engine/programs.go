@@ -19,10 +19,10 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// newPrograms makes what runs functions of other programs than this process.
+// newPrograms creates the manager for the worker's program hosts.
 func (w *Worker) newPrograms() *parent.Programs {
 	w.output = newHostedOutput(w)
-	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // it has nothing that JSON cannot say
+	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // always representable as JSON
 	return parent.New(parent.Settings{
 		Open: w.openAnyProgram, Args: func(string) []string { return w.pythonTasks.args }, Command: w.settings.ProgramCommand, Slots: w.settings.NThreads,
 		Answer: w.answerProgram, Ended: w.giveUpLostValues, Died: w.endWithPython, Blocked: w.setBlocked, Print: w.printHosted, Logger: w.logs,
@@ -37,8 +37,8 @@ func (w *Worker) newPrograms() *parent.Programs {
 	})
 }
 
-// openProgram returns the executable of a client's program, which the scheduler has accepted. The
-// caller closes it.
+// openProgram opens the executable of a client program that the scheduler has accepted.
+// The caller must close it.
 func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executable, error) {
 	f := delivery.Fetcher{
 		Worker: w.address, Store: w.settings.Programs, Logger: w.logs,
@@ -53,7 +53,8 @@ func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executabl
 	return e, err
 }
 
-// giveUpLostValues tells the scheduler which results have gone with their program host.
+// giveUpLostValues reports to the scheduler the results that were lost when a program
+// host exited.
 func (w *Worker) giveUpLostValues() {
 	w.inbox.Do(func(s *taskState) {
 		var lost []state.Lost
@@ -66,7 +67,8 @@ func (w *Worker) giveUpLostValues() {
 	})
 }
 
-// closePrograms ends the program hosts, and with them the functions there that ignore their context.
+// closePrograms stops the program hosts, which also terminates functions that ignore
+// their context.
 func (w *Worker) closePrograms() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeProgramsTimeout)
 	defer cancel()
@@ -74,32 +76,33 @@ func (w *Worker) closePrograms() {
 	w.output.printer.Flush(ctx)
 }
 
-// otherProgram returns the program that a request names, if it is not that of this process.
+// otherProgram returns the program named in request and reports whether it differs from
+// this process's program.
 func (w *Worker) otherProgram(request wire.Opaque) (id string, other bool) {
 	field, _ := request.Field(hook.ProgramField)
 	id = field.Text()
 	return id, id != "" && id != w.ownProgram()
 }
 
-// ownProgram returns the ID of the program that this process is.
+// ownProgram returns the program ID of this process.
 func (w *Worker) ownProgram() string {
 	id, err := program.Self()
-	if err != nil && !w.programUnknown.Swap(true) { // log this once
+	if err != nil && !w.programUnknown.Swap(true) { // log only once
 		w.logs.Warn("this worker does not know its own program, and runs all functions of programs in other processes", "error", err)
 	}
 	return id
 }
 
-// borrowProgramHost returns a connection on which functions of another program run.
+// borrowProgramHost returns a connection for calling functions in a program host.
 func (w *Worker) borrowProgramHost(ctx context.Context, program string, near *parent.Value) (calls.Connection, error) {
 	s, err := w.programs.Borrow(ctx, program, near)
 	if err != nil {
-		return nil, err // not a nil *Connection, which would be no nil interface
+		return nil, err // avoid a non-nil interface holding a nil *Connection
 	}
 	return s, nil
 }
 
-// answerProgram answers a request of a program host.
+// answerProgram handles a request from a program host.
 func (w *Worker) answerProgram(ctx context.Context, program string, r *programhost.Request) (wire.Opaque, error) {
 	switch r.Op {
 	case programhost.OpRejoin:
@@ -131,7 +134,7 @@ func (w *Worker) answerProgram(ctx context.Context, program string, r *programho
 	return wire.Opaque{}, fmt.Errorf("worker: unknown request %q of a program host", r.Op)
 }
 
-// callProgram passes a request on to a process of the program.
+// callProgram forwards a request to one of the program's processes.
 func (w *Worker) callProgram(program, op string, request wire.Opaque) any {
 	answer, err := w.programs.Request(w.ctx, program, op, request)
 	if err != nil {
@@ -140,13 +143,13 @@ func (w *Worker) callProgram(program, op string, request wire.Opaque) any {
 	return answer
 }
 
-// hostedActor returns the actor that a request names, if it is in a program host. The caller must
-// release it.
+// hostedActor returns the actor named in request if it lives in a program host, or nil
+// otherwise. The caller must release it.
 func (w *Worker) hostedActor(request wire.Opaque) *parent.Value {
 	field, _ := request.Field("actor")
 	key, _, err := wire.ParseKey(field.Raw)
 	if err != nil {
-		return nil // package actors says what is wrong
+		return nil // package actors reports the error
 	}
 	var found *parent.Value
 	w.inbox.Do(func(s *taskState) {
@@ -160,7 +163,7 @@ func (w *Worker) hostedActor(request wire.Opaque) *parent.Value {
 	return found
 }
 
-// callActor answers the operations by which actors are used.
+// callActor handles actor operations.
 func (w *Worker) callActor(op string, request wire.Opaque) any {
 	v := w.hostedActor(request)
 	if v == nil {

@@ -29,10 +29,10 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// otherProgram is the ID of the program that the test binary is when a worker has started it.
+// otherProgram is the program ID of the test binary when it runs as a program host.
 var otherProgram = strings.Repeat("ab", 32)
 
-// programFunctions are those of the other program.
+// programFunctions returns the program host's functions.
 func programFunctions() *task.Registry {
 	reg := task.NewRegistry()
 	for name, f := range map[string]any{
@@ -67,7 +67,7 @@ func programFunctions() *task.Registry {
 	return reg
 }
 
-// loggingPlugin logs what happens.
+// loggingPlugin logs each call it receives.
 type loggingPlugin struct{ w hook.Worker }
 
 func (p *loggingPlugin) Setup(_ context.Context, w hook.Worker) error {
@@ -85,7 +85,7 @@ func (p *loggingPlugin) Transition(key wire.Key, from, to string) {
 	p.w.Logger().Info("plugin follows " + key.String() + " from " + from + " to " + to)
 }
 
-// runProgram is the main function of the other program.
+// runProgram is the program host's main function.
 func runProgram() {
 	set, err := comm.NewSet(comm.TCP(), comm.Unix())
 	if err == nil {
@@ -98,13 +98,13 @@ func runProgram() {
 	}
 }
 
-// startWithPrograms starts a worker that can get the other program.
+// startWithPrograms starts a worker that can run otherProgram.
 func startWithPrograms(t *testing.T, set Settings) (scheduler, *Worker, *fakescheduler.Session) {
 	t.Helper()
 	return startWithPlugins(t, set, &wire.RegisterWorkerReply{Status: "OK", HeartbeatInterval: 0.5})
 }
 
-// startWithPlugins starts such a worker, which gets this answer to its registration.
+// startWithPlugins is like startWithPrograms but uses the given registration reply.
 func startWithPlugins(t *testing.T, set Settings, reply *wire.RegisterWorkerReply) (scheduler, *Worker, *fakescheduler.Session) {
 	t.Helper()
 	transports, err := comm.NewSet(comm.TCP())
@@ -134,7 +134,7 @@ func programCall(t *testing.T, function string, args ...any) *task.Call {
 	return c
 }
 
-// callOther has the worker call a function of the other program outside of tasks.
+// callOther asks the worker to call a program host function outside of a task.
 func callOther(t *testing.T, w *Worker, function string, args ...any) wire.Opaque {
 	t.Helper()
 	o, err := programCall(t, function, args...).Encode()
@@ -149,7 +149,7 @@ func callOther(t *testing.T, w *Worker, function string, args ...any) wire.Opaqu
 	return result
 }
 
-// awaitLog returns when the worker has logged the text.
+// awaitLog waits until the worker has logged text.
 func awaitLog(t *testing.T, w *Worker, lines <-chan struct{}, text string) {
 	t.Helper()
 	for !slices.ContainsFunc(w.logs.Lines(), func(l string) bool { return strings.Contains(l, text) }) {
@@ -182,11 +182,11 @@ func TestFunctionsOfAnotherProgramAreCalledThere(t *testing.T) {
 
 func TestGarbageIsCollectedBeforeAProgramIsEndedForMemory(t *testing.T) {
 	memory := options.DefaultMemory()
-	memory.Interval = time.Hour // the test says when
+	memory.Interval = time.Hour // the test triggers the checks itself
 	for _, tt := range []struct {
 		name  string
 		limit int64
-		ended []bool // at the first moment, half a second later, and so on
+		ended []bool // expected state at half-second intervals
 	}{
 		{"above the threshold", 1 << 40, []bool{false, false, true}},
 		{"above the limit", 20 << 20, []bool{true}},
@@ -197,7 +197,7 @@ func TestGarbageIsCollectedBeforeAProgramIsEndedForMemory(t *testing.T) {
 			callOther(t, w, "bytes", 1)
 			now, allowed := time.Now(), int64(memory.Terminate*float64(tt.limit))
 			w.endLargestProgramHost(allowed-1, now.Add(-time.Hour))
-			w.endLargestProgramHost(0, now) // there was enough memory meanwhile
+			w.endLargestProgramHost(0, now) // usage briefly dropped below the threshold
 			for i, ended := range tt.ended {
 				w.endLargestProgramHost(allowed-1, now.Add(time.Duration(i)*maxExcess/2))
 				if (w.programs.Usage().Memory == 0) != ended {
@@ -229,7 +229,7 @@ func TestPluginsOfAnotherProgram(t *testing.T) {
 	awaitLog(t, w, lines, "plugin torn down")
 }
 
-// A plugin that was registered before the worker joined is set up in its program, once.
+// A plugin registered before the worker joined is set up exactly once, in its own program.
 func TestAssignedPluginsOfAnotherProgram(t *testing.T) {
 	packed, err := programCall(t, "plugin").Pack()
 	if err != nil {
@@ -241,13 +241,13 @@ func TestAssignedPluginsOfAnotherProgram(t *testing.T) {
 		PluginPrograms: map[string]string{"p": otherProgram},
 	})
 	awaitLog(t, w, lines, "plugin set up")
-	w.installPlugins() // as after a reconnect
+	w.installPlugins() // simulate a reconnect
 	if n := strings.Count(strings.Join(w.logs.Lines(), "\n"), "plugin set up"); n != 1 {
 		t.Errorf("the plugin was set up %d times, want once", n)
 	}
 }
 
-// notifier is a writer that tells that something was written.
+// notifier is a writer that signals each write.
 type notifier chan struct{}
 
 func (n notifier) Write(b []byte) (int, error) {
@@ -258,7 +258,7 @@ func (n notifier) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// computeOther is the order to run a task of the other program.
+// computeOther returns a compute-task message for a function of otherProgram.
 func computeOther(t *testing.T, key, function string, args ...any) *wire.ComputeTask {
 	t.Helper()
 	c := compute(key)
@@ -301,8 +301,8 @@ func TestTasksOfAnotherProgram(t *testing.T) {
 	waitFinished(t, ss, "next")
 }
 
-// The process of a program is killed again and again while it runs many tasks. Some of them need the
-// results of others, which are lost with it.
+// The program host is killed repeatedly while running many tasks, some of which depend on
+// results that are lost with it.
 func TestTasksSurviveTheDeathsOfTheirProgram(t *testing.T) {
 	const n, deaths = 10_000, 3
 	_, w, ss := startWithPrograms(t, Settings{StartOptions: options.StartOptions{NThreads: 2}})
@@ -352,7 +352,7 @@ func TestCallStacksOfAnotherProgram(t *testing.T) {
 	_, w, ss := startWithPrograms(t, Settings{})
 	ss.Send(computeOther(t, "waits", "wait for end"))
 	var stacks string
-	for !strings.Contains(stacks, "waitForEnd") { // until it runs
+	for !strings.Contains(stacks, "waitForEnd") { // wait for the task to start
 		stacks = string(mustRequest(t, w, "call_stack", nil).Raw)
 	}
 	if !strings.Contains(stacks, "waits") {
@@ -364,7 +364,7 @@ func TestCallStacksOfAnotherProgram(t *testing.T) {
 func waitForEnd(ctx context.Context) { <-ctx.Done() }
 
 func TestAProgramThatTakesTooMuchMemoryIsEnded(t *testing.T) {
-	var own atomic.Int64 // bytes of the worker's own process
+	var own atomic.Int64 // memory use of the worker process itself
 	memory := options.DefaultMemory()
 	_, w, ss := startWithPrograms(t, Settings{
 		StartOptions: options.StartOptions{MemoryLimit: 300 << 20, Options: options.Options{Memory: &memory}}, Process: fakeProcess(&own),

@@ -19,46 +19,49 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// pythonProgram stands for the program of Dask's tasks, which name none: the Python process of this
-// worker. The IDs of other programs are hashes.
+// pythonProgram is the program ID of the worker's Python process. It is used for Dask
+// tasks, which do not name a program. All other program IDs are hashes.
 const pythonProgram = "python"
 
-// Below the worker's local directory:
+// Subdirectories of the worker's local directory.
 const (
-	pythonDirectory  = "python"         // has the source of that process
-	runningDirectory = "python/running" // has a progress file for each of its threads
+	pythonDirectory  = "python"         // source code of the Python process
+	runningDirectory = "python/running" // one progress file per Python thread
 )
 
-// pythonPrefetch is how many seconds of work a thread of the Python process gets in one message. A
-// message costs more than a short task, and what has to wait longer is given back.
+// pythonPrefetch is the number of seconds of work sent to a Python thread in one message.
+// A message costs more than a short task, and tasks that end up waiting longer are
+// returned.
 const pythonPrefetch = 2e-3
 
-// exitReportTimeout is for telling the scheduler how the Python process has ended.
+// exitReportTimeout limits the call that reports the Python process's exit to the scheduler.
 const exitReportTimeout = 5 * time.Second
 
-// pythonTasks is what the worker needs for tasks of Python.
+// pythonTasks holds the worker's state for running Python tasks.
 type pythonTasks struct {
-	executable program.Executable // of the process
-	args       []string           // of the process
+	executable program.Executable
+	args       []string
 	started    pythonStart
-	follows    atomic.Bool                      // a plugin there wants to know the transitions of tasks
-	exit       atomic.Pointer[parent.ExitError] // nil until the process has died
+	follows    atomic.Bool                      // a Python plugin observes task transitions
+	exit       atomic.Pointer[parent.ExitError] // nil until the process dies
 
 	mu      sync.Mutex
-	plugins wire.Opaque    // those in Python that the scheduler named at the last registration
-	metrics map[string]any // the latest ones of Python code
-	pinged  time.Time      // when the process got the ping that it has not answered; zero if there is none
+	plugins wire.Opaque    // Python plugins assigned at the last registration
+	metrics map[string]any // latest metrics reported by Python code
+	pinged  time.Time      // when the outstanding ping was sent, or zero
 }
 
-// pythonStart is what the Python process has for the registration, after its preloads.
+// pythonStart holds the registration data that the Python process reports after running
+// its preloads.
 type pythonStart struct {
-	versions wire.Opaque    // of Python and its packages
-	name     wire.Opaque    // which may be a number in Dask
-	config   wire.Opaque    // of Dask, for dumps
+	versions wire.Opaque    // Python and package versions
+	name     wire.Opaque    // worker name; Dask allows a number
+	config   wire.Opaque    // Dask configuration, for state dumps
 	extra    map[string]any // Dask's startup information
 }
 
-// splitPreloads returns the preloads that are registered functions, and the others, which are Python's.
+// splitPreloads separates preloads into registered Go functions and the rest, which are
+// left to Python.
 func splitPreloads(names []string, registry *task.Registry) (inGo, inPython []string) {
 	for _, name := range names {
 		if registry.Lookup(name) != nil {
@@ -70,8 +73,8 @@ func splitPreloads(names []string, registry *task.Registry) (inGo, inPython []st
 	return inGo, inPython
 }
 
-// startPython starts the Python process and runs its preloads. That comes before the worker joins the scheduler, so that a
-// problem with the interpreter ends the start of the worker and not each task.
+// startPython starts the Python process and runs its preloads. It is called before
+// registration so that a broken interpreter fails worker startup instead of every task.
 func (w *Worker) startPython(ctx context.Context) error {
 	if w.settings.Python == nil {
 		return nil
@@ -88,7 +91,7 @@ func (w *Worker) startPython(ctx context.Context) error {
 	return nil
 }
 
-// preparePython sends the first request to the Python process.
+// preparePython sends the initial request to the Python process.
 func (w *Worker) preparePython(ctx context.Context) error {
 	m, err := wire.NewRequest("gdask-start", "preload", w.settings.pythonPreloads, "preload_argv", w.settings.Preload.Args)
 	if err != nil {
@@ -111,7 +114,7 @@ func (w *Worker) preparePython(ctx context.Context) error {
 	return w.setResources(answer)
 }
 
-// mapField returns nil if the field is missing.
+// mapField decodes the named field as a map. It returns nil if the field is missing.
 func mapField(body wire.Opaque, name string) (map[string]any, error) {
 	field, ok := body.Field(name)
 	if !ok || field.IsNil() {
@@ -124,19 +127,19 @@ func mapField(body wire.Opaque, name string) (map[string]any, error) {
 	return m, nil
 }
 
-// openAnyProgram returns the executable of a client's program, or that of the Python process.
+// openAnyProgram returns the executable of a client program or of the Python process.
 func (w *Worker) openAnyProgram(ctx context.Context, id string) (*program.Executable, error) {
 	if id != pythonProgram || w.settings.Python == nil {
 		return w.settings.OpenProgram(ctx, id)
 	}
-	if w.pythonTasks.exit.Load() != nil { // a second process would have neither the preloads nor the values of the first
+	if w.pythonTasks.exit.Load() != nil { // a new process would be missing the preloads and values
 		return nil, parent.ErrClosed
 	}
 	python := w.pythonTasks.executable
 	return &python, nil
 }
 
-// changeForPython answers programhost.OpChangeWorker.
+// changeForPython handles programhost.OpChangeWorker.
 func (w *Worker) changeForPython(body wire.Opaque) error {
 	if status, _ := body.Field("status"); status.Text() == "running" || status.Text() == "paused" {
 		w.setStatus(status.Text())
@@ -158,7 +161,7 @@ func (w *Worker) changeForPython(body wire.Opaque) error {
 	return w.setResources(body)
 }
 
-// setResources changes the amounts that are in the field resources, if there is one.
+// setResources applies the resources field of body, if present.
 func (w *Worker) setResources(body wire.Opaque) error {
 	field, ok := body.Field("resources")
 	if !ok {
@@ -172,7 +175,7 @@ func (w *Worker) setResources(body wire.Opaque) error {
 	return nil
 }
 
-// addMetrics adds the figures of Python code to those of a heartbeat.
+// addMetrics adds the metrics reported by Python code to a heartbeat.
 func (p *pythonTasks) addMetrics(m *wire.Metrics) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -183,10 +186,11 @@ func (p *pythonTasks) addMetrics(m *wire.Metrics) {
 	}
 }
 
-// silentAfter is when a Python process that does not answer may miss to refresh the leases of its locks.
+// silentAfter is how long Python can be unresponsive before its lock leases are at risk.
 const silentAfter = time.Second
 
-// pythonSilence returns for how long the Python process has not answered, or "" if it has lately. It sends the next ping without waiting.
+// pythonSilence returns how long the Python process has been unresponsive, or "" if it
+// responded recently. It sends the next ping asynchronously.
 func (w *Worker) pythonSilence(now time.Time) string {
 	p := &w.pythonTasks
 	p.mu.Lock()
@@ -195,7 +199,7 @@ func (w *Worker) pythonSilence(now time.Time) string {
 	case p.pinged.IsZero():
 		p.pinged = now
 		w.wg.Go(func() {
-			_, _ = w.forward(w.ctx, &wire.UnknownMsg{Name: "gdask-ping"}) // it fails only when the worker ends
+			_, _ = w.forward(w.ctx, &wire.UnknownMsg{Name: "gdask-ping"}) // fails only during shutdown
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			p.pinged = time.Time{}
@@ -206,16 +210,17 @@ func (w *Worker) pythonSilence(now time.Time) string {
 	return ""
 }
 
-// endWithPython ends the worker after the death of its Python process. Results, actors and the parts of shuffles were there.
-// Schedulers know that all of these are gone only when a worker dies: a shuffle would go on without its parts otherwise.
+// endWithPython shuts the worker down after its Python process dies, taking results,
+// actors and shuffle partitions with it. Schedulers treat all of these as lost only when
+// the worker itself dies; otherwise a shuffle would continue without its partitions.
 func (w *Worker) endWithPython(exit *parent.ExitError) {
-	if w.pythonTasks.exit.Store(exit); w.Status() == "init" { // Start fails, or calls this again
+	if w.pythonTasks.exit.Store(exit); w.Status() == "init" { // Start either fails or calls this again
 		return
 	}
 	if !w.leaving.Load() {
 		w.logs.Warn("the worker ends with its Python process", "error", exit)
 	}
-	stream := w.session.stream.Swap(nil) // so that the end looks like a death, and tasks report no errors of their own
+	stream := w.session.stream.Swap(nil) // make it look like a crash and suppress per-task errors
 	if stream != nil && w.schedulerIsGDask() && !w.leaving.Load() {
 		if err := w.reportPythonExit(exit); err != nil {
 			w.logs.Debug("the scheduler does not know how the Python process has ended", "error", err)
@@ -227,7 +232,8 @@ func (w *Worker) endWithPython(exit *parent.ExitError) {
 	}
 }
 
-// reportPythonExit tells the scheduler what nannies would tell it of a worker of Dask, and which tasks were running.
+// reportPythonExit sends the scheduler the exit report that a nanny would send for a Dask
+// worker, plus the tasks that were running.
 func (w *Worker) reportPythonExit(exit *parent.ExitError) error {
 	d := exit.Death()
 	m, err := wire.NewRequest("worker_exited", "address", w.address, "pid", exit.Pid, "code", d.ExitCode, "signal", d.Signal,

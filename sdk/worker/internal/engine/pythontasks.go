@@ -13,21 +13,22 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// nameProgram gives tasks of Python the program that runs them here.
+// nameProgram assigns Python tasks to the worker's Python process.
 func (w *Worker) nameProgram(m *wire.ComputeTask) {
 	if w.settings.Python != nil && m.Runtime == "" {
 		m.Program = pythonProgram
 	}
 }
 
-// operationsInGo are the operations that the worker answers without its Python process, also for Dask's clients.
+// operationsInGo lists the operations that never go to the Python process, even for Dask
+// clients.
 var operationsInGo = map[string]bool{
 	"identity": true, "keys": true, "free_keys": true, "gather": true, "get_logs": true, "get_story": true,
 	"call_stack": true, "dump_state": true, "terminate": true, "ping": true, "echo": true, "profile": true, wire.WorkerPage: true,
 }
 
-// isForPython reports whether the Python process answers a request. That is so for operations that
-// only Dask's workers know, and for functions, plugins and actors in Python.
+// isForPython reports whether m should be handled by the Python process. This applies to
+// operations specific to Dask workers and to Python functions, plugins and actors.
 func (w *Worker) isForPython(m wire.Msg) bool {
 	if w.settings.Python == nil || operationsInGo[m.Op()] {
 		return false
@@ -56,7 +57,7 @@ func (w *Worker) isForPython(m wire.Msg) bool {
 	return !isForGo
 }
 
-// askPython answers a request by the Python process.
+// askPython passes a request to the Python process and returns its reply.
 func (w *Worker) askPython(m wire.Msg) any {
 	var answer wire.Opaque
 	var err error
@@ -72,7 +73,7 @@ func (w *Worker) askPython(m wire.Msg) any {
 	return answer
 }
 
-// forward passes a message on to the Python process, and returns the answer. Both stay as they are.
+// forward sends m to the Python process and returns the reply. Neither is modified.
 func (w *Worker) forward(ctx context.Context, m wire.Msg) (answer wire.Opaque, err error) {
 	body, err := framesOf(m)
 	if err == nil {
@@ -87,8 +88,9 @@ func (w *Worker) forward(ctx context.Context, m wire.Msg) (answer wire.Opaque, e
 	return wire.DecodeFrames(answer.Frames[1:])
 }
 
-// tellPython passes on a message of the scheduler that only Dask's workers know, such as shuffle-fail, which ends a run of a P2P
-// shuffle. It comes before answers to requests that the Python process makes later, so that tasks can wait for it.
+// tellPython forwards a scheduler message specific to Dask workers, such as shuffle-fail,
+// which aborts a P2P shuffle run. The message is delivered before the replies to any
+// later requests from the Python process, so tasks can wait for it.
 func (w *Worker) tellPython(m wire.Msg) {
 	body, err := framesOf(m)
 	if err != nil {
@@ -98,8 +100,8 @@ func (w *Worker) tellPython(m wire.Msg) {
 	w.programs.Notify(pythonProgram, programhost.OpForward, body)
 }
 
-// changePythonPlugin adds or removes a plugin in Python. The worker remembers their names, so that the next
-// scheduler does not install them a second time.
+// changePythonPlugin adds or removes a Python plugin. The worker tracks installed plugins
+// by name so that it does not reinstall them after reconnecting.
 func (w *Worker) changePythonPlugin(ctx context.Context, m wire.Msg) (answer wire.Opaque, err error) {
 	request, err := wire.MapOf(m)
 	if err != nil {
@@ -114,13 +116,13 @@ func (w *Worker) changePythonPlugin(ctx context.Context, m wire.Msg) (answer wir
 		return w.programs.AddPlugin(ctx, pythonProgram, name.Text(), body)
 	}
 	answer, found, err := w.programs.RemovePlugin(ctx, name.Text(), body)
-	if err == nil && !found { // such as one whose setup has failed, which Dask keeps
+	if err == nil && !found { // Dask also keeps plugins whose setup failed
 		return w.forward(ctx, m)
 	}
 	return answer, err
 }
 
-// storeFromPython answers programhost.OpScatter.
+// storeFromPython handles programhost.OpScatter.
 func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 	keyField, _ := body.Field("key")
 	typ, _ := body.Field("type")
@@ -140,21 +142,21 @@ func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 	return err
 }
 
-// assignPlugins remembers the plugins in Python that the scheduler names in its answer to the registration.
+// assignPlugins records the Python plugins listed in the registration reply.
 func (p *pythonTasks) assignPlugins(scheduler wire.Peer, answer *wire.RegisterWorkerReply) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.plugins = answer.PythonPlugins; scheduler.GDask == 0 { // it knows no others
+	if p.plugins = answer.PythonPlugins; scheduler.GDask == 0 { // Dask has only Python plugins
 		p.plugins = answer.WorkerPlugins
 	}
 }
 
-// shufflePlugin is what Dask's schedulers call the plugin for P2P shuffles. The Python process adds it itself once it is needed, since that
-// takes half a second.
+// shufflePlugin is Dask's name for the P2P shuffle plugin. It takes half a second to
+// load, so the Python process installs it on demand.
 const shufflePlugin = "shuffle"
 
-// installPythonPlugins adds the plugins in Python that the scheduler has assigned, except those that
-// are here from an earlier session. Plugins that fail are logged, and the worker goes on.
+// installPythonPlugins installs the assigned Python plugins, skipping any installed in an
+// earlier session. Failures are logged and do not stop the worker.
 func (w *Worker) installPythonPlugins() {
 	w.pythonTasks.mu.Lock()
 	assigned := w.pythonTasks.plugins
@@ -185,7 +187,7 @@ func (w *Worker) installPythonPlugin(name string, pickled []byte) error {
 	return pluginError(answer)
 }
 
-// framesOf makes the frames of a message one value, whose header is in a frame before them.
+// framesOf wraps the frames of m in a single value, preceded by a header frame.
 func framesOf(m wire.Msg) (wire.Opaque, error) {
 	frames, err := wire.EncodeFrames(m)
 	header := msgp.AppendMapHeader(nil, 2)

@@ -17,10 +17,11 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
 )
 
-// pythonArgument has the test binary take the place of the Python process.
+// pythonArgument makes the test binary act as the Python process.
 const pythonArgument = "python"
 
-// runPython answers each message of Dask's protocol with its own fields. The result of a task is its run spec.
+// runPython fakes the Python process. It echoes each Dask message and returns a task's
+// run spec as its result.
 func runPython() {
 	control := connectPython(programhost.Hello{
 		Connection: programhost.ControlConnection, Version: programhost.Version, OldestVersion: programhost.OldestVersion,
@@ -47,7 +48,7 @@ func runPython() {
 	}
 }
 
-// answerInPython has the versions name the preloads, and ends the process when asked to.
+// answerInPython reports the preloads in the versions field, and exits on request.
 func answerInPython(answer *programhost.Answer, m wire.Opaque) {
 	switch op, _ := m.Field("op"); op.Text() {
 	case "gdask-start":
@@ -59,7 +60,7 @@ func answerInPython(answer *programhost.Answer, m wire.Opaque) {
 	}
 }
 
-// withPython returns the settings of a worker whose Python process is the test binary.
+// withPython returns settings that use the test binary as the Python process.
 func withPython() Settings {
 	return Settings{
 		Runtimes: []string{"go", "python"},

@@ -11,8 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 )
 
-// serveRequest answers one request. It returns true when the connection is to be
-// closed.
+// serveRequest handles one request and reports whether the connection should be closed.
 func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	var reply any
 	if err := hook.Blocked(in.Msgs[0].Op(), "Worker", w.settings.BlockedHandlers); err != nil {
@@ -25,7 +24,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			reply = &wire.GetDataReply{Status: "busy"}
 			break
 		}
-		defer w.transfers.sending.Add(-1) // when the values are sent
+		defer w.transfers.sending.Add(-1) // after the values are sent
 		w.transfers.sent.Add(1)
 		var nbytes int64
 		reply, nbytes = w.getData(c, m)
@@ -36,7 +35,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		reply = w.updateData(m.Data)
 	case *wire.CloseStream:
 		return true
-	case *wire.CloseWorker: // {"op": "close", "reply": false} is how Dask's clients end a connection
+	case *wire.CloseWorker: // Dask clients close a connection with {"op": "close", "reply": false}
 		return true
 	default:
 		if w.isForPython(m) {
@@ -64,12 +63,12 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	return false
 }
 
-// maxSending is the number of answers with values that may be sent at the same time.
-// Those to the same host do not load the network, so there may be twice as many.
+// maxSending returns the maximum number of concurrent outgoing transfers. The limit is
+// doubled for peers on the same host, since they use no network bandwidth.
 func (w *Worker) maxSending(sameHost bool) int32 {
 	n := int32(min(w.settings.Tuning.Incoming, math.MaxInt32/2))
 	switch {
-	case w.Status() == "paused" || w.memoryIsShort(): // a worker that retires is never paused
+	case w.Status() == "paused" || w.memoryIsShort(): // a retiring worker never reports "paused"
 		return 1
 	case sameHost:
 		return 2 * n
@@ -80,13 +79,13 @@ func (w *Worker) maxSending(sameHost bool) int32 {
 func isSameHost(c *wire.Conn) bool {
 	local, ok := c.NetConn().LocalAddr().(*net.TCPAddr)
 	if !ok {
-		return true // all other transports stay on one host
+		return true // all other transports are host-local
 	}
 	remote, ok := c.NetConn().RemoteAddr().(*net.TCPAddr)
 	return ok && local.IP.Equal(remote.IP)
 }
 
-// runOperation answers the operations that have no message type of their own.
+// runOperation handles the operations that have no dedicated message type.
 func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 	switch op {
 	case "identity":
@@ -117,7 +116,7 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 		return "OK", nil
 	case "ping", "echo":
 		if w.settings.Python != nil {
-			return []byte("pong"), nil // as Dask's workers
+			return []byte("pong"), nil // Dask workers reply with bytes
 		}
 		return "pong", nil
 	case actors.OpExecute, actors.OpAttribute:
@@ -141,7 +140,7 @@ func (w *Worker) identity() map[string]any {
 	}
 }
 
-// resources returns the amounts that the worker has now.
+// resources returns the worker's current resource amounts.
 func (w *Worker) resources() (amounts map[string]float64) {
 	w.inbox.Do(func(s *taskState) { amounts = s.machine.Resources() })
 	return amounts

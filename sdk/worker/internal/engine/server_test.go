@@ -52,7 +52,7 @@ func TestLoopbackIsTheSameHost(t *testing.T) {
 	}
 }
 
-// gate is a value whose encoding waits.
+// gate is a value whose encoding blocks.
 type gate struct {
 	entered chan struct{}
 	open    chan struct{}
@@ -83,7 +83,7 @@ func TestGetDataReturnsTheStoredValues(t *testing.T) {
 	})
 }
 
-// Clients may leave out or add messages without confusing requests and answers.
+// Requests and responses stay in sync even if a client omits or adds messages.
 func TestConnectionAnswersManyRequests(t *testing.T) {
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{Execute: taskFuncs{"a": returns("x")}.run})
 	ss.Send(compute("a"))
@@ -95,7 +95,7 @@ func TestConnectionAnswersManyRequests(t *testing.T) {
 		if err := c.Call(get, &r); err != nil || len(r.Data) != 1 {
 			t.Fatalf("request %d: %+v, %v", i, r, err)
 		}
-		if i == 1 { // Dask's clients confirm an answer, others need not
+		if i == 1 { // Dask clients acknowledge a response; others need not
 			if err := c.SendValue("OK"); err != nil {
 				t.Fatal(err)
 			}
@@ -123,7 +123,7 @@ func TestConnectionAnswersManyRequests(t *testing.T) {
 	}
 }
 
-// The limit is 20 on the same host, and 1 when the worker is paused.
+// The limit is 20 for peers on the same host, or 1 while the worker is paused.
 func TestPeersBeyondTheLimitAreAnsweredBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &gate{make(chan struct{}), make(chan struct{})}
@@ -282,7 +282,7 @@ func TestRunCallsARegisteredFunction(t *testing.T) {
 	})
 }
 
-// Peers of an earlier worker at the same address may not know that it was replaced.
+// Peers of a previous worker at the same address may not know that it was replaced.
 func TestRequestsDuringTheStartAreAnswered(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	ln, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")

@@ -19,12 +19,11 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// session is the connection with the scheduler over which tasks come and results
-// are reported.
+// session is the scheduler connection on which the worker receives tasks and reports results.
 type session struct {
-	stream            atomic.Pointer[wire.Stream] // to send; nil while there is no session
-	conn              atomic.Pointer[wire.Conn]   // of the last session
-	heartbeatInterval chan time.Duration          // has a new interval until the heartbeats take it
+	stream            atomic.Pointer[wire.Stream] // outgoing stream; nil while disconnected
+	conn              atomic.Pointer[wire.Conn]   // most recent connection
+	heartbeatInterval chan time.Duration          // passes a new interval to the heartbeat loop
 	latency           latency
 }
 
@@ -34,14 +33,13 @@ var errNoScheduler = errors.New("worker: not connected to the scheduler just now
 
 var errSlowRegistration = fmt.Errorf("no answer to the registration within %v", registerTimeout)
 
-// refusedError is the scheduler's refusal of this worker. Another try would not
-// change it.
+// refusedError indicates that the scheduler rejected this worker. It is not retried.
 type refusedError struct{ reason string }
 
 func (e *refusedError) Error() string { return "the scheduler refused: " + e.reason }
 
-// join registers with the scheduler and begins a session. It tries until it succeeds,
-// the scheduler refuses, or ctx ends.
+// join registers with the scheduler and starts a session. It retries until it succeeds,
+// the scheduler rejects the worker, or ctx is done.
 func (w *Worker) join(ctx context.Context) error {
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
 		c, err := w.register(ctx)
@@ -58,7 +56,7 @@ func (w *Worker) join(ctx context.Context) error {
 	}
 }
 
-// register makes a connection and registers the worker on it.
+// register connects to the scheduler and registers the worker.
 func (w *Worker) register(ctx context.Context) (*wire.Conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, registerTimeout, errSlowRegistration)
 	defer cancel()
@@ -115,7 +113,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 	return reply, nil
 }
 
-// parseRegistrationReply returns a refusedError for every answer but OK.
+// parseRegistrationReply decodes the reply and returns a refusedError unless its status is OK.
 func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 	reply, failure := new(wire.RegisterWorkerReply), new(wire.Failure)
 	if f, ok := o.Ref.(*wire.Failure); ok {
@@ -151,7 +149,8 @@ func (w *Worker) registration() *wire.RegisterWorker {
 	return m
 }
 
-// startupInformation is what schedulers show of a worker beside Dask's own fields: its class, and what the user's functions have returned.
+// startupInformation returns the extra fields that schedulers display for this worker:
+// its class and the results of the user's startup functions.
 func (w *Worker) startupInformation() map[string]any {
 	all := map[string]any{}
 	if w.settings.Class != "" {
@@ -165,13 +164,13 @@ func (w *Worker) startupInformation() map[string]any {
 	return all
 }
 
-// mapOpaque encodes a map of texts and numbers.
+// mapOpaque encodes a map of strings and numbers.
 func mapOpaque(m map[string]any) wire.Opaque {
 	if m == nil {
 		m = map[string]any{}
 	}
 	o, err := wire.OpaqueOf(m)
-	if err != nil { // texts and numbers can always be encoded
+	if err != nil { // cannot happen for strings and numbers
 		return wire.Opaque{Raw: []byte{0x80}}
 	}
 	return o
@@ -184,7 +183,7 @@ func textOrNil(s string) wire.Opaque {
 	return wire.StringOpaque(s)
 }
 
-// storedKeys returns the keys and sizes of the values that the worker has.
+// storedKeys returns the keys and sizes of the worker's stored values.
 func (w *Worker) storedKeys() (keys wire.KeySizes) {
 	w.inbox.Do(func(s *taskState) {
 		s.machine.Each(func(t *state.Task) {
@@ -196,8 +195,7 @@ func (w *Worker) storedKeys() (keys wire.KeySizes) {
 	return keys
 }
 
-// beginSession starts to read and write on a connection on which the worker has
-// registered.
+// beginSession starts streaming on a connection after successful registration.
 func (w *Worker) beginSession(c *wire.Conn) {
 	stream := wire.NewStream(c)
 	w.inbox.Do(func(s *taskState) { s.machine.SetReportFreedKeys(c.Peer().GDask == 0) })
@@ -207,17 +205,16 @@ func (w *Worker) beginSession(c *wire.Conn) {
 	w.wg.Go(func() { w.readStream(c, stream) })
 }
 
-// closeSession closes the connection; readStream then deals with the loss.
+// closeSession closes the scheduler connection, leaving readStream to handle the disconnect.
 func (w *Worker) closeSession() {
 	if c := w.session.conn.Load(); c != nil {
 		_ = c.Close() // readStream reports the error
 	}
 }
 
-// readStream posts the scheduler's messages until the connection ends.
+// readStream posts the scheduler's messages until the connection closes.
 func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
-	// The end of the worker closes the connection in w.session, which may still be the one
-	// before this.
+	// Shutdown closes the connection in w.session, but that may still be the previous one.
 	defer context.AfterFunc(w.ctx, func() { _ = c.Close() })()
 	var err error
 	for {
@@ -238,8 +235,7 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 	}
 }
 
-// handleOrder handles messages of the scheduler about the worker itself, not about its
-// tasks.
+// handleOrder handles scheduler messages that concern the worker itself rather than its tasks.
 func (w *Worker) handleOrder(msg wire.Msg) {
 	switch msg := msg.(type) {
 	case *wire.CloseWorker:
@@ -249,7 +245,7 @@ func (w *Worker) handleOrder(msg wire.Msg) {
 		if msg.Status == "closing_gracefully" || msg.Status == "running" || msg.Status == "paused" {
 			w.orderStatus(msg.Status)
 		}
-	case *wire.CloseStream: // the end of the connection follows
+	case *wire.CloseStream: // the connection is about to close
 	default:
 		if w.settings.Python != nil {
 			w.tellPython(msg)
@@ -259,10 +255,10 @@ func (w *Worker) handleOrder(msg wire.Msg) {
 	}
 }
 
-// handleLostSession joins the scheduler again. The worker keeps its values, and tells the
-// scheduler of them.
+// handleLostSession reconnects to the scheduler. The worker keeps its values and reports
+// them when it registers again.
 func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
-	// Wait for the messages that arrived before the end: one may be the order to close.
+	// Process the messages already received, since one may be a shutdown request.
 	w.inbox.Do(func(*taskState) {})
 	w.session.stream.Store(nil)
 	if isLeaving(w.Status()) {
@@ -288,7 +284,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	w.installPlugins()
 }
 
-// PublishEvent sends a message to the clients that have subscribed to one of the topics.
+// PublishEvent sends msg to the clients subscribed to any of the topics.
 func (w *Worker) PublishEvent(msg wire.Opaque, topics ...string) error {
 	names, err := wire.OpaqueOf(topics)
 	if err != nil {

@@ -19,8 +19,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// The worker has listed its values for the scheduler already, which would never learn of
-// another one.
+// The worker has already listed its values, so the scheduler would never learn of a new one.
 func TestNoValuesAreStoredBetweenSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
@@ -117,8 +116,8 @@ func TestRefusedRegistrationIsNotRepeated(t *testing.T) {
 	}
 }
 
-// futureHandshake is what a scheduler of a later version sends first, which cannot talk
-// to this version any more.
+// futureHandshake returns the handshake of a newer scheduler that no longer supports this
+// version.
 func futureHandshake(t *testing.T) []byte {
 	t.Helper()
 	near, far := net.Pipe()
@@ -406,7 +405,7 @@ func TestSchedulerThatDoesNotReadIsLost(t *testing.T) {
 		deaf := true
 		s.Configure(func() {
 			s.OnRegister = func(*wire.RegisterWorker) any {
-				if deaf { // the first time it accepts, and then reads no more
+				if deaf { // the first time, accept and then stop reading
 					deaf = false
 					return &fakescheduler.AcceptThenFreeze{}
 				}

@@ -20,61 +20,61 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// Settings of a worker. Zero fields take the defaults.
+// Settings configures a worker. Zero-valued fields use the defaults.
 type Settings struct {
 	options.StartOptions
 
 	Transports *comm.Set      // required
-	Registry   *task.Registry // functions of the runtime "go"; default: none
-	Runtimes   []string       // of the tasks that the worker understands; default: "go" alone
-	// Class and ClassVersion say how the worker runs tasks. Operators see them.
+	Registry   *task.Registry // functions for the "go" runtime; default none
+	Runtimes   []string       // supported task runtimes; default "go"
+	// Class and ClassVersion identify the worker class to operators.
 	Class, ClassVersion string
-	// OpenProgram returns the executable of another program, whose functions tasks call; default:
-	// the one that the scheduler has accepted.
+	// OpenProgram returns the executable of a program whose functions tasks call. By
+	// default it uses the executable that the scheduler accepted.
 	OpenProgram func(ctx context.Context, id string) (*program.Executable, error)
-	// Python returns how to start the process for tasks of the runtime "python", whose source it writes
-	// below dir; nil: the worker runs no such tasks.
+	// Python writes the source of the Python process under dir and returns the command
+	// that starts it. If nil, the worker does not support the "python" runtime.
 	Python func(ctx context.Context, dir string, env []string) (path string, args []string, err error)
-	// pythonPreloads are those of the preloads that the Python process runs.
+	// pythonPreloads lists the preloads that run in the Python process.
 	pythonPreloads []string
-	// Execute runs a task; default: [exec.Run.Invoke].
+	// Execute runs a task. The default is [exec.Run.Invoke].
 	Execute func(ctx context.Context, r *exec.Run) (any, error)
-	// Page returns the worker class's page for the scheduler's dashboard; default: it has none.
+	// Page, if non-nil, renders the worker class's page on the scheduler's dashboard.
 	Page func(ctx context.Context) (string, error)
-	// Metrics returns figures of the worker class; default: none.
+	// Metrics, if non-nil, returns the worker class's metrics.
 	Metrics func(ctx context.Context) []usermetrics.Metric
-	// ProgramCommand may change how other programs are started; default: not at all.
+	// ProgramCommand, if non-nil, may modify the command that starts a program host.
 	ProgramCommand func(*osexec.Cmd) error
-	// OneCallPerThread says that Execute cannot have more calls at a time than there are threads.
+	// OneCallPerThread limits concurrent Execute calls to the number of threads.
 	OneCallPerThread bool
-	// Rejoin is how long a worker that has lost its scheduler tries to join it again.
-	// Workers with a negative value end at once. Default is the death timeout.
+	// Rejoin is how long the worker tries to reconnect after losing its scheduler. If
+	// negative, the worker exits immediately. The default is the death timeout.
 	Rejoin time.Duration
-	// OwnProcess says that no other worker is in this process. The memory limit then
-	// applies to the Go runtime too.
+	// OwnProcess indicates that this is the only worker in the process. If so, the memory
+	// limit also applies to the Go runtime.
 	OwnProcess bool
-	// Process is what the workers of this process share; default: nothing.
+	// Process is the state shared with other workers in this process. If nil, nothing is shared.
 	Process *Process
-	Logger  hclog.Logger // default: none
+	Logger  hclog.Logger // logs are discarded if nil
 	Wire    wire.Settings
 }
 
-// Times that no option changes.
+// Intervals and timeouts that are not configurable.
 const (
-	schedulerWriteTimeout = 30 * time.Second // after which a scheduler that does not read counts as lost
+	schedulerWriteTimeout = 30 * time.Second // a scheduler that stops reading for this long is considered lost
 	keepAliveInterval     = 60 * time.Second
-	findMissingInterval   = time.Second // between two questions where missing inputs are
+	findMissingInterval   = time.Second // between lookups of missing inputs
 	defaultHeartbeat      = 500 * time.Millisecond
-	registerTimeout       = 30 * time.Second // for one registration
-	heartbeatTimeout      = 30 * time.Second // after which a silent scheduler counts as lost
-	retireTimeout         = 30 * time.Second // for handing data on when the worker is stopped
-	restartTimeout        = time.Minute      // for the nanny to end this process
-	closeStreamTimeout    = 2 * time.Second  // for the last messages to the scheduler
-	slowDirectory         = time.Second      // a disk on which making a directory takes longer is too slow for values
-	transferTimeout       = time.Minute      // for a copy from a peer, plus the time for its bytes at slowestTransfer
-	callStackTimeout      = 5 * time.Second  // for program hosts to say where their tasks are
+	registerTimeout       = 30 * time.Second // per registration attempt
+	heartbeatTimeout      = 30 * time.Second // a scheduler unresponsive for this long is considered lost
+	retireTimeout         = 30 * time.Second // for handing off data during Stop
+	restartTimeout        = time.Minute      // for the nanny to stop this process
+	closeStreamTimeout    = 2 * time.Second  // for flushing the final messages to the scheduler
+	slowDirectory         = time.Second      // a disk that takes longer to create a directory is too slow for spilling
+	transferTimeout       = time.Minute      // per fetch, plus the payload's transfer time at slowestTransfer
+	callStackTimeout      = 5 * time.Second  // for program hosts to return call stacks
 	collectionTimeout     = 5 * time.Second  // for program hosts to collect garbage
-	closeProgramsTimeout  = 5 * time.Second  // for program hosts to end
+	closeProgramsTimeout  = 5 * time.Second  // for program hosts to exit
 	slowestTransfer       = 1e6              // bytes per second
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 )
 
-// Without the value in the report, a client would need another request for it.
+// Including the value in the report saves the client a request.
 func TestSmallResultsAreSentWithTheReportOfTheirTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()

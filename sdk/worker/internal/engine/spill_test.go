@@ -20,16 +20,16 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// point is a value that task.DecodeValue cannot restore without its type.
+// point is a value that task.DecodeValue cannot restore without knowing its type.
 type point struct{ X, Y []int }
 
-// untyped is large, and would have another type inside after it was read back.
+// untyped is a large value whose V field would change type when unspilled.
 type untyped struct {
 	B [800]byte
 	V any
 }
 
-// loadInput returns an input of a running task as a t.
+// loadInput returns an input of a running task, converted to type t.
 func loadInput(r *exec.Run, key wire.Key, t reflect.Type) (v any, err error) {
 	r.Inputs(func(k wire.Key, decode func(reflect.Type) (any, error)) {
 		if k == key {
@@ -39,12 +39,12 @@ func loadInput(r *exec.Run, key wire.Key, t reflect.Type) (v any, err error) {
 	return v, err
 }
 
-// returnInput is a task that returns one of its inputs.
+// returnInput returns a task function that returns one of its inputs.
 func returnInput(of string, t reflect.Type) func(context.Context, *exec.Run) (any, error) {
 	return func(_ context.Context, r *exec.Run) (any, error) { return loadInput(r, wire.StrKey(of), t) }
 }
 
-// startWithSmallMemory starts a worker whose values may take 600 bytes of memory.
+// startWithSmallMemory starts a worker that spills once its values exceed 600 bytes.
 func startWithSmallMemory(t *testing.T, run taskFuncs, process *atomic.Int64) (*Worker, *fakescheduler.Session) {
 	t.Helper()
 	s := newScheduler(t, memoryTransport(t))
@@ -77,8 +77,8 @@ func isOnDisk(w *Worker, key string) (is bool) {
 	return is
 }
 
-// Peers and tasks get the values, whether they were computed here or came encoded. The files
-// are removed together with the keys.
+// Peers and tasks can read spilled values, whether computed locally or received encoded.
+// Freeing a key removes its file.
 func TestValuesGoToDiskAndComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &point{X: make([]int, 30), Y: []int{1}}
@@ -127,7 +127,7 @@ func TestValuesGoToDiskAndComeBack(t *testing.T) {
 	})
 }
 
-// Others go to disk in its place.
+// Other values are spilled to make room.
 func TestValueReadForATaskIsInMemoryAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{
@@ -156,7 +156,7 @@ func TestValuesGoToDiskWhenTheProcessIsTooLarge(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{"a": returns(make([]byte, 200)), "b": returns(make([]byte, 200))}, &process)
 		runTasks(t, ss, "a", "b")
 		process.Store(750)
-		<-time.After(400 * time.Millisecond) // before a second garbage collection can show that more must go
+		<-time.After(400 * time.Millisecond) // before a second collection can trigger more spilling
 		synctest.Wait()
 		if !isOnDisk(w, "a") || w.Status() != "running" {
 			t.Fatalf("a on disk: %v; %s", isOnDisk(w, "a"), w.Status())
@@ -188,7 +188,7 @@ func TestUnmanagedMemoryIsLoggedSometimes(t *testing.T) {
 	})
 }
 
-// That is logged once. A result that is too large for the memory fails its task.
+// The failure is logged once. If such a result does not fit in memory, its task fails.
 func TestValuesThatCannotBeEncodedStayInMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		none := make(chan int)
@@ -220,7 +220,7 @@ func TestValuesThatCannotBeEncodedStayInMemory(t *testing.T) {
 	})
 }
 
-// badCodec has the size that it says, and cannot be encoded.
+// badCodec reports a configurable size and fails to encode.
 type badCodec struct{ size int64 }
 
 func (b badCodec) SizeBytes() int64 { return b.size }
@@ -229,7 +229,7 @@ func (badCodec) MarshalBinary() ([]byte, error) { return nil, errors.New("no cod
 
 func (*badCodec) UnmarshalBinary(_ []byte) error { return nil }
 
-// A peer does not get such a value, a task that needs it waits, and the scheduler is told.
+// The value is withheld from peers, dependent tasks wait, and the scheduler is notified.
 func TestValuesWithUnreadableFilesAreComputedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{
@@ -255,7 +255,7 @@ func TestValuesWithUnreadableFilesAreComputedAgain(t *testing.T) {
 		if m := fakescheduler.Receive[*wire.ReleaseWorkerData](ss); m.Key != wire.StrKey("b") {
 			t.Errorf("%+v", m)
 		}
-		ss.Send(compute("a")) // the scheduler has it computed again
+		ss.Send(compute("a")) // the scheduler recomputes it
 		waitFinished(t, ss, "a")
 		waitFinished(t, ss, "uses a")
 	})
@@ -325,8 +325,8 @@ func TestLargeValueStaysOnDiskWhileTasksReadIt(t *testing.T) {
 	})
 }
 
-// The scheduler cancels the task and frees its input while the function runs. The file is
-// removed when the function has returned.
+// The scheduler cancels the task and frees its input while the function is running. The
+// file is removed only after the function returns.
 func TestFileStaysWhileATaskMayReadIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, freed, read := make(chan struct{}), make(chan struct{}), make(chan error)
@@ -355,7 +355,7 @@ func TestFileStaysWhileATaskMayReadIt(t *testing.T) {
 	})
 }
 
-// The value is freed between a peer's request and the answer.
+// The value is freed between a peer's request and the response.
 func TestFileStaysWhileItsValueIsSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{"a": returns(make([]byte, 700))}, new(atomic.Int64))

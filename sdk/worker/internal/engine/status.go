@@ -9,24 +9,24 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// status is what a worker does, in Dask's words: init, running, paused,
+// status tracks the worker's status, using Dask's names: init, running, paused,
 // closing_gracefully, closing or closed.
 type status struct {
 	mu      sync.Mutex
 	current string
 	blocked bool // see setBlocked
 	changes wait.Notifier
-	ordered []string // statuses that the scheduler has ordered and that are not applied, oldest first
-	// cancelRetirement allows one change from closing_gracefully back to another
-	// status. Otherwise a worker that leaves never comes back.
+	ordered []string // pending changes requested by the scheduler, oldest first
+	// cancelRetirement permits one transition from closing_gracefully back to an earlier
+	// status. Shutdown is otherwise irreversible.
 	cancelRetirement bool
-	retiring         chan struct{} // nil until the worker retires by itself; closed when its data is handed on
-	retireErr        error         // valid after retiring is closed
+	retiring         chan struct{} // nil until the worker initiates retirement; closed after the handoff
+	retireErr        error         // valid once retiring is closed
 }
 
 func newStatus() status { return status{current: "init"} }
 
-// Status is what the worker does, in Dask's words: init, running, paused,
+// Status returns the worker's status, using Dask's names: init, running, paused,
 // closing_gracefully, closing or closed.
 func (w *Worker) Status() string {
 	w.status.mu.Lock()
@@ -34,22 +34,23 @@ func (w *Worker) Status() string {
 	return w.status.current
 }
 
-// StatusChange returns the status, and a channel that is closed when it changes.
+// StatusChange returns the current status and a channel that is closed when it changes.
 func (w *Worker) StatusChange() (string, <-chan struct{}) {
 	w.status.mu.Lock()
 	defer w.status.mu.Unlock()
 	return w.status.current, w.status.changes.Next()
 }
 
-// leavingStage orders the statuses of a worker that leaves; -1 for all others.
+// leavingStage returns the position of status in the shutdown sequence, or -1 if it is
+// not part of it.
 func leavingStage(status string) int {
 	return slices.Index([]string{"closing_gracefully", "closing", "closed"}, status)
 }
 
 func isLeaving(status string) bool { return leavingStage(status) >= 0 }
 
-// setStatus changes the status and tells the scheduler. It ignores changes that
-// would bring a leaving worker back.
+// setStatus updates the status and notifies the scheduler. It ignores changes that would
+// reverse a shutdown.
 func (w *Worker) setStatus(status string) {
 	previous, changed := w.status.set(status)
 	if !changed {
@@ -57,7 +58,7 @@ func (w *Worker) setStatus(status string) {
 	}
 	w.logs.Info("status changed", "from", previous, "to", status)
 	switch status {
-	case "running", "closing_gracefully": // a worker that retires still runs the tasks that it has
+	case "running", "closing_gracefully": // a retiring worker still runs its assigned tasks
 		w.post(state.Unpause{})
 	default:
 		w.post(state.Pause{})
@@ -68,9 +69,9 @@ func (w *Worker) setStatus(status string) {
 	w.sendStatus()
 }
 
-// sendStatus tells the scheduler the status, unless the worker is new or has ended.
+// sendStatus reports the status to the scheduler, unless it is init or closed.
 func (w *Worker) sendStatus() {
-	w.status.mu.Lock() // so that the last status is the last one sent
+	w.status.mu.Lock() // held while sending to keep updates in order
 	defer w.status.mu.Unlock()
 	status := w.status.current
 	if status == "running" && w.status.blocked {
@@ -94,8 +95,8 @@ func (s *status) set(status string) (previous string, changed bool) {
 	return previous, true
 }
 
-// orderStatus applies a status that the scheduler orders, after those that it has
-// ordered before. A goroutine does that, because the caller must not wait.
+// orderStatus queues a status change requested by the scheduler. Changes are applied in
+// order on a separate goroutine, because the caller must not block.
 func (w *Worker) orderStatus(status string) {
 	s := &w.status
 	s.mu.Lock()
@@ -112,7 +113,7 @@ func (w *Worker) applyOrderedStatuses() {
 	for {
 		s.mu.Lock()
 		next := s.ordered[0]
-		// The scheduler can only take back a retirement that it has ordered itself.
+		// The scheduler can cancel only a retirement that it initiated.
 		s.cancelRetirement = s.current == "closing_gracefully" && s.retiring == nil
 		s.mu.Unlock()
 		w.setStatus(next)

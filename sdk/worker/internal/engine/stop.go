@@ -10,15 +10,16 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 )
 
-// Drain hands the worker's data and tasks on to others, and then ends it. The worker
-// ends even when ctx is over before all is handed on; that is an error.
+// Drain hands off the worker's data and tasks to other workers and then shuts it down. If
+// ctx is done before the handoff completes, the worker still shuts down and Drain returns
+// an error.
 func (w *Worker) Drain(ctx context.Context) error {
 	err := w.retire(ctx)
 	return errors.Join(err, w.leave(ctx, nil))
 }
 
-// Stop ends the worker before ctx is over. At most half of that time is for handing on
-// the data that only this worker has. Stop may be called more than once.
+// Stop shuts the worker down within the deadline of ctx. It spends at most half of that
+// time handing off data that no other worker holds. Stop may be called more than once.
 func (w *Worker) Stop(ctx context.Context, reason string) error {
 	w.logs.Info("stopping", "reason", reason)
 	if w.stats.Load().Tasks > 0 && w.session.stream.Load() != nil {
@@ -31,8 +32,8 @@ func (w *Worker) Stop(ctx context.Context, reason string) error {
 	return w.leave(ctx, nil)
 }
 
-// withHalfTheTime returns a context for half of the time that ctx has left, and
-// retireTimeout at most.
+// withHalfTheTime returns a context that expires after half of ctx's remaining time or
+// retireTimeout, whichever is shorter.
 func withHalfTheTime(ctx context.Context) (context.Context, context.CancelFunc) {
 	d := retireTimeout
 	if deadline, ok := ctx.Deadline(); ok {
@@ -41,8 +42,8 @@ func withHalfTheTime(ctx context.Context) (context.Context, context.CancelFunc) 
 	return context.WithTimeout(ctx, d)
 }
 
-// retire asks the scheduler once to have others take over the worker's data. Later
-// callers wait for the answer to the first, each until its own ctx ends.
+// retire asks the scheduler to move the worker's data to other workers. Only the first
+// call sends a request. Later calls wait for its result until their own ctx is done.
 func (w *Worker) retire(ctx context.Context) error {
 	s := &w.status
 	s.mu.Lock()
@@ -61,8 +62,8 @@ func (w *Worker) retire(ctx context.Context) error {
 	return s.retireErr
 }
 
-// waitFor returns true when done is closed, and false when ctx ends before. It
-// prefers true when both have happened.
+// waitFor blocks until done is closed or ctx is done, and reports whether done is closed.
+// If both are ready, it returns true.
 func waitFor(ctx context.Context, done <-chan struct{}) bool {
 	select {
 	case <-done:
@@ -92,11 +93,11 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 	return nil
 }
 
-// hasLeft returns whether the worker has left the scheduler. Its requests fail from then on.
+// hasLeft reports whether the worker has left the cluster, after which its requests fail.
 func (w *Worker) hasLeft() bool { return w.ctx.Err() != nil }
 
-// retireRequest gives the scheduler a little less time than ctx has. Dask's own scheduler
-// takes no timeout.
+// retireRequest builds a retire_workers request with a timeout slightly shorter than that
+// of ctx. The timeout is omitted for Dask schedulers, which do not accept one.
 func retireRequest(ctx context.Context, address string, gdask bool) (wire.Msg, error) {
 	fields := []any{"workers", []string{address}, "close_workers", false, "remove", false, "stimulus_id", "worker-retire"}
 	if !gdask {
@@ -109,7 +110,7 @@ func retireRequest(ctx context.Context, address string, gdask bool) (wire.Msg, e
 	return wire.NewRequest("retire_workers", append(fields, "timeout", fmt.Sprintf("%.3f s", seconds))...)
 }
 
-// leave ends the worker, and returns when it has ended or ctx ends.
+// leave shuts the worker down and waits until it has exited or ctx is done.
 func (w *Worker) leave(ctx context.Context, reason error) error {
 	w.startLeaving(reason)
 	if !waitFor(ctx, w.done) {
@@ -118,20 +119,21 @@ func (w *Worker) leave(ctx context.Context, reason error) error {
 	return nil
 }
 
-// startLeaving begins to end the worker: it cancels running tasks, tells the scheduler,
-// and closes all that the worker has opened. It does not wait, so that goroutines may call
-// it that the worker itself waits for. Only the first call has an effect. Others do not wait for it
-// either: setStatus may handle messages, and one of them may be the order to close.
+// startLeaving starts an asynchronous shutdown, which cancels running tasks, notifies the
+// scheduler and releases all resources. It does not block, so it is safe to call from
+// goroutines that shutdown waits for. Only the first call has an effect. Later calls must
+// not wait for the first, because setStatus may process messages, including a shutdown
+// request.
 func (w *Worker) startLeaving(reason error) {
 	if w.leaving.Swap(true) {
 		return
 	}
-	w.setStatus("closing") // before the connection ends, which otherwise makes the worker join again
+	w.setStatus("closing") // first, or the disconnect would trigger a reconnect
 	w.logs.Info("leaving the scheduler", "reason", reason)
 	go w.close(reason)
 }
 
-// close ends the parts of the worker in order. Only startLeaving calls it.
+// close shuts down the worker's components in order. It is called only by startLeaving.
 func (w *Worker) close(reason error) {
 	tasksEnded := w.executor.Close(context.Canceled)
 	w.closePlugins()
@@ -141,7 +143,7 @@ func (w *Worker) close(reason error) {
 		cancel()
 	}
 	w.cancel(actors.ErrStopping)
-	_ = w.listener.Close() // only stops new connections
+	_ = w.listener.Close() // existing connections stay open
 	w.closeSession()
 	w.server.Close()
 	_ = w.pool.Close()
@@ -156,11 +158,11 @@ func (w *Worker) close(reason error) {
 	close(w.done)
 }
 
-// undoStart closes what a failed start has opened.
+// undoStart releases the resources acquired by a failed start.
 func (w *Worker) undoStart(reason error) {
 	w.cancel(reason)
 	if w.listener != nil {
-		_ = w.listener.Close() // nobody knows the address yet
+		_ = w.listener.Close() // the address has not been advertised yet
 	}
 	w.server.Close()
 	_ = w.pool.Close()
@@ -170,6 +172,6 @@ func (w *Worker) undoStart(reason error) {
 	}
 	w.wg.Wait()
 	if w.directory != nil {
-		_ = w.directory.Close() // the caller returns the first error
+		_ = w.directory.Close() // the caller returns the original error
 	}
 }

@@ -59,7 +59,7 @@ func TestDrainHandsDataOnBeforeTheWorkerLeaves(t *testing.T) {
 		if _, err := s.set.Dial(dctx, w.Address()); err == nil {
 			t.Error("still listening")
 		}
-		cancel() // a worker that has ended needs no time
+		cancel() // an exited worker does not need a live context
 		if err := errors.Join(w.Drain(ctx), w.Stop(ctx, "again")); err != nil {
 			t.Errorf("ending twice: %v", err)
 		}
@@ -101,7 +101,7 @@ func TestRefusedDrainIsAnErrorAndEndsTheWorker(t *testing.T) {
 	})
 }
 
-// A worker with data spends at most half of the time on handing it on.
+// A worker spends at most half of the timeout handing off its data.
 func TestStopEndsInTime(t *testing.T) {
 	for name, holds := range map[string]bool{"holding data": true, "empty": false} {
 		t.Run(name, func(t *testing.T) {
@@ -158,7 +158,7 @@ func TestStopDoesNotWaitForADrain(t *testing.T) {
 	})
 }
 
-// The worker ends later, when the task does.
+// The worker exits later, once the task returns.
 func TestStopReportsTasksThatIgnoreTheirContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release, began := make(chan struct{}), make(chan struct{})
@@ -175,7 +175,7 @@ func TestStopReportsTasksThatIgnoreTheirContext(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "tasks that ignore their context") || time.Since(start) != 5*time.Second {
 			t.Errorf("after %v: %v", time.Since(start), err)
 		}
-		ss.WaitClosed() // although the task still runs
+		ss.WaitClosed() // even though the task is still running
 		close(release)
 		waitEnded(t, w)
 		if !isEmpty(t, dir) {
@@ -198,7 +198,7 @@ func TestSchedulerCanCloseAWorker(t *testing.T) {
 	})
 }
 
-// The end of the connection follows right behind the order to close.
+// The connection closes immediately after the shutdown request.
 func TestWorkerClosedByAnEndingSchedulerDoesNotRejoin(t *testing.T) {
 	for range 20 {
 		synctest.Test(t, func(t *testing.T) {
@@ -218,7 +218,7 @@ func TestWorkerClosedByAnEndingSchedulerDoesNotRejoin(t *testing.T) {
 func TestTerminateRequestEndsTheWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _ := newScheduler(t, memoryTransport(t)).start(Settings{})
-		_, _ = request(t, w, "terminate", nil) // the answer may be cut off by the end
+		_, _ = request(t, w, "terminate", nil) // shutdown may cut off the response
 		waitEnded(t, w)
 		if w.Err() != nil {
 			t.Errorf("asked to end, yet %v", w.Err())
@@ -226,7 +226,7 @@ func TestTerminateRequestEndsTheWorker(t *testing.T) {
 	})
 }
 
-// The scheduler has such tasks run elsewhere when the worker is gone.
+// The scheduler reruns such tasks elsewhere once the worker is gone.
 func TestTasksCancelledByStopAreNotReportedAsFailed(t *testing.T) {
 	failed := errors.New("failed by itself")
 	began := make(chan struct{})
@@ -245,7 +245,7 @@ func TestTasksCancelledByStopAreNotReportedAsFailed(t *testing.T) {
 		return &wire.ComputeTask{Key: wire.StrKey(k), RunID: 1, Priority: wire.Priority{0, 0, 0}}
 	}
 	w.post([]wire.Msg{compute("bad"), compute("running")})
-	<-began // the only slot has finished the other task
+	<-began // the only slot has finished the first task
 	<-w.executor.Close(context.Canceled)
 	w.inbox.Do(func(ts *taskState) {
 		if s := ts.machine.Task(wire.StrKey("running")).State; s != state.Executing {
@@ -257,8 +257,8 @@ func TestTasksCancelledByStopAreNotReportedAsFailed(t *testing.T) {
 	})
 }
 
-// orderingLogger has the scheduler's order to close arrive at the moment when the worker begins to
-// close by itself.
+// orderingLogger injects the scheduler's shutdown request just as the worker starts its
+// own shutdown.
 type orderingLogger struct {
 	hclog.Logger
 	order func()

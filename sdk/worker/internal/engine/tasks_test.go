@@ -38,7 +38,7 @@ func TestRepeatedAndUnknownMessagesDoNoHarm(t *testing.T) {
 		if m := waitFinished(t, ss, "a"); runs != 1 || m.RunID != 2 {
 			t.Errorf("%d runs, run id %d", runs, m.RunID)
 		}
-		ss.Send(again) // the worker has the result already
+		ss.Send(again) // the worker already has the result
 		waitFinished(t, ss, "a")
 		if runs != 1 || w.Status() != "running" {
 			t.Errorf("%d runs, %s", runs, w.Status())
@@ -50,7 +50,7 @@ func returns(v any) func(context.Context, *exec.Run) (any, error) {
 	return func(context.Context, *exec.Run) (any, error) { return v, nil }
 }
 
-// taskFuncs has the functions of tasks by their keys. Other tasks return their key.
+// taskFuncs maps task keys to functions. Tasks not in the map return their key.
 type taskFuncs map[string]func(ctx context.Context, r *exec.Run) (any, error)
 
 func (ws taskFuncs) run(ctx context.Context, r *exec.Run) (any, error) {
@@ -61,7 +61,7 @@ func (ws taskFuncs) run(ctx context.Context, r *exec.Run) (any, error) {
 	return f(ctx, r)
 }
 
-// The tasks keep every slot, and every processor, busy until several heartbeats have come.
+// The tasks keep every slot and every CPU busy until several heartbeats have arrived.
 func TestBusySlotsDoNotDelayHeartbeats(t *testing.T) {
 	const slots = 4
 	s := newScheduler(t, tcpTransport(t))
@@ -79,7 +79,7 @@ func TestBusySlotsDoNotDelayHeartbeats(t *testing.T) {
 	}
 	for busy := 0; busy < 5; {
 		m := s.NextHeartbeat()
-		if m.Metrics.Executing == slots && mapSize(t, m.Executing) == slots { // a slot may have a task that has not begun yet
+		if m.Metrics.Executing == slots && mapSize(t, m.Executing) == slots { // a slot's task may not have started yet
 			busy++
 		}
 	}
@@ -226,7 +226,7 @@ func TestPanicOfADecoderFailsTheTask(t *testing.T) {
 	})
 }
 
-// goTask is the order to call a Go function.
+// goTask returns a compute-task message that calls a Go function.
 func goTask(t *testing.T, key string, c *task.Call, deps ...wire.KeyAddress) *wire.ComputeTask {
 	t.Helper()
 	m := compute(key, deps...)
@@ -335,8 +335,8 @@ func TestTaskCanAskToRunElsewhere(t *testing.T) {
 	})
 }
 
-// The task waits for others several times. Each time it must leave them its only slot,
-// and get it back.
+// The task waits for other tasks several times, releasing and reacquiring the only slot
+// each time.
 func TestTaskCanSecedeRepeatedly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rounds = 3
@@ -384,7 +384,7 @@ func TestInterruptedRejoinTakesNoSlot(t *testing.T) {
 		ss.Send(compute("parent"))
 		fakescheduler.Receive[*wire.LongRunning](ss)
 		ss.Send(compute("child"))
-		synctest.Wait() // the child has the slot
+		synctest.Wait() // the child now holds the slot
 		for range 3 {
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()

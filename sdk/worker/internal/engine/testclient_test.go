@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
 )
 
-// decodeAny decodes an answer to maps, lists and scalars.
+// decodeAny decodes a response into maps, slices and scalars.
 func decodeAny(t *testing.T, o wire.Opaque) any {
 	t.Helper()
 	v, _, err := msgp.ReadIntfBytes(o.Raw)
@@ -23,7 +23,7 @@ func decodeAny(t *testing.T, o wire.Opaque) any {
 	return v
 }
 
-// getResult asks a worker for a value, as peers do.
+// getResult fetches a value from w the way a peer would.
 func getResult[T any](t *testing.T, w *Worker, key string) T {
 	t.Helper()
 	r := getData(t, w, key)
@@ -63,7 +63,7 @@ func mustRequest(t *testing.T, w *Worker, op string, fields map[string]any) wire
 	return o
 }
 
-// request makes a request that has no message type of its own.
+// request sends a request that has no dedicated message type.
 func request(t *testing.T, w *Worker, op string, fields map[string]any) (wire.Opaque, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), fakescheduler.Timeout)
@@ -104,7 +104,7 @@ func dialWorker(t *testing.T, w *Worker) *wire.Conn {
 	return c
 }
 
-// runCall has the worker call a function outside of tasks.
+// runCall asks the worker to call a function outside of a task.
 func runCall(t *testing.T, w *Worker, c *task.Call) (wire.Opaque, error) {
 	t.Helper()
 	o, err := c.Encode()
@@ -118,7 +118,7 @@ func runCall(t *testing.T, w *Worker, c *task.Call) (wire.Opaque, error) {
 	return o, err
 }
 
-// scatter stores a value in the worker, as clients do.
+// scatter stores a value on w the way a client would.
 func scatter(t *testing.T, w *Worker, key string, value string) {
 	t.Helper()
 	w.updateData(wire.DataMap{{Key: wire.StrKey(key), Value: wire.StringOpaque(value)}})

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// ticks measures how regularly the worker gets to run. A late tick means that the
-// process had too little processor time.
+// ticks measures how regularly the worker is scheduled. A late tick means that the
+// process was starved of CPU time.
 type ticks struct {
 	mu       sync.Mutex
 	count    int64
 	previous time.Time
 	interval time.Duration // between the last two ticks
-	longest  time.Duration // interval since the last call of takeLongest
+	longest  time.Duration // longest interval since the last call to takeLongest
 }
 
 func (t *ticks) add(now time.Time) {
@@ -25,22 +25,22 @@ func (t *ticks) add(now time.Time) {
 	t.previous = now
 }
 
-// interrupt has the time until the next tick not count, since the worker sleeps on purpose.
+// interrupt excludes the current interval, because the worker is about to sleep intentionally.
 func (t *ticks) interrupt() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.previous = time.Time{}
 }
 
-// last returns how many ticks there were, and the time between the last two.
+// last returns the tick count and the most recent interval.
 func (t *ticks) last() (count int64, interval time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.count, t.interval
 }
 
-// takeLongest returns the longest time between two ticks since its last call. The
-// interval that has not ended yet counts too.
+// takeLongest returns the longest interval since the previous call, including the one in
+// progress.
 func (t *ticks) takeLongest(now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -17,14 +17,14 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// withTimeout is the order to run a task that has so many seconds.
+// withTimeout returns a compute-task message with the given timeout.
 func withTimeout(key string, seconds float64) *wire.ComputeTask {
 	m := compute(key)
 	m.Timeout = seconds
 	return m
 }
 
-// waitTimedOut waits for a failure that errors.Is takes for a timeout.
+// waitTimedOut waits for a task failure that errors.Is identifies as a timeout.
 func waitTimedOut(t *testing.T, ss *fakescheduler.Session, key string) *wire.TaskErred {
 	t.Helper()
 	m := waitFailed(t, ss, key)
@@ -34,7 +34,7 @@ func waitTimedOut(t *testing.T, ss *fakescheduler.Session, key string) *wire.Tas
 	return m
 }
 
-// The function keeps the only slot for a second, and returns long after that.
+// The function keeps the only slot for a second and returns much later.
 func TestATaskFailsAtItsTimeoutAlthoughItsFunctionGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})

@@ -18,18 +18,18 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// transfers counts the copies of values from and to peers.
+// transfers holds statistics about data transfers to and from peers.
 type transfers struct {
 	bandwidth    bandwidth
-	sending      atomic.Int32 // answers with values that are being sent
+	sending      atomic.Int32 // outgoing transfers in progress
 	sendingBytes atomic.Int64
-	received     atomic.Int64 // copies from peers since the start
-	sent         atomic.Int64 // answers with values since the start
+	received     atomic.Int64 // total incoming transfers
+	sent         atomic.Int64 // total outgoing transfers
 	sentBytes    atomic.Int64
 }
 
-// startGather copies values from a peer. The copy ends early when the scheduler says
-// that the peer is gone, and otherwise after a timeout that grows with its bytes.
+// startGather starts fetching values from a peer. The fetch is cancelled if the scheduler
+// removes the peer, and has a timeout that scales with its size.
 func (w *Worker) startGather(s *taskState, g state.Gather) {
 	timeout := transferTimeout + time.Duration(float64(g.Nbytes)/slowestTransfer*float64(time.Second))
 	ctx, cancel := context.WithTimeout(w.ctx, timeout)
@@ -47,12 +47,14 @@ func (w *Worker) startGather(s *taskState, g state.Gather) {
 	})
 }
 
-// minGatheredByProgramHost is the size in bytes of the smallest values that program hosts copy
-// themselves. Smaller ones are cheap to pass on, and stay useful when the program host ends.
+// minGatheredByProgramHost is the minimum size in bytes of values that program hosts
+// fetch directly. Smaller values are cheap for the worker to relay, and survive if the
+// program host exits.
 const minGatheredByProgramHost = 1 << 20
 
-// gatherToProgramHost has a large value copied by the program host whose tasks wait for it. It
-// returns nil when that is not possible; then the worker tries it, and finds out why.
+// gatherToProgramHost fetches a large value directly into the program host whose tasks
+// need it. If that is not possible it returns nil, and the worker performs the fetch
+// itself and diagnoses any failure.
 func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *state.Gathered {
 	if g.Program == "" || g.Nbytes < minGatheredByProgramHost || g.Program == w.ownProgram() {
 		return nil
@@ -72,7 +74,7 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	}
 }
 
-// gather asks a peer for values.
+// gather fetches values from a peer.
 func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *state.Gathered {
 	result := &state.Gathered{Peer: peer, Keys: keys}
 	start := time.Now()
@@ -80,7 +82,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	_, refused := errors.AsType[*wire.RemoteError](err)
 	_, noRoom := errors.AsType[*sharedmemory.NoRoomError](err)
 	switch {
-	case (refused || noRoom) && len(keys) > 1: // one of them cannot be sent, but which?
+	case (refused || noRoom) && len(keys) > 1: // find out which key failed
 		return w.gatherOneByOne(ctx, result)
 	case refused || noRoom:
 		w.logs.Warn("a value cannot be copied from a peer", "peer", peer, "key", keys[0].String(), "error", err)
@@ -108,8 +110,8 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	return result
 }
 
-// gatherOneByOne copies values one at a time, so that those which the peer cannot send
-// do not keep the others from coming.
+// gatherOneByOne fetches values individually, so that a value the peer cannot send does
+// not block the others.
 func (w *Worker) gatherOneByOne(ctx context.Context, result *state.Gathered) *state.Gathered {
 	for i := range result.Keys {
 		one := w.gather(ctx, result.Peer, result.Keys[i:i+1])
@@ -121,8 +123,8 @@ func (w *Worker) gatherOneByOne(ctx context.Context, result *state.Gathered) *st
 	return result
 }
 
-// gatherOnRequest answers the operation gather: it fetches results from other
-// workers. The answer names the keys that no worker sent.
+// gatherOnRequest handles the gather operation, which fetches results from other workers.
+// The reply lists the keys that could not be fetched.
 func (w *Worker) gatherOnRequest(request wire.Opaque) (any, error) {
 	var whoHas wire.KeyAddresses
 	if field, ok := request.Field("who_has"); ok {
@@ -139,8 +141,8 @@ func (w *Worker) gatherOnRequest(request wire.Opaque) (any, error) {
 	return map[string]any{"status": "partial-fail", "keys": wire.KeySet(missing)}, nil
 }
 
-// gatherFromHolders asks the first holder of each key, then the second for what did
-// not come, and so on. It returns the keys that no holder sent.
+// gatherFromHolders tries the holders of each key in order until one sends it. It returns
+// the keys that no holder sent.
 func (w *Worker) gatherFromHolders(ctx context.Context, whoHas wire.KeyAddresses) (missing []wire.Key) {
 	byPeer := make(map[string][]wire.Key)
 	otherHolders := make(map[wire.Key][]string)
@@ -170,8 +172,8 @@ func (w *Worker) gatherFromHolders(ctx context.Context, whoHas wire.KeyAddresses
 	return missing
 }
 
-// gatherWhenFree copies keys from one peer, and waits while it is busy. It returns
-// the keys that did not come.
+// gatherWhenFree fetches keys from one peer, retrying while the peer is busy. It returns
+// the keys that were not received.
 func (w *Worker) gatherWhenFree(ctx context.Context, peer string, keys []wire.Key) (missing []wire.Key) {
 	result := w.gather(ctx, peer, keys)
 	for result.Busy && wait.Sleep(ctx, 50*time.Millisecond) == nil {
@@ -192,8 +194,7 @@ func (w *Worker) gatherWhenFree(ctx context.Context, peer string, keys []wire.Ke
 	return missing
 }
 
-// updateData answers the operation update_data: it stores values that a client
-// scatters.
+// updateData handles update_data, which stores values scattered by a client.
 func (w *Worker) updateData(data wire.DataMap) any {
 	items := make([]state.Item, len(data))
 	reply := &wire.UpdateDataReply{Status: "OK", Nbytes: make(wire.KeySizes, len(data))}
@@ -207,9 +208,9 @@ func (w *Worker) updateData(data wire.DataMap) any {
 	return reply
 }
 
-// storeItems stores values that the scheduler has not assigned. It returns false,
-// and stores nothing, while there is no session: the next registration may have
-// listed the worker's values already, and the scheduler would never learn of these.
+// storeItems stores values that the scheduler did not assign. While disconnected it
+// stores nothing and returns false, because a pending registration may already have
+// listed the worker's values and the scheduler would never learn of these.
 func (w *Worker) storeItems(items []state.Item) (ok bool) {
 	w.inbox.Do(func(s *taskState) {
 		if ok = w.session.stream.Load() != nil; ok {
@@ -225,8 +226,8 @@ type storedValue struct {
 	data any
 }
 
-// getData answers the operation get_data with those of the values that the worker
-// has. nbytes is their size.
+// getData handles get_data. It returns the requested values that the worker holds, and
+// their total size.
 func (w *Worker) getData(c *wire.Conn, m *wire.GetData) (reply any, nbytes int64) {
 	var found []storedValue
 	w.inbox.Do(func(s *taskState) { found, nbytes = retainValues(s.machine, m.Keys) })
@@ -253,8 +254,8 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData) (reply any, nbytes int64
 	return out, nbytes
 }
 
-// retainValues finds the values of keys, and keeps those on disk and in program hosts until
-// releaseValues.
+// retainValues looks up the values for keys. Those on disk or in program hosts are
+// retained until releaseValues is called.
 func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbytes int64) {
 	found = make([]storedValue, 0, len(keys))
 	for _, k := range keys {
@@ -279,7 +280,7 @@ func releaseValues(found []storedValue) {
 	}
 }
 
-// fetchHosted fetches the values that are in program hosts, all at once.
+// fetchHosted fetches all values held by program hosts in one batch.
 func fetchHosted(found []storedValue, request *wire.GetData) []parent.Fetched {
 	var hosted []*parent.Value
 	for i := range found {
@@ -293,18 +294,18 @@ func fetchHosted(found []storedValue, request *wire.GetData) []parent.Fetched {
 	return parent.Fetch(hosted, request)
 }
 
-// fetchedForPeer returns ok = false for a value that is lost with its program host: the peer then
-// asks others for it.
+// fetchedForPeer returns a value fetched from a program host. If the value was lost with
+// its program host, ok is false and the peer tries other workers.
 func (w *Worker) fetchedForPeer(v storedValue, f *parent.Fetched) (o wire.Opaque, ok bool, err error) {
 	if hosted, ok := v.data.(values.Hosted); ok && f.Err != nil && hosted.Lost() != nil {
 		w.post([]state.Lost{{Key: v.key, From: v.data}})
-		return o, false, nil //nolint:nilerr // ok says it
+		return o, false, nil //nolint:nilerr // reported through ok
 	}
 	return f.Value, true, f.Err
 }
 
-// encodeForPeer returns ok = false for a value whose file cannot be read: the peer then asks
-// others for it.
+// encodeForPeer encodes v for sending on c. If its spill file is unreadable, ok is false
+// and the peer tries other workers.
 func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn) (o wire.Opaque, ok bool, err error) {
 	spilled, onDisk := v.data.(*spill.Value)
 	switch {
@@ -334,25 +335,26 @@ func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn) (o wire.Opaque, ok b
 	return o, true, err
 }
 
-// isPlainBytes reports whether a connection can send a value without a copy that is encoded first. Large ones are sent as frames.
+// isPlainBytes reports whether v is a byte slice that can be sent without first encoding
+// a copy. Large slices are excluded because they are sent as frames.
 func isPlainBytes(v any) bool {
 	b, ok := v.([]byte)
 	return ok && b != nil && len(b) < task.FrameSize
 }
 
 const (
-	// assumedBandwidth is what Dask's schedulers are told before anything was
-	// measured, in bytes per second.
+	// assumedBandwidth is the bandwidth, in bytes per second, reported to Dask schedulers
+	// before the first measurement.
 	assumedBandwidth = 100e6
-	// minMeasuredBytes is the size from which on a transfer says more about the
-	// bandwidth than about the latency.
+	// minMeasuredBytes is the size above which transfer time is dominated by bandwidth
+	// rather than latency.
 	minMeasuredBytes = 1_000_000
 )
 
-// bandwidth is the mean speed of transfers from peers.
+// bandwidth tracks the moving average throughput of transfers from peers.
 type bandwidth struct {
 	mu   sync.Mutex
-	mean float64 // bytes per second; 0: nothing was measured
+	mean float64 // bytes per second; 0 until first measured
 }
 
 func (b *bandwidth) add(nbytes int64, took time.Duration) {
@@ -374,8 +376,8 @@ func (b *bandwidth) get() float64 {
 	return b.mean
 }
 
-// bandwidth is what heartbeats say. For gdask's schedulers 0 means that nothing was
-// measured; Dask's would believe it.
+// bandwidth returns the value to report in heartbeats. gdask schedulers treat 0 as
+// unknown, but Dask would take it literally.
 func (w *Worker) bandwidth() float64 {
 	measured := w.transfers.bandwidth.get()
 	if c := w.session.conn.Load(); measured == 0 && (c == nil || c.Peer().GDask == 0) {

@@ -21,20 +21,21 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// peer is another worker, which answers as the test says.
+// peer is a fake worker with scripted responses.
 type peer struct {
 	*fakescheduler.Server
 	mu    sync.Mutex
 	asked []*wire.GetData
 }
 
-// newPeer answers each get_data with what reply returns; n counts the requests.
+// newPeer starts a peer that responds to each get_data with the result of reply, where n
+// counts the requests.
 func newPeer(t *testing.T, set *comm.Set, reply func(n int, m *wire.GetData) any) *peer {
 	t.Helper()
 	p := &peer{}
 	p.Server = fakescheduler.Serve(t, set, set.Default()+"://127.0.0.1:0", func(_ *wire.Conn, in wire.Incoming) any {
 		if len(in.Msgs) == 0 {
-			return nil // the "OK" that confirms the data
+			return nil // the "OK" that acknowledges the data
 		}
 		m, ok := in.Msgs[0].(*wire.GetData)
 		if !ok {
@@ -55,7 +56,7 @@ func (p *peer) requests() []*wire.GetData {
 	return slices.Clone(p.asked)
 }
 
-// sendAll sends all keys that are asked for. Each value is the text of its key.
+// sendAll replies with every requested key, using the key's string form as its value.
 func sendAll(_ int, m *wire.GetData) any {
 	r := &wire.GetDataReply{Status: "OK"}
 	for _, k := range m.Keys {
@@ -68,7 +69,7 @@ func sendAll(_ int, m *wire.GetData) any {
 	return r
 }
 
-// returnInputs is a task that returns its inputs as a text.
+// returnInputs is a task that returns its inputs as a string.
 func returnInputs(_ context.Context, r *exec.Run) (any, error) {
 	var texts []string
 	var first error
@@ -107,7 +108,7 @@ func TestInputsOfOnePeerComeInOneRequest(t *testing.T) {
 	})
 }
 
-// One request is for 50 MB at most, and a peer gets one at a time.
+// Each request is limited to 50 MB, with one request in flight per peer.
 func TestLargeInputsComeInSeveralRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
@@ -155,8 +156,8 @@ func TestCopiesTakeATenthOfTheMemory(t *testing.T) {
 	})
 }
 
-// Whatever a peer does, the worker tells the scheduler in time, and copies the value from
-// where the scheduler says.
+// However a peer fails, the worker notifies the scheduler promptly and fetches the value
+// from the holder that the scheduler names.
 func TestInputComesFromElsewhereWhenAPeerFails(t *testing.T) {
 	for name, k := range map[string]struct {
 		reply  func(n int, m *wire.GetData) any
@@ -185,7 +186,7 @@ func TestInputComesFromElsewhereWhenAPeerFails(t *testing.T) {
 				if took := time.Since(start); took > k.within {
 					t.Errorf("a bad peer held the worker up for %v", took)
 				}
-				ss.Send(&wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{heldBy("a")}}) // nobody has it
+				ss.Send(&wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{heldBy("a")}}) // no worker holds it
 				again := fakescheduler.Receive[*wire.RequestRefreshWhoHas](ss)
 				if len(again.Keys) != 1 || time.Since(start) > k.within+3*time.Second {
 					t.Errorf("asked again for %v after %v", again.Keys, time.Since(start))
@@ -206,7 +207,7 @@ func TestUnreachablePeerIsGivenUpInTime(t *testing.T) {
 		_, ss := s.start(Settings{Execute: returnInputs})
 		start := time.Now()
 		m := compute("sum", heldBy("a", "mem://gone"))
-		m.Nbytes = sizes(1e9, heldBy("a")) // the timeout for a connection does not depend on the bytes
+		m.Nbytes = sizes(1e9, heldBy("a")) // the connect timeout does not depend on the size
 		ss.Send(m)
 		fakescheduler.Receive[*wire.RequestRefreshWhoHas](ss)
 		if took := time.Since(start); took > 40*time.Second {
@@ -234,7 +235,7 @@ func TestCopiesFromARemovedWorkerEndAtOnce(t *testing.T) {
 	})
 }
 
-// A worker outlives many peers, and must not keep a file descriptor for each.
+// A worker outlives many peers and must not leak a file descriptor for each.
 func TestConnectionsToRemovedWorkersAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
@@ -245,7 +246,7 @@ func TestConnectionsToRemovedWorkersAreClosed(t *testing.T) {
 		ss.Send(&wire.RemoveWorker{Worker: p.Address}, compute("next"))
 		waitFinished(t, ss, "next")
 		done := make(chan struct{})
-		go func() { // until the worker closes the connections
+		go func() { // runs until the worker closes the connections
 			defer close(done)
 			p.Conversations.Wait()
 		}()
@@ -292,7 +293,7 @@ func TestInputThatCannotBeDecodedFailsItsTask(t *testing.T) {
 	})
 }
 
-// The scheduler can ask a worker to copy values.
+// The scheduler can ask a worker to fetch values.
 func TestGatherTriesAllHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
@@ -329,7 +330,7 @@ func TestBandwidthIsMeasuredOnLargeTransfers(t *testing.T) {
 		"small":     {1_000_000, time.Second, 0},
 		"slow":      {2_000_000, time.Second, 100e6 * 0.951},
 		"fast":      {2_000_000, 10 * time.Millisecond, 105e6},
-		"no time":   {2_000_000, 0, 195e6}, // times below 1 ms are not trusted
+		"no time":   {2_000_000, 0, 195e6}, // durations under 1 ms are rounded up
 		"clock set": {2_000_000, -time.Hour, 195e6},
 	} {
 		var b bandwidth
@@ -344,7 +345,7 @@ func TestHeartbeatsHaveTheMeasuredBandwidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		p := newPeer(t, s.set, func(_ int, m *wire.GetData) any {
-			<-time.After(10 * time.Millisecond) // the duration of the transfer
+			<-time.After(10 * time.Millisecond) // simulated transfer time
 			o, err := task.EncodeValue(strings.Repeat("x", 2_000_000))
 			if err != nil {
 				return err
@@ -368,7 +369,7 @@ func TestHeartbeatsHaveTheMeasuredBandwidth(t *testing.T) {
 	})
 }
 
-// A peer cannot send a value that has no encoding. The others must come all the same.
+// A peer cannot send a value that fails to encode, but the other values must still arrive.
 func TestInputThatNoPeerCanSendFailsItsTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))

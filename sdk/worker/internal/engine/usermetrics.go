@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	startupTimeout = 5 * time.Second // for all startup information together
-	metricsTimeout = 5 * time.Second // for the metrics of one function
+	startupTimeout = 5 * time.Second // limit for all startup functions combined
+	metricsTimeout = 5 * time.Second // limit for each metric function
 )
 
-// userMetrics are metrics and startup information of the users' own: those of the worker class, and
-// results of registered functions with the prefixes hook.MetricPrefix and hook.StartupPrefix.
-// Heartbeats do not wait for this code: each sends the latest results, and has
-// it called again.
+// userMetrics collects user-defined metrics and startup information, from the worker
+// class and from registered functions whose names start with hook.MetricPrefix or
+// hook.StartupPrefix. Heartbeats never wait for user code: each one sends the latest
+// results and triggers a new collection.
 type userMetrics struct {
 	worker   hook.Worker
 	registry *task.Registry
@@ -28,13 +28,14 @@ type userMetrics struct {
 	startup  map[string]any // set before the worker registers
 
 	mu     sync.Mutex
-	warned map[string]bool // errors that were logged
+	warned map[string]bool // errors already logged
 }
 
-// metricSource is a function that returns metrics. It is never called twice at a time, so that one that hangs
-// does not take more and more memory. The lock of userMetrics guards the fields below call.
+// metricSource is a function that returns metrics. Calls to it never overlap, so a
+// function that hangs cannot consume unbounded memory. The fields after call are guarded
+// by userMetrics.mu.
 type metricSource struct {
-	name string // without prefix; "" for the metrics of the worker class
+	name string // without the prefix; "" for the worker class
 	call func(ctx context.Context) (any, error)
 
 	running bool
@@ -66,7 +67,7 @@ func functionsWithPrefix(registry *task.Registry, prefix string) (found []*task.
 	return found
 }
 
-// start collects the startup information and the first metrics.
+// start collects the startup information and the initial metrics.
 func (m *userMetrics) start(ctx context.Context) {
 	m.startup = m.startupInformation(ctx)
 	var first sync.WaitGroup
@@ -74,8 +75,8 @@ func (m *userMetrics) start(ctx context.Context) {
 	first.Wait()
 }
 
-// startupInformation returns the results of functions, by their names without the prefix. Functions that
-// fail are logged and left out.
+// startupInformation returns the results of the startup functions, keyed by name without
+// the prefix. Failures are logged and omitted.
 func (m *userMetrics) startupInformation(ctx context.Context) map[string]any {
 	functions := functionsWithPrefix(m.registry, hook.StartupPrefix)
 	if len(functions) == 0 {
@@ -92,14 +93,14 @@ func (m *userMetrics) startupInformation(ctx context.Context) map[string]any {
 		})
 		if err == nil {
 			results[strings.TrimPrefix(f.Name(), hook.StartupPrefix)] = v
-		} else if ctx.Err() == nil { // otherwise the end of the worker has interrupted it
+		} else if ctx.Err() == nil { // otherwise it was interrupted by shutdown
 			m.worker.Logger().Warn("a function for startup information failed", "error", err)
 		}
 	}
 	return results
 }
 
-// latest returns the last results for a heartbeat, and has all functions called again.
+// latest returns the most recent results for a heartbeat and triggers a new collection.
 func (m *userMetrics) latest(ctx context.Context, startGoroutine func(func())) map[string]any {
 	if len(m.sources) == 0 {
 		return nil
@@ -125,7 +126,7 @@ func (m *userMetrics) latest(ctx context.Context, startGoroutine func(func())) m
 	return results
 }
 
-// collect calls each function in a goroutine, unless it still runs.
+// collect starts a goroutine for each source that is not already running.
 func (m *userMetrics) collect(ctx context.Context, startGoroutine func(func())) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -137,7 +138,8 @@ func (m *userMetrics) collect(ctx context.Context, startGoroutine func(func())) 
 	}
 }
 
-// call returns after the timeout, too. The function then counts as running until it returns.
+// call invokes s with a timeout. A function that times out remains marked as running
+// until it returns.
 func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 	what := "the metrics of the worker class"
 	if s.name != "" {
@@ -146,7 +148,7 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 	limited, cancel := context.WithTimeout(hook.WithHost(ctx, m.worker), metricsTimeout)
 	defer cancel()
 	var v any
-	abandoned, returned := false, false // guarded by the lock
+	abandoned, returned := false, false // guarded by m.mu
 	err := hook.Guard(limited, what, func(ctx context.Context) (err error) {
 		defer func() {
 			m.mu.Lock()
@@ -166,14 +168,14 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 		s.latest = v
 	}
 	m.mu.Unlock()
-	if err != nil && ctx.Err() == nil { // otherwise the end of the worker has interrupted it
+	if err != nil && ctx.Err() == nil { // otherwise it was interrupted by shutdown
 		m.warn("a function for metrics failed", err)
 	}
 }
 
-// warn logs an error once, since the functions are called with each heartbeat.
+// warn logs each distinct error only once, since metric functions run on every heartbeat.
 func (m *userMetrics) warn(msg string, err error) {
-	const most = 100 // errors can have changing texts
+	const most = 100 // error messages may vary without bound
 	text := err.Error()
 	m.mu.Lock()
 	known := m.warned[text] || len(m.warned) >= most
@@ -186,8 +188,8 @@ func (m *userMetrics) warn(msg string, err error) {
 	}
 }
 
-// metrics returns the latest figures for Prometheus. Results of functions that are not numbers are only in
-// the scheduler's description of the worker.
+// metrics returns the latest Prometheus metrics. Non-numeric results are omitted and
+// appear only in the scheduler's worker info.
 func (m *userMetrics) metrics() []usermetrics.Metric {
 	var all []usermetrics.Metric
 	m.mu.Lock()
@@ -206,7 +208,8 @@ func (m *userMetrics) metrics() []usermetrics.Metric {
 	return good
 }
 
-// numberOf returns a figure as Prometheus has it: durations in seconds, and 1 for true.
+// numberOf converts v to a Prometheus sample value. Durations become seconds, and true
+// becomes 1.
 func numberOf(v any) (float64, bool) {
 	if d, ok := v.(time.Duration); ok {
 		return d.Seconds(), true

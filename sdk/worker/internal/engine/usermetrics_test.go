@@ -144,7 +144,7 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 	}
 }
 
-// A function that hangs would otherwise take more memory with each heartbeat, and the metrics of others with it.
+// Otherwise a hung function would leak memory on every heartbeat and hold up the other metrics.
 func TestAHangingMetricIsNotCalledAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hang, calls := make(chan struct{}), atomic.Int64{}

@@ -44,20 +44,20 @@ type Worker struct {
 	logs      *logs.Logger
 
 	inbox       *inbox.Inbox[taskState]
-	stats       atomic.Pointer[state.Stats] // of the machine, after its last batch of events
+	stats       atomic.Pointer[state.Stats] // state machine statistics as of the last batch
 	executor    *exec.Executor
 	profile     *taskprofile.Recorder
 	spiller     *spill.Spiller
-	programs    *parent.Programs // the program hosts
+	programs    *parent.Programs // program hosts
 	calls       *calls.Sender
 	pythonTasks pythonTasks
 	programsCPU cpuRate
-	// programUnknown says that this process does not know which program it is, and has logged it.
+	// programUnknown is set once the failure to identify this process's program has been logged.
 	programUnknown atomic.Bool
 	output         *hostedOutput
 	actors         *actors.Actors
 	actorCaller    *actor.Caller
-	pool           *wire.Pool // connections for requests to the scheduler, peers and the nanny
+	pool           *wire.Pool // request connections to the scheduler, peers and the nanny
 
 	session   session
 	status    status
@@ -70,18 +70,18 @@ type Worker struct {
 	hostIO    hostIO
 	dashboard *dashboard
 
-	ctx     context.Context // ends when the worker has left the scheduler
+	ctx     context.Context // cancelled when the worker leaves the cluster
 	cancel  context.CancelCauseFunc
 	wg      sync.WaitGroup
-	leaving atomic.Bool // startLeaving was called
+	leaving atomic.Bool // set by startLeaving
 	done    chan struct{}
-	err     error // why it ended; valid after done
+	err     error // exit error; valid once done is closed
 }
 
-var _ hook.Worker = (*Worker)(nil) // plugins and tasks see the worker as this
+var _ hook.Worker = (*Worker)(nil) // the interface exposed to plugins and tasks
 
-// Start joins the scheduler and returns when the worker is running. When ctx ends
-// before that, Start fails; afterwards ctx has no effect.
+// Start starts a worker and waits for it to register with the scheduler. It fails if ctx
+// is done first. Once Start has returned, ctx has no effect on the worker.
 func Start(ctx context.Context, s Settings) (*Worker, error) {
 	s, err := s.withDefaults()
 	if err != nil {
@@ -95,17 +95,17 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 	}
 	w := newWorker(s)
 	if err := w.open(ctx); err != nil {
-		w.undoStart(err) //nolint:contextcheck // cleaning up has its own time
+		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
 	if err := w.startPython(ctx); err != nil {
-		w.undoStart(err) //nolint:contextcheck // cleaning up has its own time
+		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
 	w.settings.Preload.Setup(ctx, "worker", w, w.settings.Registry)
-	w.plugins.userMetrics.start(w.ctx) //nolint:contextcheck // these functions may run as long as the worker
+	w.plugins.userMetrics.start(w.ctx) //nolint:contextcheck // these functions may run for the worker's lifetime
 	if err := w.join(ctx); err != nil {
-		w.undoStart(err) //nolint:contextcheck // cleaning up has its own time
+		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
 	w.settings.Process.add(w)
@@ -116,13 +116,13 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 	w.wg.Go(w.notifyTransitions)
 	w.installPlugins()
 	w.setStatus("running")
-	if exit := w.pythonTasks.exit.Load(); exit != nil { // as when a plugin has crashed
-		w.endWithPython(exit) //nolint:contextcheck // the end has its own time
+	if exit := w.pythonTasks.exit.Load(); exit != nil { // for example, a plugin crashed it
+		w.endWithPython(exit) //nolint:contextcheck // shutdown uses its own timeouts
 	}
 	return w, nil
 }
 
-// newWorker makes a worker that has opened nothing yet.
+// newWorker allocates a worker without opening any resources.
 func newWorker(s Settings) *Worker {
 	w := &Worker{
 		settings: s, id: newID("Worker"), done: make(chan struct{}),
@@ -141,25 +141,25 @@ func newWorker(s Settings) *Worker {
 	return w
 }
 
-// newID returns a name that no other process has.
+// newID returns a globally unique ID.
 func newID(kind string) string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return kind + "-" + hex.EncodeToString(b[:])
 }
 
-// dial connects to a peer, the scheduler or the nanny. It has a timeout of its own,
-// because that of a transfer grows with the bytes to copy.
+// dial connects to a peer, the scheduler or the nanny. It applies a separate timeout
+// because a transfer's timeout scales with its size.
 func (w *Worker) dial(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, w.settings.Tuning.ConnectTimeout)
 	defer cancel()
 	return w.settings.Transports.Dial(ctx, address)
 }
 
-// slowDirectoryWarning is for the first worker of a process: the disk of the others is the same.
+// slowDirectoryWarning limits the warning to once per process, since its workers share a disk.
 var slowDirectoryWarning sync.Once
 
-// open makes all that the worker needs before it can join the scheduler.
+// open sets up everything the worker needs before it registers with the scheduler.
 func (w *Worker) open(ctx context.Context) (err error) {
 	if w.settings.Tuning.NoSharedMemory {
 		sharedmemory.SwitchOff()
@@ -187,15 +187,16 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	if w.settings.OwnProcess && w.settings.MemoryLimit > 0 {
 		limitHeap(w.heapLimit())
 		sharedmemory.UseDisk(w.spiller.Disk(w.room()))
-		context.AfterFunc(w.ctx, func() { sharedmemory.UseDisk(nil) }) //nolint:contextcheck // w.ctx ends with the worker, and ctx with its start
+		context.AfterFunc(w.ctx, func() { sharedmemory.UseDisk(nil) }) //nolint:contextcheck // ctx covers only startup
 	}
 	w.wg.Go(func() { w.spiller.Run(w.ctx) })
-	w.wg.Go(func() { w.server.Serve(w.ctx, w.listener) }) // last: a peer may know the address from an earlier worker
+	// Serve last, because peers may already know the address from a previous worker.
+	w.wg.Go(func() { w.server.Serve(w.ctx, w.listener) })
 	return nil
 }
 
-// openTasks makes the parts that run tasks and keep their results in memory or in a
-// directory.
+// openTasks creates the components that run tasks and store their results in memory or
+// under directory.
 func (w *Worker) openTasks(directory string) {
 	s, limits := &w.settings, w.memoryLimits()
 	w.spiller = spill.New(spill.Settings{
@@ -222,10 +223,10 @@ func (w *Worker) openTasks(directory string) {
 	w.inbox = inbox.New(tasks, inbox.Handler[taskState]{BeforeBatch: w.beforeBatch, Handle: w.handle, AfterBatch: w.afterBatch})
 }
 
-// post hands an event to the state machine without waiting.
+// post sends an event to the state machine without waiting.
 func (w *Worker) post(event state.Event) { w.inbox.Post(event) }
 
-// listen opens the address for peers and clients.
+// listen starts listening for peers and clients.
 func (w *Worker) listen(ctx context.Context) error {
 	address, err := w.listenAddress()
 	if err != nil {
@@ -257,7 +258,8 @@ func (w *Worker) listenAddress() (string, error) {
 	return address, nil
 }
 
-// listenedAddress is where the worker listens. Go says [::] for all addresses, also when it was asked for 0.0.0.0.
+// listenedAddress returns the worker's listen address. Go reports the wildcard address as
+// [::] even when 0.0.0.0 was requested, so that case is translated back.
 func (w *Worker) listenedAddress() string {
 	if strings.Contains(w.settings.ListenAddress, "0.0.0.0:") {
 		return strings.Replace(w.listener.ListenAddress(), "[::]", "0.0.0.0", 1)
@@ -265,16 +267,16 @@ func (w *Worker) listenedAddress() string {
 	return w.listener.ListenAddress()
 }
 
-// Name is the worker's name.
+// Name returns the worker's name.
 func (w *Worker) Name() string { return w.name }
 
-// Address is the worker's contact address.
+// Address returns the worker's contact address.
 func (w *Worker) Address() string { return w.address }
 
-// NThreads is the number of tasks that run at a time.
+// NThreads returns the number of tasks that can run concurrently.
 func (w *Worker) NThreads() int { return w.settings.NThreads }
 
-// Keys are the keys of the results that the worker has.
+// Keys returns the keys of the worker's stored results.
 func (w *Worker) Keys() (keys []wire.Key) {
 	for _, k := range w.storedKeys() {
 		keys = append(keys, k.Key)
@@ -282,31 +284,30 @@ func (w *Worker) Keys() (keys []wire.Key) {
 	return keys
 }
 
-// Scheduler is the scheduler's contact address.
+// Scheduler returns the scheduler's contact address.
 func (w *Worker) Scheduler() string { return w.settings.Scheduler }
 
-// Transports are the protocols that the worker can dial with.
+// Transports returns the comm protocols that the worker can dial.
 func (w *Worker) Transports() *comm.Set { return w.settings.Transports }
 
-// Go runs f in a goroutine that the worker waits for when it ends. It returns false,
-// and does not run f, when the worker is ending.
+// Go runs f in a goroutine that the worker waits for during shutdown. If the worker is
+// already shutting down, Go returns false without running f.
 func (w *Worker) Go(f func()) bool { return w.executor.Go(f) }
 
-// Actors calls the methods of actors from this worker.
+// Actors returns the Caller used to invoke actor methods from this worker.
 func (w *Worker) Actors() *actor.Caller { return w.actorCaller }
 
-// LocalDirectory is the worker's private directory. It is removed when the worker
-// ends.
+// LocalDirectory returns the worker's private directory, which is removed when the worker exits.
 func (w *Worker) LocalDirectory() string { return w.directory.Path() }
 
-// Logger writes to the worker's log, which clients can read.
+// Logger returns the worker's logger. Clients can read its output.
 func (w *Worker) Logger() hclog.Logger { return w.logs }
 
-// Done is closed when the worker has ended.
+// Done returns a channel that is closed when the worker has exited.
 func (w *Worker) Done() <-chan struct{} { return w.done }
 
-// Err says why the worker ended. It is nil while the worker runs, and when it ended
-// because somebody asked for it.
+// Err returns the error that caused the worker to exit. It returns nil if the worker is
+// still running or was asked to stop.
 func (w *Worker) Err() error {
 	select {
 	case <-w.done:

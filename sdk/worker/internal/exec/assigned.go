@@ -2,16 +2,16 @@ package exec
 
 import "context"
 
-// assignedKey is the key of what a worker class has assigned to one call of a function.
+// assignedKey is the context key for the values that a worker class assigns to a call.
 type assignedKey struct{}
 
-// WithAssigned returns a context for [Run.Invoke]. The function gets values with it, also in another
-// program.
+// WithAssigned returns a context that passes values to the function called by
+// [Run.Invoke], even if it runs in a program host.
 func WithAssigned(ctx context.Context, values map[string]string) context.Context {
 	return context.WithValue(ctx, assignedKey{}, values)
 }
 
-// AssignedFrom returns the values of WithAssigned; nil if there are none.
+// AssignedFrom returns the values stored in ctx by WithAssigned, or nil.
 func AssignedFrom(ctx context.Context) map[string]string {
 	values, _ := ctx.Value(assignedKey{}).(map[string]string)
 	return values

@@ -13,11 +13,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxDumpBytes limits the text with the stacks of all goroutines.
+// maxDumpBytes limits the size of a goroutine dump.
 const maxDumpBytes = 64 << 20
 
-// AnswerCallStack answers Dask's operation call_stack for the tasks that run in some
-// executors. The request's field keys selects tasks; without it all are meant.
+// AnswerCallStack handles Dask's call_stack operation for the tasks running in executors.
+// The request's keys field selects tasks; if it is absent, all tasks are included.
 func AnswerCallStack(request wire.Opaque, executors ...*Executor) (wire.Opaque, error) {
 	var selected map[wire.Key]bool
 	if field, ok := request.Field("keys"); ok && !field.IsNil() {
@@ -45,10 +45,10 @@ func AnswerCallStack(request wire.Opaque, executors ...*Executor) (wire.Opaque, 
 	return wire.Opaque{Raw: append(msgp.AppendMapHeader(nil, n), entries...)}, nil
 }
 
-// CallStacks returns where the running tasks are at this moment, for those of keys
-// (nil: all). Each task has the stack of its own goroutine, followed by those of
-// the goroutines that it has started. Tasks in program hosts are left out: their program hosts know
-// where they are.
+// CallStacks returns the current stacks of the running tasks in keys, or of all running
+// tasks if keys is nil. Each entry holds the stack of the task's goroutine followed by
+// those of its descendants. Tasks in program hosts are omitted, since the program hosts
+// report them.
 func (e *Executor) CallStacks(keys map[wire.Key]bool) map[wire.Key][]string {
 	before := e.goroutines()
 	maps.DeleteFunc(before, func(r *Run, _ uint64) bool { return r.remote != nil })
@@ -71,15 +71,15 @@ func (e *Executor) CallStacks(keys map[wire.Key]bool) map[wire.Key][]string {
 	return found
 }
 
-// goroutineID is the number of the calling goroutine in stack dumps. It is slow:
-// each slot asks once.
+// goroutineID returns the calling goroutine's ID as it appears in stack dumps. It is
+// slow, so each slot calls it only once.
 func goroutineID() uint64 {
 	var header [64]byte
 	id, _ := parseGoroutineID(string(header[:runtime.Stack(header[:], false)]))
 	return id
 }
 
-// parseGoroutineID reads the beginning of a stack: "goroutine 7 [running]: ...".
+// parseGoroutineID parses a stack header such as "goroutine 7 [running]: ...".
 func parseGoroutineID(header string) (uint64, bool) {
 	rest, ok := strings.CutPrefix(header, "goroutine ")
 	if !ok {
@@ -90,7 +90,7 @@ func parseGoroutineID(header string) (uint64, bool) {
 	return id, err == nil
 }
 
-// parseParentID reads which goroutine has started the one of this stack.
+// parseParentID returns the ID of the goroutine that created the one in stack.
 func parseParentID(stack string) (uint64, bool) {
 	i := strings.LastIndex(stack, "\ncreated by ")
 	if i < 0 {
@@ -104,7 +104,7 @@ func parseParentID(stack string) (uint64, bool) {
 	return parseGoroutineID(rest)
 }
 
-// dumpGoroutines returns the stacks of all goroutines of the process.
+// dumpGoroutines returns the stacks of all goroutines in the process.
 func dumpGoroutines() []string {
 	for n := 1 << 20; ; n *= 2 {
 		b := make([]byte, n)
@@ -122,8 +122,8 @@ func splitDump(dump []byte) []string {
 	return stacks
 }
 
-// stacksOf finds the stacks of some goroutines. Each is followed by the stacks of
-// its descendants.
+// stacksOf returns the stack of each goroutine in ids, followed by the stacks of its
+// descendants.
 func stacksOf(dump []string, ids map[uint64]bool) map[uint64][]string {
 	stacks, parents := map[uint64]string{}, map[uint64]uint64{}
 	var order []uint64

@@ -8,9 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 )
 
-// taskContext is the context of one run. The contexts of package context cost
-// several allocations for each task; this one is part of the Run, and makes its
-// channel only for tasks that ask for it.
+// taskContext is the context of a run. Package context would need several allocations per
+// task, whereas a taskContext is embedded in the Run and creates its channel lazily.
 type taskContext struct {
 	run *Run
 
@@ -52,7 +51,7 @@ func (c *taskContext) Err() error {
 	return c.err
 }
 
-// runKey is the key of the Run in a task's context.
+// runKey is the context key for the task's Run.
 type runKey struct{}
 
 // Value implements context.Context.
@@ -65,19 +64,19 @@ func (c *taskContext) Value(key any) any {
 	case hook.HostKey():
 		return c.run.executor.settings.Worker
 	}
-	if labels := c.run.labels; labels != nil { // for pprof.Do, which gives the goroutine its labels back
+	if labels := c.run.labels; labels != nil { // lets pprof.Do restore the goroutine's labels
 		return labels.Value(key)
 	}
 	return nil
 }
 
-// AfterFunc lets package context derive contexts from this one without a goroutine
+// AfterFunc allows package context to derive child contexts without starting a goroutine
 // for each.
 func (c *taskContext) AfterFunc(f func()) (stop func() bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
-		go f() // context.AfterFunc promises a goroutine of its own
+		go f() // context.AfterFunc runs f in its own goroutine
 		return func() bool { return false }
 	}
 	a := &afterFunc{f}
@@ -112,7 +111,7 @@ func (c *taskContext) cancel(err error) {
 	}
 }
 
-// FromContext returns the run to which ctx belongs, or nil outside of tasks.
+// FromContext returns the run associated with ctx, or nil if there is none.
 func FromContext(ctx context.Context) *Run {
 	r, _ := ctx.Value(runKey{}).(*Run)
 	return r

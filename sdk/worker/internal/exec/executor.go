@@ -1,8 +1,8 @@
-// Package exec runs tasks in the slots of a worker.
+// Package exec runs tasks in a worker's slots.
 //
-// An [Executor] has as many slots as the worker has threads. Each [Run] is one run
-// of a task: it has the context of the task, decodes its inputs, calls its function
-// and tells the worker's machine how it ended.
+// An [Executor] has one slot per worker thread. A [Run] represents a single run of a
+// task: it provides the task's context, decodes its inputs, calls its function, and
+// reports the outcome to the worker's state machine.
 package exec
 
 import (
@@ -21,58 +21,57 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Settings of an Executor. Only Execute may be nil.
+// Settings configures an Executor. Only Execute may be nil.
 type Settings struct {
 	Slots    int
-	Registry *task.Registry // functions of the runtime "go"
-	// Execute runs a task; nil: [Run.Invoke].
+	Registry *task.Registry // functions for the "go" runtime
+	// Execute runs a task. If nil, [Run.Invoke] is used.
 	Execute func(ctx context.Context, r *Run) (any, error)
-	// NewActor makes what the worker stores for an actor of the object that its
-	// task returned.
+	// NewActor wraps the object returned by an actor's task in the value that the worker stores.
 	NewActor func(key wire.Key, object any) (any, error)
-	// Post hands the worker an event for its state machine, a list of events, or a func() that
-	// is to run when nobody else uses that. It does not wait.
+	// Post delivers an event or a slice of events to the worker's state machine, or a
+	// func() to run with exclusive access to it. Post does not wait.
 	Post func(event state.Event)
-	// SendsResults says that the scheduler passes small results on to clients, so that these need
-	// not fetch them; nil: it never does.
+	// SendsResults reports whether the scheduler relays small results to clients, saving
+	// them a fetch. If nil, it never does.
 	SendsResults func() bool
-	// AwaitFunctions has a task end when its function has returned, also after its timeout. So it is
-	// in program hosts, whose worker has the task fail in time.
+	// AwaitFunctions makes a task complete only when its function returns, even after a
+	// timeout. Program hosts set it because their worker enforces the timeout.
 	AwaitFunctions bool
 	Spiller        *spill.Spiller
-	Worker         hook.Worker // as tasks see it
+	Worker         hook.Worker // the worker as exposed to tasks
 }
 
-// Executor runs tasks in slots: goroutines that take runs from one queue. A slot is
-// started when there is work for it, and then stays.
+// An Executor runs tasks in slots, which are goroutines that consume a shared queue.
+// Slots are started on demand and then kept.
 type Executor struct {
 	settings Settings
-	remote   Remote // nil: all functions are in this process
+	remote   Remote // nil if all functions are in this process
 
 	mu      sync.Mutex
 	wake    sync.Cond
 	queue   []*Run
-	head    int // queue[:head] were taken already
+	head    int // queue[:head] has been consumed
 	idle    int
 	slots   int
-	limit   int // of slots
+	limit   int // maximum number of slots
 	closed  bool
-	running map[*Run]uint64     // from runs to the numbers of their slots' goroutines
-	actors  map[uint64]wire.Key // that run methods, by the numbers of their goroutines
-	awaited int                 // goroutines that have not ended, without those of overdue functions
-	ended   chan struct{}       // closed when the executor is closed and awaited has become 0
+	running map[*Run]uint64     // goroutine ID of each run's slot
+	actors  map[uint64]wire.Key // actors currently running methods, by goroutine ID
+	awaited int                 // live goroutines, excluding those of overdue functions
+	ended   chan struct{}       // closed once closed is set and awaited is 0
 
 	finished, failed atomic.Int64
 }
 
-// New returns an Executor that has not started any goroutine yet.
+// New returns a new Executor. It starts no goroutines.
 func New(s Settings) *Executor {
 	e := &Executor{settings: s, limit: s.Slots, running: make(map[*Run]uint64, s.Slots), ended: make(chan struct{})}
 	e.wake.L = &e.mu
 	return e
 }
 
-// Submit queues runs without waiting.
+// Submit queues runs without blocking.
 func (e *Executor) Submit(runs []*Run) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -95,7 +94,7 @@ func (e *Executor) Submit(runs []*Run) {
 	}
 }
 
-// runSlot runs tasks until there are too many slots or the executor closes.
+// runSlot runs tasks until the slot count exceeds the limit or the executor is closed.
 func (e *Executor) runSlot() {
 	var last *Run
 	id, labels := labelGoroutine()
@@ -107,7 +106,7 @@ func (e *Executor) runSlot() {
 	}()
 	for {
 		ended := last
-		last = nil // a slot that waits must not keep values alive
+		last = nil // an idle slot must not keep values reachable
 		r := e.next(ended, id)
 		if r == nil {
 			returned = true
@@ -122,8 +121,8 @@ func (e *Executor) runSlot() {
 	}
 }
 
-// next waits for a run; nil ends the slot. last is what the slot ran before, id
-// the number of its goroutine.
+// next waits for a run, or returns nil if the slot should exit. The arguments are the
+// slot's previous run and its goroutine ID.
 func (e *Executor) next(last *Run, id uint64) *Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -151,7 +150,8 @@ func (e *Executor) next(last *Run, id uint64) *Run {
 	}
 }
 
-// Forget notes that runs have ended. A slot does that itself for the one that it has begun with.
+// Forget removes finished runs from the running set. A slot does this automatically for
+// the run that it dequeued.
 func (e *Executor) Forget(runs ...*Run) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -160,8 +160,7 @@ func (e *Executor) Forget(runs ...*Run) {
 	}
 }
 
-// replaceSlot starts a new slot for one whose goroutine was ended by the function
-// of r.
+// replaceSlot starts a new slot after r's function terminated the previous slot's goroutine.
 func (e *Executor) replaceSlot(r *Run) {
 	e.mu.Lock()
 	delete(e.running, r)
@@ -174,8 +173,8 @@ func (e *Executor) replaceSlot(r *Run) {
 	r.FinishGoexit()
 }
 
-// Go runs f in a goroutine that takes no slot and that Close waits for. It returns
-// false, and does not run f, when the executor is closed.
+// Go runs f in a goroutine that occupies no slot and that Close waits for. If the
+// executor is closed, Go returns false without running f.
 func (e *Executor) Go(f func()) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -195,7 +194,7 @@ func (e *Executor) goLocked(f func()) {
 	}()
 }
 
-// addAwaited changes how many goroutines Close waits for.
+// addAwaited adds n to the number of goroutines that Close waits for.
 func (e *Executor) addAwaited(n int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -203,19 +202,19 @@ func (e *Executor) addAwaited(n int) {
 	e.endLocked()
 }
 
-// endLocked tells the caller of Close when the last goroutine has ended.
+// endLocked closes e.ended once the executor is closed and its last goroutine has exited.
 func (e *Executor) endLocked() {
 	if !e.closed || e.awaited > 0 {
 		return
 	}
 	select {
-	case <-e.ended: // before an overdue function returned
+	case <-e.ended: // already closed before an overdue function returned
 	default:
 		close(e.ended)
 	}
 }
 
-// addSlot makes room for another task while one has seceded.
+// addSlot raises the slot limit to compensate for a task that has seceded.
 func (e *Executor) addSlot() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -233,9 +232,9 @@ func (e *Executor) removeSlot() {
 	e.wake.Signal()
 }
 
-// Durations returns a map from the keys of the running tasks to the seconds that
-// they have run, as heartbeats have it. Overdue functions are not a part of it, since their tasks
-// may be running again.
+// Durations returns the elapsed seconds of each running task by key, encoded for a
+// heartbeat. Overdue functions are excluded because their tasks may already be running
+// again.
 func (e *Executor) Durations(now time.Time) wire.Opaque {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -255,11 +254,10 @@ func (e *Executor) Durations(now time.Time) wire.Opaque {
 	return wire.Opaque{Raw: append(msgp.AppendMapHeader(nil, n), entries...)}
 }
 
-// Counts returns how many runs have ended since the start, and how many of these
-// have failed.
+// Counts returns the total number of completed runs and how many of them failed.
 func (e *Executor) Counts() (finished, failed int64) { return e.finished.Load(), e.failed.Load() }
 
-// goroutines returns the running tasks with the numbers of their goroutines.
+// goroutines returns the goroutine ID of each running task.
 func (e *Executor) goroutines() map[*Run]uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -272,9 +270,9 @@ func (e *Executor) isClosed() bool {
 	return e.closed
 }
 
-// Close forgets the queue and cancels the running tasks with err. It does not wait:
-// the channel is closed when the last goroutine has ended, which a function that
-// ignores its context can delay for ever, unless its task has a timeout.
+// Close discards the queue and cancels running tasks with err. It returns immediately
+// with a channel that is closed when the last goroutine exits. A function that ignores
+// its context can delay this indefinitely unless its task has a timeout.
 func (e *Executor) Close(err error) <-chan struct{} {
 	e.mu.Lock()
 	e.closed = true

@@ -12,7 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// NewFailure describes an error for people, and for clients in Go and Python.
+// NewFailure converts err to a Failure with a human-readable message and encodings for Go
+// and Python clients.
 func NewFailure(text string, err error) *state.Failure {
 	f := &state.Failure{Text: text, Exception: wire.StringOpaque(text), KnownErrors: knownerrors.Encode(err)}
 	if p, ok := errors.AsType[*task.PanicError](err); ok {
@@ -21,7 +22,7 @@ func NewFailure(text string, err error) *state.Failure {
 	if e, ok := errors.AsType[interface {
 		error
 		Describe(f *state.Failure)
-	}](err); ok { // of a function in another program
+	}](err); ok { // error from a program host
 		e.Describe(f)
 	}
 	var pickler wire.Pickler
@@ -32,14 +33,14 @@ func NewFailure(text string, err error) *state.Failure {
 	return f
 }
 
-// maxErrorText is the size in bytes up to which the scheduler and clients get the text of an error.
-// The message about a failed task has it several times.
+// maxErrorText is the maximum size in bytes of an error message sent to the scheduler and
+// clients. A task failure report contains several copies of it.
 const maxErrorText = 16 << 20
 
-// shortenFailure cuts off what would be too large for the scheduler.
+// shortenFailure truncates or drops fields that are too large for the scheduler.
 func shortenFailure(f *state.Failure) {
 	f.Text, f.TracebackText = shorten(f.Text), shorten(f.TracebackText)
-	if f.Exception.Nbytes() > 2*maxErrorText { // a pickled exception cannot be cut
+	if f.Exception.Nbytes() > 2*maxErrorText { // a pickled exception cannot be truncated
 		f.Exception = wire.StringOpaque(f.Text)
 	}
 	if f.Traceback.Nbytes() > 2*maxErrorText {

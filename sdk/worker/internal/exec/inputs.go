@@ -17,13 +17,14 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// input is a dependency's value when the run was prepared.
+// input holds a dependency's value as of the time the run was prepared.
 type input struct {
 	key   wire.Key
 	value any
 }
 
-// lostInputs are the inputs that could not be read. Several goroutines of a task may notice.
+// lostInputs collects the inputs that could not be read. It is safe for concurrent use by
+// a task's goroutines.
 type lostInputs struct {
 	mu   sync.Mutex
 	lost []state.Lost
@@ -44,7 +45,8 @@ func (l *lostInputs) get() []state.Lost {
 	return l.lost
 }
 
-// diskRead is the time in which a run has read inputs from disk. Several goroutines may read.
+// diskRead accumulates the time a run spends reading spilled inputs. It is safe for
+// concurrent use.
 type diskRead struct{ began, took atomic.Int64 } // nanoseconds
 
 func (d *diskRead) add(began time.Time) {
@@ -52,7 +54,8 @@ func (d *diskRead) add(began time.Time) {
 	d.took.Add(int64(time.Since(began)))
 }
 
-// report takes that time out of the run's own, as Dask's workers read before a task begins.
+// report moves the read time out of the run's compute time, to match Dask, which unspills
+// inputs before a task starts.
 func (d *diskRead) report(done *state.Done) {
 	began, took := d.began.Load(), d.took.Load()
 	if began == 0 {
@@ -60,25 +63,24 @@ func (d *diskRead) report(done *state.Done) {
 	}
 	start := float64(began) / 1e9
 	done.DiskRead = &wire.StartStop{Action: "disk-read", Start: start, Stop: start + float64(took)/1e9}
-	if done.DiskRead.Stop > done.Start { // functions of other programs begin after it anyway
+	if done.DiskRead.Stop > done.Start { // in a program host, the function starts after the read anyway
 		done.Start = min(done.Start+float64(took)/1e9, done.DiskRead.Stop, done.Stop)
 	}
 }
 
-// maxScannedInputs is the number of inputs up to which looking at each is faster
-// than a map.
+// maxScannedInputs is the largest number of inputs for which a linear scan is faster than a map.
 const maxScannedInputs = 16
 
-// inputFinder finds the inputs for one binding of the arguments. Arguments mostly come in
-// the order of the dependencies, so it looks behind the last hit first. Several goroutines
-// may bind arguments, each with a finder of its own.
+// inputFinder looks up inputs while binding arguments. Arguments usually follow
+// dependency order, so it first checks the input after the previous match. Goroutines
+// that bind arguments concurrently each use their own finder.
 type inputFinder struct {
 	run       *Run
-	next      int              // behind the last hit
-	positions map[wire.Key]int // made when many arguments come in another order
+	next      int              // index after the previous match
+	positions map[wire.Key]int // built lazily if many arguments are out of order
 }
 
-// load returns the input with a key as a t.
+// load returns the input for key, converted to type t.
 func (f *inputFinder) load(key wire.Key, t reflect.Type) (any, error) {
 	inputs := f.run.inputs
 	if f.next >= len(inputs) || inputs[f.next].key != key {
@@ -93,7 +95,7 @@ func (f *inputFinder) load(key wire.Key, t reflect.Type) (any, error) {
 	return f.run.loadInput(in, t)
 }
 
-// search returns the position of an input, or -1.
+// search returns the index of the input for key, or -1.
 func (f *inputFinder) search(key wire.Key) int {
 	inputs := f.run.inputs
 	if len(inputs) <= maxScannedInputs {
@@ -111,8 +113,8 @@ func (f *inputFinder) search(key wire.Key) int {
 	return -1
 }
 
-// loadInput returns an input as a t. A value on disk is read, and then the worker
-// has it in memory for other tasks too, unless its file is mapped.
+// loadInput returns an input converted to type t. A spilled value is read back and stays
+// in memory for other tasks, unless its file is memory-mapped.
 func (r *Run) loadInput(in *input, t reflect.Type) (any, error) {
 	v, err := r.readInput(in)
 	if err == nil {
@@ -121,7 +123,7 @@ func (r *Run) loadInput(in *input, t reflect.Type) (any, error) {
 	return v, r.inputError(in, err)
 }
 
-// readInput returns the value of an input. One on disk is read.
+// readInput returns an input's value, reading it from disk if necessary.
 func (r *Run) readInput(in *input) (any, error) {
 	spilled, ok := in.value.(*spill.Value)
 	if !ok {
@@ -142,14 +144,14 @@ func (r *Run) readInput(in *input) (any, error) {
 	return v, nil
 }
 
-// addUnreadableInputs notes the inputs on disk that cannot be read any more if the function has
-// failed for that reason. Then they are computed again, and the task after them.
+// addUnreadableInputs marks unreadable spilled inputs as lost if they caused err. They
+// are then recomputed and the task runs again.
 func (r *Run) addUnreadableInputs(err error) {
 	if err == nil {
 		return
 	}
-	// Programs in other languages cannot recover from a read error in mapped memory. A signal ends
-	// them.
+	// Programs in other languages cannot recover from a fault in mapped memory and are
+	// killed by a signal.
 	death := DeathOf(err)
 	if !errors.Is(err, sharedmemory.ErrUnreadable) && (death == nil || death.Signal != syscall.SIGBUS.String()) {
 		return
@@ -163,8 +165,8 @@ func (r *Run) addUnreadableInputs(err error) {
 	}
 }
 
-// inputError returns err. It notes when the input is lost with its program host, so that the
-// task runs again with one from elsewhere.
+// inputError records the input as lost if its program host is gone, so that the task
+// reruns with another replica. It returns err.
 func (r *Run) inputError(in *input, err error) error {
 	if err == nil {
 		return nil
@@ -176,14 +178,14 @@ func (r *Run) inputError(in *input, err error) error {
 	return err
 }
 
-// NumInputs is the number of dependencies.
+// NumInputs returns the number of dependencies.
 func (r *Run) NumInputs() int { return len(r.inputs) }
 
-// StoredInput returns the value of a dependency as the worker keeps it: here, on disk or in a
-// program host.
+// StoredInput returns the i'th dependency in its stored form, which may be in memory, on
+// disk or in a program host.
 func (r *Run) StoredInput(i int) any { return r.inputs[i].value }
 
-// EncodeInput calls encode for a dependency. It reads the value before that if it is on disk.
+// EncodeInput calls encode on the i'th dependency, first reading it from disk if necessary.
 func (r *Run) EncodeInput(i int, encode func(key wire.Key, value any) error) error {
 	in := &r.inputs[i]
 	value, err := r.readInput(in)
@@ -193,7 +195,7 @@ func (r *Run) EncodeInput(i int, encode func(key wire.Key, value any) error) err
 	return r.inputError(in, err)
 }
 
-// ReleaseInputs ends the use of inputs on disk and in program hosts.
+// ReleaseInputs releases the run's references to inputs on disk and in program hosts.
 func (r *Run) ReleaseInputs() {
 	if r.lostInputs == nil {
 		return

@@ -14,8 +14,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A task can have thousands of inputs, so none may be searched from the beginning. Here
-// all inputs have the same key, and such a search would always find the first.
+// A task can have thousands of inputs, so lookups must not scan from the start. All
+// inputs here share one key, so such a scan would always find the first.
 func TestInputsInOrderAreFoundWithoutASearch(t *testing.T) {
 	const n = 100
 	registry := task.NewRegistry()
@@ -72,8 +72,7 @@ func TestInputsAreFoundInAnyOrder(t *testing.T) {
 	}
 }
 
-// BenchmarkInputsInReverse shows that the time does not grow with the square of the number
-// of inputs.
+// BenchmarkInputsInReverse shows that lookup time is not quadratic in the number of inputs.
 func BenchmarkInputsInReverse(b *testing.B) {
 	for _, n := range []int{100, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

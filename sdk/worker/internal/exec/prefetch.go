@@ -2,19 +2,19 @@ package exec
 
 import "cmp"
 
-// It takes about a microsecond to queue a task, and several to wake a slot. So very
-// short tasks are given to the executor several at a time.
+// Queuing a task takes about a microsecond and waking a slot takes several, so very short
+// tasks are submitted to the executor in batches.
 const (
-	prefetchSeconds = 200e-6 // of work beyond the tasks that run, unless the tuner has another value
-	maxPrefetch     = 64     // tasks for each slot
+	prefetchSeconds = 200e-6 // default amount of work to queue beyond the running tasks
+	maxPrefetch     = 64     // tasks per slot
 	tasksPerUpdate  = 32
 )
 
-// PrefetchTuner decides how many tasks the executor gets beyond those that have a
-// slot, from the mean duration of the tasks so far.
+// A PrefetchTuner uses the average task duration to decide how many tasks to queue in the
+// executor beyond those that have a slot.
 type PrefetchTuner struct {
-	// Seconds of work beyond the tasks that run; default 200 µs. It should grow with what it costs to
-	// begin a task.
+	// Seconds is the amount of work to queue beyond the running tasks. It should scale
+	// with the cost of starting a task. The default is 200 µs.
 	Seconds float64
 
 	mean     float64 // seconds
@@ -22,7 +22,7 @@ type PrefetchTuner struct {
 	prefetch int
 }
 
-// Add counts a task that ran for so many seconds.
+// Add records a task that ran for the given duration.
 func (p *PrefetchTuner) Add(seconds float64) {
 	seconds = max(seconds, 1e-7)
 	if p.measured == 0 {
@@ -32,20 +32,20 @@ func (p *PrefetchTuner) Add(seconds float64) {
 	p.measured++
 }
 
-// AddGivenBack counts a task that had to wait too long behind others in its program host. No
-// extra tasks are handed over until the following ones have been short.
+// AddGivenBack records a task that a program host returned because it waited too long
+// behind others. Prefetching stops until subsequent tasks prove short.
 func (p *PrefetchTuner) AddGivenBack() {
 	p.mean = max(p.mean, 2*p.seconds())
 	p.measured = tasksPerUpdate
 }
 
-// Update returns the number of extra tasks for so many slots, and whether it has
-// changed.
+// Update returns the number of tasks to prefetch for the given slot count and reports
+// whether it changed.
 func (p *PrefetchTuner) Update(slots int) (prefetch int, changed bool) {
 	if p.measured < tasksPerUpdate {
 		return 0, false
 	}
-	p.measured = 1 // not 0: the mean goes on
+	p.measured = 1 // 0 would reset the average
 	prefetch = slots * int(min(p.seconds()/p.mean, maxPrefetch))
 	changed = prefetch != p.prefetch
 	p.prefetch = prefetch

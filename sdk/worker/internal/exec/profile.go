@@ -10,8 +10,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/taskprofile"
 )
 
-// labelGoroutine gives the calling goroutine, and those that it starts, the label by which package
-// taskprofile finds them. It returns the goroutine's number, and a context with its labels.
+// labelGoroutine labels the calling goroutine and its descendants so that package
+// taskprofile can find them. It returns the goroutine ID and a context carrying the
+// labels.
 func labelGoroutine() (uint64, context.Context) {
 	id := goroutineID()
 	ctx := pprof.WithLabels(context.Background(), pprof.Labels(taskprofile.Label, strconv.FormatUint(id, 10)))
@@ -19,8 +20,8 @@ func labelGoroutine() (uint64, context.Context) {
 	return id, ctx
 }
 
-// ProfileActor has the calling goroutine, which runs methods of an actor, be a part of profiles,
-// until the function that it returns is called.
+// ProfileActor attributes the calling goroutine to actor in profiles until the returned
+// function is called.
 func (e *Executor) ProfileActor(actor wire.Key) (end func()) {
 	id, _ := labelGoroutine()
 	e.mu.Lock()
@@ -36,8 +37,8 @@ func (e *Executor) ProfileActor(actor wire.Key) (end func()) {
 	}
 }
 
-// RunningTasks returns the keys of the tasks and actors that run in this process, by the numbers of
-// their goroutines.
+// RunningTasks returns the keys of the tasks and actors running in this process, by
+// goroutine ID.
 func (e *Executor) RunningTasks() map[uint64]wire.Key {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,57 +10,59 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// ErrCalledLater is what Execute gets for a function that is not called, because those before it
-// take long. Whatever it returns then is ignored, and it is called again for the task.
+// ErrCalledLater is returned to Execute when a function was not called because it was
+// queued behind slow ones. The result of Execute is then ignored, and Execute is called
+// again for the task.
 var ErrCalledLater = errors.New("worker: the program calls this function later; Execute is called again for the task")
 
-// Remote has functions called that are in other programs than this process. Workers have one, see
-// package calls; program hosts have none.
+// A Remote calls functions in other programs. Workers have one (see package calls), but
+// program hosts do not.
 type Remote interface {
-	// NewRun returns an empty run of a task, with the part of it that calls the function. Both are
-	// nil if the function is in this process.
+	// NewRun returns an empty run for a task and the RemoteCall that invokes its
+	// function. Both are nil if the function is in this process.
 	NewRun(msg *wire.ComputeTask) (*Run, RemoteCall)
-	// RunInSlot runs a task in the slot of the caller, together with others if it takes them by
-	// [Executor.TakeWaiting].
+	// RunInSlot runs a task in the caller's slot, along with any others that it claims
+	// through [Executor.TakeWaiting].
 	RunInSlot(r *Run)
-	// Close is called when the executor closes, and does not wait.
+	// Close is called when the executor closes. It must not block.
 	Close()
 }
 
-// RemoteCall is what a run has in addition when its function is in another program.
+// A RemoteCall is the part of a run that calls a function in another program.
 type RemoteCall interface {
-	// Invoke calls the function, and returns when that has returned.
+	// Invoke calls the function and waits for it to return.
 	Invoke(ctx context.Context) (*Result, error)
-	// Cancel ends the context of the function. It does not wait.
+	// Cancel cancels the function's context without waiting.
 	Cancel(err error)
-	// Kill ends the process of the function if that is the only one that can run there, and returns
-	// whether it does.
+	// Kill kills the function's process if that process runs only one function at a time,
+	// and reports whether it did.
 	Kill() bool
-	// Finish gets what the Execute of the worker class has returned, and tells the machine.
+	// Finish reports the result of the worker class's Execute to the state machine.
 	Finish(start, stop float64, value any, err error)
 }
 
 // Result is the result of a function in another program.
 type Result struct {
-	Data   any // what the worker keeps
+	Data   any // value stored by the worker
 	Type   string
 	Nbytes int64
-	Run    *Run // that has called the function
+	Run    *Run // run that called the function
 
-	// For clients in Python, see programhost.Result:
+	// Fields for Python clients; see programhost.Result.
 	Python  *state.PythonReport
 	Pickled wire.Opaque
 }
 
-// isNil reports whether the function has no result, or nil, in Go or Python.
+// isNil reports whether the function returned no value, nil or None.
 func (v *Result) isNil() bool { return v.Type == "nil" || v.Type == "NoneType" }
 
-// SetRemote has functions of other programs called by remote. It must come before the first run.
+// SetRemote sets the Remote that calls functions in other programs. It must be called
+// before the first run.
 func (e *Executor) SetRemote(remote Remote) { e.remote = remote }
 
-// TakeWaiting returns r, which has a slot, and takes waiting runs of the same program into that
-// slot: at most its share of the queue. Runs only wait there while tasks are short, see
-// [PrefetchTuner].
+// TakeWaiting returns r, which already holds a slot, followed by queued runs of the same
+// program, up to the slot's fair share of the queue. Runs are queued only while tasks are
+// short; see [PrefetchTuner].
 func (e *Executor) TakeWaiting(r *Run) []*Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -82,17 +84,17 @@ func (e *Executor) TakeWaiting(r *Run) []*Run {
 	return taken
 }
 
-// GoFromSlot runs f in a goroutine that Close waits for. Only code that runs in a slot may call it.
+// GoFromSlot runs f in a goroutine that Close waits for. It must be called from a slot.
 func (e *Executor) GoFromSlot(f func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.goLocked(f)
 }
 
-// HasExecute reports whether the worker class has an Execute of its own.
+// HasExecute reports whether the worker class provides its own Execute.
 func (e *Executor) HasExecute() bool { return e.settings.Execute != nil }
 
-// Post hands the worker's machine events in one piece.
+// Post delivers events to the state machine as a single batch.
 func (e *Executor) Post(events []state.Event) {
 	switch len(events) {
 	case 0:
@@ -103,13 +105,13 @@ func (e *Executor) Post(events []state.Event) {
 	}
 }
 
-// Message is what the scheduler has sent.
+// Message returns the scheduler's compute-task message.
 func (r *Run) Message() *wire.ComputeTask { return r.msg }
 
-// Remote is the part of the run that calls its function; nil if that is in this process.
+// Remote returns the run's RemoteCall, or nil if the function is in this process.
 func (r *Run) Remote() RemoteCall { return r.remote }
 
-// SetStart says when the function began, in nanoseconds since 1970.
+// SetStart records the function's start time in Unix nanoseconds.
 func (r *Run) SetStart(at int64) { r.startedAt.Store(at) }
 
 // setRemoteResult stores the result of a function in another program.
@@ -121,7 +123,7 @@ func (r *Run) setRemoteResult(v *Result) {
 	}
 	d.Data, d.Type, d.Nbytes, d.Python = v.Data, v.Type, v.Nbytes, v.Python
 	if !v.Pickled.IsZero() && r.executor.sendsResults() {
-		pickled := v.Pickled // the memory of v is used again
+		pickled := v.Pickled // copy, because v is reused
 		d.Encoded = &pickled
 	}
 	hosted, ok := v.Data.(values.Hosted)
@@ -129,12 +131,13 @@ func (r *Run) setRemoteResult(v *Result) {
 	if !ok || r.msg.Actor {
 		return
 	}
-	if r.spillLarge(); !d.Hosted { // it is on disk, or too large for the disk as well
+	if r.spillLarge(); !d.Hosted { // spilled, or too large even for the disk
 		hosted.Release()
 	}
 }
 
-// dropResult has a program host forget the result of the run. After an error the caller does that.
+// dropResult releases the run's result in its program host. If err is non-nil, the caller
+// is responsible for that.
 func (r *Run) dropResult(value any, err error) {
 	if v, ok := value.(*Result); ok && v != nil && v.Run == r && err == nil {
 		if hosted, ok := v.Data.(values.Hosted); ok {
@@ -143,8 +146,8 @@ func (r *Run) dropResult(value any, err error) {
 	}
 }
 
-// DeathOf returns how a program host has ended, if that is why a run failed. The scheduler then
-// has the task run again, unless that happens too often.
+// DeathOf returns the program host exit that caused err, or nil if there was none. The
+// scheduler retries such tasks a limited number of times.
 func DeathOf(err error) *wire.WorkerDeath {
 	if ended, ok := errors.AsType[interface {
 		error

@@ -19,46 +19,48 @@ import (
 // RuntimeGo is the runtime of tasks that call registered Go functions.
 const RuntimeGo = "go"
 
-// ErrGoexit is the failure of a function that ends its goroutine.
+// ErrGoexit is the error for a function that calls runtime.Goexit.
 var ErrGoexit = errors.New("worker: the task's function ended its goroutine with runtime.Goexit; return an error instead")
 
-// Run is one run of a task, or one call of an actor's method.
+// A Run is a single run of a task or a single call to an actor method.
 type Run struct {
 	executor  *Executor
 	key       wire.Key
 	msg       *wire.ComputeTask
 	inputs    []input
-	callChain []wire.Key // of an actor's call: the actors that wait for it, outermost first, then its own
+	callChain []wire.Key // actor calls only: waiting actors, outermost first, then this one
 	ctx       taskContext
-	limit     *timeLimit      // nil before the run begins, and for tasks without a timeout
-	labels    context.Context // with those of its goroutine; nil before it starts
-	startedAt atomic.Int64    // Unix nanoseconds; 0 before
-	// overdueSince is when the task has failed although its function goes on, in Unix nanoseconds; else 0.
+	limit     *timeLimit      // nil until the run starts, or if there is no timeout
+	labels    context.Context // goroutine's pprof labels; nil until the run starts
+	startedAt atomic.Int64    // Unix nanoseconds; 0 until the run starts
+	// overdueSince is the time, in Unix nanoseconds, at which the task was failed with
+	// its function still running. It is 0 otherwise.
 	overdueSince atomic.Int64
 	phase        atomic.Int32
-	call         atomic.Pointer[task.Call] // the decoded run spec; several goroutines may ask for it
+	call         atomic.Pointer[task.Call] // decoded run spec; accessed concurrently
 	result       state.Done
 	seceded      atomic.Bool
-	// returnedNothing says that the function was called and has no result, or the result nil.
+	// returnedNothing is set if the function was called and returned nil or no value.
 	returnedNothing atomic.Bool
-	// slotGranted is closed when a task that waits in Rejoin has a slot. Only functions
-	// that may use the worker's state machine may touch it.
+	// slotGranted is closed when a task waiting in Rejoin gets a slot. It may be accessed
+	// only with exclusive access to the state machine.
 	slotGranted chan struct{}
 	lostInputs  *lostInputs // nil unless some inputs are on disk or in program hosts
 	diskRead    diskRead
 	remote      RemoteCall        // nil unless the function is in another program
-	assigned    map[string]string // in program hosts: see WithAssigned
+	assigned    map[string]string // set only in program hosts; see WithAssigned
 }
 
-// The phases of a run. Either a slot starts it or the machine revokes it, never both.
+// Run phases. A queued run is either started by a slot or revoked by the state machine,
+// never both.
 const (
 	phaseQueued = iota
 	phaseStarted
 	phaseRevoked
 )
 
-// NewRun prepares a run of t. It keeps the inputs, because the machine may drop them
-// when the task is cancelled.
+// NewRun prepares a run of t. It retains the inputs because the state machine may drop
+// them if the task is cancelled.
 func (e *Executor) NewRun(t *state.Task) *Run {
 	r := e.newRun(t.Msg)
 	r.executor, r.key, r.msg, r.ctx.run = e, t.Key, t.Msg, r
@@ -88,40 +90,41 @@ func (e *Executor) newRun(msg *wire.ComputeTask) *Run {
 	return &Run{}
 }
 
-// NewActorCall returns the run of one method call, which takes no slot. Its context
-// is [Run.Context]; chain are the actors that wait for the call, outermost first.
+// NewActorCall returns the run for one method call. The call occupies no slot and uses
+// [Run.Context] as its context. The chain lists the actors waiting on it, outermost
+// first.
 func (e *Executor) NewActorCall(actor wire.Key, chain []wire.Key) *Run {
 	r := &Run{executor: e, key: actor, msg: &wire.ComputeTask{}, callChain: append(chain, actor)}
 	r.ctx.run = r
 	return r
 }
 
-// Key is the task's key.
+// Key returns the task's key.
 func (r *Run) Key() wire.Key { return r.key }
 
-// Runtime is the name of the runtime that understands the run spec.
+// Runtime returns the name of the runtime that interprets the run spec.
 func (r *Run) Runtime() string { return r.msg.Runtime }
 
-// Spec is the run spec as the client sent it.
+// Spec returns the run spec as sent by the client.
 func (r *Run) Spec() wire.Opaque { return r.msg.RunSpec }
 
-// Annotations are what the client attached to the task.
+// Annotations returns the annotations that the client attached to the task.
 func (r *Run) Annotations() wire.Opaque { return r.msg.Annotations }
 
-// Priority is the scheduler's; smaller numbers run first.
+// Priority returns the priority assigned by the scheduler. Lower values run first.
 func (r *Run) Priority() []float64 { return r.msg.Priority }
 
-// CallChain lists the actors whose methods wait for this run, outermost first and
-// its own actor last. It is nil for tasks.
+// CallChain returns the actors whose methods are waiting on this run, from the outermost
+// to the run's own actor. It returns nil for tasks.
 func (r *Run) CallChain() []wire.Key { return r.callChain }
 
-// Worker is the worker as the task sees it.
+// Worker returns the worker interface exposed to the task.
 func (r *Run) Worker() hook.Worker { return r.executor.settings.Worker }
 
-// Context is the task's context.
+// Context returns the task's context.
 func (r *Run) Context() context.Context { return &r.ctx }
 
-// Cancel ends the task's context with err. Only the first call has an effect.
+// Cancel cancels the task's context with err. Only the first call has an effect.
 func (r *Run) Cancel(err error) {
 	r.ctx.cancel(err)
 	if r.remote != nil {
@@ -129,7 +132,7 @@ func (r *Run) Cancel(err error) {
 	}
 }
 
-// Revoke takes back a run that no slot has started; false: it is too late.
+// Revoke withdraws the run. It returns false if a slot has already started it.
 func (r *Run) Revoke() bool {
 	if !r.phase.CompareAndSwap(phaseQueued, phaseRevoked) {
 		return false
@@ -138,7 +141,7 @@ func (r *Run) Revoke() bool {
 	return true
 }
 
-// Call is the decoded run spec of a task with the runtime "go".
+// Call returns the decoded run spec of a task that uses the "go" runtime.
 func (r *Run) Call() (*task.Call, error) {
 	if c := r.call.Load(); c != nil {
 		return c, nil
@@ -154,8 +157,8 @@ func (r *Run) Call() (*task.Call, error) {
 	return c, err
 }
 
-// Args are the arguments as the function gets them. Those of a function in another program
-// have the forms of [task.Call.Values].
+// Args returns the arguments to be passed to the function. If the function is in another
+// program, they have the types documented at [task.Call.Values].
 func (r *Run) Args() ([]any, error) {
 	if r.remote != nil {
 		c, err := r.Call()
@@ -181,8 +184,8 @@ func (r *Run) bind() (*task.Function, []any, error) {
 	return f, args, err
 }
 
-// Invoke calls the task's function in this goroutine, or has its program host call it. The value
-// is a *[Result] then.
+// Invoke calls the task's function, either in the current goroutine or in its program
+// host. In the latter case the value is a *[Result].
 func (r *Run) Invoke(ctx context.Context) (any, error) {
 	if r.remote != nil {
 		result, err := r.remote.Invoke(ctx)
@@ -202,9 +205,9 @@ func (r *Run) Invoke(ctx context.Context) (any, error) {
 	if err == nil && value == nil {
 		r.returnedNothing.Store(true)
 	}
-	if err == nil && !r.msg.Actor { // an actor stays here
-		// A value that only this process can use is refused even when the next task runs here:
-		// nobody knows that beforehand.
+	if err == nil && !r.msg.Actor { // actors never leave this process
+		// Reject values that cannot leave this process even if their dependents end up
+		// running here, since that is not known in advance.
 		if err := f.CheckResult(value); err != nil {
 			return nil, err
 		}
@@ -212,14 +215,14 @@ func (r *Run) Invoke(ctx context.Context) (any, error) {
 	return value, err
 }
 
-// ReturnedNothing reports whether [Run.Invoke] has called the function, and that has no result or
-// returned nil.
+// ReturnedNothing reports whether [Run.Invoke] called the function and it returned nil or
+// no value.
 func (r *Run) ReturnedNothing() bool { return r.returnedNothing.Load() }
 
-// Begin takes the run for a slot; false: the machine has revoked it.
+// Begin claims the run for a slot. It returns false if the run has been revoked.
 func (r *Run) Begin() bool { return r.phase.CompareAndSwap(phaseQueued, phaseStarted) }
 
-// Execute runs the task in its slot, from the first to the last step.
+// Execute runs the task to completion in the current slot.
 func (r *Run) Execute() {
 	if !r.Begin() {
 		return
@@ -233,8 +236,8 @@ func (r *Run) Execute() {
 	r.finish(start, value, err)
 }
 
-// callExecute runs the task as Settings.Execute says. A panic is the task's failure, also
-// one in a decoder of arguments, which is code of users too.
+// callExecute runs the task through Settings.Execute. A panic fails the task, including a
+// panic in a user-defined argument decoder.
 func (r *Run) callExecute() (value any, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // see task.NewPanicError
 	defer func() {
@@ -248,7 +251,7 @@ func (r *Run) callExecute() (value any, err error) {
 	return r.Invoke(&r.ctx)
 }
 
-// finish tells the machine how the run ended.
+// finish reports the run's outcome to the state machine.
 func (r *Run) finish(start time.Time, value any, err error) {
 	began, ended := state.UnixSeconds(start), state.UnixSeconds(time.Now())
 	if r.remote != nil {
@@ -260,11 +263,11 @@ func (r *Run) finish(start time.Time, value any, err error) {
 	}
 }
 
-// FinishGoexit ends a run whose function has ended its goroutine.
+// FinishGoexit completes a run whose function called runtime.Goexit.
 func (r *Run) FinishGoexit() { r.finish(time.Unix(0, r.startedAt.Load()), nil, ErrGoexit) }
 
-// Complete ends a run that has begun and ended at these times, and returns what to tell the
-// machine. That is nil when the machine need not know.
+// Complete finishes a run with the given start and stop times. It returns the event to
+// post to the state machine, or nil if there is none.
 func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 	if r.limit != nil {
 		if r.limit.end() {
@@ -288,7 +291,7 @@ func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 	}
 	failed := r.result.Failure != nil || r.result.Death != nil
 	if failed && e.isClosed() {
-		return nil // the worker's end cancelled it, and the scheduler has it run elsewhere
+		return nil // cancelled by shutdown; the scheduler reruns it elsewhere
 	}
 	e.finished.Add(1)
 	if failed {
@@ -297,8 +300,8 @@ func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 	return &r.result
 }
 
-// setResult fills in the value or the failure. It calls methods of the value or the
-// error, which may panic like the function.
+// setResult records the value or failure. It calls user-defined methods on value and err,
+// and recovers if they panic.
 func (r *Run) setResult(value any, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -316,7 +319,7 @@ func (r *Run) setResult(value any, err error) {
 	switch {
 	case err != nil && len(lost) > 0:
 		r.result.Lost = lost
-	case timedOut: // whatever the function wanted
+	case timedOut: // takes precedence over the function's error
 		r.result.Failure = failureOf(err)
 	case errors.Is(err, task.ErrReschedule):
 		r.result.Reschedule = true
@@ -346,12 +349,12 @@ func (r *Run) setValue(value any) {
 		d.Nbytes, d.Data, d.Type = task.Sizeof(value), actor, values.TypeName(value)
 		return
 	}
-	d.Nbytes = task.Sizeof(value) // first: it may panic
+	d.Nbytes = task.Sizeof(value) // first, because it may panic
 	d.Data, d.Type = values.Store(value, d.Nbytes), values.TypeName(value)
 	r.spillLarge()
 }
 
-// spillLarge writes a result to disk that is too large for the memory.
+// spillLarge spills the result if it is too large to keep in memory.
 func (r *Run) spillLarge() {
 	d := &r.result
 	if err := r.executor.settings.Spiller.SpillLarge(d); err != nil {
@@ -359,7 +362,7 @@ func (r *Run) spillLarge() {
 	}
 }
 
-// Inputs calls f for each dependency. decode returns the value as a t.
+// Inputs calls f for each dependency. The decode function returns the value converted to type t.
 func (r *Run) Inputs(f func(key wire.Key, decode func(t reflect.Type) (any, error))) {
 	for i := range r.inputs {
 		in := &r.inputs[i]

@@ -2,24 +2,26 @@ package exec
 
 import "github.com/gdask/gdask/sdk/wire"
 
-// NewRunOfMessage prepares a run of a task that no state machine knows, as program hosts need
-// it. inputs is how many times AddInput will be called.
+// NewRunOfMessage prepares a run for a task that is not tracked by a state machine, as in
+// a program host. The inputs argument is the number of AddInput calls to expect.
 func (e *Executor) NewRunOfMessage(msg *wire.ComputeTask, inputs int) *Run {
 	r := &Run{executor: e, key: msg.Key, msg: msg, inputs: make([]input, 0, inputs)}
 	r.ctx.run = r
 	return r
 }
 
-// SetAssigned says what the worker class has assigned to a run, before it is submitted.
+// SetAssigned sets the values that the worker class assigned to the run. It must be
+// called before the run is submitted.
 func (r *Run) SetAssigned(values map[string]string) { r.assigned = values }
 
-// AddInput gives a run the value of a dependency, before it is submitted.
+// AddInput adds the value of a dependency. It must be called before the run is submitted.
 func (r *Run) AddInput(key wire.Key, value any) { r.inputs = append(r.inputs, input{key, value}) }
 
-// RunFrom executes the runs that next returns, one after the other, and calls next again, until
-// that returns false. All happens in one goroutine, which saves waking others for short runs. After
-// a function that ends its goroutine, another one goes on. There are no slots then, and Submit is
-// not to be called. RunFrom returns false, and does nothing, when the executor is closed.
+// RunFrom repeatedly calls next and executes the returned runs in order, until next
+// returns false. It uses a single goroutine, which avoids wakeups for short runs, and
+// replaces that goroutine if a function calls runtime.Goexit. An executor used this way
+// has no slots, and Submit must not be called on it. If the executor is closed, RunFrom
+// does nothing and returns false.
 func (e *Executor) RunFrom(next func() ([]*Run, bool)) bool {
 	return e.Go(func() { e.runFrom(nil, next) })
 }
@@ -28,7 +30,7 @@ func (e *Executor) runFrom(runs []*Run, next func() ([]*Run, bool)) {
 	var current *Run
 	returned := false
 	defer func() {
-		if !returned { // the function has called runtime.Goexit
+		if !returned { // the function called runtime.Goexit
 			e.Forget(current)
 			e.GoFromSlot(func() {
 				current.FinishGoexit()
@@ -53,7 +55,7 @@ func (e *Executor) runFrom(runs []*Run, next func() ([]*Run, bool)) {
 			current.Execute()
 			e.Forget(current)
 		}
-		current, runs = nil, nil // while this waits, it must not keep values alive
+		current, runs = nil, nil // do not keep values reachable while waiting
 		runs, ok = next()
 	}
 	returned = true

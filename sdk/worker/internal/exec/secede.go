@@ -8,9 +8,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Secede gives the task's slot to another task while this one goes on, for instance
-// to wait for tasks that it submitted. Calls of actors have no slot: for them, and
-// for a task that has seceded already, it does nothing.
+// Secede releases the task's slot while the task keeps running, for example to wait for
+// tasks it submitted. It does nothing if the task has already seceded, or for actor
+// calls, which hold no slot.
 func (r *Run) Secede() {
 	if r.callChain != nil || r.seceded.Swap(true) {
 		return
@@ -20,8 +20,8 @@ func (r *Run) Secede() {
 	r.executor.addSlot()
 }
 
-// Rejoin waits for a slot after Secede. When ctx or the task's context ends, it
-// returns the error, and the task goes on without a slot.
+// Rejoin waits to reacquire a slot after Secede. If ctx or the task's context is done
+// first, Rejoin returns its error and the task continues without a slot.
 func (r *Run) Rejoin(ctx context.Context) error {
 	if !r.seceded.Load() {
 		return nil
@@ -37,12 +37,11 @@ func (r *Run) Rejoin(ctx context.Context) error {
 	case <-ctx.Done():
 	case <-r.ctx.Done():
 	}
-	r.post(&state.Secede{Key: r.key}) // gives back a slot that is granted too late
+	r.post(&state.Secede{Key: r.key}) // release the slot if it is granted too late
 	return errors.Join(ctx.Err(), r.ctx.Err())
 }
 
-// GrantSlot ends the wait in Rejoin. Only functions that may use the worker's state
-// machine may call it.
+// GrantSlot unblocks Rejoin. The caller must have exclusive access to the state machine.
 func (r *Run) GrantSlot() {
 	if r.slotGranted != nil {
 		close(r.slotGranted)

@@ -2,16 +2,16 @@ package exec
 
 import "github.com/gdask/gdask/sdk/worker/internal/values"
 
-// maxSentResult is the size in bytes up to which a result is sent with the report that its task has
-// ended.
+// maxSentResult is the maximum size in bytes of a result sent inline with its
+// task-finished message.
 const maxSentResult = 1 << 10
 
-// encodeSmallResult prepares a small result to be sent with the report of its task. A client that
-// waits for it then need not ask for it, which takes as long as all the rest of a short task. While
-// other tasks wait for a slot, it is cheaper when clients fetch many results at once.
+// encodeSmallResult encodes a small result for sending with its task-finished message.
+// This saves a waiting client a fetch, which costs as much as the rest of a short task.
+// It is skipped while other tasks are queued, because bulk fetches are cheaper then.
 func (r *Run) encodeSmallResult() {
 	d, e := &r.result, r.executor
-	if d.Python != nil { // clients in Python want a pickle, which is there if the value is small
+	if d.Python != nil { // Python clients need a pickle, which small values already have
 		return
 	}
 	if d.Nbytes > maxSentResult || r.msg.Actor || !needsNoUserCode(d.Data) || !e.sendsResults() || e.hasWaiting() {
@@ -26,8 +26,8 @@ func (e *Executor) sendsResults() bool {
 	return e.settings.SendsResults != nil && e.settings.SendsResults()
 }
 
-// needsNoUserCode reports whether a value is encoded without methods of users. These could take
-// long, and the report would wait for them.
+// needsNoUserCode reports whether v can be encoded without calling user-defined methods,
+// which could be slow and delay the report.
 func needsNoUserCode(v any) bool {
 	switch v.(type) {
 	case bool, int, int32, int64, uint64, float32, float64, string, []byte, []int, []float64, []string, *values.Encoded:
@@ -36,7 +36,7 @@ func needsNoUserCode(v any) bool {
 	return false
 }
 
-// hasWaiting reports whether runs wait for a slot.
+// hasWaiting reports whether any runs are waiting for a slot.
 func (e *Executor) hasWaiting() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -16,33 +16,33 @@ import (
 )
 
 const (
-	// returnTime is how long a function may take to return when its timeout has passed. Its own
-	// error then says more than that of the worker.
+	// returnTime is the grace period for a function to return after its timeout. The
+	// function's own error is more informative than the worker's.
 	returnTime = 200 * time.Millisecond
-	// A function that goes on after its timeout keeps its slot for as long again, within these
-	// bounds. Without the first, a worker would soon run many such functions at a time; without the
-	// second, one that never returns would cost a slot for long.
+	// A function that overruns its timeout keeps its slot for another timeout period,
+	// clamped to these bounds. The minimum keeps such functions from piling up on a
+	// worker, and the maximum keeps one that never returns from tying up a slot.
 	minKeptSlot = time.Second
 	maxKeptSlot = time.Minute
 )
 
-// timeLimit ends a run whose timeout passes. First it ends the context of the function. If that does
-// not return, the task fails without it. Later another task gets the slot, although the function
-// may still run.
+// timeLimit enforces a run's timeout in three stages. First it cancels the function's
+// context. If the function does not return, it fails the task. Finally it frees the slot,
+// even though the function may still be running.
 type timeLimit struct {
 	run     *Run
 	timeout time.Duration
 
 	mu        sync.Mutex
-	deadline  time.Time     // zero for functions in a program host, which watches the time itself
-	remaining time.Duration // when the limit was paused; else 0
+	deadline  time.Time     // zero if a program host enforces the deadline
+	remaining time.Duration // time left while paused; otherwise 0
 	timer     *time.Timer
 	ended     bool           // the function has returned
-	abandoned bool           // nobody waits for that any more
-	overdue   *state.Overdue // the function, when the task has failed without it
+	abandoned bool           // the executor no longer waits for the function
+	overdue   *state.Overdue // set if the task was failed with the function still running
 }
 
-// startTimeLimit is called when the run begins, if its task has a timeout.
+// startTimeLimit starts the timeout clock when a run starts.
 func (r *Run) startTimeLimit(start time.Time) {
 	l := &timeLimit{run: r, timeout: seconds(r.msg.Timeout)}
 	l.deadline = start.Add(l.timeout)
@@ -50,9 +50,9 @@ func (r *Run) startTimeLimit(start time.Time) {
 	l.after(l.timeout, l.endContext)
 }
 
-// AwaitProgramHost has the task fail if a program host has not said in time how the function has
-// ended. The program host ends the function's context itself. It does nothing for tasks without a
-// timeout, and when the run has a time limit already.
+// AwaitProgramHost fails the task unless its program host reports an outcome in time. The
+// program host is responsible for cancelling the function's context. AwaitProgramHost
+// does nothing if the task has no timeout or the run already has a time limit.
 func (r *Run) AwaitProgramHost() {
 	if r.msg.Timeout > 0 && r.limit == nil {
 		l := &timeLimit{run: r, timeout: seconds(r.msg.Timeout)}
@@ -78,7 +78,7 @@ func (l *timeLimit) endContext() {
 	}
 }
 
-// failTask tells the machine that the task has failed, although the function goes on.
+// failTask reports the task as failed while its function is still running.
 func (l *timeLimit) failTask() {
 	r := l.run
 	r.Cancel(context.DeadlineExceeded)
@@ -104,10 +104,10 @@ func (l *timeLimit) failTask() {
 	l.timer = time.AfterFunc(min(max(l.timeout, minKeptSlot), maxKeptSlot), l.giveSlotAway)
 }
 
-// giveSlotAway frees the slot, if possible by ending the process of the function.
+// giveSlotAway frees the slot, by killing the function's process if possible.
 func (l *timeLimit) giveSlotAway() {
 	if remote := l.run.remote; remote != nil && remote.Kill() {
-		return // the run ends with the process
+		return // the run completes when the process exits
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,7 +121,7 @@ func (l *timeLimit) giveSlotAway() {
 	}
 }
 
-// end is called when the function has returned. It returns true if the task had failed before.
+// end is called when the function returns. It reports whether the task had already been failed.
 func (l *timeLimit) end() (overdue bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -144,7 +144,8 @@ func (l *timeLimit) getDeadline() (at time.Time, ok bool) {
 	return l.deadline, !l.deadline.IsZero()
 }
 
-// PauseTimeLimit stops the clock of the run while a program host starts, which has limits of its own.
+// PauseTimeLimit stops the timeout clock while a program host starts, since startup has
+// separate timeouts.
 func (r *Run) PauseTimeLimit() {
 	l := r.limit
 	if l == nil {
@@ -157,7 +158,7 @@ func (r *Run) PauseTimeLimit() {
 	}
 }
 
-// ResumeTimeLimit goes on after PauseTimeLimit.
+// ResumeTimeLimit restarts the clock after PauseTimeLimit.
 func (r *Run) ResumeTimeLimit() {
 	l := r.limit
 	if l == nil {
@@ -172,8 +173,8 @@ func (r *Run) ResumeTimeLimit() {
 	l.remaining = 0
 }
 
-// post tells the machine something about the task of this run. After the task has failed without
-// its function, that would be taken for the next run of the task.
+// post sends the state machine an event about this run's task. Events from an overdue run
+// are dropped, because they would be attributed to the task's next run.
 func (r *Run) post(event state.Event) {
 	if l := r.limit; l != nil {
 		l.mu.Lock()
@@ -185,7 +186,7 @@ func (r *Run) post(event state.Event) {
 	r.executor.settings.Post(event)
 }
 
-// GivenBack returns what to tell the machine of a run whose function was not called.
+// GivenBack returns the event to post for a run whose function was not called.
 func (r *Run) GivenBack() state.Event {
 	if r.limit == nil || !r.limit.end() {
 		return &state.Revoked{Key: r.key}
@@ -196,7 +197,7 @@ func (r *Run) GivenBack() state.Event {
 	return &state.EndOverdue{Function: r.limit.overdue}
 }
 
-// endOverdue ends a run whose task had failed before. Nobody waits for the result.
+// endOverdue cleans up a run whose task has already been failed, discarding its result.
 func (r *Run) endOverdue(value any, err error) {
 	r.dropResult(value, err)
 	post := r.executor.settings.Post
@@ -211,12 +212,12 @@ func (r *Run) endOverdue(value any, err error) {
 	}
 }
 
-// maxListedOverdue is how many overdue functions OverdueFunctions lists.
+// maxListedOverdue is the maximum number of tasks that OverdueFunctions names.
 const maxListedOverdue = 3
 
-// OverdueFunctions lists the tasks whose functions still run although their timeout has passed, with
-// the time since then: those that have taken longest, and how many more there are. It is "" if there
-// are none.
+// OverdueFunctions describes the tasks whose functions are still running after their
+// timeout. It names those that have been overdue longest, with durations, and counts the
+// rest. It returns "" if there are none.
 func (e *Executor) OverdueFunctions(now time.Time) string {
 	type function struct {
 		key   wire.Key
@@ -244,14 +245,14 @@ func (e *Executor) OverdueFunctions(now time.Time) string {
 
 var errStillRuns = errors.New("the function ignores that, and still runs")
 
-// timeoutError is the error of a run that took too long.
+// timeoutError is the error for a run that exceeded its timeout.
 type timeoutError struct {
 	timeout float64 // in seconds
-	cause   error   // what the function has returned; nil if that was no error
+	cause   error   // error returned by the function, if any
 }
 
-// TimeoutError is the error of a run that has returned too late. The cause is the error of the
-// function, or nil.
+// TimeoutError returns the error for a run that exceeded its timeout. The cause is the
+// function's own error, or nil.
 func (r *Run) TimeoutError(cause error) error { return &timeoutError{r.msg.Timeout, cause} }
 
 // Error implements error.
@@ -262,13 +263,13 @@ func (e *timeoutError) Error() string {
 		return text
 	}
 	cause := e.cause.Error()
-	if strings.HasPrefix(cause, begin) { // a program host says it itself
+	if strings.HasPrefix(cause, begin) { // already formatted by the program host
 		return cause
 	}
 	return strings.TrimSuffix(text+": "+cause, ": "+context.DeadlineExceeded.Error())
 }
 
-// Unwrap implements errors.Is and errors.As.
+// Unwrap supports errors.Is and errors.As.
 func (e *timeoutError) Unwrap() []error {
 	if e.cause == nil {
 		return []error{context.DeadlineExceeded}
@@ -276,20 +277,20 @@ func (e *timeoutError) Unwrap() []error {
 	return []error{context.DeadlineExceeded, e.cause}
 }
 
-// failureOf describes why a run has failed.
+// failureOf converts a run's error to a Failure.
 func failureOf(err error) *state.Failure {
 	e, ok := errors.AsType[*timeoutError](err)
 	if !ok {
 		return NewFailure(err.Error(), err)
 	}
-	if e.Error() != err.Error() { // the worker class has added something
+	if e.Error() != err.Error() { // the worker class wrapped the error
 		e = &timeoutError{e.timeout, err}
 	}
 	return e.failure()
 }
 
-// failure describes the error. For Python clients, too, it is a timeout and not the exception that
-// the function has raised in the end.
+// failure converts e to a Failure. Python clients also see a timeout rather than the
+// exception that the function eventually raised.
 func (e *timeoutError) failure() *state.Failure {
 	f := &state.Failure{Text: e.Error(), KnownErrors: knownerrors.Encode(context.DeadlineExceeded)}
 	if e.cause != nil {

@@ -1,4 +1,4 @@
-// Package fakescheduler has a scheduler for the tests of workers.
+// Package fakescheduler provides a fake scheduler for testing workers.
 package fakescheduler
 
 import (
@@ -13,27 +13,27 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Timeout ends a test that hangs. With the fake time of synctest it takes no time.
+// Timeout bounds waits so that a hung test fails. It elapses instantly under synctest.
 const Timeout = 5 * time.Minute
 
-// Scheduler registers workers and answers heartbeats. All else is up to the test. Its
-// functions return the answers to requests; nil ones answer OK.
+// A Scheduler accepts registrations and heartbeats and leaves everything else to the
+// test. Its callback fields produce the replies to requests; a nil callback replies OK.
 type Scheduler struct {
 	*Server
 	t          *testing.T
 	sessions   chan *Session
-	heartbeats chan *wire.HeartbeatWorker // those that do not fit are dropped
+	heartbeats chan *wire.HeartbeatWorker // heartbeats are dropped when full
 
-	mu             sync.Mutex // held while one of the functions runs
+	mu             sync.Mutex // held while a callback runs
 	OnRegister     func(*wire.RegisterWorker) any
 	OnHeartbeat    func(*wire.HeartbeatWorker) any
 	OnRetire       func(m wire.Opaque) any
 	RetireRequests []wire.Opaque
-	OtherWorkers   map[string]any // running workers, from their addresses to their threads
-	Answers        map[string]any // to other requests, by their name
+	OtherWorkers   map[string]any // thread counts of running workers, by address
+	Answers        map[string]any // replies to other requests, by op
 }
 
-// Session is the stream of one worker.
+// A Session is one worker's stream.
 type Session struct {
 	s            *Scheduler
 	Conn         *wire.Conn
@@ -45,10 +45,10 @@ type Session struct {
 	changes wait.Notifier
 }
 
-// AcceptThenFreeze is the reply of a scheduler that accepts a worker and then reads no more.
+// AcceptThenFreeze is a reply that makes the scheduler accept a worker and then stop reading.
 type AcceptThenFreeze struct{}
 
-// New starts a scheduler that ends with the test.
+// New starts a scheduler that stops when the test finishes.
 func New(t *testing.T, set *comm.Set, address string) *Scheduler {
 	t.Helper()
 	s := &Scheduler{t: t, sessions: make(chan *Session, 16), heartbeats: make(chan *wire.HeartbeatWorker, 64)}
@@ -56,7 +56,7 @@ func New(t *testing.T, set *comm.Set, address string) *Scheduler {
 	return s
 }
 
-// Configure changes the scheduler while workers may be using it.
+// Configure calls f with the scheduler locked, so that f can modify it while it is in use.
 func (s *Scheduler) Configure(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,7 +124,7 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 	return wire.FailureOf(fmt.Errorf("fake scheduler: unexpected %s", in.Msgs[0].Op()))
 }
 
-// readStream queues a worker's messages until the stream ends.
+// readStream queues a worker's messages until the stream closes.
 func (s *Scheduler) readStream(c *wire.Conn, reg *wire.RegisterWorker) {
 	ss := &Session{s: s, Conn: c, Registration: reg}
 	s.sessions <- ss
@@ -141,7 +141,7 @@ func (s *Scheduler) readStream(c *wire.Conn, reg *wire.RegisterWorker) {
 	}
 }
 
-// NextSession waits until a worker has joined.
+// NextSession waits for a worker to register.
 func (s *Scheduler) NextSession() *Session {
 	s.t.Helper()
 	select {
@@ -173,7 +173,7 @@ func (ss *Session) Send(ms ...wire.Msg) {
 	}
 }
 
-// WaitFor waits for a message that ok accepts, and drops those before it.
+// WaitFor waits for a message that satisfies ok, discarding earlier ones.
 func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 	ss.s.t.Helper()
 	late := time.After(Timeout)
@@ -199,7 +199,7 @@ func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 	}
 }
 
-// WaitClosed waits for the end of the stream, and returns the messages that are left.
+// WaitClosed waits for the stream to close and returns the unconsumed messages.
 func (ss *Session) WaitClosed() []wire.Msg {
 	ss.s.t.Helper()
 	late := time.After(Timeout)
@@ -218,7 +218,7 @@ func (ss *Session) WaitClosed() []wire.Msg {
 	}
 }
 
-// OpsOf returns the names of messages.
+// OpsOf returns the op name of each message.
 func OpsOf(ms []wire.Msg) (ops []string) {
 	for _, m := range ms {
 		ops = append(ops, m.Op())
@@ -236,7 +236,7 @@ func Receive[T wire.Msg](ss *Session) (m T) {
 	return m
 }
 
-// WaitStatus waits until the worker reports a status.
+// WaitStatus waits until the worker reports the given status.
 func (ss *Session) WaitStatus(name string) {
 	ss.s.t.Helper()
 	ss.WaitFor("the status "+name, func(m wire.Msg) bool {

@@ -10,32 +10,32 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// NeverAnswer is the reply of a server that hangs.
+// NeverAnswer is a reply that makes the server hang.
 type NeverAnswer struct{}
 
-// Delayed is a reply that is sent when a channel is closed.
+// Delayed is a reply that is withheld until Until is closed.
 type Delayed struct {
 	Until <-chan struct{}
 	Reply any
 }
 
-// Server answers requests with what its handler returns. It plays the scheduler, peers
-// and the nanny.
+// A Server replies to requests with the result of its handler. It can stand in for a
+// scheduler, peer or nanny.
 type Server struct {
 	Address       string
 	ln            net.Listener
 	ctx           context.Context
 	cancel        context.CancelFunc
 	accepting     sync.WaitGroup
-	Conversations sync.WaitGroup // one for each connection
+	Conversations sync.WaitGroup // one per connection
 	handle        func(c *wire.Conn, in wire.Incoming) (reply any)
 
 	mu    sync.Mutex
 	conns map[*wire.Conn]struct{}
 }
 
-// Serve starts a server that ends with the test. An error as the reply closes the
-// connection, and nil sends nothing.
+// Serve starts a server that stops when the test finishes. If handle returns an error,
+// the connection is closed; if it returns nil, no reply is sent.
 func Serve(t *testing.T, set *comm.Set, address string, handle func(*wire.Conn, wire.Incoming) any) *Server {
 	t.Helper()
 	ln, err := set.Listen(t.Context(), address)
@@ -93,7 +93,7 @@ func (s *Server) serveConn(nc net.Conn) {
 	}
 }
 
-// CloseConns ends all connections, as a process does that restarts.
+// CloseConns closes all connections, simulating a process restart.
 func (s *Server) CloseConns() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +103,7 @@ func (s *Server) CloseConns() {
 	}
 }
 
-// Kill ends the server and all its connections. It may be called more than once.
+// Kill stops the server and closes all its connections. It may be called more than once.
 func (s *Server) Kill() {
 	s.cancel()
 	_ = s.ln.Close()

@@ -1,42 +1,41 @@
-// Package inbox serialises the events of a state machine without a goroutine of its
-// own.
+// Package inbox serializes the events of a state machine without using a dedicated goroutine.
 package inbox
 
 import "sync"
 
-// Inbox is the queue of events for a state that only one goroutine at a time may
-// use. A goroutine that posts an event while the state is free handles it, and all that
-// arrive meanwhile; the others leave their events in the queue and go on. So no event
-// waits until a goroutine wakes up.
+// An Inbox queues events for state that only one goroutine may access at a time. A
+// goroutine that posts an event while the state is idle handles that event and any that
+// arrive in the meantime. Other goroutines enqueue their events and return. As a result,
+// no event has to wait for a goroutine to wake up.
 //
-// The state is reachable through the functions below alone, which keeps others from
-// using it by mistake.
+// To prevent unsynchronized access, the state is reachable only through callbacks.
 type Inbox[S any] struct {
 	state   S
 	handler Handler[S]
 
 	mu    sync.Mutex
 	queue []any
-	spare []any // the slice of the last batch, to be used again
+	spare []any // previous batch's slice, kept for reuse
 	inUse bool
 }
 
-// Handler has the functions that handle events. One goroutine at a time calls them.
+// A Handler holds the callbacks that process events. They are never called concurrently.
 type Handler[S any] struct {
 	BeforeBatch func(s *S)
 	Handle      func(s *S, event any)
 	AfterBatch  func(s *S)
 }
 
-// New returns an inbox that owns the state.
+// New returns an inbox that takes ownership of state.
 func New[S any](state S, h Handler[S]) *Inbox[S] { return &Inbox[S]{state: state, handler: h} }
 
-// maxSpareEvents is the size of a queue that is kept for the next batch. Without
-// it a burst of events would occupy memory for ever.
+// maxSpareEvents is the largest queue capacity kept for reuse, so that a burst of events
+// does not pin memory forever.
 const maxSpareEvents = 1 << 16
 
-// Post has an event handled, by this goroutine or by the one that uses the state now.
-// An event of type func(*S) is called instead.
+// Post submits an event, which is handled by the calling goroutine or by the one
+// currently using the state. An event of type func(*S) is called instead of being passed
+// to the handler.
 func (b *Inbox[S]) Post(event any) {
 	b.mu.Lock()
 	b.queue = append(b.queue, event)
@@ -73,8 +72,8 @@ func (b *Inbox[S]) handleBatch(batch []any) {
 	b.handler.AfterBatch(&b.state)
 }
 
-// Do calls f with the state, and returns when f has returned. The batch to which
-// the call belongs may still go on.
+// Do calls f with the state and waits for it to return. The rest of its batch may still
+// be in progress afterward.
 func (b *Inbox[S]) Do(f func(s *S)) {
 	done := make(chan struct{})
 	b.Post(func(s *S) {

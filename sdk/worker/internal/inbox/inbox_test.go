@@ -10,8 +10,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// counter counts events. Its methods are not safe for concurrent use: the race
-// detector reports an inbox that lets two goroutines in.
+// counter counts events. It is deliberately unsynchronized, so that the race detector
+// catches an inbox that admits two goroutines.
 type counter struct{ events int }
 
 func counting(afterBatch func()) Handler[counter] {
@@ -40,11 +40,10 @@ func TestEveryEventIsHandledByOneGoroutineAtATime(t *testing.T) {
 	})
 }
 
-// An event can be posted just when the goroutine that uses the state finds the
-// queue empty. One of the two must handle it. The test makes both wait for the lock,
-// the user of the state first. After more than a millisecond a sync.Mutex is handed
-// from one to the next directly, so the second goroutine runs between the look at
-// the queue and whatever the first one does without the lock.
+// An event may be posted just as the active goroutine finds the queue empty, and one of
+// the two must handle it. The test blocks both on the lock, the active goroutine first.
+// After a millisecond, sync.Mutex hands off directly to the next waiter, so the second
+// goroutine runs between the queue check and whatever the first one does after unlocking.
 func TestEventPostedAtTheEndOfABatchIsHandled(t *testing.T) {
 	const longWait = 2 * time.Millisecond
 	for round := range 20 {
@@ -62,7 +61,7 @@ func TestEventPostedAtTheEndOfABatchIsHandled(t *testing.T) {
 		posting.Go(func() { b.Post("second") })
 		<-time.After(longWait)
 		b.mu.Unlock()
-		b.mu.Lock() // before the first goroutine, which from now on is served in order
+		b.mu.Lock() // barge ahead of the first goroutine to force starvation mode
 		<-time.After(longWait)
 		b.mu.Unlock()
 		posting.Wait()

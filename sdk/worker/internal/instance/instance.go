@@ -1,4 +1,4 @@
-// Package instance has what package workertest needs of a worker class.
+// Package instance exposes the parts of a worker class that package workertest needs.
 package instance
 
 import (
@@ -8,12 +8,12 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
-// Instance is the executor of one worker, without the worker.
+// An Instance is a worker's executor, detached from any worker.
 type Instance struct {
-	Execute          func(ctx context.Context, r *exec.Run) (any, error) // nil: [exec.Run.Invoke]
+	Execute          func(ctx context.Context, r *exec.Run) (any, error) // if nil, [exec.Run.Invoke] is used
 	OneCallPerThread bool
 	Runtimes         []string
-	Pause            func(paused bool)                              // nil if the executor does not want to know
-	Metrics          func(ctx context.Context) []usermetrics.Metric // nil if the executor has none
+	Pause            func(paused bool)                              // nil if not implemented
+	Metrics          func(ctx context.Context) []usermetrics.Metric // nil if not implemented
 	Teardown         func() error
 }

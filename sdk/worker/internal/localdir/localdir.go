@@ -1,5 +1,5 @@
-// Package localdir makes the local directories of workers, and removes those that killed
-// workers left behind.
+// Package localdir creates workers' local directories and removes those left behind by
+// killed workers.
 package localdir
 
 import (
@@ -13,18 +13,17 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 )
 
-// What the names of local directories begin with, and those of their lock files end with.
+// Name prefixes of local directories, and the suffix of their lock files.
 const (
 	prefix     = "worker-"
 	lockSuffix = ".lock"
-	tempPrefix = "gdask-worker-" // of those that are in the system's temporary directory itself
+	tempPrefix = "gdask-worker-" // for directories directly in the system temporary directory
 )
 
-// Open makes a new directory under parent, after it has removed those of dead
-// workers there. An empty parent means the directory gdask-<user id> in the
-// system's temporary directory, or the temporary directory itself if another user has taken
-// that name. Where parent belongs to another user, the new directory is made in
-// <parent>-<user id>.
+// Open removes the directories of dead workers under parent and creates a new one there.
+// If parent is empty, it uses gdask-<uid> in the system temporary directory, or the
+// temporary directory itself if another user owns that name. If parent belongs to another
+// user, it uses <parent>-<uid> instead.
 func Open(parent string) (*lockeddir.Dir, error) {
 	if parent == "" {
 		if err := lockeddir.MakePrivate(parentsFor("")[0]); err != nil {
@@ -34,10 +33,10 @@ func Open(parent string) (*lockeddir.Dir, error) {
 	return openFirstAllowed(parentsFor(parent), open)
 }
 
-// openInTemp makes a directory in the system's temporary one. Others cannot guess its name. reason is why there
-// is no better place.
+// openInTemp creates a directory with an unguessable name in the system temporary
+// directory. The reason is the error that ruled out the preferred location.
 func openInTemp(reason error) (*lockeddir.Dir, error) {
-	_ = lockeddir.RemoveAbandoned(os.TempDir(), tempPrefix, lockSuffix) // the next worker tries again
+	_ = lockeddir.RemoveAbandoned(os.TempDir(), tempPrefix, lockSuffix) // the next worker retries
 	d, err := lockeddir.Make(os.TempDir(), tempPrefix, lockSuffix)
 	if err != nil {
 		return nil, fmt.Errorf("worker: local directory: set TMPDIR to a directory to which this user can write, or give the worker one; %w; %w", reason, err)
@@ -45,8 +44,8 @@ func openInTemp(reason error) (*lockeddir.Dir, error) {
 	return d, nil
 }
 
-// PurgeLeftovers removes the directories of dead workers under parent, which means
-// the same as for Open. Failures are ignored: the next worker tries again.
+// PurgeLeftovers removes the directories of dead workers under parent, which is
+// interpreted as in Open. Errors are ignored, since the next worker retries.
 func PurgeLeftovers(parent string) {
 	if parent == "" {
 		_ = lockeddir.RemoveAbandoned(os.TempDir(), tempPrefix, lockSuffix)
@@ -56,8 +55,7 @@ func PurgeLeftovers(parent string) {
 	}
 }
 
-// parentsFor lists the directories that may hold workers' directories, the
-// preferred one first.
+// parentsFor returns the candidate parent directories in order of preference.
 func parentsFor(parent string) []string {
 	user := "-" + strconv.Itoa(os.Getuid())
 	if parent == "" {
@@ -66,7 +64,7 @@ func parentsFor(parent string) []string {
 	return []string{parent, filepath.Clean(parent) + user}
 }
 
-// openFirstAllowed tries the next parent when this user may not write to one.
+// openFirstAllowed tries each parent in turn, moving on only after a permission error.
 func openFirstAllowed(parents []string, open func(parent string) (*lockeddir.Dir, error)) (*lockeddir.Dir, error) {
 	var errs error
 	for _, p := range parents {
@@ -86,7 +84,7 @@ func open(parent string) (*lockeddir.Dir, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return nil, fmt.Errorf("worker: local directory: %w", err)
 	}
-	_ = lockeddir.RemoveAbandoned(parent, prefix, lockSuffix) // the next worker tries again
+	_ = lockeddir.RemoveAbandoned(parent, prefix, lockSuffix) // the next worker retries
 	d, err := lockeddir.Make(parent, prefix, lockSuffix)
 	if err != nil {
 		return nil, fmt.Errorf("worker: local directory: %w", err)

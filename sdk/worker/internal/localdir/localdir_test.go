@@ -66,7 +66,7 @@ func TestWorkersStartWhenAnotherUserHasTakenTheirDirectory(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
 	taken := filepath.Join(temp, "gdask-"+strconv.Itoa(os.Getuid()))
-	if err := errors.Join(os.Mkdir(taken, 0o700), os.Chmod(taken, 0o755)); err != nil { // as good as another user's
+	if err := errors.Join(os.Mkdir(taken, 0o700), os.Chmod(taken, 0o755)); err != nil { // treated like another user's directory
 		t.Fatal(err)
 	}
 	dead := filepath.Join(temp, tempPrefix+"abc123")

@@ -16,18 +16,18 @@ var (
 	methodName = regexp.MustCompile(`\b([A-Za-z]\w*)\.([A-Za-z]\w*)\b`)
 )
 
-// TestPageNamesWhatExists keeps doc.go from leading readers to files and methods that have moved.
+// TestPageNamesWhatExists checks that the files and methods named in doc.go still exist.
 func TestPageNamesWhatExists(t *testing.T) {
 	page, err := os.ReadFile("doc.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := strings.ReplaceAll(string(page), "\n//", "")
-	methods := map[string]bool{"Task.Run": true} // of package worker
+	methods := map[string]bool{"Task.Run": true} // declared in package worker
 	files := fileName.FindAllString(text, -1)
 	for _, f := range files {
 		if _, err := os.Stat(f); err != nil {
-			f = filepath.Join("..", f) // exec and engine are beside this folder
+			f = filepath.Join("..", f) // exec and engine are sibling directories
 		}
 		addMethods(t, methods, f)
 	}
@@ -42,7 +42,7 @@ func TestPageNamesWhatExists(t *testing.T) {
 	}
 }
 
-// addMethods adds the methods that a file declares, as Type.Method.
+// addMethods adds the methods declared in the file at path, in the form Type.Method.
 func addMethods(t *testing.T, methods map[string]bool, path string) {
 	f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 	if err != nil {

@@ -11,17 +11,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Values go to disk when memory is short, so writing them must not take much more of it. Parts are therefore compressed in blocks, and
-// not at all when samples show that it would save less than a tenth. Dask takes the same samples.
+// Values are spilled when memory is low, so writing them must use little extra memory.
+// Parts are therefore compressed in blocks, and not at all if sampling predicts savings
+// below 10%. Dask samples the same way.
 const (
-	minCompressedSize = 10_000 // bytes; smaller parts are written as they are
+	minCompressedSize = 10_000 // bytes; smaller parts are not compressed
 	sampleSize        = 10_000 // bytes
 	samples           = 5
 	blockSize         = 1 << 20 // bytes before compression
-	lengthSize        = 4       // bytes before each block that say how long it is in the file
+	lengthSize        = 4       // size in bytes of each block's length prefix
 )
 
-// isCompressible reports whether samples of a part become smaller by a tenth. A small part is a single sample.
+// isCompressible reports whether samples of part shrink by at least 10%. A small part is
+// sampled whole.
 func isCompressible(part []byte) bool {
 	if len(part) < minCompressedSize {
 		return false
@@ -39,7 +41,7 @@ func isCompressible(part []byte) bool {
 	return compressed <= size*count/10*9
 }
 
-// compressPart calls write for the blocks of a compressed part, each with its length.
+// compressPart compresses part and calls write for each length-prefixed block.
 func compressPart(part []byte, write func(block []byte) error) error {
 	buffer := make([]byte, lengthSize+s2.MaxEncodedLen(min(blockSize, len(part))))
 	for len(part) > 0 {
@@ -61,9 +63,9 @@ func memoryFor(size int) ([]byte, error) {
 	return sharedmemory.AllocateAnywhere(size)
 }
 
-// decompressPart reverses compressPart. size is that of the part.
+// decompressPart reverses compressPart. The size is the part's uncompressed size.
 func decompressPart(packed []byte, size uint64) ([]byte, error) {
-	if size > uint64(len(packed))*blockSize { // a block has at least one byte
+	if size > uint64(len(packed))*blockSize { // each block takes at least one byte
 		return nil, fmt.Errorf("%d compressed bytes cannot have %d", len(packed), size)
 	}
 	part, err := memoryFor(int(size))

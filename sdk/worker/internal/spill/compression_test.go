@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// allocated returns how many bytes f allocates.
+// allocated returns the number of bytes that f allocates.
 func allocated(f func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -18,7 +18,7 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// Values are written because memory is short.
+// Spilling happens when memory is already low.
 func TestWritingTakesLittleMemory(t *testing.T) {
 	const size = 8 << 20
 	full := noise(size)

@@ -15,14 +15,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A file has a header and the parts of one value: its msgpack data, then its
-// frames. The header begins with the magic bytes, the number of parts and a
-// checksum of all that follows. Then it has an entry for each part: its codec, its
-// size in the file and its size when decompressed. Parts begin at multiples of 8
-// bytes, so that arrays of numbers can be used without a copy.
+// A spill file consists of a header followed by the parts of one value: its msgpack data
+// and then its frames. The header starts with the magic bytes, the part count and a
+// checksum of the rest of the file. One entry per part follows, giving its codec, stored
+// size and uncompressed size. Parts are aligned to 8 bytes so that numeric arrays can be
+// used without copying.
 const (
 	magic     = "gdaskv1\n"
-	fixedSize = 16 // of the header without its entries
+	fixedSize = 16 // header size, excluding entries
 	entrySize = 24
 	alignment = 8
 	codecNone = 0
@@ -36,15 +36,14 @@ func paddedSize(n int) int { return (n + alignment - 1) / alignment * alignment 
 
 func checksumTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// fileWriter writes the file of a value piece by piece, since memory is short when values go to
-// disk.
+// fileWriter writes a spill file incrementally, because memory is low when values are spilled.
 type fileWriter struct {
 	store       *store
 	file        *os.File
 	header      []byte
-	sum         uint32 // of the parts so far
-	size        int64  // what is reserved, and in the end that of the file
-	mappable    bool   // there are large frames that are not compressed
+	sum         uint32 // checksum of the parts written so far
+	size        int64  // bytes reserved; the file size once complete
+	mappable    bool   // the file has large uncompressed frames
 	compressing time.Duration
 }
 
@@ -61,10 +60,10 @@ func (w *fileWriter) write(path string, data wire.Opaque) (err error) {
 	if err := w.reserve(known); err != nil {
 		return err
 	}
-	if w.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o400); err != nil { // nobody may change it while it is mapped
+	if w.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o400); err != nil { // read-only, because it may be mapped
 		return err
 	}
-	_, err = w.file.Write(w.header) // again when its content is known
+	_, err = w.file.Write(w.header) // placeholder, rewritten below
 	for i, p := range parts {
 		if err == nil {
 			err = w.writePart(w.header[fixedSize+i*entrySize:], p, compressed[i])
@@ -87,7 +86,7 @@ func (w *fileWriter) reserve(n int) error {
 	return err
 }
 
-// writePart writes a part and describes it in its entry.
+// writePart writes a part and fills in its header entry.
 func (w *fileWriter) writePart(entry, part []byte, compressed bool) (err error) {
 	codec, size := uint64(codecNone), len(part)
 	if compressed {
@@ -118,7 +117,7 @@ func (w *fileWriter) writePart(entry, part []byte, compressed bool) (err error) 
 }
 
 func (w *fileWriter) append(b []byte) error {
-	for step := range slices.Chunk(b, blockSize) { // which is still in the processor's cache when it is written
+	for step := range slices.Chunk(b, blockSize) { // keep each chunk in the CPU cache between checksum and write
 		w.sum = crc32.Update(w.sum, checksumTable(), step)
 		if _, err := w.file.Write(step); err != nil {
 			return err
@@ -127,7 +126,7 @@ func (w *fileWriter) append(b []byte) error {
 	return nil
 }
 
-// readFile returns the content of a file, or an error unless that is what was written.
+// readFile reads a spill file and verifies its integrity.
 func readFile(path string, size int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -141,12 +140,12 @@ func readFile(path string, size int64) ([]byte, error) {
 	return content, err
 }
 
-// checkContent returns an error unless a file has what was written.
+// checkContent verifies the header and checksum of a spill file's contents.
 func checkContent(content []byte) error {
 	return checkFile(bytes.NewReader(content), int64(len(content)))
 }
 
-// checkFile is checkContent for a file that is not in memory.
+// checkFile is like checkContent but reads the file from r.
 func checkFile(r io.Reader, size int64) error {
 	var start [fixedSize]byte
 	if _, err := io.ReadFull(r, start[:]); err != nil || string(start[:8]) != magic {
@@ -170,7 +169,7 @@ func checkFile(r io.Reader, size int64) error {
 	return nil
 }
 
-// unpack returns the value that a file has.
+// unpack returns the value stored in a file's contents.
 func (s *store) unpack(content []byte) (data wire.Opaque, err error) {
 	n := binary.LittleEndian.Uint32(content[8:])
 	if n < 1 || n > maxParts || int64(n)*entrySize > int64(len(content)-fixedSize) {
@@ -190,7 +189,7 @@ func (s *store) unpack(content []byte) (data wire.Opaque, err error) {
 	return data, nil
 }
 
-// unpackPart returns the part that an entry describes, and what follows it.
+// unpackPart returns the part described by entry and the remaining content.
 func (s *store) unpackPart(entry, content []byte) (part, rest []byte, err error) {
 	codec, packedSize := binary.LittleEndian.Uint64(entry), binary.LittleEndian.Uint64(entry[8:])
 	size := binary.LittleEndian.Uint64(entry[16:])

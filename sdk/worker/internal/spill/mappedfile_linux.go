@@ -14,8 +14,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// mapped returns the content of the file as the pages that the system has of it. So a large value is not copied, other processes can
-// read it at the same pages, and the system drops these when memory is scarce.
+// mapped memory-maps the file. This avoids copying large values, lets other processes
+// share the pages, and allows the kernel to evict them under memory pressure.
 func (f *file) mapped() ([]byte, error) {
 	if first := f.mapping.Value(); first != nil {
 		return unsafe.Slice(first, f.size), nil
@@ -24,7 +24,7 @@ func (f *file) mapped() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = unix.Flock(number, unix.LOCK_SH|unix.LOCK_NB) // see hasReaders; some file systems have no locks
+	_ = unix.Flock(number, unix.LOCK_SH|unix.LOCK_NB) // see hasReaders; not all file systems support locks
 	unchanged := isCached(number, f.size)
 	content, err := sharedmemory.Map(number)
 	if err == nil && int64(len(content)) != f.size {
@@ -40,18 +40,18 @@ func (f *file) mapped() ([]byte, error) {
 	return content, nil
 }
 
-// isCached reports whether the system still has all pages of a file that this process has written. They need no check, since they were
-// never read from the disk.
+// isCached reports whether all pages of a file written by this process are still in the
+// page cache. If so, they were never read from disk and need no verification.
 func isCached(file int, size int64) bool {
 	var stat unix.Cachestat_t
 	if unix.Cachestat(uint(file), &unix.CachestatRange{Len: uint64(size)}, &stat, 0) != nil {
-		return false // the system is older than Linux 6.5
+		return false // cachestat requires Linux 6.5
 	}
 	return int64(stat.Cache)*int64(os.Getpagesize()) >= size
 }
 
-// hasReaders reports whether this process or another one has pages of a file. The lock that mapped has set lasts until the last of them
-// has unmapped the file, however that process ends.
+// hasReaders reports whether any process has the file mapped. The lock taken by mapped is
+// held until the last mapping is gone, however the processes exit.
 func hasReaders(file *os.File) bool {
 	return errors.Is(unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK)
 }

@@ -20,7 +20,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// dropFromCache has the system forget the pages of a file that nobody uses any more, so that they are read from the disk again.
+// dropFromCache evicts an unused file from the page cache so that it must be read from
+// disk again.
 func dropFromCache(tb testing.TB, path string, size int64) {
 	tb.Helper()
 	file, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
@@ -38,7 +39,7 @@ func dropFromCache(tb testing.TB, path string, size int64) {
 	}
 }
 
-// BenchmarkLoad loads a value of 100 MB, and reads all of it.
+// BenchmarkLoad loads a 100 MB value and reads all of it.
 func BenchmarkLoad(b *testing.B) {
 	const size = 100 << 20
 	numbers := make([]int64, size/8)
@@ -62,7 +63,7 @@ func BenchmarkLoad(b *testing.B) {
 				if from == "disk" {
 					dropFromCache(b, f.path, f.size)
 				}
-				f.mapping = weak.Pointer[byte]{} // as if a garbage collection had found that nobody uses it
+				f.mapping = weak.Pointer[byte]{} // simulate the mapping being garbage collected
 				b.StartTimer()
 				o, err := f.read()
 				if err != nil {
@@ -84,7 +85,7 @@ func BenchmarkLoad(b *testing.B) {
 	}
 }
 
-// largeValue returns a value that cannot be compressed, with one large frame between small ones.
+// largeValue returns an incompressible value with one large frame between two small ones.
 func largeValue() wire.Opaque {
 	return wire.Opaque{Raw: []byte{0x90}, Frames: [][]byte{[]byte("head"), noise(wire.MinShared + 1001), noise(5000)}}
 }
@@ -102,7 +103,8 @@ func isInFile(t *testing.T, frame []byte, path string) bool {
 	return opened.Ino == named.Ino
 }
 
-// Other processes of the machine get the file, and no copy of the value. What is still in use stays when the file is removed.
+// Other processes on the host receive the file rather than a copy. Frames in use remain
+// valid after the file is removed.
 func TestLargeFramesAreUsedInTheirFile(t *testing.T) {
 	s := newStore(t.TempDir(), 0, true)
 	want := largeValue()
@@ -133,7 +135,7 @@ func TestLargeFramesAreUsedInTheirFile(t *testing.T) {
 	}
 }
 
-// The disk has no more room while somebody reads a removed file. The reader may be another process.
+// A removed file occupies disk space while any process is still reading it.
 func TestRemovedFilesCountWhileTheyAreRead(t *testing.T) {
 	value := largeValue()
 	s := newStore(t.TempDir(), 2*int64(wire.MinShared), false)
@@ -161,7 +163,7 @@ func TestRemovedFilesCountWhileTheyAreRead(t *testing.T) {
 			t.Fatal("this process does not unmap it")
 		}
 	}
-	sharedmemory.FreeOSMemory() // waits until it has unmapped them
+	sharedmemory.FreeOSMemory() // waits for the pages to be unmapped
 	if _, err := s.write(value); !errors.Is(err, errFull) {
 		t.Errorf("while another process reads it: %v", err)
 	}
@@ -175,7 +177,7 @@ func TestRemovedFilesCountWhileTheyAreRead(t *testing.T) {
 	}
 }
 
-// changeFile does something with a file that nobody may write into.
+// changeFile applies change to a read-only file.
 func changeFile(t *testing.T, path string, change func(file int) error) {
 	t.Helper()
 	if err := os.Chmod(path, 0o600); err != nil {
@@ -190,7 +192,8 @@ func changeFile(t *testing.T, path string, change func(file int) error) {
 	}
 }
 
-// What was not in memory all the time is checked before it is used, as a disk may have lost it.
+// Data that has left the page cache is verified before use, because the disk may have
+// corrupted it.
 func TestDamagedLargeValuesAreErrors(t *testing.T) {
 	s := newStore(t.TempDir(), 0, false)
 	for name, change := range map[string]func(file int) error{
@@ -211,7 +214,7 @@ func TestDamagedLargeValuesAreErrors(t *testing.T) {
 	}
 }
 
-// The disk fails, or somebody shortens the file, while the value is in use.
+// The disk fails or the file is truncated while the value is in use.
 func TestReadErrorsOfMappedFilesAreErrors(t *testing.T) {
 	s := newStore(t.TempDir(), 0, false)
 	f, err := s.write(largeValue())

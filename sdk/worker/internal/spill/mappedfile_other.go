@@ -4,8 +4,8 @@ package spill
 
 import "os"
 
-// mapped reads the file, since its pages cannot be used as other memory here.
+// mapped reads the file into memory, because mapping is not supported on this platform.
 func (f *file) mapped() ([]byte, error) { return readFile(f.path, f.size) }
 
-// hasReaders returns false, since no file is mapped.
+// hasReaders returns false because files are never mapped.
 func hasReaders(*os.File) bool { return false }

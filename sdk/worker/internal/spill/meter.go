@@ -17,10 +17,10 @@ const (
 	numActivities
 )
 
-// activityNames are Dask's.
+// activityNames holds Dask's name for each activity.
 var activityNames = [numActivities]string{"disk-read", "disk-write", "serialize", "deserialize", "compress", "decompress"}
 
-// meter adds up how often, with how many bytes and for how long each activity ran.
+// meter accumulates the count, bytes and duration of each activity.
 type meter struct {
 	sums [numActivities]struct{ count, bytes, nanoseconds atomic.Int64 }
 }
@@ -32,7 +32,7 @@ func (m *meter) add(a activity, bytes int64, took time.Duration) {
 	s.nanoseconds.Add(int64(took))
 }
 
-// ActivityStats says what one activity has cost since the worker started.
+// ActivityStats holds the totals for one activity since the worker started.
 type ActivityStats struct {
 	Activity     string // Dask's name: disk-read, disk-write, serialize, deserialize, compress or decompress
 	Count, Bytes int64

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Operators must see that the disk is the cause when memory stays full.
+// When memory stays full, operators need to see that the disk is the cause.
 func TestAFullDiskIsAProblemUntilAValueFits(t *testing.T) {
 	var events []state.Event
 	s := New(Settings{Dir: t.TempDir(), MaxBytes: 1000, Logger: hclog.NewNullLogger(), Post: func(e state.Event) { events = append(events, e) }})

@@ -1,8 +1,8 @@
-// Package spill writes values to disk when a worker has no room for them in
-// memory, and reads them back.
+// Package spill writes values to disk when a worker runs low on memory, and reads them
+// back.
 //
-// The worker's machine (package state) decides which values go. A [Spiller] writes
-// them and puts a [Value] in the place of each.
+// The worker's state machine (package state) chooses which values to spill. A [Spiller]
+// writes them and replaces each with a [Value].
 package spill
 
 import (
@@ -23,32 +23,32 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Settings of a Spiller.
+// Settings configures a Spiller.
 type Settings struct {
-	Dir         string // of the files; made at the first write
-	MaxBytes    int64  // of all files; 0: no limit
+	Dir         string // directory for spill files; created on first write
+	MaxBytes    int64  // limit on the total file size; 0 means unlimited
 	Compress    bool
-	MaxInMemory int64             // bytes that all values together may take in memory; 0: no limit
-	Post        func(state.Event) // tells the worker's machine what became of a value
+	MaxInMemory int64             // limit in bytes on values in memory; 0 means unlimited
+	Post        func(state.Event) // reports each outcome to the state machine
 	Logger      hclog.Logger
 }
 
-// Spiller writes values and removes files, one after the other in a goroutine of
-// its own, so that neither tasks nor heartbeats wait for the disk.
+// A Spiller writes values and removes files sequentially on a dedicated goroutine, so
+// that tasks and heartbeats never wait for the disk.
 type Spiller struct {
 	settings Settings
 	store    *store
 	wake     chan struct{}
-	problem  atomic.Pointer[string] // why the latest value could not be written; nil if it could
+	problem  atomic.Pointer[string] // error from the most recent write, or nil
 
 	mu          sync.Mutex
 	pending     []state.Spill
 	unneeded    []*Value
-	logged      map[string]bool       // types that cannot be spilled and were logged already
-	undecodable map[reflect.Type]bool // types whose values could be written but not read
+	logged      map[string]bool       // unspillable types that have already been logged
+	undecodable map[reflect.Type]bool // types that could be written but not read back
 }
 
-// New returns a Spiller, whose Run must be called for it to work.
+// New returns a new Spiller. The caller must call Run to start it.
 func New(s Settings) *Spiller {
 	return &Spiller{
 		settings: s, store: newStore(s.Dir, s.MaxBytes, s.Compress), wake: make(chan struct{}, 1),
@@ -56,16 +56,17 @@ func New(s Settings) *Spiller {
 	}
 }
 
-// Disk is where values go that come from elsewhere while memory is short: when the process would take more than room
-// bytes. They count like the others.
+// Disk returns the disk storage for incoming values that would take the process above
+// room bytes. They count toward the same limit as spilled values.
 func (s *Spiller) Disk(room int64) *sharedmemory.Disk {
 	return &sharedmemory.Disk{Room: room, Reserve: func(bytes int64) (string, error) { return s.store.dir, s.store.reserve(0, bytes) }, Free: s.store.free}
 }
 
-// Stats returns what reading and writing have cost so far.
+// Stats returns cumulative read and write statistics.
 func (s *Spiller) Stats() []ActivityStats { return s.store.meter.stats() }
 
-// Problem says why the disk takes no more values, such as that it is full; "" while it does.
+// Problem returns the reason spilling is currently failing, such as a full disk, or "" if
+// it is not.
 func (s *Spiller) Problem() string {
 	if text := s.problem.Load(); text != nil {
 		return *text
@@ -73,8 +74,8 @@ func (s *Spiller) Problem() string {
 	return ""
 }
 
-// Add queues values to write, and values whose files are not needed any more. It
-// does not wait. Values in program hosts are kept there until they are written.
+// Add queues values to spill and spilled values to delete, without blocking. Values in
+// program hosts are retained until they have been written.
 func (s *Spiller) Add(orders []state.Spill, unneeded []any) {
 	for i := range orders {
 		if v, ok := orders[i].Data.(values.Hosted); ok {
@@ -95,8 +96,8 @@ func (s *Spiller) Add(orders []state.Spill, unneeded []any) {
 	}
 }
 
-// Run works until ctx ends. The files stay: they are removed together with the
-// worker's directory.
+// Run processes the queue until ctx is done. Remaining files are removed later, along
+// with the worker's directory.
 func (s *Spiller) Run(ctx context.Context) {
 	for {
 		select {
@@ -109,8 +110,8 @@ func (s *Spiller) Run(ctx context.Context) {
 	}
 }
 
-// runNext removes the files that are not needed, or else writes one value. It
-// returns false when there is nothing to do.
+// runNext removes unneeded files or, if there are none, writes one value. It returns
+// false if there was nothing to do.
 func (s *Spiller) runNext() bool {
 	s.mu.Lock()
 	unneeded := s.unneeded
@@ -133,7 +134,7 @@ func (s *Spiller) runNext() bool {
 	return next != nil || len(unneeded) > 0
 }
 
-// spill writes a value and tells the machine how that went.
+// spill writes a value and reports the outcome to the state machine.
 func (s *Spiller) spill(order *state.Spill) {
 	hosted, _ := order.Data.(values.Hosted)
 	if hosted != nil {
@@ -160,7 +161,7 @@ func (s *Spiller) spill(order *state.Spill) {
 	}
 }
 
-// logOnce reports each type whose values cannot be written a single time.
+// logOnce logs a warning once for each type that cannot be spilled.
 func (s *Spiller) logOnce(order *state.Spill, err error) {
 	s.mu.Lock()
 	logged := s.logged[order.Type]
@@ -171,8 +172,8 @@ func (s *Spiller) logOnce(order *state.Spill, err error) {
 	}
 }
 
-// write writes a value of a type, which errors name. The error is a *task.CodecError when
-// it would fail again.
+// write writes v to disk, using typ as its type name in errors. The error is a
+// *task.CodecError if the failure is permanent.
 func (s *Spiller) write(v any, typ string) (*Value, error) {
 	spilled := &Value{spiller: s}
 	var data wire.Opaque
@@ -200,7 +201,7 @@ func (s *Spiller) write(v any, typ string) (*Value, error) {
 	return spilled, err
 }
 
-// encode encodes a value that can be decoded to t. Errors name its type typ.
+// encode encodes v so that it can later be decoded into t, using typ as its type name in errors.
 func (s *Spiller) encode(v any, t reflect.Type, typ string) (wire.Opaque, error) {
 	if err := values.CheckExact(v); err != nil {
 		return wire.Opaque{}, err
@@ -217,9 +218,9 @@ func (s *Spiller) encode(v any, t reflect.Type, typ string) (wire.Opaque, error)
 	return data, nil
 }
 
-// SpillLarge writes the result of a task to disk if it alone is larger than all
-// values in memory may be, and puts the spilled value into d. When the disk is full,
-// the result stays in memory. It is an error when the result cannot be encoded.
+// SpillLarge spills a task's result if it alone exceeds MaxInMemory, and stores the
+// spilled value in d. If the disk is full, the result stays in memory. SpillLarge returns
+// an error if the result cannot be encoded.
 func (s *Spiller) SpillLarge(d *state.Done) error {
 	limit := s.settings.MaxInMemory
 	if limit <= 0 || d.Nbytes <= limit {
@@ -241,8 +242,7 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 	return nil
 }
 
-// keepInMemory stops the writing of a type, after one of its values could not be
-// decoded again.
+// keepInMemory disables spilling for type t after one of its values failed to decode.
 func (s *Spiller) keepInMemory(t reflect.Type) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

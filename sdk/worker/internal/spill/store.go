@@ -20,10 +20,10 @@ import (
 
 var errFull = errors.New("the files have reached their limit (distributed.worker.memory.max-spill)")
 
-// store writes encoded values to files, one for each. It is safe for concurrent use.
+// store writes encoded values to disk, one file each. It is safe for concurrent use.
 type store struct {
 	dir      string
-	maxBytes int64 // of all files; 0: no limit
+	maxBytes int64 // limit on the total file size; 0 means unlimited
 	compress bool
 	meter    meter
 	lastFile atomic.Int64
@@ -31,16 +31,16 @@ type store struct {
 	mu      sync.Mutex
 	dirMade bool
 	bytes   int64
-	removed []removedFile // whose bytes still count
+	removed []removedFile // unlinked files that still count toward the limit
 }
 
-// removedFile is a file that has no name any more, but takes disk space until the last process has unmapped its pages.
+// removedFile is an unlinked file that occupies disk space until the last process unmaps it.
 type removedFile struct {
 	file *os.File
 	size int64
 }
 
-// newStore returns a store that makes its directory at the first write.
+// newStore returns a store that creates its directory on first write.
 func newStore(dir string, maxBytes int64, compress bool) *store {
 	return &store{dir: dir, maxBytes: maxBytes, compress: compress}
 }
@@ -50,10 +50,10 @@ type file struct {
 	store    *store
 	path     string
 	size     int64
-	mappable bool // it has large frames that can be used as they are in the file
+	mappable bool // has large frames that can be used directly from the file
 
 	reading sync.Mutex
-	mapping weak.Pointer[byte] // to the first byte of the file's pages, while anybody uses them
+	mapping weak.Pointer[byte] // first byte of the mapping, while it is in use
 }
 
 func (s *store) write(data wire.Opaque) (*file, error) {
@@ -61,15 +61,15 @@ func (s *store) write(data wire.Opaque) (*file, error) {
 	path := filepath.Join(s.dir, strconv.FormatInt(s.lastFile.Add(1), 10))
 	if err := sharedmemory.CatchReadError(func() error { return w.write(path, data) }); err != nil {
 		s.free(w.size)
-		_ = os.Remove(path) // there may be none
+		_ = os.Remove(path) // may not exist
 		return nil, fmt.Errorf("spill: %w", err)
 	}
 	s.meter.add(diskWrite, w.size, time.Since(start)-w.compressing)
 	return &file{store: s, path: path, size: w.size, mappable: w.mappable}, nil
 }
 
-// reserve counts bytes of a file before they are written, beside those that it has already. It
-// makes the directory.
+// reserve accounts for size more bytes of a file that has already reserved before bytes.
+// It creates the directory if necessary.
 func (s *store) reserve(before, size int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,19 +100,20 @@ func (s *store) freeWhenUnmapped(removed *os.File, size int64) {
 	s.freeUnmapped()
 }
 
-// freeUnmapped stops counting removed files that no process has mapped any more. The lock is held.
+// freeUnmapped stops counting removed files that are no longer mapped by any process. The
+// caller must hold s.mu.
 func (s *store) freeUnmapped() {
 	s.removed = slices.DeleteFunc(s.removed, func(r removedFile) bool {
 		if hasReaders(r.file) {
 			return false
 		}
 		s.bytes -= r.size
-		_ = r.file.Close() // nothing was written
+		_ = r.file.Close() // opened read-only
 		return true
 	})
 }
 
-// read returns the value. It fails when the file is not exactly what was written.
+// read returns the stored value, or an error if the file has been altered.
 func (f *file) read() (data wire.Opaque, err error) {
 	f.reading.Lock()
 	defer f.reading.Unlock()
@@ -135,11 +136,11 @@ func (f *file) read() (data wire.Opaque, err error) {
 	return data, nil
 }
 
-// isMapped reports whether the file is mapped, and not read into memory. Compressed files are mapped,
-// too.
+// isMapped reports whether the file is memory-mapped rather than read. Compressed files
+// are also mapped.
 func (f *file) isMapped() bool { return f.size >= wire.MinShared }
 
-// content returns the bytes of the file.
+// content returns the file's contents.
 func (f *file) content() ([]byte, error) {
 	if f.isMapped() {
 		return f.mapped()
@@ -147,8 +148,9 @@ func (f *file) content() ([]byte, error) {
 	return readFile(f.path, f.size)
 }
 
-// copySmallParts leaves only large frames in a mapped file. The others are read by parts of the worker that cannot handle an error of
-// the disk. Msgpack stays there, too, if there is no room for it.
+// copySmallParts copies everything but large frames out of a mapped file, because the
+// code that reads those parts cannot recover from a disk error. The msgpack data also
+// stays mapped if there is no room to copy it.
 func copySmallParts(data *wire.Opaque, content []byte) {
 	if len(data.Raw) < wire.MinShared || sharedmemory.HasRoom(len(data.Raw)) {
 		data.Raw = copyFrom(content, data.Raw)
@@ -160,7 +162,8 @@ func copySmallParts(data *wire.Opaque, content []byte) {
 	}
 }
 
-// copyFrom returns a copy of a part, unless that was decompressed and is not in the file.
+// copyFrom returns a copy of part if it lies within content. A decompressed part is
+// returned as is.
 func copyFrom(content, part []byte) []byte {
 	offset := uintptr(unsafe.Pointer(unsafe.SliceData(part))) - uintptr(unsafe.Pointer(unsafe.SliceData(content)))
 	if offset > uintptr(len(content)) {
@@ -169,11 +172,11 @@ func copyFrom(content, part []byte) []byte {
 	return bytes.Clone(part)
 }
 
-// remove removes the file. Its bytes count until no process has its pages.
+// remove deletes the file. Its size counts toward the limit until no process has it mapped.
 func (f *file) remove() error {
 	var opened *os.File
 	if f.mappable && f.store.maxBytes > 0 {
-		opened, _ = os.Open(f.path) // os.Remove says what is wrong with the file
+		opened, _ = os.Open(f.path) // os.Remove reports any problem with the file
 	}
 	if opened == nil {
 		f.store.free(f.size)

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// noise returns bytes that cannot be compressed.
+// noise returns n incompressible bytes.
 func noise(n int) []byte {
 	rng := rand.New(rand.NewPCG(1, 2))
 	b := make([]byte, n)
@@ -102,7 +102,7 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 	}
 	s = newStore(dir, 0, false)
 	s.dirMade = true
-	if err := os.Mkdir(filepath.Join(dir, "1"), 0o700); err != nil { // with the name of the first file
+	if err := os.Mkdir(filepath.Join(dir, "1"), 0o700); err != nil { // collides with the first spill file
 		t.Fatal(err)
 	}
 	if _, err := s.write(wire.Opaque{Raw: noise(10)}); err == nil || s.bytes != 0 {
@@ -110,7 +110,7 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 	}
 }
 
-// Each bit of a file matters, so the checksum covers all.
+// The checksum must cover every bit of the file.
 func TestDamagedFilesAreErrors(t *testing.T) {
 	s := newStore(t.TempDir(), 0, true)
 	f, err := s.write(wire.Opaque{Raw: []byte("raw"), Frames: [][]byte{bytes.Repeat([]byte("ab"), 8000)}})

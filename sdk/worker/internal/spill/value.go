@@ -17,11 +17,11 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Value stands for a value that is on disk. Its file is kept while anybody has
-// retained it, even after it was dropped.
+// A Value represents a spilled value. Its file is kept as long as the Value is retained,
+// even after Drop.
 type Value struct {
 	file    *file
-	typ     reflect.Type // to decode to; nil for a value that came encoded
+	typ     reflect.Type // type to decode into; nil if the value arrived encoded
 	spiller *Spiller
 
 	mapped atomic.Bool // see StaysOnDisk
@@ -30,21 +30,21 @@ type Value struct {
 	readers int
 	dropped bool
 
-	loading sync.Mutex // held while the file is read
-	loaded  any        // what was read; nil before, and when there are no readers
+	loading sync.Mutex // held while reading the file
+	loaded  any        // cached value; nil until loaded and when there are no readers
 }
 
 var opaqueType = reflect.TypeFor[wire.Opaque]()
 
-// Retain keeps the file until the next Release.
+// Retain keeps the file from being removed until a matching Release.
 func (v *Value) Retain() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.readers++
 }
 
-// Release ends a Retain. The last reader's Release also forgets what was read, so
-// that a value which stays on disk takes no memory.
+// Release undoes a Retain. The last Release also drops the cached value, so that a
+// spilled value uses no memory.
 func (v *Value) Release() {
 	v.mu.Lock()
 	v.readers--
@@ -59,7 +59,7 @@ func (v *Value) Release() {
 	}
 }
 
-// Drop removes the file, now or when its last reader releases it.
+// Drop removes the file, either immediately or after the last Release.
 func (v *Value) Drop() {
 	v.mu.Lock()
 	v.dropped = true
@@ -76,7 +76,7 @@ func (v *Value) removeFile() {
 	}
 }
 
-// Check returns an error if the file cannot be read any more.
+// Check returns an error if the file is no longer readable.
 func (v *Value) Check() error {
 	f, err := os.Open(v.file.path)
 	if err != nil {
@@ -85,11 +85,10 @@ func (v *Value) Check() error {
 	return errors.Join(checkFile(f, v.file.size), f.Close())
 }
 
-// ReadEncoded returns the value as it is on disk.
+// ReadEncoded returns the value in its encoded form.
 func (v *Value) ReadEncoded() (wire.Opaque, error) { return v.file.read() }
 
-// Load returns the value in the form that it had in memory. Readers at the same
-// time share one reading of the file.
+// Load returns the value in its original in-memory form. Concurrent callers share a single read.
 func (v *Value) Load() (any, error) {
 	v.loading.Lock()
 	defer v.loading.Unlock()
@@ -135,7 +134,8 @@ func (v *Value) decode(data wire.Opaque) (any, error) {
 	return values.Store(decoded, task.Sizeof(decoded)), nil
 }
 
-// isMapped reports whether all large frames of a value are in its file, and none was decompressed.
+// isMapped reports whether all large frames of data are mapped from its file rather than
+// decompressed.
 func isMapped(data wire.Opaque) bool {
 	mapped := false
 	for _, f := range data.Frames {
@@ -149,12 +149,12 @@ func isMapped(data wire.Opaque) bool {
 	return mapped
 }
 
-// StaysOnDisk reports whether the value, once it was loaded, consists of pages of its file. The system can drop these, so the value takes
-// no memory although tasks can use it.
+// StaysOnDisk reports whether the loaded value is backed by its file. The kernel can
+// evict those pages, so tasks can use the value without it consuming memory.
 func (v *Value) StaysOnDisk() bool { return v.mapped.Load() }
 
-// Lost logs that the file could not be read, and returns the event by which the
-// scheduler has the value computed again.
+// Lost logs that the file is unreadable and returns the event that makes the scheduler
+// recompute the value.
 func (v *Value) Lost(key wire.Key, err error) state.Lost {
 	v.spiller.settings.Logger.Error("a value on disk cannot be read and is given up", "key", key.String(), "error", err)
 	return state.Lost{Key: key, From: v}

@@ -1,5 +1,5 @@
-// Package taskprofile records in which functions the tasks of workers spend their time. To find out, it looks at all goroutines of the process
-// from time to time.
+// Package taskprofile profiles a worker's tasks by periodically sampling the stacks of
+// all goroutines in the process.
 package taskprofile
 
 import (
@@ -16,19 +16,21 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Label is the label of goroutines that run tasks, and of those that tasks start. Its value is the number of the goroutine that runs the task.
+// Label is the pprof label on goroutines that run tasks and on their descendants. Its
+// value is the ID of the goroutine running the task.
 const Label = "gdask-task-goroutine"
 
 const (
-	// maxShare limits the time that sampling takes: one part in so many.
+	// maxShare limits sampling overhead to 1/maxShare of the elapsed time.
 	maxShare = 100
-	// idleInterval is the time between two looks whether tasks run.
+	// idleInterval is how often to check for running tasks while idle.
 	idleInterval = 100 * time.Millisecond
-	// keptSamples is how many stacks are kept for each thread of a worker: those of the last minutes with tasks.
+	// keptSamples is the number of stacks kept per worker thread, which covers the last
+	// few minutes of task activity.
 	keptSamples = 10_000
 )
 
-// Recorder has the profile of one worker's tasks.
+// A Recorder holds the profile of one worker's tasks.
 type Recorder struct {
 	running func() map[uint64]wire.Key
 
@@ -36,7 +38,8 @@ type Recorder struct {
 	tasks, beside *profile.Samples
 }
 
-// NewRecorder returns a recorder for a worker with some threads. running returns its tasks that run in this process, by the numbers of their goroutines.
+// NewRecorder returns a Recorder for a worker with the given number of threads. The
+// running function returns the worker's tasks in this process, by goroutine ID.
 func NewRecorder(threads int, running func() map[uint64]wire.Key) *Recorder {
 	return &Recorder{
 		running: running,
@@ -44,10 +47,11 @@ func NewRecorder(threads int, running func() map[uint64]wire.Key) *Recorder {
 	}
 }
 
-// Answer answers Dask's operation profile. The request has the times start and stop in Unix seconds, the prefix key of tasks, and server: whether it is
-// about what the process does beside tasks, while some run.
+// Answer handles Dask's profile operation. The request fields are start and stop, in Unix
+// seconds; key, a task prefix; and server, which selects the process's non-task activity
+// while tasks were running.
 func (r *Recorder) Answer(request wire.Opaque) *profile.Tree {
-	field := func(name string) any { // nil without it
+	field := func(name string) any { // nil if absent
 		f, _ := request.Field(name)
 		v, _, _ := msgp.ReadIntfBytes(f.Raw)
 		return v
@@ -62,7 +66,7 @@ func (r *Recorder) Answer(request wire.Opaque) *profile.Tree {
 	return r.tasks.Tree(start, stop, prefix)
 }
 
-// timeOf returns the time of Unix seconds; zero without them.
+// timeOf converts Unix seconds to a time. It returns the zero time if seconds is not a number.
 func timeOf(seconds any) time.Time {
 	switch s := seconds.(type) {
 	case float64:
@@ -75,7 +79,8 @@ func timeOf(seconds any) time.Time {
 	return time.Time{}
 }
 
-// add adds the samples of all goroutines. before has the tasks that the worker ran right before these were taken.
+// add records a sample of all goroutines. The before map holds the tasks that were
+// running just before the sample was taken.
 func (r *Recorder) add(now time.Time, all []profile.Goroutines, before map[uint64]wire.Key) {
 	after := r.running()
 	r.mu.Lock()
@@ -86,15 +91,16 @@ func (r *Recorder) add(now time.Time, all []profile.Goroutines, before map[uint6
 			r.beside.Add(now, g.Count, "", g.Stack)
 			continue
 		}
-		id, _ := strconv.ParseUint(g.Label, 10, 64) // no goroutine has the number 0
+		id, _ := strconv.ParseUint(g.Label, 10, 64) // goroutine IDs are never 0
 		if name, ok := nameOfTask(before[id], after[id]); ok {
 			r.tasks.Add(now, g.Count, name, g.Stack)
 		}
 	}
 }
 
-// nameOfTask returns the name of the task that a goroutine ran when a sample was taken, from the keys of its tasks before and after that. The name is ""
-// when these differ, as happens with short tasks. ok is false when there was no task.
+// nameOfTask returns the task prefix to attribute a sample to, given the goroutine's task
+// keys before and after it. The name is "" if the prefixes differ, as can happen with
+// short tasks. If no task was running, ok is false.
 func nameOfTask(before, after wire.Key) (name string, ok bool) {
 	if before != "" && after != "" && before.Prefix() == after.Prefix() {
 		name = before.Prefix()
@@ -102,19 +108,19 @@ func nameOfTask(before, after wire.Key) (name string, ok bool) {
 	return name, before != "" || after != ""
 }
 
-// Sampler takes the samples for all workers of a process.
+// A Sampler takes samples for all workers in a process.
 type Sampler struct {
 	mu     sync.Mutex
 	reader *profile.Reader
 	next   time.Time
-	cost   time.Duration // of a sample, as far as other threads have not delayed it
+	cost   time.Duration // estimated cost of a sample, excluding scheduling delays
 }
 
-// NewSampler returns the sampler of this process.
+// NewSampler returns a Sampler for this process.
 func NewSampler() *Sampler { return &Sampler{reader: profile.NewReader(Label), cost: time.Millisecond} }
 
-// Sample takes a sample for some recorders, unless it is too early, and returns how long to wait until the next call. interval is the least time
-// between two samples.
+// Sample takes a sample for recorders if one is due, and returns the delay until the next
+// call. Samples are at least interval apart.
 func (s *Sampler) Sample(interval time.Duration, recorders []*Recorder) (wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -143,7 +149,8 @@ func (s *Sampler) Sample(interval time.Duration, recorders []*Recorder) (wait ti
 	return wait
 }
 
-// Repeat calls sample until ctx ends, each time after the time that it has returned before.
+// Repeat calls sample until ctx is done, each time waiting for the duration that the
+// previous call returned.
 func Repeat(ctx context.Context, sample func() time.Duration) {
 	timer := time.NewTimer(idleInterval)
 	defer timer.Stop()
@@ -157,7 +164,8 @@ func Repeat(ctx context.Context, sample func() time.Duration) {
 	}
 }
 
-// Functions of gdask in the stacks of tasks. The first two call the function of a task, and what that has called is in its profile.
+// gdask functions that appear in task stacks. The first two call the task's function,
+// whose callees make up the task's profile.
 const (
 	invokeFunction  = "github.com/gdask/gdask/sdk/task.(*Function).Invoke"
 	executeFunction = "github.com/gdask/gdask/sdk/worker/internal/exec.(*Run).callExecute"
@@ -167,8 +175,8 @@ const (
 	readFunction    = "github.com/gdask/gdask/sdk/helper/profile.(*Reader).Read"
 )
 
-// callsOfTask returns the functions of a task that were called in a stack. Goroutines that tasks have started count only while they work, since many
-// wait for ever.
+// callsOfTask returns the frames of stack that belong to a task. Goroutines started by
+// tasks count only while they are busy, since many block forever.
 func callsOfTask(stack []uintptr) []profile.Call {
 	calls, waits := profile.Calls(stack)
 	for i := range calls {
@@ -184,18 +192,19 @@ func callsOfTask(stack []uintptr) []profile.Call {
 	isSlot := func(c profile.Call) bool {
 		return c.Function == slotFunction || c.Function == programFunction
 	}
-	if waits || slices.ContainsFunc(calls, isSlot) { // the slot prepares a task, or sends its result
+	if waits || slices.ContainsFunc(calls, isSlot) { // the slot is preparing a task or sending its result
 		return nil
 	}
 	return calls
 }
 
-// isOfInvoke reports whether a function only leads from [task.Function.Invoke] to the function of a task.
+// isOfInvoke reports whether name is an intermediate frame between [task.Function.Invoke]
+// and the task's function.
 func isOfInvoke(name string) bool {
 	return strings.HasPrefix(name, invokePackage) || strings.HasPrefix(name, "reflect.")
 }
 
-// callsBesideTasks returns the functions in the stack of a goroutine that works, but not those of this package.
+// callsBesideTasks returns the frames of a busy goroutine, unless it is the sampler itself.
 func callsBesideTasks(stack []uintptr) []profile.Call {
 	calls := profile.CallsIfBusy(stack)
 	if slices.ContainsFunc(calls, func(c profile.Call) bool { return c.Function == readFunction }) {

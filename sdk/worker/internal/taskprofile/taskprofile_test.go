@@ -6,7 +6,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Many tasks are shorter than a look at all goroutines.
+// Many tasks finish in less time than it takes to sample all goroutines.
 func TestShortTasksHaveTheirNameIfTheNextOneHasIt(t *testing.T) {
 	add1, add2, sum := wire.StrKey("add-1"), wire.StrKey("add-2"), wire.StrKey("sum-1")
 	for _, c := range []struct {

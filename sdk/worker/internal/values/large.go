@@ -8,18 +8,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Large is a large Go value. It is encoded into shared memory when another process of this machine first needs it. From then on
-// this process has only the encoded form too, unless the value would change when it is decoded again.
+// Large holds a large Go value. The value is encoded into shared memory the first time
+// another process on the host needs it. From then on only the encoded form is kept,
+// unless the value would not survive a round trip.
 type Large struct {
-	sharing sync.Mutex   // held while the value is encoded; tasks can read it meanwhile
-	typ     reflect.Type // to decode to
+	sharing sync.Mutex   // held while encoding; does not block readers
+	typ     reflect.Type // type to decode into
 
 	mu     sync.Mutex
-	value  any         // nil if only the encoded form is there, and no task has needed the value since
-	shared wire.Opaque // the encoded form; zero before another process needs it
+	value  any         // nil after sharing, until a task needs the value again
+	shared wire.Opaque // encoded form; zero until another process needs it
 }
 
-// Store returns what a worker keeps of a Go value of so many bytes.
+// Store returns the form in which a worker stores v, whose size is nbytes.
 func Store(v any, nbytes int64) any {
 	if nbytes < wire.MinShared || v == nil {
 		return v
@@ -31,10 +32,10 @@ func Store(v any, nbytes int64) any {
 	return &Large{value: v, typ: task.RoundTripType(v)}
 }
 
-// Type is the type to which the encoded value is decoded.
+// Type returns the type that the encoded value decodes into.
 func (l *Large) Type() reflect.Type { return l.typ }
 
-// As implements Convertible. Tasks get the value as it is, like other Go values.
+// As implements Convertible. As with other Go values, tasks receive the value unconverted.
 func (l *Large) As(reflect.Type) (any, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -63,7 +64,7 @@ func (l *Large) get() (value any, shared wire.Opaque) {
 	return l.value, l.shared
 }
 
-// EncodeShared returns the value for a process that can read shared memory.
+// EncodeShared encodes the value for a process that can read shared memory.
 func (l *Large) EncodeShared() (wire.Opaque, error) {
 	l.sharing.Lock()
 	defer l.sharing.Unlock()
@@ -89,10 +90,10 @@ func (l *Large) EncodeShared() (wire.Opaque, error) {
 	return o, nil
 }
 
-// CheckExact returns an error if a stored value would change when it is encoded and decoded.
+// CheckExact returns an error if a stored value would not survive an encoding round trip.
 func CheckExact(v any) error {
 	if l, ok := v.(*Large); ok {
-		v, _ = l.get() // nil if only the encoded form is left
+		v, _ = l.get() // nil if only the encoded form remains
 	}
 	if _, ok := v.(Convertible); ok {
 		return nil

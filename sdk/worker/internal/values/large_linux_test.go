@@ -18,7 +18,7 @@ func isShared(b []byte) bool {
 	return sharedmemory.Contains(uintptr(unsafe.Pointer(unsafe.SliceData(b))))
 }
 
-// document has a codec of its own.
+// document has a custom codec.
 type document struct{ text []byte }
 
 // MarshalBinary implements encoding.BinaryMarshaler.
@@ -77,7 +77,7 @@ func TestLargeValuesAreCopiedToSharedMemoryOnce(t *testing.T) {
 	}
 }
 
-// A value that another process gets without a part of it stays as it is here.
+// A value that would lose information when encoded is also kept in its original form.
 func TestValuesThatWouldChangeAreKept(t *testing.T) {
 	type numbers []any
 	v := numbers{make([]float64, wire.MinShared)}

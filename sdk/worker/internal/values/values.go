@@ -1,5 +1,5 @@
-// Package values converts the results of tasks between the forms that they have in
-// a worker: Go values, and encoded values that came from a peer or a client.
+// Package values converts task results between the two forms in which a worker stores
+// them: Go values, and encoded values received from a peer or client.
 package values
 
 import (
@@ -14,45 +14,43 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Convertible is a stored value that tasks and peers get in another form. All
-// other values are handed to tasks as they are.
+// A Convertible is a stored value that must be converted for tasks and peers. All other
+// values are passed to tasks unchanged.
 type Convertible interface {
-	// As returns the value as a t, for a task that takes one.
+	// As converts the value to the parameter type t.
 	As(t reflect.Type) (any, error)
-	// Encode returns the value for a peer.
+	// Encode encodes the value for a peer.
 	Encode() (wire.Opaque, error)
 }
 
-// Retained is a stored value outside of this process: on disk, or in a program host. It is kept
-// there until its last user calls Release.
+// A Retained is a reference-counted value stored on disk or in a program host. It is kept
+// until the last call to Release.
 type Retained interface {
-	Retain() // adds a user
+	Retain() // adds a reference
 	Release()
 }
 
-// Hosted is a stored value that is in a program host.
+// A Hosted is a value stored in a program host.
 type Hosted interface {
 	Convertible
 	Retained
-	// EncodeExact is Encode, and fails for a value that would change when it is encoded and
-	// decoded.
+	// EncodeExact is like Encode but fails if the value would not survive a round trip.
 	EncodeExact() (wire.Opaque, error)
-	// Lost returns why the value is gone, and nil while its program host has it.
+	// Lost returns the reason the value was lost, or nil if its program host still holds it.
 	Lost() error
 }
 
-// Encoded is a value that came from a peer or a client. It is decoded when a task
-// first needs it, because only the task knows the type, and peers get the same
-// bytes again.
+// Encoded is a value received from a peer or client. It is decoded on first use, because
+// only the task knows its type, and is sent on to peers as the original bytes.
 type Encoded struct {
 	mu      sync.Mutex
 	data    wire.Opaque
-	shared  bool // data has its large frames in shared memory, if it can
+	shared  bool // data's large frames were moved to shared memory, if possible
 	decoded any
-	typ     reflect.Type // of decoded; nil before the first use
+	typ     reflect.Type // type of decoded; nil until first use
 }
 
-// NewEncoded returns a value that still has to be decoded.
+// NewEncoded returns a value that decodes data on demand.
 func NewEncoded(data wire.Opaque) *Encoded { return &Encoded{data: data} }
 
 // Encode implements Convertible.
@@ -62,7 +60,7 @@ func (e *Encoded) Encode() (wire.Opaque, error) {
 	return e.data, nil
 }
 
-// EncodeShared returns the value for a process that can read shared memory.
+// EncodeShared returns the encoded value for a process that can read shared memory.
 func (e *Encoded) EncodeShared() (wire.Opaque, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -70,14 +68,14 @@ func (e *Encoded) EncodeShared() (wire.Opaque, error) {
 		e.shared = true
 		var ok bool
 		if e.data, ok = e.data.Share(); ok {
-			e.decoded, e.typ = nil, nil // it may be in the old frames, which nobody else needs
+			e.decoded, e.typ = nil, nil // it may pin the old frames, which are no longer needed
 		}
 	}
 	return e.data, nil
 }
 
-// As implements Convertible. Only the first type is remembered: tasks rarely
-// disagree about it.
+// As implements Convertible. Only the first decoded type is cached, since tasks rarely
+// disagree on it.
 func (e *Encoded) As(t reflect.Type) (any, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -97,11 +95,11 @@ func (e *Encoded) As(t reflect.Type) (any, error) {
 	return v, nil
 }
 
-// minViewed is the size in bytes from which on a task gets a []byte where it was received. Smaller ones may share their memory with
-// equal values of other messages.
+// minViewed is the minimum size in bytes of a []byte that tasks receive without a copy.
+// Smaller slices may share memory with identical values from other messages.
 const minViewed = 1 << 10
 
-// viewBytes returns a []byte without copying it.
+// viewBytes returns the []byte encoded in o without copying it.
 func viewBytes(o wire.Opaque, t reflect.Type) (any, bool) {
 	if t != reflect.TypeFor[[]byte]() || len(o.Raw) < minViewed || len(o.Frames) > 0 {
 		return nil, false
@@ -110,7 +108,7 @@ func viewBytes(o wire.Opaque, t reflect.Type) (any, bool) {
 	return slices.Clip(b), err == nil && len(rest) == 0
 }
 
-// As returns a stored value as a t.
+// As converts a stored value to type t.
 func As(v any, t reflect.Type) (any, error) {
 	if c, ok := v.(Convertible); ok {
 		return c.As(t)
@@ -118,7 +116,7 @@ func As(v any, t reflect.Type) (any, error) {
 	return v, nil
 }
 
-// Encode returns a stored value for another process, or for the disk.
+// Encode encodes a stored value for another process or for spilling.
 func Encode(v any) (wire.Opaque, error) {
 	if c, ok := v.(Convertible); ok {
 		return c.Encode()
@@ -126,7 +124,8 @@ func Encode(v any) (wire.Opaque, error) {
 	return task.EncodeLarge(v)
 }
 
-// EncodeByReference returns a stored value for a peer in this process, which gets Go values as they are.
+// EncodeByReference wraps a stored value for an in-process peer, which receives Go values
+// directly.
 func EncodeByReference(v any) (wire.Opaque, error) {
 	switch v := v.(type) {
 	case nil:
@@ -140,8 +139,8 @@ func EncodeByReference(v any) (wire.Opaque, error) {
 	return wire.Opaque{Ref: v}, nil
 }
 
-// EncodeShared returns a stored value for a peer that can read shared memory. A large value is copied there for the first
-// of them, and stays there for the others.
+// EncodeShared encodes a stored value for a peer that can read shared memory. A large
+// value is copied there once and reused for later peers.
 func EncodeShared(v any) (wire.Opaque, error) {
 	if s, ok := v.(interface{ EncodeShared() (wire.Opaque, error) }); ok {
 		return s.EncodeShared()
@@ -149,8 +148,7 @@ func EncodeShared(v any) (wire.Opaque, error) {
 	return Encode(v)
 }
 
-// NewItem prepares a value that came from a peer or a client for the worker's
-// machine.
+// NewItem wraps a value received from a peer or client for the state machine.
 func NewItem(key wire.Key, data wire.Opaque) state.Item {
 	if data.Ref != nil {
 		nbytes := task.Sizeof(data.Ref)
@@ -159,7 +157,7 @@ func NewItem(key wire.Key, data wire.Opaque) state.Item {
 	return state.Item{Key: key, Data: NewEncoded(data), Nbytes: data.Nbytes()}
 }
 
-// TypeName is the name of a value's type as the scheduler shows it.
+// TypeName returns the name of v's type as displayed by the scheduler.
 func TypeName(v any) string {
 	if v == nil {
 		return "nil"

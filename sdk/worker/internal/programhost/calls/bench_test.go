@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// BenchmarkCalls measures short calls in groups, without the program host.
+// BenchmarkCalls measures grouped short calls, excluding the program host.
 func BenchmarkCalls(b *testing.B) {
 	for name, execute := range map[string]func(context.Context, *exec.Run) (any, error){
 		"directly": nil, "by Execute": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },

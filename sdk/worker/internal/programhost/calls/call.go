@@ -13,19 +13,19 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// call is a run of a task whose function is in a program host.
+// A call is a run of a task whose function is in a program host.
 type call struct {
 	run    exec.Run
 	sender *Sender
 
 	mu         sync.Mutex
-	connection Connection // nil before the run is sent
-	id         uint64     // in the program host
-	cancelled  string     // the cause; "" when the run is not cancelled
+	connection Connection // nil until the run is sent
+	id         uint64     // run ID in the program host
+	cancelled  string     // cancellation cause, or "" if not cancelled
 
 	secession *secession        // nil unless the function has seceded
-	execution *execution        // by the Execute of a worker class; nil for classes without one
-	assigned  map[string]string // by the worker class to the function, see exec.WithAssigned
+	execution *execution        // nil unless the worker class has an Execute
+	assigned  map[string]string // values from the worker class; see exec.WithAssigned
 }
 
 func callOf(r *exec.Run) *call { return r.Remote().(*call) }
@@ -54,14 +54,14 @@ func (c *call) Kill() bool {
 	return c.connection != nil && c.connection.Kill(fmt.Errorf("the function of task %s has not returned long after its timeout of %v s", c.run.Key(), c.run.Message().Timeout))
 }
 
-// returned notes that the program host has nothing to do with the call any more.
+// returned records that the program host has finished with the call.
 func (c *call) returned() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.connection = nil
 }
 
-// begin prepares the call for a connection. It returns false when the run is cancelled already.
+// begin binds the call to a connection. It returns false if the run has already been cancelled.
 func (c *call) begin(on Connection) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +72,7 @@ func (c *call) begin(on Connection) bool {
 	return true
 }
 
-// reset prepares another call of the function.
+// reset prepares c for another call to the function.
 func (c *call) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,7 +85,7 @@ func (c *call) isCancelled() bool {
 	return c.cancelled != ""
 }
 
-// nearest returns the largest input that is in a program host; nil if there is none.
+// nearest returns the largest input held by a program host, or nil if there is none.
 func (c *call) nearest() (largest *parent.Value) {
 	for i := range c.run.NumInputs() {
 		if v, ok := c.run.StoredInput(i).(*parent.Value); ok && (largest == nil || v.Nbytes > largest.Nbytes) {
@@ -95,11 +95,12 @@ func (c *call) nearest() (largest *parent.Value) {
 	return largest
 }
 
-// call runs tasks of one program in this slot, for worker classes without an Execute.
+// call runs tasks of one program in the current slot. It is used when the worker class
+// has no Execute.
 func (s *Sender) call(runs []*exec.Run) {
 	calls := make([]*call, 0, len(runs))
 	for _, r := range runs {
-		if r.Begin() { // else the machine has revoked it
+		if r.Begin() { // otherwise it was revoked
 			calls = append(calls, callOf(r))
 		}
 	}
@@ -110,7 +111,8 @@ func (s *Sender) call(runs []*exec.Run) {
 	s.send(calls[0].run.Context(), calls, s.finish)
 }
 
-// finish tells the machine how some calls have ended. Others of their group may go on for long.
+// finish reports outcomes to the state machine. Other calls in the same group may still
+// be running.
 func (s *Sender) finish(outcomes []outcome) {
 	ended := make([]*exec.Run, len(outcomes))
 	for i := range outcomes {
@@ -126,7 +128,7 @@ func (s *Sender) finish(outcomes []outcome) {
 	s.executor.Post(events)
 }
 
-// event returns what to tell the machine; nil if it need not know.
+// event returns the event to post to the state machine, or nil if there is none.
 func (o *outcome) event() state.Event {
 	r := &o.call.run
 	o.call.forgetSeceded()

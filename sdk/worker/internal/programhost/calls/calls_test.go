@@ -20,8 +20,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// fakeProgramHost is the only connection to a program host. It answers each message as do says; by
-// default each run returns its key.
+// fakeProgramHost is a program host with a single connection. It handles each message
+// with do; by default, each run returns its key.
 type fakeProgramHost struct {
 	do func(runs []programhost.Run, report func([]programhost.Result)) error
 
@@ -33,7 +33,7 @@ type fakeProgramHost struct {
 	onCancel chan struct{}
 	starting bool
 	stored   []*fakeValue
-	killed   chan struct{} // closed by Kill; nil for a program host that runs several functions at a time
+	killed   chan struct{} // closed by Kill; nil if the program host runs functions concurrently
 }
 
 func (h *fakeProgramHost) NewID() uint64 {
@@ -107,7 +107,7 @@ func (h *fakeProgramHost) Return() {
 type fakeValue struct {
 	name  wire.Opaque
 	mu    sync.Mutex
-	users int // besides the first
+	users int // references beyond the first
 	lost  error
 }
 
@@ -130,12 +130,12 @@ func (v *fakeValue) freed() bool {
 	return v.users < 0
 }
 
-// fixture is an executor with a fake program host, whose events the test receives.
+// fixture is an executor with a fake program host. It exposes the posted events to the test.
 type fixture struct {
 	*exec.Executor
 	sender      *Sender
 	programHost *fakeProgramHost
-	events      chan []state.Event // as they were posted
+	events      chan []state.Event // one element per Post call
 }
 
 func newFixture(t testing.TB, s Settings, execute func(context.Context, *exec.Run) (any, error)) *fixture {
@@ -160,7 +160,7 @@ func newFixture(t testing.TB, s Settings, execute func(context.Context, *exec.Ru
 	return f
 }
 
-// submit submits tasks of another program, as one message of the scheduler would.
+// submit submits tasks of another program as a single batch.
 func (f *fixture) submit(keys ...string) []*exec.Run {
 	runs := make([]*exec.Run, len(keys))
 	for i, k := range keys {
@@ -177,7 +177,7 @@ func keys(n int) (ks []string) {
 	return ks
 }
 
-// next returns what is posted next.
+// next returns the next batch of posted events.
 func (f *fixture) next(t *testing.T) []state.Event {
 	t.Helper()
 	select {
@@ -215,7 +215,7 @@ func TestWaitingTasksOfAProgramGoToItsProgramHostTogether(t *testing.T) {
 	}
 }
 
-// Another slot, or another worker, can take what waits behind a long task.
+// Tasks queued behind a long one become available to another slot or worker.
 func TestRunsThatAProgramHostGivesBackAreRevoked(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	release := make(chan struct{})
@@ -231,7 +231,8 @@ func TestRunsThatAProgramHostGivesBackAreRevoked(t *testing.T) {
 		t.Errorf("%+v", first)
 	}
 	durations, err := task.DecodeValue(f.Durations(time.Unix(5, 0)), reflect.TypeFor[map[string]float64]())
-	if want := map[string]float64{"long": 3}; err != nil || !reflect.DeepEqual(durations, want) { // since the end of the one before
+	// The duration is measured from when the previous run finished.
+	if want := map[string]float64{"long": 3}; err != nil || !reflect.DeepEqual(durations, want) {
 		t.Errorf("heartbeats say %v, %v; want %v", durations, err, want)
 	}
 	close(release)
@@ -258,14 +259,14 @@ func TestEndOfAProgramHostBlamesTheRunUnderWay(t *testing.T) {
 	}
 }
 
-// death is the error of a program host that has died.
+// death is the error for a program host that died.
 type death struct{}
 
 func (death) Error() string            { return "signal: killed" }
 func (death) Death() *wire.WorkerDeath { return &wire.WorkerDeath{Signal: "killed"} }
 
-// The results of short runs may be lost with their program host. So it is found out in a second try
-// which run has ended it.
+// The results of short runs may be lost with their program host, so a retry is needed to
+// identify the run that crashed it.
 func TestOnlyTheRunThatEndsItsProgramHostIsBlamed(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
@@ -368,11 +369,11 @@ func TestFunctionInAProgramHostSecedesAndRejoins(t *testing.T) {
 	if s, ok := f.next(t)[0].(*state.Secede); !ok || s.Key != first.Key() {
 		t.Fatalf("%+v", s)
 	}
-	f.submit("second") // has the slot of the first
+	f.submit("second") // takes over the first task's slot
 	f.next(t)
 	rejoined := make(chan error, 1)
 	go func() { rejoined <- f.sender.Rejoin(t.Context(), 1) }()
-	f.next(t)[0].(func())() // as the worker does when nobody uses its machine
+	f.next(t)[0].(func())() // the worker would run this through its inbox
 	if _, ok := f.next(t)[0].(*state.Rejoin); !ok {
 		t.Error("does not ask for a slot")
 	}

@@ -11,42 +11,42 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// The Execute of a worker class gets one task at a time, and calls its function by Task.Run, if and
-// when it likes. Were it called for one task after the other, each function would need a message of
-// its own. So it is called for all tasks of a group at the same time, in a goroutine for each.
-// There Task.Run only puts the function on a list and waits. The slot waits until each Execute has
-// come so far or has returned. Then it sends the functions of the list together, and gives each
-// waiting Task.Run its result.
+// A worker class's Execute receives one task at a time and decides whether and when to
+// call its function through Task.Run. Calling Execute sequentially would cost one message
+// per function, so it is instead called concurrently for all tasks in a group, one
+// goroutine each. Task.Run only queues the function and blocks. Once every Execute has
+// either reached Task.Run or returned, the slot sends the queued functions together and
+// delivers each result to the waiting Task.Run.
 
-// maxCallDelay is how long the first functions of a group wait for the others.
+// maxCallDelay is how long the first functions in a group wait for the rest.
 const maxCallDelay = 200 * time.Microsecond
 
-// execution is one call of Execute.
+// An execution is a single call to Execute.
 type execution struct {
-	calling  sync.Mutex     // held while Execute calls the function
-	results  []*exec.Result // that Execute got; those that it does not return are freed
-	group    *executions    // nil when the call is alone
-	asked    bool           // it has come to Task.Run; further functions that it calls are sent alone
+	calling  sync.Mutex     // held while Execute is calling the function
+	results  []*exec.Result // results given to Execute; freed unless it returns them
+	group    *executions    // nil if not part of a group
+	asked    bool           // Task.Run was reached; further calls are sent individually
 	answered chan struct{}
-	outcome  outcome // of the last call of the function
-	// givenBack says that the program host has not called the function, and another run of the task
-	// will. What this call of Execute returns is ignored.
+	outcome  outcome // outcome of the latest function call
+	// givenBack is set if the program host did not call the function and left it to a
+	// later run of the task. The result of this Execute call is then ignored.
 	givenBack bool
 }
 
-// executions are calls of Execute for several short tasks of one program at the same time.
+// executions coordinates concurrent Execute calls for a group of short tasks from one program.
 type executions struct {
-	wake chan struct{} // has a value when there is something for the slot to do
+	wake chan struct{} // signaled when the slot has work to do
 
 	mu        sync.Mutex
-	preparing int           // calls that have neither come to Task.Run nor returned
+	preparing int           // calls that have neither reached Task.Run nor returned
 	open      int           // calls that have not returned
-	waiting   []*call       // functions that the slot is to send
-	events    []state.Event // results that are not posted yet
-	hurry     bool          // some calls take long: the others do not wait for them any more
+	waiting   []*call       // functions for the slot to send
+	events    []state.Event // results not yet posted
+	hurry     bool          // some calls are slow, so stop waiting for them
 }
 
-// execute calls Execute for the runs of a group, and returns when all calls have returned.
+// execute calls Execute for each run in a group and waits for all calls to return.
 func (s *Sender) execute(runs []*exec.Run) {
 	if len(runs) == 1 {
 		callOf(runs[0]).execution = &execution{}
@@ -68,8 +68,8 @@ func (s *Sender) execute(runs []*exec.Run) {
 	s.executor.Forget(runs...)
 }
 
-// callExecute calls Execute for a task of a group, and then for others. A new goroutine for each
-// would copy its stack several times.
+// callExecute calls Execute for c and then for further calls. Reusing the goroutine
+// avoids growing a new stack for each task.
 func (s *Sender) callExecute(c *call) {
 	answered := make(chan struct{}, 1)
 	for {
@@ -83,8 +83,7 @@ func (s *Sender) callExecute(c *call) {
 	}
 }
 
-// sendFor sends the functions of a group and posts its results, until all calls of Execute have
-// returned.
+// sendFor sends a group's functions and posts its results until every Execute call has returned.
 func (s *Sender) sendFor(g *executions) {
 	timer := time.NewTimer(maxCallDelay)
 	defer timer.Stop()
@@ -109,7 +108,7 @@ func (s *Sender) sendFor(g *executions) {
 	}
 }
 
-// next returns what the slot has to do now.
+// next returns the work that is ready for the slot.
 func (g *executions) next() (functions []*call, events []state.Event, ended bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -122,14 +121,14 @@ func (g *executions) next() (functions []*call, events []state.Event, ended bool
 	return functions, events, g.open == 0
 }
 
-// changedLocked wakes the slot if it has something to do.
+// changedLocked wakes the slot if it has work to do.
 func (g *executions) changedLocked() {
 	if !g.hurry && g.open > 0 && (g.preparing > 0 || len(g.waiting) == 0) {
 		return
 	}
 	select {
 	case g.wake <- struct{}{}:
-	default: // it is going to look anyway
+	default: // a wakeup is already pending
 	}
 }
 
@@ -137,7 +136,7 @@ func (g *executions) changedLocked() {
 func (g *executions) execute(c *call) {
 	returned := false
 	defer func() {
-		if !returned { // Execute has called runtime.Goexit
+		if !returned { // Execute called runtime.Goexit
 			c.run.FinishGoexit()
 		}
 		g.mu.Lock()
@@ -152,8 +151,8 @@ func (g *executions) execute(c *call) {
 	returned = true
 }
 
-// call waits until the program host has called a function. It returns false when this is not the
-// first function that Execute calls.
+// call queues c and waits for the program host to run it. It returns false if this
+// Execute has already called the function once.
 func (g *executions) call(c *call) bool {
 	x := c.execution
 	g.mu.Lock()
@@ -170,7 +169,7 @@ func (g *executions) call(c *call) bool {
 	return true
 }
 
-// answer hands outcomes to the calls that wait for them.
+// answer delivers outcomes to the waiting calls.
 func (g *executions) answer(outcomes []outcome) {
 	for i := range outcomes {
 		o, x := &outcomes[i], outcomes[i].call.execution
@@ -183,20 +182,20 @@ func (g *executions) answer(outcomes []outcome) {
 	}
 }
 
-// add collects an event until the other calls have returned too, or take long.
+// add buffers an event until the other calls return or prove slow.
 func (g *executions) add(event state.Event) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.events = append(g.events, event)
 }
 
-// Invoke implements exec.RemoteCall: it is what Task.Run does in an Execute. The function ends
-// early when ctx does.
+// Invoke implements exec.RemoteCall. It backs Task.Run, and cancels the function when ctx
+// is done.
 func (c *call) Invoke(ctx context.Context) (*exec.Result, error) {
 	x := c.execution
-	x.calling.Lock() // Execute may call the function several times, but not at the same time
+	x.calling.Lock() // Execute may call the function repeatedly, but not concurrently
 	defer x.calling.Unlock()
-	if x.givenBack { // the next run of the task would call the function once more
+	if x.givenBack { // the task's next run will call the function
 		return nil, exec.ErrCalledLater
 	}
 	c.reset()
@@ -229,7 +228,7 @@ func (c *call) Finish(start, stop float64, value any, err error) {
 		c.run.ReleaseInputs()
 		return
 	}
-	if o := &x.outcome; o.stop > 0 { // without the time for which the calls of a group wait for each other
+	if o := &x.outcome; o.stop > 0 { // exclude the time spent waiting for the rest of the group
 		start, stop = seconds(o.start), seconds(o.stop)
 	}
 	done := c.run.Complete(start, stop, value, err)

@@ -14,14 +14,15 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// A third party's Execute has short tasks all at once, and their functions still go together.
+// A custom Execute is called concurrently for short tasks, and their functions are still
+// sent together.
 func TestExecuteIsCalledForAGroup(t *testing.T) {
 	const n = 20
 	var calls sync.WaitGroup
 	calls.Add(n)
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
 		calls.Done()
-		calls.Wait() // would hang if they came one after the other
+		calls.Wait() // would deadlock if the calls were sequential
 		switch r.Key() {
 		case wire.StrKey("k1"):
 			return "own result", nil
@@ -62,8 +63,7 @@ func TestExecuteIsCalledOneByOneIfTheClassWantsThat(t *testing.T) {
 	f.collect(t, 20)
 }
 
-// Execute may do what it likes with the functions' results; those that it does not return are
-// freed.
+// Execute may use function results freely. Those it does not return are freed.
 func TestUnusedResultsOfFunctionsAreFreed(t *testing.T) {
 	var first, second *exec.Result
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
@@ -80,13 +80,13 @@ func TestUnusedResultsOfFunctionsAreFreed(t *testing.T) {
 	}
 }
 
-// Its outcome would otherwise count although the task runs again, perhaps elsewhere.
+// Otherwise its outcome would be reported even though the task runs again, possibly elsewhere.
 func TestExecuteOfARunThatIsGivenBackIsIgnored(t *testing.T) {
 	given := make(chan error, 2)
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
 		v, err := r.Invoke(ctx)
 		if r.Key() == wire.StrKey("k1") {
-			_, again := r.Invoke(ctx) // as a class does that tries again after errors
+			_, again := r.Invoke(ctx) // like a class that retries after errors
 			given <- err
 			given <- again
 			return "instead", nil
@@ -128,7 +128,7 @@ func TestContextOfExecuteEndsTheFunction(t *testing.T) {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
-		return r.Invoke(r.Context()) // a second try may succeed
+		return r.Invoke(r.Context()) // a retry may succeed
 	})
 	f.programHost.onCancel = cancelled
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
@@ -169,7 +169,8 @@ func TestContextOfExecuteEndsTheWaitForAProgramHost(t *testing.T) {
 	}
 }
 
-// Each function of a group gets what its own Execute has assigned, also when it is called again.
+// Each function in a group receives the values assigned by its own Execute, including on
+// repeated calls.
 func TestFunctionsGetWhatTheirExecuteHasAssigned(t *testing.T) {
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
 		if _, err := r.Invoke(exec.WithAssigned(ctx, map[string]string{"gpu": r.Key().String()})); err != nil {

@@ -6,10 +6,10 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// functionError is the error of a function in a program host.
+// functionError is an error returned by a function in a program host.
 type functionError struct {
-	failure *programhost.Failure // nil when the program host has not said why
-	ended   error                // the error of the function's context; nil when that had not ended
+	failure *programhost.Failure // nil if the program host gave no details
+	ended   error                // error of the function's context, if it was done
 }
 
 // Error implements error.
@@ -20,8 +20,8 @@ func (e *functionError) Error() string {
 	return e.failure.Text
 }
 
-// Unwrap returns why the context of the function had ended, if it had, and the errors that
-// this process and the program both know.
+// Unwrap returns the errors known to both this process and the program, plus the error of
+// the function's context if it was done.
 func (e *functionError) Unwrap() []error {
 	var errs []error
 	if e.failure != nil {
@@ -33,13 +33,13 @@ func (e *functionError) Unwrap() []error {
 	return errs
 }
 
-// Describe adds what the program host says about the error.
+// Describe adds the program host's details about the error to f.
 func (e *functionError) Describe(f *state.Failure) {
 	if e.failure == nil {
 		return
 	}
 	f.TracebackText = e.failure.Traceback
-	if e.failure.Errors != nil { // also those that only the client's program knows
+	if e.failure.Errors != nil { // includes errors known only to the client's program
 		f.KnownErrors = e.failure.Errors
 	}
 	if !e.failure.Exception.IsZero() {

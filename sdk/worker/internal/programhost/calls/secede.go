@@ -5,13 +5,13 @@ import (
 	"fmt"
 )
 
-// secession is for a function that has seceded. The lock of its call guards it.
+// secession holds the state of a function that has seceded. It is guarded by call.mu.
 type secession struct {
-	stopRejoin context.CancelFunc // nil unless the function waits for a slot
-	gaveUp     bool               // it no longer waits
+	stopRejoin context.CancelFunc // nil unless the function is waiting for a slot
+	gaveUp     bool               // the function stopped waiting
 }
 
-// secede handles that a function goes on without a slot, or no longer waits for one.
+// secede handles a function releasing its slot or abandoning its wait for one.
 func (c *call) secede() {
 	c.mu.Lock()
 	if c.secession == nil {
@@ -31,7 +31,7 @@ func (c *call) secede() {
 	c.run.Secede()
 }
 
-// forgetSeceded forgets a call that has seceded and ended.
+// forgetSeceded removes a finished call from the seceded set.
 func (c *call) forgetSeceded() {
 	if c.secession == nil {
 		return
@@ -41,8 +41,8 @@ func (c *call) forgetSeceded() {
 	delete(c.sender.seceded, c.id)
 }
 
-// Rejoin waits for a slot for a function that has seceded, see [exec.Run.Rejoin]. id is that of its
-// run in the program host.
+// Rejoin waits for a slot on behalf of the seceded function with the given program host
+// run ID. See [exec.Run.Rejoin].
 func (s *Sender) Rejoin(ctx context.Context, id uint64) error {
 	s.mu.Lock()
 	c := s.seceded[id]
@@ -65,7 +65,7 @@ func (s *Sender) Rejoin(ctx context.Context, id uint64) error {
 	own.stopRejoin = nil
 	gaveUp := own.gaveUp
 	c.mu.Unlock()
-	if gaveUp && err == nil { // the slot came too late
+	if gaveUp && err == nil { // the slot was granted too late
 		c.run.Secede()
 	}
 	return err

@@ -1,5 +1,5 @@
-// Package calls has functions of other programs called for the slots of a worker. What waits for a
-// slot goes to its program host in groups, since a message costs more than a short function.
+// Package calls sends function calls from a worker's slots to program hosts. Queued tasks
+// are sent in groups, because a message costs more than a short function.
 package calls
 
 import (
@@ -12,54 +12,55 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
 )
 
-// Settings of a Sender.
+// Settings configures a Sender.
 type Settings struct {
-	// Program returns the ID of the program that this process is, or "". It is asked only for
-	// tasks that name a program.
+	// Program returns the program ID of this process, or "". It is called only for tasks
+	// that name a program.
 	Program func() string
-	// Borrow returns a free connection to a program host of another program. It prefers the
-	// program host that has the value near, if that is not nil.
+	// Borrow returns an idle connection to one of the program's hosts. If near is
+	// non-nil, it prefers the program host that holds that value.
 	Borrow func(ctx context.Context, program string, near *parent.Value) (Connection, error)
-	// OneCallPerSlot has the Execute of a worker class called for one task after the other in each
-	// slot. Otherwise it is called for several short tasks at a time, which saves messages.
+	// OneCallPerSlot makes each slot call the worker class's Execute sequentially. By
+	// default, Execute is called concurrently for short tasks to save messages.
 	OneCallPerSlot bool
 }
 
-// Connection is a [parent.Connection], or that of a test.
+// Connection is implemented by [parent.Connection] and by test fakes.
 type Connection interface {
 	NewID() uint64
-	// Input prepares a stored value for runs of this connection.
+	// Input prepares a stored value for use by runs on this connection.
 	Input(key wire.Key, value any) (programhost.Input, error)
-	// Run has the program host do runs one after the other, and returns when each has a final
-	// result. An error means that the program host has ended.
+	// Run executes runs sequentially in the program host and waits until each has a final
+	// result. An error means that the program host exited.
 	Run(runs []programhost.Run, report func(results []programhost.Result)) error
 	Cancel(run uint64, cause string)
-	// Kill ends the program host if it runs only one function at a time, and returns whether it does.
+	// Kill kills the program host if it runs only one function at a time, and reports
+	// whether it did.
 	Kill(why error) bool
-	// IsStarting reports whether the program host may still load its functions.
+	// IsStarting reports whether the program host may still be loading its functions.
 	IsStarting() bool
-	// Stored returns what the worker keeps of a successful result.
+	// Stored returns the value that the worker stores for a successful result.
 	Stored(r *programhost.Result) any
 	Return()
 }
 
-// Sender sends the calls of an executor to program hosts.
+// A Sender sends an executor's calls to program hosts.
 type Sender struct {
 	executor *exec.Executor
 	settings Settings
 
-	executions chan *call      // to goroutines that wait to call Execute again
-	ctx        context.Context // ends with Close
+	executions chan *call      // hands calls to idle callExecute goroutines
+	ctx        context.Context // cancelled by Close
 	cancel     context.CancelFunc
 
 	mu      sync.Mutex
-	seceded map[uint64]*call // functions that have seceded, by their IDs in program hosts
-	alone   map[string]int   // how many runs of a program are sent one by one
+	seceded map[uint64]*call // seceded functions, by program host run ID
+	alone   map[string]int   // remaining runs to send individually, by program
 }
 
 var _ exec.Remote = (*Sender)(nil)
 
-// New returns a Sender that calls the functions of other programs for e from now on.
+// New returns a Sender and installs it as e's Remote.
 func New(e *exec.Executor, s Settings) *Sender {
 	sender := &Sender{
 		executor: e, settings: s, executions: make(chan *call), seceded: make(map[uint64]*call), alone: make(map[string]int),
@@ -94,18 +95,19 @@ func (s *Sender) RunInSlot(r *exec.Run) {
 // Close implements exec.Remote.
 func (s *Sender) Close() { s.cancel() }
 
-// runsAlone is how many runs of a program are sent in messages of their own after its program host
-// has died. It is more than several slots send together.
+// runsAlone is the number of a program's runs that are sent individually after its
+// program host dies. It exceeds the combined group size of several slots.
 const runsAlone = 1000
 
-// sendAlone has the next runs of a program sent in messages of their own.
+// sendAlone disables grouping for the program's next runs.
 func (s *Sender) sendAlone(program string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.alone[program] = runsAlone
 }
 
-// nextIsAlone reports whether the next run of a program is to be sent alone, and counts it.
+// nextIsAlone reports whether the program's next run must be sent individually, and
+// decrements the count.
 func (s *Sender) nextIsAlone(program string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,32 +16,33 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// outcome is what became of a call. Without an error and notBegun, result has the value.
+// outcome is the result of a call. The result field is valid if err is nil and notBegun
+// is false.
 type outcome struct {
 	call        *call
 	result      exec.Result
 	err         error
-	notBegun    bool  // the program host gives it back
-	start, stop int64 // in nanoseconds since 1970
+	notBegun    bool  // the program host returned the call unstarted
+	start, stop int64 // Unix nanoseconds
 }
 
-// sentGroup is a group of calls that a slot sends to their program host in one message.
+// A sentGroup is a group of calls sent to a program host in one message.
 type sentGroup struct {
 	sender     *Sender
 	connection Connection
 	sent       []*call
-	calls      []*call // those of sent without a final result, in the order of the program host
+	calls      []*call // calls in sent with no final result yet, in execution order
 	messages   []programhost.Run
-	outcomes   []outcome // since the last report
+	outcomes   []outcome // outcomes since the last report
 	report     func([]outcome)
 	sentAt     time.Time
 }
 
-// sentGroups has those that can be used again: their lists would be most of the garbage of short
-// calls.
+// sentGroups pools groups, whose slices would otherwise account for most of the garbage
+// from short calls.
 var sentGroups = sync.Pool{New: func() any { return &sentGroup{} }}
 
-// recycle forgets all values, so that the lists do not keep them in memory.
+// recycle clears g's slices so that they retain no values, and returns g to the pool.
 func (g *sentGroup) recycle() {
 	clear(g.sent[:cap(g.sent)])
 	clear(g.messages[:cap(g.messages)])
@@ -50,9 +51,8 @@ func (g *sentGroup) recycle() {
 	sentGroups.Put(g)
 }
 
-// send has a program host call functions, one after the other. report gets what became of them, as
-// soon as it is known; together the reports have each call once. ctx bounds the wait for a
-// connection.
+// send runs calls sequentially in a program host. It passes outcomes to report as they
+// become known, exactly once per call. The context bounds only the wait for a connection.
 func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)) {
 	g := sentGroups.Get().(*sentGroup)
 	defer g.recycle()
@@ -84,9 +84,10 @@ func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)
 	}
 }
 
-// fail ends calls that a program host cannot do or has not done. The first one is to blame, and the
-// others are made again. When a program host has died with several calls, nobody knows which was
-// under way, since short ones may have ended: then all are made again, one in a message.
+// fail completes calls that the program host could not run. The first call is blamed and
+// the rest are retried. If the program host died with several calls outstanding, any of
+// them may have been running, since short ones may have finished unreported. In that case
+// all are retried, one per message.
 func (g *sentGroup) fail(calls []*call, err error) {
 	unclear := len(calls) > 1 && exec.DeathOf(err) != nil
 	if unclear {
@@ -107,7 +108,7 @@ func (g *sentGroup) flush() {
 	}
 }
 
-// add adds the message for a call, unless it is cancelled or an input cannot be had.
+// add appends the message for c, unless c is cancelled or one of its inputs is unavailable.
 func (g *sentGroup) add(c *call) {
 	err := c.run.Context().Err()
 	if err == nil && !c.begin(g.connection) {
@@ -124,7 +125,7 @@ func (g *sentGroup) add(c *call) {
 	g.outcomes = append(g.outcomes, outcome{call: c, err: err, start: now, stop: now})
 }
 
-// message is the call as the program host gets it.
+// message builds the program host message for c.
 func (c *call) message() (m programhost.Run, err error) {
 	msg := c.run.Message()
 	m = programhost.Run{
@@ -152,14 +153,14 @@ func (c *call) message() (m programhost.Run, err error) {
 	return m, nil
 }
 
-// handle handles one message of the program host.
+// handle processes one message from the program host.
 func (g *sentGroup) handle(results []programhost.Result) {
 	last := int64(0)
 	for i := range results {
 		result := &results[i]
-		at := slices.IndexFunc(g.calls, func(c *call) bool { return c.id == result.Run }) // mostly 0
+		at := slices.IndexFunc(g.calls, func(c *call) bool { return c.id == result.Run }) // usually 0
 		if at < 0 {
-			continue // the program host speaks of a run that it does not have
+			continue // ignore results for unknown runs
 		}
 		c := g.calls[at]
 		if result.Outcome == programhost.Seceded {
@@ -179,13 +180,13 @@ func (g *sentGroup) handle(results []programhost.Result) {
 		last = max(last, result.Stop)
 	}
 	if len(g.calls) > 0 && last > 0 {
-		g.calls[0].run.SetStart(last) // the next one has begun
+		g.calls[0].run.SetStart(last) // the next call has started
 		g.awaitFirst()
 	}
 	g.flush()
 }
 
-// awaitFirst limits the time of the function that runs now, if its task has a timeout.
+// awaitFirst enforces the timeout, if any, of the function that is now running.
 func (g *sentGroup) awaitFirst() {
 	if r := &g.calls[0].run; r.Message().Timeout > 0 && !g.connection.IsStarting() {
 		r.AwaitProgramHost()
@@ -212,9 +213,9 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 	return o
 }
 
-// checkTime makes a timeout of what a function has returned too late. Program hosts see to that
-// themselves, but some cannot interrupt their functions. Two clocks must agree, since that of the
-// program host may have been set.
+// checkTime converts a late result into a timeout. Program hosts normally do this
+// themselves, but some cannot interrupt their functions. Both processes' clocks must
+// agree that the call was late, in case the program host's clock was adjusted.
 func (g *sentGroup) checkTime(o *outcome) {
 	limit := time.Duration(o.call.run.Message().Timeout * float64(time.Second))
 	if o.notBegun || time.Duration(o.stop-o.start) < limit || time.Since(g.sentAt) < limit {

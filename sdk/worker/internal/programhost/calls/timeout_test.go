@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// submitWithTimeout submits a task that has a second.
+// submitWithTimeout submits a task with a one-second timeout.
 func (f *fixture) submitWithTimeout(key string) {
 	msg := &wire.ComputeTask{Runtime: exec.RuntimeGo, Program: "other", Timeout: 1}
 	f.Submit([]*exec.Run{f.NewRun(&state.Task{Key: wire.StrKey(key), Msg: msg})})
@@ -36,7 +36,7 @@ func (f *fixture) nextTimeout(t *testing.T) *state.Done {
 	return d
 }
 
-// executes are a class without an Execute, and one with it.
+// executes covers classes with and without an Execute.
 var executes = map[string]func(context.Context, *exec.Run) (any, error){
 	"directly": nil, "by Execute": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },
 }
@@ -81,7 +81,7 @@ func TestATaskFailsAtItsTimeoutAlthoughItsProgramHostIsSilent(t *testing.T) {
 	}
 }
 
-// Processes of Python run one function at a time, and cannot interrupt all.
+// Python processes run one function at a time and cannot always interrupt it.
 func TestAProcessWithASingleFunctionIsKilledAfterItsTimeout(t *testing.T) {
 	for name, execute := range executes {
 		t.Run(name, func(t *testing.T) {

@@ -6,7 +6,8 @@ import (
 	"github.com/gdask/gdask/sdk/programhost"
 )
 
-// BenchmarkRuns measures short functions, 64 in a message, with both sides of the connection.
+// BenchmarkRuns measures short functions sent 64 per message, including both sides of the
+// connection.
 func BenchmarkRuns(b *testing.B) {
 	w := startProgramHost(b, map[string]any{"add": func(a, b int) int { return a + b }})
 	const size = 64
@@ -33,7 +34,7 @@ func BenchmarkRuns(b *testing.B) {
 	}
 }
 
-// BenchmarkGet measures the way of a value of 64 MiB to the worker.
+// BenchmarkGet measures transferring a 64 MiB value to the worker.
 func BenchmarkGet(b *testing.B) {
 	w := startProgramHost(b, map[string]any{"make": func(n int) []byte { return make([]byte, n) }})
 	made := w.run("make", 64<<20)

@@ -7,10 +7,10 @@ import (
 	"github.com/gdask/gdask/sdk/programhost"
 )
 
-// cancelRuns ends the contexts of runs. One that has not begun is given back.
+// cancelRuns cancels the given runs. Runs that have not started are returned to the worker.
 func (h *programHost) cancelRuns(cancels []programhost.Cancel) {
-	// First all are noted: some may arrive at this moment, or as soon as the worker knows that
-	// another one of them has ended.
+	// Record all IDs first, because some of the runs may be arriving now or as soon as
+	// the worker learns that another has finished.
 	for _, c := range cancels {
 		h.cancelled.add(c.Run)
 	}
@@ -25,7 +25,7 @@ func (h *programHost) cancelRuns(cancels []programhost.Cancel) {
 	}
 }
 
-// cancelRun cancels a run if this connection has it.
+// cancelRun cancels the run with the given ID if it is on this connection.
 func (w *workConnection) cancelRun(id uint64, cause error) {
 	w.mu.Lock()
 	for i := w.first; i < len(w.runs); i++ {
@@ -45,11 +45,11 @@ func (w *workConnection) cancelRun(id uint64, cause error) {
 	}
 }
 
-// maxCancelled is how many cancelled runs are remembered.
+// maxCancelled is the number of cancelled run IDs to remember.
 const maxCancelled = 1024
 
-// cancelledRuns remembers which runs were cancelled, since some arrive later over their own
-// connection. Only the newest are kept.
+// cancelledRuns remembers the most recent cancellations, because a run uses a different
+// connection and may arrive after its cancellation.
 type cancelledRuns struct {
 	mu     sync.Mutex
 	ids    map[uint64]bool

@@ -18,8 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// contractExample returns the bodies of a request and its answer on the page for authors of
-// program hosts.
+// contractExample returns the example request and response bodies for op from CONTRACT.md.
 func contractExample(t *testing.T, op string) (request, answer any) {
 	t.Helper()
 	page, err := os.ReadFile("../../../../programhost/CONTRACT.md")
@@ -45,7 +44,7 @@ func contractExample(t *testing.T, op string) (request, answer any) {
 	return messages[0].Body, messages[1].Body
 }
 
-// encodeExample encodes what JSON says, with the numbers and bytes that are meant.
+// encodeExample encodes a JSON example, restoring the intended number and byte types.
 func encodeExample(t *testing.T, v any) wire.Opaque {
 	t.Helper()
 	o, err := wire.OpaqueOf(withoutJSON(t, v))
@@ -81,7 +80,8 @@ func withoutJSON(t *testing.T, v any) any {
 	return v
 }
 
-// decodeExample is the opposite of encodeExample, up to the form in which JSON was read.
+// decodeExample is the inverse of encodeExample. It returns values in the form produced
+// by JSON decoding.
 func decodeExample(t *testing.T, o wire.Opaque) any {
 	t.Helper()
 	if o.IsNil() {
@@ -100,7 +100,7 @@ func decodeExample(t *testing.T, o wire.Opaque) any {
 	return v
 }
 
-// The requests in the contract's examples have the answers that it gives.
+// The example requests in the contract produce the documented responses.
 func TestRequestsOfTheContract(t *testing.T) {
 	calls, started, goOn := make(chan string, 10), make(chan struct{}), make(chan struct{})
 	w := startProgramHost(t, map[string]any{
@@ -138,7 +138,7 @@ func TestRequestsOfTheContract(t *testing.T) {
 		}
 		answer, err := w.request(op, body)
 		got := decodeExample(t, answer)
-		if op == programhost.OpCallStack { // the lines are those of another language
+		if op == programhost.OpCallStack { // the example's frames are from another language
 			for _, stacks := range []any{got, want} {
 				lines, _ := stacks.(map[string]any)["sum"].([]any)
 				if len(lines) == 0 || reflect.TypeOf(lines[0]) != reflect.TypeFor[string]() || len(stacks.(map[string]any)) != 1 {
@@ -155,7 +155,8 @@ func TestRequestsOfTheContract(t *testing.T) {
 	w.finalResults(1)
 }
 
-// The program host asks the worker as the contract says, and understands the answers there.
+// The program host sends the requests documented in the contract and accepts the
+// documented responses.
 func TestRequestsToTheWorkerAreThoseOfTheContract(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"ask": func(ctx context.Context) (string, error) {
 		worker := hook.HostFrom[hook.Worker](ctx)

@@ -19,10 +19,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testTimeout is when a test gives up waiting for the program host.
+// testTimeout is how long a test waits for the program host.
 const testTimeout = 30 * time.Second
 
-// fakeWorker speaks the worker's side of the contract with a program host in this process.
+// fakeWorker implements the worker's side of the contract for an in-process program host.
 type fakeWorker struct {
 	t        testing.TB
 	registry *task.Registry
@@ -30,20 +30,22 @@ type fakeWorker struct {
 	control  *wire.Conn
 	work     *wire.Conn
 	hello    *programhost.Hello
-	ended    chan error // of Serve
+	ended    chan error // receives the result of Serve
 	lastID   uint64
-	requests chan *programhost.Request // of the program host
+	requests chan *programhost.Request // requests from the program host
 	answers  chan *programhost.Answer
-	shares   bool // large values lie in shared memory; older workers send them
+	shares   bool // use shared memory for large values, unlike older workers
 }
 
-// startProgramHost starts a program host with functions, which is stopped at the end of the test.
+// startProgramHost starts a program host with the given functions and stops it when the
+// test finishes.
 func startProgramHost(t testing.TB, functions map[string]any) *fakeWorker {
 	t.Helper()
 	return startProgramHostOf(t, functions, true)
 }
 
-// startProgramHostOf is startProgramHost for a worker that shares memory, or does not.
+// startProgramHostOf is like startProgramHost but controls whether the worker supports
+// shared memory.
 func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fakeWorker {
 	t.Helper()
 	w := &fakeWorker{
@@ -83,7 +85,7 @@ func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fa
 	return w
 }
 
-// accept takes the next connection of the program host.
+// accept accepts the next connection from the program host.
 func (w *fakeWorker) accept() (*wire.Conn, *programhost.Hello) {
 	w.t.Helper()
 	nc, err := w.listener.Accept()
@@ -120,7 +122,7 @@ func (w *fakeWorker) receive(c *wire.Conn) *programhost.ToWorker {
 	return m
 }
 
-// readControl sorts what the program host sends on the control connection.
+// readControl dispatches the messages received on the control connection.
 func (w *fakeWorker) readControl() {
 	for {
 		m := new(programhost.ToWorker)
@@ -136,7 +138,7 @@ func (w *fakeWorker) readControl() {
 	}
 }
 
-// run is a run of a function whose arguments may contain references.
+// run builds a run of the named function. The arguments may contain references.
 func (w *fakeWorker) run(name string, args ...any) programhost.Run {
 	w.t.Helper()
 	call, err := w.registry.Lookup(name).NewCall(args...)
@@ -151,14 +153,14 @@ func (w *fakeWorker) run(name string, args ...any) programhost.Run {
 	return programhost.Run{ID: w.lastID, Key: wire.StrKey(name + string(rune('0'+w.lastID))), Call: spec}
 }
 
-// results sends runs, and returns what became of them when all have ended.
+// results sends runs and waits for all of their results.
 func (w *fakeWorker) results(runs ...programhost.Run) map[uint64]programhost.Result {
 	w.t.Helper()
 	w.send(w.work, &programhost.ToHost{Runs: runs})
 	return w.finalResults(len(runs))
 }
 
-// finalResults receives the results of so many runs.
+// finalResults receives the final results of n runs.
 func (w *fakeWorker) finalResults(n int) map[uint64]programhost.Result {
 	w.t.Helper()
 	all := map[uint64]programhost.Result{}
@@ -172,13 +174,13 @@ func (w *fakeWorker) finalResults(n int) map[uint64]programhost.Result {
 	return all
 }
 
-// result is results for one run.
+// result is like results for a single run.
 func (w *fakeWorker) result(run programhost.Run) programhost.Result {
 	w.t.Helper()
 	return w.results(run)[run.ID]
 }
 
-// fetch asks for the value of a handle.
+// fetch returns the value for handle.
 func fetch[V any](w *fakeWorker, handle uint64) V {
 	w.t.Helper()
 	w.send(w.work, &programhost.ToHost{Get: []uint64{handle}})
@@ -198,7 +200,7 @@ func decode[V any](t testing.TB, o wire.Opaque) V {
 	return v.(V)
 }
 
-// request makes a request to the program host and waits for the answer.
+// request sends a request to the program host and waits for the response.
 func (w *fakeWorker) request(op string, body wire.Opaque) (wire.Opaque, error) {
 	w.t.Helper()
 	w.lastID++
@@ -218,7 +220,7 @@ func (w *fakeWorker) request(op string, body wire.Opaque) (wire.Opaque, error) {
 	}
 }
 
-// nextRequest waits for a request of the program host.
+// nextRequest waits for a request from the program host.
 func (w *fakeWorker) nextRequest(op string) *programhost.Request {
 	w.t.Helper()
 	select {

@@ -10,7 +10,7 @@ import (
 
 type blob struct{ Data []byte }
 
-// A connection that waits for runs keeps neither the result nor the inputs of its last run.
+// An idle connection retains neither the result nor the inputs of its last run.
 func TestReleasedValuesAreGarbage(t *testing.T) {
 	collected := make(chan struct{}, 1)
 	w := startProgramHost(t, map[string]any{
@@ -37,7 +37,7 @@ func TestReleasedValuesAreGarbage(t *testing.T) {
 func awaitCollection(t *testing.T, collected <-chan struct{}, last string) {
 	t.Helper()
 	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); {
-		runtime.GC() // the program host needs a moment to read the message
+		runtime.GC() // the program host may not have read the message yet
 		select {
 		case <-collected:
 			return

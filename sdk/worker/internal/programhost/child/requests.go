@@ -19,14 +19,14 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// requests are those that the worker has not answered yet.
+// requests tracks outstanding requests to the worker.
 type requests struct {
 	mu      sync.Mutex
 	last    uint64
 	waiting map[uint64]chan *programhost.Answer
 }
 
-// request asks the worker something and waits for the answer.
+// request sends a request to the worker and waits for the response.
 func (h *programHost) request(ctx context.Context, op string, run uint64, body wire.Opaque) (wire.Opaque, error) {
 	id, answered := h.requests.begin()
 	defer h.requests.end(id)
@@ -64,7 +64,7 @@ func (r *requests) end(id uint64) {
 	delete(r.waiting, id)
 }
 
-// answered hands an answer of the worker to the call that waits for it.
+// answered delivers a response from the worker to the waiting caller.
 func (r *requests) answered(a *programhost.Answer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -74,10 +74,11 @@ func (r *requests) answered(a *programhost.Answer) {
 	}
 }
 
-// transitionsTimeout is for the plugins to handle a batch of transitions, as in workers.
+// transitionsTimeout limits how long plugins may take to handle a batch of transitions,
+// as in the worker.
 const transitionsTimeout = 30 * time.Second
 
-// operations are the worker's requests that this program host answers.
+// operations returns the handlers for requests from the worker.
 func operations() map[string]func(h *programHost, body wire.Opaque) (any, error) {
 	return map[string]func(h *programHost, body wire.Opaque) (any, error){
 		programhost.OpActorExecute:   func(h *programHost, b wire.Opaque) (any, error) { return h.actors.Call(actors.OpExecute, b), nil },
@@ -98,11 +99,10 @@ func operations() map[string]func(h *programHost, body wire.Opaque) (any, error)
 	}
 }
 
-// maxQueuedMessages is how many requests without an answer wait, because the plugins that they
-// are for are slow.
+// maxQueuedMessages is the number of one-way requests buffered for slow plugins.
 const maxQueuedMessages = 1000
 
-// queueMessage has a request without an answer handled after those before it.
+// queueMessage queues a one-way request for in-order handling.
 func (h *programHost) queueMessage(r *programhost.Request) {
 	select {
 	case h.messages <- r:
@@ -114,7 +114,7 @@ func (h *programHost) queueMessage(r *programhost.Request) {
 	}
 }
 
-// handleMessages handles requests without an answer until the program host ends.
+// handleMessages handles one-way requests until the program host stops.
 func (h *programHost) handleMessages() {
 	for {
 		select {
@@ -126,7 +126,7 @@ func (h *programHost) handleMessages() {
 	}
 }
 
-// answer answers one request of the worker.
+// answer handles one request from the worker.
 func (h *programHost) answer(r *programhost.Request) {
 	a := &programhost.Answer{ID: r.ID}
 	var reply any
@@ -146,7 +146,7 @@ func (h *programHost) answer(r *programhost.Request) {
 func (h *programHost) sendAnswer(a *programhost.Answer) {
 	if a.ID != 0 {
 		stdstreams.AwaitHandled(printTimeout)
-		_ = h.control.SendValue(&programhost.ToWorker{Answer: a}) // without a worker, the program host ends
+		_ = h.control.SendValue(&programhost.ToWorker{Answer: a}) // the program host exits if the worker is gone
 	}
 }
 
@@ -172,7 +172,7 @@ func (h *programHost) removePlugin(request wire.Opaque) (any, error) {
 	return hook.RemovePlugin(h.ctx, h.plugins, request), nil
 }
 
-// notifyPlugins tells plugins the changes of tasks.
+// notifyPlugins delivers task transitions to plugins.
 func (h *programHost) notifyPlugins(changes wire.Opaque) (any, error) {
 	transitions, err := decodeTransitions(changes.Raw)
 	if err != nil {
@@ -224,7 +224,7 @@ func decodeTransitions(b []byte) (all []transition, err error) {
 	return all, err
 }
 
-// callStack answers where the running tasks are.
+// callStack returns the call stacks of the running tasks.
 func (h *programHost) callStack(request wire.Opaque) (any, error) {
 	var executors []*exec.Executor
 	for _, w := range h.workConnections() {
@@ -233,7 +233,7 @@ func (h *programHost) callStack(request wire.Opaque) (any, error) {
 	return exec.AnswerCallStack(request, executors...)
 }
 
-// gather copies a result from another worker.
+// gather fetches a result from another worker.
 func (h *programHost) gather(request wire.Opaque) (any, error) {
 	var r programhost.Gather
 	if err := wire.DecodeBody(request, &r); err != nil {

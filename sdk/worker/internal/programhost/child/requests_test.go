@@ -65,7 +65,7 @@ func TestActorsLiveInTheProgramHost(t *testing.T) {
 	}
 }
 
-// packedCall returns an encoded call, as clients send it outside of tasks.
+// packedCall encodes a call the way clients do outside of tasks.
 func (w *fakeWorker) packedCall(name string, args ...any) []byte {
 	w.t.Helper()
 	call, err := w.registry.Lookup(name).NewCall(args...)
@@ -110,7 +110,7 @@ func TestRunSeesTheWorker(t *testing.T) {
 	}
 }
 
-// Questions to the worker are answered by it.
+// Queries about the worker are forwarded to it.
 func TestFunctionsAskTheWorker(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"ask": func(ctx context.Context) (string, error) {
 		worker := hook.HostFrom[hook.Worker](ctx)
@@ -165,7 +165,7 @@ func TestPluginsRunInTheProgramHost(t *testing.T) {
 		t.Errorf("got %s and %v, want transitions", answer.Raw, err)
 	}
 	want := []string{"setup"}
-	for i := range 20 { // without an ID they have no answer, and come in their order
+	for i := range 20 { // requests without an ID get no response and are handled in order
 		key := wire.StrKey(fmt.Sprint("x", i))
 		changes, err := wire.OpaqueOf([]any{[]any{key, "ready", "executing"}, []any{key, "executing", "memory"}})
 		if err != nil {
@@ -212,7 +212,7 @@ func TestCallStacks(t *testing.T) {
 	w.finalResults(1)
 }
 
-// A task of the program host sees its key, priority and annotations.
+// A task in a program host can read its key, priority and annotations.
 func TestTasksSeeThemselves(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"self": func(ctx context.Context) (string, error) {
 		run := exec.FromContext(ctx)
@@ -232,7 +232,7 @@ func TestTasksSeeThemselves(t *testing.T) {
 	}
 }
 
-// Goroutines that functions leave behind end with the program host.
+// Goroutines left behind by functions exit when the program host stops.
 func TestGoroutinesOfFunctionsEndWithTheProgramHost(t *testing.T) {
 	var ended atomic.Bool
 	w := startProgramHost(t, map[string]any{"leave": func(ctx context.Context) bool {

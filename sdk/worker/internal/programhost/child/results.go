@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// post gets what the executor tells the state machine of a worker.
+// post handles the events that the executor would send to a worker's state machine.
 func (w *workConnection) post(event state.Event) {
 	switch e := event.(type) {
 	case func():
@@ -26,7 +26,7 @@ func (w *workConnection) post(event state.Event) {
 	}
 }
 
-// findLocked returns the position of a run that has not ended, or -1.
+// findLocked returns the index of the unfinished run for key, or -1.
 func (w *workConnection) findLocked(key wire.Key) int {
 	for i := w.first; i < len(w.runs); i++ {
 		if r := w.runs[i].run; r != nil && r.Key() == key {
@@ -36,8 +36,8 @@ func (w *workConnection) findLocked(key wire.Key) int {
 	return -1
 }
 
-// finish takes the result of a run. It is sent with those of the other runs of the message,
-// unless these take long.
+// finish records a run's result. Results are sent together once all runs in the message
+// have finished, unless those runs are slow.
 func (w *workConnection) finish(d *state.Done) {
 	w.mu.Lock()
 	if i := w.findLocked(d.Key); i >= 0 {
@@ -50,7 +50,8 @@ func (w *workConnection) finish(d *state.Done) {
 	}
 }
 
-// resultOf returns the message for a run that has ended, and keeps the value if that stays here.
+// resultOf builds the result message for a finished run, and stores the value if it stays
+// in this process.
 func (h *programHost) resultOf(id uint64, d *state.Done) programhost.Result {
 	r := programhost.Result{Start: nanoseconds(d.Start), Stop: nanoseconds(d.Stop)}
 	switch {
@@ -78,7 +79,7 @@ func (h *programHost) resultOf(id uint64, d *state.Done) programhost.Result {
 
 func nanoseconds(unixSeconds float64) int64 { return int64(unixSeconds * 1e9) }
 
-// endLocked notes how a run has ended.
+// endLocked records the result of run i.
 func (w *workConnection) endLocked(i int, r programhost.Result) {
 	r.Run = w.runs[i].id
 	w.runs[i].run = nil
@@ -91,8 +92,8 @@ func (w *workConnection) endLocked(i int, r programhost.Result) {
 	}
 }
 
-// printTimeout is how long results wait until the lines that their functions have printed are
-// forwarded. The worker reads these lines before it passes the results on.
+// printTimeout is how long results are held back while their functions' output is
+// forwarded. The worker reads that output before passing the results on.
 const printTimeout = 2 * time.Second
 
 // send sends the results that are ready.
@@ -107,7 +108,7 @@ func (w *workConnection) send() {
 	}
 	stdstreams.AwaitHandled(printTimeout)
 	if err := c.SendValue(&programhost.ToWorker{Results: results}); err != nil {
-		_ = c.Close() // without an answer, only the end of the connection tells the worker
+		_ = c.Close() // otherwise the worker would wait for the response forever
 	}
 	clear(results)
 	w.mu.Lock()
@@ -115,17 +116,18 @@ func (w *workConnection) send() {
 	w.mu.Unlock()
 }
 
-// answerEarly is called when the runs of a message take long.
+// answerEarly is called when the runs in a message are taking too long.
 func (w *workConnection) answerEarly() {
 	w.mu.Lock()
-	if w.unfinished > 0 && !time.Now().Before(w.answerAt) { // else the timer is that of an earlier message
+	if w.unfinished > 0 && !time.Now().Before(w.answerAt) { // otherwise the timer belongs to an earlier message
 		w.giveBackLocked()
 	}
 	w.mu.Unlock()
 	w.send()
 }
 
-// giveBackLocked returns the runs that have not begun, except the next one if none is under way.
+// giveBackLocked returns unstarted runs to the worker, keeping the next one if none is in
+// progress.
 func (w *workConnection) giveBackLocked() {
 	w.early = true
 	busy := false

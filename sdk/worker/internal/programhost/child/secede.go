@@ -5,8 +5,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// secede tells the worker that a function goes on without a slot. The runs after it are
-// given back, since the connection stays in use until the function returns.
+// secede notifies the worker that a function has released its slot. The runs queued
+// behind it are returned, because the connection stays busy until the function returns.
 func (w *workConnection) secede(key wire.Key) {
 	w.mu.Lock()
 	if i := w.findLocked(key); i >= 0 {

@@ -1,8 +1,9 @@
-// Package child is the program host of programs in Go: a process that runs functions of
-// its program for a worker that is another program. Package programhost has the contract.
+// Package child implements the program host for Go programs: the process that runs a
+// program's functions on behalf of a worker built from a different program. The contract
+// is defined in package programhost.
 //
-// The functions run as in a worker, by the same code: packages exec, actors and hook. What
-// these would tell the worker's state machine, the program host sends to the worker.
+// Functions run through the same code as in a worker, in packages exec, actors and hook.
+// The events that these would post to the state machine are sent to the worker instead.
 package child
 
 import (
@@ -31,20 +32,20 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/taskprofile"
 )
 
-// Settings of a program host.
+// Settings configures a program host.
 type Settings struct {
 	Socket     string         // path of the worker's socket
-	Token      string         // proves to the worker that it has started this process
-	Registry   *task.Registry // functions of the program
-	Transports *comm.Set      // by which functions reach the rest of the cluster
+	Token      string         // proves that the worker started this process
+	Registry   *task.Registry // the program's functions
+	Transports *comm.Set      // used by functions to reach the rest of the cluster
 }
 
 const (
-	connectTimeout = 30 * time.Second // for each connection, with the answer to Hello
-	// lostPatience is the time for functions to end when the worker is gone. They cannot
-	// return anything any more.
+	connectTimeout = 30 * time.Second // per connection, including the response to Hello
+	// lostPatience is how long functions get to return after the worker disconnects.
+	// Their results can no longer be delivered.
 	lostPatience    = 2 * time.Second
-	teardownTimeout = 5 * time.Second // for actors and plugins at the end
+	teardownTimeout = 5 * time.Second // for closing actors and plugins at shutdown
 )
 
 var errStopping = errors.New("worker: the process that runs the program's functions is ending")
@@ -55,28 +56,29 @@ type programHost struct {
 	worker       *Worker
 	values       storedValues
 	requests     requests
-	messages     chan *programhost.Request // without an answer; they are handled in their order
-	messagesLost bool                      // some did not fit; only serveControl uses it
+	messages     chan *programhost.Request // one-way requests, handled in order
+	messagesLost bool                      // some were dropped; owned by serveControl
 	cancelled    cancelledRuns
 	actors       *actors.Actors
 	plugins      *hook.Set[hook.Worker]
-	// executor has the goroutines of actors and functions. Tasks run in those of the work
-	// connections.
+	// executor runs the goroutines of actors and non-task functions. Tasks use the
+	// executors of the work connections.
 	executor *exec.Executor
-	spiller  *spill.Spiller // writes nothing: the worker decides what goes to disk
+	spiller  *spill.Spiller // never spills; that is up to the worker
 	profile  *taskprofile.Recorder
 
-	ctx    context.Context // ends when the program host begins to end
+	ctx    context.Context // cancelled when shutdown starts
 	cancel context.CancelCauseFunc
-	wg     sync.WaitGroup // goroutines that end with the connections
+	wg     sync.WaitGroup // goroutines that exit when the connections close
 
 	mu      sync.Mutex
 	work    map[*workConnection]struct{}
-	stopped bool // no more work connections
+	stopped bool // no new work connections may be opened
 }
 
-// Serve runs functions for a worker. It returns when the worker has stopped the program host or is
-// gone, or ctx ends. Functions that do not end then go on, so the caller ends the process.
+// Serve runs functions for a worker. It returns when the worker stops the program host or
+// disconnects, or when ctx is done. Functions may still be running at that point, so the
+// caller must exit the process.
 func Serve(ctx context.Context, s Settings) error {
 	control, err := connect(ctx, s, helloOf(s.Registry))
 	if err != nil {
@@ -115,7 +117,7 @@ func Serve(ctx context.Context, s Settings) error {
 	return h.close(patience)
 }
 
-// connect opens a connection to the worker and says hello.
+// connect opens a connection to the worker and sends hello.
 func connect(ctx context.Context, s Settings, hello *programhost.Hello) (*wire.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -124,7 +126,7 @@ func connect(ctx context.Context, s Settings, hello *programhost.Hello) (*wire.C
 		return nil, fmt.Errorf("program host: connect to the worker that has started this process: %w", err)
 	}
 	c := wire.NewPlainConn(nc, wire.Settings{})
-	c.ReadNotes() // the worker passes values on
+	c.ReadNotes() // the worker relays values
 	hello.Token, hello.SharedMemory, hello.LargeValues, hello.Notes = s.Token, c.CanShareMemory(), true, true
 	if err := c.SendValue(&programhost.ToWorker{Hello: hello}); err != nil {
 		return nil, errors.Join(fmt.Errorf("program host: %w", err), c.Close())
@@ -143,7 +145,7 @@ func helloOf(registry *task.Registry) *programhost.Hello {
 	return hello
 }
 
-// receiveWelcome waits for the worker's answer to Hello.
+// receiveWelcome waits for the worker's response to Hello.
 func receiveWelcome(c *wire.Conn) (*programhost.Welcome, error) {
 	timeout := time.AfterFunc(connectTimeout, func() { _ = c.Close() })
 	defer timeout.Stop()
@@ -162,7 +164,7 @@ func receiveWelcome(c *wire.Conn) (*programhost.Welcome, error) {
 	return w, nil
 }
 
-// withSecurityOf returns the transports with the certificates and the token of the worker.
+// withSecurityOf returns transports configured with the worker's certificates and token.
 func withSecurityOf(welcome *programhost.Welcome, transports *comm.Set) (*comm.Set, error) {
 	var o security.Options
 	if len(welcome.Security) > 0 {
@@ -184,8 +186,8 @@ func newProgramHost(s Settings, control *wire.Conn, welcome *programhost.Welcome
 	return h
 }
 
-// serveControl answers the worker until it stops the program host or is gone, and returns how long
-// functions have to end.
+// serveControl serves the control connection until the worker stops the program host or
+// disconnects. It returns the grace period for running functions.
 func (h *programHost) serveControl() time.Duration {
 	for {
 		var m programhost.ToHost
@@ -223,7 +225,7 @@ func (h *programHost) serveControl() time.Duration {
 	}
 }
 
-// openWork opens one more connection on which the worker can send runs.
+// openWork opens another connection on which the worker can send runs.
 func (h *programHost) openWork() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -235,7 +237,7 @@ func (h *programHost) openWork() {
 	h.wg.Go(w.open)
 }
 
-// workConnections returns those that are open.
+// workConnections returns the open work connections.
 func (h *programHost) workConnections() []*workConnection {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -246,8 +248,8 @@ func (h *programHost) workConnections() []*workConnection {
 	return all
 }
 
-// runningTasks returns the tasks of all work connections and the actors, by the numbers of their
-// goroutines.
+// runningTasks returns the running tasks and actors across all work connections, by
+// goroutine ID.
 func (h *programHost) runningTasks() map[uint64]wire.Key {
 	running := h.executor.RunningTasks() // actors
 	for _, w := range h.workConnections() {
@@ -256,8 +258,8 @@ func (h *programHost) runningTasks() map[uint64]wire.Key {
 	return running
 }
 
-// close ends all functions, actors and plugins. Those that have not ended in time are named
-// by the error.
+// close stops all functions, actors and plugins. It returns an error if any of them do
+// not stop in time.
 func (h *programHost) close(patience time.Duration) error {
 	h.mu.Lock()
 	h.stopped = true

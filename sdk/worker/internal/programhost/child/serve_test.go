@@ -25,7 +25,7 @@ func TestHello(t *testing.T) {
 	}
 }
 
-// The program host ends with the worker, and the contexts of functions end before.
+// When the worker goes away, the program host cancels its functions and then exits.
 func TestProgramHostEndsWithTheWorker(t *testing.T) {
 	started, cause := make(chan struct{}), make(chan error, 1)
 	w := startProgramHost(t, map[string]any{"wait": func(ctx context.Context) { close(started); <-ctx.Done(); cause <- ctx.Err() }})
@@ -40,7 +40,7 @@ func TestProgramHostEndsWithTheWorker(t *testing.T) {
 	}
 }
 
-// A function that ignores its context delays the end only for the time that the worker gives.
+// A function that ignores its context delays shutdown only for the worker's grace period.
 func TestStopHasPatience(t *testing.T) {
 	started, goOn := make(chan struct{}), make(chan struct{})
 	w := startProgramHost(t, map[string]any{"ignore": func() { close(started); <-goOn }})
@@ -58,13 +58,13 @@ func TestTheWorkerLimitsTheHeap(t *testing.T) {
 	defer debug.SetMemoryLimit(before)
 	w := startProgramHost(t, nil)
 	w.send(w.control, &programhost.ToHost{HeapLimit: 1 << 33, Request: &programhost.Request{ID: 1, Op: "unknown"}})
-	<-w.answers // to the request, which the program host reads after the limit
+	<-w.answers // the request is handled after the limit is set
 	if now := debug.SetMemoryLimit(-1); now != 1<<33 {
 		t.Errorf("the limit is %d bytes", now)
 	}
 }
 
-// A user who has set a limit keeps it.
+// A limit set by the user is not overridden.
 func TestALimitOfTheUserStays(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "8GiB")
 	before := debug.SetMemoryLimit(-1)
@@ -76,12 +76,12 @@ func TestALimitOfTheUserStays(t *testing.T) {
 	}
 }
 
-// wait waits for the end of the program host.
+// wait waits for the program host to exit.
 func (w *fakeWorker) wait() error {
 	w.t.Helper()
 	select {
 	case err := <-w.ended:
-		w.ended <- err // for the end of the test
+		w.ended <- err // put it back for the test's cleanup
 		return err
 	case <-time.After(testTimeout):
 		w.t.Fatal("the program host has not ended")

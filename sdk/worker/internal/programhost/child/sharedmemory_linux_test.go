@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// isMapped reports whether b is memory that other processes have, too, and so cannot be changed.
+// isMapped reports whether b is read-only shared memory.
 func isMapped(b []byte) (mapped bool) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() { mapped = recover() != nil }()
@@ -19,7 +19,7 @@ func isMapped(b []byte) (mapped bool) {
 	return false
 }
 
-// Workers that cannot share memory are older ones, and those on other systems.
+// Older workers and workers on other platforms do not support shared memory.
 func TestLargeValuesAreInSharedMemory(t *testing.T) {
 	const size = 1 << 20
 	for name, shares := range map[string]bool{"worker that shares": true, "worker that does not": false} {

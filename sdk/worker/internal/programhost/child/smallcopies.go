@@ -8,12 +8,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxCopy is the size in bytes up to which a copy of a value travels with the answer, so that the
-// worker need not ask for it when a client or a peer does.
+// maxCopy is the maximum size in bytes of a value that is also sent inline with its
+// result, so that the worker can serve it to clients and peers without a fetch.
 const maxCopy = 512
 
-// copySmall encodes a small value. It returns nothing for others, and for those that only code of
-// their type can encode: that may take long or panic, and most values are never asked for.
+// copySmall encodes v if it is small. It returns the zero Opaque for large values and for
+// types with custom encoding, which may be slow or panic and is wasted on the many values
+// that are never fetched.
 func copySmall(v any, nbytes int64) wire.Opaque {
 	if nbytes > maxCopy || !isPlain(reflect.TypeOf(v)) {
 		return wire.Opaque{}
@@ -25,10 +26,10 @@ func copySmall(v any, nbytes int64) wire.Opaque {
 	return o
 }
 
-// plainTypes remembers what isPlain has found.
+// plainTypes caches the results of isPlain.
 var plainTypes sync.Map
 
-// isPlain reports whether a type has no methods, and is made only of such types, without pointers.
+// isPlain reports whether t, and every type it contains, is free of methods and pointers.
 func isPlain(t reflect.Type) bool {
 	if known, ok := plainTypes.Load(t); ok {
 		return known.(bool)
@@ -38,7 +39,7 @@ func isPlain(t reflect.Type) bool {
 	return plain
 }
 
-// maxTypeDepth bounds the search in types that contain themselves.
+// maxTypeDepth bounds the traversal of recursive types.
 const maxTypeDepth = 8
 
 func hasNoMethods(t reflect.Type, depth int) bool {

@@ -10,7 +10,7 @@ type point struct {
 	Tags []string
 }
 
-// encodedByItself panics when it is encoded. No client may ever ask for it.
+// encodedByItself panics when encoded, which must not happen unless a client requests it.
 type encodedByItself struct{ N int }
 
 func (encodedByItself) MarshalBinary() ([]byte, error) { panic("encoded") }

@@ -14,23 +14,23 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
-// slot is one slot of a worker. It uses a connection of its own.
+// slot simulates a worker slot with its own connection.
 type slot struct {
 	worker  *fakeWorker
 	conn    *wire.Conn
 	random  *rand.Rand
-	firstID uint64 // of its runs
+	firstID uint64 // first run ID used by this slot
 	held    []heldValue
 }
 
-// heldValue is a value that the program host keeps for the slot.
+// heldValue is a value that the program host stores for the slot.
 type heldValue struct {
 	handle uint64
 	length int
 }
 
-// Several slots have functions called, cancelled and their values read at the same time. Each run
-// has exactly one final result, and it is right.
+// Several slots concurrently call functions, cancel them and read their values. Every run
+// must produce exactly one correct final result.
 func TestManySlotsAtOnce(t *testing.T) {
 	const slots, messages = 4, 100
 	w := startProgramHost(t, map[string]any{
@@ -69,7 +69,7 @@ func TestManySlotsAtOnce(t *testing.T) {
 	}
 }
 
-// answerRejoins gives a slot to each run that asks, and asks for call stacks meanwhile.
+// answerRejoins grants every rejoin request, and requests call stacks in between.
 func (w *fakeWorker) answerRejoins(stop <-chan struct{}) {
 	for {
 		select {
@@ -97,7 +97,7 @@ func (s *slot) message() error {
 			return err
 		}
 		m.Runs = append(m.Runs, run)
-		if wants[run.ID] == nil { // it waits until it is cancelled
+		if wants[run.ID] == nil { // it blocks until cancelled
 			wants[run.ID] = wantsNoValue
 			if err := s.worker.control.SendValue(&programhost.ToHost{Cancel: []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}}}); err != nil {
 				return err
@@ -138,8 +138,8 @@ func wantsNoValue(r *programhost.Result) error {
 	return nil
 }
 
-// call returns a random call, its inputs, and the check of its result. Without a check the run
-// is to be cancelled.
+// call returns a random call, its inputs, and a function that checks its result. A nil
+// check means that the run must be cancelled.
 func (s *slot) call(id uint64) (call wire.Opaque, in []programhost.Input, check func(*programhost.Result) error, err error) {
 	encode := func(name string, args ...any) (wire.Opaque, error) {
 		c, err := s.worker.registry.Lookup(name).NewCall(args...)
@@ -185,7 +185,7 @@ func (s *slot) call(id uint64) (call wire.Opaque, in []programhost.Input, check 
 	return call, in, check, err
 }
 
-// releaseSome reads a few values, and releases them.
+// releaseSome reads and then releases a few values.
 func (s *slot) releaseSome() error {
 	if len(s.held) < 10 {
 		return nil

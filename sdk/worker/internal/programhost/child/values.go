@@ -11,8 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// storedValues are the values that the worker refers to by handles: results, and inputs that
-// it has sent.
+// storedValues holds the results and inputs that the worker refers to by handle.
 type storedValues struct {
 	mu       sync.RWMutex
 	byHandle map[uint64]any
@@ -37,7 +36,7 @@ func (s *storedValues) get(handle uint64) (any, error) {
 	return v, nil
 }
 
-// release forgets values, and ends actors.
+// release frees the values for handles and stops any actors among them.
 func (s *storedValues) release(handles []uint64, as *actors.Actors) {
 	if len(handles) == 0 {
 		return
@@ -56,8 +55,7 @@ func (s *storedValues) release(handles []uint64, as *actors.Actors) {
 	}
 }
 
-// input returns the value that a run gets for one of its inputs. Encoded values are decoded
-// when a function first needs them.
+// input returns the value of a run's input. Encoded values are decoded on first use.
 func (s *storedValues) input(in *programhost.Input) (any, error) {
 	switch {
 	case in.Value.IsZero() && in.Handle != 0:
@@ -70,9 +68,9 @@ func (s *storedValues) input(in *programhost.Input) (any, error) {
 	return v, nil
 }
 
-// encode returns values for the worker. With exact it refuses those that would change when they are
-// encoded and decoded. With shared it leaves large ones in shared memory, for the next process that
-// needs them.
+// encode encodes the values for handles. If exact is set, it rejects values that would
+// not survive a round trip. If shared is set, it leaves large values in shared memory for
+// the next process that needs them.
 func (s *storedValues) encode(handles []uint64, exact, shared bool) []programhost.Value {
 	encoded := make([]programhost.Value, len(handles))
 	for i, h := range handles {
@@ -94,11 +92,11 @@ func (s *storedValues) encode(handles []uint64, exact, shared bool) []programhos
 	return encoded
 }
 
-// maxPlainText is the length in bytes up to which texts travel with the answer.
+// maxPlainText is the maximum length in bytes of a string returned by value.
 const maxPlainText = 256
 
-// encodePlain encodes a value that is short, and the same after it was encoded and decoded.
-// It returns false for all others.
+// encodePlain encodes v if it is short and survives a round trip unchanged. Otherwise it
+// returns false.
 func encodePlain(v any) (wire.Opaque, bool) {
 	switch v := v.(type) {
 	case nil, bool, int, float64:

@@ -12,36 +12,36 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
-// answerAfter is how long the runs of one message may take together until the program host sends
-// the results that are ready, and gives back the runs that have not begun.
+// answerAfter is how long the runs in one message may take in total before the program
+// host sends the finished results and returns the unstarted runs.
 const answerAfter = 300 * time.Microsecond
 
-// workConnection is one connection on which the worker sends runs. They run one at a time, in the
-// goroutine that reads the messages.
+// A workConnection is a connection on which the worker sends runs. They execute
+// sequentially on the goroutine that reads the messages.
 type workConnection struct {
 	programHost *programHost
 	executor    *exec.Executor
 	timer       *time.Timer       // calls answerEarly
-	received    []programhost.Run // memory for those of the next message; only next uses it
+	received    []programhost.Run // buffer reused for each message; owned by next
 
 	mu         sync.Mutex
-	conn       *wire.Conn // nil before it is open
-	runs       []sentRun  // of the last message
-	first      int        // runs[:first] have ended
+	conn       *wire.Conn // nil until connected
+	runs       []sentRun  // runs from the latest message
+	first      int        // runs[:first] have finished
 	unfinished int
-	answerAt   time.Time            // when answerEarly has something to do
-	early      bool                 // results are sent one by one, because the runs take long
-	results    []programhost.Result // that were not sent yet
-	spare      []programhost.Result // memory for the next results
+	answerAt   time.Time            // when answerEarly is due
+	early      bool                 // the runs are slow, so results are sent individually
+	results    []programhost.Result // results not yet sent
+	spare      []programhost.Result // buffer reused for results
 }
 
-// sentRun is one run that the worker has sent.
+// A sentRun is a run received from the worker.
 type sentRun struct {
 	id      uint64
-	run     *exec.Run // nil when it has ended
+	run     *exec.Run // nil once finished
 	seceded bool
-	// secessions is how often the function has seceded. An answer to an earlier OpRejoin comes too
-	// late.
+	// secessions counts how often the function has seceded, in order to detect stale
+	// responses to OpRejoin.
 	secessions int
 }
 
@@ -57,7 +57,7 @@ func newWorkConnection(h *programHost) *workConnection {
 	return w
 }
 
-// open connects, and begins to do what the worker says.
+// open connects to the worker and starts serving its runs.
 func (w *workConnection) open() {
 	c, err := w.connect()
 	if err != nil {
@@ -73,13 +73,13 @@ func (w *workConnection) open() {
 	w.mu.Lock()
 	w.conn = c
 	w.mu.Unlock()
-	if !w.executor.RunFrom(w.next) { // closed meanwhile
+	if !w.executor.RunFrom(w.next) { // closed in the meantime
 		w.end(c.Close())
 	}
 }
 
-// connect tries to connect until the program host ends: the process may have too many open files,
-// and the worker waits for the connection.
+// connect dials the worker, retrying until the program host stops. The process may be
+// temporarily out of file descriptors, and the worker is waiting for the connection.
 func (w *workConnection) connect() (*wire.Conn, error) {
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		c, err := connect(w.programHost.ctx, w.programHost.settings, &programhost.Hello{Connection: programhost.WorkConnection})
@@ -89,11 +89,11 @@ func (w *workConnection) connect() (*wire.Conn, error) {
 		if pause == 10*time.Millisecond {
 			w.programHost.worker.logger.Warn("a program cannot open another connection to its worker, and tries again", "error", err)
 		}
-		_ = wait.Sleep(w.programHost.ctx, pause) // the next attempt notices the end of the context
+		_ = wait.Sleep(w.programHost.ctx, pause) // the next attempt detects cancellation
 	}
 }
 
-// next waits for the next runs. It returns false when the connection has ended.
+// next waits for the next batch of runs. It returns false once the connection is closed.
 func (w *workConnection) next() ([]*exec.Run, bool) {
 	for {
 		m := programhost.ToHost{Runs: w.received[:0]}
@@ -125,7 +125,7 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 	}
 }
 
-// refuse has the worker send runs again.
+// refuse asks the worker to resend runs.
 func (w *workConnection) refuse(runs []programhost.Run, why error) {
 	w.programHost.worker.logger.Warn("a program has too many open files: large inputs of its tasks are sent again, which takes longer; close files, or raise the limit (ulimit -n)")
 	w.mu.Lock()
@@ -136,7 +136,7 @@ func (w *workConnection) refuse(runs []programhost.Run, why error) {
 	w.send()
 }
 
-// end forgets the connection.
+// end closes the connection and removes it from the program host.
 func (w *workConnection) end(err error) {
 	if err != nil && !errors.Is(err, io.EOF) && w.programHost.ctx.Err() == nil {
 		w.programHost.worker.logger.Warn("a connection with the worker is lost", "error", err)
@@ -147,7 +147,8 @@ func (w *workConnection) end(err error) {
 	delete(w.programHost.work, w)
 }
 
-// close cancels what runs here. The channel is closed when that has ended.
+// close cancels the connection's runs and returns a channel that is closed when they have
+// finished.
 func (w *workConnection) close() <-chan struct{} {
 	w.mu.Lock()
 	c := w.conn
@@ -160,7 +161,7 @@ func (w *workConnection) close() <-chan struct{} {
 	return ended
 }
 
-// prepare returns the runs of one message that can be executed.
+// prepare registers the runs in a message and returns those that can be executed.
 func (w *workConnection) prepare(sent []programhost.Run) []*exec.Run {
 	if len(sent) == 0 {
 		return nil

@@ -53,7 +53,7 @@ func TestResultsTravelOrStay(t *testing.T) {
 	}
 }
 
-// An input is sent once, and decoded when a function needs it.
+// An input is sent once and decoded on first use.
 func TestInputsAreKeptUnderTheirHandle(t *testing.T) {
 	seen := make(chan []int, 10)
 	w := startProgramHost(t, map[string]any{
@@ -125,7 +125,7 @@ func TestFailuresAreThoseOfTheirRun(t *testing.T) {
 	}
 }
 
-// A message with many short runs gets one answer.
+// A message with many short runs gets a single response.
 func TestShortRunsAreAnsweredTogether(t *testing.T) {
 	called := make(chan int, 50)
 	w := startProgramHost(t, map[string]any{"next": func(i int) { called <- i }})
@@ -149,7 +149,7 @@ func TestShortRunsAreAnsweredTogether(t *testing.T) {
 	}
 }
 
-// Runs behind a long one are given back, and results before it are sent.
+// Runs queued behind a long one are returned, and earlier results are sent.
 func TestRunsBehindALongOneAreGivenBack(t *testing.T) {
 	goOn := make(chan struct{})
 	w := startProgramHost(t, map[string]any{

@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// questionTimeout is for questions to the worker whose caller has no context.
+	// questionTimeout limits requests to the worker from callers that have no context.
 	questionTimeout = 10 * time.Second
 	dialTimeout     = 30 * time.Second // for connections to other workers
 )
 
-// Worker is the worker as functions in its program host see it.
+// Worker is the proxy through which functions in a program host access their worker.
 type Worker struct {
 	programHost *programHost
 	welcome     *programhost.Welcome
@@ -39,7 +39,7 @@ func newWorker(h *programHost, welcome *programhost.Welcome) *Worker {
 	w := &Worker{programHost: h, welcome: welcome}
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
 	level := hclog.LevelFromString(welcome.LogLevel)
-	if level == hclog.NoLevel || level > hclog.Info { // workers keep lines from info on, whatever they print
+	if level == hclog.NoLevel || level > hclog.Info { // workers retain info and above regardless of their log level
 		level = hclog.Info
 	}
 	logger.RegisterSink(&workerLog{h, level})
@@ -55,10 +55,10 @@ func (w *Worker) dial(ctx context.Context, address string) (net.Conn, error) {
 	return w.programHost.settings.Transports.Dial(ctx, address)
 }
 
-// workerLog sends lines to the worker's log.
+// workerLog forwards log lines to the worker.
 type workerLog struct {
 	programHost *programHost
-	level       hclog.Level // the lowest one that the worker wants
+	level       hclog.Level // minimum level to forward
 }
 
 // Accept implements hclog.SinkAdapter.
@@ -67,40 +67,40 @@ func (l *workerLog) Accept(_ string, level hclog.Level, msg string, args ...any)
 		return
 	}
 	if body, err := wire.OpaqueOf(map[string]any{"level": level.String(), "text": logs.Text(msg, args)}); err == nil {
-		line := &programhost.Request{Op: programhost.OpLog, Body: body} // without an ID, so nothing answers it
+		line := &programhost.Request{Op: programhost.OpLog, Body: body} // no ID, so there is no response
 		_ = l.programHost.control.SendValue(&programhost.ToWorker{Request: line})
 	}
 }
 
-// Address is the worker's contact address.
+// Address returns the worker's contact address.
 func (w *Worker) Address() string { return w.welcome.Worker }
 
-// Name is the worker's name.
+// Name returns the worker's name.
 func (w *Worker) Name() string { return cmp.Or(w.welcome.Name, w.welcome.Worker) }
 
-// Scheduler is the scheduler's contact address.
+// Scheduler returns the scheduler's contact address.
 func (w *Worker) Scheduler() string { return w.welcome.Scheduler }
 
-// LocalDirectory is the worker's private directory.
+// LocalDirectory returns the worker's private directory.
 func (w *Worker) LocalDirectory() string { return w.welcome.LocalDirectory }
 
-// NThreads is the number of tasks that the worker runs at a time.
+// NThreads returns the number of tasks that the worker can run concurrently.
 func (w *Worker) NThreads() int { return w.welcome.Threads }
 
-// Logger writes to the worker's log.
+// Logger returns a logger that writes to the worker's log.
 func (w *Worker) Logger() hclog.Logger { return w.logger }
 
-// Transports are the protocols that functions can dial with.
+// Transports returns the comm protocols that functions can dial.
 func (w *Worker) Transports() *comm.Set { return w.programHost.settings.Transports }
 
-// Actors calls the methods of actors from this process.
+// Actors returns the Caller used to invoke actor methods from this process.
 func (w *Worker) Actors() *actor.Caller { return w.caller }
 
-// Go runs f in a goroutine that the program host waits for when it ends. It returns false, and does
-// not run f, when the program host is ending.
+// Go runs f in a goroutine that the program host waits for during shutdown. If shutdown
+// has already started, Go returns false without running f.
 func (w *Worker) Go(f func()) bool { return w.programHost.executor.Go(f) }
 
-// Status is what the worker does, in Dask's words; "" if the worker does not answer.
+// Status returns the worker's status using Dask's names, or "" if the worker does not respond.
 func (w *Worker) Status() string {
 	identity, err := w.ask(programhost.OpIdentity, wire.Opaque{})
 	if err != nil {
@@ -110,7 +110,7 @@ func (w *Worker) Status() string {
 	return status.Text()
 }
 
-// Keys are the keys of the results that the worker has.
+// Keys returns the keys of the worker's stored results.
 func (w *Worker) Keys() []wire.Key {
 	var keys wire.KeySet
 	answer, err := w.ask(programhost.OpKeys, wire.Opaque{})
@@ -124,7 +124,7 @@ func (w *Worker) Keys() []wire.Key {
 	return keys
 }
 
-// ask makes a request for callers without a context.
+// ask sends a request on behalf of a caller that has no context.
 func (w *Worker) ask(op string, body wire.Opaque) (wire.Opaque, error) {
 	ctx, cancel := context.WithTimeout(w.programHost.ctx, questionTimeout)
 	defer cancel()
@@ -143,7 +143,7 @@ func (w *Worker) LogEvent(topic string, msg any) error {
 	return nil
 }
 
-// PublishEvent sends a message to the clients that have subscribed to one of the topics.
+// PublishEvent sends msg to the clients subscribed to any of the topics.
 func (w *Worker) PublishEvent(msg wire.Opaque, topics ...string) error {
 	names, err := wire.OpaqueOf(topics)
 	if err != nil {

@@ -2,24 +2,24 @@ package parent
 
 import "time"
 
-// Delays before a program that has failed is started again. Each failure doubles the delay.
+// Delays before restarting a failed program. The delay doubles with each failure.
 const (
 	firstDelay   = 100 * time.Millisecond
-	maxDelay     = 200 * time.Millisecond // after a program has died: its other tasks wait, and are mostly not to blame
-	maxStartWait = 10 * time.Second       // after a start that failed; tasks fail meanwhile and do not wait
-	healthyAfter = time.Minute            // a program host that ran so long resets the delay
+	maxDelay     = 200 * time.Millisecond // cap after a crash, since the program's other tasks are waiting
+	maxStartWait = 10 * time.Second       // cap after a failed start, during which tasks fail immediately
+	healthyAfter = time.Minute            // uptime that resets the delay
 )
 
-// backoff says when a program may be started again.
+// backoff tracks when a program may be restarted.
 type backoff struct {
-	failures int       // since the last healthy program host
-	next     time.Time // no start before
-	// startErr is why the last start failed. Until the next one is allowed, nobody has to wait to
-	// learn that, unless it may pass.
+	failures int       // failures since the last healthy program host
+	next     time.Time // earliest time of the next start
+	// startErr is the error from the last failed start. Unless it may be transient,
+	// callers receive it immediately until the next start is allowed.
 	startErr error
 }
 
-// exited notes that a program host has ended unexpectedly.
+// exited records an unexpected program host exit.
 func (b *backoff) exited(now time.Time, uptime time.Duration, startErr error) {
 	if uptime >= healthyAfter {
 		b.failures = 0
@@ -38,5 +38,5 @@ func (b *backoff) exited(now time.Time, uptime time.Duration, startErr error) {
 	b.failures++
 }
 
-// started notes that a program host works.
+// started records a successful start.
 func (b *backoff) started() { b.startErr = nil }

@@ -13,30 +13,31 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Connection is a work connection to a program host. One caller at a time has functions run on it.
-// Only Cancel may be called by others meanwhile.
+// A Connection is a work connection to a program host. It is used by one caller at a
+// time; only Cancel may be called concurrently.
 type Connection struct {
 	programHost *programHost
 	conn        *wire.Conn
-	reserved    bool // by Borrow, as one of the runs of the program host
+	reserved    bool // Borrow counted it against the program host's run limit
 
 	out     programhost.ToHost
 	in      programhost.ToWorker
-	pending []uint64     // IDs of the runs without a final result
-	inputs  []*keptInput // that the runs name by their handles
-	unsent  []*keptInput // those of inputs whose values go with the next message
+	pending []uint64     // IDs of runs with no final result yet
+	inputs  []*keptInput // inputs that the runs refer to by handle
+	unsent  []*keptInput // subset of inputs whose values go in the next message
 
-	// For threads with a progress file:
+	// State for threads that have a progress file.
 	progressFile string
-	reporting    sync.Mutex // guards pending, the following fields and the reports of Run
-	reported     []uint64   // IDs of pending runs whose results were reported from the file
-	blocked      bool       // the thread has sent nothing since then
+	reporting    sync.Mutex // guards pending and the fields below, and serializes Run's reports
+	reported     []uint64   // IDs of pending runs already reported from the file
+	blocked      bool       // the thread has sent nothing since those reports
 }
 
-// ErrNotBegun is the error of runs that no program host has got, because it had ended before.
+// ErrNotBegun is returned for runs that were never delivered because the program host had
+// already exited.
 var ErrNotBegun = errors.New("worker: the program has ended before it got its tasks")
 
-// connection returns a free connection, which the program host opens if there is none.
+// connection returns an idle connection, asking the program host to open one if necessary.
 func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 	if err := h.awaitReady(ctx); err != nil {
 		return nil, err
@@ -64,14 +65,14 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 	h.waiting = slices.DeleteFunc(h.waiting, func(other chan *Connection) bool { return other == found })
 	p.mu.Unlock()
 	select {
-	case c := <-found: // it came at the same time
+	case c := <-found: // one arrived concurrently
 		c.Return()
 	default:
 	}
 	return nil, err
 }
 
-// awaitConnection waits for a connection that the program host was asked for.
+// awaitConnection waits for the program host to open a requested connection.
 func (h *programHost) awaitConnection(ctx context.Context, found <-chan *Connection) (*Connection, error) {
 	limit := h.programs.settings.StartTimeout
 	mayBeBlocked := h.isWorkers
@@ -89,14 +90,15 @@ func (h *programHost) awaitConnection(ctx context.Context, found <-chan *Connect
 			return nil, fmt.Errorf("program %q has opened no further connection to its worker within %v; if it has too many open files, close some, or raise the limit (ulimit -n)",
 				h.name, limit)
 		}
-		// A task may hold Python's interpreter lock for any time. It has given it up when an answer comes.
+		// A task can hold the GIL indefinitely. A response to the ping means that it has
+		// been released.
 		asked := time.Now()
 		_, _ = h.control.request(ctx, "ping", 0, wire.Opaque{})
 		mayBeBlocked = time.Since(asked) > limit/10
 	}
 }
 
-// addConnection takes a work connection that the process has opened.
+// addConnection registers a work connection opened by the process.
 func (h *programHost) addConnection(conn *wire.Conn, progressFile string) error {
 	p := h.programs
 	p.mu.Lock()
@@ -114,7 +116,7 @@ func (h *programHost) addConnection(conn *wire.Conn, progressFile string) error 
 	return nil
 }
 
-// giveLocked gives a free connection to the first caller who waits for one.
+// giveLocked hands c to the first waiter, or adds it to the idle list.
 func (h *programHost) giveLocked(c *Connection) {
 	if len(h.waiting) > 0 {
 		h.waiting[0] <- c
@@ -124,9 +126,9 @@ func (h *programHost) giveLocked(c *Connection) {
 	h.idle = append(h.idle, c)
 }
 
-// Return gives the connection back. All runs must have ended.
+// Return releases the connection. All of its runs must have finished.
 func (c *Connection) Return() {
-	c.dropInputs() // of runs that were prepared and not sent
+	c.dropInputs() // for runs that were prepared but not sent
 	p := c.programHost.programs
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -138,17 +140,17 @@ func (c *Connection) Return() {
 	c.programHost.giveLocked(c)
 }
 
-// NewID returns a new ID for a run. No other run of this worker has it.
+// NewID returns a run ID that is unique within this worker.
 func (c *Connection) NewID() uint64 { return c.programHost.programs.lastID.Add(1) }
 
-// Cancel ends the context of a run, and does not wait for its end. The cause is
+// Cancel cancels a run's context without waiting for the run to finish. The cause is
 // [programhost.CauseCancelled] or [programhost.CauseTimeout].
 func (c *Connection) Cancel(run uint64, cause string) {
 	c.programHost.control.order(func(m *programhost.ToHost) { m.Cancel = append(m.Cancel, programhost.Cancel{Run: run, Cause: cause}) })
 }
 
-// Kill ends the program host if it runs only one function at a time, as those in Python do. It
-// returns whether it does. The results that are there are computed again when somebody needs them.
+// Kill kills the program host if it runs only one function at a time, as Python program
+// hosts do, and reports whether it did. Any results it held are recomputed on demand.
 func (c *Connection) Kill(why error) bool {
 	h := c.programHost
 	h.programs.mu.Lock()
@@ -161,16 +163,19 @@ func (c *Connection) Kill(why error) bool {
 	return alone
 }
 
-// IsStarting reports whether the program host has neither said which functions it has nor sent a
-// result: programs in Python connect before they have imported all.
+// IsStarting reports whether the program host has neither listed its functions nor sent a
+// result. Python programs connect before they finish their imports.
 func (c *Connection) IsStarting() bool { return c.programHost.loading.Load() }
 
-// Run has the program host do runs, one after the other, and returns when each has a final result.
-// report gets the results of each message of the program host; their memory is used again
-// afterwards. A run that secedes has two. If the thread is blocked, another goroutine calls report
-// with the results in its progress file. With a *[ExitError] the program host is gone: the first
-// run without a final result was under way, and the others had not begun. With any other error no
-// run has begun; it is [ErrNotBegun] if the next program host can do the runs.
+// Run executes runs sequentially in the program host and waits until each has a final
+// result. It calls report with the results in each message; the slice is reused
+// afterward. A run that secedes produces two results. If the thread is blocked, report is
+// called from another goroutine with the results in the progress file.
+//
+// A *[ExitError] means that the program host exited while executing the first run without
+// a final result, and that later runs did not start. Any other error means that no run
+// started. The error is [ErrNotBegun] if the runs can be retried on the next program
+// host.
 func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Result)) error {
 	defer c.dropInputs()
 	c.pending = c.pending[:0]
@@ -191,7 +196,7 @@ func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Resul
 	return nil
 }
 
-// receiveResults reads the next results, takes their runs off the list, and reports them.
+// receiveResults reads the next results, removes their runs from pending, and reports them.
 func (c *Connection) receiveResults(report func([]programhost.Result)) error {
 	err := c.receive()
 	c.reporting.Lock()
@@ -199,7 +204,7 @@ func (c *Connection) receiveResults(report func([]programhost.Result)) error {
 	if errors.Is(err, wire.ErrFilesLost) {
 		failIncomplete(c.in.Results, err)
 	} else if err != nil {
-		c.pending = c.pending[:0] // nothing is taken back from a process that has ended
+		c.pending = c.pending[:0] // nothing to withdraw from an exited process
 		return err
 	}
 	c.setBlocked(false)
@@ -213,7 +218,7 @@ func (c *Connection) receiveResults(report func([]programhost.Result)) error {
 			return err
 		}
 	}
-	if refused { // the runs are sent again, with their inputs
+	if refused { // the runs will be resent with their inputs
 		c.conn.PauseSharing()
 		c.dropInputs()
 	} else {
@@ -227,8 +232,8 @@ func (c *Connection) receiveResults(report func([]programhost.Result)) error {
 	return nil
 }
 
-// failIncomplete has runs fail whose results came without their large values. Most program hosts
-// keep those until the worker asks for them.
+// failIncomplete fails runs whose results arrived without their large values. Most
+// program hosts hold such values until the worker requests them.
 func failIncomplete(results []programhost.Result, err error) {
 	for i := range results {
 		if r := &results[i]; len(r.Value.Frames) > 0 {
@@ -248,13 +253,13 @@ func (c *Connection) send(runs []programhost.Run) error {
 	if _, lost := errors.AsType[*wire.WriteError](err); lost {
 		return fmt.Errorf("%w: %v", ErrNotBegun, c.programHost.connectionLost(err)) //nolint:errorlint // no run is to blame for the exit
 	}
-	for _, handle := range c.out.Release { // the message could not be encoded, so nothing was sent
+	for _, handle := range c.out.Release { // encoding failed, so nothing was sent
 		c.programHost.handles.release(handle)
 	}
 	return fmt.Errorf("worker: runs for program %s: %w", c.programHost.name, err)
 }
 
-// receive reads the next message. It uses the memory of the last one.
+// receive reads the next message, reusing the previous message's memory.
 func (c *Connection) receive() error {
 	clear(c.in.Results)
 	clear(c.in.Values)
@@ -262,8 +267,7 @@ func (c *Connection) receive() error {
 	return c.conn.RecvValue(&c.in)
 }
 
-// finish takes a run with a final result off the list. Results mostly come in the order of the
-// runs.
+// finish removes a run from pending if r is its final result. Results usually arrive in order.
 func (c *Connection) finish(r *programhost.Result) error {
 	i := slices.Index(c.pending, r.Run)
 	if i < 0 {

@@ -11,31 +11,32 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxRequests is how many requests of one program host are answered at a time.
+// maxRequests is the maximum number of concurrent requests from one program host.
 const maxRequests = 1000
 
-// maxUnread is how many messages may wait for a program host that does not read them.
+// maxUnread is the maximum number of messages queued for a program host that is not reading.
 const maxUnread = 20_000
 
-// control is the control connection of a program host. Nobody waits to send: a goroutine does.
+// control is a program host's control connection. A goroutine does the writing, so
+// senders never block.
 type control struct {
 	programHost *programHost
-	wake        chan struct{} // has a value when there is something to send
+	wake        chan struct{} // signaled when there is something to send
 
-	mu          sync.Mutex            // guards the rest
-	conn        *wire.Conn            // nil before the hello
-	orders      programhost.ToHost    // releases, cancels and the like, which are collected in one message
-	queue       []*programhost.ToHost // other messages, which are sent after it
+	mu          sync.Mutex            // guards the fields below
+	conn        *wire.Conn            // nil until the hello arrives
+	orders      programhost.ToHost    // releases, cancellations and so on, coalesced into one message
+	queue       []*programhost.ToHost // other messages, sent after orders
 	answers     map[uint64]chan *programhost.Answer
 	lastRequest uint64
-	serving     int // requests of the program host that are being answered
+	serving     int // requests from the program host in progress
 }
 
 func newControl(h *programHost) *control {
 	return &control{programHost: h, wake: make(chan struct{}, 1), answers: make(map[uint64]chan *programhost.Answer)}
 }
 
-// open begins to use the connection.
+// open starts the read and write loops on conn.
 func (c *control) open(conn *wire.Conn) {
 	c.mu.Lock()
 	c.conn = conn
@@ -44,7 +45,7 @@ func (c *control) open(conn *wire.Conn) {
 	c.programHost.programs.wg.Go(c.read)
 }
 
-// close closes the connection when the program host is gone.
+// close closes the connection after the program host has exited.
 func (c *control) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -53,7 +54,8 @@ func (c *control) close() {
 	}
 }
 
-// order sends what add adds to a message, together with what other callers add until it is sent.
+// order applies add to the pending message, which coalesces the orders of all callers
+// until it is sent.
 func (c *control) order(add func(*programhost.ToHost)) {
 	c.mu.Lock()
 	add(&c.orders)
@@ -61,8 +63,8 @@ func (c *control) order(add func(*programhost.ToHost)) {
 	c.wakeWriter()
 }
 
-// send queues a message. A program host that leaves too many of them unread is killed, since they
-// would take all memory of the worker.
+// send queues a message. It kills a program host that leaves too many unread, since the
+// queue would exhaust the worker's memory.
 func (c *control) send(m *programhost.ToHost) {
 	c.mu.Lock()
 	c.queue = append(c.queue, m)
@@ -77,7 +79,7 @@ func (c *control) send(m *programhost.ToHost) {
 func (c *control) wakeWriter() {
 	select {
 	case c.wake <- struct{}{}:
-	default: // it is going to look anyway
+	default: // a wakeup is already pending
 	}
 }
 
@@ -96,7 +98,7 @@ func (c *control) write() {
 	}
 }
 
-// takeMessages empties the queue.
+// takeMessages drains the queue.
 func (c *control) takeMessages() []*programhost.ToHost {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,14 +111,14 @@ func (c *control) takeMessages() []*programhost.ToHost {
 	return messages
 }
 
-// sendFailed answers a message that could not be sent with the error, since a caller in this
-// process or in the program host waits for an answer. If the connection has failed, read notices
-// that too.
+// sendFailed responds with err to a message that could not be sent, because a caller in
+// this process or in the program host is waiting on it. Connection failures are also
+// detected by read.
 func (c *control) sendFailed(m *programhost.ToHost, err error) {
 	switch {
 	case m.Request != nil:
 		c.deliver(&programhost.Answer{ID: m.Request.ID, Error: err.Error()})
-	case m.Answer != nil && m.Answer.Error == "": // it cannot be encoded, but the program host waits for it
+	case m.Answer != nil && m.Answer.Error == "": // encoding failed, but the program host is still waiting
 		c.send(&programhost.ToHost{Answer: &programhost.Answer{ID: m.Answer.ID, Error: err.Error()}})
 	}
 }
@@ -155,8 +157,8 @@ func (c *control) deliver(a *programhost.Answer) {
 	}
 }
 
-// serve answers a request of the program host in a goroutine, since some take long. Those without
-// an answer, such as lines for the log, are taken in their order.
+// serve handles a request from the program host in a new goroutine, since some are slow.
+// One-way requests, such as log lines, are handled synchronously to preserve their order.
 func (c *control) serve(r *programhost.Request) {
 	h := c.programHost
 	if r.ID == 0 {
@@ -190,7 +192,7 @@ func (c *control) serve(r *programhost.Request) {
 	})
 }
 
-// request sends a request to the program host and waits for the answer.
+// request sends a request to the program host and waits for the response.
 func (c *control) request(ctx context.Context, op string, run uint64, body wire.Opaque) (wire.Opaque, error) {
 	answer := make(chan *programhost.Answer, 1)
 	c.mu.Lock()

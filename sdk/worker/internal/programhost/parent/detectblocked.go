@@ -9,8 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// countBlocked counts the connections and pings that wait for the interpreter lock. It tells the worker when the first one begins
-// to wait, and when none waits any more.
+// countBlocked counts the connections and pings that are waiting for the GIL. It notifies
+// the worker when the count changes to or from zero.
 func (p *Programs) countBlocked(blocked bool) {
 	p.blocked.Lock()
 	defer p.blocked.Unlock()
@@ -27,8 +27,8 @@ func (p *Programs) countBlocked(blocked bool) {
 
 var errBlocked = fmt.Errorf("%w: it is blocked", ErrNotBegun)
 
-// connectionForRuns is connection, except that runs do not wait for a blocked process to open one. Its free ones may all have gone to
-// peers who want results.
+// connectionForRuns is like connection but does not wait for a blocked process to open a
+// new one. All idle connections may be in use serving results to peers.
 func (h *programHost) connectionForRuns(ctx context.Context) (*Connection, error) {
 	if err := h.awaitReady(ctx); err != nil {
 		return nil, err
@@ -45,7 +45,8 @@ func (h *programHost) connectionForRuns(ctx context.Context) (*Connection, error
 	return c, err
 }
 
-// findBlocked reports whether the process is slow to answer. It then counts as blocked until it does.
+// findBlocked reports whether the process is slow to respond to a ping. If so, it counts
+// as blocked until it responds.
 func (h *programHost) findBlocked() bool {
 	p, answered := h.programs, make(chan struct{})
 	blocked := make(chan bool, 1)

@@ -1,7 +1,8 @@
-// Package parent is the worker's end of program hosts: it starts them as child processes, lends
-// connections to them, and looks after their memory, their health and their end. Package
-// programhost of the sdk has the messages, and package child the other end for programs in Go.
+// Package parent implements the worker's side of the program host protocol. It starts
+// program hosts as child processes, lends out connections to them, and manages their
+// memory, health and shutdown. The messages are defined in sdk/programhost, and package
+// child implements the other side for Go programs.
 //
-// Who wants to run something borrows a [Connection] to a program host. Results stay there as a
-// [Value], until somebody needs them elsewhere.
+// To run functions, a caller borrows a [Connection] to a program host. Results stay in
+// the program host, represented by a [Value], until they are needed elsewhere.
 package parent

@@ -12,21 +12,20 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ExitError says how and why a program host has ended.
+// An ExitError describes how and why a program host exited.
 type ExitError struct {
-	Program string         // its ID
-	Name    string         // of the program, for people
-	Pid     int            // of the process
-	Reason  process.Reason // why it ended
-	Code    int            // exit code; -1 when a signal ended it
-	Signal  string         // name of that signal; "" none
-	OOM     bool           // it probably ended for lack of memory
-	Output  []string       // the last lines that it printed, oldest first
-	Err     error          // why this worker has ended it; nil when it did not
+	Program string         // program ID
+	Name    string         // display name of the program
+	Pid     int            // process ID
+	Reason  process.Reason // why it exited
+	Code    int            // exit code, or -1 if killed by a signal
+	Signal  string         // name of the signal, if any
+	OOM     bool           // the process probably ran out of memory
+	Output  []string       // last lines of output, oldest first
+	Err     error          // why the worker killed it, or nil if it did not
 }
 
-// Error says what happened in one sentence, followed by the last lines that the process has
-// printed.
+// Error returns a one-line summary followed by the last lines of the process's output.
 func (e *ExitError) Error() string {
 	text := fmt.Sprintf("program %q (process %d) ended on this worker: %s", e.Name, e.Pid, e.cause())
 	if e.OOM && e.Reason != process.ReasonOOM {
@@ -35,10 +34,10 @@ func (e *ExitError) Error() string {
 	return text + process.QuoteLines(e.Output)
 }
 
-// Unwrap returns why this worker has ended the program host.
+// Unwrap returns the reason that the worker killed the program host, if any.
 func (e *ExitError) Unwrap() error { return e.Err }
 
-// Death describes the end for the scheduler.
+// Death returns the exit report for the scheduler.
 func (e *ExitError) Death() *wire.WorkerDeath {
 	d := &wire.WorkerDeath{ProgramName: e.Name, Reported: true, ExitCode: e.Code, Signal: e.Signal, OutOfMemory: e.OOM, LastLog: e.Output}
 	if e.Err != nil {
@@ -59,18 +58,18 @@ func (e *ExitError) cause() string {
 	return fmt.Sprintf("exit code %d", e.Code)
 }
 
-// StartError says why a program does not start on this worker.
+// A StartError describes why a program failed to start on this worker.
 type StartError struct {
-	Program string // its ID
-	Name    string // for people
+	Program string // program ID
+	Name    string // display name of the program
 	Err     error
-	Output  []string // the last lines that it printed, oldest first
-	// notProgram says that the program is not the cause, but this worker or a signal from
-	// elsewhere.
+	Output  []string // last lines of output, oldest first
+	// notProgram is set if the failure was caused by the worker or an external signal
+	// rather than by the program.
 	notProgram bool
 }
 
-// Error has the cause and the last lines that the process has printed.
+// Error returns the cause followed by the last lines of the process's output.
 func (e *StartError) Error() string {
 	return fmt.Sprintf("program %q does not start on this worker: %v%s", e.Name, e.Err, process.QuoteLines(e.Output))
 }
@@ -78,8 +77,8 @@ func (e *StartError) Error() string {
 // Unwrap returns the cause.
 func (e *StartError) Unwrap() error { return e.Err }
 
-// Death describes the failure for the scheduler if the program may start at another time or on
-// another worker, and is nil otherwise.
+// Death returns a report for the scheduler if the program might start later or on another
+// worker. Otherwise it returns nil.
 func (e *StartError) Death() *wire.WorkerDeath {
 	passing := slices.ContainsFunc([]error{context.DeadlineExceeded, syscall.EAGAIN, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE}, func(target error) bool {
 		return errors.Is(e.Err, target)
@@ -90,15 +89,14 @@ func (e *StartError) Death() *wire.WorkerDeath {
 	return &wire.WorkerDeath{ProgramName: e.Name, Reported: true, ExitCode: -1, LastLog: e.Output, Cause: "it did not start: " + e.Err.Error()}
 }
 
-// mayPass reports whether a start has failed for lack of something that may soon be there, such as
-// processes. Then tasks wait for the next start: each one that fails counts as a death of the
-// program.
+// mayPass reports whether startErr may be transient, such as a process limit. Tasks then
+// wait for the next attempt, and each failed attempt counts as a death of the program.
 func mayPass(startErr error) bool {
 	e, ok := errors.AsType[*StartError](startErr)
 	return ok && e.Death() != nil
 }
 
-// describeExit describes the end of the process, which has been reaped.
+// describeExit returns an ExitError for the process, which must have been reaped.
 func (h *programHost) describeExit() *ExitError {
 	exit := h.process.Exit()
 	e := &ExitError{
@@ -109,13 +107,13 @@ func (h *programHost) describeExit() *ExitError {
 	}
 	limit := h.heapLimit.Load()
 	if e.Err != nil {
-		limit = 0 // this worker has killed it
+		limit = 0 // the worker killed it
 	}
 	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(limit)
 	return e
 }
 
-// reportExit says that the process has ended, unless the worker has asked for that.
+// reportExit reports the process's exit unless the worker requested it.
 func (h *programHost) reportExit(e *ExitError) {
 	switch {
 	case e.Reason == process.ReasonShutdown:

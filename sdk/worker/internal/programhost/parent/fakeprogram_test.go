@@ -20,20 +20,21 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The test binary is the program: when a worker starts it, it is a fake program host.
+// The test binary doubles as a fake program host when a worker starts it.
 func TestMain(m *testing.M) {
 	if os.Getenv(programhost.SocketEnv) != "" {
 		runFakeProgramHost()
 		return
 	}
-	_ = os.Setenv("GORACE", "atexit_sleep_ms=0") // else each fake program host takes a second to end
+	_ = os.Setenv("GORACE", "atexit_sleep_ms=0") // otherwise each fake program host takes a second to exit
 	goleak.VerifyTestMain(m)
 }
 
-// fakeProgramHost speaks the contract. Its functions are texts such as "return 5", see call.
+// fakeProgramHost implements the contract. Its functions are commands such as "return 5";
+// see call.
 type fakeProgramHost struct {
 	control *wire.Conn
-	shares  bool // large frames lie in shared memory
+	shares  bool // large frames use shared memory
 	maxRuns int
 	held    []byte
 	answers chan *programhost.Answer
@@ -43,21 +44,21 @@ type fakeProgramHost struct {
 	cancelled map[uint64]chan string
 }
 
-// Variables by which tests change the fake program host.
+// Environment variables that configure the fake program host.
 const (
 	maxRunsEnv   = "TEST_MAX_RUNS"
-	noSharingEnv = "TEST_NO_SHARING" // not empty: it does not share memory, as older program hosts
-	maxWorkEnv   = "TEST_MAX_WORK"   // how many work connections it opens; the default is as many as the worker wants
-	startEnv     = "TEST_START"      // what goes wrong when it starts, see runFakeProgramHost
+	noSharingEnv = "TEST_NO_SHARING" // if set, disable shared memory, like older program hosts
+	maxWorkEnv   = "TEST_MAX_WORK"   // maximum work connections to open; default as many as requested
+	startEnv     = "TEST_START"      // startup failure to simulate; see runFakeProgramHost
 )
 
 func runFakeProgramHost() {
 	switch os.Getenv(startEnv) {
-	case "exit": // before it has connected
+	case "exit": // exit before connecting
 		fmt.Fprintln(os.Stderr, "error while loading shared libraries: libx.so")
 		os.Exit(127)
 	case "silent":
-		<-time.After(time.Hour) // select {} would end a program without cgo, as a deadlock
+		<-time.After(time.Hour) // without cgo, select {} would abort with a deadlock
 	case "killed":
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 	case "late": // the directory is removed before it connects
@@ -65,7 +66,7 @@ func runFakeProgramHost() {
 		os.Exit(1)
 	}
 	version := programhost.Version
-	if os.Getenv(startEnv) == "old" { // it speaks a version that the worker does not know
+	if os.Getenv(startEnv) == "old" { // use a version that the worker does not support
 		version = 0
 	}
 	h := &fakeProgramHost{values: map[uint64]any{}, cancelled: map[uint64]chan string{}, answers: make(chan *programhost.Answer, 1)}
@@ -117,13 +118,13 @@ func (h *fakeProgramHost) answer(r *programhost.Request) *programhost.Answer {
 		a.Body = r.Body
 	case programhost.OpPluginAdd, programhost.OpPluginRemove:
 		fmt.Println(r.Op, r.Body.Text())
-		if path, ok := strings.CutPrefix(r.Body.Text(), "once "); ok { // the second program host that gets it dies
+		if path, ok := strings.CutPrefix(r.Body.Text(), "once "); ok { // the second program host to receive it dies
 			if os.Mkdir(path, 0o700) != nil {
 				os.Exit(5)
 			}
 		}
 		a.Body, _ = wire.OpaqueOf(map[string]any{"status": "OK", "transitions": true})
-	case programhost.OpGather: // the peer is what becomes of it
+	case programhost.OpGather: // the peer name selects the behavior
 		var g programhost.Gather
 		if err := wire.DecodeBody(r.Body, &g); err != nil || g.Peer != "sends" {
 			a.Error = "the peer " + g.Peer
@@ -220,23 +221,23 @@ func (h *fakeProgramHost) work() {
 	}
 }
 
-// call does what the text of a run says, such as "return 5".
+// call executes the command in a run, such as "return 5".
 func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.Result {
 	r := programhost.Result{Run: run.ID, Type: "int"}
 	name, arg, _ := strings.Cut(run.Call.Text(), " ")
 	n, _ := strconv.Atoi(arg)
 	switch name {
 	case "return":
-	case "keep": // a value of n bytes, which are 7
+	case "keep": // store a value of n bytes, each set to 7
 		h.keep(run.ID, bytes.Repeat([]byte{7}, n))
 		r.Kept, r.Type, r.Nbytes = true, "[]uint8", int64(n)
 		return r
-	case "copy": // the program host keeps the value, and the answer has a copy of it
+	case "copy": // store the value and also send a copy inline
 		h.keep(run.ID, 1)
 		r.Kept = true
 		r.Value, _ = task.EncodeValue(2)
 		return r
-	case "lengths": // of the inputs together
+	case "lengths": // total length of the inputs
 		n = 0
 		for _, in := range run.Inputs {
 			v := h.value(in.Handle)
@@ -246,7 +247,7 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 			b, _ := v.([]byte)
 			n += len(b)
 		}
-	case "handles": // how many values there are
+	case "handles": // number of stored values
 		h.mu.Lock()
 		n = len(h.values)
 		h.mu.Unlock()
@@ -262,9 +263,9 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 		n = os.Getpid()
 	case "print":
 		fmt.Println(arg)
-	case "hold": // n MB of memory
+	case "hold": // allocate n MB
 		h.held = bytes.Repeat([]byte{1}, n<<20)
-	case "ask": // the worker
+	case "ask": // send a request to the worker
 		h.send(h.control, &programhost.ToWorker{Request: &programhost.Request{ID: 7, Op: arg, Run: run.ID}})
 		a := <-h.answers
 		r.Value = a.Body
@@ -272,14 +273,14 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 			r.Outcome, r.Failure = programhost.Failed, &programhost.Failure{Text: a.Error}
 		}
 		return r
-	case "flood": // the worker with requests, without reading the answers
+	case "flood": // send requests without reading the responses
 		for id := uint64(100); ; id++ {
 			h.send(h.control, &programhost.ToWorker{Request: &programhost.Request{ID: id, Op: "x"}})
 		}
 	case "exit":
 		fmt.Fprintln(os.Stderr, "giving up")
 		os.Exit(n)
-	case "wait": // until it is cancelled
+	case "wait": // block until cancelled
 		r.Outcome, r.Failure = programhost.Failed, &programhost.Failure{Text: <-h.cancel(run.ID)}
 		return r
 	case "secede":

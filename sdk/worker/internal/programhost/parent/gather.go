@@ -12,12 +12,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ErrNoGather is the error of [Programs.Gather] when no program host can copy results.
+// ErrNoGather is returned by [Programs.Gather] when no program host is able to fetch results.
 var ErrNoGather = errors.New("worker: no program host copies results from other workers")
 
-// Gather has a program host of the program copy a result from another worker, so that it need not
-// go through this process. It starts no program host. The caller is the only user of the value. ctx
-// must have a deadline.
+// Gather asks one of the program's running hosts to fetch a result from another worker,
+// bypassing this process. It never starts a program host. The caller holds the only
+// reference to the returned value. The context must have a deadline.
 func (p *Programs) Gather(ctx context.Context, program, peer string, key wire.Key) (*Value, error) {
 	type gathered struct {
 		value *Value
@@ -45,8 +45,8 @@ func (p *Programs) Gather(ctx context.Context, program, peer string, key wire.Ke
 	}
 }
 
-// useGatherer calls f in a goroutine with a program host that copies results, and returns false if
-// there is none.
+// useGatherer calls f in a new goroutine with a program host that can fetch results. It
+// returns false if there is none.
 func (p *Programs) useGatherer(program string, f func(*programHost)) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -67,8 +67,8 @@ func (p *Programs) useGatherer(program string, f func(*programHost)) bool {
 	return false
 }
 
-// gather waits for the answer of the program host even if ctx ends, since the program host would
-// keep the value for ever otherwise.
+// gather waits for the program host's response even if ctx is done, because the fetched
+// value would otherwise leak.
 func (h *programHost) gather(ctx context.Context, peer string, key wire.Key) (*Value, error) {
 	deadline, _ := ctx.Deadline()
 	handle := h.programs.lastID.Add(1)
@@ -76,7 +76,7 @@ func (h *programHost) gather(ctx context.Context, peer string, key wire.Key) (*V
 	if err != nil {
 		return nil, err
 	}
-	answer, err := h.control.request(h.ctx, programhost.OpGather, 0, body) //nolint:contextcheck // it is needed even if ctx ends
+	answer, err := h.control.request(h.ctx, programhost.OpGather, 0, body) //nolint:contextcheck // the response is needed even if ctx is done
 	if err != nil {
 		return nil, err
 	}

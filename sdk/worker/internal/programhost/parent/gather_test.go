@@ -51,12 +51,12 @@ func TestProgramHostsWithFewRunsCopyNothing(t *testing.T) {
 	t.Setenv(maxRunsEnv, "1")
 	p := newPrograms(t, Settings{})
 	call(t, p, "a", "return 1")
-	if _, err := gatherIn(t, p, time.Minute, "sends"); !errors.Is(err, ErrNoGather) { // the task may run in another one
+	if _, err := gatherIn(t, p, time.Minute, "sends"); !errors.Is(err, ErrNoGather) { // the task may run in a different host
 		t.Errorf("got %v", err)
 	}
 }
 
-// awaitNoValues returns when the program host has no value any more.
+// awaitNoValues waits until the program host holds no values.
 func awaitNoValues(t *testing.T, p *Programs) {
 	t.Helper()
 	for p.programHosts("a")[0].handles.results.Load() != 0 || call(t, p, "a", "handles")[0] != 0 {

@@ -12,39 +12,40 @@ import (
 )
 
 const (
-	// releaseDelay is how long a handle that nobody needs may wait for the next runs, with which
-	// it is released.
+	// releaseDelay is how long an unused handle may wait to be released along with the
+	// next batch of runs.
 	releaseDelay = 5 * time.Millisecond
-	// minKeptInput is the size in bytes from which a program host keeps an input for further runs.
+	// minKeptInput is the minimum size in bytes of inputs that a program host caches for
+	// later runs.
 	minKeptInput = 4 << 10
-	// unusedInputTime is how long a program host keeps an input that no run uses.
+	// unusedInputTime is how long a program host caches an unused input.
 	unusedInputTime = 10 * time.Second
-	// unusedSharedTime is the same for an input in shared memory. It is short, because another run
-	// can get the input again without a copy, and its owner cannot use the memory for other values
-	// meanwhile.
+	// unusedSharedTime is the equivalent for inputs in shared memory. It is short because
+	// such inputs can be resent without copying, and their owner cannot reuse the memory
+	// while they are cached.
 	unusedSharedTime = time.Second
 )
 
-// handles are the values that a program host keeps for the worker.
+// handles tracks the values that a program host holds for the worker.
 type handles struct {
 	programHost *programHost
-	results     atomic.Int64 // how many results the program host has
+	results     atomic.Int64 // number of results held by the program host
 
-	mu       sync.Mutex // guards the rest
-	released []uint64   // that the program host can forget, but was not asked to yet
+	mu       sync.Mutex // guards the fields below
+	released []uint64   // released handles not yet sent to the program host
 	timer    *time.Timer
 	inputs   map[*values.Encoded]*keptInput
 }
 
-// keptInput is an input that is sent to a program host once. Later runs name it by its handle.
+// A keptInput is an input that is sent to a program host once and then referred to by handle.
 type keptInput struct {
 	value    *values.Encoded
 	handle   uint64
-	received bool        // the program host has it
-	sender   *Connection // the connection that sends it; others cannot use the handle before the program host has it
-	users    int         // number of runs that need it, and are prepared or under way
+	received bool        // the program host has received it
+	sender   *Connection // the only connection that may use the handle until it is received
+	users    int         // number of prepared or running runs that need it
 	lastUse  time.Time
-	keepTime time.Duration // how long the program host keeps it after the last use
+	keepTime time.Duration // how long to cache it after its last use
 }
 
 func (hs *handles) init(h *programHost) {
@@ -53,9 +54,9 @@ func (hs *handles) init(h *programHost) {
 	hs.timer.Stop()
 }
 
-// Input returns an input for the next runs of this connection. Values that the program host has, or
-// that another run has sent to it, are named by their handle. The error is a *[ExitError] if the
-// value is gone with another program host.
+// Input prepares an input for this connection's next runs. Values that the program host
+// produced or already received are referred to by handle. The error is a *[ExitError] if
+// the value was lost with another program host.
 func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 	in := programhost.Input{Key: key}
 	switch v := value.(type) {
@@ -77,8 +78,8 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 	return in, err
 }
 
-// encode encodes a value for the program host. A large one is copied into shared memory once, for
-// all program hosts and peers.
+// encode encodes a value for the program host. A large value is copied into shared memory
+// once, for use by all program hosts and peers.
 func (c *Connection) encode(value any) (wire.Opaque, error) {
 	if c.conn.SharesMemory() {
 		return values.EncodeShared(value)
@@ -86,7 +87,7 @@ func (c *Connection) encode(value any) (wire.Opaque, error) {
 	return values.Encode(value)
 }
 
-// keepInput returns the handle of an input; 0 if it has to be sent for one run alone.
+// keepInput returns the handle for an input, or 0 if it must be sent inline with the run.
 func (c *Connection) keepInput(v *values.Encoded) uint64 {
 	hs := &c.programHost.handles
 	hs.mu.Lock()
@@ -96,7 +97,7 @@ func (c *Connection) keepInput(v *values.Encoded) uint64 {
 	case in == nil:
 		o, err := values.Encode(v)
 		if err != nil || o.Nbytes() < minKeptInput {
-			return 0 // values.Encode says what is wrong
+			return 0 // the caller's values.Encode reports any error
 		}
 		in = &keptInput{value: v, handle: c.NewID(), sender: c, keepTime: unusedInputTime}
 		if c.conn.SharesMemory() && o.Nbytes() >= wire.MinShared && len(o.Raw) < minKeptInput {
@@ -112,8 +113,7 @@ func (c *Connection) keepInput(v *values.Encoded) uint64 {
 	return in.handle
 }
 
-// attachInputs adds the values of inputs that the program host does not have to the first runs that
-// need them.
+// attachInputs attaches each unsent input value to the first run that needs it.
 func (c *Connection) attachInputs(runs []programhost.Run) {
 	for i := range runs {
 		for j := range runs[i].Inputs {
@@ -123,14 +123,14 @@ func (c *Connection) attachInputs(runs []programhost.Run) {
 			in := &runs[i].Inputs[j]
 			at := slices.IndexFunc(c.unsent, func(k *keptInput) bool { return k.handle == in.Handle })
 			if at >= 0 {
-				in.Value, _ = c.encode(c.unsent[at].value) // keepInput has seen that it works
+				in.Value, _ = c.encode(c.unsent[at].value) // keepInput verified that it encodes
 				c.unsent = slices.Delete(c.unsent, at, at+1)
 			}
 		}
 	}
 }
 
-// inputsReceived notes that the program host has the inputs of the last message.
+// inputsReceived records that the program host received the inputs in the last message.
 func (c *Connection) inputsReceived() {
 	if len(c.inputs) == 0 {
 		return
@@ -145,7 +145,7 @@ func (c *Connection) inputsReceived() {
 	}
 }
 
-// dropInputs ends the use of all inputs by the runs of this connection.
+// dropInputs releases this connection's references to cached inputs.
 func (c *Connection) dropInputs() {
 	if len(c.inputs) == 0 {
 		return
@@ -157,7 +157,7 @@ func (c *Connection) dropInputs() {
 	for _, in := range c.inputs {
 		in.users--
 		in.lastUse = now
-		if !in.received { // the runs were not sent
+		if !in.received { // the runs were never sent
 			delete(hs.inputs, in.value)
 		}
 	}
@@ -166,7 +166,7 @@ func (c *Connection) dropInputs() {
 	c.inputs, c.unsent = c.inputs[:0], c.unsent[:0]
 }
 
-// expireInputs releases the inputs that no run has used for some time.
+// expireInputs releases inputs that have been unused for their keepTime.
 func (hs *handles) expireInputs(now time.Time) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -178,8 +178,8 @@ func (hs *handles) expireInputs(now time.Time) {
 	}
 }
 
-// ReleaseUnusedInputs gives up the copies of inputs that program hosts, and this process, keep for
-// further runs. Otherwise a garbage collection that follows would free none of that memory.
+// ReleaseUnusedInputs drops the inputs cached by program hosts and by this process, so
+// that a subsequent garbage collection can free their memory.
 func (p *Programs) ReleaseUnusedInputs() {
 	for _, h := range p.programHosts("") {
 		h.handles.expireInputs(time.Now().Add(unusedInputTime))
@@ -187,7 +187,7 @@ func (p *Programs) ReleaseUnusedInputs() {
 	}
 }
 
-// release tells the program host, with the next runs or soon, that a handle is not needed any more.
+// release queues a handle to be released with the next runs, or after releaseDelay.
 func (hs *handles) release(handle uint64) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -201,7 +201,7 @@ func (hs *handles) releaseLocked(handle uint64) {
 	hs.released = append(hs.released, handle)
 }
 
-// takeReleased returns the handles to release, in exchange for memory that is free.
+// takeReleased returns the handles to release and keeps free as the new buffer.
 func (hs *handles) takeReleased(free []uint64) []uint64 {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()

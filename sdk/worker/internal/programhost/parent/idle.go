@@ -7,12 +7,11 @@ import (
 )
 
 const (
-	idleInterval = time.Second     // between two checks whether a program host is idle
-	stopTimeout  = 5 * time.Second // for an idle program host to end by itself
+	idleInterval = time.Second     // between idle checks
+	stopTimeout  = 5 * time.Second // for an idle program host to exit gracefully
 )
 
-// watchIdle releases inputs that are not used any more, and ends the program host when it has
-// nothing to do for long.
+// watchIdle releases unused inputs and stops the program host after its idle timeout.
 func (h *programHost) watchIdle() {
 	ticker := time.NewTicker(idleInterval)
 	defer ticker.Stop()
@@ -27,8 +26,8 @@ func (h *programHost) watchIdle() {
 	}
 }
 
-// endIfIdle begins to end the program host if it has been idle for long. Nobody can reserve it any
-// more.
+// endIfIdle starts shutting down the program host if its idle timeout has expired. It can
+// no longer be reserved after that.
 func (h *programHost) endIfIdle(now time.Time) bool {
 	p := h.programs
 	p.mu.Lock()
@@ -38,7 +37,7 @@ func (h *programHost) endIfIdle(now time.Time) bool {
 		return false
 	}
 	if !slices.Contains(h.program.programHosts, h) {
-		return false // it is ending already
+		return false // already shutting down
 	}
 	h.program.programHosts = slices.DeleteFunc(h.program.programHosts, func(other *programHost) bool { return other == h })
 	p.wg.Go(func() {

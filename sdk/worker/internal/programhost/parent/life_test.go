@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// lines is a logger that tells what was logged.
+// lines captures log output and signals each write.
 type lines struct {
 	mu    sync.Mutex
 	text  string
@@ -41,7 +41,7 @@ func (l *lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// await returns when the text was logged n times.
+// await waits until text has been logged n times.
 func (l *lines) await(t *testing.T, text string, n int) {
 	t.Helper()
 	timeout := time.After(30 * time.Second)
@@ -181,7 +181,7 @@ func TestRequestsBothWays(t *testing.T) {
 	}
 }
 
-// A plugin is in each program host of its program, also after one has ended.
+// A plugin is installed in every host of its program, including after a restart.
 func TestPlugins(t *testing.T) {
 	log, logger := newLines()
 	p := newPrograms(t, Settings{Logger: logger})
@@ -209,7 +209,7 @@ func TestPlugins(t *testing.T) {
 	}
 }
 
-// Another program host can do them, and they are not to blame for the end of this one.
+// The runs can be retried on another program host and are not blamed for the exit.
 func TestRunsAfterTheEndOfTheirProgramHostHaveNotBegun(t *testing.T) {
 	s := borrow(t, newPrograms(t, Settings{}), "a")
 	defer s.Return()
@@ -221,7 +221,7 @@ func TestRunsAfterTheEndOfTheirProgramHostHaveNotBegun(t *testing.T) {
 	}
 }
 
-// Runs go on while program hosts are killed again and again.
+// Runs keep completing while program hosts are killed repeatedly.
 func TestManyRunsWhileProgramHostsAreKilled(t *testing.T) {
 	p := newPrograms(t, Settings{Slots: 2})
 	var wg sync.WaitGroup
@@ -270,15 +270,15 @@ func TestWhatFunctionsPrint(t *testing.T) {
 	}
 }
 
-// Clients may close as soon as they have a result, also when the machine is too busy to print at
-// once.
+// Clients may disconnect as soon as they have a result, even if the machine is too busy
+// to print immediately.
 func TestResultsWaitForWhatIsPrintedSlowly(t *testing.T) {
 	var printed atomic.Bool
 	result := make(chan struct{})
 	p := newPrograms(t, Settings{Print: func(string, []string) {
 		select {
 		case <-result:
-		case <-time.After(150 * time.Millisecond): // in which the result would come if it did not wait
+		case <-time.After(150 * time.Millisecond): // enough time for the result to arrive if it did not wait
 			printed.Store(true)
 		}
 	}})
@@ -289,7 +289,7 @@ func TestResultsWaitForWhatIsPrintedSlowly(t *testing.T) {
 	}
 }
 
-// Nobody must wait for a setup whose process has ended.
+// Callers must not block on a plugin setup whose process has exited.
 func TestAPluginThatEndsItsProgramHostWhileItIsSetUp(t *testing.T) {
 	log, logger := newLines()
 	p := newPrograms(t, Settings{Logger: logger})
@@ -298,7 +298,7 @@ func TestAPluginThatEndsItsProgramHostWhileItIsSetUp(t *testing.T) {
 	}
 	p.programHosts("a")[0].kill(process.ReasonSignal, errors.New("the test wants it"))
 	log.await(t, "exit code 5", maxPluginRestarts)
-	for _, h := range p.programHosts("a") { // the last one, if it is still being removed
+	for _, h := range p.programHosts("a") { // the last one may still be shutting down
 		<-h.gone
 	}
 	p.mu.Lock()
@@ -308,7 +308,7 @@ func TestAPluginThatEndsItsProgramHostWhileItIsSetUp(t *testing.T) {
 	}
 }
 
-// The answers would take all memory of the worker.
+// The unread responses would exhaust the worker's memory.
 func TestAProgramHostThatAsksAndDoesNotListenIsKilled(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	s := borrow(t, p, "a")

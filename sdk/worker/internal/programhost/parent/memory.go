@@ -16,35 +16,36 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Measuring costs system calls. A measurement serves all that ask until it is this old.
+// Measurements require system calls, so they are cached for these durations.
 const (
 	maxUsageAge = 20 * time.Millisecond
-	maxGroupAge = 2 * time.Second // of the list of processes that program hosts have started
-	// maxIdleGroupAge is the same while no task runs. Making the list takes a call for each process of the machine.
+	maxGroupAge = 2 * time.Second // for the list of processes started by program hosts
+	// maxIdleGroupAge replaces maxGroupAge while no tasks are running. Building the list
+	// takes one system call per process on the host.
 	maxIdleGroupAge = 10 * time.Second
 )
 
-// Usage is what program hosts use, together with the processes that they have started.
+// Usage is the resource usage of program hosts, including their subprocesses.
 type Usage struct {
-	Memory int64   // resident bytes, without what they read of other processes
-	CPU    float64 // processor time in seconds since their start
+	Memory int64   // resident bytes, excluding memory shared by other processes
+	CPU    float64 // cumulative CPU time in seconds
 }
 
 func (u Usage) plus(other Usage) Usage { return Usage{u.Memory + other.Memory, u.CPU + other.CPU} }
 
-// meter measures the program hosts of a worker.
+// meter measures the resource usage of a worker's program hosts.
 type meter struct {
-	mu           sync.Mutex // guards the rest
+	mu           sync.Mutex // guards the fields below
 	measured     time.Time
 	programHosts map[*programHost]Usage
-	ended        float64 // processor time of program hosts that have ended
+	ended        float64 // CPU time of exited program hosts
 	grouped      time.Time
-	groupedID    uint64          // idleID at that time
-	groups       map[int][]int32 // from process groups to their members
+	groupedID    uint64          // idleID when groups was built
+	groups       map[int][]int32 // members of each process group
 }
 
-// Usage returns what all program hosts use. Processor time includes that of program hosts that have
-// ended.
+// Usage returns the combined usage of all program hosts. CPU time includes program hosts
+// that have exited.
 func (p *Programs) Usage() Usage {
 	total := Usage{}
 	for _, u := range p.measure() {
@@ -56,7 +57,7 @@ func (p *Programs) Usage() Usage {
 	return total
 }
 
-// measure returns what each program host uses, without those that are being killed.
+// measure returns the usage of each program host that is not being killed.
 func (p *Programs) measure() map[*programHost]Usage {
 	programHosts := slices.DeleteFunc(p.programHosts(""), func(h *programHost) bool { return h.pid() == 0 || h.killedBy.Load() != nil })
 	idleID := p.idleID(programHosts)
@@ -85,7 +86,7 @@ func (p *Programs) measure() map[*programHost]Usage {
 				u = u.plus(usageOf(member))
 			}
 		}
-		u.CPU = max(u.CPU, last[h].CPU) // processes of the group may have ended
+		u.CPU = max(u.CPU, last[h].CPU) // group members may have exited
 		m.programHosts[h] = u
 	}
 	for h, u := range last {
@@ -96,7 +97,7 @@ func (p *Programs) measure() map[*programHost]Usage {
 	return m.programHosts
 }
 
-// idleID returns a number that changes with each run; 0 while one is under way.
+// idleID returns a number that changes with every run, or 0 while a run is in progress.
 func (p *Programs) idleID(programHosts []*programHost) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,7 +107,7 @@ func (p *Programs) idleID(programHosts []*programHost) uint64 {
 	return p.lastID.Load() + 1
 }
 
-// usageOf measures one process; all is 0 when it has ended.
+// usageOf returns the usage of one process, or zero if it has exited.
 func usageOf(pid int32) (u Usage) {
 	p := system.Process{Pid: pid}
 	if m, err := p.MemoryInfo(); err == nil {
@@ -118,7 +119,7 @@ func usageOf(pid int32) (u Usage) {
 	return u
 }
 
-// pid is the id of the program host's process; 0 before it has started.
+// pid returns the program host's process ID, or 0 if it has not started.
 func (h *programHost) pid() int {
 	select {
 	case <-h.ready:
@@ -130,23 +131,24 @@ func (h *programHost) pid() int {
 	return 0
 }
 
-// LimitMemory divides memory between the worker's own process, which uses own bytes, and its
-// program hosts. It tells each program host how large it may grow, which is what the others leave,
-// and returns that for the own process. limit is for the heaps together.
+// LimitMemory divides limit, the combined heap budget, between the program hosts and the
+// worker process, which uses own bytes. Each process may grow into whatever the others
+// leave. LimitMemory sends each program host its limit and returns the limit for the
+// worker process.
 func (p *Programs) LimitMemory(own, limit int64) int64 {
 	programHosts := p.measure()
 	total := own
 	for _, u := range programHosts {
 		total += u.Memory
 	}
-	least := limit / int64(len(programHosts)+1) // when all are too large, garbage is collected everywhere
+	least := limit / int64(len(programHosts)+1) // if all are too large, all collect garbage
 	for h, u := range programHosts {
 		h.limitHeap(max(limit-(total-u.Memory), least))
 	}
 	return max(limit-(total-own), least)
 }
 
-// limitHeap tells the program host its heap limit if that has changed by more than a twentieth.
+// limitHeap sends the program host its heap limit if it has changed by more than 5%.
 func (h *programHost) limitHeap(limit int64) {
 	last := h.heapLimit.Load()
 	if change := limit - last; change > last/20 || change < -last/20 {
@@ -155,9 +157,10 @@ func (h *programHost) limitHeap(limit int64) {
 	}
 }
 
-// EndLargest kills the program host with the most memory if the worker's own process, which uses
-// own bytes, and its program hosts use more than limit together, and the own process alone does
-// not. It returns whether it has killed one.
+// EndLargest kills the program host that uses the most memory if the combined usage of
+// the program hosts and the worker process exceeds limit. It does nothing if own, the
+// usage of the worker process, exceeds limit by itself. It reports whether it killed a
+// program host.
 func (p *Programs) EndLargest(own, limit int64) bool {
 	var largest *programHost
 	programHosts := p.measure()
@@ -176,12 +179,12 @@ func (p *Programs) EndLargest(own, limit int64) bool {
 		units.FormatBytes(programHosts[largest].Memory), units.FormatBytes(total), units.FormatBytes(limit)))
 	p.meter.mu.Lock()
 	defer p.meter.mu.Unlock()
-	p.meter.measured = time.Time{} // the next measurement is without it
+	p.meter.measured = time.Time{} // exclude it from the next measurement
 	return true
 }
 
-// CollectGarbage has all program hosts collect garbage and give the memory back to the system. It
-// returns when they have, or when ctx ends.
+// CollectGarbage asks all program hosts to collect garbage and return memory to the OS.
+// It waits until they finish or ctx is done.
 func (p *Programs) CollectGarbage(ctx context.Context) {
 	p.RequestAll(ctx, programhost.OpCollectGarbage, wire.Opaque{})
 	p.meter.mu.Lock()

@@ -8,28 +8,29 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxPluginRestarts is how often in a row a program that dies is started again for its plugins
-// alone. Then it is started for the next task.
+// maxPluginRestarts is the number of consecutive times a crashing program is restarted
+// just to run its plugins. After that, it is restarted only for a task.
 const maxPluginRestarts = 5
 
-// plugin is a worker plugin of a program. Each program host of the program has it.
+// plugin is a worker plugin defined by a program. It is installed in each of the
+// program's hosts.
 type plugin struct {
 	name string
-	add  wire.Opaque // the body of the request that adds it
-	// follows says that the plugin wants to know the changes of tasks.
+	add  wire.Opaque // body of the plugin-add request
+	// follows is set if the plugin observes task transitions.
 	follows bool
 }
 
-// AddPlugin adds a worker plugin to a program. A program host is started for it if there is none,
-// and program hosts that start later get it too. body is that of the operation plugin-add, and the
-// answer is that of the last program host.
+// AddPlugin installs a worker plugin in all current and future hosts of a program,
+// starting one if none is running. The body is a plugin-add request. AddPlugin
+// returns the last program host's response.
 func (p *Programs) AddPlugin(ctx context.Context, program, name string, body wire.Opaque) (answer wire.Opaque, err error) {
-	h, err := p.reserve(ctx, program, forRequest, nil) // starts a program host if there is none
+	h, err := p.reserve(ctx, program, forRequest, nil) // starts a program host if necessary
 	if err != nil {
 		return answer, err
 	}
 	defer p.unreserve(h, forRequest)
-	if err := h.awaitReady(ctx); err != nil { // a program host that starts gets all plugins of the list below
+	if err := h.awaitReady(ctx); err != nil { // a starting program host installs everything in prog.plugins
 		return answer, err
 	}
 	p.mu.Lock()
@@ -37,7 +38,7 @@ func (p *Programs) AddPlugin(ctx context.Context, program, name string, body wir
 	prog.removePlugin(name)
 	prog.plugins = append(prog.plugins, plugin{name: name, add: body})
 	p.mu.Unlock()
-	for _, h := range p.programHosts(program) { // one that is starting may get it twice, which replaces it
+	for _, h := range p.programHosts(program) { // a starting host may get it twice, which just replaces it
 		answer, err = h.addPlugin(ctx, name, body)
 		if status, _ := answer.Field("status"); err != nil || status.Text() != "OK" {
 			p.mu.Lock()
@@ -49,7 +50,7 @@ func (p *Programs) AddPlugin(ctx context.Context, program, name string, body wir
 	return answer, err
 }
 
-// HasPlugin reports whether a program has a plugin of that name.
+// HasPlugin reports whether the program has a plugin with the given name.
 func (p *Programs) HasPlugin(program, name string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -61,14 +62,14 @@ func (prog *startedProgram) removePlugin(name string) {
 	prog.plugins = slices.DeleteFunc(prog.plugins, func(other plugin) bool { return other.name == name })
 }
 
-// addPlugin adds a plugin to one program host and notes whether it follows tasks.
+// addPlugin installs a plugin in h and records whether it observes task transitions.
 func (h *programHost) addPlugin(ctx context.Context, name string, body wire.Opaque) (wire.Opaque, error) {
 	answer, err := h.request(ctx, programhost.OpPluginAdd, 0, body)
 	if err != nil {
 		return answer, err
 	}
 	transitions, _ := answer.Field("transitions")
-	follows := string(transitions.Raw) == "\xc3" // true
+	follows := string(transitions.Raw) == "\xc3" // msgpack true
 	p := h.programs
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,8 +81,8 @@ func (h *programHost) addPlugin(ctx context.Context, name string, body wire.Opaq
 	return answer, nil
 }
 
-// addPlugins gives a new program host the plugins of its program. Those that fail are logged, and
-// the program host goes on without them.
+// addPlugins installs the program's plugins in a new program host. Plugins that fail are
+// logged and skipped.
 func (h *programHost) addPlugins() {
 	p := h.programs
 	p.mu.Lock()
@@ -90,7 +91,7 @@ func (h *programHost) addPlugins() {
 	if len(plugins) == 0 {
 		return
 	}
-	running, stop := context.WithCancel(h.ctx) // until the process ends
+	running, stop := context.WithCancel(h.ctx) // cancelled when the process exits
 	defer stop()
 	p.wg.Go(func() {
 		select {
@@ -106,8 +107,8 @@ func (h *programHost) addPlugins() {
 	}
 }
 
-// RemovePlugin removes a worker plugin from all program hosts of the program that has it. found is
-// false if no program has it. body is that of the operation plugin-remove.
+// RemovePlugin removes the named worker plugin from all hosts of the program that has it,
+// and reports whether any program did. The body is a plugin-remove request.
 func (p *Programs) RemovePlugin(ctx context.Context, name string, body wire.Opaque) (answer wire.Opaque, found bool, err error) {
 	p.mu.Lock()
 	var programHosts []*programHost
@@ -127,7 +128,7 @@ func (p *Programs) RemovePlugin(ctx context.Context, name string, body wire.Opaq
 	return answer, found, nil
 }
 
-// FollowsTasks reports whether a plugin of some program wants to know the changes of tasks.
+// FollowsTasks reports whether any program has a plugin that observes task transitions.
 func (p *Programs) FollowsTasks() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -143,8 +144,8 @@ func (prog *startedProgram) followsTasks() bool {
 	return slices.ContainsFunc(prog.plugins, func(other plugin) bool { return other.follows })
 }
 
-// SendTransitions tells the plugins that follow tasks what has changed. body is that of
-// [programhost.OpTransitions]. It does not wait.
+// SendTransitions delivers body, a [programhost.OpTransitions] request, to plugins that
+// observe task transitions. It does not block.
 func (p *Programs) SendTransitions(body wire.Opaque) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,8 +159,8 @@ func (p *Programs) SendTransitions(body wire.Opaque) {
 	}
 }
 
-// restartForPlugins starts a program host of a program with plugins again, after the last one has
-// ended unexpectedly.
+// restartForPlugins restarts a program that has plugins after its last program host
+// exited unexpectedly.
 func (p *Programs) restartForPlugins(program string) {
 	if h, err := p.reserve(p.ctx, program, forRequest, nil); err == nil {
 		p.unreserve(h, forRequest)

@@ -2,5 +2,5 @@
 
 package parent
 
-// processGroups returns nothing, since this system has no process groups.
+// processGroups returns nil because this platform has no process groups.
 func processGroups() map[int][]int32 { return nil }

@@ -18,46 +18,46 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// programHost is one process that runs functions of a program.
+// A programHost is a process that runs a program's functions.
 type programHost struct {
 	programs  *Programs
 	program   *startedProgram
-	ctx       context.Context // ends with the process
+	ctx       context.Context // cancelled when the process exits
 	cancel    context.CancelCauseFunc
 	control   *control
 	handles   handles
-	connected atomic.Bool // there is a control connection; a second one is refused
-	hellos    chan hello  // gets the control connection
+	connected atomic.Bool // a control connection exists, so another is refused
+	hellos    chan hello  // receives the control connection
 
-	ready     chan struct{}    // closed when it can take runs, and when it has ended before that
-	gone      chan struct{}    // closed when its process has ended
-	exit      error            // why; set before gone is closed: a *ExitError, or why it did not start
-	process   *process.Process // set before ready is closed, unless there was none
+	ready     chan struct{}    // closed when it can accept runs or has failed to start
+	gone      chan struct{}    // closed when the process has exited
+	exit      error            // *ExitError or start error; set before gone is closed
+	process   *process.Process // set before ready is closed; nil if none was started
 	started   time.Time
-	name      string // of the program, for people
+	name      string // display name of the program
 	logger    hclog.Logger
-	heapLimit atomic.Int64 // bytes, as last sent to the process
+	heapLimit atomic.Int64 // last limit sent to the process, in bytes
 	killedBy  atomic.Pointer[killCause]
-	gathers   atomic.Bool // it copies results from other workers
+	gathers   atomic.Bool // it can fetch results from other workers
 	loading   atomic.Bool // see Connection.IsStarting
-	isWorkers bool        // it is a part of the worker, which goes on without tasks; set before ready is closed
+	isWorkers bool        // it is part of the worker and never idles out; set before ready is closed
 
-	// The lock of Programs guards the rest.
-	reserved [2]int // how often, for each purpose
+	// The remaining fields are guarded by Programs.mu.
+	reserved [2]int // reservation count, by purpose
 	lastUse  time.Time
 	conns    map[*Connection]struct{} // all work connections
-	idle     []*Connection            // those that nobody uses; the last used one is at the end
-	waiting  []chan *Connection       // of callers that need one
-	asked    int                      // connections that the program host was asked for and has not opened yet
+	idle     []*Connection            // idle connections, most recently used last
+	waiting  []chan *Connection       // callers waiting for a connection
+	asked    int                      // connections requested but not yet opened
 }
 
-// hello is a control connection with its first message.
+// hello is a control connection and its first message.
 type hello struct {
 	conn    *wire.Conn
 	message *programhost.Hello
 }
 
-// killCause is why this worker has ended a program host.
+// killCause records why the worker killed a program host.
 type killCause struct {
 	reason process.Reason
 	err    error
@@ -74,10 +74,10 @@ func newProgramHost(p *Programs, prog *startedProgram) *programHost {
 	return h
 }
 
-// shortID is enough of a program's ID for people.
+// shortID abbreviates a program ID for display.
 func shortID(id string) string { return id[:min(len(id), 12)] }
 
-// run starts the process and looks after it until its end.
+// run starts the process and supervises it until it exits.
 func (h *programHost) run() {
 	p := h.programs
 	token := p.socket.allow(h)
@@ -94,7 +94,7 @@ func (h *programHost) run() {
 	}
 	p.socket.forbid(token)
 	select {
-	case unused := <-h.hellos: // it came after the start had failed
+	case unused := <-h.hellos: // arrived after the start failed
 		_ = unused.conn.Close()
 	default:
 	}
@@ -117,7 +117,7 @@ func (h *programHost) run() {
 	h.handles.timer.Stop()
 }
 
-// start starts the process and returns when it has said hello.
+// start starts the process and waits for its hello.
 func (h *programHost) start(token string) (err error) {
 	exe, err := h.programs.settings.Open(h.ctx, h.program.id)
 	if err != nil {
@@ -139,8 +139,7 @@ func (h *programHost) start(token string) (err error) {
 	return h.awaitHello(exe)
 }
 
-// awaitHello returns when the process has said hello and was answered. The error is a
-// *[StartError].
+// awaitHello waits for the process's hello and responds to it. Any error is a *[StartError].
 func (h *programHost) awaitHello(exe *program.Executable) error {
 	p := h.programs
 	starting, cancel := supervise.WithIdleTimeout(h.ctx, p.settings.StartTimeout, h.process.Pid)
@@ -160,7 +159,7 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 			err = fmt.Errorf("%w, because the directory of this worker's socket was removed; the worker's nanny has probably ended", err)
 		case h.process.Exit().Signal != "":
 			notProgram = true
-		case !h.process.Exit().Panicked: // else its last lines say why
+		case !h.process.Exit().Panicked: // a panic's output already explains the exit
 			err = fmt.Errorf("%w%s", err, mainHint(exe))
 		}
 	case <-starting.Done():
@@ -171,7 +170,8 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 	return &StartError{Program: h.program.id, Name: h.name, Err: err, Output: h.process.LastLines(), notProgram: notProgram}
 }
 
-// mainHint names the usual mistake of programs that do not connect. Scripts have others.
+// mainHint returns a hint about the most common reason that a binary fails to connect. It
+// does not apply to scripts.
 func mainHint(exe *program.Executable) string {
 	if exe.OS == "" {
 		return ""
@@ -179,18 +179,19 @@ func mainHint(exe *program.Executable) string {
 	return "; does its main begin with gdask.Main or cluster.Main?"
 }
 
-// printTimeout is how long results wait for the lines that their functions have printed. Clients
-// may close as soon as they have the results, so it has to be enough on a busy machine.
+// printTimeout is how long results are held back for their functions' output. It must
+// suffice on a busy machine, because clients may disconnect as soon as they have the
+// results.
 const printTimeout = 2 * time.Second
 
-// awaitOutput returns when Print has what the program host has printed until now.
+// awaitOutput waits until the program host's output so far has been passed to Print.
 func (h *programHost) awaitOutput() {
 	if h.programs.settings.Print != nil {
 		h.process.AwaitOutput(printTimeout)
 	}
 }
 
-// welcome answers the hello of the process and begins to use its control connection.
+// welcome responds to the process's hello and starts using its control connection.
 func (h *programHost) welcome(first hello) error {
 	m := first.message
 	oldest := max(m.OldestVersion, programhost.OldestVersion)
@@ -222,7 +223,7 @@ func (h *programHost) welcome(first hello) error {
 	return nil
 }
 
-// accept takes a connection that the process has opened.
+// accept registers a connection opened by the process.
 func (h *programHost) accept(c *wire.Conn, m *programhost.Hello) error {
 	switch m.Connection {
 	case programhost.WorkConnection:
@@ -237,7 +238,7 @@ func (h *programHost) accept(c *wire.Conn, m *programhost.Hello) error {
 	return fmt.Errorf("a program host has opened a connection of the unknown kind %q", m.Connection)
 }
 
-// awaitReady returns when the program host can take runs, or has ended.
+// awaitReady waits until the program host can accept runs or has exited.
 func (h *programHost) awaitReady(ctx context.Context) error {
 	select {
 	case <-h.ready:
@@ -247,17 +248,17 @@ func (h *programHost) awaitReady(ctx context.Context) error {
 	}
 }
 
-// kill kills the process group. The first cause is the one that is reported.
+// kill kills the process group. Only the first cause is reported.
 func (h *programHost) kill(reason process.Reason, err error) {
 	h.killedBy.CompareAndSwap(nil, &killCause{reason, err})
 	h.process.Kill()
 }
 
-// exitDelay is how long after a lost connection the process may take to end by itself.
+// exitDelay is how long the process is given to exit after a connection is lost.
 const exitDelay = time.Second
 
-// connectionLost waits for the end of the process, after a connection with it has failed, and
-// returns why it has ended. A process that goes on is killed.
+// connectionLost waits for the process to exit after a connection failure, killing it if
+// necessary, and returns its exit error.
 func (h *programHost) connectionLost(cause error) error {
 	t := time.NewTimer(exitDelay)
 	defer t.Stop()
@@ -270,12 +271,12 @@ func (h *programHost) connectionLost(cause error) error {
 	return h.exit
 }
 
-// end ends the program host within ctx's time and kills it at the end of it.
+// end shuts the program host down gracefully, and kills it if ctx is done first.
 func (h *programHost) end(ctx context.Context, reason string) {
 	select {
 	case <-h.ready:
 	default:
-		h.cancel(errors.New(reason)) // ends the start
+		h.cancel(errors.New(reason)) // abort the start
 		<-h.ready
 	}
 	if h.process != nil {
@@ -286,7 +287,7 @@ func (h *programHost) end(ctx context.Context, reason string) {
 	<-h.gone
 }
 
-// killWhenFrozen kills the process if the system keeps it stopped.
+// killWhenFrozen kills the process if the OS keeps it stopped for too long.
 func (h *programHost) killWhenFrozen() {
 	if err := supervise.WaitFrozen(h.ctx, h, h.programs.settings.FrozenAfter); err != nil {
 		h.kill(process.ReasonFrozen, fmt.Errorf("it was frozen and has been killed: %w", err))
@@ -304,7 +305,7 @@ func (h *programHost) Done() <-chan struct{} { return h.process.Done() }
 // Signal implements supervise.Process.
 func (h *programHost) Signal(sig os.Signal) { h.process.Signal(sig) }
 
-// Shutdown implements supervise.Process. It returns when the process has ended.
+// Shutdown implements supervise.Process. It waits for the process to exit.
 func (h *programHost) Shutdown(ctx context.Context, grace time.Duration, _ string) error {
 	h.control.send(&programhost.ToHost{Stop: &programhost.Stop{Patience: grace.Seconds()}})
 	select {

@@ -19,81 +19,84 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Settings of [New]. Those with a default may be left out.
+// Settings configures [New]. Fields with a documented default are optional.
 type Settings struct {
-	// Open returns the executable with an ID, whose content was checked. It is closed here.
+	// Open returns the verified executable with the given ID. This package closes it.
 	Open func(ctx context.Context, id string) (*program.Executable, error)
-	// Args returns the arguments for a program without a File; default: none.
+	// Args returns the arguments for a program that has no File. By default there are none.
 	Args func(id string) []string
-	// Command may change the path, the arguments and the environment with which a program is
-	// started; default: not at all.
+	// Command, if non-nil, may modify the path, arguments and environment used to start a
+	// program.
 	Command func(*exec.Cmd) error
-	// Slots is how many runs there are at a time, without those that have seceded.
+	// Slots is the maximum number of concurrent runs, excluding seceded ones.
 	Slots int
-	// Welcome returns what program hosts are told about the worker.
+	// Welcome returns the worker information sent to program hosts.
 	Welcome func() programhost.Welcome
-	// Answer answers a request of a program host, in a goroutine of its own. Its context ends when
-	// the program host does. Requests with the ID 0 need no answer; they come one after the other,
-	// and must not wait.
+	// Answer handles a request from a program host in a separate goroutine. The context
+	// is cancelled when the program host exits. Requests with ID 0 expect no response;
+	// they are delivered sequentially, and Answer must not block on them.
 	Answer func(ctx context.Context, program string, r *programhost.Request) (wire.Opaque, error)
-	// Ended is called when a program host has ended, and with it the values that were there.
+	// Ended is called when a program host has exited and the values it held are lost.
 	Ended func()
-	// Died is called when a program without a File has ended unexpectedly. Its runs fail when the call has returned.
+	// Died is called when a program that has no File exits unexpectedly. Its runs fail
+	// after Died returns.
 	Died func(*ExitError)
-	// Blocked is called with true before runs are given back because the worker's own process has not begun them for
-	// BlockedAfter, by default 2 s, and with false when it answers again.
+	// Blocked is called with true before runs are withdrawn because a process that is
+	// part of the worker did not start them within BlockedAfter (default 2s). It is
+	// called with false when the process responds again.
 	Blocked      func(bool)
 	BlockedAfter time.Duration
-	// Print gets the lines that functions of a program print, those of a run mostly before its
-	// result is reported. It must not block for long. Default: they are logged.
+	// Print receives the output of a program's functions, usually before the run's result
+	// is reported. It must not block for long. By default, output is logged.
 	Print func(program string, lines []string)
-	// Logger gets the log entries of program hosts.
+	// Logger receives log entries from program hosts.
 	Logger hclog.Logger
-	// FrozenAfter is how long the system must have kept a program host stopped until it is killed;
-	// default [supervise.FrozenAfter].
+	// FrozenAfter is how long a program host may be stopped by the OS before it is
+	// killed. The default is [supervise.FrozenAfter].
 	FrozenAfter time.Duration
-	// IdleTimeout is how long a program host goes on without runs, values, actors and plugins;
-	// default 1 min.
+	// IdleTimeout is how long a program host keeps running with no runs, values, actors
+	// or plugins. The default is 1 minute.
 	IdleTimeout time.Duration
-	// StartTimeout is how long a program host may do nothing before its first message; default 30 s.
+	// StartTimeout is how long a program host may be inactive before sending its first
+	// message. The default is 30 seconds.
 	StartTimeout time.Duration
 }
 
-// Programs are the program hosts of one worker.
+// Programs manages the program hosts of one worker.
 type Programs struct {
 	settings Settings
-	ctx      context.Context // ends with Close
+	ctx      context.Context // cancelled by Close
 	cancel   context.CancelCauseFunc
 	wg       sync.WaitGroup
 	meter    meter
-	lastID   atomic.Uint64 // of runs and values, in all program hosts
+	lastID   atomic.Uint64 // last run or value ID issued, across all program hosts
 	blocked  struct {
 		sync.Mutex
 		waiters int // see countBlocked
 	}
 
-	mu      sync.Mutex // guards the rest, and the fields of programs and program hosts that say so
-	socket  *socket    // nil before the first program host
+	mu      sync.Mutex // guards the fields below, and marked fields of startedProgram and programHost
+	socket  *socket    // nil until the first program host starts
 	started map[string]*startedProgram
 	closed  bool
 }
 
-// startedProgram has the program hosts of one program. There is one, unless the program's language
-// runs only a few functions at a time in a process.
+// startedProgram holds the hosts of one program. There is only one, unless the program's
+// language limits the number of concurrent functions per process.
 type startedProgram struct {
 	id           string
-	programHosts []*programHost // those that have not ended
-	maxRuns      int            // runs at a time in one program host; 0: any number; unknownMaxRuns before the first hello
+	programHosts []*programHost // live program hosts
+	maxRuns      int            // concurrent runs per host; 0 if unlimited, unknownMaxRuns before the first hello
 	backoff      backoff
-	plugins      []plugin // in the order in which they were added
+	plugins      []plugin // in installation order
 }
 
 const unknownMaxRuns = -1
 
-// ErrClosed is the error of requests after Close.
+// ErrClosed is returned for requests made after Close.
 var ErrClosed = errors.New("worker: the program hosts are closed, because the worker ends")
 
-// New returns Programs that have not started any program host yet.
+// New returns a Programs with no running program hosts.
 func New(s Settings) *Programs {
 	if s.IdleTimeout <= 0 {
 		s.IdleTimeout = time.Minute
@@ -102,20 +105,19 @@ func New(s Settings) *Programs {
 		s.StartTimeout = 30 * time.Second
 	}
 	if s.BlockedAfter <= 0 {
-		s.BlockedAfter = 2 * time.Second // moving tasks costs more than waiting for an ordinary call of pandas
+		s.BlockedAfter = 2 * time.Second // moving tasks costs more than waiting out a typical pandas call
 	}
 	p := &Programs{settings: s, started: make(map[string]*startedProgram)}
 	p.ctx, p.cancel = context.WithCancelCause(context.Background())
 	return p
 }
 
-// maxBorrowTries is how many program hosts may end, one after the other, while somebody waits for a
-// connection.
+// maxBorrowTries is the number of consecutive program host exits after which Borrow gives up.
 const maxBorrowTries = 3
 
-// Borrow returns a free connection to a program host of the program, which it starts if there is
-// none. near is a value that the next runs need, or nil: if there are several program hosts, the
-// one that has the value is preferred. The caller must call [Connection.Return].
+// Borrow returns an idle connection to one of the program's hosts, starting one if
+// necessary. If near is non-nil, it is a value that the next runs need, and the program
+// host holding it is preferred. The caller must call [Connection.Return].
 func (p *Programs) Borrow(ctx context.Context, program string, near *Value) (*Connection, error) {
 	for try := 1; ; try++ {
 		h, err := p.reserve(ctx, program, forRun, near)
@@ -134,17 +136,17 @@ func (p *Programs) Borrow(ctx context.Context, program string, near *Value) (*Co
 	}
 }
 
-// purpose is what a program host is reserved for. A program host that is reserved does not end
-// because it is idle.
+// purpose is the reason a program host is reserved. A reserved program host is exempt
+// from the idle timeout.
 type purpose int
 
 const (
 	forRun     purpose = iota
-	forRequest         // does not count as one of the runs that a program host can do at a time
+	forRequest         // does not count against the program host's run limit
 )
 
-// reserve finds a program host that can do another run, or any for a request. It starts one if
-// there is none.
+// reserve reserves a program host, starting one if necessary. A run needs a host with
+// spare capacity, whereas a request can use any host.
 func (p *Programs) reserve(ctx context.Context, program string, why purpose, near *Value) (*programHost, error) {
 	for {
 		h, ready, err := p.tryReserve(program, why, near)
@@ -164,7 +166,8 @@ func (p *Programs) unreserve(h *programHost, why purpose) {
 	h.lastUse = time.Now()
 }
 
-// tryReserve returns a program host, or what to wait for before the next try.
+// tryReserve returns either a program host or a function that waits until the next
+// attempt is worthwhile.
 func (p *Programs) tryReserve(program string, why purpose, near *Value) (h *programHost, ready func(context.Context) error, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -202,8 +205,8 @@ func (p *Programs) programLocked(program string) *startedProgram {
 	return prog
 }
 
-// free returns a program host with room for another run or request; nil if there is none, or if
-// that is not known yet.
+// free returns a program host with capacity for another run or request. It returns nil if
+// there is none or the capacity is not yet known.
 func (prog *startedProgram) free(why purpose, near *Value) (free *programHost) {
 	for _, h := range prog.programHosts {
 		if why == forRequest || prog.maxRuns == 0 || h.reserved[forRun] < prog.maxRuns {
@@ -216,7 +219,7 @@ func (prog *startedProgram) free(why purpose, near *Value) (free *programHost) {
 	return free
 }
 
-// newProgramHostLocked adds a program host to a program and starts it.
+// newProgramHostLocked adds a program host to prog and starts it.
 func (p *Programs) newProgramHostLocked(prog *startedProgram) (*programHost, error) {
 	if p.socket == nil {
 		s, err := listen(p)
@@ -231,8 +234,8 @@ func (p *Programs) newProgramHostLocked(prog *startedProgram) (*programHost, err
 	return h, nil
 }
 
-// removeProgramHost takes a program host that has ended off the list, and closes its connections.
-// startErr is why it did not start.
+// removeProgramHost unregisters an exited program host and closes its connections. If it
+// failed to start, startErr is the reason.
 func (p *Programs) removeProgramHost(h *programHost, startErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -249,7 +252,7 @@ func (p *Programs) removeProgramHost(h *programHost, startErr error) {
 	}
 }
 
-// programHosts returns the program hosts of one program, or those of all for "".
+// programHosts returns the hosts of the given program, or of all programs if program is "".
 func (p *Programs) programHosts(program string) (programHosts []*programHost) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -261,8 +264,8 @@ func (p *Programs) programHosts(program string) (programHosts []*programHost) {
 	return programHosts
 }
 
-// Close ends all program hosts within ctx's time, and kills them at the end of it. It returns when
-// nothing of them is left.
+// Close shuts down all program hosts, killing any that are still running when ctx is
+// done. It returns after all their resources have been released.
 func (p *Programs) Close(ctx context.Context) {
 	p.mu.Lock()
 	p.closed = true

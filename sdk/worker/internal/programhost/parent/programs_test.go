@@ -22,7 +22,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// newPrograms returns Programs whose every program is the fake program host.
+// newPrograms returns a Programs that runs the fake program host for every program.
 func newPrograms(t *testing.T, s Settings) *Programs {
 	t.Helper()
 	if s.Open == nil {
@@ -84,7 +84,7 @@ func prepare(t *testing.T, s *Connection, call string, inputs ...any) programhos
 	return r
 }
 
-// call has a program host of the program do runs, and returns what the worker stores of each.
+// call executes calls in one of the program's hosts and returns the stored result of each.
 func call(t *testing.T, p *Programs, program string, calls ...string) []any {
 	t.Helper()
 	s := borrow(t, p, program)
@@ -132,7 +132,7 @@ func TestRunsOfOneMessage(t *testing.T) {
 	}
 }
 
-// The program host has 1, and says 2.
+// The program host stores 1 but sends 2 as the inline copy.
 func TestCopyOfAValueIsUsedInsteadOfAskingTheProgramHost(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	vs := []*Value{call(t, p, "a", "copy")[0].(*Value), call(t, p, "a", "keep 1000")[0].(*Value)}
@@ -240,7 +240,7 @@ func TestUnusedInputsAreReleasedWhenMemoryIsShort(t *testing.T) {
 	}
 	do(t, s, used)
 	p.ReleaseUnusedInputs()
-	_, _ = p.Request(t.Context(), "a", "ping", wire.Opaque{}) // any answer shows that the program host has read the release
+	_, _ = p.Request(t.Context(), "a", "ping", wire.Opaque{}) // any response proves that the release was read
 	if got := do(t, s, prepare(t, s, "handles")); got[0] != 0 {
 		t.Errorf("the program host has still %v inputs", got)
 	}
@@ -262,7 +262,7 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-// A run that has seceded keeps its connection, and the program host opens others.
+// A seceded run keeps its connection, so the program host opens more.
 func TestMoreConnectionsForSecededRuns(t *testing.T) {
 	p := newPrograms(t, Settings{Slots: 1})
 	const n = 5
@@ -361,14 +361,14 @@ func TestProgramsThatDoNotStart(t *testing.T) {
 	}
 }
 
-// Scripts are in other languages.
+// Scripts are not Go programs, so the hint does not apply.
 func TestOnlyBinariesAreAskedAboutTheirMain(t *testing.T) {
 	if hint := mainHint(&program.Executable{}); hint != "" {
 		t.Errorf("a script is asked: %s", hint)
 	}
 }
 
-// A language that runs one function at a time in a process gets more processes.
+// A language that runs one function at a time per process gets multiple processes.
 func TestMaxRuns(t *testing.T) {
 	t.Setenv(maxRunsEnv, "1")
 	p := newPrograms(t, Settings{Slots: 3})
@@ -400,14 +400,14 @@ func TestMaxRuns(t *testing.T) {
 	}
 }
 
-// A program host that has too many open files opens no further connection.
+// A program host with too many open files cannot open another connection.
 func TestNobodyWaitsForEverForAConnection(t *testing.T) {
 	t.Setenv(maxWorkEnv, "1")
 	p := newPrograms(t, Settings{})
 	v := call(t, p, "a", "keep 100000")[0].(*Value)
 	defer v.Release()
 	c := borrow(t, p, "a")
-	p.settings.StartTimeout = 100 * time.Millisecond // for connections; the program host itself has started
+	p.settings.StartTimeout = 100 * time.Millisecond // now applies only to new connections
 	if _, err := v.Encode(); err == nil || !strings.Contains(err.Error(), "ulimit -n") {
 		t.Errorf("got %v", err)
 	}

@@ -14,13 +14,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A Python process cannot send messages while a task holds the interpreter lock. So each thread also records its progress in a
-// file, which the worker can read at any time to withdraw the runs that have not begun.
+// A Python process cannot send messages while a task holds the GIL. Each thread therefore
+// also records its progress in a file, which the worker can read at any time to withdraw
+// runs that have not started.
 //
-// No run is executed twice, because each side writes before it reads. The thread writes the ID of its next run, and then checks
-// whether that was withdrawn. The worker writes the withdrawal, and then checks which run has begun.
+// No run executes twice, because each side writes before it reads. The thread writes the
+// ID of its next run and then checks whether the run was withdrawn. The worker writes the
+// withdrawal and then checks which run has started.
 
-// Where the parts of a progress file begin, see CONTRACT.md. The numbers have 8 bytes.
+// Field offsets in a progress file; see CONTRACT.md. Integers are 8 bytes.
 const (
 	begunAt       = 0
 	withdrawnAt   = 8
@@ -29,11 +31,11 @@ const (
 	resultsAt     = 4096
 )
 
-// progress is what a thread has written into its file.
+// progress is the content of a thread's progress file.
 type progress struct {
-	begun   uint64 // ID of the last run
-	key     []byte // of the task that runs, and bytes that mean nothing
-	results []byte // of runs of the last message, one after the other
+	begun   uint64 // ID of the last run started
+	key     []byte // key of the running task, followed by unspecified bytes
+	results []byte // concatenated results of the runs in the last message
 }
 
 func readProgress(path string) (p progress, err error) {
@@ -48,7 +50,7 @@ func readProgress(path string) (p progress, err error) {
 	return progress{begun: binary.NativeEndian.Uint64(data[begunAt:]), key: data[keyAt:resultsAt], results: results}, nil
 }
 
-// withdraw keeps a thread from beginning the runs up to an ID, and returns how far it has come.
+// withdraw prevents a thread from starting runs with IDs up to last, and returns its progress.
 func withdraw(path string, last uint64) (progress, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
@@ -61,13 +63,14 @@ func withdraw(path string, last uint64) (progress, error) {
 	return readProgress(path)
 }
 
-// resultsOf returns the results that the file has for these runs, and a NotBegun result for each run that has not begun.
+// resultsOf returns the recorded results of runs, plus a NotBegun result for each run
+// that has not started.
 func (p progress) resultsOf(runs []uint64) (results []programhost.Result) {
 	for rest := p.results; len(rest) > 0; {
 		var r programhost.Result
 		var err error
 		if rest, err = r.UnmarshalMsg(rest); err != nil {
-			break // the thread sends these results itself
+			break // the thread will send the remaining results itself
 		}
 		if slices.Contains(runs, r.Run) {
 			results = append(results, r)
@@ -81,7 +84,8 @@ func (p progress) resultsOf(runs []uint64) (results []programhost.Result) {
 	return results
 }
 
-// RunningKeys returns the keys of the running tasks in a directory of progress files; none if one of them cannot be read.
+// RunningKeys returns the keys of the running tasks recorded in a directory of progress
+// files. It returns nil if any file is unreadable.
 func RunningKeys(directory string) (keys wire.KeySet) {
 	files, _ := os.ReadDir(directory)
 	for _, f := range files {
@@ -98,7 +102,8 @@ func RunningKeys(directory string) (keys wire.KeySet) {
 	return keys
 }
 
-// watchProgress has the pending runs taken back if the program host is slow to answer, until stop is called.
+// watchProgress withdraws the pending runs if the program host is slow to respond before
+// stop is called.
 func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func()) {
 	stopped := false
 	timer := time.AfterFunc(c.programHost.programs.settings.BlockedAfter, func() {
@@ -117,7 +122,8 @@ func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func
 	}
 }
 
-// takeBack reports what the progress file says of the pending runs. The thread's own results of these are ignored when they come.
+// takeBack reports the state of the pending runs from the progress file. Results that the
+// thread later sends for those runs are ignored.
 func (c *Connection) takeBack(report func([]programhost.Result)) {
 	p, err := withdraw(c.progressFile, slices.Max(c.pending))
 	if err != nil {
@@ -125,17 +131,17 @@ func (c *Connection) takeBack(report func([]programhost.Result)) {
 		return
 	}
 	results := p.resultsOf(c.pending)
-	if len(results) == 0 { // a single task takes long
+	if len(results) == 0 { // just a single slow task
 		return
 	}
 	for i := range results {
 		c.reported = append(c.reported, results[i].Run)
 	}
-	c.setBlocked(true) // first, so that the worker does not send the runs here again
+	c.setBlocked(true) // first, so that the worker does not resend the runs here
 	report(results)
 }
 
-// setBlocked notes whether the thread of the connection is blocked.
+// setBlocked records whether the connection's thread is blocked.
 func (c *Connection) setBlocked(blocked bool) {
 	if c.blocked != blocked {
 		c.blocked = blocked

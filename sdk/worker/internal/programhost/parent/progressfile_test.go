@@ -48,7 +48,7 @@ func TestRunningTasksAreThoseInTheFilesOfThreads(t *testing.T) {
 	}
 }
 
-// The thread has the runs 5, 6 and 7, and answers only after the worker has looked at its file.
+// The thread has runs 5, 6 and 7, and responds only after the worker has read its progress file.
 func TestRunsOfABlockedThreadAreReportedOnce(t *testing.T) {
 	for name, c := range map[string]struct {
 		begun         uint64
@@ -111,7 +111,7 @@ func TestValuesOfTheWorkersOwnProcessAreAwaitedWhileItIsBlocked(t *testing.T) {
 	defer v.Release()
 	c := borrow(t, p, "python")
 	defer c.Return()
-	p.settings.StartTimeout = 300 * time.Millisecond // for connections; the process itself has started
+	p.settings.StartTimeout = 300 * time.Millisecond // now applies only to new connections
 	time.AfterFunc(4*p.settings.StartTimeout, stop(t, c.programHost.pid()))
 	if _, err := v.Encode(); err != nil {
 		t.Error(err)
@@ -132,13 +132,13 @@ func TestRunsDoNotWaitForABlockedProcessToOpenAConnection(t *testing.T) {
 	}
 }
 
-// openAsOwn makes the fake program host a part of the worker.
+// openAsOwn makes the fake program host part of the worker.
 func openAsOwn(_ context.Context, id string) (*program.Executable, error) {
 	path, err := os.Executable()
 	return &program.Executable{ID: id, Name: "python", Path: path}, err
 }
 
-// stop returns when a process is stopped. It then stands for one in which a task holds the interpreter lock.
+// stop suspends a process and waits until it has stopped, simulating a task that holds the GIL.
 func stop(t *testing.T, pid int) (resume func()) {
 	t.Helper()
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Request makes a request to a program host of the program, which is started if there is none. Its
-// operations are those of package programhost.
+// Request sends a request to one of the program's hosts, starting one if necessary. The
+// operations are defined in package programhost.
 func (p *Programs) Request(ctx context.Context, program, op string, body wire.Opaque) (wire.Opaque, error) {
 	h, err := p.reserve(ctx, program, forRequest, nil)
 	if err != nil {
@@ -19,8 +19,7 @@ func (p *Programs) Request(ctx context.Context, program, op string, body wire.Op
 	return h.request(ctx, op, 0, body)
 }
 
-// Request makes a request about a value, such as the call of an actor's method, to its program
-// host.
+// Request sends a request about v, such as an actor method call, to its program host.
 func (v *Value) Request(ctx context.Context, op string, body wire.Opaque) (wire.Opaque, error) {
 	return v.programHost.request(ctx, op, v.handle, body)
 }
@@ -33,15 +32,15 @@ func (h *programHost) request(ctx context.Context, op string, run uint64, body w
 	return h.control.request(ctx, op, run, body)
 }
 
-// Answer is that of one program host to a request that all get.
+// An Answer is one program host's response to RequestAll.
 type Answer struct {
 	Program string
 	Body    wire.Opaque
 	Err     error
 }
 
-// RequestAll makes a request to all program hosts that work, and returns when each has answered or
-// ctx has ended. It starts none.
+// RequestAll sends a request to every running program host and waits until all have
+// responded or ctx is done. It does not start any program hosts.
 func (p *Programs) RequestAll(ctx context.Context, op string, body wire.Opaque) []Answer {
 	programHosts := slices.DeleteFunc(p.programHosts(""), func(h *programHost) bool { return h.pid() == 0 })
 	answers := make([]Answer, len(programHosts))

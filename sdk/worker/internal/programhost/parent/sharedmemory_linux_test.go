@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// isMapped reports whether b is memory that other processes have, too, and so cannot be changed.
+// isMapped reports whether b is read-only shared memory.
 func isMapped(b []byte) (mapped bool) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() { mapped = recover() != nil }()
@@ -25,7 +25,7 @@ func isMapped(b []byte) (mapped bool) {
 	return false
 }
 
-// What lies in shared memory is not copied on its way to a peer or to another program host.
+// Data in shared memory is not copied when sent to a peer or another program host.
 func TestFetchedValuesAreInSharedMemory(t *testing.T) {
 	const size = 1 << 20
 	encoded, err := task.EncodeValue(make([]byte, size))
@@ -59,7 +59,7 @@ func TestFetchedValuesAreInSharedMemory(t *testing.T) {
 	}
 }
 
-// The process that made the memory waits until the program host releases it.
+// The process that allocated the memory cannot reuse it until the program host releases it.
 func TestInputsInSharedMemoryAreNotKeptForLong(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	c := borrow(t, p, "a")
@@ -77,8 +77,8 @@ func TestInputsInSharedMemoryAreNotKeptForLong(t *testing.T) {
 	}
 }
 
-// Values that were fetched stay as they are when the program host is killed, and each gives its
-// file back.
+// Fetched values remain intact after the program host is killed, and each eventually
+// releases its file descriptor.
 func TestSharedMemoryOutlivesItsProgramHost(t *testing.T) {
 	const size, transfers = 1 << 20, 50
 	p := newPrograms(t, Settings{})
@@ -94,7 +94,7 @@ func TestSharedMemoryOutlivesItsProgramHost(t *testing.T) {
 		fetched[i] = o.Frames[1]
 		v.Release()
 	}
-	if n := openFiles(t); n < before+transfers/2 { // some of those before may be closed by now
+	if n := openFiles(t); n < before+transfers/2 { // some of the earlier files may have been closed
 		t.Errorf("%d files are open, and %d before %d transfers", n, before, transfers)
 	}
 	for _, h := range p.programHosts("a") {
@@ -114,7 +114,7 @@ func TestSharedMemoryOutlivesItsProgramHost(t *testing.T) {
 	}
 }
 
-// This process may have no free file descriptors when it needs a value of a program host.
+// This process may be out of file descriptors when it fetches a value from a program host.
 func TestValuesAreFetchedWithoutFreeFiles(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	v := call(t, p, "a", fmt.Sprint("keep ", 1<<20))[0].(*Value)
@@ -131,7 +131,7 @@ func TestValuesAreFetchedWithoutFreeFiles(t *testing.T) {
 	}
 }
 
-// useAllFiles opens files until the process may have no more, and returns how to close them.
+// useAllFiles exhausts the process's file descriptors and returns a function that releases them.
 func useAllFiles(t *testing.T) (free func()) {
 	t.Helper()
 	var limit unix.Rlimit

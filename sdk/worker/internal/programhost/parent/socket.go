@@ -20,10 +20,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// helloTimeout is how long a new connection may take for its first message.
+// helloTimeout is how long a new connection has to send its first message.
 const helloTimeout = 10 * time.Second
 
-// socket is where the program hosts of a worker connect.
+// socket is the listener that a worker's program hosts connect to.
 type socket struct {
 	programs *Programs
 	dir      string
@@ -31,14 +31,14 @@ type socket struct {
 	path     string
 	listener net.Listener
 
-	mu           sync.Mutex              // guards the rest
-	programHosts map[string]*programHost // by token: those whose processes may connect
-	fresh        map[net.Conn]struct{}   // connections that have not said hello yet
+	mu           sync.Mutex              // guards the fields below
+	programHosts map[string]*programHost // program hosts allowed to connect, by token
+	fresh        map[net.Conn]struct{}   // connections that have not yet sent a hello
 }
 
-// makeDir makes a private directory for the socket. If the worker is killed, somebody else removes
-// it: the process that has started the worker, if there is one, because the directory is in the one
-// that it has made for the worker; else the next worker of the user.
+// makeDir creates a private directory for the socket. If the worker is killed, the
+// directory is removed by its parent process, whose run directory contains it, or
+// otherwise by the same user's next worker.
 func makeDir() (path string, remove func() error, err error) {
 	if parent := os.Getenv(pluginhandshake.RunDirEnv); parent != "" {
 		path, err = os.MkdirTemp(parent, "h")
@@ -68,7 +68,7 @@ func listen(p *Programs) (*socket, error) {
 	return s, nil
 }
 
-// allow lets the process of a program host connect, and returns its token.
+// allow authorizes h's process to connect and returns its token.
 func (s *socket) allow(h *programHost) (token string) {
 	token = rand.Text()
 	s.mu.Lock()
@@ -77,7 +77,7 @@ func (s *socket) allow(h *programHost) (token string) {
 	return token
 }
 
-// forbid refuses further connections of a program host.
+// forbid revokes a program host's token.
 func (s *socket) forbid(token string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,7 +90,7 @@ func (s *socket) accept() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // too many open files: some may be closed soon
+		if err != nil { // probably out of file descriptors, which may be temporary
 			s.programs.settings.Logger.Error("a program host cannot connect", "error", err)
 			if wait.Sleep(s.programs.ctx, 100*time.Millisecond) != nil {
 				return
@@ -104,7 +104,7 @@ func (s *socket) accept() {
 	}
 }
 
-// handle gives a new connection to the program host whose process has opened it, or closes it.
+// handle passes a new connection to the program host that opened it, or closes it.
 func (s *socket) handle(nc net.Conn) {
 	err := s.receiveHello(nc)
 	s.mu.Lock()
@@ -118,8 +118,7 @@ func (s *socket) handle(nc net.Conn) {
 	}
 }
 
-// receiveHello reads the first message of a connection and gives the connection to its program
-// host.
+// receiveHello reads a connection's first message and passes the connection to its program host.
 func (s *socket) receiveHello(nc net.Conn) error {
 	if _, _, err := (peercred.Credentials{}).ServerHandshake(nc); err != nil {
 		return err
@@ -154,8 +153,8 @@ func (s *socket) receiveHello(nc net.Conn) error {
 	return h.accept(c, m.Hello)
 }
 
-// find returns the program host with a token. Its time does not depend on the tokens, so nobody can
-// guess them byte by byte.
+// find returns the program host for token. It compares in constant time to prevent timing
+// attacks.
 func (s *socket) find(token string) (found *programHost) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,14 +166,14 @@ func (s *socket) find(token string) (found *programHost) {
 	return found
 }
 
-// isGone reports whether the socket was removed. That happens when the process that has started
-// this worker is killed; the worker then ends soon.
+// isGone reports whether the socket has been removed. This happens when the worker's
+// parent process is killed, and the worker exits soon after.
 func (s *socket) isGone() bool {
 	_, err := os.Lstat(s.path)
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// close ends the connections that have not said hello, and removes the directory.
+// close closes the connections that have not sent a hello and removes the directory.
 func (s *socket) close() {
 	_ = s.listener.Close()
 	s.mu.Lock()

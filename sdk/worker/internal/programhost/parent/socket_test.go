@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Somebody else of the same user may find the socket.
+// Another process of the same user could find the socket.
 func TestOnlyProcessesOfThisWorkerCanConnect(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	call(t, p, "a", "pid")

@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 )
 
-// command returns how to start the program.
+// command returns the command that starts the program.
 func (h *programHost) command(exe *program.Executable, token string) (process.Command, error) {
 	variables := map[string]string{programhost.SocketEnv: h.programs.socket.path, programhost.TokenEnv: token}
 	c := process.Command{
@@ -35,7 +35,7 @@ func (h *programHost) command(exe *program.Executable, token string) (process.Co
 	return c, change(&c, h.programs.settings.Command)
 }
 
-// change lets code of the worker class change the command.
+// change applies the worker class's ProgramCommand to c.
 func change(c *process.Command, by func(*exec.Cmd) error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -54,15 +54,15 @@ func change(c *process.Command, by func(*exec.Cmd) error) (err error) {
 	if len(cmd.Args) > 1 {
 		c.Args = cmd.Args[1:]
 	}
-	if cmd.Path != c.Path { // another command starts the program by its path
+	if cmd.Path != c.Path { // a wrapper starts the program by path
 		c.Path, c.File, c.Argv0 = cmd.Path, nil, ""
 	}
 	return nil
 }
 
-// checkCommand returns an error if a field is set that would have no effect.
+// checkCommand returns an error if cmd sets a field that would be ignored.
 func checkCommand(cmd *exec.Cmd) error {
-	if cmd.Err != nil { // of exec.Command, which has not found the file
+	if cmd.Err != nil { // exec.Command did not find the file
 		return cmd.Err
 	}
 	for field, value := range reflect.ValueOf(cmd).Elem().Fields() {

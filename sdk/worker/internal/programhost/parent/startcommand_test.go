@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// ps would otherwise show the ID under which the executable is stored.
+// Otherwise ps would show the ID under which the executable is stored.
 func TestAProcessHasTheNameOfItsProgram(t *testing.T) {
 	if got := call(t, newPrograms(t, Settings{}), "a", "name"); got[0] != "fake" {
 		t.Errorf("the process is named %q", got)

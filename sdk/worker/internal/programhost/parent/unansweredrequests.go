@@ -5,8 +5,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Notify makes a request without an answer to the program hosts of a program that there are. It does not wait. Answers to
-// requests that they make later come after it.
+// Notify sends a one-way request to the program's existing hosts without blocking. It is
+// delivered before the responses to any requests they make later.
 func (p *Programs) Notify(program, op string, body wire.Opaque) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,21 +14,21 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// Value is a value that is in a program host. The program host keeps it until its last user calls
-// Release.
+// A Value refers to a value held by a program host. It is reference counted, and the
+// program host frees it after the last Release.
 type Value struct {
-	Type   string // name of its type, for people
-	Nbytes int64  // its size in memory
+	Type   string // type name, for display
+	Nbytes int64  // in-memory size
 
 	programHost *programHost
 	handle      uint64
-	copy        []byte // the encoded value, if the program host has sent it with the result; it has no frames
+	copy        []byte // encoded value, if it was sent inline with the result; has no frames
 	users       atomic.Int32
 }
 
-// Stored returns what a worker keeps of a successful result: a small value itself, or a *[Value]
-// whose only user is the caller. It must be called for each result that has Kept set, since
-// the value would stay in the program host for ever otherwise.
+// Stored returns what the worker stores for a successful result: either a small value
+// itself, or a *[Value] whose only reference belongs to the caller. It must be called for
+// every result with Kept set, or the value leaks in the program host.
 func (c *Connection) Stored(r *programhost.Result) any {
 	if !r.Kept {
 		return plainValue(r)
@@ -40,7 +40,8 @@ func (c *Connection) Stored(r *programhost.Result) any {
 	return v
 }
 
-// Adopt returns the value that the only program host of a program has put under a handle itself. The caller is its only user.
+// Adopt returns a Value for a handle that the program's only host created itself. The
+// caller holds the only reference.
 func (p *Programs) Adopt(program string, handle uint64, typ string, nbytes int64) (*Value, error) {
 	programHosts := p.programHosts(program)
 	if len(programHosts) != 1 {
@@ -49,7 +50,7 @@ func (p *Programs) Adopt(program string, handle uint64, typ string, nbytes int64
 	return programHosts[0].newValue(handle, typ, nbytes), nil
 }
 
-// newValue returns a value with one user, which the program host has under a handle.
+// newValue returns a Value for handle with a reference count of one.
 func (h *programHost) newValue(handle uint64, typ string, nbytes int64) *Value {
 	v := &Value{Type: typ, Nbytes: nbytes, programHost: h, handle: handle}
 	v.users.Store(1)
@@ -57,7 +58,7 @@ func (h *programHost) newValue(handle uint64, typ string, nbytes int64) *Value {
 	return v
 }
 
-// plainValue decodes a value of a simple type, and leaves others encoded.
+// plainValue decodes values of simple types and leaves all others encoded.
 func plainValue(r *programhost.Result) any {
 	raw := r.Value.Raw
 	if len(r.Value.Frames) == 0 {
@@ -82,13 +83,14 @@ func plainValue(r *programhost.Result) any {
 	return values.NewEncoded(r.Value)
 }
 
-// Program is the ID of the program that has the value.
+// Program returns the ID of the program that holds the value.
 func (v *Value) Program() string { return v.programHost.program.id }
 
-// Retain adds a user.
+// Retain increments the reference count.
 func (v *Value) Retain() { v.users.Add(1) }
 
-// Release ends a use. The last one lets the program host forget the value.
+// Release decrements the reference count. When it reaches zero, the program host frees
+// the value.
 func (v *Value) Release() {
 	if v.users.Add(-1) == 0 {
 		v.programHost.handles.results.Add(-1)
@@ -96,7 +98,7 @@ func (v *Value) Release() {
 	}
 }
 
-// Lost returns why the value is gone, and nil while its program host has it.
+// Lost returns the reason the value was lost, or nil if its program host still holds it.
 func (v *Value) Lost() error {
 	select {
 	case <-v.programHost.gone:
@@ -106,20 +108,20 @@ func (v *Value) Lost() error {
 	}
 }
 
-// Encode returns the value, which is fetched if it is large. The error is a *[ExitError] if the
-// value is gone with its program host.
+// Encode returns the encoded value, fetching it if necessary. The error is a *[ExitError]
+// if the value was lost with its program host.
 func (v *Value) Encode() (wire.Opaque, error) {
 	f := Fetch([]*Value{v}, nil)[0]
 	return f.Value, f.Err
 }
 
-// EncodeExact is Encode, and fails for a value that would change when it is encoded and decoded.
+// EncodeExact is like Encode but fails if the value would not survive a round trip.
 func (v *Value) EncodeExact() (wire.Opaque, error) {
 	f := v.programHost.fetch([]*Value{v}, programhost.ToHost{Exact: true})[0]
 	return f.Value, f.Err
 }
 
-// As fetches the value and decodes it to a t.
+// As fetches the value and decodes it into type t.
 func (v *Value) As(t reflect.Type) (any, error) {
 	o, err := v.Encode()
 	if err != nil {
@@ -128,20 +130,20 @@ func (v *Value) As(t reflect.Type) (any, error) {
 	return task.DecodeValue(o, t)
 }
 
-// Fetched is a value that was fetched, or why it was not.
+// Fetched is the result of fetching one value.
 type Fetched struct {
 	Value wire.Opaque
-	Err   error // a *[ExitError] if the value is gone with its program host
+	Err   error // *[ExitError] if the value was lost with its program host
 }
 
-// maxFetch is the size in bytes of the values that are asked for in one message.
+// maxFetch is the maximum total size in bytes of the values requested in one message.
 const maxFetch = 64 << 20
 
-// Fetch fetches many values at once. The caller must have retained them. request is that of the peer who
-// wants them, or nil.
+// Fetch fetches values in bulk. The caller must have retained them. If they are for a
+// peer, request is the peer's request; otherwise it is nil.
 func Fetch(vs []*Value, request *wire.GetData) []Fetched {
 	fetched := make([]Fetched, len(vs))
-	byProgramHost := make(map[*programHost][]int) // positions in vs
+	byProgramHost := make(map[*programHost][]int) // indexes into vs
 	for i, v := range vs {
 		if v.copy != nil {
 			fetched[i].Value.Raw = v.copy
@@ -172,7 +174,7 @@ func Fetch(vs []*Value, request *wire.GetData) []Fetched {
 	return fetched
 }
 
-// fetch asks the program host for some of its values. how has the other fields of the message.
+// fetch requests vs from the program host, using how as the template for the message.
 func (h *programHost) fetch(vs []*Value, how programhost.ToHost) []Fetched {
 	fetched := make([]Fetched, len(vs))
 	answers, err := h.get(vs, &how)
@@ -189,7 +191,7 @@ func (h *programHost) fetch(vs []*Value, how programhost.ToHost) []Fetched {
 	return fetched
 }
 
-// ask sends a message that has one answer, and receives that.
+// ask sends m and receives its single response.
 func (c *Connection) ask(m *programhost.ToHost) error {
 	if err := c.conn.SendValue(m); err != nil {
 		return err
@@ -211,7 +213,7 @@ func (h *programHost) get(vs []*Value, m *programhost.ToHost) ([]programhost.Val
 		m.NoFiles = true
 		err = c.ask(m)
 	}
-	if errors.Is(err, wire.ErrFilesLost) { // the program was built before program hosts knew of NoFiles
+	if errors.Is(err, wire.ErrFilesLost) { // the program predates NoFiles
 		return nil, err
 	}
 	if err == nil && len(c.in.Values) != len(vs) {
@@ -221,6 +223,6 @@ func (h *programHost) get(vs []*Value, m *programhost.ToHost) ([]programhost.Val
 		return nil, h.connectionLost(err)
 	}
 	answers := c.in.Values
-	c.in.Values = nil // the caller keeps them
+	c.in.Values = nil // ownership passes to the caller
 	return answers, nil
 }
