@@ -60,8 +60,8 @@ func (e MultiAcquire) apply(m *Machine) {
 	m.wait(e.Caller, r)
 }
 
-// grant responds to the request and removes it from the queues it no longer needs: those
-// where it is not at the head, and those of any free locks beyond the number requested.
+// grant responds to the request and withdraws from the locks it no longer needs: any
+// lock where it is not first in line, and any free locks beyond the number requested.
 func (r *multiLock) grant(m *Machine) {
 	r.acquired = true
 	m.doneWaiting(r.Ticket)

@@ -27,9 +27,11 @@ var damages = map[string]struct {
 		m.placement.removeFromQueue(t("queue"))
 		m.setState(t("queue"), Released)
 	}, "needed but not computed"},
-	"a waiting task that nobody needs":    {func(m *Machine, t func(string) *task) { m.clients.byID["c"].removeWant(t("wait")) }, "but not needed"},
-	"a task that nothing refers to":       {func(m *Machine, t func(string) *task) { m.clients.byID["c"].removeWant(t("err")) }, "but unreferenced"},
-	"a result that nobody needs":          {func(m *Machine, t func(string) *task) { m.clients.byID["c"].removeWant(t("mem")) }, "result is in memory but not needed"},
+	"a waiting task that nobody needs": {func(m *Machine, t func(string) *task) { m.clients.byID["c"].removeWant(t("wait")) }, "but not needed"},
+	"a task that nothing refers to":    {func(m *Machine, t func(string) *task) { m.clients.byID["c"].removeWant(t("err")) }, "but unreferenced"},
+	"a result that nobody needs": {func(m *Machine, t func(string) *task) {
+		m.clients.byID["c"].removeWant(t("mem"))
+	}, "result is in memory but not needed"},
 	"data that is erred":                  {func(_ *Machine, t func(string) *task) { t("err").clear(flagRunSpec) }, "data is erred"},
 	"a task that can never run":           {func(_ *Machine, t func(string) *task) { t("wait").set(flagLostDependencies) }, "never run"},
 	"a dependency without its opposite":   {func(_ *Machine, t func(string) *task) { t("run").dependents = nil; t("run").waiters = 0 }, "no reverse edge"},
@@ -55,8 +57,10 @@ var damages = map[string]struct {
 	"wrong resources": {func(m *Machine, _ func(string) *task) {
 		m.workers.byAddress["w"].usedResources = map[string]float64{"GPU": 1}
 	}, "resource usage"},
-	"a paused worker that is available":    {func(m *Machine, _ func(string) *task) { m.workers.byAddress["v"].status = "paused" }, "availability list"},
-	"a wrong index of an available worker": {func(m *Machine, _ func(string) *task) { m.workers.available[withIdleThread][0].availability.index++ }, "availability index"},
+	"a paused worker that is available": {func(m *Machine, _ func(string) *task) { m.workers.byAddress["v"].status = "paused" }, "availability list"},
+	"a wrong index of an available worker": {func(m *Machine, _ func(string) *task) {
+		m.workers.available[withIdleThread][0].availability.index++
+	}, "availability index"},
 	"a queue listed twice": {func(m *Machine, _ func(string) *task) {
 		m.placement.queues = append(m.placement.queues, m.placement.queues[0])
 	}, "listed twice"},

@@ -140,7 +140,8 @@ func (x *explainer) waiting(t *task) {
 }
 
 func (x *explainer) noWorker(t *task) {
-	x.addLine("no worker can run %v %s: it requires %s, and %s", t.key, x.sinceText(t.rare.unrunnableSince), t.restrictions.describe(), x.m.workers.explainUnrunnable(t.restrictions))
+	x.addLine("no worker can run %v %s: it requires %s, and %s",
+		t.key, x.sinceText(t.rare.unrunnableSince), t.restrictions.describe(), x.m.workers.explainUnrunnable(t.restrictions))
 	x.stoppedWorkers(t)
 	for _, p := range x.m.workers.pools {
 		if p.mayRun(t.restrictions) {
@@ -184,7 +185,8 @@ func (x *explainer) queued(t *task) {
 	x.addLine("%v is queued%s%s: its dependencies are in memory, but all eligible workers are busy (%d)",
 		t.key, x.enteredText(t), after, allowed)
 	if withoutResources > 0 {
-		x.addLine("%d of these workers could take %v, but the resources it requires are in use by other tasks: %s", withoutResources, t.key, t.restrictions.describe())
+		x.addLine("%d of these workers could take %v, but the resources it requires are in use by other tasks: %s",
+			withoutResources, t.key, t.restrictions.describe())
 	}
 	x.stoppedWorkers(t)
 }
@@ -218,7 +220,8 @@ func (x *explainer) processing(t *task) {
 		x.addLine("worker %s has been unresponsive %s", w.address, x.sinceText(w.lastSeen))
 	}
 	if t.suspicious > 0 {
-		x.addLine("%s died while processing %v; it fails after more than %d deaths (allowed-failures)", units.Count(int(t.suspicious), "worker"), t.key, x.m.config.AllowedFailures)
+		x.addLine("%s died while processing %v; it fails after more than %d deaths (allowed-failures)",
+			units.Count(int(t.suspicious), "worker"), t.key, x.m.config.AllowedFailures)
 	}
 }
 

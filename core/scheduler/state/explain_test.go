@@ -52,11 +52,13 @@ var explanations = map[string]struct {
 		"worker v could run x, but is paused",
 	}},
 	"no worker with the runtime": {func(s *script) { s.join("w"); s.submit("x", goDef("x")) }, []string{
-		"no worker can run x T: it requires runtime go, and 0 of 1 workers support the runtime go (they support python)", "x will fail unless a worker that can run it connects"}},
+		"no worker can run x T: it requires runtime go, and 0 of 1 workers support the runtime go (they support python)",
+		"x will fail unless a worker that can run it connects"}},
 	"no worker with the resource": {func(s *script) { s.join("w"); s.submit("x", needing("x", 2)) }, []string{
 		"no worker can run x T: it requires runtime python, resource GPU >= 2, and 1 of 1 workers support the runtime python, 0 have the resources"}},
 	"no worker of the name": {func(s *script) { s.join("w"); s.submit("x", restricted("x", "nobody")) }, []string{
-		`no worker can run x T: it requires runtime python, one of the workers or hosts ["nobody"], and 1 of 1 workers support the runtime python, 0 are among ["nobody"]`}},
+		`no worker can run x T: it requires runtime python, one of the workers or hosts ["nobody"], ` +
+			`and 1 of 1 workers support the runtime python, 0 are among ["nobody"]`}},
 	"the only worker is paused": {func(s *script) { s.join("w"); s.status("w", "paused"); s.submit("x", "x") }, []string{
 		"no worker can run x T: it requires runtime python, and 1 of 1 workers support the runtime python",
 		"worker w could run x, but is paused"}},
@@ -104,9 +106,10 @@ var explanations = map[string]struct {
 		"worker w is closing_gracefully, so x will not run unless it has already started"}},
 	"after deaths of workers": {func(s *script) { s.join("w", "v"); s.submit("x", onWorker("x", "w")); s.lose("w"); s.join("w") }, []string{
 		"x is processing on w T, which has 0 other tasks and 1 thread", "1 worker died while processing x; it fails after more than 3 deaths (allowed-failures)"}},
-	"in memory":       {func(s *script) { ends(s); s.join("v"); s.replica("v", "x") }, []string{"x is in memory T on w, v"}},
-	"erred":           {fails, []string{"x erred T: boom x"}},
-	"an input failed": {func(s *script) { s.join("w"); s.submit("x", "a", "x<-a"); s.fail("w", "a") }, []string{"x erred T because its dependency a failed: boom a"}},
+	"in memory": {func(s *script) { ends(s); s.join("v"); s.replica("v", "x") }, []string{"x is in memory T on w, v"}},
+	"erred":     {fails, []string{"x erred T: boom x"}},
+	"an input failed": {func(s *script) { s.join("w"); s.submit("x", "a", "x<-a"); s.fail("w", "a") },
+		[]string{"x erred T because its dependency a failed: boom a"}},
 }
 
 func TestExplain(t *testing.T) {

@@ -36,11 +36,13 @@ func TestFailuresOfForgottenTasksAreExplained(t *testing.T) {
 		text := strings.Join(s.m.Explain(ks(key)[0]), "\n")
 		return regexp.MustCompile(`at [-0-9T:]+Z, [0-9ms]+ ago`).ReplaceAllString(text, "T")
 	}
-	if got := explain("x"); got != "x failed T, on worker w, with: boom x\nits program (client c) no longer holds a future for it, so the task is forgotten: submit it again" {
+	if got := explain("x"); got != "x failed T, on worker w, with: boom x\n"+
+		"its program (client c) no longer holds a future for it, so the task is forgotten: submit it again" {
 		t.Error(got)
 	}
 	s.do(RemoveClient{ID: "c"})
-	if got := explain("z"); got != "z failed because it depends on x, which failed T, on worker w, with: boom x\nits program exited (client c), so the task is forgotten: submit it again" {
+	if got := explain("z"); got != "z failed because it depends on x, which failed T, on worker w, with: boom x\n"+
+		"its program exited (client c), so the task is forgotten: submit it again" {
 		t.Error(got)
 	}
 	s.submit("x", "x")

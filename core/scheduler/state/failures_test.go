@@ -171,7 +171,8 @@ func TestATaskFailsIfItsInputsExceedTheMemoryLimit(t *testing.T) {
 	s.finish("w", "x", 600)
 	s.skip()
 	s.finish("w", "y", 500)
-	s.contains(s.said("c: z erred"), "MemoryError", "Task z has 1.07 kiB worth of input dependencies, but worker w has memory_limit set to 0.98 kiB", "raise memory_limit")
+	s.contains(s.said("c: z erred"), "MemoryError",
+		"Task z has 1.07 kiB worth of input dependencies, but worker w has memory_limit set to 0.98 kiB", "raise memory_limit")
 	s.states("z erred", "x memory", "y memory")
 }
 

@@ -164,7 +164,10 @@ func (h *eventSequence) report() Event {
 	case 5:
 		return Reschedule{Worker: w, Reschedule: &wire.Reschedule{Key: k, Death: &wire.WorkerDeath{ProgramName: "p"}}}
 	default:
-		return Heartbeat{Address: w, Executing: []KeyDuration{{Key: k, Seconds: h.float()}}, Metrics: wire.Metrics{Bandwidth: h.float(), Memory: h.size(), SpilledMem: h.size(), SpilledDisk: h.size()}}
+		return Heartbeat{
+			Address: w, Executing: []KeyDuration{{Key: k, Seconds: h.float()}},
+			Metrics: wire.Metrics{Bandwidth: h.float(), Memory: h.size(), SpilledMem: h.size(), SpilledDisk: h.size()},
+		}
 	}
 }
 

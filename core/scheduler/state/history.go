@@ -308,7 +308,8 @@ func (m *Machine) addCancellation(c *client, example *task, n int) {
 		c.cancelled = cancellation{event: m.records.history.AddEvent(status.Event{Time: m.event.now, Type: status.Cancelled, By: cmp.Or(c.program, c.id)})}
 	}
 	c.cancelled.tasks += n
-	m.records.history.Correct(c.cancelled.event, status.Cancelled, fmt.Sprintf("cancelled %s (e.g. %s)", units.Count(c.cancelled.tasks, "task"), example.prefix.name))
+	m.records.history.Correct(c.cancelled.event, status.Cancelled,
+		fmt.Sprintf("cancelled %s (e.g. %s)", units.Count(c.cancelled.tasks, "task"), example.prefix.name))
 }
 
 // Changed records an external change to the cluster, such as a new worker count.

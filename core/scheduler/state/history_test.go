@@ -58,7 +58,8 @@ func TestTheEndOfAWorkerIsCorrectedByItsSupervisor(t *testing.T) {
 	s.do(RemoveWorker{Address: "c", Expected: true, Reason: "retired"})
 	s.do(RemoveWorker{Address: "b", Reason: "connection reset"})
 	s.do(RemoveWorker{Address: "a", Reason: "connection reset"})
-	s.events("worker-left: worker c left: retired", "worker-lost: worker b was lost: connection reset", "worker-lost: worker a was lost while processing load: connection reset")
+	s.events("worker-left: worker c left: retired", "worker-lost: worker b was lost: connection reset",
+		"worker-lost: worker a was lost while processing load: connection reset")
 	s.do(WorkerExit{Address: "b", Expected: true})
 	s.do(WorkerExit{Address: "a", ExitCode: 2})
 	s.events("worker-left: worker c left: retired", "worker-left: worker b left: it was stopped", "worker-died: worker a died while processing load: exit code 2")
@@ -137,7 +138,8 @@ func TestTasksAreFoundByKindStateAndWorker(t *testing.T) {
 		s.finish("a", names[i], size)
 	}
 	for filter, want := range map[TaskFilter]string{
-		{State: "memory"}: "[x-1 x-2] 3", {State: "queued"}: "[x-4 x-5] 46", {Prefix: "y"}: "[y] 1", {Worker: "a", State: "processing"}: "[x-3] 1", {Worker: "b"}: "[] 0",
+		{State: "memory"}: "[x-1 x-2] 3", {State: "queued"}: "[x-4 x-5] 46", {Prefix: "y"}: "[y] 1",
+		{Worker: "a", State: "processing"}: "[x-3] 1", {Worker: "b"}: "[] 0",
 	} {
 		if got := fmt.Sprint(s.m.FindTasks(filter, 2)); got != want {
 			t.Errorf("%+v: %s, want %s", filter, got, want)

@@ -55,7 +55,8 @@ func (p *placement) shouldRunAtInputs(t *task) bool {
 // assigned.
 func (p *placement) placeAtInputs(t *task) bool {
 	l := t.restrictions
-	if len(t.dependencies) == 0 || t.is(flagActor) || !l.isFree() || len(p.workers.available[withIdleThread]) > 0 && l.queue.length == 0 || !p.shouldRunAtInputs(t) {
+	if len(t.dependencies) == 0 || t.is(flagActor) || !l.isFree() ||
+		len(p.workers.available[withIdleThread]) > 0 && l.queue.length == 0 || !p.shouldRunAtInputs(t) {
 		return false
 	}
 	c := workerChoice{placement: p, task: t}

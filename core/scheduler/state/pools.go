@@ -175,7 +175,8 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 			load.MemoryLimit += limit
 			load.Nbytes += w.nbytes
 		}
-		if w.isStaying() && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 && !s.shuffles.includes(w) && (mayClose == nil || slices.Contains(mayClose, w.address)) {
+		if w.isStaying() && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 &&
+			!s.shuffles.includes(w) && (mayClose == nil || slices.Contains(mayClose, w.address)) {
 			idle = append(idle, w)
 		}
 	}

@@ -30,7 +30,7 @@ type prefix struct {
 	inputs             []string // prefixes of the tasks' dependencies, collected since the prefix was last empty
 }
 
-// group is a task group: the tasks with the same name and token, such as those of one
+// group is a task group: the tasks with the same name and token, typically from one
 // collection.
 type group struct {
 	name           string

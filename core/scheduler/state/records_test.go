@@ -35,7 +35,8 @@ func TestTheTaskStreamStartsWithTheFirstRequest(t *testing.T) {
 		t.Fatal(got)
 	}
 	runs := s.m.TaskStream(0)
-	if r := runs[0]; r.Worker != "w" || r.Erred || r.Nbytes != 8 || len(r.StartStops) != 1 || r.StartStops[0].Action != "compute" || r.At != s.now.Add(-2*time.Millisecond) {
+	if r := runs[0]; r.Worker != "w" || r.Erred || r.Nbytes != 8 || len(r.StartStops) != 1 ||
+		r.StartStops[0].Action != "compute" || r.At != s.now.Add(-2*time.Millisecond) {
 		t.Errorf("%+v", r)
 	}
 	if !runs[1].Erred {

@@ -62,7 +62,10 @@ func TestMemoryUseIsDividedAsInDask(t *testing.T) {
 			t.Errorf("heartbeat %d: %+v, want %+v", i, got, c.want)
 		}
 	}
-	for name, want := range map[string]int64{"process": 15, "managed": 5, "managed_total": 7, "unmanaged": 10, "unmanaged_old": 4, "unmanaged_recent": 6, "spilled": 2, "optimistic": 9} {
+	for name, want := range map[string]int64{
+		"process": 15, "managed": 5, "managed_total": 7, "unmanaged": 10,
+		"unmanaged_old": 4, "unmanaged_recent": 6, "spilled": 2, "optimistic": 9,
+	} {
 		u := MemoryUse{Process: 15, Managed: 5, UnmanagedOld: 4, UnmanagedRecent: 6, Spilled: 2}
 		if got, ok := u.Measure(name); got != want || !ok {
 			t.Errorf("%s is %d, want %d", name, got, want)

@@ -120,7 +120,8 @@ func (q *operationQueue) checkRetirementSoon(w *worker) {
 // unchanged reports whether a recheck can be skipped because replicas are pending and
 // neither the workers nor this worker's results have changed.
 func (r *retireOperation) unchanged(q *operationQueue, op *operation) bool {
-	same := op.pendingReplicas > 0 && !r.changed && !(r.incomplete && op.replicaRoom() > 0) && r.workersVersion == q.workers.version && r.replicasAdded == r.worker.replicasAdded
+	same := op.pendingReplicas > 0 && !r.changed && !(r.incomplete && op.replicaRoom() > 0) &&
+		r.workersVersion == q.workers.version && r.replicasAdded == r.worker.replicasAdded
 	r.workersVersion, r.replicasAdded, r.changed = q.workers.version, r.worker.replicasAdded, false
 	return same
 }

@@ -346,7 +346,10 @@ func (ix *shuffleIndex) end(s *shuffle, reason string) {
 	ix.ended = append(ix.ended, s)
 	for _, a := range s.workerAddresses() {
 		if w := ix.workers.byAddress[a]; w != nil && s.workers[w] {
-			ix.output.sendToWorker(w, &wire.ShuffleFail{ShuffleID: s.id, RunID: s.runID, Message: fmt.Sprintf("run %d of shuffle %s stopped: %s", s.runID, s.id, reason)})
+			ix.output.sendToWorker(w, &wire.ShuffleFail{
+				ShuffleID: s.id, RunID: s.runID,
+				Message: fmt.Sprintf("run %d of shuffle %s stopped: %s", s.runID, s.id, reason),
+			})
 		}
 	}
 	ix.output.EndedShuffles = append(ix.output.EndedShuffles, s.runID)

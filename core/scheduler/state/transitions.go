@@ -445,7 +445,7 @@ func (m *Machine) toForgotten(t *task) {
 	m.tasks.removeFromGroup(t)
 	m.placement.releaseRestrictions(t)
 	m.tasks.Remove(t)
-	// Tasks are allocated in blocks, so t itself is not freed yet. Drop its references.
+	// Tasks are allocated in slabs, so t itself is not freed yet. Drop its references.
 	t.runSpec, t.rare, t.resultType = wire.Opaque{}, nil, nil
 }
 

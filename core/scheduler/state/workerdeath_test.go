@@ -379,7 +379,11 @@ func TestTasksAreBlamedForTheDeathOfTheirProgram(t *testing.T) {
 		death := &wire.WorkerDeath{ProgramName: "words", ExitCode: -1, Signal: "killed", Cause: "it was frozen", LastLog: []string{"bye"}}
 		w.apply(t, Reschedule{Worker: a, Reschedule: &wire.Reschedule{Key: wire.StrKey("x"), Death: death}})
 	}
-	for _, want := range []string{"KilledWorker: 3 processes died", `program "words" at worker tcp://w:1: terminated by signal killed, because it was frozen`, "bye"} {
+	for _, want := range []string{
+		"KilledWorker: 3 processes died",
+		`program "words" at worker tcp://w:1: terminated by signal killed, because it was frozen`,
+		"bye",
+	} {
 		if !strings.Contains(w.erred, want) {
 			t.Errorf("the error is %q, want %q in it", w.erred, want)
 		}

@@ -14,10 +14,13 @@ func TestRestartsAreCountedForEachWorker(t *testing.T) {
 		wait   time.Duration
 		want   string
 	}{
-		"reported":           {AddWorker{Name: "0", Nanny: "n", Runtimes: []string{"go"}}, &WorkerExit{ExitCode: -1, Signal: "killed"}, 0, "2 killed: terminated by signal killed"},
-		"frozen":             {AddWorker{Name: "0"}, &WorkerExit{ExitCode: -1, Signal: "killed", Reason: "frozen"}, 0, "2 frozen: terminated by signal killed"},
-		"out of memory":      {AddWorker{Name: "0"}, &WorkerExit{ExitCode: -1, Signal: "killed", OOM: true}, 0, "2 out-of-memory: terminated by signal killed, out of memory"},
-		"host lost":          {AddWorker{Name: "0"}, &WorkerExit{Expected: true, Reason: "node-lost", LastLog: []string{"no answer from h"}}, 0, "2 host-lost: its host was lost: no answer from h"},
+		"reported": {AddWorker{Name: "0", Nanny: "n", Runtimes: []string{"go"}}, &WorkerExit{ExitCode: -1, Signal: "killed"}, 0,
+			"2 killed: terminated by signal killed"},
+		"frozen": {AddWorker{Name: "0"}, &WorkerExit{ExitCode: -1, Signal: "killed", Reason: "frozen"}, 0, "2 frozen: terminated by signal killed"},
+		"out of memory": {AddWorker{Name: "0"}, &WorkerExit{ExitCode: -1, Signal: "killed", OOM: true}, 0,
+			"2 out-of-memory: terminated by signal killed, out of memory"},
+		"host lost": {AddWorker{Name: "0"}, &WorkerExit{Expected: true, Reason: "node-lost", LastLog: []string{"no answer from h"}}, 0,
+			"2 host-lost: its host was lost: no answer from h"},
 		"Dask's nanny":       {AddWorker{Nanny: "tcp://n:1"}, nil, 0, "2 connection-lost: its connection closed"},
 		"expected":           {AddWorker{Name: "0"}, &WorkerExit{Expected: true}, time.Hour, "0"},
 		"Dask's, not asked":  {AddWorker{Name: "0"}, nil, 2 * time.Second, "2 connection-lost: its connection closed"},

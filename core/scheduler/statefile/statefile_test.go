@@ -17,7 +17,10 @@ const address = "tcp://127.0.0.1:8786"
 var now = time.Unix(1e9, 0)
 
 func example() *State {
-	task := state.SavedTask{Definition: wire.TaskDef{Key: wire.StrKey("x"), RunSpec: wire.Opaque{Raw: []byte{1}, Frames: [][]byte{{2, 3}, nil, {4}}}}, Clients: []string{"c"}}
+	task := state.SavedTask{
+		Definition: wire.TaskDef{Key: wire.StrKey("x"), RunSpec: wire.Opaque{Raw: []byte{1}, Frames: [][]byte{{2, 3}, nil, {4}}}},
+		Clients:    []string{"c"},
+	}
 	return &State{Address: address, Saved: now, Until: now.Add(time.Minute), Loop: loop.Saved{Tasks: state.Saved{Tasks: []state.SavedTask{task, task}}}}
 }
 

@@ -33,7 +33,8 @@ func TestTheEndpointComesFromTheOptionOrTheEnvironment(t *testing.T) {
 			env[name] = value
 		}
 		o, err := NewOptions(test.endpoint, func(name string) string { return env[name] })
-		if got := o.URL + " " + o.Resource["service.name"]; err == nil && got != test.want || err != nil && (o.URL != "" || !strings.Contains(err.Error(), test.want)) {
+		if got := o.URL + " " + o.Resource["service.name"]; err == nil && got != test.want ||
+			err != nil && (o.URL != "" || !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%+v: %q, %v", test, got, err)
 		}
 	}
@@ -49,7 +50,8 @@ func TestACollectorThatTakesNothingCostsBoundedMemory(t *testing.T) {
 		e.flush(t.Context())
 		e.flush(t.Context())
 		collector.Close()
-		if len(e.runs) != kept || strings.Count(log.String(), "\n") != 1 || !strings.Contains(log.String(), fmt.Sprint(code)) || kept > 0 && !strings.Contains(log.String(), "dropped=7") {
+		if len(e.runs) != kept || strings.Count(log.String(), "\n") != 1 || !strings.Contains(log.String(), fmt.Sprint(code)) ||
+			kept > 0 && !strings.Contains(log.String(), "dropped=7") {
 			t.Errorf("%d: %d spans are kept; log: %s", code, len(e.runs), &log)
 		}
 	}

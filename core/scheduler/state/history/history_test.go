@@ -167,7 +167,8 @@ func TestManyEventsOfOneSortPushOutNoOthers(t *testing.T) {
 }
 
 func fail(h *History, kind, text string, second int) {
-	h.AddFailure(kind, &failure.Task{Key: wire.StrKey(fmt.Sprint(kind, "-", second)), At: at(float64(second)), ExceptionText: text}, status.Attempt{Retried: second%2 == 0})
+	h.AddFailure(kind, &failure.Task{Key: wire.StrKey(fmt.Sprint(kind, "-", second)), At: at(float64(second)), ExceptionText: text},
+		status.Attempt{Retried: second%2 == 0})
 }
 
 func TestEqualFailuresAreOneGroup(t *testing.T) {

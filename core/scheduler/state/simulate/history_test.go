@@ -52,7 +52,8 @@ func (t *trace) matching(n int, key string) []string {
 // mentions reports whether the line contains the key as a whole word.
 func mentions(line, key string) bool {
 	if key == "" {
-		return !strings.Contains(line, "heartbeat") && !strings.Contains(line, "RunAhead") && !strings.Contains(line, "FindMissing") && !strings.Contains(line, "Tick")
+		return !strings.Contains(line, "heartbeat") && !strings.Contains(line, "RunAhead") &&
+			!strings.Contains(line, "FindMissing") && !strings.Contains(line, "Tick")
 	}
 	for {
 		i := strings.Index(line, key)
