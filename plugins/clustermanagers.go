@@ -15,31 +15,32 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// ClusterManagers finds cluster managers, and starts each one when it is needed for the first time. It is safe for
+// ClusterManagers finds cluster managers and starts each one on first use. It is safe for
 // concurrent use.
 type ClusterManagers struct {
 	launcher[*clustermanager.Class]
 
-	closing context.Context // ends when Close is called
+	closing context.Context // cancelled by Close
 	cancel  context.CancelFunc
 
-	mu     sync.Mutex // guards the rest
+	mu     sync.Mutex // guards the fields below
 	starts map[string]*managerStart
 	closed bool
 
-	outputs []*io.PipeWriter // of managers in this process
-	readers sync.WaitGroup   // of these outputs
+	outputs []*io.PipeWriter // output pipes of in-process managers
+	readers sync.WaitGroup   // goroutines reading outputs
 }
 
-// managerStart is the start of a manager, for all who want it. The fields after done are set before that is closed.
+// managerStart is a manager's startup, shared by all callers. The other fields are set
+// before done is closed.
 type managerStart struct {
 	done    chan struct{}
 	manager clustermanager.Manager
 	err     error
 }
 
-// NewClusterManagers checks the settings. It starts nothing. Of the settings, it uses Dirs, Strict, Managers,
-// BuiltinManagers, Environ, Output, HideOutput and Logger.
+// NewClusterManagers validates the settings without starting anything. It uses the fields
+// Dirs, Strict, Managers, BuiltinManagers, Environ, Output, HideOutput and Logger.
 func NewClusterManagers(s Settings) (*ClusterManagers, error) {
 	l, err := newLauncher(pluginhandshake.KindCluster, s, withRun(s.Managers), s.BuiltinManagers)
 	if err != nil {
@@ -53,17 +54,19 @@ func NewClusterManagers(s Settings) (*ClusterManagers, error) {
 	return c, nil
 }
 
-// Validate has a manager check its configuration. For a plugin this starts a process that manages nothing. The error
-// joins everything that is wrong.
+// Validate asks a manager to validate its configuration, and returns all problems as a
+// joined error. For a plugin, it starts a temporary process.
 func (c *ClusterManagers) Validate(ctx context.Context, name string) error {
 	return c.validate(ctx, name, c.launchSpec)
 }
 
-// Manager returns the manager of a name. The first call starts it, and the others get the same one until Close. It can also be
-// a clustermanager.Checker, Renderer, LogReader or Watcher. A method of these that returns errors.ErrUnsupported is one
-// that the manager does not have.
+// Manager returns the named manager. The first call starts it, and later calls return the
+// same instance until Close. The manager may also implement clustermanager.Checker,
+// Renderer, LogReader or Watcher. Those methods return errors.ErrUnsupported if the
+// manager does not support them.
 //
-// A plugin is started again when its process ends. Calls wait for that until their context ends.
+// A plugin is restarted if its process exits. Calls wait for the restart until their
+// context is done.
 func (c *ClusterManagers) Manager(ctx context.Context, name string) (clustermanager.Manager, error) {
 	e, err := c.catalog.Resolve(name)
 	if err != nil {
@@ -76,11 +79,11 @@ func (c *ClusterManagers) Manager(ctx context.Context, name string) (clustermana
 		}
 		if first {
 			starting, cancel := context.WithCancel(ctx)
-			stop := context.AfterFunc(c.closing, cancel) //nolint:contextcheck // the start ends with Close, too
+			stop := context.AfterFunc(c.closing, cancel) //nolint:contextcheck // Close also aborts startup
 			s.manager, s.err = c.start(starting, e)
 			stop()
 			cancel()
-			if s.err != nil { // the next caller tries again
+			if s.err != nil { // let the next caller retry
 				c.mu.Lock()
 				delete(c.starts, e.Name)
 				c.mu.Unlock()
@@ -95,11 +98,11 @@ func (c *ClusterManagers) Manager(ctx context.Context, name string) (clustermana
 		}
 		if s.err == nil || !errors.Is(s.err, context.Canceled) && !errors.Is(s.err, context.DeadlineExceeded) {
 			return s.manager, s.err
-		} // the one who started it did not wait long enough
+		} // the first caller gave up, so retry
 	}
 }
 
-// begin returns the start of a manager; first says that the caller has to do it.
+// begin returns a manager's startup state. If first is true, the caller must start the manager.
 func (c *ClusterManagers) begin(name string) (s *managerStart, first bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,7 +132,7 @@ func (c *ClusterManagers) start(ctx context.Context, e catalog.Entry) (clusterma
 		Launch:      func(ctx context.Context) (*launch.Process, error) { return launch.StartConfigured(ctx, spec) },
 	})
 	if err != nil {
-		return nil, err // not a nil *Manager in an interface
+		return nil, err // avoid a typed nil in the interface
 	}
 	return m, nil
 }
@@ -149,8 +152,8 @@ func (c *ClusterManagers) startInProcess(e catalog.Entry) (clustermanager.Manage
 	return m, nil
 }
 
-// launchSpec says how to start a manager. The lines of its jobs already begin with the name of
-// their worker.
+// launchSpec returns the launch spec for a manager. It adds no output prefix, because job
+// output already starts with the worker's name.
 func (c *ClusterManagers) launchSpec(e catalog.Entry) (launch.Spec, error) {
 	spec, err := c.launcher.launchSpec(e)
 	if err != nil {
@@ -161,7 +164,8 @@ func (c *ClusterManagers) launchSpec(e catalog.Entry) (launch.Spec, error) {
 	return spec, err
 }
 
-// output returns where a manager in this process writes what its jobs print. Like that of a plugin, it may contain log entries.
+// output returns the writer for an in-process manager's job output. Like a plugin's
+// output, it may contain log entries.
 func (c *ClusterManagers) output(name string) io.Writer {
 	r, w := io.Pipe()
 	c.mu.Lock()
@@ -171,7 +175,8 @@ func (c *ClusterManagers) output(name string) io.Writer {
 	return w
 }
 
-// Close closes all managers at the same time within ctx's time. It is safe to call twice.
+// Close closes all managers concurrently, waiting until ctx is done. It is safe to call
+// more than once.
 func (c *ClusterManagers) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true

@@ -23,7 +23,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/supervise"
 )
 
-// queue is a cluster manager whose jobs are lines of a file, which outlives its process as a batch system does.
+// queue is a cluster manager that stores its jobs as lines in a file, so they outlive its
+// process as in a batch system.
 type queue struct {
 	File string `json:"file"`
 }
@@ -69,7 +70,7 @@ func (q *queue) Watch(ctx context.Context, changed func()) error {
 
 func newManagers(t *testing.T, change func(s *Settings, m *ManagerSettings)) (*ClusterManagers, error) {
 	t.Helper()
-	runtime, err := os.MkdirTemp("/tmp", "gm") //nolint:usetesting // names of sockets must be short
+	runtime, err := os.MkdirTemp("/tmp", "gm") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +135,7 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 			watching, stop := context.WithCancel(t.Context())
 			news, watched := make(chan struct{}, 10), make(chan error, 1)
 			go func() { watched <- m.Watch(watching, func() { news <- struct{}{} }) }()
-			select { // it watches, and will notice the end
+			select { // wait until the watch is active, so that it sees the exit
 			case <-news:
 			case <-t.Context().Done():
 			case err := <-watched:
@@ -144,7 +145,7 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 			if err := syscall.Kill(pid, signal); err != nil {
 				t.Fatal(err)
 			}
-			if signal == syscall.SIGSTOP { // a thread that runs may still answer
+			if signal == syscall.SIGSTOP { // a running thread could still respond
 				until(t, "the stop of all threads", func() bool { return isStopped(pid) })
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -178,7 +179,8 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 	}
 }
 
-// isStopped reports whether no thread of a process runs. Where there is no /proc, it cannot know, and says so.
+// isStopped reports whether all of a process's threads are stopped. Without /proc, it
+// always returns true.
 func isStopped(pid int) bool {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
 	return !slices.ContainsFunc(threads, func(file string) bool {

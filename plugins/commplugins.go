@@ -20,30 +20,30 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// CommPlugins finds comm plugins, and starts the process of one when somebody connects or listens
-// with it for the first time. Other programs of the same user share that process, see package
-// commplugin. It is safe for concurrent use.
+// CommPlugins finds comm plugins and starts each one's process the first time it is used
+// to dial or listen. The process is shared with the user's other programs; see package
+// commplugin. CommPlugins is safe for concurrent use.
 type CommPlugins struct {
 	launcher[builtinProtocol]
 	transports *comm.Set
-	running    *pluginsocket.Running // those of other programs
+	running    *pluginsocket.Running // plugins started by other programs
 
-	mu     sync.Mutex // guards the rest
+	mu     sync.Mutex // guards the fields below
 	found  map[string]foundProtocol
 	closed bool
 }
 
-// builtinProtocol is the name of a protocol of this program.
+// builtinProtocol is the name of a built-in protocol.
 type builtinProtocol string
 
-// Name is the scheme.
+// Name returns the protocol's scheme.
 func (p builtinProtocol) Name() string { return string(p) }
 
-// Validate does nothing: in this program the protocol has no configuration, which NewCommPlugins
-// has checked.
+// Validate does nothing. In-process protocols take no configuration, which NewCommPlugins
+// has already checked.
 func (builtinProtocol) Validate([]byte) error { return nil }
 
-// foundProtocol is a plugin with its transport.
+// foundProtocol pairs a plugin with its transport.
 type foundProtocol struct {
 	plugin    *commplugin.Plugin
 	transport comm.Transport
@@ -51,8 +51,8 @@ type foundProtocol struct {
 
 var _ comm.Finder = (*CommPlugins)(nil)
 
-// NewCommPlugins checks the settings. It starts nothing. Of the settings, it uses Dirs, Strict, Protocols, Transports,
-// Environ, Output, HideOutput and Logger.
+// NewCommPlugins validates the settings without starting anything. It uses the fields
+// Dirs, Strict, Protocols, Transports, Environ, Output, HideOutput and Logger.
 func NewCommPlugins(s Settings) (*CommPlugins, error) {
 	if s.Transports == nil {
 		return nil, errors.New("plugins: Settings.Transports is required")
@@ -81,8 +81,8 @@ func NewCommPlugins(s Settings) (*CommPlugins, error) {
 	return c, nil
 }
 
-// inPlugins returns the transports that take the place of those of this program: in plugins, or in
-// a process of their own.
+// inPlugins returns the transports that replace built-in ones, either with an external
+// plugin or by running the built-in one in a separate process.
 func (c *CommPlugins) inPlugins() (transports []comm.Transport, err error) {
 	for name := range c.builtins {
 		s, configured := c.classes[name]
@@ -108,10 +108,11 @@ func (c *CommPlugins) inPlugins() (transports []comm.Transport, err error) {
 	return transports, nil
 }
 
-// Transports returns the protocols of the settings with those of plugins.
+// Transports returns the protocols from the settings together with those provided by plugins.
 func (c *CommPlugins) Transports() *comm.Set { return c.transports }
 
-// Validate has a protocol check its configuration. For a plugin this starts a process that serves nobody.
+// Validate asks a protocol to validate its configuration. For a plugin, it starts a
+// temporary process.
 func (c *CommPlugins) Validate(ctx context.Context, name string) error {
 	return c.validate(ctx, name, c.launchSpec)
 }
@@ -126,7 +127,8 @@ func (c *CommPlugins) Schemes() (names []string) {
 	return append(names, c.running.Schemes()...)
 }
 
-// Find implements comm.Finder. A plugin that this program does not have may run for another one.
+// Find implements comm.Finder. If this program does not have the plugin, Find looks for
+// an instance started by another program.
 func (c *CommPlugins) Find(scheme string) (comm.Transport, error) {
 	e, err := c.catalog.Resolve(scheme)
 	if err == nil {
@@ -140,7 +142,7 @@ func (c *CommPlugins) Find(scheme string) (comm.Transport, error) {
 	return nil, &comm.AddressError{Address: comm.Join(scheme, ""), Problem: "the protocol cannot be used", Err: err}
 }
 
-// transport returns the transport of a plugin, which is made once.
+// transport returns a plugin's transport, creating it on first use.
 func (c *CommPlugins) transport(e catalog.Entry) (comm.Transport, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -160,8 +162,9 @@ func (c *CommPlugins) transport(e catalog.Entry) (comm.Transport, error) {
 	return f.transport, nil
 }
 
-// pluginSettings says how to run a plugin. Programs with the same settings share a process. One
-// that has none for the plugin joins any process of it.
+// pluginSettings returns the settings for running a plugin. Programs with identical
+// settings share a process. A program with no settings for the plugin joins any running
+// instance.
 func (c *CommPlugins) pluginSettings(e catalog.Entry) (s commplugin.Settings, err error) {
 	class, configured := c.classes[e.Name]
 	s = commplugin.Settings{Name: e.Name, Policy: class.Restart, Logger: c.settings.Logger.Named(e.Name)}
@@ -189,7 +192,7 @@ func (c *CommPlugins) launchSpec(e catalog.Entry) (launch.Spec, error) {
 	return spec, err
 }
 
-// hashOf returns the hash of everything in which processes of a plugin may differ.
+// hashOf returns a hash of everything that can differ between processes of the same plugin.
 func hashOf(s launch.Spec, env map[string]string) ([]byte, error) {
 	path := s.Path
 	if path == "" {
@@ -218,8 +221,8 @@ func hashOf(s launch.Spec, env map[string]string) ([]byte, error) {
 	return hash[:], nil
 }
 
-// Sockets returns the variable by which processes of this program find the plugins that are in use;
-// "" when there are none.
+// Sockets returns the environment variable value that child processes use to find the
+// active plugins, or "" if there are none.
 func (c *CommPlugins) Sockets() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -230,7 +233,8 @@ func (c *CommPlugins) Sockets() string {
 	return pluginsocket.FormatSockets(paths)
 }
 
-// Close leaves the processes of all plugins, and ends those that nobody else uses. It is safe to call twice.
+// Close detaches from all plugin processes and stops those that no other program uses. It
+// is safe to call more than once.
 func (c *CommPlugins) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The worker's error has the address of the scheduler, the death timeout, and what to do.
+// The worker's error includes the scheduler's address, the death timeout and a hint.
 func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
 	set, err := comm.NewSet(comm.TCP())
 	if err != nil {
@@ -50,7 +50,7 @@ func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
 	}
 }
 
-// schedulerForNannies returns the address of a scheduler that only answers
+// schedulerForNannies returns the address of a scheduler that handles only
 // register_nanny, until stop is called.
 func schedulerForNannies(t *testing.T, set *comm.Set) (address string, stop func()) {
 	t.Helper()
@@ -71,7 +71,7 @@ func schedulerForNannies(t *testing.T, set *comm.Set) (address string, stop func
 				continue
 			}
 			if _, err = c.Recv(); err == nil && c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}}) == nil {
-				_, _ = c.Recv() // the word that the answer was heeded
+				_, _ = c.Recv() // the nanny's acknowledgment
 			}
 			_ = c.Close()
 		}

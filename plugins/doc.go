@@ -1,29 +1,29 @@
-// Package plugins finds and starts plugins by their names. Each kind has a type of its own:
+// Package plugins finds and starts plugins by name. There is one type for each plugin
+// kind:
 //
-//   - [WorkerClasses] starts workers of a class.
-//   - [CommPlugins] has the comm protocols. All programs of a user share their processes, see
-//     package commplugin.
-//   - [ClusterManagers] has what starts workers elsewhere.
+//   - [WorkerClasses] starts workers of a given class.
+//   - [CommPlugins] provides comm protocols. Their processes are shared by all of a
+//     user's programs; see package commplugin.
+//   - [ClusterManagers] provides the managers that start workers elsewhere.
 //
-// They share a launcher, which finds the plugins of a kind and knows from the settings how to start
-// them. Builtin classes can run in this process or in one of their own, all others have a process
-// of their own always.
+// All three use a launcher, which finds the plugins of one kind and derives their launch
+// parameters from the settings. Built-in classes can run in this process or in a separate
+// one. External plugins always run in a separate process.
 //
-// WorkerClasses.startProcess reads as the life of such a process:
+// WorkerClasses.startProcess shows the lifecycle of a plugin process:
 //
-//  1. Find: package catalog resolves the name to a builtin class or an executable
-//     and refuses files that others may have changed.
-//  2. Check: launchSpec wants a checksum where the configuration does, and
-//     says what the process may see of the environment.
+//  1. Find: package catalog resolves the name to a built-in class or an executable, and rejects
+//     files that other users could have modified.
+//  2. Check: launchSpec enforces the configured checksum policy and selects the environment
+//     variables that the process may see.
 //  3. Launch: package launch executes the file and connects to it with go-plugin.
-//  4. Configure: the plugin gets the configuration of its class.
-//  5. Start: package workerplugin has the plugin start a worker, which joins the
-//     scheduler.
-//  6. Supervise: package supervise checks the process's health and starts
-//     another one after an unexpected exit: steps 3 to 5 again.
-//  7. Stop: the worker's handle has the supervisor end the process, in order at
-//     first and by SIGKILL at last.
+//  4. Configure: the plugin receives its class's configuration.
+//  5. Start: package workerplugin asks the plugin to start a worker, which joins the scheduler.
+//  6. Supervise: package supervise checks the process's health and repeats steps 3 to 5 after an
+//     unexpected exit.
+//  7. Stop: the worker's handle asks the supervisor to stop the process, gracefully at first and
+//     then with SIGKILL.
 //
-// Package nanny answers the scheduler's requests about such a worker, such as
-// restart, and graphplugin runs the reader of Python's graphs.
+// Package nanny handles the scheduler's requests for such a worker, such as restart.
+// Package graphplugin runs the Python graph reader.
 package plugins

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/plugins/internal/fakeclass"
 )
 
-// A file that takes the place of a plugin is not executed when the plugin is started again.
+// A file swapped in for a plugin is not executed when the plugin restarts.
 func TestAFileThatAnotherUserHasExchangedIsNotExecutedAtARestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "plugin")
 	exchange := func(mode os.FileMode, owner int) {

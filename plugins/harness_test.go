@@ -17,22 +17,22 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// limit is how long the tests wait for anything.
+// limit is the timeout for every wait in these tests.
 const limit = 60 * time.Second
 
-// fixture has the external class "mycustom", whose executable is this test binary.
+// fixture provides the external class "mycustom", whose executable is this test binary.
 type fixture struct {
 	*WorkerClasses
-	reports  chan worker.ExitReport // of unexpected exits
+	reports  chan worker.ExitReport // unexpected exits
 	expected chan worker.ExitReport
 	base     string // where WorkerClasses keeps its files
 }
 
-// newFixture makes a fixture, closes it at the end of the test, and checks that nothing is
-// left. change may change its settings.
+// newFixture creates a fixture that is closed and checked for leftovers when the test
+// finishes. change may modify its settings.
 func newFixture(t *testing.T, change func(s *Settings, class *ClassSettings)) *fixture {
 	t.Helper()
-	runtime, err := os.MkdirTemp("/tmp", "gh") //nolint:usetesting // names of sockets must be short
+	runtime, err := os.MkdirTemp("/tmp", "gh") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func (f *fixture) nothingLeft(t *testing.T) {
 	}
 }
 
-// start starts a worker. fakeclass says what workers do, by their name.
+// start starts a worker. The name selects its behavior; see package fakeclass.
 func (f *fixture) start(t *testing.T, class, name string) worker.Handle {
 	t.Helper()
 	w, err := f.try(t, class, name)
@@ -117,7 +117,7 @@ func (f *fixture) report(t *testing.T) worker.ExitReport {
 	}
 }
 
-// until calls ok again and again until it returns true.
+// until polls until ok returns true.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/plugins/internal/fakeclass"
 )
 
-// This test binary says that it is the plugin mycustom.
+// This test binary identifies itself as the mycustom plugin.
 func TestAFileWithTheNameOfAnotherPluginIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	self, err := os.Executable()

@@ -23,22 +23,22 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// launcher finds the plugins of one kind and says how to start them. [WorkerClasses], [CommPlugins]
-// and [ClusterManagers] embed one, and add what only their kind needs. C is the type of the classes
-// of this program.
+// launcher finds the plugins of one kind and builds their launch specs. [WorkerClasses],
+// [CommPlugins] and [ClusterManagers] each embed one and add kind-specific behavior. C is
+// the type of the built-in classes.
 type launcher[C builtinClass] struct {
 	settings Settings
 	environ  environment
-	classes  map[string]classSettings // of the settings, those of this kind
-	builtins map[string]C             // the classes of this program, by name
+	classes  map[string]classSettings // settings for this kind, by name
+	builtins map[string]C             // built-in classes, by name
 	catalog  catalog.Catalog
-	printer  *printer.Printer // nil when what plugins print is only logged
+	printer  *printer.Printer // nil if plugin output is only logged
 	runDir   *runDirectory
 
-	frozenAfter time.Duration // as in supervise.Settings
+	frozenAfter time.Duration // see supervise.Settings
 }
 
-// builtinClass is a class of this program.
+// builtinClass is a class compiled into this program.
 type builtinClass interface {
 	Name() string
 	Validate(config []byte) error
@@ -52,16 +52,17 @@ func schemaOf(class builtinClass) []byte {
 	case *clustermanager.Class:
 		return c.Describe().ConfigSchema
 	}
-	return nil // the protocols of this program have no configuration
+	return nil // built-in protocols take no configuration
 }
 
-// classSettings are the settings of a class of any kind. Run is "" for kinds that have no choice.
+// classSettings holds the settings for a class of any kind. Run is "" for kinds that do
+// not support it.
 type classSettings struct {
 	ClassSettings
 	Run string
 }
 
-// withRun returns the settings of protocols or managers as those of classes.
+// withRun converts protocol or manager settings to classSettings.
 func withRun[S ProtocolSettings | ManagerSettings](settings map[string]S) map[string]classSettings {
 	classes := make(map[string]classSettings, len(settings))
 	for name, s := range settings {
@@ -70,7 +71,7 @@ func withRun[S ProtocolSettings | ManagerSettings](settings map[string]S) map[st
 	return classes
 }
 
-// newLauncher finds the plugins of a kind.
+// newLauncher returns a launcher for the given plugin kind.
 func newLauncher[C builtinClass](kind string, s Settings, classes map[string]classSettings, builtins []C) (launcher[C], error) {
 	if s.Logger == nil {
 		return launcher[C]{}, errors.New("plugins: Settings.Logger is required")
@@ -108,25 +109,27 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 	return l, nil
 }
 
-// List returns the known plugins of the kind, also those that cannot be used.
+// List returns all known plugins of this kind, including unusable ones.
 func (l *launcher[C]) List() []catalog.Entry { return l.catalog.List() }
 
-// Directories returns the plugin directories in the order in which they are searched.
+// Directories returns the plugin directories in search order.
 func (l *launcher[C]) Directories() []string { return l.catalog.Directories() }
 
-// UnknownKinds returns files in the plugin directories that look like plugins, but of no kind that gdask has.
+// UnknownKinds returns the files in the plugin directories that are named like plugins
+// but have an unknown kind.
 func (l *launcher[C]) UnknownKinds() []catalog.Entry { return l.catalog.UnknownKinds() }
 
-// Resolve finds a plugin by its name.
+// Resolve finds a plugin by name.
 func (l *launcher[C]) Resolve(name string) (catalog.Entry, error) { return l.catalog.Resolve(name) }
 
-// checkRun refuses settings that have no effect, for kinds whose builtin classes can run in this
-// process or in one of their own. option is the field of the settings, noun what messages call such
-// a class. With takesConfig it has a configuration in this process, too.
+// checkRun rejects settings that would have no effect, for kinds whose built-in classes
+// can run either in-process or in a separate process. option is the settings field, and
+// noun is the term for the class in messages. If takesConfig is set, in-process classes
+// accept a Config.
 func (l *launcher[C]) checkRun(option, noun string, takesConfig bool) error {
 	for _, name := range slices.Sorted(maps.Keys(l.classes)) {
 		e, s := catalog.Entry{Name: name}, l.classes[name]
-		if _, ok := l.builtins[name]; ok { // others are looked for when they are needed
+		if _, ok := l.builtins[name]; ok { // external plugins are resolved on demand
 			var err error
 			if e, err = l.catalog.Resolve(name); err != nil {
 				return err
@@ -147,8 +150,8 @@ func (l *launcher[C]) checkRun(option, noun string, takesConfig bool) error {
 	return nil
 }
 
-// launchSpec says what to execute for a plugin, with which environment and configuration. The
-// process has a directory of its own, which it may need for longer than this process lives.
+// launchSpec returns the command, environment and configuration for a plugin. The plugin
+// gets its own directory because it may outlive this process.
 func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	class := l.classes[plugin.Name].ClassSettings
 	mismatch := ""
@@ -164,7 +167,7 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 			plugin.Kind, plugin.Name, plugin.Path, plugin.Name)
 	}
 	return launch.Spec{
-		Kind: plugin.Kind, Name: plugin.Name, AnyName: class.Command != "", // then the user has chosen the file, and its name here
+		Kind: plugin.Kind, Name: plugin.Name, AnyName: class.Command != "", // the user chose both the file and its name
 		Path: plugin.Path, Args: class.Args, Checksum: class.Checksum, Mismatch: mismatch, Version: class.Version,
 		MTLS: class.MTLS == "on" || class.MTLS != "off" && !plugin.Builtin, TLSOptional: class.MTLS != "on", StartTimeout: class.StartTimeout,
 		Env: l.environment(plugin, class.Env), Config: class.Config, ConfigName: configName(plugin), Dirs: process.RunDirBases(l.environ.get("XDG_RUNTIME_DIR")),
@@ -172,8 +175,9 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	}, nil
 }
 
-// environment returns the environment of a plugin with its own variables. A builtin one runs in
-// this program again, which sees from a variable what to serve.
+// environment returns a plugin's environment, including the variables in own. A built-in
+// plugin re-executes this program, with an environment variable selecting the class to
+// serve.
 func (l *launcher[C]) environment(plugin catalog.Entry, own map[string]string) []string {
 	if !plugin.Builtin {
 		return process.Environment(l.environ, l.classes[plugin.Name].EnvPassthrough, own)
@@ -181,13 +185,14 @@ func (l *launcher[C]) environment(plugin catalog.Entry, own map[string]string) [
 	served := map[string]string{}
 	maps.Copy(served, own)
 	served[pluginhandshake.NameEnv] = plugin.Name
-	if class, ok := l.builtins[plugin.Name]; ok { // which can have another name: subprocess is threadpool in a process of its own
+	if class, ok := l.builtins[plugin.Name]; ok { // the names can differ: subprocess is threadpool in a separate process
 		served[pluginhandshake.NameEnv] = class.Name()
 	}
 	return process.FullEnvironment(l.environ, served)
 }
 
-// printAs returns what prints lines of plugins after a title; nil when they are only logged.
+// printAs returns a function that prints plugin output prefixed with title, or nil if
+// output is only logged.
 func (l *launcher[C]) printAs(title string) func(lines []string) {
 	if l.printer == nil {
 		return nil
@@ -195,8 +200,8 @@ func (l *launcher[C]) printAs(title string) func(lines []string) {
 	return func(lines []string) { l.printer.Print(title, lines) }
 }
 
-// validate has a class check its configuration. For one that is not in this program, this starts a
-// process as spec says, which does nothing else. The error joins everything that is wrong.
+// validate asks a class to validate its configuration, and returns all problems as a
+// joined error. For an external plugin, it starts a temporary process using spec.
 func (l *launcher[C]) validate(ctx context.Context, name string, spec func(catalog.Entry) (launch.Spec, error)) error {
 	plugin, err := l.catalog.Resolve(name)
 	if err != nil {
@@ -212,7 +217,7 @@ func (l *launcher[C]) validate(ctx context.Context, name string, spec func(catal
 	return launch.Validate(ctx, s)
 }
 
-// applyConfig gives a class of this program its configuration, by one of its methods.
+// applyConfig encodes a built-in class's configuration and passes it to apply.
 func (l *launcher[C]) applyConfig(plugin catalog.Entry, schema []byte, apply func(config []byte) error) error {
 	config, option := l.classes[plugin.Name].Config, configName(plugin)
 	text, err := configjson.Encode(config, schema)
@@ -222,13 +227,13 @@ func (l *launcher[C]) applyConfig(plugin catalog.Entry, schema []byte, apply fun
 	return launch.ConfigError(option, config, apply(text))
 }
 
-// configName returns the option that has the configuration of a plugin.
+// configName returns the name of the option that holds a plugin's configuration.
 func configName(plugin catalog.Entry) field.Name {
 	group := map[string]string{pluginhandshake.KindWorker: "Classes", pluginhandshake.KindComm: "Protocols", pluginhandshake.KindCluster: "Managers"}[plugin.Kind]
 	return field.Name("Plugins." + group + "[" + plugin.Name + "].Config")
 }
 
-// close ends what plugins have in common. They must have ended.
+// close releases the resources shared by the plugins, which must all have exited.
 func (l *launcher[C]) close(ctx context.Context) error {
 	if l.printer != nil {
 		l.printer.Flush(ctx)
@@ -236,7 +241,7 @@ func (l *launcher[C]) close(ctx context.Context) error {
 	return l.runDir.close()
 }
 
-// environment is the environment of this process: name=value.
+// environment is this process's environment, as name=value entries.
 type environment []string
 
 func environmentOf(s Settings) environment {

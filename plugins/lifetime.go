@@ -8,17 +8,17 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// retireTimeout is how long a worker may take to end after its lifetime. It hands
-// its results to other workers first.
+// retireTimeout is how long a worker has to transfer its results and exit once its
+// lifetime expires.
 const retireTimeout = 2 * time.Minute
 
-// random returns the lifetime of one worker; r is random in [0, 1).
+// random returns the staggered lifetime for one worker. r is a random number in [0, 1).
 func (l Lifetime) random(r float64) time.Duration {
 	return max(0, l.Duration+time.Duration((2*r-1)*float64(l.Stagger)))
 }
 
-// enforceLifetime ends a worker, or restarts it if wanted, after its lifetime. The
-// goroutine ends with the worker or with Close.
+// enforceLifetime stops or restarts a worker when its lifetime expires. Its goroutine
+// returns when the worker exits or Close is called.
 func (c *WorkerClasses) enforceLifetime(w worker.Handle) {
 	lifetime := c.settings.Lifetime
 	if lifetime.Duration <= 0 {
@@ -43,13 +43,12 @@ func (c *WorkerClasses) enforceLifetime(w worker.Handle) {
 	})
 }
 
-// endLifetime ends or restarts a worker whose lifetime is over, and reports
-// whether it still runs. Errors during Close are not logged: Close
-// ends this worker like all others.
+// endLifetime stops or restarts an expired worker and reports whether it is still
+// running. Errors during Close are not logged, since Close stops the worker anyway.
 func (c *WorkerClasses) endLifetime(w worker.Handle, restart bool) (running bool) {
 	endTurn, err := c.turns.await(c.closing, 0)
 	if err != nil {
-		return false // Close ends the worker
+		return false // Close stops the worker
 	}
 	defer endTurn()
 	ctx, cancel := context.WithTimeout(c.closing, retireTimeout)

@@ -23,7 +23,7 @@ func TestLifetimesAreStaggered(t *testing.T) {
 	}
 }
 
-// Any other failure to end or restart a worker after its lifetime is logged.
+// Any other failure to stop or restart an expired worker is logged.
 func TestNoWarningWhenACloseCutsARetirementShort(t *testing.T) {
 	for _, restart := range []bool{true, false} {
 		for _, closes := range []bool{true, false} {
@@ -53,8 +53,8 @@ func TestNoWarningWhenACloseCutsARetirementShort(t *testing.T) {
 	}
 }
 
-// retiringWorker can be neither stopped nor restarted. Stop and Restart fail when fails
-// is closed or their context ends.
+// retiringWorker cannot be stopped or restarted. Stop and Restart fail once fails is
+// closed or their context is done.
 type retiringWorker struct{ asked, fails, done chan struct{} }
 
 func (w *retiringWorker) Name() string          { return "old" }

@@ -10,8 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// TestMain is also the main function of the plugin, since the tests start this binary
-// again.
+// TestMain is also the plugin's entry point, since the tests re-execute this binary.
 func TestMain(m *testing.M) {
 	if fakeclass.Serve() {
 		return

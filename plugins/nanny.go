@@ -20,18 +20,19 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// lastTry is how long a nanny looks for a scheduler for which its worker has waited in vain.
+// lastTry is how long a nanny tries to reach a scheduler that its worker has already
+// given up on.
 const lastTry = time.Second
 
-// workerNanny is the nanny of one worker. It is nil when the settings have no
-// transports, or the worker has a nanny elsewhere; the methods then do nothing.
+// workerNanny is one worker's nanny. It is nil if the settings have no transports or the
+// worker has an external nanny, in which case its methods do nothing.
 type workerNanny struct {
 	*nanny.Nanny
-	remove func() error // removes its directory; nil when it has none
+	remove func() error // removes the nanny's directory; nil if there is none
 }
 
-// startNanny starts a worker's nanny and puts its address into the worker's options. The nanny of a worker of Python has a
-// directory, where that of the worker is, too.
+// startNanny starts a worker's nanny and stores its address in the worker's options. A
+// Python worker's nanny gets a directory, which contains the worker's directory.
 func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, spec *launch.Spec, o *worker.StartOptions) (*workerNanny, error) {
 	if c.settings.Transports == nil || o.Nanny != "" {
 		return nil, nil
@@ -59,7 +60,8 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 	return started, nil
 }
 
-// pythonNanny says how to start the Python process of a nanny. It is false when the worker runs no tasks in Python.
+// pythonNanny returns the launch spec for a nanny's Python process, or false if the
+// worker does not run Python tasks.
 func (c *WorkerClasses) pythonNanny(plugin catalog.Entry, spec launch.Spec) (launch.Spec, bool) {
 	if c.hasPythonProcess(plugin) {
 		spec = c.withScript(worker.Dask, spec)
@@ -68,12 +70,12 @@ func (c *WorkerClasses) pythonNanny(plugin catalog.Entry, spec launch.Spec) (lau
 }
 
 const (
-	nannyDirectoryEnv = "GDASK_NANNY_DIRECTORY" // tells a worker of Python its nanny's directory; see sdk/python/gdask_worker/changes.py
-	scratchSpace      = "dask-scratch-space"    // Dask's name for the directory of workers, and of what nanny plugins upload
+	nannyDirectoryEnv = "GDASK_NANNY_DIRECTORY" // passes the nanny's directory to a Python worker; see sdk/python/gdask_worker/changes.py
+	scratchSpace      = "dask-scratch-space"    // Dask's directory for worker files and nanny plugin uploads
 	hashSeedEnv       = "PYTHONHASHSEED"
 )
 
-// makeNannyDirectory makes the directory of a worker's nanny. The worker gets its own one below.
+// makeNannyDirectory creates a nanny's directory, with the worker's directory inside it.
 func makeNannyDirectory(spec *launch.Spec, o *worker.StartOptions) (remove func() error, err error) {
 	path, remove, err := worker.MakeLocalDirectory(o.LocalDirectory)
 	if err != nil {
@@ -84,7 +86,7 @@ func makeNannyDirectory(spec *launch.Spec, o *worker.StartOptions) (remove func(
 		return nil, errors.Join(err, remove())
 	}
 	spec.Env = process.WithOverrides(spec.Env, map[string]string{nannyDirectoryEnv: path})
-	if seed := environment(spec.Env).get(hashSeedEnv); seed == "" || seed == "0" { // as Dask does: all workers must agree on hashes
+	if seed := environment(spec.Env).get(hashSeedEnv); seed == "" || seed == "0" { // as in Dask, so that all workers compute the same hashes
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{hashSeedEnv: "6640"})
 	}
 	return remove, nil
@@ -97,7 +99,8 @@ func (n *workerNanny) removeDirectory() error {
 	return n.remove()
 }
 
-// pythonLauncher returns what starts the Python process of the nanny: the program of the worker, which gets an argument.
+// pythonLauncher returns a function that starts the nanny's Python process, which is the
+// worker's program with an extra argument.
 func (n *workerNanny) pythonLauncher(spec launch.Spec) func(ctx context.Context) (*launch.Process, error) {
 	script := spec.Script
 	spec.Script = func(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
@@ -111,16 +114,17 @@ func (n *workerNanny) pythonLauncher(spec launch.Spec) func(ctx context.Context)
 	}
 }
 
-// prepare registers the nanny with the scheduler before a process is started. That
-// installs the scheduler's nanny plugins, whose environment variables the process
-// gets. A scheduler that does not answer within the death timeout is a
-// *supervise.PermanentError: no further process is started. schedulerLost says that the last worker has ended because of that.
+// prepare registers the nanny with the scheduler before a process starts, and installs
+// the scheduler's nanny plugins, whose environment variables the process inherits. If the
+// scheduler does not respond within the death timeout, it returns a
+// *supervise.PermanentError, which prevents further restarts. schedulerLost is true if
+// the previous worker exited for that same reason.
 func (n *workerNanny) prepare(ctx context.Context, spec launch.Spec, o worker.StartOptions, schedulerLost bool) (launch.Spec, error) {
 	if n == nil {
 		return spec, nil
 	}
 	if n.remove != nil {
-		worker.PurgeLeftovers(o.LocalDirectory) // of the last process, if it was killed
+		worker.PurgeLeftovers(o.LocalDirectory) // in case the previous process was killed
 	}
 	timeout := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)
 	left := timeout
@@ -144,7 +148,8 @@ func (n *workerNanny) prepare(ctx context.Context, spec launch.Spec, o worker.St
 	return spec, nil
 }
 
-// workerIsRegistered reports whether the worker has registered with the scheduler, perhaps without having set up its plugins.
+// workerIsRegistered reports whether the worker has registered with the scheduler. It may
+// still be setting up its plugins.
 func (n *workerNanny) workerIsRegistered(ctx context.Context) bool {
 	if n == nil {
 		return false
@@ -156,11 +161,13 @@ func (n *workerNanny) workerIsRegistered(ctx context.Context) bool {
 	return registered
 }
 
-// longInstall is when the scheduler may have got further plugins while others were being installed, and have
-// forgotten the nanny, which has no worker yet.
+// longInstall is the install time after which the nanny registers again. By then the
+// scheduler may have received more plugins, and may have forgotten the nanny because it
+// has no worker yet.
 const longInstall = 20 * time.Second
 
-// installPlugins registers the nanny within the timeout, and installs the scheduler's nanny plugins, which may take as long as they need.
+// installPlugins registers the nanny and installs the scheduler's nanny plugins. The
+// timeout applies only to registration.
 func (n *workerNanny) installPlugins(ctx context.Context, timeout time.Duration) error {
 	for {
 		registering, cancel := context.WithTimeout(ctx, timeout)
@@ -176,8 +183,7 @@ func (n *workerNanny) installPlugins(ctx context.Context, timeout time.Duration)
 	}
 }
 
-// logger returns the nanny's logger, whose lines get_logs shows, or the other one
-// when there is no nanny.
+// logger returns the nanny's logger, which get_logs reads, or otherwise if there is no nanny.
 func (n *workerNanny) logger(otherwise hclog.Logger) hclog.Logger {
 	if n == nil {
 		return otherwise
@@ -185,8 +191,8 @@ func (n *workerNanny) logger(otherwise hclog.Logger) hclog.Logger {
 	return n.Logger()
 }
 
-// connectNanny has the nanny control the worker, and closes it when the worker has
-// ended for good.
+// connectNanny puts the nanny in control of the worker, and closes the nanny once the
+// worker has permanently exited.
 func (c *WorkerClasses) connectNanny(n *workerNanny, w *supervisedWorker) {
 	if n == nil {
 		return
@@ -210,7 +216,7 @@ func (n *workerNanny) close(l hclog.Logger) {
 	}
 }
 
-// nannyControl is the supervisor as a nanny controls it.
+// nannyControl adapts a supervisor to nanny.Control.
 type nannyControl struct {
 	*supervise.Supervisor
 	turns turns
@@ -218,11 +224,12 @@ type nannyControl struct {
 
 var _ nanny.Control = nannyControl{}
 
-// memoryReason is why a worker asks its nanny for a new process when tasks have leaked its memory.
+// memoryReason is the reason that a worker gives when it requests a restart because tasks
+// have leaked memory.
 const memoryReason = "worker-memory"
 
-// Kill ends the process. Workers that have lost their memory to leaks get a new one in turn, each
-// when the one before has joined.
+// Kill stops the process. Workers that have leaked memory are restarted one at a time,
+// each after the previous one has rejoined.
 func (c nannyControl) Kill(ctx context.Context, reason string) error {
 	if reason != memoryReason {
 		return c.Supervisor.Kill(ctx, reason)
@@ -234,13 +241,13 @@ func (c nannyControl) Kill(ctx context.Context, reason string) error {
 	}
 	defer endTurn()
 	if c.Pid() != pid {
-		return nil // it has got a new one meanwhile
+		return nil // already restarted in the meantime
 	}
 	return c.Restart(ctx, reason)
 }
 
-// Worker is the contact address of the present worker.
+// Worker returns the current worker's contact address.
 func (c nannyControl) Worker() string { return c.Snapshot().Address }
 
-// Pid is the id of the present process.
+// Pid returns the current process ID.
 func (c nannyControl) Pid() int { return c.Snapshot().Pid }

@@ -1,12 +1,12 @@
 package plugins
 
-// pitfall is something that commonly goes wrong with plugin processes.
+// pitfall is a common failure mode of plugin processes.
 type pitfall struct {
 	number int
-	what   string   // what goes wrong elsewhere
-	answer string   // why it does not here
-	shown  []string // tests that show it, as directory.Function
-	absent string   // text that no Go file of the module may contain, because it is the cause
+	what   string   // what goes wrong in other systems
+	answer string   // how gdask prevents it
+	shown  []string // tests that cover it, as directory.Function
+	absent string   // the cause, as a string that no Go file in the module may contain
 }
 
 var pitfalls = []pitfall{

@@ -12,10 +12,10 @@ import (
 	"testing"
 )
 
-// sourceTree has the test functions and the other Go files of the module.
+// sourceTree holds the module's test functions and non-test Go files.
 type sourceTree struct {
 	tests   map[string]bool   // directory.Function
-	sources map[string]string // Go files that are no tests
+	sources map[string]string // non-test Go files
 }
 
 var pythonTest = regexp.MustCompile(`(?m)^def (test_\w+)\(`)
@@ -71,7 +71,7 @@ func (tr sourceTree) add(path string) error {
 	return nil
 }
 
-// Each answer is shown by a test that exists, or by the absence of the cause.
+// Each answer must be backed by an existing test or by the absence of the cause.
 func TestEveryKnownPitfallOfPluginsHasAnAnswer(t *testing.T) {
 	tr := readTree(t)
 	if len(tr.tests) < 100 || len(tr.sources) < 100 {
@@ -104,7 +104,7 @@ func TestEveryKnownPitfallOfPluginsHasAnAnswer(t *testing.T) {
 	}
 }
 
-// Only unix systems have what guarantees the end of plugin processes.
+// Only Unix systems can guarantee that plugin processes are terminated.
 func TestOtherSystemsAreRefused(t *testing.T) {
 	text, err := os.ReadFile("../sdk/helper/process/start_other.go")
 	if err != nil {

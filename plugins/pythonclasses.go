@@ -12,13 +12,15 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// nannyChangesEnv names what nanny plugins have changed of the worker's class and arguments; see sdk/python/gdask_worker/changes.py.
+// nannyChangesEnv lists the changes that nanny plugins made to the worker's class and
+// arguments; see sdk/python/gdask_worker/changes.py.
 const nannyChangesEnv = "GDASK_NANNY_CHANGES"
 
-// pythonWatchInterval is the least time between two looks of a nanny at the memory of a worker that watches its Python process itself.
+// pythonWatchInterval is the nanny's minimum memory polling interval for a worker that
+// monitors its Python process itself.
 const pythonWatchInterval = 2 * time.Second
 
-// addScripts makes the classes known that an interpreter runs.
+// addScripts registers the classes that run in an interpreter.
 func (c *WorkerClasses) addScripts() {
 	for name := range c.settings.Scripts {
 		delete(c.builtins, name)
@@ -26,22 +28,23 @@ func (c *WorkerClasses) addScripts() {
 			c.catalog.Builtins = append(c.catalog.Builtins, name)
 		}
 	}
-	c.catalog.Override[worker.Dask] = true // plugins could have this name before the builtin class had it
+	c.catalog.Override[worker.Dask] = true // plugins could use this name before the built-in class existed
 	for _, name := range c.catalog.Builtins {
 		interpreted := c.settings.Scripts[name] != nil || c.builtins[name].RunsPython()
 		if interpreted && !c.catalog.Override[name] {
-			delete(c.catalog.Commands, name) // it is the interpreter
+			delete(c.catalog.Commands, name) // the command names the interpreter
 		}
 	}
 }
 
-// hasPythonProcess reports whether the workers of a plugin are this program, and start a process for tasks in Python.
+// hasPythonProcess reports whether a plugin's workers are built-in Go workers that start
+// a process for Python tasks.
 func (c *WorkerClasses) hasPythonProcess(plugin catalog.Entry) bool {
 	class := c.builtins[plugin.Name]
 	return plugin.Builtin && class != nil && class.RunsPython()
 }
 
-// withInterpreter adds the interpreter that the user has chosen, if the plugin needs one.
+// withInterpreter adds the user's chosen interpreter if the plugin needs one.
 func (c *WorkerClasses) withInterpreter(plugin catalog.Entry, spec launch.Spec) launch.Spec {
 	if python := c.classes[plugin.Name].Command; python != "" && c.hasPythonProcess(plugin) {
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{interpreter.PythonEnv: python})
@@ -52,20 +55,20 @@ func (c *WorkerClasses) withInterpreter(plugin catalog.Entry, spec launch.Spec) 
 	return c.withScript(plugin.Name, spec)
 }
 
-// withScript has the script of a class run, if there is one.
+// withScript sets spec to run the class's script, if it has one.
 func (c *WorkerClasses) withScript(class string, spec launch.Spec) launch.Spec {
 	script := c.settings.Scripts[class]
 	if script == nil {
 		return spec
 	}
-	if class == worker.Dask { // whose command would name a plugin
+	if class == worker.Dask { // a command for the dask class would name a plugin
 		class = worker.Python
 	}
 	spec.Script, spec.AnyName = script(c.classes[class].Command), true
 	return spec
 }
 
-// daskIfNeeded has one of Dask's own workers start in the place of one in Go that could not do what is asked of it.
+// daskIfNeeded switches to a Dask worker if the Go worker cannot meet the requirements.
 func (c *WorkerClasses) daskIfNeeded(plugin catalog.Entry, spec launch.Spec, n *workerNanny) launch.Spec {
 	if n == nil || !c.hasPythonProcess(plugin) {
 		return spec
@@ -81,7 +84,8 @@ func (c *WorkerClasses) daskIfNeeded(plugin catalog.Entry, spec launch.Spec, n *
 	return c.withScript(worker.Dask, spec)
 }
 
-// checkPython returns an error if the workers of a class need a Python and would find none. spec says how to start them.
+// checkPython returns an error if a class's workers need Python and cannot find it. spec
+// returns their launch spec.
 func (c *WorkerClasses) checkPython(ctx context.Context, class string, spec func(catalog.Entry) (launch.Spec, error)) error {
 	plugin, err := c.catalog.Resolve(class)
 	if err != nil || !c.hasPythonProcess(plugin) {

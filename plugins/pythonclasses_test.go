@@ -13,7 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// pythonClasses has both classes for Python, whose interpreter is /env/python. The script of the class dask is that interpreter.
+// pythonClasses returns both Python classes, with /env/python as the interpreter. The
+// dask class's script is that interpreter.
 func pythonClasses(t *testing.T, pluginDirectory string) *WorkerClasses {
 	t.Helper()
 	none := func(context.Context, string, []string) (string, []string, error) { return "", nil, nil }

@@ -6,25 +6,26 @@ import (
 	"time"
 )
 
-// Workers that must be replaced leave one after the other, whatever the reason. Otherwise those
-// whose lifetimes end together, or whose tasks leak memory at the same rate, could not take each
-// other's results.
+// Workers are replaced one at a time, whatever the reason. Otherwise, workers whose
+// lifetimes expire together, or whose tasks leak memory at the same rate, could not take
+// over each other's results.
 const (
-	// maxTurn is how long others wait for one worker, from its order to end until the next one has
-	// joined.
+	// maxTurn limits how long others wait for one worker, from its stop request until its
+	// replacement has joined.
 	maxTurn = 30 * time.Second
-	// memoryPatience is how long a worker without memory waits for its turn. It runs no
-	// tasks until then.
+	// memoryPatience limits how long a worker that is out of memory waits for its turn.
+	// It runs no tasks in the meantime.
 	memoryPatience = 20 * time.Second
 )
 
-// turns lets one worker at a time be replaced. Make it with newTurns.
-type turns struct{ taken chan struct{} } // has an item while a worker has its turn; its capacity is 1
+// turns serializes worker replacement. Create it with newTurns.
+type turns struct{ taken chan struct{} } // semaphore with capacity 1
 
 func newTurns() turns { return turns{make(chan struct{}, 1)} }
 
-// await returns when it is the caller's turn, and after the patience in any case; 0 is no limit.
-// The turn ends with end or after maxTurn. The error is that of ctx.
+// await blocks until it is the caller's turn or patience has elapsed; zero means no
+// limit. The turn lasts until end is called, or at most maxTurn. await returns an error
+// only if ctx is done.
 func (t turns) await(ctx context.Context, patience time.Duration) (end func(), err error) {
 	var late <-chan time.Time
 	if patience > 0 {

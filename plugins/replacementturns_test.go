@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// replacedWorker takes some time for a restart, and notes when that begins and ends.
+// replacedWorker takes a while to restart, and records when each restart starts and finishes.
 type replacedWorker struct {
 	retiringWorker
 	takes      time.Duration
@@ -50,7 +50,7 @@ func TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther(t *testing.
 				}
 			}
 		}
-		// Nobody waits for more than maxTurn for the one that is stuck.
+		// No worker waits longer than maxTurn for the stuck one.
 		if limit := maxTurn + 3*time.Second; together > 3 || last > limit {
 			t.Errorf("%d pairs were replaced at the same time, and the last one began after %v", together, last)
 		}
@@ -75,7 +75,7 @@ func TestAWorkerWithoutMemoryWaitsForItsTurnOnlyForAWhile(t *testing.T) {
 		if took := time.Since(start); err != nil || took != memoryPatience {
 			t.Errorf("waited %v, %v", took, err)
 		}
-		endOther() // which has no turn that it could end
+		endOther() // a no-op, since it never got a turn
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := turns.await(ctx, 0); err == nil {

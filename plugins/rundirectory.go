@@ -6,8 +6,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// runDirectory is the private directory for the sockets of plugins. It is made when the first one
-// is started.
+// runDirectory is the private directory for plugin sockets. It is created when the first
+// plugin starts.
 type runDirectory struct {
 	mu  sync.Mutex
 	dir *process.RunDir

@@ -18,140 +18,164 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Settings say which plugins there are, and how to run them. Only Builtins and Logger are required.
-// Package core/cluster fills in what the program has, from Builtins on. The others reach the
-// processes of a cluster manager's jobs as JSON.
+// Settings specifies the available plugins and how to run them. Only Builtins and Logger
+// are required. Package core/cluster fills in the program-specific fields, from Builtins
+// onward. The other fields are sent as JSON to a cluster manager's job processes.
 type Settings struct {
-	// Dirs are directories with plugins. They come before those of GDASK_PLUGIN_PATH and of installed plugins.
+	// Dirs lists plugin directories. They are searched before GDASK_PLUGIN_PATH and the
+	// directories of installed plugins.
 	Dirs []string
-	// Strict refuses external plugins without a checksum.
+	// Strict rejects external plugins that have no checksum.
 	Strict bool
-	// LockFile is the path of a lock file, see package lockfile. Plugins whose settings have no checksum must have that of the lock file. It
-	// is read again at each start of a plugin, so that a plugin can be replaced while a cluster runs. "" and a missing file lock nothing.
+	// LockFile is the path of a lock file; see package lockfile. A plugin without a
+	// checksum in its settings must match the one in the lock file. The file is reread
+	// each time a plugin starts, so plugins can be replaced while a cluster is running.
+	// If LockFile is empty or does not exist, nothing is locked.
 	LockFile string `json:",omitempty"`
-	// InstallCommand installs what the lock file names. Errors tell it; "" is gdask plugin install.
+	// InstallCommand is the command that error messages suggest for installing the
+	// plugins in the lock file. The default is "gdask plugin install".
 	InstallCommand string `json:",omitempty"`
-	// Classes are the settings of worker classes, by name.
+	// Classes holds the worker class settings, by name.
 	Classes map[string]ClassSettings
-	// Protocols are the settings of comm plugins, by name.
+	// Protocols holds the comm plugin settings, by name.
 	Protocols map[string]ProtocolSettings
-	// Managers are the settings of cluster managers, by name.
+	// Managers holds the cluster manager settings, by name.
 	Managers map[string]ManagerSettings
-	// Nanny says how worker processes are supervised.
+	// Nanny configures the supervision of worker processes.
 	Nanny NannySettings
-	// Lifetime is how long workers live before they retire.
+	// Lifetime is how long workers run before they retire.
 	Lifetime Lifetime
-	// HideOutput keeps what functions and plugins print in their processes from Output. Then it
-	// is only logged, for debugging.
+	// HideOutput stops the output of task and plugin processes from being written to
+	// Output. It is logged at debug level instead.
 	HideOutput bool
 
-	// Builtins are the worker classes of this program.
+	// Builtins lists this program's worker classes.
 	Builtins []*worker.Class `json:"-"`
-	// Scripts are the worker classes of this program that an interpreter runs, by their names. Each function gets the interpreter that the
-	// user has chosen as the command of the class; "" is the default. A script takes the place of a class of its name in Builtins.
+	// Scripts holds this program's interpreted worker classes, by name. Each function
+	// receives the interpreter that the user configured as the class's command, or "" for
+	// the default. A script replaces a class of the same name in Builtins.
 	Scripts map[string]func(interpreter string) launch.Script `json:"-"`
-	// BuiltinManagers are the cluster managers of this program.
+	// BuiltinManagers lists this program's cluster managers.
 	BuiltinManagers []*clustermanager.Class `json:"-"`
-	// Transports are the protocols that nannies listen with. Without them workers have no
-	// nannies, and only this process can restart them.
+	// Transports holds the protocols that nannies listen on. If it is nil, workers have
+	// no nannies and only this process can restart them.
 	Transports *comm.Set `json:"-"`
-	// CommPlugins are the comm plugins that Transports has, or nil. WorkerClasses closes them.
+	// CommPlugins holds the comm plugins used by Transports, or nil. WorkerClasses closes them.
 	CommPlugins *CommPlugins `json:"-"`
-	// Functions are the functions that clients may have nannies run, and the constructors
-	// of their plugins.
+	// Functions holds the functions that clients can run on nannies, and the constructors
+	// for nanny plugins.
 	Functions *task.Registry `json:"-"`
-	// Environ is the environment of this process; nil means os.Environ.
+	// Environ is this process's environment. If nil, os.Environ is used.
 	Environ []string `json:"-"`
-	// Memory watches the memory of worker processes that have a limit; nil: nobody does.
+	// Memory monitors worker processes that have a memory limit. If nil, they are not monitored.
 	Memory MemoryWatch `json:"-"`
-	// OnExit is called for worker processes that end, and must not block. When one is ended
-	// for its memory, OnExit is called before, with Ending set, and again at the end.
-	// When somebody asked for the end, OnExit is called only before, with Expected set. With nil, the nanny of the worker tells
-	// the scheduler.
+	// OnExit is called when a worker process exits, and must not block. If a process is
+	// stopped for exceeding its memory limit, OnExit is called beforehand with Ending
+	// set, and again after the exit. For a requested stop, it is called only beforehand,
+	// with Expected set. If OnExit is nil, the worker's nanny notifies the scheduler.
 	OnExit func(worker.ExitReport) `json:"-"`
-	// Output gets what functions and plugins print in their processes: whole lines, each after
-	// the name of its worker or protocol. Lines are left out when it takes nothing for 5 s. nil means that
-	// they are only logged; package core/cluster sets os.Stderr.
+	// Output receives the output of task and plugin processes as whole lines, each
+	// prefixed with its worker or protocol name. Lines are dropped if it blocks for 5
+	// seconds. If nil, output is only logged; package core/cluster sets it to os.Stderr.
 	Output io.Writer `json:"-"`
-	// Logger gets the logs of plugins.
+	// Logger receives plugin logs.
 	Logger hclog.Logger `json:"-"`
 }
 
 func (s *Settings) installCommand() string { return cmp.Or(s.InstallCommand, "gdask plugin install") }
 
-// Mismatch says what to do about a file that is not the one of the lock file.
+// Mismatch returns the error message for a file whose checksum does not match the lock file.
 func (s *Settings) Mismatch(path string) string {
 	return fmt.Sprintf("%s is not the file that %s names; `%s` puts that back, and `%s %s` accepts this one",
 		path, s.LockFile, s.installCommand(), s.installCommand(), path)
 }
 
-// NannySettings say how worker processes are supervised.
+// NannySettings configures the supervision of worker processes.
 type NannySettings struct {
-	Environ         map[string]string // variables of worker processes, unless PreSpawn or this process has them
-	PreSpawn        map[string]string // variables of worker processes, unless this process has them
-	Env             map[string]string // variables of worker processes, also when this process has others
-	BlockedHandlers []string          // operations that nannies do not answer
-	Preload         hook.Preload      // functions and executables that run when a nanny starts and ends
+	Environ         map[string]string // worker environment defaults; overridden by PreSpawn and this process
+	PreSpawn        map[string]string // worker environment defaults; overridden by this process
+	Env             map[string]string // worker environment; overrides this process
+	BlockedHandlers []string          // operations that nannies reject
+	Preload         hook.Preload      // functions and executables run at nanny startup and shutdown
 }
 
-// DefaultPreSpawn are the variables that Dask gives worker processes: they return memory
-// to the system early, and keep numeric libraries from starting threads.
+// DefaultPreSpawn returns the environment variables that Dask sets for worker processes.
+// They make the allocator return memory to the system early, and stop numeric libraries
+// from starting threads.
 func DefaultPreSpawn() map[string]string {
 	return map[string]string{
 		"MALLOC_TRIM_THRESHOLD_": "65536", "OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1",
 	}
 }
 
-// Lifetime is how long workers live.
+// Lifetime limits how long workers run.
 type Lifetime struct {
-	Duration time.Duration // 0: for ever
-	Stagger  time.Duration // the most by which a lifetime is longer or shorter, at random
-	Restart  bool          // a worker process is started again afterwards
+	Duration time.Duration // 0 means unlimited
+	Stagger  time.Duration // maximum random offset, in either direction
+	Restart  bool          // restart the worker process when its lifetime expires
 }
 
-// MemoryWatch watches the memory of one process until ctx ends. When it is too much,
-// MemoryWatch calls terminate with false, which sends SIGTERM, and when that does not help
-// with true, which sends SIGKILL.
+// A MemoryWatch monitors one process's memory until ctx is done. If the process uses too
+// much, it calls terminate(false) to send SIGTERM, and then terminate(true) to send
+// SIGKILL if necessary.
 type MemoryWatch func(ctx context.Context, p WatchedProcess, terminate func(kill bool))
 
 // WatchedProcess is a worker process with a memory limit.
 type WatchedProcess struct {
-	Worker    string // its name, or the class when it has none
+	Worker    string // worker name, or class name if unnamed
 	Pid       int
 	Limit     int64         // bytes
-	Terminate float64       // part of the limit beyond which it is ended; 0 never
-	Interval  time.Duration // between two looks at its memory; 0 is 100 ms
+	Terminate float64       // fraction of the limit at which the process is terminated; 0 disables
+	Interval  time.Duration // polling interval; 0 means 100 ms
 }
 
-// RunProcess is the value of ProtocolSettings.Run and ManagerSettings.Run for a builtin one in a process of its own.
+// RunProcess is the value of ProtocolSettings.Run or ManagerSettings.Run that runs a
+// built-in plugin in a separate process.
 const RunProcess = "process"
 
-// ProtocolSettings are the settings of one comm protocol.
+// ProtocolSettings configures one comm protocol.
 type ProtocolSettings struct {
 	ClassSettings
-	// Run says where a builtin protocol runs: "" in the processes that use it, "process" in one of its own, which they
-	// share. Plugins always have one.
+	// Run selects where a built-in protocol runs: "" for inside each process that uses
+	// it, or "process" for a separate shared process. External plugins always run in a
+	// separate process.
 	Run string
 }
 
-// ManagerSettings are the settings of one cluster manager.
+// ManagerSettings configures one cluster manager.
 type ManagerSettings struct {
 	ClassSettings
-	// Run says where a builtin manager runs: "" in this process, "process" in one of its own, as plugins always do.
+	// Run selects where a built-in manager runs: "" for this process, or "process" for a
+	// separate one. External plugins always run in a separate process.
 	Run string
 }
 
-// ClassSettings are the settings of one worker class, comm protocol or cluster manager.
+// ClassSettings configures one worker class, comm protocol or cluster manager.
 type ClassSettings struct {
-	Command        string            // absolute path of the executable, whatever it calls its class; "" finds it by the name of the class
-	Args           []string          // its arguments
-	Checksum       string            // of the executable, "sha256:..."; "" is not checked
-	Version        string            // that the plugin must say it has, such as 1.2.0, or 1.2 for all that begin so; "" is any. It chooses among several files
-	Env            map[string]string // variables for its processes
-	EnvPassthrough []string          // names of variables that it gets from this process
-	Override       bool              // it may replace a builtin class of its name
-	MTLS           string            // auto, on or off; "" means auto: on for external plugins
-	StartTimeout   time.Duration     // how long it may do nothing before it answers; 0 means 30 s
-	Restart        supervise.Policy  // whether it is started again when it ended
-	Config         map[string]any    // its own configuration
+	// Command is the absolute path of the executable, which may declare any class name.
+	// If empty, it is looked up by class name.
+	Command string
+	// Args holds the command's arguments.
+	Args []string
+	// Checksum is the executable's expected checksum, as "sha256:...". If empty, it is
+	// not verified.
+	Checksum string
+	// Version is the version that the plugin must report, such as 1.2.0, or 1.2 for any
+	// 1.2.x. It also selects among multiple files. If empty, any version is accepted.
+	Version string
+	// Env holds environment variables for the plugin's processes.
+	Env map[string]string
+	// EnvPassthrough names the environment variables to inherit from this process.
+	EnvPassthrough []string
+	// Override allows the plugin to replace a built-in class of the same name.
+	Override bool
+	// MTLS is "auto", "on" or "off". The default, "auto", enables it for external plugins.
+	MTLS string
+	// StartTimeout is how long the plugin may be idle before it responds. The default is
+	// 30 seconds.
+	StartTimeout time.Duration
+	// Restart controls whether the plugin is restarted after it exits.
+	Restart supervise.Policy
+	// Config is the plugin's own configuration.
+	Config map[string]any
 }

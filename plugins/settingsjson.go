@@ -9,18 +9,19 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// settingsJSON is the form in which other processes get the settings. Plain JSON would turn the text 3.10 into 3.1, so Written has such
-// configurations as they were typed, by the kinds and names of the plugins. Older releases ignore it.
+// settingsJSON is the encoding of Settings sent to other processes. Plain JSON would turn
+// 3.10 into 3.1, so Written holds such configurations as originally typed, by plugin kind
+// and name. Older releases ignore it.
 type settingsJSON struct {
 	plainSettings
 
 	Written map[string]map[string]any `json:",omitempty"`
 }
 
-// plainSettings has no methods, so that package json looks at the fields.
+// plainSettings is Settings without its methods, so that package json encodes the fields.
 type plainSettings Settings
 
-// MarshalJSON writes the settings for another process.
+// MarshalJSON encodes the settings for another process.
 func (s Settings) MarshalJSON() ([]byte, error) {
 	all := settingsJSON{plainSettings(s), map[string]map[string]any{}}
 	for kind, configs := range s.configs() {
@@ -36,11 +37,11 @@ func (s Settings) MarshalJSON() ([]byte, error) {
 	return json.Marshal(all)
 }
 
-// UnmarshalJSON reads what MarshalJSON has written.
+// UnmarshalJSON decodes the output of MarshalJSON.
 func (s *Settings) UnmarshalJSON(data []byte) error {
 	all := settingsJSON{plainSettings: plainSettings(*s)}
 	d := json.NewDecoder(bytes.NewReader(data))
-	d.UseNumber() // configurations may have large integers
+	d.UseNumber() // configurations may contain large integers
 	if err := d.Decode(&all); err != nil {
 		return err
 	}
@@ -48,14 +49,14 @@ func (s *Settings) UnmarshalJSON(data []byte) error {
 	for kind, configs := range s.configs() {
 		for name, config := range configs {
 			if written, ok := configjson.Read(all.Written[kind][name]).(map[string]any); ok {
-				maps.Copy(config, written) // they have the same keys
+				maps.Copy(config, written) // both have the same keys
 			}
 		}
 	}
 	return nil
 }
 
-// configs returns the configurations of all plugins, by their kinds and names.
+// configs returns the configurations of all plugins, by kind and name.
 func (s *Settings) configs() map[string]map[string]map[string]any {
 	workers, protocols, managers := map[string]map[string]any{}, map[string]map[string]any{}, map[string]map[string]any{}
 	for name, c := range s.Classes {

@@ -8,7 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// Settings reach workers that a cluster manager starts as JSON, also those of an older release.
+// Settings are sent as JSON to workers started by a cluster manager, including workers
+// from older releases.
 func TestSettingsKeepTheTextsOfConfigurationsInJSON(t *testing.T) {
 	version := unquoted.Value{Text: "3.10", YAML: json.Number("3.1")}
 	s := Settings{
@@ -27,7 +28,7 @@ func TestSettingsKeepTheTextsOfConfigurationsInJSON(t *testing.T) {
 	if err := json.Unmarshal(text, &got); err != nil || !reflect.DeepEqual(got, s) {
 		t.Errorf("%v\ngot  %+v\nwant %+v", err, got, s)
 	}
-	type released Settings // which has no methods
+	type released Settings // drop the methods
 	var old released
 	if err := json.Unmarshal(text, &old); err != nil || old.Classes["a"].Config["version"] != 3.1 || old.Protocols["p"].Run != RunProcess {
 		t.Errorf("an older release reads %+v, %v", old, err)

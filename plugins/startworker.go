@@ -22,14 +22,15 @@ import (
 	workeroptions "github.com/gdask/gdask/sdk/worker/options"
 )
 
-// joinTimeout is how long a worker process may do nothing before its worker has registered with the scheduler. It is as long
-// as Dask's worker-ttl, since preloads may wait for something. The plugins that the worker gets there may take longer.
+// joinTimeout is how long a worker process may be idle before it registers with the
+// scheduler. It matches Dask's worker-ttl, since preloads may block. It does not limit
+// the setup of plugins received from the scheduler.
 const joinTimeout = 5 * time.Minute
 
-// StartWorker starts a worker of the class and returns when it has joined the
-// scheduler. ctx bounds only the start. With inProcess the worker runs in this
-// process, which only builtin classes can. Otherwise it has a process of its own,
-// which is started again when it ends unexpectedly.
+// StartWorker starts a worker of the given class and waits until it has joined the
+// scheduler. ctx applies only to startup. If inProcess is set, the worker runs in this
+// process, which only built-in classes support. Otherwise it runs in a separate process
+// that is restarted if it exits unexpectedly.
 func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess bool, o worker.StartOptions) (worker.Handle, error) {
 	plugin, err := c.catalog.Resolve(class)
 	if err != nil {
@@ -41,7 +42,7 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 	if o, err = o.WithReadAddresses(); err != nil {
 		return nil, err
 	}
-	if c.settings.Transports != nil { // the process learns which comm plugins are in use
+	if c.settings.Transports != nil { // activate the comm plugin so that the child process can find it
 		if _, _, err := c.settings.Transports.Lookup(o.Scheduler); err != nil {
 			return nil, err
 		}
@@ -52,7 +53,7 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 	defer c.starts.Done()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.closing, cancel)() //nolint:contextcheck // the start ends with Close, too
+	defer context.AfterFunc(c.closing, cancel)() //nolint:contextcheck // Close also aborts startup
 	start := c.startProcess
 	if inProcess {
 		start = c.startInProcess
@@ -67,7 +68,7 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.workers = append(slices.DeleteFunc(c.workers, hasEnded), w)
-	c.enforceLifetime(w) //nolint:contextcheck // it ends with the worker
+	c.enforceLifetime(w) //nolint:contextcheck // bound to the worker's lifetime
 	return w, nil
 }
 
@@ -80,7 +81,7 @@ func hasEnded(w worker.Handle) bool {
 	}
 }
 
-// beginStart counts a start, so that Close waits for it.
+// beginStart registers a startup in progress, so that Close waits for it.
 func (c *WorkerClasses) beginStart() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,13 +97,13 @@ func (c *WorkerClasses) startInProcess(ctx context.Context, plugin catalog.Entry
 	class.SetDefaultLogger(c.settings.Logger.Named(plugin.Name))
 	w, err := class.Start(ctx, o)
 	if err != nil {
-		return nil, err // not a nil *Running in an interface
+		return nil, err // avoid a typed nil in the interface
 	}
 	return w, nil
 }
 
-// startProcess starts a supervised process of the plugin with one worker in it.
-// The package comment lists the steps.
+// startProcess starts a supervised plugin process that runs one worker. See the package
+// comment for the steps.
 func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, o worker.StartOptions) (worker.Handle, error) {
 	spec, err := c.launchSpec(plugin)
 	if err != nil {
@@ -111,13 +112,14 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 	output := c.workerOutput(plugin.Name, o.Name)
 	spec.Print = output.print()
 	c.mu.Lock()
-	c.localDirectories[o.LocalDirectory] = true // before the start: a process that is killed during it leaves files there
+	c.localDirectories[o.LocalDirectory] = true // record it first: a process killed during startup leaves files behind
 	c.mu.Unlock()
 	nanny, err := c.startNanny(ctx, plugin, &spec, &o)
 	if err != nil {
 		return nil, err
 	}
-	// When a worker has given its scheduler up, there is only a short last try before the nanny ends, too.
+	// Once a worker has given up on its scheduler, the nanny makes only one short attempt
+	// before it exits too.
 	var schedulerLost atomic.Bool
 	report := func(e *supervise.ExitError, ending bool) { c.reportExit(nanny, plugin.Name, e, ending) } //nolint:contextcheck // reports are sent in the background
 	supervisor, err := supervise.Start(ctx, supervise.Settings{
@@ -144,7 +146,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 		},
 	})
 	if err != nil {
-		if failed, ok := errors.AsType[*process.StartError](err); ok && failed.Exit != nil { // its worker may have begun a task
+		if failed, ok := errors.AsType[*process.StartError](err); ok && failed.Exit != nil { // the worker may have started a task
 			report(&supervise.ExitError{
 				Pid: failed.Pid, Code: failed.Exit.Code, Signal: failed.Exit.Signal, OOM: failed.Exit.OutOfMemory(o.MemoryLimit), Stderr: failed.Stderr,
 			}, false)
@@ -157,9 +159,10 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 	return w, nil
 }
 
-// launchWorker starts one process of the plugin, configures it, and has it start
-// a worker. The supervisor calls it for the first process and for each later one. registered reports whether the worker is
-// known to the scheduler, and so may wait for its plugins.
+// launchWorker starts and configures one plugin process, and starts a worker in it. The
+// supervisor calls it for the initial process and for each restart. registered reports
+// whether the worker has registered with the scheduler, in which case it may be waiting
+// for its plugins.
 func (c *WorkerClasses) launchWorker(
 	ctx context.Context, plugin catalog.Entry, spec launch.Spec, o worker.StartOptions, registered func(context.Context) bool,
 ) (supervise.Instance, error) {
@@ -169,7 +172,7 @@ func (c *WorkerClasses) launchWorker(
 	}
 	ctx, cancel := supervise.WithIdleTimeoutUnless(ctx, joinTimeout, p.Pid, registered)
 	defer cancel()
-	if plugin.Builtin && spec.Script == nil { // it is this program again and need not read its executable
+	if plugin.Builtin && spec.Script == nil { // same executable, so the child need not read it again
 		o.Program, _ = program.Self()
 	}
 	w, err := workerplugin.StartWorker(ctx, p, o)
@@ -183,8 +186,8 @@ func (c *WorkerClasses) launchWorker(
 	return w, nil
 }
 
-// launchSpec says how to start a process for a worker. Variables of Settings.Nanny replace those of
-// a builtin class; those of another class replace them.
+// launchSpec returns the launch spec for a worker process. Environment variables from
+// Settings.Nanny override a built-in class's, but are overridden by an external class's.
 func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	spec, err := c.launcher.launchSpec(plugin)
 	if err != nil {
@@ -209,8 +212,8 @@ func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	return c.withInterpreter(plugin, spec), nil
 }
 
-// memoryWatcher returns what watches the memory of a worker's processes; nil when
-// the worker has no limit.
+// memoryWatcher returns the function that monitors the memory of a worker's processes, or
+// nil if the worker has no limit.
 func (c *WorkerClasses) memoryWatcher(plugin catalog.Entry, o worker.StartOptions) func(ctx context.Context, pid int, terminate func(kill bool)) {
 	if c.settings.Memory == nil || o.MemoryLimit <= 0 {
 		return nil
@@ -230,8 +233,8 @@ func (c *WorkerClasses) memoryWatcher(plugin catalog.Entry, o worker.StartOption
 	}
 }
 
-// reportExit passes the supervisor's report on: to those who have asked for it, or else to the
-// scheduler. ending means that the process still runs.
+// reportExit forwards the supervisor's report to Settings.OnExit if it is set, and
+// otherwise to the scheduler. ending means that the process is still running.
 func (c *WorkerClasses) reportExit(n *workerNanny, class string, e *supervise.ExitError, ending bool) {
 	report := worker.ExitReport{
 		Class: class, Address: e.Address, Pid: e.Pid, Code: e.Code, Signal: e.Signal, OOM: e.OOM, LastLog: e.Stderr,

@@ -7,8 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// supervisedWorker is the handle of a worker in a process of its own. The process
-// may be replaced: address and process id are then those of the new one.
+// supervisedWorker is the handle of a worker that runs in a separate process. After a
+// restart, it reports the new process's address and ID.
 type supervisedWorker struct {
 	supervisor *supervise.Supervisor
 	name       string
@@ -19,7 +19,7 @@ var (
 	_ worker.Restarter = (*supervisedWorker)(nil)
 )
 
-// Name is the worker's name, or its address when it has none.
+// Name returns the worker's name, or its address if it is unnamed.
 func (w *supervisedWorker) Name() string {
 	if w.name == "" {
 		return w.Address()
@@ -27,26 +27,26 @@ func (w *supervisedWorker) Name() string {
 	return w.name
 }
 
-// Address is the contact address of the present worker.
+// Address returns the current worker's contact address.
 func (w *supervisedWorker) Address() string { return w.supervisor.Snapshot().Address }
 
-// Pid is the id of the present process.
+// Pid returns the current process ID.
 func (w *supervisedWorker) Pid() int { return w.supervisor.Snapshot().Pid }
 
-// Restart ends the process and returns when the next worker has joined.
+// Restart restarts the process and waits until the new worker has joined.
 func (w *supervisedWorker) Restart(ctx context.Context, reason string) error {
 	return w.supervisor.Restart(ctx, reason)
 }
 
-// Stop ends the worker and its process within ctx's time.
+// Stop stops the worker and its process, waiting until ctx is done.
 func (w *supervisedWorker) Stop(ctx context.Context, reason string) error {
 	return w.supervisor.Stop(ctx, reason)
 }
 
-// Done is closed when the worker has ended for good.
+// Done returns a channel that is closed when the worker has permanently exited.
 func (w *supervisedWorker) Done() <-chan struct{} { return w.supervisor.Done() }
 
-// Err says why, once Done is closed.
+// Err returns the reason for the exit once Done is closed.
 func (w *supervisedWorker) Err() error {
 	select {
 	case <-w.supervisor.Done():

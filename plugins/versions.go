@@ -13,11 +13,11 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// describeTimeout is how long a plugin may do nothing before it has said what it is.
+// describeTimeout is how long a plugin may be idle before it describes itself.
 const describeTimeout = 10 * time.Second
 
-// Describe starts a process of a plugin, which serves nobody, and returns what the plugin says about itself. Where a start would fail before
-// the plugin gets its configuration, this fails with the same error.
+// Describe starts a temporary plugin process and returns its description. If a normal
+// start would fail before the plugin is configured, Describe fails with the same error.
 func (l *launcher[C]) Describe(ctx context.Context, e catalog.Entry) (*pluginv1.DescribeResponse, error) {
 	spec, err := l.launchSpec(e)
 	if err != nil {
@@ -26,28 +26,29 @@ func (l *launcher[C]) Describe(ctx context.Context, e catalog.Entry) (*pluginv1.
 	if spec.StartTimeout <= 0 {
 		spec.StartTimeout = describeTimeout
 	}
-	if !spec.Logger.IsDebug() { // the error has its last lines
+	if !spec.Logger.IsDebug() { // the error includes the last lines of output
 		spec.Logger = hclog.NewNullLogger()
 	}
 	return launch.Describe(ctx, spec)
 }
 
-// versions starts plugins to ask for their versions, and remembers the answers. It is needed when several files have the name of a plugin.
+// versions queries plugins for their versions and caches the results. It is used when
+// several files match a plugin's name.
 type versions struct {
 	kind string
 	spec func(catalog.Entry) (launch.Spec, error)
 
-	mu    sync.Mutex // held while a plugin says its version
+	mu    sync.Mutex // held while querying a plugin
 	known map[string]knownVersion
 }
 
-// knownVersion is the version of a file, as long as it has not changed.
+// knownVersion is a cached version, valid until the file changes.
 type knownVersion struct {
 	file    os.FileInfo
 	version string
 }
 
-// of returns the version of the file at path, which is a plugin of the name.
+// of returns the version of the named plugin's executable at path.
 func (v *versions) of(name, path string) (string, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -16,33 +16,33 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// WorkerClasses finds worker classes, and starts and supervises workers of them. It is safe for
-// concurrent use.
+// WorkerClasses finds worker classes, and starts and supervises their workers. It is safe
+// for concurrent use.
 type WorkerClasses struct {
 	launcher[*worker.Class]
 
-	closing context.Context // ends when Close is called
+	closing context.Context // cancelled by Close
 	cancel  context.CancelFunc
-	turns   turns // of workers that must be replaced
+	turns   turns // serializes worker replacement
 
-	mu               sync.Mutex // guards the rest
+	mu               sync.Mutex // guards the fields below
 	workers          []worker.Handle
-	printed          map[string]*lastLines // by the names of workers
-	localDirectories map[string]bool       // in which worker processes make their own; Close removes what killed ones left
+	printed          map[string]*lastLines // by worker name
+	localDirectories map[string]bool       // parents of worker directories; Close removes leftovers from killed workers
 	closed           bool
 
-	starts     sync.WaitGroup // calls of StartWorker and Validate
-	background sync.WaitGroup // nannies and lifetimes; they end with their workers
+	starts     sync.WaitGroup // StartWorker and Validate calls in progress
+	background sync.WaitGroup // nanny and lifetime goroutines, which exit with their workers
 }
 
-// Host is the former name of [WorkerClasses], for programs that have a variable for what
-// cluster.NewHost returns.
+// Host is the former name of [WorkerClasses], kept for programs that name the result type
+// of cluster.NewHost.
 type Host = WorkerClasses
 
-// ErrClosed is the error of a start after Close was called.
+// ErrClosed is returned by attempts to start a plugin after Close.
 var ErrClosed = errors.New("plugins: already closed")
 
-// NewWorkerClasses checks the settings. It starts nothing.
+// NewWorkerClasses validates the settings without starting anything.
 func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 	if s.Nanny.PreSpawn == nil {
 		s.Nanny.PreSpawn = DefaultPreSpawn()
@@ -65,11 +65,11 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 	return c, nil
 }
 
-// CommPlugins returns the comm plugins of the settings; nil when there are none.
+// CommPlugins returns the comm plugins from the settings, or nil if there are none.
 func (c *WorkerClasses) CommPlugins() *CommPlugins { return c.settings.CommPlugins }
 
-// Validate has a worker class check its configuration. For classes that are not in this
-// program this starts a process without a worker. The error joins everything that is wrong.
+// Validate asks a worker class to validate its configuration, and returns all problems as
+// a joined error. For an external class, it starts a temporary process without a worker.
 func (c *WorkerClasses) Validate(ctx context.Context, class string) error {
 	if err := c.beginStart(); err != nil {
 		return err
@@ -86,11 +86,11 @@ func (c *WorkerClasses) Validate(ctx context.Context, class string) error {
 	return c.checkPython(ctx, class, spec)
 }
 
-// Transports returns the protocols of the settings; nil when there are none.
+// Transports returns the protocols from the settings, or nil if there are none.
 func (c *WorkerClasses) Transports() *comm.Set { return c.settings.Transports }
 
-// Close cancels starts that are under way, stops all workers at the same time
-// within ctx's time, and removes their directory. It is safe to call twice.
+// Close cancels startups in progress, stops all workers concurrently, and removes their
+// directories. It waits until ctx is done. It is safe to call more than once.
 func (c *WorkerClasses) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true
@@ -120,8 +120,7 @@ func (c *WorkerClasses) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// waitForBackground waits until the nannies and lifetimes of the ended workers
-// have ended as well.
+// waitForBackground waits for the nanny and lifetime goroutines of the stopped workers.
 func (c *WorkerClasses) waitForBackground(ctx context.Context) error {
 	select {
 	case <-wait.Done(&c.background):

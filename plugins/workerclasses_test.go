@@ -66,7 +66,8 @@ func TestExternalAndBuiltinClassesStartAndStop(t *testing.T) {
 	}
 }
 
-// A process of a builtin class is this program again and is told so. That of a plugin is not.
+// A built-in class's process re-executes this program and is given its ID. An external
+// plugin's process is not.
 func TestWorkerProcessesLearnTheirProgram(t *testing.T) {
 	id, err := program.Self()
 	if err != nil {
@@ -91,7 +92,7 @@ func TestWorkerProcessesLearnTheirProgram(t *testing.T) {
 	}
 }
 
-// lineWriter gets the lines of a logger.
+// lineWriter receives a logger's lines.
 type lineWriter chan string
 
 func (w lineWriter) Write(b []byte) (int, error) {
@@ -145,7 +146,7 @@ func TestFrozenWorkerIsReplaced(t *testing.T) {
 	gone(t, pid)
 }
 
-// A worker that fails is restarted until it has failed too often.
+// A failing worker is restarted until it reaches the restart limit.
 func TestOnlyWorkersThatFailAreRestarted(t *testing.T) {
 	f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.Restart.MaxRestarts = 1 })
 	w := f.start(t, "mycustom", fakeclass.Ends)
@@ -169,7 +170,7 @@ func TestOnlyWorkersThatFailAreRestarted(t *testing.T) {
 	gone(t, w.Pid())
 }
 
-// A start that fails is not tried again.
+// A failed start is not retried.
 func TestStartErrorsSayWhatToDo(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -225,7 +226,7 @@ func TestAPluginWithItsChecksumStarts(t *testing.T) {
 		c.Config = map[string]any{"model": "small", "size": 3}
 	})
 	f.start(t, "mycustom", fakeclass.Plain)
-	f.start(t, worker.Subprocess, fakeclass.Plain) // builtins need no checksum
+	f.start(t, worker.Subprocess, fakeclass.Plain) // built-in classes need no checksum
 }
 
 func TestOnlyBuiltinClassesRunInThisProcess(t *testing.T) {
@@ -302,8 +303,8 @@ func TestCloseCancelsStarts(t *testing.T) {
 	}
 }
 
-// A worker that is killed while it starts may have made its local directory already. The
-// directory is removed even if no other worker was started.
+// A worker killed during startup may already have created its local directory, which is
+// removed even if no other worker was started.
 func TestCloseRemovesTheDirectoryOfAWorkerThatNeverJoined(t *testing.T) {
 	f, local := newFixture(t, nil), t.TempDir()
 	for _, name := range []string{"worker-abc123.lock", "worker-abc123/result"} {
@@ -323,7 +324,7 @@ func TestCloseRemovesTheDirectoryOfAWorkerThatNeverJoined(t *testing.T) {
 	}
 }
 
-// lines is a log output that calls a function for each line.
+// lines is a log writer that calls a function for each line.
 type lines func(line string)
 
 func (f lines) Write(p []byte) (int, error) {
@@ -331,19 +332,19 @@ func (f lines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// The memory watcher can also end the processes.
+// The memory watcher can also terminate processes.
 func TestEveryProcessWithAMemoryLimitIsWatched(t *testing.T) {
 	watched := make(chan WatchedProcess, 10)
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) {
 		s.Memory = func(ctx context.Context, p WatchedProcess, terminate func(kill bool)) {
 			watched <- p
-			if len(watched) == 1 { // the first one
+			if len(watched) == 1 { // first process
 				terminate(false)
 			}
 			<-ctx.Done()
 		}
 	})
-	f.start(t, "mycustom", fakeclass.Ends) // has no limit
+	f.start(t, "mycustom", fakeclass.Ends) // no memory limit
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	o := options(fakeclass.Plain)

@@ -11,12 +11,13 @@ import (
 )
 
 const (
-	// keptLines is how many lines are kept of what each worker has printed, and keptBytes how much of each.
+	// keptLines is the number of output lines kept per worker, and keptBytes is the
+	// maximum length of each.
 	keptLines = 1000
 	keptBytes = 2 << 10
 )
 
-// lastLines are the last lines that the processes of one worker have printed.
+// lastLines holds the most recent output of one worker's processes.
 type lastLines struct {
 	mu    sync.Mutex
 	lines ring.Ring[string]
@@ -30,8 +31,9 @@ func (l *lastLines) add(lines []string) {
 	}
 }
 
-// Printed returns the last lines that a worker's processes have printed, oldest first, also when it has ended or never joined. Log entries are
-// not among them. There are none when the settings hide the output.
+// Printed returns the last n lines of a worker's output, oldest first, even if the worker
+// has exited or never joined. Log entries are excluded. It returns nothing if the
+// settings hide output.
 func (c *WorkerClasses) Printed(worker string, n int) []string {
 	c.mu.Lock()
 	l := c.printed[worker]
@@ -45,15 +47,15 @@ func (c *WorkerClasses) Printed(worker string, n int) []string {
 	return lines[max(0, len(lines)-n):]
 }
 
-// workerOutput is what the processes of one worker print.
+// workerOutput handles the output of one worker's processes.
 type workerOutput struct {
 	printer *printer.Printer
-	title   atomic.Value // what its lines begin with, a string
+	title   atomic.Value // line prefix, a string
 	last    *lastLines
 }
 
-// workerOutput returns where a worker prints. One without a name is called by its class,
-// until setName is called.
+// workerOutput returns the output handler for a worker. An unnamed worker is labeled with
+// its class until setName is called.
 func (c *WorkerClasses) workerOutput(class, name string) *workerOutput {
 	o := &workerOutput{printer: c.printer, last: &lastLines{lines: ring.New[string](keptLines)}}
 	if name != "" {
@@ -70,13 +72,13 @@ func (c *WorkerClasses) workerOutput(class, name string) *workerOutput {
 
 func (o *workerOutput) setName(name string) { o.title.Store("worker " + name) }
 
-// print returns what prints lines; nil when they are only logged.
+// print returns the function that prints lines, or nil if output is only logged.
 func (o *workerOutput) print() func(lines []string) {
 	if o.printer == nil {
 		return nil
 	}
 	return func(lines []string) {
 		o.last.add(lines)
-		o.printer.Print(o.title.Load().(string), lines) //nolint:forcetypeassert // it has no other values
+		o.printer.Print(o.title.Load().(string), lines) //nolint:forcetypeassert // always a string
 	}
 }

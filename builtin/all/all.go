@@ -1,4 +1,4 @@
-// Package all has the lists of the builtin transports, worker classes and cluster managers.
+// Package all lists the built-in transports, worker classes and cluster managers.
 package all
 
 import (
@@ -19,24 +19,24 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Transports returns a new set of the builtin transports. The default is tcp. An inproc address can only be dialled with the set that listens on it.
+// Transports returns a new set of the built-in transports, with tcp as the default. An
+// inproc address can be dialed only through the set that listens on it.
 func Transports() (*comm.Set, error) {
 	return comm.NewSet(append(transports.Builtin(), inproc.New())...)
 }
 
-// Workers returns the builtin worker classes. Their workers can call the functions of
-// reg.
+// Workers returns the built-in worker classes. Their workers can call the functions in reg.
 func Workers(reg *task.Registry, set *comm.Set) []*worker.Class {
 	return []*worker.Class{threadpool.New(reg, set), python.New(reg, set)}
 }
 
-// Managers returns the builtin cluster managers.
+// Managers returns the built-in cluster managers.
 func Managers() []*clustermanager.Class {
 	return []*clustermanager.Class{kubernetes.New(), slurm.New(), ssh.New(), subprocess.New()}
 }
 
-// FindClass returns a builtin worker class, comm protocol or cluster manager by its kind and name,
-// for the process that is to serve it. Workers connect with set.
+// FindClass looks up a built-in worker class, comm protocol or cluster manager by kind
+// and name, for the process that will serve it. Workers connect using set.
 func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin, error) {
 	switch kind {
 	case worker.Kind:
@@ -47,7 +47,7 @@ func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin
 		}
 		return nil, fmt.Errorf("this program has no builtin worker class %q", name)
 	case comm.Kind:
-		own, err := Transports() // set may use the process that is being started
+		own, err := Transports() // set may depend on the process being started
 		if err != nil {
 			return nil, err
 		}

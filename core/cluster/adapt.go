@@ -14,15 +14,16 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// loadTimeout is how long the scheduler may take to say how much work there is.
+// loadTimeout limits how long to wait for the scheduler to report its load.
 const loadTimeout = 10 * time.Second
 
-// Adapt has the number of a pool's workers follow the work, from now on with these options; nil ends it. The only pool of
-// a cluster has the name "". Options of an earlier call do not count any more, unless the new ones are wrong. Scale and ScaleTo end
-// automatic scaling, too.
+// Adapt enables adaptive scaling for the named pool, or disables it if o is nil. In a
+// cluster without named pools, name is "". The options replace those from any earlier
+// call; if they are invalid, the earlier ones stay in effect. Scale and ScaleTo also
+// disable adaptive scaling.
 //
-// More workers start as soon as the work needs them. Workers end only when they have been idle for some time: those that would have to hand
-// the fewest results to others first.
+// Workers are added as soon as the load requires them, but removed only after they have
+// been idle for some time. Workers with the fewest results to transfer are removed first.
 func (c *LocalCluster) Adapt(name string, o *scaling.Adaptive) error {
 	err := c.adapt(name, o)
 	if err == nil {
@@ -43,7 +44,8 @@ func (c *LocalCluster) adapt(name string, o *scaling.Adaptive) error {
 	return nil
 }
 
-// adapt begins automatic scaling, with the first decision at the next look at the load, or ends it.
+// adapt enables adaptive scaling, or disables it if o is nil. The first decision is made
+// at the next load check.
 func (p *workerPool) adapt(o *scaling.Adaptive) error {
 	p.scaling.Lock()
 	defer p.scaling.Unlock()
@@ -55,14 +57,14 @@ func (p *workerPool) adapt(o *scaling.Adaptive) error {
 	return p.controller.Start(*o)
 }
 
-// adaptive returns the options of automatic scaling; nil when the pool is scaled by hand.
+// adaptive returns the adaptive scaling options, or nil if the pool is scaled manually.
 func (p *workerPool) adaptive() *scaling.Adaptive {
 	p.scaling.Lock()
 	defer p.scaling.Unlock()
 	return p.controller.Options()
 }
 
-// scaleByHand changes the number of workers, and ends automatic scaling.
+// scaleByHand changes the number of workers and disables adaptive scaling.
 func (p *workerPool) scaleByHand(e pool.Scale) {
 	p.scaling.Lock()
 	defer p.scaling.Unlock()
@@ -70,21 +72,22 @@ func (p *workerPool) scaleByHand(e pool.Scale) {
 	p.apply(e)
 }
 
-// lookAtLoad has the pools compared with the work at once.
+// lookAtLoad triggers an immediate load check.
 func (c *LocalCluster) lookAtLoad() {
 	select {
 	case c.poolsChanged <- struct{}{}:
-	default: // that is wanted already
+	default: // a check is already pending
 	}
 }
 
-// followLoad scales the pools for which that is automatic. After each change of the pools or their workers, it also tells the scheduler which ones may still start.
+// followLoad scales the adaptive pools. Whenever pools or workers change, it also reports
+// to the scheduler which workers may still start.
 func (c *LocalCluster) followLoad() {
 	for {
 		next := c.scaleByLoad()
 		timer := time.NewTimer(time.Until(next))
 		if next.IsZero() {
-			timer.Stop() // no pool is scaled automatically
+			timer.Stop() // no pool is adaptive
 		}
 		select {
 		case <-timer.C:
@@ -97,12 +100,13 @@ func (c *LocalCluster) followLoad() {
 	}
 }
 
-// scaleByLoad makes the decisions that are due, and returns when the next one is; zero when there is none.
+// scaleByLoad makes any scaling decisions that are due. It returns the time of the next
+// one, or the zero time if there is none.
 func (c *LocalCluster) scaleByLoad() (next time.Time) {
 	ctx, cancel := context.WithTimeout(c.ctx, loadTimeout)
 	defer cancel()
 	pools := c.allPools()
-	host, _, _ := comm.SplitHostPort(c.scheduler.Address(), 0) // it is "" for addresses without one
+	host, _, _ := comm.SplitHostPort(c.scheduler.Address(), 0) // "" if the address has no host
 	described := make([]state.WorkerPool, len(pools))
 	for i, p := range pools {
 		described[i] = p.describe(host)
@@ -123,7 +127,8 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 	return next
 }
 
-// describe tells the scheduler what workers the pool has and may have. host is that of the cluster.
+// describe returns the pool's current and potential workers for the scheduler. host is
+// the cluster's host.
 func (p *workerPool) describe(host string) state.WorkerPool {
 	s := p.snapshot()
 	d := state.WorkerPool{
@@ -150,13 +155,13 @@ func (p *workerPool) describe(host string) state.WorkerPool {
 		d.Maximum, d.TargetDuration = p.controller.Maximum(), o.TargetDuration
 	}
 	if s.Paused {
-		d.Maximum = joined // no other one starts until somebody has scaled the pool
+		d.Maximum = joined // no new workers start until the pool is scaled again
 	}
 	return d
 }
 
-// decide makes a decision if one is due, and returns when the next one is; zero when the pool is scaled by hand. Without a load
-// nothing is decided.
+// decide makes a scaling decision if one is due and load is not nil. It returns the time
+// of the next decision, or the zero time if the pool is scaled manually.
 func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 	p.scaling.Lock()
 	defer p.scaling.Unlock()

@@ -16,21 +16,22 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// stamp returns when it ran. So a result that was computed again is another one.
+// stamp returns the time at which it ran, so a recomputed result differs from the original.
 var stamp = gdask.Func[string]("clustertest.stamp", func(n int) string { return fmt.Sprint(n, " ", time.Now().UnixNano()) })
 
-// heldStamp is stamp that waits until a gate is open.
+// heldStamp is like stamp but blocks until a gate opens.
 var heldStamp = gdask.Func[string]("clustertest.heldstamp", func(ctx context.Context, n int, gate string) (string, error) {
 	return fmt.Sprint(n, " ", time.Now().UnixNano()), testgate.Wait(ctx, gate)
 })
 
-// withMain makes the program of the tests one that has called Main, which it does in the processes of workers alone.
+// withMain pretends that the test binary called Main, which it really does only in worker
+// processes.
 func withMain(t *testing.T) {
 	mainCalled.Store(true)
 	t.Cleanup(func() { mainCalled.Store(false) })
 }
 
-// awaitPool waits until the only pool of a cluster is as wanted.
+// awaitPool waits until the cluster's only pool satisfies done.
 func awaitPool(ctx context.Context, t *testing.T, c interface{ Pools() []scaling.Pool }, what string, done func(p scaling.Pool) bool) {
 	t.Helper()
 	for {
@@ -48,7 +49,8 @@ func isSize(n int) func(p scaling.Pool) bool {
 	return func(p scaling.Pool) bool { return p.Target == n && len(p.Workers) == n }
 }
 
-// The cluster begins without workers, grows with the work, and shrinks again, while nothing is lost or computed again.
+// The cluster starts empty, grows with the load and shrinks again without losing or
+// recomputing results.
 func TestWorkersFollowTheLoad(t *testing.T) {
 	withMain(t)
 	for _, manager := range []string{localManagerName, subprocessManagerName} {
@@ -83,7 +85,7 @@ func testFollowingLoad(ctx context.Context, t *testing.T, c *LocalCluster, clien
 	for i := range 30 {
 		results = append(results, heldStamp.Submit(client, i, gate.Address()))
 	}
-	for range 3 { // one task on each worker
+	for range 3 { // one task per worker
 		gate.Await(t)
 	}
 	awaitPool(ctx, t, c, "work for three workers", isSize(3))
@@ -132,7 +134,7 @@ func TestAdaptAndScale(t *testing.T) {
 		if err := c.Adapt("", &scaling.Adaptive{Minimum: 4, Interval: time.Second}); err != nil {
 			t.Fatal(err)
 		}
-		synctest.Wait() // the first decision comes at once
+		synctest.Wait() // the first decision is immediate
 		if p := c.Pools()[0]; p.Target != 4 || p.Adaptive == nil || p.Decisions[len(p.Decisions)-1].Reason != "the minimum is 4 workers" {
 			t.Errorf("adapting: %+v", p)
 		}
@@ -166,7 +168,8 @@ func TestAdaptAndScale(t *testing.T) {
 	})
 }
 
-// Tasks that need a resource start workers only in the pool that has it, and wait for them although others are there.
+// Tasks that require a resource scale up only the pool that provides it, and wait for it
+// even if other workers are available.
 func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

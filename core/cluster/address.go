@@ -12,8 +12,8 @@ import (
 	workeroptions "github.com/gdask/gdask/sdk/worker/options"
 )
 
-// setAddress sets where the scheduler listens, unless Scheduler.Listen has whole addresses.
-// inThisProcess says that no worker has a process of its own.
+// setAddress sets the scheduler's listen address, unless Scheduler.Listen is already set.
+// inThisProcess is true if all workers run in this process.
 func (o *LocalOptions) setAddress(inThisProcess bool) error {
 	if err := o.readAddresses(); err != nil {
 		return err
@@ -45,7 +45,7 @@ func (o *LocalOptions) setAddress(inThisProcess bool) error {
 	return nil
 }
 
-// readAddresses brings the addresses that users have typed into the form that the parts of a cluster know.
+// readAddresses normalizes user-supplied addresses to the form that cluster components expect.
 func (o *LocalOptions) readAddresses() (err error) {
 	if o.Host, err = comm.ReadAddress(o.Host); err != nil {
 		return field.Errorf("cluster: %s: %w", field.Name("Host"), err)
@@ -63,13 +63,13 @@ func (o *LocalOptions) readAddresses() (err error) {
 	if err != nil {
 		return field.Errorf("cluster: %s is %q; %w", field.Name("Scheduler.DashboardAddress"), o.Scheduler.DashboardAddress, err)
 	}
-	if dashboard != "" { // or else it is none, or not set
+	if dashboard != "" { // "" means disabled or unset
 		o.Scheduler.DashboardAddress, err = comm.ReadWebAddress(o.Scheduler.DashboardAddress)
 	}
 	return err
 }
 
-// addressField returns the option that a wrong address comes from.
+// addressField returns the option to blame for an invalid address.
 func (o *LocalOptions) addressField() field.Name {
 	switch {
 	case o.Host != "":
@@ -80,7 +80,7 @@ func (o *LocalOptions) addressField() field.Name {
 	return "Protocol"
 }
 
-// checkReach finds worker processes that could not connect to the scheduler.
+// checkReach returns an error if worker processes would be unable to connect to the scheduler.
 func (o *LocalOptions) checkReach(inThisProcess bool) error {
 	if inThisProcess || !strings.HasPrefix(o.Scheduler.Listen[0], "inproc:") {
 		return nil
@@ -89,9 +89,9 @@ func (o *LocalOptions) checkReach(inThisProcess bool) error {
 		field.Name("Scheduler.Listen"), worker.Threadpool, field.Name("WorkerClass"))
 }
 
-// WorkerAddress returns where a worker listens that joins a running scheduler, as Host, Interface
-// and Protocol say. The port is a number, a range such as 8000:8100, or "". The result is "" when
-// the choice is left to the worker.
+// WorkerAddress returns the listen address for a worker that joins a running scheduler,
+// based on Host, Interface and Protocol. port is a number, a range such as 8000:8100, or
+// "". An empty result means that the worker chooses its own address.
 func (o LocalOptions) WorkerAddress(scheduler, port string) (string, error) {
 	if port == "" && o.Host == "" && o.Interface == "" {
 		return "", nil

@@ -70,7 +70,7 @@ func TestWhereTheSchedulerListensFollowsFromTheOptions(t *testing.T) {
 }
 
 func TestTheNetworkInterfaceGivesTheAddress(t *testing.T) {
-	for _, name := range []string{"lo", "lo0"} { // of Linux and macOS
+	for _, name := range []string{"lo", "lo0"} { // Linux and macOS
 		o, _, err := LocalOptions{Interface: name}.withDefaults(machine.Capacity{Cores: 2})
 		if err == nil && o.Scheduler.Listen[0] == "tcp://127.0.0.1:0" {
 			return

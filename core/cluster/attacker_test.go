@@ -19,11 +19,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// attacker connects to one server without its token. What it opens stays open until the end of the test.
+// attacker connects to one server without the token. Its connections stay open until the
+// test finishes.
 type attacker struct {
 	dial    func() (net.Conn, error)
-	token   security.Options // to record what those send who may connect
-	refusal string           // is in the answer to requests
+	token   security.Options // used to record authorized traffic
+	refusal string           // expected in responses to requests
 	open    []net.Conn
 }
 
@@ -36,13 +37,14 @@ func (a *attacker) connect() (net.Conn, error) {
 	return c, err
 }
 
-// send writes bytes to a new connection. It returns the answer if the server then closes it, and otherwise an error.
+// send writes b to a new connection and returns the response. It returns an error if the
+// server leaves the connection open.
 func (a *attacker) send(b []byte) ([]byte, error) {
 	c, err := a.connect()
 	if err != nil {
 		return nil, err
 	}
-	_, _ = c.Write(b) // the server may close it before the end
+	_, _ = c.Write(b) // the server may close the connection early
 	answer, err := io.ReadAll(c)
 	if n, ok := errors.AsType[net.Error](err); ok && n.Timeout() {
 		return answer, errors.New("the server leaves the connection open")
@@ -50,7 +52,7 @@ func (a *attacker) send(b []byte) ([]byte, error) {
 	return answer, nil
 }
 
-// frames returns a message.
+// frames encodes parts as a message.
 func frames(parts ...[]byte) []byte {
 	b := binary.LittleEndian.AppendUint64(nil, uint64(8+8*len(parts)+len(bytes.Join(parts, nil))))
 	b = binary.LittleEndian.AppendUint64(b, uint64(len(parts)))
@@ -60,7 +62,7 @@ func frames(parts ...[]byte) []byte {
 	return append(b, bytes.Join(parts, nil)...)
 }
 
-// lengths returns the beginning of a message.
+// lengths returns a message header.
 func lengths(n ...uint64) (b []byte) {
 	for _, x := range n {
 		b = binary.LittleEndian.AppendUint64(b, x)
@@ -76,10 +78,10 @@ func message(fields map[string]any) []byte {
 	return frames(b)
 }
 
-// greeting is the handshake of a Dask peer.
+// greeting returns a Dask peer's handshake.
 func greeting() []byte { return message(map[string]any{"compression": nil, "pickle-protocol": 5}) }
 
-// bytesAttack sends bytes, to which there must be no answer but the server's handshake.
+// bytesAttack sends raw bytes and expects nothing back except the server's handshake.
 func bytesAttack(b ...[]byte) func(*attacker) error {
 	return func(a *attacker) error {
 		answer, err := a.send(bytes.Join(b, nil))
@@ -90,7 +92,8 @@ func bytesAttack(b ...[]byte) func(*attacker) error {
 	}
 }
 
-// request sends one without a proof. The server must say why it refuses that, and end the connection.
+// request sends a request without a proof. The server must explain the rejection and
+// close the connection.
 func request(op string, fields ...any) func(*attacker) error {
 	return func(a *attacker) error {
 		m := map[string]any{"op": op, "reply": true}
@@ -105,7 +108,7 @@ func request(op string, fields ...any) func(*attacker) error {
 	}
 }
 
-// replay records what a client or worker with the token sends, and sends it again.
+// replay records the traffic of an authorized client or worker and sends it again.
 func replay(register wire.Msg) func(*attacker) error {
 	return func(a *attacker) error {
 		nc, err := a.connect()
@@ -141,7 +144,7 @@ func (r *recorder) Write(b []byte) (int, error) {
 	return r.Conn.Write(b)
 }
 
-// many opens connections, sends the same on each and leaves them open.
+// many opens n connections, writes b to each and leaves them open.
 func many(n int, b []byte) func(*attacker) error {
 	return func(a *attacker) error {
 		for range n {
@@ -149,7 +152,7 @@ func many(n int, b []byte) func(*attacker) error {
 			if err != nil {
 				return err
 			}
-			_, _ = c.Write(b) // the server may have closed it
+			_, _ = c.Write(b) // the server may have closed the connection
 		}
 		return nil
 	}
@@ -161,7 +164,7 @@ func randomBytes(seed byte, n int) []byte {
 	return b
 }
 
-// floods are attacks on protocols above TCP, before these know who has connected.
+// floods returns attacks on protocols layered over TCP, before the peer is authenticated.
 func floods() map[string]func(*attacker) error {
 	return map[string]func(*attacker) error{
 		"half-open connections":       many(3000, nil),
@@ -172,7 +175,7 @@ func floods() map[string]func(*attacker) error {
 	}
 }
 
-// attacks are things that strangers do to a scheduler or worker.
+// attacks returns attacks by unauthenticated peers on a scheduler or worker.
 func attacks() map[string]func(*attacker) error {
 	proof := map[string]any{"gdask-random": make([]byte, 32), "gdask-proof": make([]byte, 32)}
 	run := map[string]any{"op": "run", "function": []byte("cos\nsystem\n(S'true'\ntR."), "wait": true}

@@ -24,7 +24,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// farTCP is TCP, but all peers seem to be on another machine, so that the kernel vouches for nobody.
+// farTCP is TCP with every peer appearing to be remote, so the kernel cannot authenticate
+// any of them.
 type farTCP struct{ comm.Transport }
 
 func (t farTCP) Listen(ctx context.Context, address string) (net.Listener, error) {
@@ -45,7 +46,8 @@ func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 
 
 var (
 	increment = gdask.Func[int]("increment", func(x int) int { return x + 1 })
-	// incrementElsewhere connects from a worker to the scheduler and, for the result, to other workers.
+	// incrementElsewhere connects from a worker to the scheduler, and to other workers to
+	// fetch the result.
 	incrementElsewhere = gdask.Func[int]("increment-elsewhere", func(ctx context.Context, x int) (int, error) {
 		c, err := gdask.TaskClient(ctx)
 		if err != nil {
@@ -56,13 +58,13 @@ var (
 	})
 )
 
-// openFiles returns how many file descriptors this process has; 0 if the system does not tell.
+// openFiles returns the number of open file descriptors, or 0 if unavailable.
 func openFiles() int {
 	files, _ := os.ReadDir("/proc/self/fd")
 	return len(files)
 }
 
-// heapBytes returns the size of what is in memory after a collection.
+// heapBytes returns the live heap size after a garbage collection.
 func heapBytes() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -70,7 +72,8 @@ func heapBytes() uint64 {
 	return m.HeapAlloc
 }
 
-// attackedCluster starts a cluster that takes all peers for strangers, and a client with its token.
+// attackedCluster starts a cluster that treats all peers as remote, and a client that has
+// its token.
 func attackedCluster(t *testing.T, token security.Options) (*LocalCluster, *gdask.Client) {
 	t.Helper()
 	far, err := comm.NewSet(farTCP{comm.TCP()})
@@ -80,7 +83,8 @@ func attackedCluster(t *testing.T, token security.Options) (*LocalCluster, *gdas
 	return clusterWithClient(t, "tcp", far, token)
 }
 
-// clusterWithClient starts a cluster that uses a protocol, and a client. transports may be nil.
+// clusterWithClient starts a cluster with the given protocol, and a client. transports
+// may be nil.
 func clusterWithClient(t *testing.T, protocol string, transports *comm.Set, s security.Options) (*LocalCluster, *gdask.Client) {
 	t.Helper()
 	c, err := Local(t.Context(), LocalOptions{
@@ -108,10 +112,10 @@ func clusterWithClient(t *testing.T, protocol string, transports *comm.Set, s se
 	return c, client
 }
 
-// strangers connect to servers in a way that authenticates nobody.
+// strangers describes unauthenticated peers and how they connect.
 type strangers struct {
 	dial    func(address string) (net.Conn, error)
-	refusal string // is in the answers to their requests
+	refusal string // expected in responses to their requests
 	attacks map[string]func(*attacker) error
 }
 
@@ -121,7 +125,7 @@ var (
 	dialTLS = func(address string) (net.Conn, error) {
 		return tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true})
 	}
-	// dialProxy connects by websocket as a proxy does, which the kernel cannot vouch for.
+	// dialProxy connects over WebSocket like a proxy, which the kernel cannot authenticate.
 	dialProxy = func(address string) (net.Conn, error) {
 		proxy := websocket.WS().(comm.HeaderTransport).WithHeaders(map[string]string{"X-Forwarded-For": "192.0.2.1"})
 		return proxy.Dial(context.Background(), address)
@@ -158,8 +162,8 @@ func TestAClusterWithTLSSurvivesAttacks(t *testing.T) {
 	survive(t, c, client, certificates, strangers{dialTLS, "", requests}, strangers{dialTCP, "", floods()})
 }
 
-// survive lets strangers attack the scheduler and a worker. Both must serve the client all the time, and have as much memory and as
-// many files as before in the end.
+// survive runs the attacks against the scheduler and a worker. Both must keep serving the
+// client throughout, and must not leak memory or file descriptors.
 func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security.Options, all ...strangers) {
 	t.Helper()
 	works := func(x int) {
@@ -177,7 +181,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 	attackBy := func(s strangers, name string, attack func(*attacker) error) {
 		for server, address := range servers {
 			if strings.HasPrefix(name, "replayed") && (server == "worker" || s.refusal == "") {
-				continue // nobody registers there
+				continue // no registration to replay
 			}
 			_, address, _ = strings.Cut(address, "://")
 			a := &attacker{dial: func() (net.Conn, error) { return s.dial(address) }, token: token, refusal: s.refusal}
@@ -199,7 +203,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 			attackBy(s, name, attack)
 		}
 	}
-	const pooled = 40 // connections that the client's own tasks have opened are kept: few, while the attacks opened thousands
+	const pooled = 40 // the client's tasks keep a few connections open; the attacks opened thousands
 	deadline := time.After(time.Minute)
 	for again := time.Tick(10 * time.Millisecond); runtime.NumGoroutine() > goroutines+pooled || openFiles() > files+pooled; {
 		select {
@@ -214,7 +218,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 	works(1000)
 }
 
-// Trying again would not help, and would hide the reason for minutes.
+// Retrying would not help, and would hide the cause for minutes.
 func TestWorkersAndNanniesWithAnotherTokenEndAtOnce(t *testing.T) {
 	c, _ := attackedCluster(t, security.Options{Token: strings.Repeat("t", 20)})
 	far, err := comm.NewSet(farTCP{comm.TCP()})

@@ -14,10 +14,10 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// runProtocol returns worker classes whose protocol has a process of its own.
+// runProtocol returns worker classes that run the protocol in a separate process.
 func runProtocol(t *testing.T, protocol string) (*plugins.WorkerClasses, error) {
 	t.Helper()
-	runtime, err := os.MkdirTemp("/tmp", "gb") //nolint:usetesting // names of sockets must be short
+	runtime, err := os.MkdirTemp("/tmp", "gb") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func runProtocol(t *testing.T, protocol string) (*plugins.WorkerClasses, error) 
 	return classes, err
 }
 
-// The certificates of tls reach the process with each request.
+// For tls, the certificates are sent to the process with each request.
 func TestBuiltinProtocolsInAProcessOfTheirOwn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")

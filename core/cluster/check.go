@@ -22,15 +22,17 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Check returns what would keep [Local] from starting a cluster with these options, and which preloads are missing. It starts nothing
-// that stays: each plugin runs for a moment to check its configuration. Whether the addresses are free is only known at the start.
+// Check returns the errors that would prevent [Local] from starting a cluster with these
+// options, and reports missing preloads. It runs each plugin briefly to validate its
+// configuration and leaves nothing running. It does not check whether the addresses are
+// already in use.
 func Check(ctx context.Context, o LocalOptions) error {
-	c, err := prepare(o) //nolint:contextcheck // requests have contexts of their own
+	c, err := prepare(o) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return err
 	}
 	defer c.cancel()
-	classes := c.classes.(*plugins.WorkerClasses) // as prepare has made it
+	classes := c.classes.(*plugins.WorkerClasses) // set by prepare
 	managers := c.managers.(*plugins.ClusterManagers)
 	var errs []error
 	check := func(option field.Name, err error) { errs = append(errs, mistakesOf(option, err)...) }
@@ -58,7 +60,9 @@ func Check(ctx context.Context, o LocalOptions) error {
 	return errors.Join(append(errs, classes.Close(ctx), managers.Close(ctx))...)
 }
 
-// mistakesOf returns what is wrong with a plugin that the option has chosen or configured. An error may name the field itself.
+// mistakesOf splits a plugin's validation error and attributes each part to the option
+// that selected or configured the plugin. Errors that already name a field are not
+// prefixed.
 func mistakesOf(option field.Name, err error) []error {
 	errs := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
@@ -81,7 +85,8 @@ func mistakesOf(option field.Name, err error) []error {
 	return errs
 }
 
-// checkPreloads finds functions and executables that this program and machine do not have. Those of workers may be elsewhere.
+// checkPreloads reports preload functions and executables that are missing from this
+// program or machine. Worker preloads are skipped if the workers may run elsewhere.
 func (c *LocalCluster) checkPreloads() []error {
 	o, reg := &c.options, gdask.Functions()
 	preloads := map[field.Name]hook.Preload{}
@@ -103,14 +108,15 @@ func (c *LocalCluster) checkPreloads() []error {
 	return errs
 }
 
-// checkMachine finds addresses that this machine does not have, and directories that cannot be made.
+// checkMachine reports addresses that do not belong to this machine and directories that
+// cannot be created.
 func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 	o := &c.options
 	var errs []error
 	checkHost := func(option field.Name, address string) {
 		host, _, err := net.SplitHostPort(address)
 		if err != nil {
-			return // the address is that of a file or a plugin, or of nothing
+			return // a file path, a plugin address, or empty
 		}
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
 		if err != nil {
@@ -128,7 +134,7 @@ func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 		checkHost("Scheduler.DashboardAddress", address)
 	}
 	if !slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.onThisMachine() }) {
-		return errs // the workers are on other machines
+		return errs // all workers are remote
 	}
 	checkHost("Worker.DashboardAddress", o.Worker.DashboardAddress)
 	workers := 0
@@ -145,7 +151,8 @@ func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 	return errs
 }
 
-// checkDirectory returns an error if workers could not make their directories there. They make the path, too, if it is missing.
+// checkDirectory returns an error if workers would be unable to create their directories
+// under path. The path need not exist yet, because workers create it.
 func checkDirectory(path string) error {
 	if path == "" {
 		return nil
@@ -161,7 +168,7 @@ func checkDirectory(path string) error {
 	return os.Remove(probe)
 }
 
-// checkAddresses finds protocols that the scheduler cannot use, and certificates that are missing for them.
+// checkAddresses reports listen addresses with unsupported protocols or missing certificates.
 func (c *LocalCluster) checkAddresses() []error {
 	o := &c.options
 	set, err := o.Scheduler.Transports.WithSecurity(o.Security, security.Scheduler)
@@ -182,11 +189,11 @@ func (c *LocalCluster) checkAddresses() []error {
 				err = certificates.Check()
 			}
 			if err != nil {
-				if certificates == nil { // the error does not say which option needs them
+				if certificates == nil { // the error does not name the option that requires them
 					err = field.Errorf("%s: %w", field.Name("Scheduler.Listen"), err)
 				}
 				errs = append(errs, err)
-				break // the next role lacks the same
+				break // the next role would report the same error
 			}
 		}
 	}

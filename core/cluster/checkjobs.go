@@ -10,10 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 )
 
-// CheckJobs asks the cluster managers whether their systems would accept the jobs of the pools. No job starts. Notes are
-// warnings of the managers.
+// CheckJobs asks each pool's cluster manager whether its backend would accept the pool's
+// jobs, without starting any. Warnings from the managers are returned in notes.
 func CheckJobs(ctx context.Context, o LocalOptions) (notes []error, err error) {
-	c, err := prepare(o) //nolint:contextcheck // requests have contexts of their own
+	c, err := prepare(o) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return nil, err
 	}

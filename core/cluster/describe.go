@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// joinedWorkers returns the workers that have joined, without those that close.
+// joinedWorkers returns the workers that have joined and are not closing.
 func joinedWorkers(pools []scaling.Pool) (workers []scaling.Worker) {
 	for _, p := range pools {
 		for _, w := range p.Workers {
@@ -20,13 +20,14 @@ func joinedWorkers(pools []scaling.Pool) (workers []scaling.Worker) {
 	return workers
 }
 
-// describe is for example
+// describe returns a summary such as
 //
 //	LocalCluster(5f1a0c3e, 'tcp://127.0.0.1:41229', workers=4, threads=4, memory=7.76 GiB)
 //
-// It has no memory when that is not limited, and no threads when they follow the machines of the
-// workers. available is the memory of this machine; 0 is not known. The limits of its workers can
-// exceed that, since those that were started when there were fewer have larger ones.
+// Memory is omitted if it is unlimited, and threads are omitted if they depend on the
+// workers' machines. available is this machine's memory, or 0 if unknown. It caps the
+// local total, which can be higher because workers started while the cluster was smaller
+// keep their larger limits.
 func describe(kind, name, address string, pools []scaling.Pool, available int64) string {
 	var workers, threads int
 	var here, elsewhere int64 // bytes

@@ -11,7 +11,7 @@ import (
 
 var square = gdask.Func[int]("clusterexample.square", func(x int) int { return x * x })
 
-// A cluster on this machine has as many workers as the work needs, between 1 and 8.
+// This example starts a local cluster that scales between 1 and 8 workers depending on the load.
 func ExampleLocal() {
 	cluster.Main(func(ctx context.Context) error {
 		c, err := cluster.Local(ctx, cluster.LocalOptions{Threads: 1, Adapt: &scaling.Adaptive{Minimum: 1, Maximum: 8}})
@@ -30,7 +30,8 @@ func ExampleLocal() {
 	})
 }
 
-// Two pools have workers that differ. Tasks that need a GPU run in one of them, which has no workers while there are no such tasks.
+// This example defines two pools with different workers. Tasks that need a GPU run in one
+// of them, which is empty while there are no such tasks.
 func ExampleLocalCluster_ScaleTo() {
 	cluster.Main(func(ctx context.Context) error {
 		c, err := cluster.Local(ctx, cluster.LocalOptions{Pools: []cluster.PoolOptions{
@@ -44,6 +45,6 @@ func ExampleLocalCluster_ScaleTo() {
 		if err := c.ScaleTo("cpu", scaling.Target{Cores: 16}); err != nil {
 			return err
 		}
-		return c.Settled(ctx) // until the workers have started
+		return c.Settled(ctx) // wait for the workers to start
 	})
 }

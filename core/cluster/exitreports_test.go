@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// answered waits for a byte from an address, whatever becomes of its context.
+// answered waits for a byte from an address, ignoring cancellation.
 var answered = gdask.Func[int]("clustertest.answered", func(address string) (int, error) {
 	c, err := net.Dial("tcp", address)
 	if err != nil {
@@ -25,7 +25,8 @@ var answered = gdask.Func[int]("clustertest.answered", func(address string) (int
 	return c.Read(make([]byte, 1))
 })
 
-// TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded has a frozen worker ended, which cannot tell the scheduler that it closes.
+// TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded stops a frozen worker, which cannot
+// notify the scheduler that it is closing.
 func TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded(t *testing.T) {
 	s := newStrictScheduler(t)
 	host, err := NewHost(plugins.Settings{})
@@ -51,7 +52,7 @@ func TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = ln.Close() }()
-	_ = ln.SetDeadline(time.Now().Add(time.Minute)) // a task that has failed does not run again
+	_ = ln.SetDeadline(time.Now().Add(time.Minute)) // a failed task is not rerun
 	f := answered.With(gdask.Options{Workers: []string{"0"}, AllowOtherWorkers: true}).Submit(c, ln.Addr().String())
 	first, err := ln.Accept()
 	if err != nil {

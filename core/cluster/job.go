@@ -22,29 +22,30 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Variables of the process of a job, which is this program again. They are for that process alone.
+// Environment variables for a job process, which re-executes this program. Its children
+// must not inherit them.
 const (
-	jobOptionsEnv = process.JobOptionsEnv // jobOptions as JSON; they may have secrets
-	jobWorkerEnv  = process.JobWorkerEnv  // name of the worker
+	jobOptionsEnv = process.JobOptionsEnv // jobOptions as JSON; may contain secrets
+	jobWorkerEnv  = process.JobWorkerEnv  // worker name
 )
 
-// maxJobOptions is how many bytes of options a job can have. Linux does not start a program with a
-// longer variable.
+// maxJobOptions is the maximum size of a job's encoded options, in bytes. Linux refuses
+// to execute a program with a longer environment variable.
 const maxJobOptions = 128<<10 - len(jobOptionsEnv) - 2
 
-// jobOptions are the options of the jobs of a pool.
+// jobOptions holds the options shared by all jobs in a pool.
 type jobOptions struct {
 	Class    string              // worker class
-	Worker   worker.StartOptions // without the name
-	Plugins  plugins.Settings    // those that are no parts of this program
-	LogLevel string              // least level to log; "" is warn
+	Worker   worker.StartOptions // Name is unset
+	Plugins  plugins.Settings    // excludes in-process values
+	LogLevel string              // minimum log level; "" means warn
 
-	// What only the machine of the job can tell.
-	AllCores   bool // the worker has as many threads as there are cores
-	AutoMemory bool // its memory limit is the share of the memory that corresponds to its threads
+	// Settings that can be resolved only on the job's machine.
+	AllCores   bool // use one thread per core
+	AutoMemory bool // limit memory in proportion to the thread count
 }
 
-// jobOptionsOf returns the options of the jobs of a pool.
+// jobOptionsOf returns the job options for a pool.
 func jobOptionsOf(s *poolSettings, o *LocalOptions) jobOptions {
 	return jobOptions{
 		Class: s.WorkerClass, Worker: s.worker, AllCores: s.allCores, AutoMemory: s.hasAutoMemory() && !s.onThisMachine(),
@@ -52,7 +53,7 @@ func jobOptionsOf(s *poolSettings, o *LocalOptions) jobOptions {
 	}
 }
 
-// fitMachine sets the threads and the memory limit that follow the machine of the job.
+// fitMachine resolves the thread count and memory limit for the job's machine.
 func (o *jobOptions) fitMachine(m machine.Capacity) (err error) {
 	if o.AllCores {
 		o.Worker.NThreads = m.Cores
@@ -63,7 +64,8 @@ func (o *jobOptions) fitMachine(m machine.Capacity) (err error) {
 	return err
 }
 
-// pool describes the jobs for their manager. id and name are those of the pool.
+// pool builds the job description that is passed to the cluster manager. id and name
+// identify the pool.
 func (o jobOptions) pool(id, name string, timeLimit time.Duration) (clustermanager.Pool, error) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -78,35 +80,35 @@ func (o jobOptions) pool(id, name string, timeLimit time.Duration) (clustermanag
 			"give certificates and long configurations of plugins as files", len(text), maxJobOptions)
 	}
 	return clustermanager.Pool{
-		ID: id, Name: name, Command: []string{exe, "worker", o.Worker.Scheduler}, // the arguments are for those who read ps
+		ID: id, Name: name, Command: []string{exe, "worker", o.Worker.Scheduler}, // the arguments are only for display in ps
 		Env:     map[string]string{jobOptionsEnv: string(text)},
 		Threads: o.Worker.NThreads, Memory: o.Worker.MemoryLimit, TimeLimit: timeLimit,
 	}, nil
 }
 
-// newJob returns the job that brings a worker.
+// newJob returns the job that runs the named worker.
 func newJob(id, workerName string) clustermanager.Job {
 	return clustermanager.Job{ID: id, Worker: workerName, Env: map[string]string{jobWorkerEnv: workerName}}
 }
 
-// jobRequested reports whether a cluster manager has started this process.
+// jobRequested reports whether this process was started by a cluster manager.
 func jobRequested() bool {
 	_, ok := os.LookupEnv(jobOptionsEnv)
 	return ok
 }
 
-// runJob runs the worker of the job until its end.
+// runJob runs the job's worker until it exits.
 func runJob() error {
 	run, err := takeJob()
 	if err == nil {
-		gdask.SilenceInterrupts() // the cluster itself tells what a second Ctrl-C does; its workers need not repeat that
+		gdask.SilenceInterrupts() // the cluster already prints the hint about a second Ctrl-C
 		gdask.Main(run)
 	}
 	return err
 }
 
-// takeJob returns what the process of a job has to run. It removes the variables, so that programs
-// that the process starts do not take themselves for the job.
+// takeJob returns the function that a job process runs. It unsets the job's environment
+// variables so that child processes do not also act as the job.
 func takeJob() (run func(ctx context.Context) error, err error) {
 	text := os.Getenv(jobOptionsEnv)
 	name := os.Getenv(jobWorkerEnv)
@@ -123,7 +125,7 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 	o.Worker.Name = name
 	o.Plugins.Logger = hclog.New(&hclog.LoggerOptions{
 		Name: "gdask", Level: hclog.LevelFromString(cmp.Or(o.LogLevel, "warn")), Output: os.Stderr,
-		JSONFormat: isChild, // its parent logs the entries
+		JSONFormat: isChild, // the parent process logs the entries
 	})
 	return func(ctx context.Context) error {
 		if line != nil {
@@ -132,7 +134,7 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 			ctx, stop = process.EndWithParent(ctx, line)
 			defer stop()
 		}
-		defer schedulerfile.RemoveAbandoned() // that of the scheduler that this worker had, if it was killed
+		defer schedulerfile.RemoveAbandoned() // left behind if this worker's scheduler was killed
 		if err := o.run(ctx); err != nil {
 			return fmt.Errorf("worker %s: %w", name, err)
 		}
@@ -142,13 +144,13 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 
 func parseJobOptions(text string) (o jobOptions, err error) {
 	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber() // configurations of plugins may have large integers
+	d.UseNumber() // plugin configurations may contain large integers
 	err = d.Decode(&o)
 	return o, err
 }
 
-// run runs the worker until ctx ends or it has ended by itself. When ctx ends, it hands its
-// results to others first.
+// run runs the worker until it exits or ctx is done. In the latter case the worker first
+// transfers its results to other workers.
 func (o jobOptions) run(ctx context.Context) (err error) {
 	if err := o.fitMachine(machine.LocalCapacity()); err != nil {
 		return err
@@ -168,7 +170,7 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 	}
 	w, err := classes.StartWorker(ctx, o.Class, e.Name == worker.Threadpool, o.Worker)
 	if err != nil {
-		if ctx.Err() != nil { // it was cancelled before it had joined
+		if ctx.Err() != nil { // cancelled before the worker joined
 			return nil
 		}
 		return err

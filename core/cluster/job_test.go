@@ -29,7 +29,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// fill gives every option below v a value other than zero. Those that are parts of this program stay nil.
+// fill recursively sets every option in v to a non-zero value. Options that cannot be
+// serialized stay nil.
 func fill(t *testing.T, v reflect.Value) {
 	t.Helper()
 	switch v.Kind() {
@@ -38,7 +39,7 @@ func fill(t *testing.T, v reflect.Value) {
 	case reflect.Bool:
 		v.SetBool(true)
 	case reflect.Int, reflect.Int64:
-		v.SetInt(1<<53 + 1) // more than a floating-point number can tell apart
+		v.SetInt(1<<53 + 1) // not representable as a float64
 	case reflect.Float64:
 		v.SetFloat(0.5)
 	case reflect.Pointer:
@@ -52,7 +53,7 @@ func fill(t *testing.T, v reflect.Value) {
 		fill(t, value)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(reflect.ValueOf("name"), value)
-	case reflect.Interface: // a value of a plugin's own configuration
+	case reflect.Interface: // a value in a plugin's configuration
 		v.Set(reflect.ValueOf(json.Number("9007199254740993")))
 	case reflect.Struct:
 		for field, value := range v.Fields() {
@@ -94,7 +95,7 @@ func TestOptionsThatAreTooLongForAJobAreRefused(t *testing.T) {
 	}
 }
 
-// newStrictScheduler starts a scheduler that forgives no death of a worker.
+// newStrictScheduler starts a scheduler that tolerates no worker deaths.
 func newStrictScheduler(t *testing.T) *scheduler.Scheduler {
 	t.Helper()
 	config := state.DefaultConfig()
@@ -114,7 +115,7 @@ func newStrictScheduler(t *testing.T) *scheduler.Scheduler {
 	return s
 }
 
-// startJobs starts a scheduler and jobs of the manager subprocess.
+// startJobs starts a scheduler and submits jobs to the subprocess manager.
 func startJobs(t *testing.T, settings plugins.Settings, o jobOptions, jobs ...clustermanager.Job) (*scheduler.Scheduler, clustermanager.Manager, *testoutput.Buffer) {
 	t.Helper()
 	s := newStrictScheduler(t)
@@ -149,7 +150,7 @@ func startJobs(t *testing.T, settings plugins.Settings, o jobOptions, jobs ...cl
 	return s, m, printed
 }
 
-// await waits until the manager reports news that satisfy the condition.
+// await waits until the manager reports a job list that satisfies done.
 func await(t *testing.T, m clustermanager.Manager, what string, done func(jobs []clustermanager.JobStatus) bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -181,7 +182,7 @@ func await(t *testing.T, m clustermanager.Manager, what string, done func(jobs [
 	}
 }
 
-// inJob says what a task sees of its job: the id of its process, and the variables that are for the process of the job alone.
+// inJob returns the task's process ID and the job environment variables visible to it.
 var inJob = gdask.Func[[]string]("clustertest.in-job", func(text string) []string {
 	fmt.Println(text)
 	return []string{strconv.Itoa(os.Getpid()), os.Getenv(jobOptionsEnv), os.Getenv(jobWorkerEnv)}
@@ -222,11 +223,11 @@ func testJobs(t *testing.T, settings plugins.Settings, class string) {
 			return j.ID == "1" && j.State == clustermanager.Ended && j.Cause == clustermanager.Cancelled && j.Reason == "exit code 0"
 		})
 	})
-	after, err := inJob.With(gdask.Options{}).Submit(c, "hello").Result(ctx) // the same task, whose result must have moved
+	after, err := inJob.With(gdask.Options{}).Submit(c, "hello").Result(ctx) // same task; its result must have moved
 	if err != nil || after[0] != before[0] {
 		t.Errorf("the result of the cancelled job was lost: %q, %v; it was %q", after, err, before)
 	}
-	runtime.KeepAlive(f) // without it, the scheduler could forget the result
+	runtime.KeepAlive(f) // keep the scheduler from releasing the result
 	if !strings.Contains(printed.String(), "worker one: hello\n") {
 		t.Error("what the task has printed is missing")
 	}
@@ -257,14 +258,15 @@ func TestJobsEndWithTheirScheduler(t *testing.T) {
 	})
 }
 
-// A scheduler that was killed says nothing. Jobs on other machines, which nobody else ends, notice it by themselves.
+// A killed scheduler sends no notification. Nothing else stops remote jobs, so they must
+// detect the loss themselves.
 func TestJobsEndWhenTheirSchedulerVanishes(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	o := jobOptions{Class: worker.Threadpool}
-	o.Worker.Scheduler, o.Worker.DeathTimeout = "tcp://"+l.Addr().String(), 10*time.Second // also for the start
+	o.Worker.Scheduler, o.Worker.DeathTimeout = "tcp://"+l.Addr().String(), 10*time.Second // also applies at startup
 	s, m, _ := startJobs(t, plugins.Settings{}, o, newJob("1", "one"))
 	vanished := make(chan struct{})
 	var forwarding sync.WaitGroup
@@ -289,7 +291,7 @@ func TestJobsEndWhenTheirSchedulerVanishes(t *testing.T) {
 	})
 }
 
-// forward connects c to an address until somebody closes vanished.
+// forward proxies c to an address until vanished is closed.
 func forward(t *testing.T, c net.Conn, address string, vanished <-chan struct{}) {
 	to, err := net.Dial("tcp", address)
 	if err != nil {
@@ -304,14 +306,14 @@ func forward(t *testing.T, c net.Conn, address string, vanished <-chan struct{})
 	copying.Wait()
 }
 
-// exit ends the process of its worker.
+// exit terminates its worker's process.
 var exit = gdask.Func[int]("clustertest.exit", func(code int) int {
 	fmt.Println("leaving")
 	os.Exit(code)
 	return 0
 })
 
-// The process with the worker is a child of the job, which knows how it has ended.
+// The worker process is a child of the job, so the job knows its exit status.
 func TestTheSchedulerLearnsHowTheWorkerOfAJobHasEnded(t *testing.T) {
 	s, _, _ := startJobs(t, plugins.Settings{}, jobOptions{Class: worker.Subprocess}, newJob("1", "one"))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

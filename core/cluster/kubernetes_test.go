@@ -39,7 +39,7 @@ func TestKubernetesStartsAndEndsWorkers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() {
-		_ = c.Close() // unless the test ends well, which checks the error
+		_ = c.Close() // a passing test checks the error itself
 		if t.Failed() {
 			t.Logf("printed:\n%s", printed)
 		}
@@ -66,7 +66,7 @@ func TestKubernetesStartsAndEndsWorkers(t *testing.T) {
 		workers := c.Workers()
 		return len(workers) == 2 && !strings.Contains(fmt.Sprint(workers), before[0].Job+" ")
 	})
-	if haveChanged() { // the pod has some time
+	if haveChanged() { // the pod gets a grace period
 		t.Error("the worker has not handed its results to others")
 	}
 

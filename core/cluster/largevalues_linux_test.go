@@ -1,6 +1,7 @@
 //go:build !race
 
-// The race detector takes several times the memory of large values, which would end the workers.
+// The race detector multiplies the memory used by large values, which would get the
+// workers killed.
 
 package cluster
 
@@ -17,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// filled returns bytes that are all in memory, and different for each n.
+// filled returns fully resident bytes whose content differs for each n.
 func filled(n, size int) []byte {
 	b := make([]byte, size)
 	for i := range b {
@@ -28,14 +29,14 @@ func filled(n, size int) []byte {
 
 func checksum(b []byte) int { return int(crc32.ChecksumIEEE(b)) }
 
-// largeValue has numbers in one piece, or many texts.
+// largeValue holds either one contiguous block of numbers or many strings.
 type largeValue struct {
 	Name    string
 	Numbers []float64
 	Texts   []string
 }
 
-// newLargeValue returns a value of a kind: numbers or texts.
+// newLargeValue returns a value of the given kind, "numbers" or "texts".
 func newLargeValue(kind string, n, size int) largeValue {
 	b := filled(n, size)
 	v := largeValue{Name: kind}
@@ -58,7 +59,8 @@ func (v largeValue) checksum() int {
 	return int(sum)
 }
 
-// signal is for two tasks of one process. Tasks may run again, and then give it again.
+// signal synchronizes two tasks in one process. It may fire more than once, because tasks
+// can be rerun.
 type signal struct {
 	once sync.Once
 	c    chan struct{}
@@ -71,7 +73,7 @@ var hasInput, mayEnd = signal{c: make(chan struct{})}, signal{c: make(chan struc
 var (
 	largeResult = gdask.Func[largeValue]("clustertest.largeresult", newLargeValue)
 	checksumOf  = gdask.Func[int]("clustertest.checksumof", func(v largeValue, _ int) int { return v.checksum() })
-	// These run at the same time in one worker:
+	// These run concurrently on one worker.
 	checksumLater = gdask.Func[int]("clustertest.checksumlater", func(v largeValue) int {
 		hasInput.give()
 		<-mayEnd.c
@@ -84,9 +86,10 @@ var (
 	endChecksum = gdask.Func[bool]("clustertest.endchecksum", func(bool) bool { mayEnd.give(); return true })
 )
 
-// Two workers hold a value of more than half of their memory limit each. One makes its own while a
-// task there reads the other's. Then clients and tasks of both read them at the same time: in
-// shared memory, and over connections that have none, as between machines.
+// Two workers each hold a value larger than half their memory limit. One computes its
+// value while a task on it reads the other's. Clients and tasks on both workers then read
+// the values concurrently, both through shared memory and over plain connections, as
+// between machines.
 func TestReadingLargeValuesCostsNoWorker(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")

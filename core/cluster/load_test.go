@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// largeStamp returns a large value that begins with the time at which it was computed.
+// largeStamp returns a large value that starts with the time at which it was computed.
 var largeStamp = gdask.Func[[]byte]("clustertest.largestamp", func(n, size int) []byte {
 	b := make([]byte, size)
 	copy(b, fmt.Sprint(n, " ", time.Now().UnixNano()))
@@ -22,7 +22,8 @@ var largeStamp = gdask.Func[[]byte]("clustertest.largestamp", func(n, size int) 
 
 var lengthOf = gdask.Func[int]("clustertest.lengthof", func(b []byte, n int) int { return len(b) + n })
 
-// Several clients scale a cluster at once, while others compute with large results. Nothing is lost or computed again.
+// Several clients scale a cluster concurrently while others compute large results. No
+// result may be lost or recomputed.
 func TestScalingUnderLoad(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -91,7 +92,7 @@ func testScalingUnderLoad(t *testing.T, manager string) {
 	}
 }
 
-// gatherStamps returns the beginnings of large values.
+// gatherStamps returns the timestamp prefix of each large value.
 func gatherStamps(ctx context.Context, t *testing.T, fs []*gdask.Future[[]byte]) (stamps []string) {
 	t.Helper()
 	values, err := gdask.Gather(ctx, fs)

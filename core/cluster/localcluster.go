@@ -25,25 +25,25 @@ import (
 )
 
 const (
-	// closeTimeout is how long the workers and the scheduler may take to end before they
-	// are killed.
+	// closeTimeout is how long the workers and the scheduler have to shut down before
+	// they are killed.
 	closeTimeout = 30 * time.Second
-	// workerLogsTimeout is how long Logs waits for the workers' lines.
+	// workerLogsTimeout is how long Logs waits for worker logs.
 	workerLogsTimeout = 5 * time.Second
 )
 
-// The states of a cluster, in their usual order.
+// Cluster states, in lifecycle order.
 const (
 	created  = "created"
 	starting = "starting"
 	running  = "running"
 	closing  = "closing"
 	closed   = "closed"
-	failed   = "failed" // closed, because it could not start
+	failed   = "failed" // closed after failing to start
 )
 
-// LocalCluster is a scheduler in this process with workers on this machine. All
-// methods may be called at the same time. Close it when done.
+// LocalCluster is a cluster whose scheduler runs in this process and whose workers run on
+// this machine. It is safe for concurrent use. Call Close when done.
 type LocalCluster struct {
 	options   LocalOptions
 	settings  []poolSettings
@@ -52,24 +52,24 @@ type LocalCluster struct {
 	managers  clusterManagers
 	log       *logs.Logger
 
-	ctx      context.Context // ends when the cluster closes
+	ctx      context.Context // cancelled when the cluster closes
 	cancel   context.CancelFunc
-	wg       sync.WaitGroup // the start and the goroutine that watches the workers
-	withdraw func() error   // ends what publish has begun; nil before
-	// releaseOutput undoes process.HangUpWithoutReader; nil when that was not called.
+	wg       sync.WaitGroup // startup and the goroutine that watches workers
+	withdraw func() error   // undoes publish; nil until then
+	// releaseOutput undoes process.HangUpWithoutReader. It is nil if that was never called.
 	releaseOutput func()
 
-	poolsChanged chan struct{} // has an item when the load of the pools is wanted at once; its capacity is 1
-	changed      wait.Notifier // of the pools and the status
+	poolsChanged chan struct{} // requests an immediate load check; capacity 1
+	changed      wait.Notifier // signals pool and status changes
 
 	mu       sync.Mutex
 	status   string
-	pools    []*workerPool // none before the scheduler has started
-	ended    chan struct{} // closed at the end of Close
+	pools    []*workerPool // empty until the scheduler has started
+	ended    chan struct{} // closed when Close finishes
 	closeErr error         // valid once ended is closed
 }
 
-// schedulerServer is the scheduler of a cluster; tests have their own.
+// schedulerServer is the cluster's view of its scheduler. Tests substitute a fake.
 type schedulerServer interface {
 	Start(ctx context.Context) error
 	Address() string
@@ -91,27 +91,28 @@ type schedulerServer interface {
 	Done() <-chan struct{}
 }
 
-// workerClasses starts the workers of a cluster; tests have their own.
+// workerClasses starts a cluster's workers. Tests substitute a fake.
 type workerClasses interface {
 	StartWorker(ctx context.Context, class string, inProcess bool, o worker.StartOptions) (worker.Handle, error)
 	Printed(worker string, n int) []string
 	Close(ctx context.Context) error
 }
 
-// clusterManagers finds the managers of pools; tests have their own.
+// clusterManagers looks up cluster managers by name. Tests substitute a fake.
 type clusterManagers interface {
 	Manager(ctx context.Context, name string) (clustermanager.Manager, error)
 	Close(ctx context.Context) error
 }
 
-// Local starts a cluster and returns when all workers are ready, or with an error when ctx ends
-// before. When a part fails, everything is closed again. Worker processes need [Main].
+// Local starts a cluster and waits until all workers are ready. It returns an error if
+// ctx is done first. If any component fails to start, the others are shut down. Programs
+// that use worker processes must call [Main].
 func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
-	c, err := prepare(o) //nolint:contextcheck // requests have contexts of their own
+	c, err := prepare(o) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return nil, err
 	}
-	if mainCalled.Load() { // it ends the program's context at a hang-up
+	if mainCalled.Load() { // Main cancels the program's context on hangup
 		c.releaseOutput = process.HangUpWithoutReader()
 	}
 	if err := c.start(ctx); err != nil {
@@ -120,7 +121,7 @@ func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
 	return c, nil
 }
 
-// prepare checks the options and makes the parts of a cluster. Nothing runs yet.
+// prepare validates the options and creates the cluster's components without starting them.
 func prepare(o LocalOptions) (*LocalCluster, error) {
 	if err := gdask.CheckFunctions(); err != nil {
 		return nil, err
@@ -170,7 +171,7 @@ func prepare(o LocalOptions) (*LocalCluster, error) {
 	return c, nil
 }
 
-// newCluster makes a cluster of its parts; nothing runs yet.
+// newCluster assembles a cluster from its components without starting it.
 func newCluster(
 	o LocalOptions, pools []poolSettings, s schedulerServer, classes workerClasses,
 ) *LocalCluster {
@@ -183,22 +184,22 @@ func newCluster(
 	return c
 }
 
-// StartCluster makes LocalOptions an argument of gdask.NewClient, which closes the
-// cluster with the client.
+// StartCluster allows LocalOptions to be passed to gdask.NewClient. The cluster is closed
+// when the client is closed.
 func (o LocalOptions) StartCluster(ctx context.Context) (gdask.ClosableCluster, error) {
 	c, err := Local(ctx, o)
 	if err != nil {
-		return nil, err // not a nil *LocalCluster in an interface
+		return nil, err // avoid a typed nil in the interface
 	}
 	return c, nil
 }
 
-// watchWorkers tells the pools which workers are connected.
+// watchWorkers keeps the pools up to date with the set of connected workers.
 func (c *LocalCluster) watchWorkers() {
 	for {
 		workers, changed, err := c.scheduler.Workers(c.ctx)
 		if err != nil {
-			return // the scheduler or the cluster has ended
+			return // the scheduler or the cluster shut down
 		}
 		for _, p := range c.allPools() {
 			p.joined(workers)
@@ -212,7 +213,7 @@ func (c *LocalCluster) watchWorkers() {
 	}
 }
 
-// beginClosing begins the end of the cluster; false when it has begun already.
+// beginClosing marks the cluster as closing. It returns false if shutdown has already started.
 func (c *LocalCluster) beginClosing() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -223,8 +224,8 @@ func (c *LocalCluster) beginClosing() bool {
 	return true
 }
 
-// Close stops the workers, then the scheduler. What has not ended after 30 s is
-// killed. A second call waits for the first.
+// Close stops the workers and then the scheduler. Anything still running after 30 seconds
+// is killed. Later calls wait for the first to finish.
 func (c *LocalCluster) Close() error {
 	if c.beginClosing() {
 		return c.shutDown(context.Background(), closed)
@@ -233,7 +234,7 @@ func (c *LocalCluster) Close() error {
 	return c.closeErr
 }
 
-// shutDown ends all parts within closeTimeout. last is the status that the cluster has then.
+// shutDown stops all components within closeTimeout and then sets the cluster's status to last.
 func (c *LocalCluster) shutDown(ctx context.Context, last string) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
@@ -262,21 +263,21 @@ func (c *LocalCluster) shutDown(ctx context.Context, last string) error {
 	return err
 }
 
-// Done is closed when the scheduler has ended: after Close, at the request of a client
-// or because nobody used it. The cluster must be closed all the same.
+// Done returns a channel that is closed when the scheduler stops, whether because of
+// Close, a client's request or an idle timeout. The caller must still call Close.
 func (c *LocalCluster) Done() <-chan struct{} { return c.scheduler.Done() }
 
-// Name is the cluster's name.
+// Name returns the cluster's name.
 func (c *LocalCluster) Name() string { return c.options.Name }
 
-// Status is created, starting, running, closing, closed or failed.
+// Status returns "created", "starting", "running", "closing", "closed" or "failed".
 func (c *LocalCluster) Status() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.status
 }
 
-// SchedulerAddress is where clients connect; "" when the cluster is closed.
+// SchedulerAddress returns the address that clients connect to, or "" if the cluster is closed.
 func (c *LocalCluster) SchedulerAddress() string {
 	if s := c.Status(); s != running && s != starting {
 		return ""
@@ -284,23 +285,24 @@ func (c *LocalCluster) SchedulerAddress() string {
 	return c.scheduler.Address()
 }
 
-// InProcessAddress is where clients in this process reach the scheduler without a socket.
+// InProcessAddress returns an address at which clients in this process can reach the
+// scheduler without a socket.
 func (c *LocalCluster) InProcessAddress() string { return c.scheduler.InProcessAddress() }
 
-// Security has the certificates and the token for clients.
+// Security returns the certificates and token that clients need to connect.
 func (c *LocalCluster) Security() security.Options { return c.options.Security.ForClients() }
 
-// Transports returns the protocols by which clients of this program connect.
+// Transports returns the comm protocols available to clients in this program.
 func (c *LocalCluster) Transports() *comm.Set { return c.options.Scheduler.Transports }
 
-// DashboardLink is the address of the dashboard; "" when there is none.
+// DashboardLink returns the dashboard URL, or "" if there is no dashboard.
 func (c *LocalCluster) DashboardLink() string { return c.scheduler.DashboardLink() }
 
-// String is for example
+// String returns a summary such as
 //
 //	LocalCluster(5f1a0c3e, 'tcp://127.0.0.1:41229', workers=4, threads=4, memory=7.76 GiB)
 //
-// and has no memory when that is not limited.
+// Memory is omitted if it is unlimited.
 func (c *LocalCluster) String() string {
 	address := "<Not Connected>"
 	if s := c.Status(); s != created && s != failed {
@@ -309,8 +311,8 @@ func (c *LocalCluster) String() string {
 	return describe("LocalCluster", c.options.Name, address, c.Pools(), machine.LocalCapacity().Memory)
 }
 
-// Logs returns the last lines of each log, newest first. Its keys are "Cluster", "Scheduler"
-// and the address of each worker that answers.
+// Logs returns the most recent lines of each log, newest first. The keys are "Cluster",
+// "Scheduler" and the address of each worker that responds.
 func (c *LocalCluster) Logs() map[string][]string {
 	all := map[string][]string{"Cluster": c.log.Lines(), "Scheduler": c.scheduler.Logs()}
 	ctx, cancel := context.WithTimeout(c.ctx, workerLogsTimeout)

@@ -21,7 +21,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// TestMain is also the main function of jobs, and of builtin plugins in a process of their own.
+// TestMain is also the entry point for jobs and for built-in plugins that run in a
+// separate process.
 func TestMain(m *testing.M) {
 	if name := os.Getenv(mainEnv); name != "" {
 		runMain(name)
@@ -38,18 +39,18 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// fakeScheduler is a scheduler without tasks. Its workers are those of fakeWorkers.
+// fakeScheduler is a scheduler without tasks. Its workers come from fakeWorkers.
 type fakeScheduler struct {
 	workers  *fakeWorkers
 	fail     error
 	ending   bool
 	closed   int
-	retire   func(ctx context.Context, names []string) (map[string]string, error) // nil: all may go
+	retire   func(ctx context.Context, names []string) (map[string]string, error) // nil lets every worker retire
 	cheapest []string
 	tasks    map[string][]string
 	removed  []string // addresses
 	exits    []state.WorkerExit
-	address  string // "" is one of the protocol fake
+	address  string // "" means a fake:// address
 }
 
 func (s *fakeScheduler) Start(context.Context) error { return s.fail }
@@ -103,13 +104,13 @@ func (s *fakeScheduler) Done() <-chan struct{}                          { return
 
 type fakeWorker struct {
 	name    string
-	memory  int64 // its limit
+	memory  int64 // memory limit
 	workers *fakeWorkers
 	end     func() // closes done
 	done    chan struct{}
 	mu      sync.Mutex
 	stopped []string
-	ending  time.Duration // time that Stop takes
+	ending  time.Duration // how long Stop takes
 	err     error
 }
 
@@ -129,7 +130,7 @@ func (w *fakeWorker) Stop(_ context.Context, reason string) error {
 func (w *fakeWorker) Done() <-chan struct{} { return w.done }
 func (w *fakeWorker) Err() error            { return w.err }
 
-// crash ends the worker with an error.
+// crash makes the worker exit with an error.
 func (w *fakeWorker) crash() {
 	w.err = errors.New("crashed")
 	w.end()
@@ -137,10 +138,10 @@ func (w *fakeWorker) crash() {
 
 type fakeWorkers struct {
 	mu      sync.Mutex
-	changed wait.Notifier // when a worker joins or ends
+	changed wait.Notifier // signaled when a worker joins or exits
 	all     []*fakeWorker
 	fail    map[string]error
-	slow    time.Duration // that each worker takes to start
+	slow    time.Duration // startup time per worker
 }
 
 func (h *fakeWorkers) StartWorker(_ context.Context, _ string, _ bool, o worker.StartOptions) (worker.Handle, error) {
@@ -168,7 +169,7 @@ func (h *fakeWorkers) Printed(worker string, _ int) []string { return []string{"
 
 func (h *fakeWorkers) Close(context.Context) error { return nil }
 
-// fakeCluster is a cluster of n workers that only exist by name. It is not started.
+// fakeCluster returns an unstarted cluster of n fake workers.
 func fakeCluster(n int, s *fakeScheduler, classes workerClasses) *LocalCluster {
 	o := LocalOptions{Name: "foo", Logger: hclog.NewNullLogger()}
 	pool := PoolOptions{Manager: localManagerName, Workers: n, WorkerClass: "x"}
@@ -323,7 +324,8 @@ func TestABusyPortFailsTheStart(t *testing.T) {
 	}
 }
 
-// slowWorkers starts worker 1 at once, and others never: it fails when its context ends.
+// slowWorkers starts worker 1 immediately. For other workers it blocks until the context
+// is done and then fails.
 type slowWorkers struct {
 	*fakeWorkers
 	began chan struct{}

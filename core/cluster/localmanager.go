@@ -12,43 +12,43 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// localManagerName is the manager that has workers in this process, or as its children.
+// localManagerName names the manager that runs workers in this process or as child processes.
 const localManagerName = "local"
 
-// endedJobs is how many jobs the manager remembers for their logs, after List has told their end.
+// endedJobs is the number of finished jobs kept for their logs after List has reported them.
 const endedJobs = 100
 
-// keptErrors is how many errors of workers that did not end well Close returns.
+// keptErrors is the maximum number of worker shutdown errors that Close returns.
 const keptErrors = 10
 
-// localManager is the manager of a pool of workers that are parts or children of this process.
+// localManager manages a pool of workers that run in this process or as its children.
 type localManager struct {
 	clustermanager.Notifier
 	classes workerClasses
 	class   string
-	options worker.StartOptions // of each worker, without its name and memory limit
-	ctx     context.Context     // ends with the manager
+	options worker.StartOptions // per-worker options, except name and memory limit
+	ctx     context.Context     // cancelled when the manager closes
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 
 	mu   sync.Mutex
 	jobs map[string]*localJob
-	told []string // the ids of jobs whose end List has told, the first one first
-	errs []error  // of the last workers that did not end well
+	told []string // IDs of jobs that List reported as finished, oldest first
+	errs []error  // most recent worker shutdown errors
 
-	refusedConfig error // of the last plugin that did not accept its configuration
+	refusedConfig error // most recent configuration error from a plugin
 }
 
-// localJob is a worker from its start to its end.
+// localJob tracks one worker over its lifetime.
 type localJob struct {
 	status   clustermanager.JobStatus
-	name     string             // of the worker
-	memory   int64              // limit of the worker in bytes; 0 is none
-	worker   worker.Handle      // nil while it starts
-	cancel   context.CancelFunc // ends the start
-	grace    time.Duration      // how long it may take to end, once that is wanted
+	name     string             // worker name
+	memory   int64              // memory limit in bytes; 0 means unlimited
+	worker   worker.Handle      // nil while starting
+	cancel   context.CancelFunc // aborts startup
+	grace    time.Duration      // shutdown grace period, set by Cancel
 	stopping bool
-	told     bool // a list has had its end
+	told     bool // List has reported the job as finished
 }
 
 var (
@@ -63,8 +63,8 @@ func newLocalManager(classes workerClasses, class string, o worker.StartOptions)
 	return m
 }
 
-// Submit starts all workers at the same time and does not wait for them.
-func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error { //nolint:contextcheck // workers live longer than the call
+// Submit starts all workers concurrently and does not wait for them.
+func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error { //nolint:contextcheck // workers outlive the call
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, j := range jobs {
@@ -80,7 +80,7 @@ func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs 
 	return nil
 }
 
-// run starts a worker and waits for its end.
+// run starts a worker and waits for it to exit.
 func (m *localManager) run(ctx context.Context, j *localJob) {
 	defer j.cancel()
 	o := m.options
@@ -95,13 +95,13 @@ func (m *localManager) run(ctx context.Context, j *localJob) {
 	wanted := j.stopping
 	m.Notify()
 	m.mu.Unlock()
-	if wanted { // somebody cancelled the job while it started
+	if wanted { // the job was cancelled during startup
 		m.stop(ctx, j)
 		return
 	}
 	select {
 	case <-w.Done():
-	case <-ctx.Done(): // the job is cancelled, or the manager closes
+	case <-ctx.Done(): // the job was cancelled or the manager is closing
 		return
 	}
 	if err := w.Err(); err != nil {
@@ -124,14 +124,14 @@ func (m *localManager) ended(j *localJob, why clustermanager.Cause, err error) {
 	m.Notify()
 }
 
-// List returns all jobs. There is only one pool. A job that has ended is forgotten some time after
-// a list had it, in the order in which jobs end: the pool must learn of each end, also of that of
-// the oldest worker.
+// List returns all jobs; the manager has only one pool. Finished jobs are dropped only
+// after List has reported them, and in the order they finished instead of the order they
+// started, so the pool sees every exit, even the oldest worker's.
 func (m *localManager) List(ctx context.Context, _ string) ([]clustermanager.JobStatus, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := ctx.Err(); err != nil {
-		return nil, err // nobody would read the list
+		return nil, err // the caller would discard the list
 	}
 	out := make([]clustermanager.JobStatus, 0, len(m.jobs))
 	for id, j := range m.jobs {
@@ -148,7 +148,7 @@ func (m *localManager) List(ctx context.Context, _ string) ([]clustermanager.Job
 	return out, nil
 }
 
-// Cancel ends workers without waiting for it.
+// Cancel stops workers without waiting for them to exit.
 func (m *localManager) Cancel(ctx context.Context, _ string, ids []string, grace time.Duration) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -167,7 +167,7 @@ func (m *localManager) Cancel(ctx context.Context, _ string, ids []string, grace
 	return nil
 }
 
-// stop ends a worker and waits for that, also when ctx ends.
+// stop stops a worker and waits for it to exit, even if ctx is cancelled.
 func (m *localManager) stop(ctx context.Context, j *localJob) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), j.grace)
 	defer cancel()
@@ -180,7 +180,7 @@ func (m *localManager) stop(ctx context.Context, j *localJob) {
 	m.ended(j, clustermanager.Cancelled, err)
 }
 
-// Logs returns what a worker's processes have printed. A worker in this process has no output of its own.
+// Logs returns the output of a worker's processes. In-process workers have no separate output.
 func (m *localManager) Logs(_ context.Context, _, id string, lines int) ([]string, error) {
 	m.mu.Lock()
 	j := m.jobs[id]
@@ -191,8 +191,7 @@ func (m *localManager) Logs(_ context.Context, _, id string, lines int) ([]strin
 	return m.classes.Printed(j.name, lines), nil
 }
 
-// Close waits for all workers that have been cancelled. It returns the errors of the last ones that
-// did not end well.
+// Close waits for all cancelled workers to exit and returns the most recent shutdown errors.
 func (m *localManager) Close(ctx context.Context) error {
 	m.cancel()
 	select {

@@ -12,8 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// A worker may run for months while thousands of others start and end. Its end must be in the next
-// list, as that of each other one.
+// A worker may run for months while thousands of others come and go. Its exit must still
+// appear in the next list.
 func TestJobsAreForgottenAfterTheirEndWasTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, workers := newFake(t, 0)
@@ -46,7 +46,7 @@ func TestJobsAreForgottenAfterTheirEndWasTold(t *testing.T) {
 	})
 }
 
-// checkJobs checks how many jobs a list has.
+// checkJobs checks the number of finished and running jobs that List returns.
 func checkJobs(t *testing.T, m *localManager, ended, running int) {
 	t.Helper()
 	list, err := m.List(t.Context(), "")
@@ -65,7 +65,7 @@ func checkJobs(t *testing.T, m *localManager, ended, running int) {
 	}
 }
 
-// In a cluster that adapts to its load for weeks, thousands of workers come and go.
+// A cluster that scales adaptively for weeks goes through thousands of workers.
 func TestAClusterThatHasScaledOftenEndsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := newFake(t, 2)
@@ -86,7 +86,7 @@ func TestAClusterThatHasScaledOftenEndsAtOnce(t *testing.T) {
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(start); took > 0 { // the workers take no time to end
+		if took := time.Since(start); took > 0 { // the fake workers exit instantly
 			t.Errorf("the cluster took %v to end", took)
 		}
 	})

@@ -1,21 +1,23 @@
-// Package cluster runs a whole cluster for a program: a scheduler and its workers.
+// Package cluster starts and manages a complete cluster, a scheduler and its workers,
+// from a Go program.
 //
-// [Local] has the scheduler in this process, and [Subprocess] in one of its own. Both take
-// [LocalOptions]. By default the workers are child processes on this machine, which run the same
-// program again, so its main function must begin with [Main].
+// [Local] runs the scheduler in the calling process, and [Subprocess] runs it in a
+// separate one. Both take [LocalOptions]. By default, workers are child processes that
+// re-execute the same program, so its main function must start by calling [Main].
 //
-// # Number of workers
+// # Scaling
 //
-// [LocalCluster.Scale] sets the number of workers. With [LocalOptions].Adapt or
-// [LocalCluster.Adapt] it follows the work. Workers that differ, such as some with a GPU, are in
-// [LocalOptions].Pools, and each pool is scaled by itself with [LocalCluster.ScaleTo]. Clients do
-// the same through the scheduler; see Admin of package gdask.
+// [LocalCluster.Scale] sets the number of workers. To scale with the load instead, set
+// [LocalOptions].Adapt or call [LocalCluster.Adapt]. To mix different types of workers,
+// for example with and without GPUs, define [LocalOptions].Pools and scale each pool
+// independently with [LocalCluster.ScaleTo]. Clients can do the same through the
+// scheduler; see Admin in package gdask.
 //
 // # Cluster managers
 //
-// [LocalOptions].Manager names who starts the workers: "local" for this process, "subprocess",
-// "ssh", "slurm" and "kubernetes" for other machines, or a plugin for another system. Package
-// clustermanager is for authors of such plugins.
+// [LocalOptions].Manager selects how workers are started: "local" or "subprocess" on this
+// machine; "ssh", "slurm" or "kubernetes" on other machines; or a plugin for any other
+// system. To write such a plugin, see package clustermanager.
 package cluster
 
 import (
@@ -28,18 +30,18 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// mainCalled says that Main was called. Worker processes need that: they run the same program,
-// and only Main makes them workers.
+// mainCalled records whether Main was called. Worker processes depend on it: they
+// re-execute this program, and only Main turns them into workers.
 var mainCalled atomic.Bool
 
-// Main calls run, as [gdask.Main] does. In a process that a cluster or its manager has started as
-// a worker, it runs that worker instead. It must be the first thing that main does.
+// Main calls run, like [gdask.Main]. If the process was started as a worker by a cluster
+// or a cluster manager, Main runs the worker instead. It must be the first call in main.
 //
 //	func main() { cluster.Main(run) }
 //
-// The program can also be named as a worker plugin in a configuration
-// (plugins.worker.NAME.cmd). Its workers are then those of the class threadpool. In a plugin
-// directory it is not accepted, because plugins there must have the name of their file.
+// The program can also be configured as a worker plugin (plugins.worker.NAME.cmd), in
+// which case it provides threadpool workers. It cannot be placed in a plugin directory,
+// where a plugin's name must match its file name.
 func Main(run func(ctx context.Context) error) {
 	process.LeaveFirstProcess()
 	mainCalled.Store(true)
@@ -53,7 +55,7 @@ func Main(run func(ctx context.Context) error) {
 	case err != nil:
 	case r.main == nil:
 		gdask.Main(run)
-		return // what follows Main is for the program that the user has started
+		return // code after Main runs only in the process the user started
 	default:
 		err = r.main()
 	}
@@ -62,24 +64,26 @@ func Main(run func(ctx context.Context) error) {
 		_, _ = fmt.Fprintln(os.Stderr, err)
 		code = 1
 	}
-	os.Exit(code) //nolint:forbidigo // Main stands for the program's main function
+	os.Exit(code) //nolint:forbidigo // Main acts as the program's main function
 }
 
-// exitInterrupted is the exit status of shells for programs that an interrupt ended.
+// exitInterrupted is the exit code that shells report for an interrupted program.
 const exitInterrupted = 130
 
-// RunTests is [Main] for the tests of a package, which start clusters of worker processes: those are the test's executable again.
+// RunTests is the equivalent of [Main] for tests that start worker processes, which
+// re-execute the test binary.
 //
 //	func TestMain(m *testing.M) { cluster.RunTests(m) }
 //
-// m is a *testing.M. An interrupt ends the tests at once. Other work of TestMain comes before RunTests, where it is done in the
-// workers, too, or in a type whose method Run wraps that of m. With go test -race, the tests fail when a worker process has a data race.
+// m is a *testing.M. An interrupt aborts the tests immediately. Setup code placed before
+// RunTests also runs in every worker; to avoid that, put it in a type whose Run method
+// wraps m.Run. Under go test -race, a data race in a worker process fails the tests.
 func RunTests(m interface{ Run() int }) {
 	Main(func(ctx context.Context) error {
 		stop := context.AfterFunc(ctx, func() { os.Exit(exitInterrupted) }) //nolint:forbidigo // tests do not see ctx
 		defer stop()
 		if code := runAndFindRaces(m, raceDetector); code != 0 {
-			os.Exit(code) //nolint:forbidigo // RunTests stands for the tests' main function
+			os.Exit(code) //nolint:forbidigo // RunTests acts as the test binary's main function
 		}
 		return nil
 	})

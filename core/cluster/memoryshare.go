@@ -6,7 +6,8 @@ import (
 	"github.com/gdask/gdask/core/machine"
 )
 
-// shareMemory says that the pool's workers share the memory of this machine, unless their limit is given, and how many it suffices for.
+// shareMemory records how many workers fit in this machine's memory and, unless they have
+// an explicit limit, how much memory they share.
 func (s *poolSettings) shareMemory(m machine.Capacity) {
 	if !s.onThisMachine() || m.Memory == 0 {
 		return
@@ -17,14 +18,14 @@ func (s *poolSettings) shareMemory(m machine.Capacity) {
 	}
 }
 
-// hasAutoMemory reports whether the memory limit follows the machine.
+// hasAutoMemory reports whether the memory limit is derived from the machine's memory.
 func (s *PoolOptions) hasAutoMemory() bool {
 	limit := strings.ToLower(strings.TrimSpace(s.MemoryLimit))
 	return limit == "" || limit == "auto"
 }
 
-// totalMemoryLimit returns the sum of the memory limits of all workers that there may be on this machine. Automatic scaling without a
-// maximum counts with the workers at the start.
+// totalMemoryLimit returns the combined memory limit of all workers that may run on this
+// machine. An adaptive pool without a maximum is counted at its initial size.
 func totalMemoryLimit(pools []poolSettings) (total int64) {
 	for _, p := range pools {
 		workers := p.Workers
@@ -38,16 +39,17 @@ func totalMemoryLimit(pools []poolSettings) (total int64) {
 	return total
 }
 
-// MemoryLimits returns the sum of the memory limits of all workers that a cluster with these options may have on this machine, and
-// the memory of the machine, in bytes. Such a cluster starts, but when the first number is larger, the system may end workers.
+// MemoryLimits returns the combined memory limit of all workers that a cluster with these
+// options may run on this machine, and the machine's memory, both in bytes. If workers
+// exceeds available, the cluster still starts, but the operating system may kill workers.
 func (o LocalOptions) MemoryLimits() (workers, available int64, err error) {
 	m := machine.LocalCapacity()
 	_, pools, err := o.withDefaults(m)
 	return totalMemoryLimit(pools), m.Memory, err
 }
 
-// memoryLimit returns the limit of workers that start now. An even share of the machine is less than at the start of the cluster when there
-// are more workers.
+// memoryLimit returns the limit for newly started workers. An even share of the machine's
+// memory shrinks as the cluster grows beyond its initial size.
 func (p *workerPool) memoryLimit() int64 {
 	limit := p.settings.worker.MemoryLimit
 	if p.settings.sharedMemory == 0 {
@@ -57,7 +59,7 @@ func (p *workerPool) memoryLimit() int64 {
 	return min(limit, max(share, machine.MinMemoryLimit))
 }
 
-// workersHere returns how many workers there should be on this machine.
+// workersHere returns the target number of workers on this machine.
 func (c *LocalCluster) workersHere() (n int) {
 	for _, p := range c.allPools() {
 		if p.settings.onThisMachine() {

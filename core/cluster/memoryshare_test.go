@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// startFake starts a cluster on a machine with 8 cores and 8 GiB, whose workers exist only by name.
+// startFake starts a cluster of fake workers on a machine with 8 cores and 8 GiB.
 func startFake(t *testing.T, o LocalOptions) (*LocalCluster, *fakeWorkers) {
 	t.Helper()
 	o, pools, err := o.withDefaults(machine.Capacity{Cores: 8, Memory: 8 << 30})
@@ -33,7 +33,7 @@ func startFake(t *testing.T, o LocalOptions) (*LocalCluster, *fakeWorkers) {
 	return c, workers
 }
 
-// memoryLimits are those of all workers that have started, in GiB.
+// memoryLimits returns the memory limit of every started worker, in GiB.
 func (h *fakeWorkers) memoryLimits() (all []int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -12,80 +12,84 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// NoWorkers is the number of workers of a cluster that starts without any; see
-// [LocalCluster.Scale].
+// NoWorkers is a value for Workers that starts a cluster with no workers. Use
+// [LocalCluster.Scale] to add them later.
 const NoWorkers = -1
 
-// LocalOptions are the options of a cluster on this machine. With the zero value the numbers of
-// worker processes and threads follow the number of usable cores.
+// LocalOptions configures a cluster on this machine. The zero value derives the number of
+// worker processes and threads from the number of usable cores.
 type LocalOptions struct {
-	// Name of the cluster; "" gives 8 random hexadecimal digits.
+	// Name is the cluster's name. The default is 8 random hexadecimal digits.
 	Name string
-	// Workers is how many workers the cluster starts with, and Threads how many tasks each of them
-	// runs at a time; 0 follows the number of cores, also on other machines. [NoWorkers] starts an
-	// empty cluster.
+	// Workers is the initial number of workers, and Threads is the number of tasks that
+	// each runs concurrently. Zero derives the value from the number of cores, including
+	// on remote machines. Set Workers to [NoWorkers] to start an empty cluster.
 	Workers, Threads int
-	// WorkerClass is worker.Subprocess, worker.Threadpool, worker.Python, worker.Dask or the name of a plugin;
-	// "" is worker.Subprocess. All of them run the functions of this program, but for worker.Dask, whose workers
-	// are Dask's own. These and those of worker.Python run what clients in Python submit. Workers of the
-	// class worker.Threadpool are in this process, where values pass by reference. Dask's names
-	// Nanny and Worker are understood.
+	// WorkerClass is worker.Subprocess (the default), worker.Threadpool, worker.Python,
+	// worker.Dask or the name of a plugin. Every class runs this program's functions
+	// except worker.Dask, which starts Dask's own workers. worker.Dask and worker.Python
+	// run tasks submitted by Python clients. worker.Threadpool workers run in this
+	// process and pass values by reference. The Dask names Nanny and Worker are also
+	// accepted.
 	WorkerClass string
-	// MemoryLimit of each worker: "auto" or "" for an even share of the machine, "0" for none, a
-	// fraction of the machine such as "0.5", or an amount such as "2GiB"; less than 64 MiB is an
-	// error. Workers that are added later get an even share as well, which is smaller then, while
-	// the others keep theirs.
+	// MemoryLimit is the memory limit per worker: "auto" or "" for an even share of the
+	// machine's memory, "0" for no limit, a fraction of the machine's memory such as
+	// "0.5", or a size such as "2GiB". It must be at least 64 MiB. With an even share,
+	// workers added later get a smaller limit, and existing workers keep theirs.
 	MemoryLimit string
-	// Manager starts the workers: "local", "subprocess", "ssh", "slurm", "kubernetes", or the name
-	// of a plugin of the kind cluster; "" is "local". The configuration of a manager is in
-	// Plugins.Managers.
+	// Manager is the cluster manager that starts the workers: "local" (the default),
+	// "subprocess", "ssh", "slurm", "kubernetes", or the name of a cluster plugin.
+	// Managers are configured in Plugins.Managers.
 	Manager string
-	// Processes says whether each worker has a process of its own; nil leaves that to WorkerClass.
-	// With it, worker.Subprocess and worker.Threadpool stand for each other, and false is an error
-	// for classes that always have processes.
+	// Processes controls whether each worker runs in its own process. If nil, WorkerClass
+	// decides. Otherwise it selects between worker.Subprocess and worker.Threadpool;
+	// false is an error for classes that require a process.
 	Processes *bool
-	// Adapt has the number of workers follow the work; nil leaves it to [LocalCluster.Scale].
+	// Adapt enables adaptive scaling. If nil, the cluster is scaled manually with
+	// [LocalCluster.Scale].
 	Adapt *scaling.Adaptive
-	// Pools are groups of workers that differ, such as some with a GPU. With them, the options
-	// above are the defaults of each pool.
+	// Pools defines groups of workers with different settings, for example with and
+	// without GPUs. If it is set, the options above are the defaults for each pool.
 	Pools []PoolOptions
 
-	// Host is the name or IP address at which the scheduler listens; it may have a protocol and a
-	// port, as in "tls://10.0.0.1:8786". "" is loopback, and 0.0.0.0 are all addresses of this
-	// machine.
+	// Host is the host name or IP address that the scheduler listens on. It may include a
+	// protocol and port, as in "tls://10.0.0.1:8786". The default is loopback; use
+	// 0.0.0.0 to listen on all interfaces.
 	Host string
-	// Interface is the name of a network interface, such as eth0, whose address takes the place of
-	// Host.
+	// Interface is the name of a network interface, such as eth0, whose address is used
+	// instead of Host.
 	Interface string
-	// SchedulerPort is the port of the scheduler; 0 is a free one. Dask's is 8786.
+	// SchedulerPort is the port that the scheduler listens on. Zero picks a free port.
+	// Dask's default is 8786.
 	SchedulerPort int
-	// Protocol of connections, such as tcp, tls, ws or that of a plugin. "" is tls with
-	// certificates, and else tcp; or inproc when all workers are in this process, and neither Host,
-	// Interface nor SchedulerPort lets others connect.
+	// Protocol is the comm protocol, such as tcp, tls, ws or one provided by a plugin.
+	// The default is tls if certificates are configured and tcp otherwise, or inproc if
+	// all workers run in this process and none of Host, Interface and SchedulerPort is
+	// set.
 	Protocol string
 
-	// Security has the certificates of the cluster, and says who may connect. It counts for all
-	// parts. With the result of security.Temporary all connections are encrypted, and clients that
-	// are made from the cluster can connect.
+	// Security holds the certificates and access control settings for all cluster
+	// components. With the options returned by security.Temporary, all connections are
+	// encrypted and clients created from the cluster can connect.
 	Security security.Options
 
-	// Scheduler, Worker and Plugins are the options of each part. Transports, functions,
-	// builtin worker classes and loggers that are nil become those of this program. A
-	// scheduler without an address listens on loopback, or only within this process when
-	// all workers run here and Security has no certificates.
+	// Scheduler, Worker and Plugins configure the individual components. Nil transports,
+	// functions, built-in worker classes and loggers default to this program's. A
+	// scheduler without an address listens on loopback, or only in-process if all workers
+	// run in this process and Security has no certificates.
 	Scheduler scheduler.Options
 	Worker    worker.Options
 	Plugins   plugins.Settings
 
-	// Logger gets the messages of the cluster, its scheduler and its workers; nil writes
-	// warnings to stderr.
+	// Logger receives log messages from the cluster, the scheduler and the workers. If
+	// nil, warnings are written to stderr.
 	Logger hclog.Logger
 
 	// IP is the old name of Host.
 	//
 	// Deprecated: use Host.
 	IP string
-	// DiagnosticsPort is the port of the dashboard.
+	// DiagnosticsPort is the dashboard port.
 	//
 	// Deprecated: use Scheduler.DashboardAddress.
 	DiagnosticsPort int
@@ -93,25 +97,28 @@ type LocalOptions struct {
 	//
 	// Deprecated: a cluster always starts.
 	Start *bool
-	// Dashboard says whether workers have a dashboard.
+	// Dashboard controls whether workers serve a dashboard.
 	//
-	// Deprecated: use Worker.DashboardAddress, and Scheduler.DashboardAddress for that of the scheduler.
+	// Deprecated: use Worker.DashboardAddress, or Scheduler.DashboardAddress for the
+	// scheduler's dashboard.
 	Dashboard *bool
 }
 
-// PoolOptions describe workers that are alike and are scaled together. Fields that are zero have
-// the value of the cluster's options.
+// PoolOptions configures a group of identical workers that are scaled together. Zero
+// fields inherit their values from the cluster's options.
 type PoolOptions struct {
-	// Name begins the names of the pool's workers, such as gpu-0: lower case letters, digits and -.
+	// Name is the prefix of the pool's worker names, as in gpu-0. It may contain
+	// lowercase letters, digits and hyphens.
 	Name string
 	// See LocalOptions.
 	Manager, WorkerClass string
 	Workers, Threads     int
 	MemoryLimit          string
 	Adapt                *scaling.Adaptive
-	// Resources of each worker, by name, in place of those of LocalOptions.Worker.
+	// Resources holds each worker's resources by name. It overrides the resources in
+	// LocalOptions.Worker.
 	Resources map[string]float64
-	// TimeLimit is how long each worker may run; 0 is no limit. Before it is over, a worker hands
-	// its results to others, and another one takes its place.
+	// TimeLimit is how long each worker may run; zero means no limit. Before the limit
+	// expires, the worker transfers its results to other workers and is replaced.
 	TimeLimit time.Duration
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// A scheduler listens on loopback unless the user wants something else, with every cluster manager.
+// The scheduler listens on loopback by default, regardless of the cluster manager.
 func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
 	owner := security.Options{TokenFile: filepath.Join(t.TempDir(), "gdask", "token")}
 	token, err := owner.ReadOrCreateToken()
@@ -52,7 +52,7 @@ func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
 	}
 }
 
-// Their cores and memory are known only there.
+// Cores and memory are known only on the worker's machine.
 func TestWorkersOnOtherMachinesFitThem(t *testing.T) {
 	here, there := machine.Capacity{Cores: 2, Memory: 4 << 30}, machine.Capacity{Cores: 16, Memory: 64 << 30}
 	for name, c := range map[string]struct {
@@ -80,7 +80,7 @@ func TestWorkersOnOtherMachinesFitThem(t *testing.T) {
 	}
 }
 
-// strictManager refuses all jobs that it is asked about.
+// strictManager rejects every job that it checks.
 type strictManager struct{ *fakeManager }
 
 func (m strictManager) Manager(context.Context, string) (clustermanager.Manager, error) {

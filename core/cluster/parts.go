@@ -21,17 +21,17 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// transports returns the protocols of this process. All parts share one set, since an
-// address of the protocol inproc is known only in the set in which somebody listens on it. The set also has
-// comm plugins: it starts them with the default settings, and ends them with this process. Processes of a worker only
-// use those that run.
+// transports returns the process-wide set of comm protocols. All components share one set
+// because an inproc address is visible only in the set that listens on it. The set
+// includes comm plugins, which are started with default settings and exit with this
+// process. Worker processes use only plugins that are already running.
 func transports() (*comm.Set, error) {
 	t := &sharedTransports
 	t.once.Do(func() { t.set, t.err = newTransports() })
 	return t.set, t.err
 }
 
-// sharedTransports is the set of this process.
+// sharedTransports holds the process-wide set.
 var sharedTransports struct {
 	once sync.Once
 	set  *comm.Set
@@ -58,11 +58,12 @@ func newTransports() (*comm.Set, error) {
 	return set, nil
 }
 
-// Transports returns the protocols of this program, with those of comm plugins.
+// Transports returns the comm protocols available to this program, including those
+// provided by plugins.
 func Transports() (*comm.Set, error) { return transports() }
 
-// NewScheduler makes a scheduler, which does not listen yet, with what the options leave
-// open: the transports, functions and version of this program.
+// NewScheduler creates a scheduler without starting it. Unset transports, functions and
+// version default to this program's.
 func NewScheduler(o scheduler.Options) (*scheduler.Scheduler, error) {
 	set, err := transports()
 	if err != nil {
@@ -80,9 +81,9 @@ func NewScheduler(o scheduler.Options) (*scheduler.Scheduler, error) {
 	return scheduler.New(o)
 }
 
-// NewHost returns the worker classes of these settings. What the settings leave open are the
-// transports, functions and builtin worker classes of this program, the check of worker processes'
-// memory limits, and stderr for what they print.
+// NewHost returns the worker classes for the given settings. Unset transports, functions
+// and built-in worker classes default to this program's. By default, worker processes are
+// monitored against their memory limits and their output goes to stderr.
 func NewHost(s plugins.Settings) (*plugins.WorkerClasses, error) {
 	s, err := completeSettings(s)
 	if err != nil {
@@ -91,7 +92,7 @@ func NewHost(s plugins.Settings) (*plugins.WorkerClasses, error) {
 	return plugins.NewWorkerClasses(s)
 }
 
-// completeSettings returns the settings of workers and their plugins with what they leave open.
+// completeSettings fills in the defaults for worker and plugin settings.
 func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 	set, err := transports()
 	if err != nil {
@@ -130,8 +131,9 @@ func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 	return s, nil
 }
 
-// scripts returns the classes whose workers are Dask's own. The configuration of the class python is about those: it names a
-// subclass of distributed.Worker, or its arguments.
+// scripts returns the classes that run Dask's own workers. The python class is one of
+// them if it is configured, because its configuration specifies a distributed.Worker
+// subclass or its arguments.
 func scripts(s *plugins.Settings) map[string]func(string) launch.Script {
 	dask := func(interpreter string) launch.Script { return python.Program{Python: interpreter}.Script }
 	all := map[string]func(string) launch.Script{worker.Dask: dask}
@@ -141,7 +143,7 @@ func scripts(s *plugins.Settings) map[string]func(string) launch.Script {
 	return all
 }
 
-// NewClusterManagers finds cluster managers: those of this program and plugins.
+// NewClusterManagers returns the available cluster managers, both built-in and plugins.
 func NewClusterManagers(s plugins.Settings) (*plugins.ClusterManagers, error) {
 	if s.Logger == nil {
 		s.Logger = hclog.NewNullLogger()
@@ -155,7 +157,7 @@ func NewClusterManagers(s plugins.Settings) (*plugins.ClusterManagers, error) {
 	return plugins.NewClusterManagers(s)
 }
 
-// workerExit returns a report about a worker process in the scheduler's form.
+// workerExit converts a worker exit report to the scheduler's type.
 func workerExit(e worker.ExitReport) state.WorkerExit {
 	return state.WorkerExit{
 		Address: e.Address, Pid: e.Pid, ExitCode: e.Code, Signal: e.Signal, OOM: e.OOM, LastLog: e.LastLog, Expected: e.Expected, Cause: e.Cause, Reason: e.Reason,

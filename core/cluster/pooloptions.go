@@ -15,19 +15,19 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// subprocessManagerName is the manager whose jobs are processes on this machine.
+// subprocessManagerName names the manager that runs jobs as local processes.
 const subprocessManagerName = "subprocess"
 
-// poolSettings are the options of a pool with all defaults.
+// poolSettings holds a pool's options with all defaults applied.
 type poolSettings struct {
 	PoolOptions
-	worker       worker.StartOptions // of each worker, without its name and the scheduler's address
-	sharedMemory int64               // bytes that all workers on this machine share evenly; 0 when their limit is given
-	maximum      int                 // for how many workers the memory of this machine suffices; 0 is not known
-	allCores     bool                // each worker has as many threads as its machine has cores
+	worker       worker.StartOptions // per-worker options, except name and scheduler address
+	sharedMemory int64               // bytes split evenly among local workers; 0 with an explicit limit
+	maximum      int                 // number of workers that fit in this machine's memory; 0 if unknown
+	allCores     bool                // use one thread per core of the worker's machine
 }
 
-// limits are what automatic scaling has to know.
+// limits returns the worker size and count limit for adaptive scaling.
 func (s *poolSettings) limits() adaptive.Worker {
 	w := adaptive.Worker{Threads: s.worker.NThreads, Memory: s.worker.MemoryLimit, Maximum: pool.MaxWorkers}
 	if s.maximum > 0 {
@@ -36,12 +36,13 @@ func (s *poolSettings) limits() adaptive.Worker {
 	return w
 }
 
-// size are the settings that turn targets into numbers of workers.
+// size returns the settings needed to convert a target to a worker count.
 func (s *poolSettings) size() pool.Settings {
 	return pool.Settings{Name: s.Name, Threads: s.worker.NThreads, Memory: s.worker.MemoryLimit, Maximum: s.maximum}
 }
 
-// knownThreads returns how many threads each worker has; 0 when that follows its machine.
+// knownThreads returns the number of threads per worker, or 0 if it depends on the
+// worker's machine.
 func (s *poolSettings) knownThreads() int {
 	if s.allCores {
 		return 0
@@ -49,7 +50,8 @@ func (s *poolSettings) knownThreads() int {
 	return s.worker.NThreads
 }
 
-// field returns the name of an option of the pool for errors. A cluster without pools has the options of its only one.
+// field returns the name of a pool option for use in errors. The unnamed pool uses the
+// cluster's option names.
 func (s *PoolOptions) field(name field.Name) field.Name {
 	if s.Name == "" {
 		return name
@@ -57,7 +59,7 @@ func (s *PoolOptions) field(name field.Name) field.Name {
 	return field.Name("Pools["+s.Name+"].") + name
 }
 
-// within returns an error about options of the pool.
+// within qualifies the option names in err with the pool's name.
 func (s *PoolOptions) within(err error) error {
 	if s.Name == "" {
 		return err
@@ -65,25 +67,27 @@ func (s *PoolOptions) within(err error) error {
 	return field.Within(field.Name("Pools["+s.Name+"]"), err)
 }
 
-// isLocal reports whether workers are parts or children of this process.
+// isLocal reports whether workers run in this process or as its children.
 func (s *poolSettings) isLocal() bool { return s.Manager == localManagerName }
 
-// inThisProcess reports whether workers have no processes of their own.
+// inThisProcess reports whether workers run in this process.
 func (s *PoolOptions) inThisProcess() bool {
 	return s.Manager == localManagerName && s.WorkerClass == worker.Threadpool
 }
 
-// onThisMachine reports whether workers share the cores and the memory of this machine.
+// onThisMachine reports whether workers share this machine's cores and memory.
 func (s *PoolOptions) onThisMachine() bool { return StartsHere(s.Manager) }
 
-// StartsHere reports whether the cluster manager with this name starts workers on this machine. "" is the default one, which does.
+// StartsHere reports whether the named cluster manager starts workers on this machine. It
+// returns true for "", the default manager.
 func StartsHere(manager string) bool {
 	return manager == "" || manager == localManagerName || manager == subprocessManagerName
 }
 
 var poolName = regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
 
-// pools returns the options of each pool, with what they take over from those of the cluster. Numbers and limits may still be 0.
+// pools returns each pool's options with inherited values filled in. Counts and limits
+// may still be zero.
 func (o *LocalOptions) pools() ([]PoolOptions, error) {
 	pools := slices.Clone(o.Pools)
 	if len(pools) == 0 {
@@ -120,7 +124,8 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 	return pools, errors.Join(errs...)
 }
 
-// poolSettings returns the settings of each pool. start has the options that all workers have.
+// poolSettings returns the settings for each pool. start holds the options common to all
+// workers.
 func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptions, m machine.Capacity) ([]poolSettings, error) {
 	all, here := make([]poolSettings, len(pools)), 0
 	for i, p := range pools {
@@ -135,7 +140,7 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 			}
 		}
 		if pools[i].Workers == 0 && p.Adapt != nil {
-			p.Workers = p.Adapt.Minimum // others start when there is work
+			p.Workers = p.Adapt.Minimum // more start when there is work
 		}
 		all[i] = poolSettings{PoolOptions: p, worker: start, allCores: allCores}
 	}
@@ -144,7 +149,7 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 		p.worker.NThreads, p.worker.Resources = p.Threads, p.Resources
 		capacity := m
 		if !p.onThisMachine() {
-			capacity.Memory = 0 // it is not known
+			capacity.Memory = 0 // unknown
 		}
 		limit, lowered, err := machine.MemoryLimit(p.MemoryLimit, here, capacity)
 		if err != nil {
@@ -162,7 +167,8 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 			if _, _, err := adaptive.Limits(*p.Adapt, p.limits()); err != nil {
 				return nil, fmt.Errorf("cluster: %w", err)
 			}
-			// A pool may have the number of workers of the cluster, which need not fit its own limits.
+			// Named pools may inherit the cluster's worker count, which need not fit
+			// their own limits.
 			if most := p.Adapt.Maximum; most > 0 && o.Workers > most && len(o.Pools) == 0 {
 				return nil, field.Errorf("cluster: %s is %d, above %s, which is %d; lower it, or raise the other one",
 					field.Name("Workers"), o.Workers, field.Name("Adapt.Maximum"), most)
@@ -173,8 +179,9 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 	return all, nil
 }
 
-// setCounts sets the numbers of workers and threads. An empty pool has the threads of one with a single worker. On other machines, whose
-// cores are not known yet, there is one worker unless the options say it, and scaling counts with one thread.
+// setCounts resolves the worker and thread counts. An empty pool gets the thread count of
+// a single-worker pool. The core count of remote machines is not known yet, so remote
+// pools default to one worker, and scaling assumes one thread.
 func (s *PoolOptions) setCounts(m machine.Capacity) error {
 	cores := m.Cores
 	if !s.onThisMachine() {

@@ -27,14 +27,16 @@ func (c *LocalCluster) Pools() []scaling.Pool {
 	return out
 }
 
-// Workers returns the workers that have joined, in order of their pools and numbers, without those that close.
+// Workers returns the workers that have joined and are not closing, ordered by pool and
+// worker number.
 func (c *LocalCluster) Workers() []scaling.Worker { return joinedWorkers(c.Pools()) }
 
-// defaultLogLines is how many lines JobLogs returns when the caller gives no number.
+// defaultLogLines is the default number of lines that JobLogs returns.
 const defaultLogLines = 100
 
-// JobLogs returns the last lines that a worker's job has printed, oldest first, also when the worker has not joined the scheduler.
-// 0 lines are 100. When its manager does not know them, they are those that the worker has logged.
+// JobLogs returns the last lines of output from a worker's job, oldest first, even if the
+// worker never joined the scheduler. If lines is 0, it returns up to 100. If the cluster
+// manager has no output for the job, JobLogs falls back to the worker's own log.
 func (c *LocalCluster) JobLogs(ctx context.Context, name string, lines int) ([]string, error) {
 	if lines <= 0 {
 		lines = defaultLogLines
@@ -61,7 +63,7 @@ func (c *LocalCluster) allPools() []*workerPool {
 	return c.pools
 }
 
-// runningPools returns all pools, or an error when the cluster is closed.
+// runningPools returns all pools, or an error if the cluster is closed.
 func (c *LocalCluster) runningPools(verb string) ([]*workerPool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +73,7 @@ func (c *LocalCluster) runningPools(verb string) ([]*workerPool, error) {
 	return c.pools, nil
 }
 
-// findPool returns the pool of that name, and all.
+// findPool returns the named pool and the list of all pools.
 func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*workerPool, err error) {
 	all, err = c.runningPools(verb)
 	if err != nil {
@@ -96,23 +98,24 @@ func poolNames(pools []*workerPool) string {
 	return strings.Join(names, ", ")
 }
 
-// clientPools are the pools as the scheduler lets clients use them.
+// clientPools exposes the pools to clients through the scheduler.
 type clientPools struct{ *LocalCluster }
 
-// Scale is ScaleTo, but that the scheduler tells the history who has asked.
+// Scale is like ScaleTo, but leaves the history entry to the scheduler, which knows the
+// requester.
 func (c clientPools) Scale(name string, target scaling.Target) error { return c.scaleTo(name, target) }
 
-// Adapt is the same for automatic scaling.
+// Adapt is the equivalent of Scale for adaptive scaling.
 func (c clientPools) Adapt(name string, o *scaling.Adaptive) error { return c.adapt(name, o) }
 
-// ClusterLogs returns what the cluster itself has logged.
+// ClusterLogs returns the cluster's own log.
 func (c clientPools) ClusterLogs() []string {
 	lines := c.log.Lines()
 	slices.Reverse(lines)
 	return lines
 }
 
-// WorkersRetired is called when a client has retired workers.
+// WorkersRetired is called after a client retires workers.
 func (c clientPools) WorkersRetired(names []string) {
 	for _, p := range c.allPools() {
 		p.apply(pool.RetiredByClient{Names: names})

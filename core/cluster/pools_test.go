@@ -18,10 +18,10 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// fakeManager is a cluster manager whose jobs wait in a queue.
+// fakeManager is a cluster manager whose jobs stay queued.
 type fakeManager struct {
 	mu     sync.Mutex
-	frozen chan struct{} // calls wait until it is closed, whatever their context says
+	frozen chan struct{} // calls block until it is closed, ignoring their context
 	jobs   []clustermanager.JobStatus
 }
 
@@ -63,7 +63,8 @@ func (m *fakeManager) Close(context.Context) error {
 	return nil
 }
 
-// twoPools returns a cluster with a worker in the pool here, and n in the pool far, whose manager is m.
+// twoPools returns a cluster with one worker in pool "here" and n workers in pool "far",
+// which is managed by m.
 func twoPools(n int, m *fakeManager) *LocalCluster {
 	workers := newFakeWorkers()
 	c := newCluster(LocalOptions{Name: "foo", Logger: hclog.NewNullLogger()}, []poolSettings{
@@ -120,12 +121,12 @@ func TestAFrozenManagerDelaysNobodyElse(t *testing.T) {
 	})
 }
 
-// Tasks are not to blame when a batch system ends a worker for reasons of its own.
+// Tasks must not be blamed when a batch system stops a worker for its own reasons.
 func TestTheSchedulerLearnsWhyAJobHasEnded(t *testing.T) {
 	testEndOfAJob(t, clustermanager.Preempted, nil)
 }
 
-// The connection of a worker does not end with its machine.
+// Losing a machine does not close its worker's connection.
 func TestTheSchedulerLosesWorkersWithTheirMachines(t *testing.T) {
 	testEndOfAJob(t, clustermanager.NodeLost, []string{"fake://wfar-0"})
 }

@@ -8,14 +8,15 @@ import (
 	"reflect"
 )
 
-// encodeOptions returns the options for another process. It refuses those that exist only in this one.
+// encodeOptions serializes the options for another process. It rejects options that are
+// valid only in this process.
 func encodeOptions(o LocalOptions) ([]byte, error) {
 	if name := partOfProgram("LocalOptions", reflect.ValueOf(o)); name != "" {
 		return nil, fmt.Errorf("cluster: %s is a part of this program and cannot be sent to the process of the scheduler; leave it out, or use cluster.Local", name)
 	}
 	if s := o.Scheduler.State; s != nil && math.IsInf(s.WorkerSaturation, 1) {
 		rules := *s
-		rules.WorkerSaturation = math.MaxFloat64 // JSON has no infinity, and this means the same
+		rules.WorkerSaturation = math.MaxFloat64 // JSON cannot represent infinity; this is equivalent
 		o.Scheduler.State = &rules
 	}
 	text, err := json.Marshal(o)
@@ -28,15 +29,16 @@ func encodeOptions(o LocalOptions) ([]byte, error) {
 func decodeOptions(text []byte) (LocalOptions, error) {
 	var o LocalOptions
 	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber() // configurations of plugins may have large integers
+	d.UseNumber() // plugin configurations may contain large integers
 	if err := d.Decode(&o); err != nil {
 		return LocalOptions{}, fmt.Errorf("cluster: options: %w", err)
 	}
 	return o, nil
 }
 
-// partOfProgram returns the name of an option that only this process can have, such as a function, an interface, or a struct
-// that keeps its content to itself; "" when there is none.
+// partOfProgram returns the name of the first option that cannot be serialized, such as a
+// function, an interface or a struct with unexported fields. It returns "" if there is
+// none.
 func partOfProgram(name string, v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Func, reflect.Chan, reflect.Interface:
@@ -68,7 +70,7 @@ func partOfProgram(name string, v reflect.Value) string {
 				return part
 			}
 		}
-	default: // numbers and text
+	default: // numbers and strings
 	}
 	return ""
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
-// Publish lets the other processes of this user on this machine find what they need to connect to a scheduler: its
-// token and certificates. A certificate that is its own authority is for all parts of a cluster, so clients get that of the scheduler.
-// The caller must call withdraw when the scheduler ends.
+// Publish makes a scheduler's token and certificates available to the current user's
+// other processes on this machine. A self-signed certificate is shared by all cluster
+// components, so in that case clients are given the scheduler's. The caller must call
+// withdraw when the scheduler stops.
 func Publish(ctx context.Context, s *scheduler.Scheduler, o security.Options) (withdraw func() error, err error) {
 	addresses := slices.DeleteFunc(s.Addresses(), func(a string) bool { return strings.HasPrefix(a, "inproc:") })
 	if len(addresses) == 0 {

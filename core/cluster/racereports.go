@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	raceOptions = "GORACE"   // the variable with the options of Go's race detector
-	raceLogPath = "log_path" // the option that has it write into a file for each process
-	exitRace    = 66         // the exit status of processes with races
+	raceOptions = "GORACE"   // environment variable with race detector options
+	raceLogPath = "log_path" // option that writes one report file per process
+	exitRace    = 66         // exit code of a process with data races
 )
 
-// raceReports are what the race detector has found in worker processes. Go knows only of races in the process of the tests, and shows
-// the output of tests that pass to nobody.
+// raceReports collects race detector reports from worker processes. go test notices only
+// races in the test process itself, and hides the output of passing tests.
 type raceReports struct {
-	dir string // has a file for each process with races; "" when nobody looks for them, or the user collects them
+	dir string // one file per racy process; "" if detection is off or the user set log_path
 }
 
-// collectRaceReports has the processes that this one starts write their reports into files.
+// collectRaceReports directs child processes to write their race reports to files.
 func collectRaceReports(detector bool) (*raceReports, error) {
 	options := os.Getenv(raceOptions)
 	if !detector || strings.Contains(options, raceLogPath) {
@@ -30,11 +30,11 @@ func collectRaceReports(detector bool) (*raceReports, error) {
 	if err != nil {
 		return nil, err
 	}
-	file := "'" + filepath.Join(dir, "process") + "'" // the detector separates options by spaces, commas and colons
+	file := "'" + filepath.Join(dir, "process") + "'" // the detector splits options on spaces, commas and colons
 	return &raceReports{dir}, os.Setenv(raceOptions, strings.TrimSpace(options+" "+raceLogPath+"="+file))
 }
 
-// print prints all reports and deletes them. It returns how many processes had races.
+// print prints and deletes all reports. It returns the number of processes that had races.
 func (r *raceReports) print(to io.Writer) (processes int, err error) {
 	if r.dir == "" {
 		return 0, nil
@@ -54,7 +54,8 @@ func (r *raceReports) print(to io.Writer) (processes int, err error) {
 	return len(files), nil
 }
 
-// runAndFindRaces runs tests and returns their exit status, which is that of the race detector if only worker processes had races.
+// runAndFindRaces runs the tests and returns their exit code, or exitRace if they passed
+// but a worker process had a race.
 func runAndFindRaces(tests interface{ Run() int }, detector bool) int {
 	reports, err := collectRaceReports(detector)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// testsThat stands for the tests of a package.
+// testsThat is a fake testing.M.
 type testsThat func() int
 
 func (run testsThat) Run() int { return run() }
@@ -18,7 +18,7 @@ func TestARaceInAWorkerProcessFailsTheTests(t *testing.T) {
 	var file string
 	race := func() int {
 		options, path, _ := strings.Cut(os.Getenv(raceOptions), " log_path=")
-		file = strings.Trim(path, "'") + ".123" // as the detector names it in process 123
+		file = strings.Trim(path, "'") + ".123" // the detector's file name for process 123
 		if err := os.WriteFile(file, []byte("WARNING: DATA RACE\n"), 0o600); err != nil || options != "history_size=2" {
 			t.Errorf("%s: %v", os.Getenv(raceOptions), err)
 		}

@@ -10,8 +10,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// startFailed remembers why a plugin has refused its configuration, and returns the reason for logs and for `gdask status`. Whoever reads these
-// need not have written the options, so fields have the names that the plugin gives them.
+// startFailed records a plugin's configuration error and returns the reason to show in
+// logs and `gdask status`. It uses the plugin's own field names, because the reader may
+// not be the person who wrote the options.
 func (m *localManager) startFailed(err error) error {
 	if start, ok := errors.AsType[*process.StartError](err); ok && start.Reason == process.ReasonConfig {
 		m.mu.Lock()
@@ -27,8 +28,8 @@ func (m *localManager) startFailed(err error) error {
 	}))
 }
 
-// refusedConfig returns the error of a plugin that has refused its configuration, so that the user learns which options are wrong; nil when
-// there is none.
+// refusedConfig returns the error from a plugin that rejected its configuration, or nil.
+// The error names the invalid options.
 func (c *LocalCluster) refusedConfig() error {
 	for _, p := range c.allPools() {
 		if m, ok := p.manager.(*localManager); ok {

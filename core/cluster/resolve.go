@@ -20,8 +20,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// withDefaults returns the options with all defaults, and the settings of each pool. Some depend
-// on the machine.
+// withDefaults returns the options with all defaults applied, and the settings for each
+// pool. Some defaults depend on the machine.
 func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSettings, error) {
 	if o.Logger == nil {
 		o.Logger = hclog.New(&hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
@@ -50,30 +50,32 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 	return o, settings, err
 }
 
-// SchedulerOptions returns the options of the cluster's scheduler for a program that starts no
-// workers. Their Listen has the address that Host, Interface, SchedulerPort and Protocol stand for.
+// SchedulerOptions returns the scheduler's options, for programs that start a scheduler
+// without workers. Listen is set to the address derived from Host, Interface,
+// SchedulerPort and Protocol.
 func (o LocalOptions) SchedulerOptions() (scheduler.Options, error) {
 	o.shareSecurity()
 	err := o.setAddress(false)
 	return o.Scheduler, err
 }
 
-// shareSecurity gives the parts what Security says.
+// shareSecurity copies Security to the scheduler and worker options.
 func (o *LocalOptions) shareSecurity() {
-	o.Security = o.Security.WithEnvironment(os.Getenv) // worker processes do not get that variable
+	o.Security = o.Security.WithEnvironment(os.Getenv) // worker processes do not inherit the environment variable
 	o.Scheduler.Security, o.Worker.Security = o.Security, o.Security.ForWorkers()
 }
 
-// WorkerClass returns gdask's own name of a worker class that may have Dask's, such as Nanny.
+// WorkerClass returns the canonical name of a worker class, resolving Dask aliases such
+// as Nanny.
 func WorkerClass(name string) string {
 	name = strings.TrimSpace(name)
 	return cmp.Or(worker.Aliases()[name], name)
 }
 
-// chooseClass returns the class of a pool's workers.
+// chooseClass returns the worker class for a pool.
 func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 	class := WorkerClass(cmp.Or(p.WorkerClass, o.WorkerClass))
-	if manager := ManagerOf(class); manager != "" { // Dask has both in one place of its documentation
+	if manager := ManagerOf(class); manager != "" { // Dask's documentation lists cluster types and worker classes together
 		return "", field.Errorf("cluster: %s is %s, which is a kind of cluster and not a worker class; set %s to %q",
 			p.field("WorkerClass"), class, p.field("Manager"), manager)
 	}
@@ -91,8 +93,8 @@ func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 		field.Name("Processes"), class, p.field("WorkerClass"), worker.Threadpool)
 }
 
-// ManagerOf returns the cluster manager that does what a cluster of Dask does, such as "subprocess"
-// for SubprocessCluster. It is "" for names that are none of a cluster.
+// ManagerOf returns the cluster manager that corresponds to a Dask cluster class, such as
+// "subprocess" for SubprocessCluster. It returns "" if name is not a known cluster class.
 func ManagerOf(name string) string {
 	switch name[strings.LastIndexByte(name, '.')+1:] {
 	case "LocalCluster":
@@ -109,8 +111,8 @@ func ManagerOf(name string) string {
 	return ""
 }
 
-// checkBlocked finds blocked operations that workers or nannies do not have. The scheduler checks
-// its own.
+// checkBlocked reports blocked handlers that do not exist on workers or nannies. The
+// scheduler validates its own list.
 func (o *LocalOptions) checkBlocked() error {
 	if err := hook.CheckBlocked("Worker", o.Worker.BlockedHandlers); err != nil {
 		return field.Errorf("cluster: %s: %w", field.Name("Worker.BlockedHandlers"), err)
@@ -121,8 +123,9 @@ func (o *LocalOptions) checkBlocked() error {
 	return nil
 }
 
-// ReplaceDeprecated moves the values of deprecated options to those that took their place, as
-// [Local] does. It calls warn with the name of each one and a sentence for the user.
+// ReplaceDeprecated moves the values of deprecated options to their replacements, as
+// [Local] does. For each one, it calls warn with the option's name and a message for the
+// user.
 func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice error)) error {
 	both := func(old, other field.Name) error {
 		return field.Errorf("cluster: %s is deprecated, and there is also %s; remove the first one", old, other)

@@ -31,7 +31,7 @@ func TestTheStatusShowsHowOftenWorkersWereStartedAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for len(s.Workers) != 1 || s.Workers[0].Restarts < deaths { // it has not joined again yet
+		for len(s.Workers) != 1 || s.Workers[0].Restarts < deaths { // not rejoined yet
 			if err := wait.Sleep(ctx, 10*time.Millisecond); err != nil {
 				t.Fatal(err)
 			}

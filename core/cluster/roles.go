@@ -13,62 +13,65 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// role is what a process of this program is for. All parts of a cluster can be the same executable:
-// who needs a part starts it again, and says by environment variables what the new process is.
+// A role is a purpose that a process of this program can serve. One executable can act as
+// every cluster component: the parent re-executes it and selects the role with
+// environment variables.
 type role struct {
 	name      string
-	variables []string     // by which the parent asks for it; they are for this process alone
-	requested func() bool  // whether this process was started for the role
-	main      func() error // does the work, after which the process ends
-	// joinsPlugins says that the process connects by the comm plugins that run already, and starts
-	// none.
+	variables []string     // select the role; must not be inherited by children
+	requested func() bool  // reports whether this process was started in the role
+	main      func() error // runs the role; the process exits afterward
+	// joinsPlugins means that the process uses comm plugins that are already running
+	// instead of starting its own.
 	joinsPlugins bool
 }
 
-// roles lists what a process can be. The first role that was requested counts.
+// roles lists the possible roles. The first requested role wins.
 //
-// Programs without this package have only some of the roles. Their main functions, [gdask.Main] and
-// [sdk.Serve], ask the same functions for them.
+// Programs that do not import this package support only some of the roles. Their entry
+// points, [gdask.Main] and [sdk.Serve], detect those roles with the same functions.
 func roles() []role {
 	return []role{{
-		// Started by a worker that is another program, to run functions of this one there:
-		// sdk/worker/internal/programhost.
+		// Started by a worker built from a different program, to run this program's
+		// functions. See sdk/worker/internal/programhost.
 		name: "program host", variables: []string{process.ProgramSocketEnv, process.ProgramTokenEnv},
 		requested: worker.ProgramHostRequested, main: runFunctions, joinsPlugins: true,
 	}, {
-		// Started by a cluster manager, on any machine, to bring one worker: builtin/cluster,
-		// job.go.
+		// Started by a cluster manager, on any machine, to run one worker. See
+		// builtin/cluster and job.go.
 		name: "job", variables: []string{jobOptionsEnv, jobWorkerEnv},
 		requested: jobRequested, main: runJob,
 	}, {
-		// Started by a SubprocessCluster for its scheduler, as a plugin of a kind that has no
-		// others: subprocess.go, schedulerprocess.go.
+		// Started by a SubprocessCluster to run its scheduler, as the only plugin of its
+		// kind. See subprocess.go and schedulerprocess.go.
 		name: "scheduler", variables: pluginVariables,
 		requested: schedulerRequested, main: serveScheduler,
 	}, {
-		// Started by package plugins for a worker that has a process of its own. When a
-		// configuration names this program as a plugin, there is no GDASK_PLUGIN_NAME.
+		// Started by package plugins for a worker that runs in its own process.
+		// GDASK_PLUGIN_NAME is unset if this program is configured as a plugin.
 		name: "worker", variables: pluginVariables,
 		requested: pluginRequested(worker.Kind), main: servePlugin, joinsPlugins: true,
 	}, {
-		// Started by package plugins for a protocol whose settings have run: process.
+		// Started by package plugins for a comm protocol configured with "run: process".
 		name: "comm plugin", variables: pluginVariables,
 		requested: pluginRequested(comm.Kind), main: servePlugin, joinsPlugins: true,
 	}, {
-		// Started by package plugins for a manager whose settings have run: process.
+		// Started by package plugins for a cluster manager configured with "run: process".
 		name: "cluster manager", variables: pluginVariables,
 		requested: pluginRequested(clustermanager.Kind), main: servePlugin, joinsPlugins: true,
 	}, {
-		// Started by a gdask that knows more kinds of plugins. It gets an error.
+		// Started by a gdask version that supports more plugin kinds. The parent gets an error.
 		name: "unknown plugin", variables: pluginVariables,
 		requested: pluginRequested(""), main: servePlugin, joinsPlugins: true,
 	}, {
-		// Started by its user. Main runs it, since the process may go on after that.
+		// Started by the user. Main handles this role itself because the process may keep
+		// running afterward.
 		name: "user's program", requested: func() bool { return true },
 	}}
 }
 
-// pluginVariables are those of all processes that are plugins, or start and end like them.
+// pluginVariables lists the environment variables of plugins and other processes with the
+// same lifecycle.
 var pluginVariables = []string{process.PluginEnv, process.PluginNameEnv, process.LifelineEnv}
 
 // requestedRole returns the role of this process.
@@ -77,14 +80,14 @@ func requestedRole() role {
 	return list[slices.IndexFunc(list, func(r role) bool { return r.requested() })]
 }
 
-// runFunctions runs functions for the worker that has started this process.
+// runFunctions runs functions for the worker that started this process.
 func runFunctions() error {
-	gdask.Main(nil) // which knows this role by itself
+	gdask.Main(nil) // gdask.Main detects this role itself
 	return nil
 }
 
-// pluginRequested returns a function that reports whether this process is to be a plugin of a kind,
-// or of any kind when that is "".
+// pluginRequested returns a function that reports whether this process was started as a
+// plugin of the given kind. An empty kind matches any plugin.
 func pluginRequested(kind string) func() bool {
 	return func() bool {
 		requested, _, ok := requestedClass()
@@ -92,8 +95,8 @@ func pluginRequested(kind string) func() bool {
 	}
 }
 
-// requestedClass returns the kind and name of the builtin class that this process is to serve.
-// Without a name, that is the one whose workers call the functions of this program.
+// requestedClass returns the kind and name of the built-in class that this process should
+// serve. The name defaults to the class that runs this program's functions.
 func requestedClass() (kind, name string, ok bool) {
 	if kind, name, ok = sdk.ChildRequested(); ok {
 		return kind, name, true
@@ -102,7 +105,8 @@ func requestedClass() (kind, name string, ok bool) {
 	return kind, worker.Threadpool, ok
 }
 
-// servePlugin serves the class and ends the process. It returns when there is no such class.
+// servePlugin serves the requested class and then exits. It returns only if the class
+// does not exist.
 func servePlugin() error {
 	set, err := transports()
 	if err != nil {

@@ -27,10 +27,10 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// mainEnv names the main function that this test binary has, see runMain.
+// mainEnv selects this test binary's main function; see runMain.
 const mainEnv = "GDASK_TEST_MAIN"
 
-// runMain is the main function of a program that may be anything: its environment decides.
+// runMain is the main function of a program whose role depends on its environment.
 func runMain(name string) {
 	program := func(context.Context) error {
 		fmt.Println("the user's program")
@@ -43,7 +43,7 @@ func runMain(name string) {
 		gdask.Main(program)
 	case "sdk.Serve":
 		sdk.Serve(worker.New("mine", func(*struct{}) (worker.Executor, error) { return nil, nil }))
-	case "busy": // until its input ends, whatever happens to its context
+	case "busy": // run until stdin is closed, ignoring cancellation
 		gdask.Main(func(context.Context) error {
 			fmt.Println("begins")
 			_, err := io.Copy(io.Discard, os.Stdin)
@@ -86,12 +86,12 @@ func TestABusyProgramAnswersTheFirstInterrupt(t *testing.T) {
 	}
 }
 
-// The variables, without their prefix GDASK_, are those that the parent of a process sets, and those
-// that it may have inherited. Other words are arguments.
+// Each case lists the environment variables, without the GDASK_ prefix, that the parent
+// sets or the process inherits. Any other words are arguments.
 func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 	const (
 		user = "the user's program\n"
-		host = "/no/socket" // cannot be reached
+		host = "/no/socket" // unreachable
 		job  = `worker one: no worker plugin "missing"`
 	)
 	var wg sync.WaitGroup
@@ -99,7 +99,7 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 		{"cluster.Main", "", user},
 		{"cluster.Main", "LIFELINE=3", user},
 		{"cluster.Main", "describe", user},
-		{"cluster.Main", "PLUGIN=worker RUN_DIR=/none", user}, // a function in a worker has started it
+		{"cluster.Main", "PLUGIN=worker RUN_DIR=/none", user}, // started by a task on a worker
 
 		{"cluster.Main", "PLUGIN=worker PLUGIN_NAME=threadpool LIFELINE=3 RUN_DIR=/none", "plugin worker threadpool"},
 		{"cluster.Main", "PLUGIN=worker PLUGIN_NAME=threadpool", "plugin worker threadpool"},
@@ -109,7 +109,7 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 		{"cluster.Main", "PLUGIN=cluster PLUGIN_NAME=slurm LIFELINE=3", "plugin cluster slurm"},
 		{"cluster.Main", "PLUGIN=scheduler PLUGIN_NAME=scheduler LIFELINE=3", "plugin scheduler scheduler"},
 
-		// A configuration names the program as a plugin.
+		// The program is configured as a plugin.
 		{"cluster.Main", "PLUGIN=worker LIFELINE=3", "plugin worker threadpool"},
 		{"cluster.Main", "PLUGIN=worker describe", `"name": "threadpool"`},
 		{"cluster.Main", "PLUGIN=comm LIFELINE=3", `no builtin comm protocol "threadpool"`},
@@ -120,12 +120,12 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 
 		{"cluster.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one LIFELINE=3`, job},
 		{"cluster.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one`, job},
-		{"cluster.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one PLUGIN=cluster RUN_DIR=/none`, job}, // its manager is a plugin
+		{"cluster.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one PLUGIN=cluster RUN_DIR=/none`, job}, // the job's manager is a plugin
 		{"cluster.Main", "JOB_OPTIONS={ JOB_WORKER=one", "worker one: the options of its job, GDASK_JOB_OPTIONS"},
 
 		{"gdask.Main", "", user},
 		{"gdask.Main", "PLUGIN=worker RUN_DIR=/none", user},
-		{"gdask.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one`, user}, // it has no workers
+		{"gdask.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one`, user}, // does not support workers
 		{"gdask.Main", "PROGRAM_SOCKET=/no/socket PROGRAM_TOKEN=x LIFELINE=3", host},
 		{"gdask.Main", "PROGRAM_SOCKET=/no/socket PROGRAM_TOKEN=x PLUGIN=worker LIFELINE=3", host},
 		{"gdask.Main", "PLUGIN=worker LIFELINE=3", "is named as a plugin, but its main begins with gdask.Main"},
@@ -159,7 +159,7 @@ func TestVariablesOfARoleAreForOneProcess(t *testing.T) {
 	}
 }
 
-// whatItIs starts a program, and returns what it prints, or which plugin it says it is.
+// whatItIs starts a program and returns its output, or the plugin it identifies as.
 func whatItIs(t *testing.T, main string, start []string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
@@ -195,11 +195,11 @@ func whatItIs(t *testing.T, main string, start []string) string {
 		_ = cmd.Process.Kill()
 	}
 	rest, _ := io.ReadAll(out)
-	_ = cmd.Wait() // its output says more
+	_ = cmd.Wait() // the output is more informative
 	return line + string(rest) + stderr.String()
 }
 
-// askPlugin asks the plugin at a socket what it is.
+// askPlugin returns the identity of the plugin listening on socket.
 func askPlugin(ctx context.Context, socket string) string {
 	conn, err := grpc.NewClient("unix:"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

@@ -14,11 +14,15 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// Scale sets how many workers there should be and returns at once; see
-// WaitForWorkers and Settled. The workers that are the cheapest to close end first, and among equals those with the highest
-// numbers, after they have handed their results to others. A worker whose results no other worker can
-// take stays, and Settled returns an error that says so. With 0 all workers end and their
-// results are lost: they are computed again when there are workers. A cluster with several pools needs [LocalCluster.ScaleTo].
+// Scale sets the target number of workers and returns immediately; use WaitForWorkers or
+// Settled to wait for the change. For a cluster with multiple pools, use
+// [LocalCluster.ScaleTo].
+//
+// When scaling down, the workers that are cheapest to close are retired first, with ties
+// going to the highest worker number. A retiring worker transfers its results to other
+// workers before it exits. If no other worker can take them, it keeps running and Settled
+// returns an error. Scaling to 0 stops all workers and discards their results, which are
+// recomputed once workers are available again.
 func (c *LocalCluster) Scale(n int) error {
 	if n < 0 {
 		return fmt.Errorf("cluster %s: cannot scale to %d workers; give 0 or more", c.options.Name, n)
@@ -33,8 +37,8 @@ func (c *LocalCluster) Scale(n int) error {
 	return c.ScaleTo(pools[0].settings.Name, scaling.Target{Workers: n})
 }
 
-// ScaleTo sets how many workers a pool should have, and returns at once, as Scale does. The only pool of a cluster has
-// the name "". It ends automatic scaling.
+// ScaleTo is like Scale but sets the target of the named pool. In a cluster without named
+// pools, name is "". It disables adaptive scaling for the pool.
 func (c *LocalCluster) ScaleTo(name string, target scaling.Target) error {
 	err := c.scaleTo(name, target)
 	if err == nil {
@@ -43,7 +47,7 @@ func (c *LocalCluster) ScaleTo(name string, target scaling.Target) error {
 	return err
 }
 
-// ownProgram is who calls the methods of a cluster, for its history.
+// ownProgram identifies direct callers of the cluster's methods in the history.
 const ownProgram = "the program that runs the cluster"
 
 func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
@@ -61,8 +65,8 @@ func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 	return nil
 }
 
-// WaitForWorkers returns when at least n workers have joined. It fails when the
-// cluster ends, when workers cannot be started, or with ctx.
+// WaitForWorkers blocks until at least n workers have joined. It returns an error if the
+// cluster shuts down, workers fail to start, or ctx is done.
 func (c *LocalCluster) WaitForWorkers(ctx context.Context, n int) error {
 	if n < 1 {
 		return fmt.Errorf("cluster %s: cannot wait for %d workers; give 1 or more", c.options.Name, n)
@@ -70,18 +74,18 @@ func (c *LocalCluster) WaitForWorkers(ctx context.Context, n int) error {
 	return c.waitUntil(ctx, func(s progress) (bool, int) { return s.running >= n, n })
 }
 
-// Settled returns when the numbers of workers are what Scale asked for, with the same
-// errors as WaitForWorkers.
+// Settled blocks until every pool has reached its target size. It returns the same errors
+// as WaitForWorkers.
 func (c *LocalCluster) Settled(ctx context.Context) error {
 	return c.waitUntil(ctx, func(s progress) (bool, int) { return s.running == s.target && s.other == 0, s.target })
 }
 
-// progress is how far a cluster is from the number of workers that it should have.
+// progress compares a cluster's workers with its target.
 type progress struct {
 	target, running int
-	queued          int   // workers that wait in the queue of a batch system
-	ending          int   // workers that retire or close
-	other           int   // workers in any other state than running
+	queued          int   // workers waiting in a batch system's queue
+	ending          int   // workers that are retiring or closing
+	other           int   // all workers that are not running
 	err             error // why the target cannot be reached
 }
 
@@ -108,10 +112,11 @@ func (c *LocalCluster) progress() (s progress) {
 	return s
 }
 
-// failure says why a pool does not reach its target; nil if it may.
+// failure returns the reason the pool cannot reach its target, or nil if it still can.
 func (p *workerPool) failure(s *pool.State) error {
 	text := s.ScaleDownProblem
-	// A worker of this process that cannot start would not start a second later either, so nobody has to wait for that.
+	// A local worker that failed to start would fail again, so report it without waiting
+	// for the retries.
 	if s.StartProblem != "" && (s.Paused || p.settings.isLocal()) {
 		text = s.StartProblem
 	}
@@ -121,7 +126,8 @@ func (p *workerPool) failure(s *pool.State) error {
 	return errors.New(text)
 }
 
-// waitUntil waits until done returns true. Its second result is the number of workers for the error.
+// waitUntil blocks until done returns true. done also returns the expected worker count,
+// for the error message.
 func (c *LocalCluster) waitUntil(ctx context.Context, done func(progress) (bool, int)) error {
 	start := time.Now()
 	for {

@@ -96,8 +96,8 @@ func TestScalingUpEndsARetirement(t *testing.T) {
 	}
 }
 
-// The scheduler cannot retire a worker, but the worker ends by itself meanwhile. It must
-// not count as one that stays.
+// The scheduler fails to retire a worker, which exits on its own in the meantime. It must
+// not be counted as kept.
 func TestAWorkerThatDiesAsItsRetirementFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s, workers := newFake(t, 3)
@@ -110,7 +110,7 @@ func TestAWorkerThatDiesAsItsRetirementFails(t *testing.T) {
 					w.crash()
 				}
 			}
-			<-time.After(time.Second) // so that the cluster sees its end first
+			<-time.After(time.Second) // let the cluster see the exit first
 			return map[string]string{names[0]: "it holds everything"}, nil
 		}
 		if err := c.Scale(2); err != nil {
@@ -125,7 +125,7 @@ func TestAWorkerThatDiesAsItsRetirementFails(t *testing.T) {
 	})
 }
 
-// The end of the context counts also when all workers are ready.
+// Cancellation fails the start even if all workers are ready.
 func TestACancelledStartFails(t *testing.T) {
 	c, _, _ := newFake(t, 0)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -153,7 +153,7 @@ func TestTheStartSaysWhatItWaitsFor(t *testing.T) {
 	}
 }
 
-// The manager may know, such as that a host still gets a copy of the program.
+// The manager may know the reason, for example that the program is still being copied to a host.
 func TestTheStartSaysWhyItWaitsWhenThatIsKnown(t *testing.T) {
 	c, _, _ := newFake(t, 0)
 	c.pools = []*workerPool{{state: pool.State{Workers: []scaling.Worker{
@@ -197,7 +197,7 @@ func TestCloseSaysWhatItWaitsFor(t *testing.T) {
 	}
 }
 
-// A worker without tasks can take long on a busy machine.
+// On a busy machine, even a worker without tasks can be slow to exit.
 func TestCloseDoesNotBlameTasksThatDoNotExist(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, workers := newFake(t, 1)

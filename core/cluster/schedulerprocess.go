@@ -18,26 +18,26 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// schedulerKind says to a process that it has the scheduler of a [SubprocessCluster]. It starts,
-// gets its options, reports its health and ends as the processes of plugins do, but serves a
-// method of its own.
+// schedulerKind is the plugin kind of the process that runs a [SubprocessCluster]'s
+// scheduler. Startup, configuration, health checks and shutdown work as for plugins, but
+// the process serves its own gRPC method.
 const schedulerKind = "scheduler"
 
-// The method runs a cluster. It answers twice: when all workers are ready, with the address of the
-// scheduler, and when the cluster has ended, with what went wrong. Only the same program calls it,
-// so no .proto file describes it.
+// The Run method runs a cluster and sends two messages: the scheduler's address once all
+// workers are ready, and the error, if any, once the cluster has shut down. Both ends are
+// the same program, so there is no .proto file.
 const (
 	schedulerService = "gdask.Scheduler"
 	runMethod        = "Run"
 )
 
-// schedulerRequested reports whether a SubprocessCluster has started this process.
+// schedulerRequested reports whether this process was started by a SubprocessCluster.
 func schedulerRequested() bool {
 	kind, _, ok := sdk.ChildRequested()
 	return ok && kind == schedulerKind
 }
 
-// serveScheduler serves until the parent asks for the end, or has ended.
+// serveScheduler serves until the parent requests shutdown or exits.
 func serveScheduler() error {
 	s := &schedulerProcess{free: make(chan struct{}, 1)}
 	s.free <- struct{}{}
@@ -51,22 +51,22 @@ func serveScheduler() error {
 // schedulerProcess runs one cluster.
 type schedulerProcess struct {
 	logger hclog.Logger
-	asked  context.Context // ends when the process is asked to end
+	asked  context.Context // cancelled when shutdown is requested
 	end    context.CancelFunc
-	free   chan struct{} // has a value while no cluster runs; its receiver may use err
-	err    error         // of the cluster that has ended
+	free   chan struct{} // holds a token while no cluster runs; guards err
+	err    error         // result of closing the cluster
 
 	mu      sync.Mutex
 	options LocalOptions
 }
 
-// Validate checks that the configuration has the options of a cluster.
+// Validate checks that config holds valid cluster options.
 func (*schedulerProcess) Validate(config []byte) error {
 	_, err := decodeOptions(config)
 	return err
 }
 
-// Configure keeps the options of the cluster.
+// Configure stores the cluster options.
 func (s *schedulerProcess) Configure(config []byte) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,8 +83,7 @@ func (s *schedulerProcess) register(server *grpc.Server, l hclog.Logger) {
 	}, s)
 }
 
-// run runs the cluster until its scheduler has ended, the parent is gone, or the process is asked
-// to end.
+// run runs the cluster until its scheduler stops, the parent exits, or shutdown is requested.
 func (s *schedulerProcess) run(out grpc.ServerStream) error {
 	ctx, cancel := context.WithCancel(out.Context())
 	defer cancel()
@@ -107,7 +106,7 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 	default:
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
-	if out.SendMsg(wrapperspb.String(c.SchedulerAddress())) == nil { // else the parent is gone
+	if out.SendMsg(wrapperspb.String(c.SchedulerAddress())) == nil { // fails if the parent has exited
 		select {
 		case <-c.Done():
 		case <-ctx.Done():
@@ -120,7 +119,7 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 	return out.SendMsg(wrapperspb.String(text))
 }
 
-// stop ends the cluster, or its start, and returns when that has ended.
+// stop shuts down the cluster, or aborts its startup, and waits for it to finish.
 func (s *schedulerProcess) stop(ctx context.Context, _ string) error {
 	s.end()
 	select {
@@ -131,19 +130,19 @@ func (s *schedulerProcess) stop(ctx context.Context, _ string) error {
 	}
 }
 
-// runningScheduler is such a process as its parent sees it, once the cluster runs: a
-// supervise.Instance.
+// runningScheduler is the parent's handle to a scheduler process whose cluster is
+// running. It implements supervise.Instance.
 type runningScheduler struct {
 	*launch.Process
 	address string
-	cancel  context.CancelFunc // ends the call
-	called  chan struct{}      // closed when the call has ended
-	done    chan struct{}      // closed when the cluster has ended while its process still runs
-	err     error              // what went wrong then; set before done is closed
+	cancel  context.CancelFunc // cancels the Run call
+	called  chan struct{}      // closed when the Run call returns
+	done    chan struct{}      // closed if the cluster shuts down before its process exits
+	err     error              // shutdown error; set before done is closed
 }
 
-// runScheduler has a configured process start its cluster, and returns when that is ready. ctx
-// bounds only the start.
+// runScheduler starts the cluster in a configured process and waits until it is ready.
+// ctx applies only to startup.
 func runScheduler(ctx context.Context, p *launch.Process) (*runningScheduler, error) {
 	s := &runningScheduler{Process: p, called: make(chan struct{}), done: make(chan struct{})}
 	calling, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -166,8 +165,8 @@ func runScheduler(ctx context.Context, p *launch.Process) (*runningScheduler, er
 	return s, nil
 }
 
-// awaitEnd waits for the second answer. When the call breaks, the process has ended or is frozen,
-// which the supervisor notices by itself.
+// awaitEnd waits for the second message. If the stream breaks, the process has exited or
+// is unresponsive, and the supervisor detects that itself.
 func (s *runningScheduler) awaitEnd(call grpc.ClientStream) {
 	defer close(s.called)
 	problem := new(wrapperspb.StringValue)
@@ -180,17 +179,18 @@ func (s *runningScheduler) awaitEnd(call grpc.ClientStream) {
 	close(s.done)
 }
 
-// Address is that of the scheduler.
+// Address returns the scheduler's address.
 func (s *runningScheduler) Address() string { return s.address }
 
-// WorkDone is closed when the cluster has ended while its process still runs.
+// WorkDone returns a channel that is closed if the cluster shuts down before its process exits.
 func (s *runningScheduler) WorkDone() <-chan struct{} { return s.done }
 
-// WorkErr says why, once WorkDone is closed: nil when it was asked to end.
+// WorkErr returns the cluster's error once WorkDone is closed, or nil after a requested
+// shutdown.
 func (s *runningScheduler) WorkErr() error { return s.err }
 
-// Close kills the process group, if it still runs, and releases everything. It is safe to call
-// twice.
+// Close kills the process group if it is still running and releases all resources. It is
+// safe to call more than once.
 func (s *runningScheduler) Close() {
 	s.cancel()
 	s.Process.Close()

@@ -19,7 +19,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// startSlurm starts a cluster whose workers are jobs of Slurm.
+// startSlurm starts a cluster whose workers are Slurm jobs.
 func startSlurm(ctx context.Context, t *testing.T, o LocalOptions, config map[string]any) (*LocalCluster, *gdask.Client) {
 	t.Helper()
 	withMain(t)
@@ -32,7 +32,7 @@ func startSlurm(ctx context.Context, t *testing.T, o LocalOptions, config map[st
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = c.Close() // tests that end it well check the error
+		_ = c.Close() // passing tests check the error themselves
 		if t.Failed() {
 			t.Logf("printed:\n%s", printed)
 		}
@@ -61,7 +61,7 @@ func TestSlurmStartsAndEndsWorkers(t *testing.T) {
 		t.Errorf("the results of workers that were not needed any more are lost: %v", err)
 	}
 
-	slurm.Freeze() // the workers go on without the controller
+	slurm.Freeze() // the workers keep running without the controller
 	if err := c.Scale(3); err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestSlurmStartsAndEndsWorkers(t *testing.T) {
 			workers := c.Workers()
 			return len(workers) == 3 && slices.ContainsFunc(workers, func(w scaling.Worker) bool { return !strings.Contains(before, w.Job+" ") })
 		})
-		if haveChanged() { // Slurm gives workers some time
+		if haveChanged() { // Slurm gives workers a grace period
 			t.Errorf("%s: the worker has not handed its results to others", command)
 		}
 	}
@@ -97,7 +97,8 @@ func TestSlurmStartsAndEndsWorkers(t *testing.T) {
 	}
 }
 
-// computeStamps has all workers compute something. haveChanged reports whether a result had to be computed again.
+// computeStamps runs tasks on all workers. haveChanged reports whether any result was
+// recomputed since.
 func computeStamps(ctx context.Context, t *testing.T, client *gdask.Client) (haveChanged func() bool) {
 	t.Helper()
 	var results []*gdask.Future[string]

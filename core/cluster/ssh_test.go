@@ -20,7 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// onHosts returns the options of a cluster whose workers run on hosts of a test.
+// onHosts returns options for a cluster whose workers run on the test hosts.
 func onHosts(hosts *sshtest.Hosts, workers int) LocalOptions {
 	config := map[string]any{"hosts": hosts.Names, "connect-options": hosts.Options}
 	return LocalOptions{
@@ -29,7 +29,7 @@ func onHosts(hosts *sshtest.Hosts, workers int) LocalOptions {
 	}
 }
 
-// awaitNoProcesses waits until nothing runs on the hosts.
+// awaitNoProcesses waits until no processes are left on the hosts.
 func awaitNoProcesses(ctx context.Context, t *testing.T, hosts *sshtest.Hosts) {
 	t.Helper()
 	for i := range hosts.Names {
@@ -74,7 +74,7 @@ func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
 	if _, err := inJob.Submit(client, "hello from a host").Result(ctx); err != nil {
 		t.Error(err)
 	}
-	for !strings.Contains(printed.String(), ": hello from a host\n") { // it comes by another connection than the result
+	for !strings.Contains(printed.String(), ": hello from a host\n") { // output and results use different connections
 		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
 			t.Fatalf("printed:\n%s", printed)
 		}
@@ -85,7 +85,7 @@ func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
 	awaitNoProcesses(ctx, t, hosts)
 }
 
-// testResultsOnHosts scales a cluster down and up again, which loses no result.
+// testResultsOnHosts scales a cluster down and back up, and checks that no result is lost.
 func testResultsOnHosts(ctx context.Context, t *testing.T, c *LocalCluster, client *gdask.Client) {
 	t.Helper()
 	var results []*gdask.Future[string]

@@ -21,25 +21,26 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// jobDeathTimeout is how long the worker of a job tries to reach its scheduler, unless the options say it. When a cluster was killed, nobody else ends
-// its jobs in a batch system, where they take the place of others.
+// jobDeathTimeout is the default time that a job's worker keeps trying to reach its
+// scheduler. If the cluster is killed, nothing else cancels its batch jobs, and they
+// would hold on to resources that others need.
 const jobDeathTimeout = time.Minute
 
-// slowStart is the time after which the log says that workers have not started yet.
+// slowStart is how long to wait before logging that workers have not started yet.
 const slowStart = 10 * time.Second
 
-// maxReasons is how many reasons the log then has.
+// maxReasons is the maximum number of reasons in that log message.
 const maxReasons = 3
 
-// start starts the scheduler, then all workers at once, and returns when the scheduler can use
-// them. When one fails, start closes everything and returns the first failure.
+// start starts the scheduler and then all workers concurrently, and waits until they are
+// ready. If anything fails, it shuts everything down and returns the first error.
 func (c *LocalCluster) start(ctx context.Context) error {
 	if c.options.Worker.Tuning.NoSharedMemory {
 		sharedmemory.SwitchOff()
 	}
 	c.mu.Lock()
 	c.status = starting
-	c.wg.Add(1) // Close waits for what the start has begun
+	c.wg.Add(1) // make Close wait for startup
 	c.mu.Unlock()
 	err := c.startSchedulerAndWorkers(ctx)
 	c.wg.Done()
@@ -47,27 +48,26 @@ func (c *LocalCluster) start(ctx context.Context) error {
 		return nil
 	}
 	if causes := append(c.checkMachine(ctx), c.checkPreloads()...); len(causes) > 0 && ctx.Err() == nil {
-		err = causes[0] // it names the option, which the part that has failed does not know
+		err = causes[0] // unlike the component's error, this one names the option
 	} else if refused := c.refusedConfig(); refused != nil {
 		err = refused
 	}
 	err = fmt.Errorf("cluster %s failed to start: %w", c.options.Name, err)
 	if c.beginClosing() {
-		_ = c.shutDown(context.WithoutCancel(ctx), failed) // the first failure is the cause
+		_ = c.shutDown(context.WithoutCancel(ctx), failed) // report the original error
 	}
 	return err
 }
 
-// startSchedulerAndWorkers does the work of start. It fails when the cluster is closed
-// meanwhile.
+// startSchedulerAndWorkers implements start. It fails if the cluster is closed in the meantime.
 func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.ctx, cancel)() //nolint:contextcheck // the end of the cluster ends the start too
+	defer context.AfterFunc(c.ctx, cancel)() //nolint:contextcheck // closing the cluster also aborts startup
 	if err := c.scheduler.Start(ctx); err != nil {
 		return field.Within("Scheduler", err)
 	}
-	c.scheduler.SetPools(clientPools{c}) // before others can find the cluster by its name
+	c.scheduler.SetPools(clientPools{c}) // before the cluster is discoverable by name
 	c.publish(ctx)
 	if err := c.startPools(ctx); err != nil {
 		return err
@@ -76,7 +76,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	c.wg.Go(c.followLoad)
 	defer logs.WhenSlow(slowStart, func() {
 		if slices.ContainsFunc(c.allPools(), func(p *workerPool) bool { return p.snapshot().StartProblem != "" }) {
-			return // the log has it
+			return // already logged
 		}
 		if reasons := c.startReasons(); len(reasons) > 0 {
 			c.log.Warn("waiting for workers to start", "reasons", reasons)
@@ -97,7 +97,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	return nil
 }
 
-// awaitStart returns when all workers are ready, except for those in the queue of a batch system.
+// awaitStart blocks until every worker is either ready or queued in a batch system.
 func (c *LocalCluster) awaitStart(ctx context.Context) error {
 	for {
 		changed := c.changed.Next()
@@ -105,7 +105,7 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 		switch {
 		case s.err != nil:
 			return s.err
-		case ctx.Err() != nil: // also when the last worker is ready at the same moment
+		case ctx.Err() != nil: // even if the last worker just became ready
 			return fmt.Errorf("%d of %d workers are ready: %w", s.running, s.target, context.Cause(ctx))
 		case s.running+s.queued >= s.target:
 			return nil
@@ -117,8 +117,8 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 	}
 }
 
-// startReasons returns what is known of why workers have not joined yet, such as that their host
-// gets a copy of the program.
+// startReasons returns the known reasons why workers have not joined yet, for example
+// that the program is being copied to their host.
 func (c *LocalCluster) startReasons() (reasons []string) {
 	for _, p := range c.allPools() {
 		for _, w := range p.snapshot().Workers {
@@ -141,11 +141,12 @@ func (c *LocalCluster) classNames() string {
 	return strings.Join(names, ", ")
 }
 
-// publish lets other processes of this user find the cluster. Without it, they need its token or certificates from the user.
+// publish makes the cluster discoverable by the user's other processes, which would
+// otherwise need to be given its token or certificates.
 func (c *LocalCluster) publish(ctx context.Context) {
 	s, ok := c.scheduler.(*scheduler.Scheduler)
 	if !ok {
-		return // a test has another one
+		return // fake scheduler in tests
 	}
 	withdraw, err := Publish(ctx, s, c.options.Security)
 	if err != nil {
@@ -155,7 +156,7 @@ func (c *LocalCluster) publish(ctx context.Context) {
 	c.withdraw = withdraw
 }
 
-// startPools asks for the workers of all pools.
+// startPools requests the initial workers for all pools.
 func (c *LocalCluster) startPools(ctx context.Context) error {
 	var pools []*workerPool
 	for _, s := range c.settings {
@@ -174,7 +175,7 @@ func (c *LocalCluster) startPools(ctx context.Context) error {
 	c.pools = pools
 	c.mu.Unlock()
 	for _, p := range pools {
-		p.start()                                                                                              //nolint:contextcheck // the pool lives longer than the start
+		p.start()                                                                                              //nolint:contextcheck // the pool outlives startup
 		p.apply(pool.Scale{Target: scaling.Target{Workers: p.settings.Workers}, Reason: "the cluster starts"}) //nolint:contextcheck // as above
 		if err := p.adapt(p.settings.Adapt); err != nil {
 			return err
@@ -183,7 +184,7 @@ func (c *LocalCluster) startPools(ctx context.Context) error {
 	return nil
 }
 
-// managerOf returns the manager of a pool, and a function that describes the jobs for it.
+// managerOf returns a pool's cluster manager and a function that describes the pool's jobs.
 func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clustermanager.Manager, describeJobs, error) {
 	if s.isLocal() {
 		return newLocalManager(c.classes, s.WorkerClass, s.worker), func(memoryLimit int64) (clustermanager.Pool, error) {
@@ -209,8 +210,9 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 	}, nil
 }
 
-// admitOtherMachines gives the jobs of a pool the token that they need on other machines, where the user may have no file with it. When they cannot
-// connect from there, it says so: the scheduler listens on loopback unless somebody wants something else.
+// admitOtherMachines adds the token to a pool's jobs, because remote machines may not
+// have the user's token file. It logs a warning if the scheduler listens on loopback, the
+// default, where remote workers cannot reach it.
 func (c *LocalCluster) admitOtherMachines(s *poolSettings) (err error) {
 	address := c.scheduler.Address()
 	if comm.IsLoopback(address) {
@@ -228,7 +230,8 @@ func (c *LocalCluster) admitOtherMachines(s *poolSettings) (err error) {
 	return err
 }
 
-// newPoolID returns an id that no pool of another cluster has. People see it, for instance as the name of jobs.
+// newPoolID returns a pool ID that is unique across clusters. The ID is visible to users,
+// for example in job names.
 func newPoolID(name string) string {
 	var b [4]byte
 	_, _ = rand.Read(b[:]) // never fails

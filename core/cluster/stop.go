@@ -12,22 +12,24 @@ import (
 )
 
 const (
-	// slowStop is the time after which the log says which workers have not ended yet.
+	// slowStop is how long to wait before logging which workers have not exited yet.
 	slowStop = 2 * time.Second
-	// killTime is how much of the time to close is left to managers for what did not end by itself.
+	// killTime is the part of closeTimeout reserved for managers to kill workers that did
+	// not exit.
 	killTime = 5 * time.Second
 )
 
-// endWorkers ends the workers of all pools at the same time, and waits for them and for what runs for the pools.
+// endWorkers stops the workers of all pools concurrently, and waits for them and for the
+// pools' goroutines.
 func (c *LocalCluster) endWorkers(ctx context.Context) error {
-	tasks := c.assignedTasks(ctx) // asked before the end, since the scheduler then forgets the workers
+	tasks := c.assignedTasks(ctx) // fetch first: the scheduler forgets workers once they leave
 	pools := c.allPools()
 	for _, p := range pools {
-		p.apply(pool.Close{Grace: closeTimeout - killTime}) //nolint:contextcheck // its calls end with the pool
+		p.apply(pool.Close{Grace: closeTimeout - killTime}) //nolint:contextcheck // the calls are bound to the pool's lifetime
 	}
 	slow := time.NewTimer(slowStop)
 	defer slow.Stop()
-	waiting, cancel := context.WithTimeout(ctx, closeTimeout-2*abandonAfter) // managers that do not answer need the rest
+	waiting, cancel := context.WithTimeout(ctx, closeTimeout-2*abandonAfter) // leave time to abandon unresponsive managers
 	defer cancel()
 	for waiting.Err() == nil {
 		changed := c.changed.Next()
@@ -59,8 +61,8 @@ func (c *LocalCluster) unendedWorkers() (left []scaling.Worker) {
 	return left
 }
 
-// reportUnended is the error about jobs that have not ended in time. It leaves out workers that
-// this process has started itself, since Close kills them.
+// reportUnended returns an error listing the jobs that did not stop in time. It omits
+// local workers, which Close kills.
 func (c *LocalCluster) reportUnended() error {
 	var errs []error
 	for _, p := range c.allPools() {
@@ -75,16 +77,16 @@ func (c *LocalCluster) reportUnended() error {
 	return errors.Join(errs...)
 }
 
-// assignedTasks returns the tasks of all workers, by the worker's address. It returns nil when
-// the scheduler does not answer within slowStop.
+// assignedTasks returns each worker's tasks, keyed by worker address. It returns nil if
+// the scheduler does not respond within slowStop.
 func (c *LocalCluster) assignedTasks(ctx context.Context) map[string][]string {
 	ctx, cancel := context.WithTimeout(ctx, slowStop)
 	defer cancel()
 	return c.scheduler.Assigned(ctx)
 }
 
-// logSlowWorkers says which workers have not ended and which tasks they had when they
-// were asked to end: a task that ignores its context keeps its worker from ending.
+// logSlowWorkers logs the workers that have not exited and the tasks they had when
+// shutdown started. A task that ignores its context prevents its worker from exiting.
 func (c *LocalCluster) logSlowWorkers(ctx context.Context, workers []scaling.Worker, tasks map[string][]string) {
 	message := "waiting for workers to end"
 	var slow []string

@@ -22,42 +22,44 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// SubprocessCluster is a cluster on this machine whose scheduler and workers have processes of
-// their own. So neither a full memory nor a crash of this program or of the scheduler disturbs the
-// other. When this program ends, however that happens, the other processes end too.
+// SubprocessCluster is a cluster on this machine whose scheduler and workers run in
+// separate processes. This isolates the program and the scheduler from each other's
+// crashes and memory exhaustion. When the program exits for any reason, the other
+// processes exit too.
 //
-// All methods may be called at the same time, and mean the same as those of [LocalCluster]. Close
-// it when done.
+// Its methods behave like those of [LocalCluster] and are safe for concurrent use. Call
+// Close when done.
 type SubprocessCluster struct {
 	options     LocalOptions
 	transports  *comm.Set
 	dir         *process.RunDir
-	printer     *printer.Printer // nil when nothing is to be printed
-	frozenAfter time.Duration    // as in supervise.Settings
+	printer     *printer.Printer // nil if output is hidden
+	frozenAfter time.Duration    // see supervise.Settings
 	supervisor  *supervise.Supervisor
-	client      *gdask.Client // asks the scheduler for the pools, and to change them
+	client      *gdask.Client // queries and scales the pools through the scheduler
 
-	ctx    context.Context // ends with the process of the scheduler
+	ctx    context.Context // cancelled when the scheduler process exits
 	cancel context.CancelCauseFunc
 
 	mu       sync.Mutex
 	status   string
-	ended    chan struct{} // closed at the end of Close
+	ended    chan struct{} // closed when Close finishes
 	closeErr error         // valid once ended is closed
 }
 
-// Subprocess starts a cluster and returns when all workers are ready, or with an error when ctx
-// ends before. The program needs [Main], because it is also what runs in the other processes.
+// Subprocess starts a cluster and waits until all workers are ready. It returns an error
+// if ctx is done first. The program must call [Main], because the other processes
+// re-execute it.
 //
-// The options are those of [Local], with the manager "subprocess" unless they name another one.
-// Logger and Plugins.Output stay in this process, and get what the others log and print. Other
-// options that exist only in this process are errors: functions, handlers, and loggers of single
-// parts.
+// The options are the same as for [Local], except that Manager defaults to "subprocess".
+// Logger and Plugins.Output stay in this process and receive the other processes' logs
+// and output. Setting any other option that cannot be serialized, such as a function, a
+// handler or a component's logger, is an error.
 func Subprocess(ctx context.Context, o LocalOptions) (*SubprocessCluster, error) {
 	return startSubprocess(ctx, o, 0)
 }
 
-// startSubprocess is Subprocess. frozenAfter is that of the scheduler's supervisor.
+// startSubprocess implements Subprocess. frozenAfter is passed to the scheduler's supervisor.
 func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Duration) (*SubprocessCluster, error) {
 	if runtime.GOOS == "windows" {
 		return nil, errors.New("cluster: processes for single workers do not work on Windows yet; use cluster.Local with WorkerClass: worker.Threadpool")
@@ -81,17 +83,17 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 	if err := c.start(ctx, o); err != nil {
 		refused, ok := errors.AsType[*process.StartError](err)
 		if ok && refused.Reason == process.ReasonStart && refused.Exit == nil {
-			err = refused.Err // the process has said which cluster failed, and why
+			err = refused.Err // already names the cluster and the cause
 		} else {
 			err = fmt.Errorf("cluster %s failed to start: %w", o.Name, err)
 		}
-		_ = c.shutDown(context.WithoutCancel(ctx), failed) // the first failure is the cause
+		_ = c.shutDown(context.WithoutCancel(ctx), failed) // report the original error
 		return nil, err
 	}
 	return c, nil
 }
 
-// start starts the process of the scheduler, which starts the workers, and connects to it.
+// start starts the scheduler process, which in turn starts the workers, and connects to it.
 func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err error) {
 	output := o.Plugins.Output
 	if output == nil {
@@ -100,7 +102,7 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	if !o.Plugins.HideOutput {
 		c.printer = printer.New(output)
 	}
-	o.Logger, o.Plugins.Output = nil, nil // the process has its own, which end here
+	o.Logger, o.Plugins.Output = nil, nil // the child creates its own and forwards to these
 	config, err := encodeOptions(o)
 	if err != nil {
 		return err
@@ -115,7 +117,7 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	if err != nil {
 		return err
 	}
-	go func() { // Close waits for its end
+	go func() { // Close waits for this goroutine
 		<-c.supervisor.Done()
 		c.cancel(cmp.Or(c.supervisor.Err(), errEnded))
 	}()
@@ -131,10 +133,10 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	return nil
 }
 
-// errEnded is the error of calls after the end of the scheduler.
+// errEnded is returned by calls made after the scheduler has exited.
 var errEnded = errors.New("its scheduler has ended")
 
-// connection is what a client needs to connect to the scheduler.
+// connection holds the settings that a client needs to connect to the scheduler.
 type connection struct {
 	address    string
 	security   security.Options
@@ -145,14 +147,14 @@ func (c connection) SchedulerAddress() string   { return c.address }
 func (c connection) Security() security.Options { return c.security }
 func (c connection) Transports() *comm.Set      { return c.transports }
 
-// launch starts the process and returns when its cluster is ready.
+// launch starts the scheduler process and waits until its cluster is ready.
 func (c *SubprocessCluster) launch(ctx context.Context, config []byte) (supervise.Instance, error) {
 	environ := c.options.Plugins.Environ
 	if environ == nil {
 		environ = os.Environ()
 	}
 	spec := launch.Spec{
-		Kind: schedulerKind, Name: schedulerKind, Args: []string{schedulerKind}, // for those who read ps
+		Kind: schedulerKind, Name: schedulerKind, Args: []string{schedulerKind}, // only for display in ps
 		Env: process.FullEnvironment(environ, map[string]string{process.PluginNameEnv: schedulerKind}),
 		Dir: c.dir, Logger: c.options.Logger,
 	}
@@ -191,8 +193,9 @@ func (c *SubprocessCluster) launch(ctx context.Context, config []byte) (supervis
 	return s, nil
 }
 
-// Close stops the workers, then the scheduler. What has not ended after 30 s is killed. A second
-// call waits for the first. When the scheduler has ended unexpectedly before, the error says how.
+// Close stops the workers and then the scheduler. Anything still running after 30 seconds
+// is killed. Later calls wait for the first to finish. If the scheduler had already
+// exited unexpectedly, the error describes how.
 func (c *SubprocessCluster) Close() error {
 	c.mu.Lock()
 	first := c.status == running
@@ -212,13 +215,13 @@ func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
 	defer cancel()
 	var errs []error
 	if c.client != nil {
-		_ = c.client.Close() // it has no futures that could be lost
+		_ = c.client.Close() // this client holds no futures
 	}
 	if c.supervisor != nil {
 		errs = append(errs, c.supervisor.Stop(ctx, "the cluster closes"))
 		select {
 		case <-c.ctx.Done():
-		case <-ctx.Done(): // a killed process has not disappeared
+		case <-ctx.Done(): // a killed process is still present
 		}
 	}
 	if c.printer != nil {
@@ -238,12 +241,14 @@ func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
 	return err
 }
 
-// Done is closed when the scheduler's process has ended: after Close, at the request of a client,
-// because nobody used it, or unexpectedly. The cluster must be closed all the same.
+// Done returns a channel that is closed when the scheduler process exits, whether because
+// of Close, a client's request, an idle timeout or a crash. The caller must still call
+// Close.
 func (c *SubprocessCluster) Done() <-chan struct{} { return c.supervisor.Done() }
 
-// Err says how the scheduler's process has ended unexpectedly, with its exit code and the last
-// lines that it printed. It is nil while the process runs, and when somebody asked for its end.
+// Err returns an error with the exit code and last lines of output if the scheduler
+// process exited unexpectedly. It returns nil while the process is running and after a
+// requested shutdown.
 func (c *SubprocessCluster) Err() error {
 	select {
 	case <-c.supervisor.Done():
@@ -253,10 +258,10 @@ func (c *SubprocessCluster) Err() error {
 	}
 }
 
-// Name is the cluster's name.
+// Name returns the cluster's name.
 func (c *SubprocessCluster) Name() string { return c.options.Name }
 
-// Status is running, closing, closed or failed.
+// Status returns "running", "closing", "closed" or "failed".
 func (c *SubprocessCluster) Status() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -266,7 +271,7 @@ func (c *SubprocessCluster) Status() string {
 	return c.status
 }
 
-// SchedulerAddress is where clients connect; "" when the cluster is closed.
+// SchedulerAddress returns the address that clients connect to, or "" if the cluster is closed.
 func (c *SubprocessCluster) SchedulerAddress() string {
 	if c.Status() != running {
 		return ""
@@ -274,11 +279,11 @@ func (c *SubprocessCluster) SchedulerAddress() string {
 	return c.supervisor.Snapshot().Address
 }
 
-// Security has the certificates and the token for clients.
+// Security returns the certificates and token that clients need to connect.
 func (c *SubprocessCluster) Security() security.Options { return c.options.Security.ForClients() }
 
-// Transports returns the protocols by which clients of this program connect.
+// Transports returns the comm protocols available to clients in this program.
 func (c *SubprocessCluster) Transports() *comm.Set { return c.transports }
 
-// DashboardLink is the address of the dashboard; "" when there is none.
+// DashboardLink returns the dashboard URL, or "" if there is no dashboard.
 func (c *SubprocessCluster) DashboardLink() string { return c.client.DashboardLink() }

@@ -32,7 +32,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// startedSubprocess starts a cluster that a test ends.
+// startedSubprocess starts a cluster that is closed when the test finishes.
 func startedSubprocess(ctx context.Context, t *testing.T, o LocalOptions, frozenAfter time.Duration) (*SubprocessCluster, *gdask.Client) {
 	t.Helper()
 	withMain(t)
@@ -41,7 +41,7 @@ func startedSubprocess(ctx context.Context, t *testing.T, o LocalOptions, frozen
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() }) // tests that end it well check the error
+	t.Cleanup(func() { _ = c.Close() }) // passing tests check the error themselves
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +115,7 @@ func testChangingSubprocess(ctx context.Context, t *testing.T, c *SubprocessClus
 	}
 }
 
-// awaitEnd waits until the processes have ended.
+// awaitEnd waits for the processes to exit.
 func awaitEnd(ctx context.Context, t *testing.T, pids []int) {
 	t.Helper()
 	for _, pid := range pids {
@@ -167,7 +167,7 @@ func TestTheSchedulersProcessDies(t *testing.T) {
 	}
 }
 
-// freeze stops the process in which it is called, as a debugger does.
+// freeze suspends the calling process, like a debugger.
 var freeze = gdask.Func[any]("clustertest.freeze", func() error { return syscall.Kill(os.Getpid(), syscall.SIGSTOP) })
 
 func TestAProcessThatFreezesAsItStarts(t *testing.T) {
@@ -179,7 +179,8 @@ func TestAProcessThatFreezesAsItStarts(t *testing.T) {
 	}
 }
 
-// parentEnv has the process of this test start a cluster with these options, and print the ids of its processes.
+// parentEnv makes the test binary start a cluster with the given options and print its
+// process IDs.
 const parentEnv = "GDASK_TEST_PARENT"
 
 func runParent() {
@@ -206,7 +207,8 @@ func TestNothingIsLeftWhenTheProgramIsKilled(t *testing.T) {
 	killProgram(t, LocalOptions{Workers: 2, Threads: 1})
 }
 
-// killProgram kills a program that has started a cluster with two workers on this machine, and waits until their processes have ended.
+// killProgram kills a program that started a two-worker cluster on this machine, and
+// waits for the cluster's processes to exit.
 func killProgram(t *testing.T, o LocalOptions) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -238,14 +240,14 @@ func killProgram(t *testing.T, o LocalOptions) {
 		t.Errorf("processes %q", line)
 	}
 	_ = parent.Process.Kill()
-	_ = parent.Wait() // it was killed
+	_ = parent.Wait() // killed above
 	awaitEnd(ctx, t, pids)
 }
 
 func TestEveryOptionReachesTheSchedulersProcess(t *testing.T) {
 	var sent LocalOptions
 	fillSent(t, "LocalOptions", reflect.ValueOf(&sent).Elem())
-	sent.Plugins.Environ = nil // it is the environment of the process
+	sent.Plugins.Environ = nil // passed as the process's environment
 	text, err := encodeOptions(sent)
 	if err != nil {
 		t.Fatal(err)
@@ -259,7 +261,7 @@ func TestEveryOptionReachesTheSchedulersProcess(t *testing.T) {
 	}
 }
 
-// fillSent gives options a value, but for those that exist only in one process.
+// fillSent sets every serializable option to a non-zero value.
 func fillSent(t *testing.T, name string, v reflect.Value) {
 	t.Helper()
 	for field, value := range v.Fields() {
@@ -275,7 +277,7 @@ func fillSent(t *testing.T, name string, v reflect.Value) {
 	}
 }
 
-// isOnlyHere reports whether values of the type cannot be sent to another process.
+// isOnlyHere reports whether values of type t cannot be sent to another process.
 func isOnlyHere(t reflect.Type) bool {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
 		t = t.Elem()

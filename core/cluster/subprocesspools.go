@@ -15,53 +15,52 @@ import (
 )
 
 const (
-	// requestTimeout is how long the scheduler may take to answer what methods without a context
-	// ask.
+	// requestTimeout limits scheduler requests made by methods that take no context.
 	requestTimeout = 10 * time.Second
-	// askInterval is the time between two questions for the state of the pools.
+	// askInterval is how often the state of the pools is polled.
 	askInterval = 100 * time.Millisecond
 )
 
-// Pools returns the state of all pools; none when the scheduler does not answer.
+// Pools returns the state of all pools, or nil if the scheduler does not respond.
 func (c *SubprocessCluster) Pools() (pools []scaling.Pool) {
-	_ = c.request(func(ctx context.Context, a gdask.Admin) (err error) { // Err has the reason
+	_ = c.request(func(ctx context.Context, a gdask.Admin) (err error) { // Err reports the cause
 		pools, err = a.Pools(ctx)
 		return err
 	})
 	return pools
 }
 
-// Workers returns the workers that have joined, in order of their pools and numbers, without those
-// that close.
+// Workers returns the workers that have joined and are not closing, ordered by pool and
+// worker number.
 func (c *SubprocessCluster) Workers() []scaling.Worker { return joinedWorkers(c.Pools()) }
 
-// Scale sets how many workers there should be; see [LocalCluster.Scale].
+// Scale sets the target number of workers. See [LocalCluster.Scale].
 func (c *SubprocessCluster) Scale(n int) error {
 	return c.ScaleTo("", scaling.Target{Workers: n})
 }
 
-// ScaleTo sets how many workers a pool should have; see [LocalCluster.ScaleTo].
+// ScaleTo sets the target of the named pool. See [LocalCluster.ScaleTo].
 func (c *SubprocessCluster) ScaleTo(pool string, target scaling.Target) error {
 	return c.request(func(ctx context.Context, a gdask.Admin) error { return a.Scale(ctx, pool, target) })
 }
 
-// Adapt has the number of a pool's workers follow the work; see [LocalCluster.Adapt].
+// Adapt enables or disables adaptive scaling for the named pool. See [LocalCluster.Adapt].
 func (c *SubprocessCluster) Adapt(pool string, o *scaling.Adaptive) error {
 	return c.request(func(ctx context.Context, a gdask.Admin) error { return a.Adapt(ctx, pool, o) })
 }
 
-// request asks the scheduler for something, for which it gets requestTimeout.
+// request calls ask with a timeout of requestTimeout.
 func (c *SubprocessCluster) request(do func(ctx context.Context, a gdask.Admin) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	return c.ask(ctx, do)
 }
 
-// ask asks the scheduler for something. It fails when ctx or the scheduler ends.
+// ask sends a request to the scheduler. It fails if ctx is done or the scheduler exits.
 func (c *SubprocessCluster) ask(ctx context.Context, do func(ctx context.Context, a gdask.Admin) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(c.ctx, func() { cancel(context.Cause(c.ctx)) })() //nolint:contextcheck // the end of the scheduler ends the call too
+	defer context.AfterFunc(c.ctx, func() { cancel(context.Cause(c.ctx)) })() //nolint:contextcheck // also cancel the call if the scheduler exits
 	err := do(ctx, c.client.Admin())
 	if err == nil {
 		return nil
@@ -69,7 +68,7 @@ func (c *SubprocessCluster) ask(ctx context.Context, do func(ctx context.Context
 	return fmt.Errorf("cluster %s: %w", c.options.Name, cmp.Or(context.Cause(ctx), err))
 }
 
-// JobLogs returns the last lines that a worker has printed; see [LocalCluster.JobLogs].
+// JobLogs returns the last lines of a worker's output. See [LocalCluster.JobLogs].
 func (c *SubprocessCluster) JobLogs(ctx context.Context, worker string, lines int) (text []string, err error) {
 	err = c.ask(ctx, func(ctx context.Context, a gdask.Admin) error {
 		text, err = a.JobLogs(ctx, worker, lines)
@@ -78,8 +77,8 @@ func (c *SubprocessCluster) JobLogs(ctx context.Context, worker string, lines in
 	return text, err
 }
 
-// WaitForWorkers returns when at least n workers have joined. It fails when the cluster ends, when
-// workers cannot be started, or with ctx.
+// WaitForWorkers blocks until at least n workers have joined. It returns an error if the
+// cluster shuts down, workers fail to start, or ctx is done.
 func (c *SubprocessCluster) WaitForWorkers(ctx context.Context, n int) error {
 	if n < 1 {
 		return fmt.Errorf("cluster %s: cannot wait for %d workers; give 1 or more", c.options.Name, n)
@@ -87,8 +86,8 @@ func (c *SubprocessCluster) WaitForWorkers(ctx context.Context, n int) error {
 	return c.waitUntil(ctx, func(pools []scaling.Pool) bool { return len(joinedWorkers(pools)) >= n })
 }
 
-// Settled returns when the numbers of workers are what Scale asked for, with the same errors as
-// WaitForWorkers.
+// Settled blocks until every pool has reached its target size. It returns the same errors
+// as WaitForWorkers.
 func (c *SubprocessCluster) Settled(ctx context.Context) error {
 	return c.waitUntil(ctx, func(pools []scaling.Pool) bool {
 		return !slices.ContainsFunc(pools, func(p scaling.Pool) bool {
@@ -97,7 +96,7 @@ func (c *SubprocessCluster) Settled(ctx context.Context) error {
 	})
 }
 
-// waitUntil asks the scheduler for the pools until they are as wanted.
+// waitUntil polls the state of the pools until done returns true.
 func (c *SubprocessCluster) waitUntil(ctx context.Context, done func([]scaling.Pool) bool) error {
 	return c.ask(ctx, func(ctx context.Context, a gdask.Admin) error {
 		for {
@@ -117,11 +116,11 @@ func (c *SubprocessCluster) waitUntil(ctx context.Context, done func([]scaling.P
 	})
 }
 
-// Logs returns the last lines of each log, newest first. Its keys are "Cluster", "Scheduler" and
-// the address of each worker that answers.
+// Logs returns the most recent lines of each log, newest first. The keys are "Cluster",
+// "Scheduler" and the address of each worker that responds.
 func (c *SubprocessCluster) Logs() map[string][]string {
 	all := map[string][]string{}
-	_ = c.request(func(ctx context.Context, a gdask.Admin) error { // what does not answer has no lines
+	_ = c.request(func(ctx context.Context, a gdask.Admin) error { // unresponsive components contribute no lines
 		own, err := a.ClusterLogs(ctx, 0)
 		slices.Reverse(own)
 		ofScheduler, schedulerErr := a.SchedulerLogs(ctx, 0)
@@ -143,7 +142,7 @@ func textOf(lines []gdask.LogLine) []string {
 	return text
 }
 
-// String is for example
+// String returns a summary such as
 //
 //	SubprocessCluster(5f1a0c3e, 'tcp://127.0.0.1:41229', workers=4, threads=4, memory=7.76 GiB)
 func (c *SubprocessCluster) String() string {

@@ -2,5 +2,5 @@
 
 package cluster
 
-// raceDetector says that this program was built with the race detector.
+// raceDetector reports whether the race detector is enabled.
 const raceDetector = false

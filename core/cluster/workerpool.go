@@ -17,53 +17,55 @@ import (
 )
 
 const (
-	// managerTimeout is how long a manager may take to answer.
+	// managerTimeout limits each call to a cluster manager.
 	managerTimeout = time.Minute
-	// maxRetirement is how long workers may hand their results on. The scheduler ends that earlier when none arrive.
+	// maxRetirement limits how long retiring workers may spend transferring results. The
+	// scheduler gives up earlier if the transfer stalls.
 	maxRetirement = 6 * time.Hour
-	// abandonAfter is how long a call may go on after its context has ended.
+	// abandonAfter is how long to wait for a call to return after its context is done.
 	abandonAfter = time.Second
-	// failureLogLines is how many lines of a job's log the message about its failure has.
+	// failureLogLines is the number of job log lines included in a failure message.
 	failureLogLines = 20
 )
 
-// describeJobs describes jobs for their manager. memoryLimit is that of each worker.
+// describeJobs builds the job description for a cluster manager, given the memory limit
+// per worker.
 type describeJobs func(memoryLimit int64) (clustermanager.Pool, error)
 
-// workerPool does what the state machine of a pool wants. News for the machine goes through apply,
-// which never waits for the manager or the scheduler.
+// workerPool executes the actions of a pool's state machine. Events reach the machine
+// through apply, which never blocks on the manager or the scheduler.
 type workerPool struct {
 	settings  poolSettings
 	size      pool.Settings
 	manager   clustermanager.Manager
-	jobs      clustermanager.Pool // describes the jobs for the manager
+	jobs      clustermanager.Pool // job description passed to the manager
 	scheduler schedulerServer
 	log       *logs.Logger
-	changed   func() // tells the cluster that the pool's state is another
+	changed   func() // notifies the cluster of state changes
 
-	describeJobs describeJobs // when their memory limit is another than that of jobs
-	workersHere  func() int   // how many workers there should be on this machine
+	describeJobs describeJobs // rebuilds jobs with a different memory limit
+	workersHere  func() int   // target number of workers on this machine
 
-	ctx    context.Context // ends when all workers have ended
+	ctx    context.Context // cancelled once all workers have exited
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // what runs for the pool
-	woken  chan struct{}  // has an item when the machine wants to wake up at another time; its capacity is 1
+	wg     sync.WaitGroup // the pool's goroutines
+	woken  chan struct{}  // signals that the machine's wake time changed; capacity 1
 
-	scaling      sync.Mutex // is held for each decision about the number of workers; guards the next two
+	scaling      sync.Mutex // held during each scaling decision; guards the next two fields
 	controller   *adaptive.Controller
-	nextDecision time.Time // when the controller is to decide
+	nextDecision time.Time // time of the controller's next decision
 
 	mu           sync.Mutex
 	machine      *pool.Pool
-	state        pool.State // of the machine
+	state        pool.State // latest snapshot of machine
 	stopRetiring context.CancelFunc
-	closed       bool // nothing is started any more
+	closed       bool // no further actions are started
 }
 
 func (c *LocalCluster) newWorkerPool(s poolSettings, m clustermanager.Manager, jobs clustermanager.Pool, describe describeJobs) *workerPool {
 	settings := s.size()
 	settings.TimeLimit, settings.Supervised = s.TimeLimit, s.isLocal()
-	if !s.isLocal() { // the manager of this process tells all changes, and ends workers that do not join
+	if !s.isLocal() { // the local manager reports every change and stops workers that fail to join
 		settings.JoinTimeout, settings.ListInterval = joinTimeout, listInterval
 	}
 	p := &workerPool{
@@ -76,13 +78,13 @@ func (c *LocalCluster) newWorkerPool(s poolSettings, m clustermanager.Manager, j
 }
 
 const (
-	// joinTimeout is how long the process of a job may run until its worker has joined.
+	// joinTimeout is how long a job may run before its worker must have joined.
 	joinTimeout = 2 * time.Minute
-	// listInterval is the time between two questions for the state of jobs.
+	// listInterval is how often job states are polled.
 	listInterval = 5 * time.Second
 )
 
-// start begins to watch the time and the manager.
+// start starts the goroutines that watch the timer and the manager.
 func (p *workerPool) start() {
 	p.wg.Go(p.keepTime)
 	p.wg.Go(p.checkJobs)
@@ -96,8 +98,9 @@ func (p *workerPool) start() {
 	}
 }
 
-// checkJobs warns when the manager's system would not accept the jobs. They are submitted all the same, since that may change. At the log level
-// debug, it also shows what is submitted.
+// checkJobs logs a warning if the manager's backend would reject the jobs. They are
+// submitted anyway, because the condition may be temporary. At debug level, it also logs
+// the rendered job.
 func (p *workerPool) checkJobs() {
 	ctx, cancel := context.WithTimeoutCause(p.ctx, managerTimeout, fmt.Errorf("no answer within %v", managerTimeout))
 	defer cancel()
@@ -125,7 +128,7 @@ func (p *workerPool) checkJobs() {
 	}
 }
 
-// keepTime wakes the machine when it wants that.
+// keepTime sends the state machine a Tick at the times it requests.
 func (p *workerPool) keepTime() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -147,7 +150,7 @@ func (p *workerPool) keepTime() {
 	}
 }
 
-// apply gives the machine an event, and begins what it wants then.
+// apply feeds an event to the state machine and starts the resulting actions.
 func (p *workerPool) apply(e pool.Event) {
 	p.mu.Lock()
 	wake := p.machine.Wake()
@@ -190,7 +193,7 @@ func (p *workerPool) logMessage(m pool.Log) {
 	}
 }
 
-// begin starts an action. Its result is an event. The caller holds p.mu.
+// begin starts an action, whose result is delivered as an event. The caller must hold p.mu.
 func (p *workerPool) begin(a pool.Action) {
 	switch a := a.(type) {
 	case pool.Submit:
@@ -212,7 +215,7 @@ func (p *workerPool) begin(a pool.Action) {
 			return err
 		}, func(err error) pool.Event {
 			if err != nil {
-				return pool.Listed{Err: err} // a call that was abandoned may still write jobs
+				return pool.Listed{Err: err} // an abandoned call may still write to jobs
 			}
 			return pool.Listed{Jobs: jobs}
 		})
@@ -236,7 +239,7 @@ func (p *workerPool) begin(a pool.Action) {
 	}
 }
 
-// beginAtScheduler starts an action that concerns the scheduler. The caller holds p.mu.
+// beginAtScheduler starts an action that involves the scheduler. The caller must hold p.mu.
 func (p *workerPool) beginAtScheduler(a pool.Action) {
 	switch a := a.(type) {
 	case pool.Choose:
@@ -272,7 +275,8 @@ func (p *workerPool) beginAtScheduler(a pool.Action) {
 	}
 }
 
-// call runs a call within its time and gives the machine its result. A call that ignores its context is abandoned.
+// call runs a function with a timeout and feeds its result to the state machine. A
+// function that ignores its context is abandoned.
 func (p *workerPool) call(limit time.Duration, call func(ctx context.Context) error, result func(error) pool.Event) {
 	p.wg.Go(func() {
 		ctx, cancel := context.WithTimeoutCause(p.ctx, limit, fmt.Errorf("no answer within %v", limit))
@@ -281,7 +285,7 @@ func (p *workerPool) call(limit time.Duration, call func(ctx context.Context) er
 	})
 }
 
-// within returns the result of a call, which has to end with ctx. A call that ignores that is abandoned.
+// within runs call, which should return once ctx is done, and abandons it if it does not.
 func within(ctx context.Context, call func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- call() }()
@@ -298,12 +302,12 @@ func within(ctx context.Context, call func() error) error {
 	}
 }
 
-// report tells the scheduler how a worker has ended. When a local worker ends unexpectedly,
-// OnExit has reported it already, in more detail.
+// report notifies the scheduler that a worker exited. It skips unexpected exits of local
+// workers, which OnExit has already reported in more detail.
 func (p *workerPool) report(r pool.Report) {
 	e := state.WorkerExit{Address: r.Worker.Address, Expected: r.Expected, ExitCode: r.Job.ExitCode, OOM: r.Job.Cause == clustermanager.OutOfMemory, Reason: string(r.Job.Cause)}
 	if r.Expected {
-		e.Pid = r.Worker.Pid // so that it corrects the report of the worker's own supervisor
+		e.Pid = r.Worker.Pid // override the report from the worker's own supervisor
 	} else if p.settings.isLocal() {
 		return
 	}
@@ -316,7 +320,7 @@ func (p *workerPool) report(r pool.Report) {
 	}
 }
 
-// joined tells the machine which workers the scheduler has.
+// joined passes the scheduler's connected workers to the state machine.
 func (p *workerPool) joined(workers []scheduler.ConnectedWorker) {
 	e := pool.Connected{Workers: make([]pool.Member, len(workers))}
 	for i, w := range workers {
@@ -332,7 +336,8 @@ func (p *workerPool) snapshot() pool.State {
 	return p.state
 }
 
-// jobOf returns the latest job of a worker, also when that has ended, and the worker's address; "" when there was none.
+// jobOf returns a worker's latest job, even a finished one, and the worker's address.
+// Both are "" if there was no job.
 func (p *workerPool) jobOf(name string) (id, address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -344,7 +349,8 @@ func (p *workerPool) jobOf(name string) (id, address string) {
 	return p.machine.JobOf(name), address
 }
 
-// close forgets the pool's workers, which have ended, or whose time to do so is over, and waits for what runs for the pool.
+// close stops tracking the pool's workers, which have exited or run out of time, and
+// waits for the pool's goroutines.
 func (p *workerPool) close() {
 	p.mu.Lock()
 	p.closed = true
@@ -353,7 +359,8 @@ func (p *workerPool) close() {
 	p.wg.Wait()
 }
 
-// readJobLog returns the last lines that a job has printed; none when the manager cannot read logs.
+// readJobLog returns the last lines of a job's output, or nil if the manager does not
+// support reading logs.
 func readJobLog(ctx context.Context, m clustermanager.Manager, poolID, job string, n int) ([]string, error) {
 	r, ok := m.(clustermanager.LogReader)
 	if !ok {

@@ -1,6 +1,6 @@
-// Package catalog finds plugins by kind and name: builtin classes, and executables
-// named gdask-plugin-<kind>-<name> in plugin directories. It never looks in the
-// current directory or on PATH.
+// Package catalog finds plugins by kind and name. A plugin is either a built-in class or
+// an executable named gdask-plugin-<kind>-<name> in a plugin directory. The current
+// directory and PATH are never searched.
 package catalog
 
 import (
@@ -15,44 +15,49 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// Entry is a plugin that was found.
+// Entry describes a discovered plugin.
 type Entry struct {
 	Kind, Name string
 	Builtin    bool
-	Path       string // of the executable, without symbolic links; "" for a builtin class
-	Problem    string // why it cannot be used; "" when it can
+	Path       string // executable path with symlinks resolved; "" for a built-in class
+	Problem    string // why the plugin is unusable; "" if it is usable
 }
 
-// Catalog finds the plugins of one kind. It keeps nothing: each call looks at the
-// plugin directories again.
+// Catalog finds the plugins of one kind. It caches nothing: each call rescans the plugin
+// directories.
 type Catalog struct {
-	// Kind of the plugins, such as worker.
+	// Kind is the plugin kind, such as worker.
 	Kind string
-	// Builtins are the names of the builtin classes.
+	// Builtins lists the names of the built-in classes.
 	Builtins []string
-	// Commands are the executables that the configuration names, by plugin.
+	// Commands maps plugin names to explicitly configured executables.
 	Commands map[string]string
-	// Override has the plugins that may replace a builtin class of their name.
+	// Override is the set of plugins that may replace a built-in class of the same name.
 	Override map[string]bool
-	// HasChecksum has the plugins whose checksum is in the configuration.
+	// HasChecksum is the set of plugins with a configured checksum.
 	HasChecksum map[string]bool
-	// NotInstalled says, by plugin, what to do when there is no file of a plugin that a lock file names.
+	// NotInstalled maps each plugin in the lock file to the hint shown if its executable
+	// is missing.
 	NotInstalled map[string]string
-	// Places are the plugin directories. A plugin in an earlier place hides those of its name in later ones.
+	// Places lists the plugin directories. A plugin in an earlier place shadows plugins
+	// of the same name in later ones.
 	Places []Place
-	// Versions has the versions that the configuration wants, by plugin. They choose among several files of a name.
+	// Versions maps plugin names to configured versions, which select among multiple
+	// files with the same name.
 	Versions map[string]string
-	// VersionOf returns the version of the executable at path, which is a plugin of the name. It is needed for Versions.
+	// VersionOf returns the version of the named plugin's executable at path. It is
+	// required if Versions is set.
 	VersionOf func(name, path string) (string, error)
 }
 
-// Place are plugin directories without an order among them: two files of a name there are an error.
+// A Place is a group of plugin directories with equal precedence. Two files with the same
+// name in one place are an error.
 type Place []string
 
-// Resolve finds the plugin of a name: the executable that the configuration names,
-// a file in the plugin directories, or a builtin class. It is an error if a file
-// has the name of a builtin class, unless Override allows that, or if two
-// directories of a place have a file of the name.
+// Resolve finds the named plugin, trying the configured executable, the plugin
+// directories and the built-in classes. It returns an error if a file has the name of a
+// built-in class and Override does not allow it, or if two directories in one place
+// contain the plugin.
 func (c *Catalog) Resolve(name string) (Entry, error) {
 	if !pluginhandshake.ValidName(name) {
 		return Entry{}, c.invalidName(name)
@@ -64,11 +69,11 @@ func (c *Catalog) Resolve(name string) (Entry, error) {
 	return e, err
 }
 
-// ErrNotFound is the error for an unknown name. Resolve adds the known names,
-// which find cannot: it is called to list them.
+// ErrNotFound is returned for an unknown plugin name. Resolve adds the known names to the
+// message; find cannot, because listing them calls find.
 var ErrNotFound = errors.New("not found")
 
-// find is Resolve for a valid name.
+// find implements Resolve for a valid name.
 func (c *Catalog) find(name string) (Entry, error) {
 	builtin := slices.Contains(c.Builtins, name)
 	if cmd := c.Commands[name]; cmd != "" {
@@ -96,8 +101,8 @@ func (c *Catalog) find(name string) (Entry, error) {
 	return Entry{}, ErrNotFound
 }
 
-// externalEntry returns the executable at path as a plugin, or an error if it must not be
-// executed.
+// externalEntry returns the entry for the executable at path, or an error if it is unsafe
+// or impossible to execute.
 func (c *Catalog) externalEntry(name, path string) (Entry, error) {
 	e := Entry{Kind: c.Kind, Name: name, Path: path}
 	if !filepath.IsAbs(path) {
@@ -142,14 +147,14 @@ func (c *Catalog) notFound(name string) error {
 	}
 	known := "; known"
 	hint := c.hint(name)
-	if hint != "" { // which ends with a question mark
+	if hint != "" { // the hint ends with a question mark
 		known = " Known"
 	}
 	return &notFoundError{fmt.Sprintf("no %s plugin %q%s%s are %s; an executable %s would be found in %s",
 		c.Kind, name, hint, known, c.known(), pluginhandshake.BinaryName(c.Kind, name), strings.Join(slices.Concat(c.Places...), ", "))}
 }
 
-// notFoundError is ErrNotFound with the known names.
+// notFoundError wraps ErrNotFound with a message that lists the known names.
 type notFoundError struct{ text string }
 
 func (e *notFoundError) Error() string { return e.text }

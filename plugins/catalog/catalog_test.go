@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// put makes an executable with the mode and returns its path without symbolic links.
+// put creates an executable with the given mode and returns its path with symlinks resolved.
 func put(t *testing.T, path string, mode os.FileMode) string {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -21,7 +21,7 @@ func put(t *testing.T, path string, mode os.FileMode) string {
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Chmod(path, mode); err != nil { // the umask does not matter here
+	if err := os.Chmod(path, mode); err != nil { // bypass the umask
 		t.Fatal(err)
 	}
 	resolved, err := filepath.EvalSymlinks(path)
@@ -34,7 +34,7 @@ func put(t *testing.T, path string, mode os.FileMode) string {
 // file returns the path of a plugin in a directory.
 func file(dir, name string) string { return filepath.Join(dir, "gdask-plugin-worker-"+name) }
 
-// workers returns a catalog with two builtin classes and the directories.
+// workers returns a catalog with two built-in classes and the given directories.
 func workers(dirs ...string) *Catalog {
 	return &Catalog{
 		Kind: "worker", Builtins: []string{"subprocess", "threadpool"}, Places: []Place{dirs},
@@ -69,7 +69,7 @@ func TestFilesAreFoundByName(t *testing.T) {
 	}
 }
 
-// The checks are for the file to which the link points.
+// The checks apply to the link's target.
 func TestSymbolicLinksAreFollowed(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	target := put(t, filepath.Join(elsewhere, "v2"), 0o755)
@@ -86,7 +86,7 @@ func TestSymbolicLinksAreFollowed(t *testing.T) {
 	}
 }
 
-// Each error says what is wrong, where, and what to do.
+// Each error states the problem, its location and the fix.
 func TestResolveErrorsSayWhatToDo(t *testing.T) {
 	dir, twin := t.TempDir(), t.TempDir()
 	put(t, file(dir, "open"), 0o777)
@@ -146,7 +146,7 @@ func TestAnExternalPluginReplacesABuiltinClassOnlyIfAllowed(t *testing.T) {
 	}
 }
 
-// There may then even be several files of the name.
+// With a configured command, duplicate files are not an error.
 func TestAConfiguredCommandCountsBeforeFiles(t *testing.T) {
 	a, b, c := t.TempDir(), t.TempDir(), workers()
 	put(t, file(a, "mycustom"), 0o755)
@@ -198,7 +198,7 @@ func TestListHasAllPluginsWithTheirProblems(t *testing.T) {
 	}
 }
 
-// The configuration may have plugins with invalid names.
+// The configuration may contain plugins with invalid names.
 func TestInvalidNamesInTheConfigurationAreListedAsProblems(t *testing.T) {
 	dir := t.TempDir()
 	path := put(t, filepath.Join(dir, "x"), 0o755)
@@ -250,7 +250,7 @@ func TestPlacesOfPluginsInTheirOrder(t *testing.T) {
 	}
 }
 
-// The checksum protects a plugin also in a directory that others can write to.
+// A checksum protects a plugin even in a directory that others can write to.
 func TestDirectoriesThatOthersCanChangeNeedAChecksum(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "open")
 	path := put(t, file(dir, "mycustom"), 0o755)
@@ -273,7 +273,7 @@ func TestDirectoriesThatOthersCanChangeNeedAChecksum(t *testing.T) {
 	}
 }
 
-// Otherwise another user could keep a plugin from starting.
+// Otherwise another user could prevent a plugin from starting.
 func TestFilesThatCannotBeUsedAreNoConflict(t *testing.T) {
 	dir, foreign := t.TempDir(), t.TempDir()
 	own := put(t, file(dir, "mycustom"), 0o755)

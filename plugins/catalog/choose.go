@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// files returns the executables of the name in a place.
+// files returns the named plugin's executables in a place.
 func (c *Catalog) files(name string, p Place) []string {
 	var files []string
 	var known []os.FileInfo
@@ -24,13 +24,14 @@ func (c *Catalog) files(name string, p Place) []string {
 	return files
 }
 
-// choose returns the file of a name that a start executes, or several if nothing says which of them. With builtin, there is a builtin class
-// to fall back to.
+// choose returns the file to execute for the named plugin, or several files if the choice
+// is ambiguous. builtin is true if there is a built-in class to fall back to.
 //
-// Files that must not be executed do not count if there is another choice. Otherwise another user could keep a plugin from starting by a file of
-// its name, where the plugin directory is in one of all users, such as /tmp/plugins beside /tmp/gdask.
+// Unsafe files are ignored if there is an alternative. Otherwise, where a plugin
+// directory is inside a world-writable one, such as /tmp/plugins next to /tmp/gdask,
+// another user could block a plugin by planting a file with its name.
 func (c *Catalog) choose(name string, builtin bool) ([]string, error) {
-	var places [][]string // the usable files of each place that has some
+	var places [][]string // usable files, grouped by place
 	var unusable, all []string
 	for _, p := range c.Places {
 		var usable []string
@@ -47,7 +48,7 @@ func (c *Catalog) choose(name string, builtin bool) ([]string, error) {
 	}
 	switch {
 	case len(all) == 0 && len(unusable) > 0 && !builtin:
-		return unusable[:1], nil // the error says what is wrong with it
+		return unusable[:1], nil // let the caller report what is wrong with it
 	case len(all) == 0:
 		return nil, nil
 	case len(all) > 1 && c.Versions[name] != "":
@@ -56,7 +57,8 @@ func (c *Catalog) choose(name string, builtin bool) ([]string, error) {
 	return places[0], nil
 }
 
-// chooseVersion returns the files with the version that the configuration wants, in the first place that has one.
+// chooseVersion returns the files that match the configured version, from the first place
+// that has any.
 func (c *Catalog) chooseVersion(name string, places [][]string) ([]string, error) {
 	var others []string
 	for _, files := range places {
@@ -80,7 +82,8 @@ func (c *Catalog) chooseVersion(name string, places [][]string) ([]string, error
 		c.Kind, name, c.Versions[name], strings.Join(others, " and "), c.Kind, name)
 }
 
-// HasVersion reports whether a version is the wanted one, or begins with its numbers: 1.2 stands for 1.2.0 and 1.2.7.
+// HasVersion reports whether version equals want or extends it. For example, 1.2 matches
+// 1.2.0 and 1.2.7.
 func HasVersion(version, want string) bool {
 	return want == "" || version == want || strings.HasPrefix(version, want+".")
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// absoluteDirs splits a list of directories as in PATH. It drops relative ones,
-// because their meaning depends on the directory in which a command is typed.
+// absoluteDirs splits a PATH-style list. It drops relative directories, because they
+// would depend on the working directory.
 func absoluteDirs(v string) []string {
 	var out []string
 	for _, d := range filepath.SplitList(v) {
@@ -31,22 +31,24 @@ func executableDir() []string {
 	return []string{filepath.Join(filepath.Dir(exe), "plugins")}
 }
 
-// checkFile returns an error if the file is not executable, or if another user can change it or has put it
-// there. The same is asked again of the open file at each start, see process.OpenExecutable.
+// checkFile returns an error if the file is not executable, or if another user owns it or
+// can modify it. The check is repeated on the open file at each start; see
+// process.OpenExecutable.
 func (c *Catalog) checkFile(name, path string) error {
 	f, err := process.OpenExecutable(path, c.HasChecksum[name])
 	if err == nil {
 		return f.Close()
 	}
-	if f, withChecksum := process.OpenExecutable(path, true); withChecksum == nil { // only its directory can be changed
+	if f, withChecksum := process.OpenExecutable(path, true); withChecksum == nil { // only the directory is writable by others
 		_ = f.Close()
 		return fmt.Errorf("%w, or set plugins.%s.%s.checksum to sha256: and what sha256sum prints for the file", err, c.Kind, name)
 	}
 	return err
 }
 
-// DefaultPlaces returns the plugin directories of this machine: the given ones, those of GDASK_PLUGIN_PATH, and those of installed plugins,
-// which are gdask/plugins in the user's data directory and plugins beside the running executable.
+// DefaultPlaces returns this machine's plugin directories in order of precedence: given,
+// then GDASK_PLUGIN_PATH, then the install locations. Those are gdask/plugins in the
+// user's data directory and the plugins directory next to the running executable.
 func DefaultPlaces(given []string, pluginPath, dataHome, home string) []Place {
 	var installed Place
 	switch {

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// List returns all plugins of the kind, also those that cannot be used.
+// List returns all plugins of the catalog's kind, including unusable ones.
 func (c *Catalog) List() []Entry {
 	var out []Entry
 	for _, n := range c.Builtins {
@@ -43,7 +43,7 @@ func (c *Catalog) List() []Entry {
 	return out
 }
 
-// Directories returns the plugin directories, each once, in the order in which they are searched.
+// Directories returns the plugin directories in search order, without duplicates.
 func (c *Catalog) Directories() []string {
 	var dirs []string
 	for _, dir := range slices.Concat(c.Places...) {
@@ -54,7 +54,7 @@ func (c *Catalog) Directories() []string {
 	return dirs
 }
 
-// listed returns the executable at path as a plugin, with the reason if a start would not use it.
+// listed returns the entry for the executable at path, with Problem set if it would not be used.
 func (c *Catalog) listed(name, path string) Entry {
 	e, err := c.externalEntry(name, path)
 	var used Entry
@@ -75,7 +75,8 @@ func (c *Catalog) listed(name, path string) Entry {
 	return e
 }
 
-// isExecutable reports whether a file with a wrong name is meant as a plugin, and is no notes or checksum of one.
+// isExecutable reports whether a misnamed file looks like a plugin, as opposed to notes
+// or a checksum file.
 func isExecutable(path string) bool {
 	st, err := os.Stat(path)
 	return err == nil && st.Mode().IsRegular() && (st.Mode().Perm()&0o111 != 0 || filepath.Ext(path) == ".exe")
@@ -83,7 +84,7 @@ func isExecutable(path string) bool {
 
 const nameRule = "names are a lower-case letter and up to 62 letters, digits and dashes"
 
-// nameProblem says what is wrong with a name that is not valid.
+// nameProblem explains why a name is invalid.
 func nameProblem(name, kind string) string {
 	problem := fmt.Sprintf("%q is not a valid name: %s", name, nameRule)
 	if valid := validNameFor(name); valid != "" {
@@ -92,7 +93,8 @@ func nameProblem(name, kind string) string {
 	return problem
 }
 
-// validNameFor returns the name that is meant by one that is not valid, such as nice by nice-1.0.0; "" when there is none.
+// validNameFor guesses the intended name from an invalid one, such as nice from
+// nice-1.0.0. It returns "" if there is none.
 func validNameFor(name string) string {
 	versionInName := regexp.MustCompile(`[-_. ]?v?\d+(\.\d+)+.*$`)
 	extension := regexp.MustCompile(`(~|\.[a-z0-9]+)$`)
@@ -105,12 +107,13 @@ func validNameFor(name string) string {
 	return name
 }
 
-// UnknownKinds returns the executables in the plugin directories that look like plugins, but of no kind that gdask has.
+// UnknownKinds returns the executables in the plugin directories that are named like
+// plugins but have an unknown kind.
 func (c *Catalog) UnknownKinds() []Entry {
 	kinds := []string{pluginhandshake.KindWorker, pluginhandshake.KindComm, pluginhandshake.KindCluster}
 	var out []Entry
 	for _, dir := range c.Directories() {
-		files, _ := os.ReadDir(dir) // List has the error
+		files, _ := os.ReadDir(dir) // List reports the error
 		for _, f := range files {
 			path := filepath.Join(dir, f.Name())
 			rest, ok := strings.CutPrefix(strings.TrimSuffix(f.Name(), ".exe"), "gdask-plugin-")

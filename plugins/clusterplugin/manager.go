@@ -1,4 +1,4 @@
-// Package clusterplugin is the contract of cluster managers, as those who call them see it.
+// Package clusterplugin implements the client side of the cluster manager plugin protocol.
 package clusterplugin
 
 import (
@@ -23,27 +23,28 @@ import (
 )
 
 const (
-	// callTimeout is how long a call may take whose context has no deadline.
+	// callTimeout is the timeout for calls whose context has no deadline.
 	callTimeout = 30 * time.Second
-	// retryPause is the time between a call that did not reach the process and the next attempt.
+	// retryPause is the delay before retrying a call that did not reach the process.
 	retryPause = 50 * time.Millisecond
 )
 
-// Settings say which manager to run, and how.
+// Settings specifies which manager to run and how.
 type Settings struct {
 	Name        string
-	Launch      func(ctx context.Context) (*launch.Process, error) // starts a process and configures it
-	Policy      supervise.Policy                                   // when to start it again; by default always, however often it ends
-	FrozenAfter time.Duration                                      // as in supervise.Settings
+	Launch      func(ctx context.Context) (*launch.Process, error) // starts and configures a process
+	Policy      supervise.Policy                                   // restart policy; by default, always restart without limit
+	FrozenAfter time.Duration                                      // see supervise.Settings
 	Logger      hclog.Logger
 }
 
-// Manager is a cluster manager in a process of its own, which is started again when it ends. Calls that have not reached
-// the process, or whose answer is lost, are repeated until their context ends.
+// Manager is a cluster manager that runs in a separate process, which is restarted if it
+// exits. Calls that do not reach the process, or whose response is lost, are retried
+// until their context is done.
 type Manager struct {
 	name       string
 	supervisor *supervise.Supervisor
-	process    atomic.Pointer[launch.Process] // the present one
+	process    atomic.Pointer[launch.Process] // current process
 	lastExit   atomic.Pointer[supervise.ExitError]
 }
 
@@ -56,13 +57,13 @@ var (
 	_ clustermanager.Manager   = (*Manager)(nil)
 )
 
-// Start starts the process and returns when it can be called. ctx bounds only the start.
+// Start starts the process and waits until it is ready for calls. ctx applies only to startup.
 func Start(ctx context.Context, s Settings) (*Manager, error) {
 	m := &Manager{name: s.Name}
 	if s.Policy.Mode == "" {
 		s.Policy.Mode = supervise.Always
 	}
-	if s.Policy.MaxRestarts == 0 { // without it, nobody could end the jobs
+	if s.Policy.MaxRestarts == 0 { // jobs cannot be cancelled without the manager
 		s.Policy.MaxRestarts = math.MaxInt
 	}
 	var err error
@@ -84,24 +85,26 @@ func Start(ctx context.Context, s Settings) (*Manager, error) {
 	return m, nil
 }
 
-// instance is the process as supervise.Instance: all its work ends only with it.
+// instance adapts the process to supervise.Instance. Its work finishes only when the
+// process exits.
 type instance struct{ *launch.Process }
 
 func (instance) Address() string           { return "" }
 func (instance) WorkDone() <-chan struct{} { return nil }
 func (instance) WorkErr() error            { return nil }
 
-// Pid is the id of the present process.
+// Pid returns the current process ID.
 func (m *Manager) Pid() int { return m.supervisor.Snapshot().Pid }
 
-// processHasEnded reports whether a call has failed because its process ended: the connection broke, or the supervisor has noticed the
-// end first and closed it, which gRPC calls canceled, too.
+// processHasEnded reports whether a call failed because the process exited. Either the
+// connection broke, or the supervisor noticed first and closed it, which gRPC reports as
+// Canceled.
 func processHasEnded(ctx context.Context, err error) bool {
 	code := status.Code(err)
 	return code == codes.Unavailable || code == codes.Canceled && ctx.Err() == nil
 }
 
-// call calls the process, and the next one if that ends meanwhile.
+// call invokes f on the current process, and retries on the next one if the process exits.
 func call[T any](ctx context.Context, m *Manager, what string, f func(ctx context.Context, c clusterv1.ClusterClient) (T, error)) (T, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -118,13 +121,13 @@ func call[T any](ctx context.Context, m *Manager, what string, f func(ctx contex
 		if !processHasEnded(ctx, err) {
 			return answer, m.failure(what, err)
 		}
-		if wait.Sleep(ctx, retryPause) != nil { // the supervisor notices the end soon
+		if wait.Sleep(ctx, retryPause) != nil { // give the supervisor time to notice the exit
 			return answer, m.failure(what, errors.Join(err, ctx.Err()))
 		}
 	}
 }
 
-// ready returns the present process, or the next one when none runs.
+// ready returns the current process, waiting for a restart if none is running.
 func (m *Manager) ready(ctx context.Context) (*launch.Process, error) {
 	err := m.supervisor.AwaitReady(ctx)
 	if err == nil {
@@ -136,7 +139,7 @@ func (m *Manager) ready(ctx context.Context) (*launch.Process, error) {
 	return nil, err
 }
 
-// failure returns the error of a call in words for those who do not know gRPC.
+// failure converts a call's error to a message without gRPC details.
 func (m *Manager) failure(what string, err error) error {
 	if err == nil {
 		return nil
@@ -189,10 +192,11 @@ func (m *Manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 	return jobs, nil
 }
 
-// maxText is how many bytes of a text are kept that a manager says of a job.
+// maxText is the maximum length in bytes of a string that a manager reports for a job.
 const maxText = 1000
 
-// oneLine makes a text fit for tables and logs, where control characters of other programs could change what people see.
+// oneLine sanitizes a string for tables and logs, where control characters from other
+// programs could corrupt the display.
 func oneLine(text string) string {
 	if len(text) > maxText {
 		text = text[:maxText] + "..."
@@ -237,7 +241,7 @@ func (m *Manager) Logs(ctx context.Context, pool, id string, lines int) ([]strin
 	return answer.GetLines(), err
 }
 
-// Watch implements clustermanager.Watcher. The end of a process is news, too.
+// Watch implements clustermanager.Watcher. It also calls changed when the process exits.
 func (m *Manager) Watch(ctx context.Context, changed func()) error {
 	for {
 		p, err := m.ready(ctx)
@@ -263,7 +267,7 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 	}
 }
 
-// Close has the manager release what it has, and ends its process.
+// Close lets the manager release its resources, and stops its process.
 func (m *Manager) Close(ctx context.Context) error {
 	return m.supervisor.Stop(ctx, "the cluster closes")
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// bytesOf returns how many bytes a process has read and written so far, in whatever way.
+// bytesOf returns the total number of bytes that a process has read and written.
 func bytesOf(t *testing.T, pid int) (total int) {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))

@@ -21,17 +21,17 @@ import (
 	commv1 "github.com/gdask/gdask/sdk/proto/gdask/comm/v1"
 )
 
-// leaveTimeout is the time that a process has to end after its last user has left it.
+// leaveTimeout is how long a process has to exit after its last user detaches.
 const leaveTimeout = 500 * time.Millisecond
 
-// instance is a process of the plugin that this program uses, as supervise.Instance.
+// instance is a plugin process in use by this program. It implements supervise.Instance.
 type instance struct {
 	socket string
 	info   pluginsocket.Info
-	use    io.ReadCloser   // says that this program needs the process
-	child  *launch.Process // nil when another program has started it
+	use    io.ReadCloser   // held open while this program needs the process
+	child  *launch.Process // nil if another program started the process
 
-	ended     chan struct{} // closed when the process has ended, or this program has left it
+	ended     chan struct{} // closed when the process exits or this program detaches
 	endedOnce sync.Once
 	left      bool // set before ended is closed
 	watcher   sync.WaitGroup
@@ -39,7 +39,8 @@ type instance struct {
 
 var _ supervise.Instance = (*instance)(nil)
 
-// join returns the process that runs already, or nil when there is none. It waits for the end of one that is ending.
+// join attaches to the running process, or returns nil if there is none. If the process
+// is shutting down, join waits for it to exit.
 func (p *Plugin) join(ctx context.Context) (supervise.Instance, error) {
 	path := p.settings.Socket
 	if p.settings.Find != nil {
@@ -56,17 +57,17 @@ func (p *Plugin) join(ctx context.Context) (supervise.Instance, error) {
 		case !pluginsocket.HasEnded(err) || ctx.Err() != nil:
 			return nil, &process.StartError{Name: p.title(), Reason: process.ReasonStart, Err: fmt.Errorf("the process that serves %s: %w", path, err)}
 		}
-		_ = wait.Sleep(ctx, retryPause) // the next attempt notices the end of ctx
+		_ = wait.Sleep(ctx, retryPause) // the next attempt checks ctx
 	}
 }
 
-// isNotServed reports whether an error means that no process serves a socket.
+// isNotServed reports whether err means that no process is listening on a socket.
 func isNotServed(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ESRCH)
 }
 
-// joinAt uses the process that serves a socket. It kills one that is frozen: its parent may be, too, or
-// gone.
+// joinAt attaches to the process serving a socket. It kills a frozen process, because the
+// parent may also be frozen or gone.
 func (p *Plugin) joinAt(ctx context.Context, path string) (*instance, error) {
 	use, err := pluginsocket.Use(ctx, path)
 	if err != nil {
@@ -76,7 +77,7 @@ func (p *Plugin) joinAt(ctx context.Context, path string) (*instance, error) {
 	frozen, err := i.check(ctx, p.settings.FrozenAfter)
 	if frozen != nil {
 		err = frozen
-		if killErr := killServer(ctx, path); killErr == nil || isNotServed(killErr) { // it may have ended just now
+		if killErr := killServer(ctx, path); killErr == nil || isNotServed(killErr) { // it may have just exited
 			err = io.EOF
 		}
 	}
@@ -87,10 +88,11 @@ func (p *Plugin) joinAt(ctx context.Context, path string) (*instance, error) {
 	return i, nil
 }
 
-// check asks the process what it is. The first error says that it is frozen, the other one why it has not answered.
+// check queries the process's identity. frozen is non-nil if the process is frozen; err
+// is the query's error.
 func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen, err error) {
 	if c, ok := i.use.(*net.UnixConn); ok {
-		i.info.Pid, _ = serverPid(c) // if it is unknown, the process has until ctx ends
+		i.info.Pid, _ = serverPid(c) // without a PID, only ctx limits the wait
 	}
 	ctx, cancel := supervise.WithIdleTimeout(ctx, joinTimeout, i.Pid)
 	defer cancel()
@@ -107,7 +109,7 @@ func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen
 	return frozen, err
 }
 
-// startProcess starts a process. The caller has the lock.
+// startProcess starts a process. The caller must hold the lock.
 func (p *Plugin) startProcess(ctx context.Context) (_ supervise.Instance, err error) {
 	child, err := launch.StartConfigured(ctx, p.settings.Spec)
 	if err != nil {
@@ -134,7 +136,7 @@ func (p *Plugin) startProcess(ctx context.Context) (_ supervise.Instance, err er
 	return i, nil
 }
 
-// watch waits for the end of the process.
+// watch waits for the process to exit.
 func (i *instance) watch() {
 	if i.child != nil {
 		select {
@@ -149,23 +151,23 @@ func (i *instance) watch() {
 
 func (i *instance) end(left bool) {
 	i.endedOnce.Do(func() {
-		if left { // otherwise Close may read it now
+		if left { // otherwise Close may be reading the field
 			i.left = true
 		}
 		close(i.ended)
 	})
 }
 
-// Done is closed when the process has ended, or this program has left it.
+// Done returns a channel that is closed when the process exits or this program detaches.
 func (i *instance) Done() <-chan struct{} { return i.ended }
 
-// Pid is the id of the process.
+// Pid returns the process ID.
 func (i *instance) Pid() int { return i.info.Pid }
 
-// Address is the path of the socket.
+// Address returns the socket path.
 func (i *instance) Address() string { return i.socket }
 
-// Exit says how the process ended. That of another program's child is unknown.
+// Exit returns the process's exit status, which is unknown if another program started it.
 func (i *instance) Exit() process.Exit {
 	if i.child == nil || i.left {
 		return process.Exit{Code: -1}
@@ -173,13 +175,13 @@ func (i *instance) Exit() process.Exit {
 	return i.child.Exit()
 }
 
-// WorkDone is nil: the work ends only with the process.
+// WorkDone returns nil, because the work finishes only when the process exits.
 func (i *instance) WorkDone() <-chan struct{} { return nil }
 
 // WorkErr is never called.
 func (i *instance) WorkErr() error { return nil }
 
-// Shutdown leaves the process, which ends when nobody else uses it.
+// Shutdown detaches from the process, which exits if no other program is using it.
 func (i *instance) Shutdown(ctx context.Context, _ time.Duration, _ string) error {
 	_ = i.use.Close()
 	if i.child == nil {
@@ -194,7 +196,7 @@ func (i *instance) Shutdown(ctx context.Context, _ time.Duration, _ string) erro
 		return nil
 	case <-timeout.C:
 	}
-	if _, err := pluginsocket.Check(ctx, i.socket); err != nil { // it is ending, or it was too busy until now
+	if _, err := pluginsocket.Check(ctx, i.socket); err != nil { // it is exiting, or was too busy until now
 		if supervise.AwaitExit(ctx, i, leaveTimeout) {
 			return nil
 		}
@@ -204,18 +206,18 @@ func (i *instance) Shutdown(ctx context.Context, _ time.Duration, _ string) erro
 	return nil
 }
 
-// Signal sends a signal to the process group of a child.
+// Signal sends a signal to the process group, if this program started the process.
 func (i *instance) Signal(sig os.Signal) {
 	if i.child != nil {
 		i.child.Signal(sig)
 	}
 }
 
-// Close kills the process if it still runs and this instance has not left it.
+// Close kills the process if it is still running and this instance has not detached.
 func (i *instance) Close() {
 	select {
 	case <-i.ended:
-	default: // it is frozen
+	default: // frozen
 		if i.child == nil {
 			_ = killServer(context.Background(), i.socket)
 		}
@@ -226,7 +228,7 @@ func (i *instance) Close() {
 		return
 	}
 	if i.left {
-		go func() { // a child must be waited for, however long others use it
+		go func() { // reap the child, however long others keep using it
 			<-i.child.Done()
 			i.child.Close()
 		}()

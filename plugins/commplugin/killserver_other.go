@@ -7,5 +7,6 @@ import (
 	"errors"
 )
 
-// killServer fails. On this system processes cannot share a comm plugin, which package pluginsocket says to users.
+// killServer always fails. Sharing a comm plugin is unsupported on this platform, which
+// package pluginsocket reports to users.
 func killServer(context.Context, string) error { return errors.ErrUnsupported }

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 )
 
-// killServer kills the process that serves a socket, and all that it has started.
+// killServer kills the process serving a socket, along with its process group.
 func killServer(ctx context.Context, path string) error {
 	c, err := pluginsocket.DialSocket(ctx, path)
 	if err != nil {

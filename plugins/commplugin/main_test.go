@@ -27,14 +27,15 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// limit is how long the tests wait for anything.
+// limit is the timeout for every wait in these tests.
 const limit = time.Minute
 
-// programEnv makes the test binary another program that uses the plugin in this directory.
+// programEnv makes the test binary act as another program using the plugin in the given
+// directory.
 const programEnv = "GDASK_TEST_COMM_PROGRAM"
 
-// TestMain is also the main function of the plugin and of other programs: the tests start this
-// binary again.
+// TestMain is also the entry point for the plugin and the other programs, since the tests
+// re-execute this binary.
 func TestMain(m *testing.M) {
 	switch {
 	case os.Getenv(pluginhandshake.CookieEnv) == pluginhandshake.KindComm:
@@ -46,7 +47,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// protocol is TCP, whose connections the plugin hands over unless it relays them.
+// protocol is TCP. The plugin hands connections over, or relays them if Relay is set.
 type protocol struct {
 	Relay bool `json:"relay"`
 }
@@ -78,7 +79,8 @@ func (l listener) Accept() (net.Conn, error) {
 	return l.protocol.wrap(c), err
 }
 
-// newPlugin returns the plugin for one program. Programs with the same directory share its process.
+// newPlugin returns one program's handle to the plugin. Programs with the same directory
+// share a process.
 func newPlugin(dir string, config map[string]any) *Plugin {
 	logger := hclog.NewNullLogger()
 	env := process.Environment(os.Environ(), nil, nil)
@@ -93,18 +95,18 @@ func newPlugin(dir string, config map[string]any) *Plugin {
 	})
 }
 
-// runProgram starts or joins the plugin, prints the id of its process, and waits to be killed.
+// runProgram starts or joins the plugin, prints the plugin's process ID, and waits to be killed.
 func runProgram(dir string) {
 	p := newPlugin(dir, nil)
 	info, err := pluginsocket.NewTransport("mine", p.Connect).Info(context.Background())
 	if err != nil {
-		panic(err) // the test sees it
+		panic(err) // visible to the test
 	}
-	fmt.Println(info.Pid) // the test reads it
+	fmt.Println(info.Pid) // read by the test
 	select {}
 }
 
-// otherProgram starts another program, and returns its process and that of the plugin that it uses.
+// otherProgram starts another program and returns its process and its plugin's process ID.
 func otherProgram(t *testing.T, dir string) (program *os.Process, plugin int) {
 	t.Helper()
 	r, w, err := os.Pipe()
@@ -131,7 +133,8 @@ func kill(p *os.Process) {
 	_, _ = p.Wait()
 }
 
-// freeze stops a process, and returns when all its threads have stopped: one that runs may still answer.
+// freeze suspends a process and waits until all its threads have stopped, since a running
+// thread could still respond.
 func freeze(t *testing.T, pid int) {
 	t.Helper()
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
@@ -149,10 +152,11 @@ func freeze(t *testing.T, pid int) {
 	})
 }
 
-// userDir returns a private directory with a short path, which must be empty in the end.
+// userDir returns a private directory with a short path. It must be empty when the test
+// finishes.
 func userDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("/tmp", "gc") //nolint:usetesting // names of sockets must be short
+	dir, err := os.MkdirTemp("/tmp", "gc") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +169,7 @@ func userDir(t *testing.T) string {
 	return dir
 }
 
-// until calls ok again and again until it returns true.
+// until polls until ok returns true.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)

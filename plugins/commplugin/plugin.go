@@ -1,10 +1,10 @@
-// Package commplugin runs comm plugins. All processes of a user on a machine share one process of each plugin, and
-// package pluginsocket of the SDK connects them with it.
+// Package commplugin runs comm plugins. All of a user's processes on a machine share one
+// process per plugin, and connect to it with the SDK's pluginsocket package.
 //
-// Programs start that process and watch it, each with a supervisor of its own: the first one starts
-// the process, and the others join it. When it dies, all of them want to start it again, and a lock
-// decides who does. It ends when the last program has left it and no listener or relayed connection
-// is open.
+// Each program watches the shared process with its own supervisor. The first program
+// starts the process and the others join it. If it dies, a lock decides which program
+// restarts it. The process exits once the last program has detached and no listeners or
+// relayed connections remain.
 package commplugin
 
 import (
@@ -28,44 +28,45 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// startTimeout is how long a process may do nothing until it serves, besides its time for the handshake.
+// startTimeout is how long a process may be idle before it starts serving, not counting
+// the handshake.
 const startTimeout = 30 * time.Second
 
-// joinTimeout is how long a process of another program may do nothing before it answers. One that is frozen is
-// noticed earlier.
+// joinTimeout is how long another program's process may be idle before it responds.
+// Frozen processes are detected sooner.
 const joinTimeout = time.Minute
 
-// retryPause is the time before a socket is tried again whose process has just ended.
+// retryPause is the delay before retrying a socket whose process just exited.
 const retryPause = 20 * time.Millisecond
 
-// otherTimeout is how long another program may take to start its process again, before this one
-// starts its own.
+// otherTimeout is how long to wait for another program to restart its process before
+// starting a new one.
 const otherTimeout = 2 * time.Second
 
-// Settings say which plugin to run, and how.
+// Settings specifies which plugin to run and how.
 type Settings struct {
-	Name        string                                  // the scheme
-	Socket      string                                  // where its process serves
-	Find        func(ctx context.Context) (path string) // returns the socket of a process that another program has started; nil: only Socket counts
-	Spec        launch.Spec                             // how to start a process, which has a directory of its own
-	Policy      supervise.Policy                        // when to start it again
-	FrozenAfter time.Duration                           // as in supervise.Settings
+	Name   string // address scheme
+	Socket string // path that the plugin process listens on
+	// Find locates a process started by another program. If nil, only Socket is used.
+	Find        func(ctx context.Context) (path string)
+	Spec        launch.Spec      // launch spec; the process gets its own directory
+	Policy      supervise.Policy // restart policy
+	FrozenAfter time.Duration    // see supervise.Settings
 	Logger      hclog.Logger
 }
 
-// Plugin is a comm plugin as one program uses it. It starts a process when somebody connects for
-// the first time.
+// Plugin is one program's handle to a comm plugin. It starts a process on the first connection.
 type Plugin struct {
 	settings    Settings
-	joinedOther bool // the last process had the settings of another program; launch alone uses it
+	joinedOther bool // the last process used another program's settings; accessed only by launch
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	start   *start
 	closed  bool
-	started sync.WaitGroup // starts that are under way
+	started sync.WaitGroup // startups in progress
 }
 
-// start is the start of the supervisor. The fields after done are set before that is closed.
+// start tracks the supervisor's startup. The fields after done are set before it is closed.
 type start struct {
 	done       chan struct{}
 	cancel     context.CancelFunc
@@ -73,13 +74,14 @@ type start struct {
 	err        error
 }
 
-// New returns a plugin. Nothing runs yet.
+// New returns a Plugin without starting it.
 func New(s Settings) *Plugin { return &Plugin{settings: s} }
 
-// errClosed is the error of connections after Close.
+// errClosed is returned for connections attempted after Close.
 var errClosed = errors.New("the plugin is closed")
 
-// Connect connects to the socket of the plugin, as pluginsocket.NewTransport needs it. It starts a process when none runs.
+// Connect connects to the plugin's socket, starting a process if none is running. Pass it
+// to pluginsocket.NewTransport.
 func (p *Plugin) Connect(ctx context.Context) (*net.UnixConn, error) {
 	for {
 		if err := p.awaitReady(ctx); err != nil {
@@ -89,13 +91,13 @@ func (p *Plugin) Connect(ctx context.Context) (*net.UnixConn, error) {
 		if err == nil {
 			return c, nil
 		}
-		if wait.Sleep(ctx, retryPause) != nil { // it has just ended, and the supervisor notices that soon
+		if wait.Sleep(ctx, retryPause) != nil { // the process just exited; give the supervisor time to notice
 			return nil, fmt.Errorf("comm: the process of the plugin %s cannot be reached: %w", p.settings.Name, errors.Join(err, ctx.Err()))
 		}
 	}
 }
 
-// Socket returns the path at which the process of the plugin serves, or will serve.
+// Socket returns the path that the plugin process listens on, or will listen on.
 func (p *Plugin) Socket() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -107,9 +109,9 @@ func (p *Plugin) Socket() string {
 	return p.settings.Socket
 }
 
-// awaitReady returns when a process runs. It starts the first one.
+// awaitReady waits until a process is running, starting the first one if necessary.
 func (p *Plugin) awaitReady(ctx context.Context) error {
-	s, err := p.begin() //nolint:contextcheck // a start is for all callers, not only for the first
+	s, err := p.begin() //nolint:contextcheck // the startup is shared by all callers
 	if err != nil {
 		return &comm.FatalError{Err: fmt.Errorf("comm: plugin %s: %w", p.settings.Name, err)}
 	}
@@ -128,7 +130,8 @@ func (p *Plugin) awaitReady(ctx context.Context) error {
 	return err
 }
 
-// begin returns the start of the supervisor, and begins one when there is none or the last one has failed.
+// begin returns the supervisor's startup, launching a new one if there is none or the
+// last one failed.
 func (p *Plugin) begin() (*start, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +166,8 @@ func (p *Plugin) begin() (*start, error) {
 	return s, nil
 }
 
-// Close leaves the process of the plugin, and ends it when nobody else uses it. It is safe to call twice.
+// Close detaches from the plugin process, and stops it if no other program is using it.
+// It is safe to call more than once.
 func (p *Plugin) Close(ctx context.Context) error {
 	p.mu.Lock()
 	p.closed = true
@@ -178,11 +182,11 @@ func (p *Plugin) Close(ctx context.Context) error {
 		return nil
 	}
 	err := s.supervisor.Stop(ctx, "the program that uses it closes")
-	_ = os.Remove(filepath.Dir(p.settings.Socket)) // it fails while there are other sockets
+	_ = os.Remove(filepath.Dir(p.settings.Socket)) // fails if other sockets remain
 	return err
 }
 
-// launch joins the process that runs, or starts one.
+// launch joins the running process or starts a new one.
 func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
 	i, err := p.join(ctx)
 	if i == nil && err == nil && p.joinedOther {
@@ -196,15 +200,15 @@ func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
 		return nil, &process.StartError{Name: p.title(), Reason: process.ReasonSpawn, Err: fmt.Errorf("take turns with other programs: %w", err)}
 	}
 	defer unlock()
-	if i, err := p.join(ctx); i != nil || err != nil { // somebody else was faster
+	if i, err := p.join(ctx); i != nil || err != nil { // another program got there first
 		return i, err
 	}
 	p.joinedOther = false
 	return p.startProcess(ctx)
 }
 
-// awaitOther gives the program time whose process has just ended: it starts another one with its
-// settings, which this program does not know. The result is nil when it does not.
+// awaitOther waits for the program that owned the exited process to restart it, since
+// only that program knows the settings. It returns nil if no restart happens in time.
 func (p *Plugin) awaitOther(ctx context.Context) (supervise.Instance, error) {
 	timeout := time.NewTimer(otherTimeout)
 	defer timeout.Stop()
@@ -212,7 +216,7 @@ func (p *Plugin) awaitOther(ctx context.Context) (supervise.Instance, error) {
 		select {
 		case <-time.After(retryPause):
 		case <-timeout.C:
-			return nil, nil //nolint:nilnil // as join
+			return nil, nil //nolint:nilnil // same convention as join
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

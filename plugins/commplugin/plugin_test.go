@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// program is one of the programs that use the plugin.
+// program simulates a program that uses the plugin.
 type program struct {
 	*Plugin
 	transport *pluginsocket.Transport
@@ -41,7 +41,7 @@ func (p *program) close(t *testing.T) {
 	}
 }
 
-// pid returns the process of the plugin that serves the program now.
+// pid returns the ID of the plugin process that currently serves the program.
 func (p *program) pid(t *testing.T) int {
 	t.Helper()
 	if _, err := p.transport.Resolve(t.Context(), "127.0.0.1:1"); err != nil {
@@ -105,7 +105,7 @@ func TestManyProgramsStartOneProcess(t *testing.T) {
 	}
 }
 
-// TestAProgramStartsWhileTheLastOneLeaves joins a process that is about to end.
+// TestAProgramStartsWhileTheLastOneLeaves joins a process that is about to exit.
 func TestAProgramStartsWhileTheLastOneLeaves(t *testing.T) {
 	dir := userDir(t)
 	last := newProgram(t, dir, nil)
@@ -123,7 +123,7 @@ func TestAProgramStartsWhileTheLastOneLeaves(t *testing.T) {
 	}
 }
 
-// connection is a connection of a listener.
+// connection holds both ends of an accepted connection.
 type connection struct{ near, far net.Conn }
 
 func connect(t *testing.T, transport comm.Transport, ln net.Listener) connection {
@@ -139,7 +139,7 @@ func connect(t *testing.T, transport comm.Transport, ln net.Listener) connection
 		accepted <- c
 	}()
 	var near net.Conn
-	for { // as comm.Set does: the listener may not be there again yet
+	for { // retry like comm.Set, since the listener may not be back yet
 		var err error
 		if near, err = transport.Dial(ctx, ln.Addr().String()); err == nil {
 			break
@@ -153,7 +153,7 @@ func connect(t *testing.T, transport comm.Transport, ln net.Listener) connection
 	return c
 }
 
-// check sends a byte in both directions.
+// check sends a byte in each direction.
 func (c connection) check(t *testing.T) {
 	t.Helper()
 	for _, way := range [][2]net.Conn{{c.near, c.far}, {c.far, c.near}} {
@@ -168,7 +168,7 @@ func (c connection) check(t *testing.T) {
 	}
 }
 
-// TestConnectionsOutliveTheProcess also has a listener listen again by the next process.
+// TestConnectionsOutliveTheProcess also checks that listeners are restored by the next process.
 func TestConnectionsOutliveTheProcess(t *testing.T) {
 	for name, end := range map[string]func(t *testing.T, pid int){"killed": killPlugin, "frozen": freeze} {
 		t.Run(name, func(t *testing.T) {
@@ -236,7 +236,7 @@ func TestAnotherProgramTakesOver(t *testing.T) {
 func TestAProgramWithoutSettingsKeepsThoseOfAnotherOne(t *testing.T) {
 	dir := userDir(t)
 	configured, other := newProgram(t, dir, nil), newProgram(t, dir, nil)
-	other.settings.Socket += "2" // where it would serve by itself
+	other.settings.Socket += "2" // where its own process would listen
 	other.settings.Find = func(context.Context) string { return configured.Socket() }
 	pid := configured.pid(t)
 	if other.pid(t) != pid {
@@ -263,7 +263,7 @@ func TestNothingStaysWhenEverybodyIsKilled(t *testing.T) {
 
 func TestAFrozenProcessIsReplacedWhenItsProgramIsFrozenToo(t *testing.T) {
 	dir := userDir(t)
-	t.Cleanup(func() { // the next program removes what a killed one has left
+	t.Cleanup(func() { // the next program cleans up after a killed one
 		if next, err := process.NewRunDir(dir); err != nil || next.Close() != nil {
 			t.Error(err)
 		}

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// serverPid returns the id of the process that serves the socket. It is not reused while the connection is open and
-// the process has not ended.
+// serverPid returns the ID of the process serving the socket. The ID stays valid while
+// the connection is open and the process is alive.
 func serverPid(c *net.UnixConn) (int, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {

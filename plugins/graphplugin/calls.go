@@ -14,12 +14,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// AnswerFunc answers a call of Python code that runs in the process: a message as Dask's
-// scheduler gets them, with the name of the operation in the field op. The answer is a
-// value that [wire.EncodeAnswer] takes.
+// AnswerFunc handles a call from Python code running in the process. call is a Dask
+// scheduler message, with the operation name in its op field. The result must be a value
+// that [wire.EncodeAnswer] accepts.
 type AnswerFunc = func(ctx context.Context, call wire.Opaque) any
 
-// SetScheduler sets the function that answers the calls of Python code. It must be called
+// SetScheduler sets the function that handles calls from Python code. It must be called
 // before the first Call.
 func (r *Reader) SetScheduler(answer AnswerFunc) {
 	r.mu.Lock()
@@ -27,10 +27,10 @@ func (r *Reader) SetScheduler(answer AnswerFunc) {
 	r.answer = answer
 }
 
-// Call has the process run the Python code of a client, as Dask's scheduler does for the
-// same message, and returns the answer. An exception of the code is a *wire.RemoteError.
-// When ctx ends, the code goes on, but if it keeps all other code from running, the
-// process is killed and started again.
+// Call runs a client's Python code in the process, as Dask's scheduler would for the same
+// message, and returns the response. An exception raised by the code is returned as a
+// *wire.RemoteError. The code keeps running after ctx is done, but if it blocks all other
+// code, the process is killed and restarted.
 func (r *Reader) Call(ctx context.Context, m wire.Msg) (wire.Opaque, error) {
 	frames, err := wire.EncodeFrames(m)
 	if err != nil {
@@ -53,24 +53,24 @@ func (r *Reader) callProcess(ctx context.Context, p *readerProcess, op string, f
 	case err == nil:
 		return wire.DecodeAnswer(answer, op, "the scheduler's Python process")
 	case ctx.Err() != nil:
-		r.killIfBlocked(p) //nolint:contextcheck // ctx has ended; and Close ends the process, too
+		r.killIfBlocked(p) //nolint:contextcheck // ctx is done, and Close also stops the process
 		return wire.Opaque{}, fmt.Errorf("%s in the scheduler's Python process: %w", op, context.Cause(ctx))
 	}
 	supervise.AwaitExit(ctx, p, exitDelay)
 	return wire.Opaque{}, fmt.Errorf("%s in the scheduler's Python process: %w", op, p.explain(err))
 }
 
-// killIfBlocked finds out in the background whether other code can run in the process, and kills
-// the process if not. It is for callers that no longer wait for their code.
+// killIfBlocked checks in the background whether other code can still run in the process,
+// and kills the process if not. It is called when a caller stops waiting for its code.
 func (r *Reader) killIfBlocked(p *readerProcess) {
-	_ = r.runInBackground(func() { // it fails only after Close
+	_ = r.runInBackground(func() { // fails only after Close
 		if calls, err := r.connect(p); err == nil {
 			r.awaitPing(p, calls)
 		}
 	})
 }
 
-// awaitPing kills the process if a ping, which takes no time, gets no answer.
+// awaitPing kills the process if it does not respond to a ping.
 func (r *Reader) awaitPing(p *readerProcess, calls *callStream) {
 	ctx, cancel := context.WithTimeout(r.ctx, r.settings.BlockedTimeout)
 	defer cancel()
@@ -89,7 +89,7 @@ func (r *Reader) awaitPing(p *readerProcess, calls *callStream) {
 	}
 }
 
-// connect returns the stream of a process. The first call opens it.
+// connect returns a process's call stream, opening it on first use.
 func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 	p.connecting.Lock()
 	defer p.connecting.Unlock()
@@ -123,25 +123,24 @@ func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 	return calls, nil
 }
 
-// callStream is the stream on which the scheduler and the Python code of a process call each
-// other.
+// callStream carries calls in both directions between the scheduler and a process's Python code.
 type callStream struct {
-	ctx      context.Context // ends with the stream
+	ctx      context.Context // cancelled when the stream closes
 	answer   AnswerFunc
-	sending  sync.Mutex // held while a message is sent
+	sending  sync.Mutex // held while sending a message
 	stream   grpc.BidiStreamingClient[graphv1.SchedulerMessage, graphv1.SchedulerMessage]
-	answered sync.WaitGroup // calls of Python code that are being answered
+	answered sync.WaitGroup // handlers for calls from Python code
 
 	mu      sync.Mutex
 	last    int64                   // number of the last call
-	waiting map[int64]chan [][]byte // for the answer to each call
-	done    chan struct{}           // closed when the stream has ended
-	err     error                   // why; set before done is closed
+	waiting map[int64]chan [][]byte // pending responses, by call number
+	done    chan struct{}           // closed when the stream terminates
+	err     error                   // cause; set before done is closed
 }
 
 var errNoScheduler = errors.New("this process has no scheduler")
 
-// call sends a call and waits for its answer.
+// call sends a call and waits for its response.
 func (s *callStream) call(ctx context.Context, frames [][]byte) ([][]byte, error) {
 	answer := make(chan [][]byte, 1)
 	s.mu.Lock()
@@ -157,7 +156,7 @@ func (s *callStream) call(ctx context.Context, frames [][]byte) ([][]byte, error
 	if err := s.send(number, false, frames); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	select { // after io.EOF, receive gets the reason
+	select { // after io.EOF, receive reports the cause
 	case got := <-answer:
 		return got, nil
 	case <-s.done:
@@ -167,7 +166,7 @@ func (s *callStream) call(ctx context.Context, frames [][]byte) ([][]byte, error
 	}
 }
 
-// send sends a message in parts. Those of other messages may come between them.
+// send sends a message in parts, which may be interleaved with other messages.
 func (s *callStream) send(call int64, answer bool, frames [][]byte) error {
 	for part, rest := range cut(frames) {
 		if err := s.sendPart(&graphv1.SchedulerMessage{Call: call, Answer: answer, Frames: part, Rest: rest}); err != nil {
@@ -183,7 +182,7 @@ func (s *callStream) sendPart(m *graphv1.SchedulerMessage) error {
 	return s.stream.Send(m)
 }
 
-// receive handles the messages of the process until the stream ends.
+// receive handles messages from the process until the stream terminates.
 func (s *callStream) receive() {
 	var begun partsByCall
 	for {
@@ -200,7 +199,7 @@ func (s *callStream) receive() {
 			s.answered.Wait()
 			return
 		}
-		if m == nil { // more of it is to come
+		if m == nil { // the message is incomplete
 			continue
 		}
 		if !m.Answer {
@@ -211,13 +210,13 @@ func (s *callStream) receive() {
 		answer := s.waiting[m.Call]
 		delete(s.waiting, m.Call)
 		s.mu.Unlock()
-		if answer != nil { // else nobody waits any more
+		if answer != nil { // nil if the caller gave up
 			answer <- m.Frames
 		}
 	}
 }
 
-// answerCall answers one call of Python code.
+// answerCall handles one call from Python code.
 func (s *callStream) answerCall(m *graphv1.SchedulerMessage) {
 	var value any = &wire.Failure{Status: "uncaught-error", ExceptionText: errNoScheduler.Error()}
 	if s.answer != nil {
@@ -233,6 +232,6 @@ func (s *callStream) answerCall(m *graphv1.SchedulerMessage) {
 		frames, err = wire.EncodeAnswer(&wire.Failure{Status: "uncaught-error", ExceptionText: err.Error()})
 	}
 	if err == nil {
-		_ = s.send(m.Call, true, frames) // fails only when the stream has ended
+		_ = s.send(m.Call, true, frames) // fails only if the stream is closed
 	}
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// fakeScheduler is the side of the plugin: it does what the op says.
+// fakeScheduler is the plugin side of the call stream. The op selects its behavior.
 type fakeScheduler struct {
 	graphv1.UnimplementedSchedulerServer
-	blocked chan struct{} // closed when no more calls are answered
+	blocked chan struct{} // closed once it stops responding to calls
 
 	mu      sync.Mutex
 	plugins []string
@@ -29,7 +29,7 @@ func (f *fakeScheduler) Connect(s graphv1.Scheduler_ConnectServer) error {
 	for {
 		m, err := s.Recv()
 		if err != nil {
-			return nil // the client has closed the stream
+			return nil // the client closed the stream
 		}
 		if m, err = begun.add(m); m == nil {
 			if err != nil {
@@ -71,7 +71,7 @@ func (f *fakeScheduler) answer(s graphv1.Scheduler_ConnectServer, call wire.Opaq
 		os.Exit(7)
 	case "block":
 		close(f.blocked)
-	case "ask": // the scheduler, before this call is answered
+	case "ask": // call the scheduler before responding
 		frames, err := wire.EncodeAnswer(map[string]any{"op": "question"})
 		if err == nil {
 			err = s.Send(&graphv1.SchedulerMessage{Call: 1, Frames: frames})
@@ -97,7 +97,7 @@ func (f *fakeScheduler) answer(s graphv1.Scheduler_ConnectServer, call wire.Opaq
 		defer f.mu.Unlock()
 		known := slices.Contains(f.plugins, name.Text())
 		f.plugins = append(f.plugins, name.Text())
-		return known // as an idempotent plugin
+		return known // behave like an idempotent plugin
 	case "plugins":
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -149,7 +149,7 @@ func TestACallSaysHowTheProcessEnded(t *testing.T) {
 	}
 }
 
-// Code that blocks the process is left alone as long as somebody waits for it.
+// Code that blocks the process is not killed while a caller is waiting for it.
 func TestBlockedCodeIsKilledWhenItsCallerHasLeft(t *testing.T) {
 	r, starts := newReader(t, Settings{BlockedTimeout: 50 * time.Millisecond})
 	ctx, leave := context.WithCancel(t.Context())
@@ -164,7 +164,7 @@ func TestBlockedCodeIsKilledWhenItsCallerHasLeft(t *testing.T) {
 	if err := <-failed; !errors.Is(err, context.Canceled) {
 		t.Errorf("the caller got %v", err)
 	}
-	if _, err := r.Call(t.Context(), message(t, "block")); err == nil { // if the first one has not arrived
+	if _, err := r.Call(t.Context(), message(t, "block")); err == nil { // in case the first call never arrived
 		t.Error("blocked code has answered")
 	}
 	<-p.Done()
@@ -195,7 +195,7 @@ func TestNewProcessesStartTheSamePlugins(t *testing.T) {
 	if _, err := r.Call(t.Context(), message(t, "die")); err == nil {
 		t.Error("the process has not died")
 	}
-	<-started // for the plugins' sake
+	<-started // restarted to restore the plugins
 	got, err := r.Call(t.Context(), message(t, "plugins"))
 	if err != nil || got.Text() != "first last" {
 		t.Errorf("the new process has the plugins %q, %v", got.Text(), err)

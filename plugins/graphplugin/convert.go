@@ -9,11 +9,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// runtime is what workers need to run the tasks of the reader.
+// runtime is the runtime that workers need for the reader's tasks.
 const runtime = "python"
 
-// requestFrames has the fields that the reader needs. The others, such as the source
-// code and the metadata of spans, may be large.
+// requestFrames encodes only the fields that the reader needs. The others, such as source
+// code and span metadata, can be large.
 func requestFrames(g *wire.UpdateGraph) ([][]byte, error) {
 	frames, err := wire.EncodeFrames(&wire.UpdateGraph{
 		ExprSer: g.ExprSer, Keys: g.Keys, InternalPriority: g.InternalPriority,
@@ -25,7 +25,7 @@ func requestFrames(g *wire.UpdateGraph) ([][]byte, error) {
 	return frames, nil
 }
 
-// taskDefs converts the reader's tasks to those of the scheduler.
+// taskDefs converts the reader's tasks to the scheduler's type.
 func taskDefs(tasks []*graphv1.Task) ([]wire.TaskDef, error) {
 	c := converter{known: make(map[string]wire.Key, len(tasks))}
 	out := make([]wire.TaskDef, len(tasks))
@@ -37,8 +37,7 @@ func taskDefs(tasks []*graphv1.Task) ([]wire.TaskDef, error) {
 	return out, nil
 }
 
-// converter keeps one copy of each key, which a task and those that depend on it
-// share.
+// converter interns keys, so that a task and its dependents share one copy.
 type converter struct{ known map[string]wire.Key }
 
 func (c *converter) task(def *wire.TaskDef, t *graphv1.Task) (err error) {
@@ -69,7 +68,7 @@ func (c *converter) task(def *wire.TaskDef, t *graphv1.Task) (err error) {
 	return nil
 }
 
-// key decodes a key, or returns the copy that is known already.
+// key decodes a key, or returns the interned copy.
 func (c *converter) key(raw []byte) (wire.Key, error) {
 	if k, ok := c.known[string(raw)]; ok {
 		return k, nil
@@ -85,8 +84,8 @@ func (c *converter) key(raw []byte) (wire.Key, error) {
 	return k, nil
 }
 
-// pickledPlaceholder is {"__Pickled__": 0}, with which Dask says that the value is a
-// pickle whose header is in frame 0.
+// pickledPlaceholder returns {"__Pickled__": 0}, Dask's marker for a pickled value whose
+// header is in frame 0.
 func pickledPlaceholder() []byte {
 	b := msgp.AppendMapHeader(nil, 1)
 	b = msgp.AppendString(b, "__Pickled__")

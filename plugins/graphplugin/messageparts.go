@@ -8,18 +8,19 @@ import (
 )
 
 const (
-	// partBytes is how much of a large message travels at once. gRPC keeps each part several times
-	// in memory, and takes no more than 4 MiB by default. Smaller parts take longer.
+	// partBytes is the size of the parts that large messages are split into. gRPC holds
+	// several copies of each part in memory and accepts at most 4 MiB by default. Smaller
+	// parts are slower.
 	partBytes = 2 << 20
-	// maxPart is the largest part that is accepted, in bytes. It can be larger than partBytes because
-	// only frames are cut: annotations and keys are not.
+	// maxPart is the largest accepted part, in bytes. Parts can exceed partBytes because
+	// only frames are split, not annotations or keys.
 	maxPart = 256 << 20
-	// maxRest is more than any frame has, since no machine has so much memory.
+	// maxRest is an upper bound on frame size, larger than any machine's memory.
 	maxRest = 1 << 46
 )
 
-// cut returns the frames in parts, each with the number of bytes that its last frame lacks.
-// The next part goes on with them. There is always at least one part.
+// cut splits frames into parts. It yields each part with the number of bytes of its last
+// frame that continue in the next part. There is always at least one part.
 func cut(frames [][]byte) iter.Seq2[[][]byte, uint64] {
 	return func(yield func([][]byte, uint64) bool) {
 		var part [][]byte
@@ -32,19 +33,19 @@ func cut(frames [][]byte) iter.Seq2[[][]byte, uint64] {
 				part, f, room = nil, f[room:], partBytes
 			}
 			part = append(part, f)
-			room -= min(room, len(f)+8) // the 8 bytes are more than the frame's own header
+			room -= min(room, len(f)+8) // 8 bytes is an upper bound on the frame header
 		}
 		yield(part, 0)
 	}
 }
 
-// joiner puts parts together again.
+// joiner reassembles parts.
 type joiner struct {
 	frames [][]byte
-	rest   uint64 // how many bytes the last frame lacks
+	rest   uint64 // bytes missing from the last frame
 }
 
-// add adds the next part, whose last frame lacks rest bytes.
+// add appends the next part, whose last frame is missing rest bytes.
 func (j *joiner) add(part [][]byte, rest uint64) error {
 	for _, f := range part {
 		if j.rest == 0 {
@@ -60,7 +61,7 @@ func (j *joiner) add(part [][]byte, rest uint64) error {
 	}
 	if j.rest == 0 && 0 < rest && rest <= maxRest && len(j.frames) > 0 {
 		j.rest = rest
-		last := &j.frames[len(j.frames)-1] // moved once, since it may take most of the memory
+		last := &j.frames[len(j.frames)-1] // allocate once, since the frame may take up most of the memory
 		*last = append(make([]byte, 0, uint64(len(*last))+rest), *last...)
 	}
 	if j.rest != rest {
@@ -69,10 +70,10 @@ func (j *joiner) add(part [][]byte, rest uint64) error {
 	return nil
 }
 
-// taskJoiner puts the tasks of a graph together again.
+// taskJoiner reassembles a graph's tasks.
 type taskJoiner struct {
 	tasks []*graphv1.Task
-	spec  joiner // of the last task
+	spec  joiner // run spec of the last task
 }
 
 func (j *taskJoiner) add(part *graphv1.ReadResponse) error {
@@ -96,16 +97,16 @@ func (j *taskJoiner) add(part *graphv1.ReadResponse) error {
 	return nil
 }
 
-// partsByCall has what has come of messages that are not complete.
+// partsByCall holds the parts received so far for incomplete messages.
 type partsByCall map[callID]*joiner
 
-// callID is the number of a call, and which side has made it.
+// callID identifies a call by its number and the side that made it.
 type callID struct {
 	number int64
 	answer bool
 }
 
-// add returns the whole message if m is its last part, and nil before.
+// add returns the complete message if m is its last part, and nil otherwise.
 func (p *partsByCall) add(m *graphv1.SchedulerMessage) (*graphv1.SchedulerMessage, error) {
 	id := callID{m.Call, m.Answer}
 	begun := (*p)[id]

@@ -16,23 +16,23 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// name of the graph reader, for messages.
+// name is the graph reader's name in messages.
 const name = "python"
 
 const (
-	stopTimeout = 5 * time.Second // for the process to end when the reader is closed
-	exitDelay   = time.Second     // after a lost connection the exit of the process may follow so much later
+	stopTimeout = 5 * time.Second // how long the process has to exit when the reader is closed
+	exitDelay   = time.Second     // how long to wait for an exit after losing the connection
 )
 
-// readerProcess is a started graph reader.
+// readerProcess is a running graph reader.
 type readerProcess struct {
 	*launch.Process
 	started time.Time
 
 	connecting sync.Mutex
-	calls      *callStream           // nil until there is a call; guarded by connecting
-	killed     atomic.Pointer[error] // why this program has killed it; nil: it has not
-	restarted  bool                  // another process is started when this one has ended; guarded by Reader.mu
+	calls      *callStream           // nil until the first call; guarded by connecting
+	killed     atomic.Pointer[error] // why this program killed the process; nil if it did not
+	restarted  bool                  // a replacement starts when this process exits; guarded by Reader.mu
 }
 
 func startProcess(ctx context.Context, s Settings) (*readerProcess, error) {
@@ -51,9 +51,9 @@ func startProcess(ctx context.Context, s Settings) (*readerProcess, error) {
 	return &readerProcess{Process: p, started: time.Now()}, nil
 }
 
-// warnOfAccess logs a warning if other users can change the Python that the user has chosen. It is not refused, as
-// other plugins are: often an administrator has installed it for many users, and its packages
-// have further files that could be changed.
+// warnOfAccess logs a warning if other users can modify the chosen Python interpreter.
+// Unlike other plugins, it is not rejected: an administrator often installs it for many
+// users, and its packages contain other modifiable files anyway.
 func warnOfAccess(python string, logger hclog.Logger) {
 	f, err := process.OpenExecutable(python, false)
 	if err != nil {
@@ -63,21 +63,21 @@ func warnOfAccess(python string, logger hclog.Logger) {
 	_ = f.Close()
 }
 
-// killWhenFrozen kills the process if the system keeps it stopped before ctx ends. Otherwise a
-// call would hang.
+// killWhenFrozen kills the process if it stays suspended before ctx is done. Otherwise
+// calls would hang.
 func (p *readerProcess) killWhenFrozen(ctx context.Context, after time.Duration) {
 	if err := supervise.WaitFrozen(ctx, p, after); err != nil {
 		p.kill(err)
 	}
 }
 
-// kill ends the process at once, for a reason that its callers are told.
+// kill kills the process immediately. Callers receive reason as their error.
 func (p *readerProcess) kill(reason error) {
 	p.killed.CompareAndSwap(nil, &reason)
 	p.Signal(syscall.SIGKILL)
 }
 
-// explain returns the error of a call, or why the process has ended if that was the cause.
+// explain returns a call's error, or the reason the process exited if that caused the failure.
 func (p *readerProcess) explain(err error) error {
 	switch reason := p.killed.Load(); {
 	case !p.HasEnded():
@@ -88,7 +88,7 @@ func (p *readerProcess) explain(err error) error {
 	return fmt.Errorf("the process has ended: %s", p.Exit())
 }
 
-// stop ends the process in order, and kills it when that takes too long.
+// stop shuts the process down gracefully, and kills it after a timeout.
 func (p *readerProcess) stop(ctx context.Context) {
 	defer p.Close()
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)

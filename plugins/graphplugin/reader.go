@@ -1,6 +1,6 @@
-// Package graphplugin runs the plugin that reads the graphs of Dask's Python
-// clients, and runs the Python code that they bring to the scheduler. Its process is
-// started by Prepare or when it is first needed, and again after it died.
+// Package graphplugin runs the plugin that reads graphs from Dask's Python clients and
+// executes the Python code they send to the scheduler. The plugin process is started by
+// Prepare or on first use, and is restarted if it dies.
 package graphplugin
 
 import (
@@ -25,29 +25,32 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Settings of a Reader. Only Script is required.
+// Settings configures a Reader. Only Script is required.
 type Settings struct {
-	// Script returns what to execute. For the builtin reader this is python.Program.Script.
+	// Script returns the command to execute. For the built-in reader, use python.Program.Script.
 	Script launch.Script
-	// Env is the environment of the process.
+	// Env is the process's environment.
 	Env []string
-	// PackageVersions returns the versions of Python packages that graphs are read with, by name.
-	// For the builtin reader this is python.Program.PackageVersions; nil means that nobody knows.
+	// PackageVersions returns the versions of the named packages in the reader's Python
+	// environment. For the built-in reader, use python.Program.PackageVersions. If nil,
+	// the versions are unknown.
 	PackageVersions func(ctx context.Context, names []string) (map[string]string, error)
-	// RunDirs are the directories in which the reader may make its private one. The
-	// first that can be used counts; default process.RunDirBases.
+	// RunDirs lists candidate parents for the reader's private directory. The first
+	// usable one is chosen. The default is process.RunDirBases.
 	RunDirs []string
-	// CallTimeout is for reading one graph, which may have much to unpickle; default 30 min.
+	// CallTimeout limits the time to read one graph, which may require a lot of
+	// unpickling. The default is 30 minutes.
 	CallTimeout time.Duration
-	// StartTimeout is how long the process may do nothing while it starts; default 30 s.
+	// StartTimeout is how long the process may be idle during startup. The default is 30
+	// seconds.
 	StartTimeout time.Duration
-	// FrozenAfter is how long the system must have kept the process stopped until another one is
-	// started; default [supervise.FrozenAfter].
+	// FrozenAfter is how long the process may stay suspended before it is restarted. The
+	// default is [supervise.FrozenAfter].
 	FrozenAfter time.Duration
-	// BlockedTimeout is how long code may keep all other Python code from running when
-	// its caller has left. After that the process is started again; default 5 min.
+	// BlockedTimeout is how long code whose caller has gone may block all other Python
+	// code before the process is restarted. The default is 5 minutes.
 	BlockedTimeout time.Duration
-	// Logger gets what the process logs; default none.
+	// Logger receives the process's logs. If nil, they are discarded.
 	Logger hclog.Logger
 }
 
@@ -78,29 +81,29 @@ type Reader struct {
 
 	mu       sync.Mutex
 	current  *readerProcess
-	starting chan struct{} // closed when the present start is done; nil when there is none
+	starting chan struct{} // closed when the current startup finishes; nil if none is in progress
 	closed   bool
 	answer   AnswerFunc
-	plugins  []keptPlugin // in the order in which they were registered
+	plugins  []keptPlugin // in registration order
 
-	restartDelay time.Duration      // before the last restart for the plugins' sake
-	ctx          context.Context    // ends with Close
-	cancel       context.CancelFunc // ends ctx
-	background   sync.WaitGroup     // goroutines that Close waits for
+	restartDelay time.Duration   // delay before the latest restart made to restore plugins
+	ctx          context.Context // cancelled by Close
+	cancel       context.CancelFunc
+	background   sync.WaitGroup // goroutines that Close waits for
 }
 
-// New returns a reader. It starts no process yet.
+// New returns a Reader without starting its process.
 func New(s Settings) *Reader {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Reader{settings: s.withDefaults(), ctx: ctx, cancel: cancel}
 }
 
-// Prepare starts the process in the background, so that the first graph does not wait for
-// it. Only the first call does something. If the start fails, the next Read tries again and
-// returns the error.
+// Prepare starts the process in the background so that the first graph does not have to
+// wait for it. Only the first call has any effect. If startup fails, the next Read
+// retries and returns the error.
 func (r *Reader) Prepare() {
 	r.prepared.Do(func() {
-		_ = r.runInBackground(func() { // it fails only after Close
+		_ = r.runInBackground(func() { // fails only after Close
 			if _, err := r.process(r.ctx); err != nil {
 				r.settings.Logger.Debug("graph reader not started before the first graph", "error", err)
 			}
@@ -110,8 +113,8 @@ func (r *Reader) Prepare() {
 
 var _ sdkgraph.Reader = (*Reader)(nil)
 
-// PackageVersions returns the versions of Python packages that graphs are read with, by name. It does
-// not start the process.
+// PackageVersions returns the versions of the named packages in the reader's Python
+// environment. It does not start the process.
 func (r *Reader) PackageVersions(ctx context.Context, names []string) (map[string]string, error) {
 	if r.settings.PackageVersions == nil {
 		return nil, nil
@@ -119,12 +122,12 @@ func (r *Reader) PackageVersions(ctx context.Context, names []string) (map[strin
 	return r.settings.PackageVersions(ctx, names)
 }
 
-// errClosed is the error of Read after Close.
+// errClosed is returned by Read after Close.
 var errClosed = errors.New("graph reader: closed")
 
-// Read returns the tasks of a graph. If the plugin cannot read it, the error is a
-// *graph.Error of the sdk; if Python or a package is missing, it is the error of
-// Command.
+// Read returns the tasks of a graph. If the plugin cannot read the graph, the error is an
+// SDK *graph.Error. If Python or a package is missing, it is the error from
+// Settings.Script.
 func (r *Reader) Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef, error) {
 	frames, err := requestFrames(g)
 	if err != nil {
@@ -142,7 +145,7 @@ func (r *Reader) Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef,
 	return taskDefs(answer.Tasks)
 }
 
-// readParts sends a graph and returns the whole answer.
+// readParts sends a graph and returns the reassembled response.
 func readParts(ctx context.Context, c graphv1.LargeGraphClient, frames [][]byte) (*graphv1.ReadResponse, error) {
 	stream, err := c.Read(ctx, grpc.MaxCallRecvMsgSize(maxPart), grpc.MaxCallSendMsgSize(maxPart))
 	if err != nil {
@@ -150,10 +153,10 @@ func readParts(ctx context.Context, c graphv1.LargeGraphClient, frames [][]byte)
 	}
 	for part, rest := range cut(frames) {
 		if err := stream.Send(&graphv1.ReadRequest{Frames: part, Rest: rest}); err != nil {
-			break // Recv has the reason
+			break // Recv reports the cause
 		}
 	}
-	_ = stream.CloseSend() // Recv has its error, too
+	_ = stream.CloseSend() // Recv reports this error too
 	var tasks taskJoiner
 	for {
 		part, err := stream.Recv()
@@ -169,8 +172,9 @@ func readParts(ctx context.Context, c graphv1.LargeGraphClient, frames [][]byte)
 	}
 }
 
-// callReader makes a call of the process, and starts one if there is none. If the process dies meanwhile, it tries once more
-// with a new one: the graph of another client may have been the cause. explain makes the error of the call one for users.
+// callReader calls the process, starting it if necessary. If the process dies during the
+// call, callReader retries once with a new one, since another client's graph may have
+// caused the crash. explain converts the call's error to a user-facing one.
 func callReader[T any](ctx context.Context, r *Reader, explain func(error) error, call func(context.Context, *grpc.ClientConn) (T, error)) (answer T, err error) {
 	for attempt := 1; ; attempt++ {
 		p, err := r.process(ctx)
@@ -191,7 +195,7 @@ func callReader[T any](ctx context.Context, r *Reader, explain func(error) error
 	}
 }
 
-// guardCall calls f, and kills the process if it freezes meanwhile.
+// guardCall calls f, and kills the process if it freezes during the call.
 func (r *Reader) guardCall(ctx context.Context, p *readerProcess, f func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, r.settings.CallTimeout)
 	var guard sync.WaitGroup
@@ -203,7 +207,7 @@ func (r *Reader) guardCall(ctx context.Context, p *readerProcess, f func(ctx con
 	case codes.Unavailable:
 		supervise.AwaitExit(ctx, p, exitDelay)
 	case codes.DeadlineExceeded, codes.Canceled:
-		r.killIfBlocked(p) //nolint:contextcheck // ctx has ended
+		r.killIfBlocked(p) //nolint:contextcheck // ctx is done
 	}
 	return err
 }
@@ -218,8 +222,8 @@ func (r *Reader) explainReadError(err error) error {
 	return fmt.Errorf("graph reader: %w", err)
 }
 
-// process returns the running process, or starts one. Concurrent callers wait for
-// the same start.
+// process returns the running process, starting one if necessary. Concurrent callers
+// share one startup.
 func (r *Reader) process(ctx context.Context) (*readerProcess, error) {
 	for {
 		r.mu.Lock()
@@ -245,7 +249,7 @@ func (r *Reader) process(ctx context.Context) (*readerProcess, error) {
 	}
 }
 
-// start starts a process in the place of the last one, and then closes r.starting.
+// start replaces the previous process with a new one, and then closes r.starting.
 func (r *Reader) start(ctx context.Context) (*readerProcess, error) {
 	r.mu.Lock()
 	dead := r.current
@@ -266,8 +270,8 @@ func (r *Reader) start(ctx context.Context) (*readerProcess, error) {
 	return p, err
 }
 
-// startWithPlugins starts a process and the plugins that the last one had. A plugin that
-// ends the process is left out, and another process started.
+// startWithPlugins starts a process and restores the previous one's plugins. If a plugin
+// crashes the process, it is dropped and another process is started.
 func (r *Reader) startWithPlugins(ctx context.Context) (*readerProcess, error) {
 	for {
 		p, err := startProcess(ctx, r.settings)
@@ -280,7 +284,7 @@ func (r *Reader) startWithPlugins(ctx context.Context) (*readerProcess, error) {
 		if before == 0 {
 			return p, nil
 		}
-		r.startPlugins(p) //nolint:contextcheck // they start even if the caller of Read leaves
+		r.startPlugins(p) //nolint:contextcheck // restore them even if the caller of Read gives up
 		r.mu.Lock()
 		again := p.HasEnded() && len(r.plugins) < before
 		if !again {
@@ -306,8 +310,8 @@ func (r *Reader) runInBackground(f func()) error {
 	return nil
 }
 
-// Close ends the process in order, and kills it when ctx ends or after 5 s. Calls of
-// Read that are under way fail. It is safe to call twice.
+// Close shuts the process down gracefully, and kills it after 5 seconds or when ctx is
+// done. Reads in progress fail. It is safe to call more than once.
 func (r *Reader) Close(ctx context.Context) error {
 	r.mu.Lock()
 	r.closed = true
@@ -315,7 +319,7 @@ func (r *Reader) Close(ctx context.Context) error {
 	p, starting := r.current, r.starting
 	r.current = nil
 	r.mu.Unlock()
-	if starting != nil { // start sees r.closed and ends the new process
+	if starting != nil { // start sees r.closed and stops the new process
 		select {
 		case <-starting:
 		case <-ctx.Done():

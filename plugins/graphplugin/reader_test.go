@@ -24,8 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// TestMain is also the main function of the plugin, since the tests start this binary
-// again.
+// TestMain is also the plugin's entry point, since the tests re-execute this binary.
 func TestMain(m *testing.M) {
 	if os.Getenv(pluginhandshake.CookieEnv) == pluginhandshake.KindGraph {
 		servePlugin()
@@ -56,7 +55,7 @@ func (*fakePlugin) GRPCClient(context.Context, *goplugin.GRPCBroker, *grpc.Clien
 	return nil, errors.New("not used")
 }
 
-// fakeReader does what the graph says, which is a text in these tests.
+// fakeReader treats each graph as a string command.
 type fakeReader struct {
 	graphv1.UnimplementedLargeGraphServer
 }
@@ -82,7 +81,7 @@ func (fakeReader) Read(s grpc.BidiStreamingServer[graphv1.ReadRequest, graphv1.R
 	if err != nil || expression(request.frames[0]) != "large" {
 		return err
 	}
-	// The large frame comes back as a second task.
+	// Echo the large frame as a second task.
 	t := &graphv1.Task{Key: key("large")}
 	for part, rest := range cut(request.frames[1:]) {
 		t.RunSpec = part
@@ -108,7 +107,7 @@ func answerGraph(frames [][]byte) (*graphv1.ReadResponse, error) {
 		}
 	case order == "freeze":
 		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
-		select {} // the signal may take a moment
+		select {} // signal delivery may take a moment
 	case order == "bad key":
 		return &graphv1.ReadResponse{Tasks: []*graphv1.Task{{Key: []byte{0xc1}}}}, nil
 	}
@@ -122,7 +121,7 @@ func answerGraph(frames [][]byte) (*graphv1.ReadResponse, error) {
 
 func key(s string) []byte { return []byte(wire.StrKey(s)) }
 
-// expression returns the field expr_ser of the first frame.
+// expression returns the expr_ser field of the first frame.
 func expression(first []byte) string {
 	n, b, _ := msgp.ReadMapHeaderBytes(first)
 	for range n {
@@ -137,7 +136,7 @@ func expression(first []byte) string {
 	return ""
 }
 
-// shortDir returns a directory for sockets, whose paths must not be long.
+// shortDir returns a directory with a path short enough for sockets.
 func shortDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "gg")
@@ -148,8 +147,8 @@ func shortDir(t *testing.T) string {
 	return filepath.Join(dir, "r")
 }
 
-// newReader returns a reader whose plugin is this test binary, and the number of its
-// processes so far.
+// newReader returns a reader whose plugin is this test binary, and a function that counts
+// the processes started so far.
 func newReader(t *testing.T, s Settings) (r *Reader, starts func() int) {
 	t.Helper()
 	self, err := os.Executable()
@@ -244,7 +243,7 @@ func TestCloseInterruptsPrepare(t *testing.T) {
 	if err := r.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
-	r.Prepare() // would start it again and panic
+	r.Prepare() // a second start would panic
 	r.background.Wait()
 }
 

@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	// maxPluginBytes is how much all scheduler plugins, with their uploaded files, may
-	// take.
+	// maxPluginBytes limits the total size of all scheduler plugins, including their
+	// uploaded files.
 	maxPluginBytes = 1 << 30
-	// pluginStartTimeout is how long graphs wait until a new process has started one of the
-	// plugins that the last one had. Then the plugin goes on with its start beside them.
+	// pluginStartTimeout is how long graphs wait for a new process to restore one plugin.
+	// After that, the plugin continues starting while graphs are read.
 	pluginStartTimeout = 5 * time.Minute
-	// A process that has plugins is started again so long after it died, and after a
-	// longer time when it dies again soon.
+	// Bounds on the delay before restarting a process that has plugins. The delay grows
+	// if the process keeps dying.
 	minRestartDelay, maxRestartDelay = time.Second, time.Minute
 )
 
-// keptPlugin is a scheduler plugin that every new process starts.
+// keptPlugin is a scheduler plugin that is restored in every new process.
 type keptPlugin struct {
 	name   string
-	frames [][]byte // the message that registers it
+	frames [][]byte // registration message
 }
 
 func (k *keptPlugin) size() (n int) {
@@ -38,9 +38,9 @@ func (k *keptPlugin) size() (n int) {
 	return n
 }
 
-// StartPlugin has the process register a scheduler plugin of Python, and each process that
-// is started later. m is the message by which a client of Dask registers it. A plugin that cannot be started is
-// not kept.
+// StartPlugin registers a Python scheduler plugin with the current process and all later
+// ones. m is the Dask client's registration message. A plugin that fails to start is not
+// kept.
 func (r *Reader) StartPlugin(ctx context.Context, name string, m wire.Msg) error {
 	frames, err := wire.EncodeFrames(m)
 	if err != nil {
@@ -58,7 +58,7 @@ func (r *Reader) StartPlugin(ctx context.Context, name string, m wire.Msg) error
 	if err != nil {
 		return err
 	}
-	if exists, _, err := msgp.ReadBoolBytes(answer.Raw); err == nil && exists { // and the new one is idempotent
+	if exists, _, err := msgp.ReadBoolBytes(answer.Raw); err == nil && exists { // already registered, and the new plugin is idempotent
 		return nil
 	}
 	r.mu.Lock()
@@ -85,21 +85,20 @@ func (r *Reader) checkPluginSize(added *keptPlugin) error {
 	return nil
 }
 
-// ForgetPlugin says that a plugin was removed: processes that are started later do not
-// start it.
+// ForgetPlugin records that a plugin was removed, so that later processes do not restore it.
 func (r *Reader) ForgetPlugin(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.removePlugin(name)
 }
 
-// removePlugin removes a plugin from those that are kept. The caller holds r.mu.
+// removePlugin removes a plugin from r.plugins. The caller must hold r.mu.
 func (r *Reader) removePlugin(name string) {
 	r.plugins = slices.DeleteFunc(r.plugins, func(k keptPlugin) bool { return k.name == name })
 }
 
-// startPlugins starts the plugins in a new process, in the order in which they were
-// registered. It forgets those that cannot be started, and stops when the process ends.
+// startPlugins restores the plugins in a new process, in registration order. It drops
+// plugins that fail to start, and returns early if the process exits.
 func (r *Reader) startPlugins(p *readerProcess) {
 	r.mu.Lock()
 	plugins := slices.Clone(r.plugins)
@@ -127,8 +126,8 @@ func (r *Reader) startPlugins(p *readerProcess) {
 	}
 }
 
-// restartAfterExit starts another process as soon as p has ended, since its plugins are
-// to go on. The caller holds r.mu.
+// restartAfterExit starts a new process as soon as p exits, to keep its plugins running.
+// The caller must hold r.mu.
 func (r *Reader) restartAfterExit(p *readerProcess) {
 	if p.restarted || r.closed {
 		return

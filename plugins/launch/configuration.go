@@ -12,8 +12,9 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// encodeConfig returns the configuration of the Spec as the plugin's schema wants it. If there is none, the plugin is not asked. The error is
-// a *process.StartError.
+// encodeConfig encodes the Spec's configuration according to the plugin's schema. It does
+// not query the plugin if the configuration is empty. Errors are of type
+// *process.StartError.
 func (p *Process) encodeConfig(ctx context.Context) ([]byte, error) {
 	if len(p.spec.Config) == 0 {
 		return nil, nil
@@ -29,8 +30,8 @@ func (p *Process) encodeConfig(ctx context.Context) ([]byte, error) {
 	return config, nil
 }
 
-// Validate has the plugin check a configuration without using it. The error joins
-// everything that is wrong with it.
+// Validate asks the plugin to validate a configuration without applying it, and returns
+// all problems as a joined error.
 func (p *Process) Validate(ctx context.Context, config []byte) error {
 	if _, err := p.identify(ctx); err != nil {
 		return err
@@ -46,8 +47,9 @@ func (p *Process) Validate(ctx context.Context, config []byte) error {
 	return ConfigError(p.spec.ConfigName, p.spec.Config, errors.Join(errs...))
 }
 
-// ConfigError returns what a class has said about a configuration in the language of its user: the names of fields are those of the option
-// with the configuration, and are spelt as there.
+// ConfigError rewrites a class's validation errors in the user's terms. Field names are
+// qualified with the option that holds the configuration, and spelled as the user wrote
+// them.
 func ConfigError(option field.Name, config map[string]any, err error) error {
 	var errs []error
 	for _, e := range field.Errors(err) {
@@ -60,7 +62,7 @@ func ConfigError(option field.Name, config map[string]any, err error) error {
 	return errors.Join(errs...)
 }
 
-// written returns the path of a field as it is spelt in the configuration.
+// written returns a field's path as spelled in the configuration.
 func written(config map[string]any, path string) string {
 	name, below, more := strings.Cut(path, ".")
 	if _, exact := config[name]; !exact {

@@ -15,9 +15,9 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// StartConfigured starts the process and gives it the configuration of the Spec. The level that it
-// logs is that of the Spec's logger. The error is a *process.StartError; the process has ended
-// then.
+// StartConfigured starts the process and sends it the Spec's configuration. The plugin
+// logs at the level of the Spec's logger. On failure, the process has exited and the
+// error is a *process.StartError.
 func StartConfigured(ctx context.Context, spec Spec) (*Process, error) {
 	p, err := Start(ctx, spec)
 	if err != nil {
@@ -36,9 +36,9 @@ func StartConfigured(ctx context.Context, spec Spec) (*Process, error) {
 	return p, nil
 }
 
-// Configure gives the plugin its configuration, a JSON object, and the lowest
-// level that it logs. It fails if the process says that it is another plugin than that of
-// the Spec. The error is a *process.StartError.
+// Configure sends the plugin its configuration, a JSON object, and its minimum log level.
+// It fails if the process identifies as a different plugin than the Spec names. Errors
+// are of type *process.StartError.
 func (p *Process) Configure(ctx context.Context, config []byte, logLevel string) error {
 	services, err := p.identify(ctx)
 	if err != nil {
@@ -49,7 +49,7 @@ func (p *Process) Configure(ctx context.Context, config []byte, logLevel string)
 	})
 	switch {
 	case status.Code(err) == codes.InvalidArgument && p.spec.ConfigName != "":
-		if wrong := p.Validate(ctx, config); wrong != nil { // this names the fields
+		if wrong := p.Validate(ctx, config); wrong != nil { // Validate names the invalid fields
 			err = wrong
 		}
 		return p.StartFailed(ctx, process.ReasonConfig, err)
@@ -59,8 +59,8 @@ func (p *Process) Configure(ctx context.Context, config []byte, logLevel string)
 	return nil
 }
 
-// Validate starts a process of a plugin, which serves nobody, and has it check the configuration of
-// the Spec. The error joins everything that is wrong with it.
+// Validate starts a temporary plugin process to validate the Spec's configuration, and
+// returns all problems as a joined error.
 func Validate(ctx context.Context, spec Spec) error {
 	p, err := Start(ctx, spec)
 	if err != nil {
@@ -76,8 +76,8 @@ func Validate(ctx context.Context, spec Spec) error {
 	return p.Validate(ctx, config)
 }
 
-// Describe starts a process of a plugin, which serves nobody, and returns what it says about itself. It fails where a start would fail, up
-// to the configuration.
+// Describe starts a temporary plugin process and returns its description. It fails in the
+// same cases as a normal start, up to the configuration step.
 func Describe(ctx context.Context, spec Spec) (*pluginv1.DescribeResponse, error) {
 	if spec.StartTimeout <= 0 {
 		spec.StartTimeout = DefaultStartTimeout
@@ -95,32 +95,32 @@ func Describe(ctx context.Context, spec Spec) (*pluginv1.DescribeResponse, error
 	return p.describe(ctx)
 }
 
-// Shutdown asks the plugin to end its work and its process within the grace. It
-// returns when the plugin has answered; Done tells when the process has ended.
+// Shutdown asks the plugin to stop its work and exit within the grace period. It returns
+// once the plugin has responded; use Done to wait for the process to exit.
 func (p *Process) Shutdown(ctx context.Context, grace time.Duration, reason string) error {
 	_, err := pluginv1.NewPluginClient(p.conn).Shutdown(ctx, &pluginv1.ShutdownRequest{GraceMs: grace.Milliseconds(), Reason: reason})
 	if err == nil && p.isMadeWithSDK() {
-		p.CloseLifeline() // it waits a moment for further calls unless its parent is gone
+		p.CloseLifeline() // otherwise it briefly waits for more calls
 	}
 	return err
 }
 
-// configureTimeout is how long a plugin may do nothing before it has taken its configuration.
+// configureTimeout is how long a plugin may be idle before it accepts its configuration.
 const configureTimeout = time.Minute
 
-// exitDelay is how long after a lost connection the exit of the process may follow.
+// exitDelay is how long to wait for the process to exit after losing the connection.
 const exitDelay = time.Second
 
-// StartFailed describes a failure after the handshake, with the reason if the
-// plugin refused. If the process ended instead, the reason is taken from its exit. ctx is that of the
-// call that has failed.
+// StartFailed describes a failure after the handshake. refused is the reason to report if
+// the plugin rejected the call; if the process exited instead, the reason is derived from
+// its exit status. ctx is the failed call's context.
 func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err error) *process.StartError {
-	// The plugin knows the time limit of a call, and may end it a moment before ctx does.
+	// The plugin also enforces the call's deadline, and may do so slightly before ctx expires.
 	interrupted := status.Code(err) == codes.Canceled || status.Code(err) == codes.DeadlineExceeded
 	if deadline, ok := ctx.Deadline(); ok && interrupted && time.Until(deadline) < exitDelay {
 		<-ctx.Done()
 	}
-	if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) { // it says what was seen
+	if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) { // the cause describes what was observed
 		err = cause
 	}
 	text := strings.Replace(err.Error(), fmt.Sprintf("rpc error: code = %s desc = ", status.Code(err)), "", 1)
@@ -144,7 +144,8 @@ func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err e
 	return out
 }
 
-// lateText says what a plugin has not done in time. seen is what was observed, or that the time is over.
+// lateText describes which step timed out. seen is what was observed, or the plain
+// deadline error.
 func lateText(refused process.Reason, seen string) string {
 	unfinished, perhaps := "its worker did not start in time", "perhaps the setup of its class takes too long"
 	switch refused {
@@ -156,13 +157,14 @@ func lateText(refused process.Reason, seen string) string {
 	if seen == context.DeadlineExceeded.Error() {
 		return unfinished + "; " + perhaps
 	}
-	if refused == process.ReasonStart { // it may wait for the scheduler or for plugins
+	if refused == process.ReasonStart { // it may be waiting for the scheduler or for plugins
 		return seen
 	}
 	return unfinished + ": " + seen + "; " + perhaps
 }
 
-// withoutStack returns the text of an error without the stack of a panic, which is logged for debugging. Its place stays.
+// withoutStack removes a panic's stack trace from an error message and logs it at debug
+// level. The panic's location is kept.
 func (p *Process) withoutStack(text string) string {
 	message, stack, found := strings.Cut(text, "\ngoroutine ")
 	if !found {
@@ -170,7 +172,7 @@ func (p *Process) withoutStack(text string) string {
 	}
 	p.spec.Logger.Debug("the plugin panicked", "stack", "goroutine "+stack)
 	if _, after, ok := strings.Cut(stack, "\npanic("); ok {
-		for line := range strings.SplitSeq(after, "\n\t") { // the files, each with the next function
+		for line := range strings.SplitSeq(after, "\n\t") { // each entry is a file followed by the next function
 			place, _, _ := strings.Cut(line, " ")
 			if strings.Contains(place, ".go:") && !strings.Contains(place, "/runtime/") {
 				return fmt.Sprintf("%s (%s)", message, place)
@@ -180,7 +182,7 @@ func (p *Process) withoutStack(text string) string {
 	return message
 }
 
-// callError is the error of a call of a plugin, in words for those who do not know gRPC.
+// callError is a plugin call's error, with gRPC details removed from the message.
 type callError struct {
 	err  error
 	text string
@@ -188,5 +190,5 @@ type callError struct {
 
 func (e *callError) Error() string { return e.text }
 
-// Unwrap returns the error of gRPC, which has a code.
+// Unwrap returns the gRPC error, which carries the status code.
 func (e *callError) Unwrap() error { return e.err }

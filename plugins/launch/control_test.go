@@ -39,8 +39,8 @@ func TestAConfigurationThatIsNotTakenInTimeHasASentence(t *testing.T) {
 	}
 }
 
-// The plugin's side ends a call at its deadline, too, and that can arrive before the timer of the caller's context has
-// fired. gRPC gives it one code or the other, by the clock.
+// The plugin also enforces the call's deadline, and its error can arrive before the
+// caller's context expires. The gRPC status code depends on the timing.
 func TestACallThatThePluginEndsAtItsDeadlineIsLate(t *testing.T) {
 	s, _ := spec(t, "configure-hang")
 	s.Path, _ = os.Executable()

@@ -10,8 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake/peercred"
 )
 
-// handshakeCredentials are those that the handshake of a plugin asks for: TLS when it has a certificate. Without one, the plugin listens on a
-// unix socket in a directory of this user, and the kernel says who it is. This spares plugins in other languages a certificate.
+// handshakeCredentials selects credentials based on the plugin's handshake. It uses TLS
+// if the handshake includes a certificate. Otherwise it relies on the kernel's peer
+// credentials for the Unix socket, which is in a directory private to this user, so
+// plugins in other languages need no certificate.
 type handshakeCredentials struct{ p *Process }
 
 var _ credentials.TransportCredentials = handshakeCredentials{}
@@ -28,32 +30,32 @@ func (c handshakeCredentials) chosen() credentials.TransportCredentials {
 	return credentials.NewTLS(c.p.identity.ClientTLS(theirs))
 }
 
-// ClientHandshake checks who listens.
+// ClientHandshake authenticates the listener.
 func (c handshakeCredentials) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return c.chosen().ClientHandshake(ctx, authority, conn)
 }
 
-// ServerHandshake is for the other end, which is the plugin's.
+// ServerHandshake is for the server end, which is the plugin's.
 func (c handshakeCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return c.chosen().ServerHandshake(conn)
 }
 
-// Info has the name of the method.
+// Info describes the chosen security protocol.
 func (c handshakeCredentials) Info() credentials.ProtocolInfo { return c.chosen().Info() }
 
-// Clone returns c, which has no state of its own.
+// Clone returns c, which is stateless.
 func (c handshakeCredentials) Clone() credentials.TransportCredentials { return c }
 
-// OverrideServerName does nothing, since the two ends know their certificates.
+// OverrideServerName does nothing, because each end already knows the other's certificate.
 func (c handshakeCredentials) OverrideServerName(string) error { return nil }
 
-// invalidCertificate refuses all connections.
+// invalidCertificate rejects all connections.
 type invalidCertificate struct {
 	peercred.Credentials
 	err error
 }
 
-// ClientHandshake returns the error of the certificate.
+// ClientHandshake returns the certificate error.
 func (c invalidCertificate) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, c.err
 }

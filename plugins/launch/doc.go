@@ -1,9 +1,10 @@
-// Package launch starts plugin processes. go-plugin does the handshake and the gRPC
-// connection; package process of the SDK starts, reads and ends the process itself.
+// Package launch starts plugin processes. go-plugin handles the handshake and the gRPC
+// connection, while the SDK's process package starts the process, reads its output and
+// stops it.
 //
-// Each plugin process has a private directory for its unix socket. Only the first line of
-// its standard output is used: the handshake.
+// Each plugin process has a private directory for its Unix socket. Only the first line of
+// its stdout, the handshake, is used.
 //
-// plugins/pitfalls_table_test.go lists what commonly goes wrong with plugin
-// processes, and the test for each that shows that it does not here.
+// plugins/pitfalls_table_test.go lists common failure modes of plugin processes and the
+// tests that cover them.
 package launch

@@ -17,33 +17,34 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// maxHandshake is the longest handshake line in bytes. It may contain a certificate.
+// maxHandshake is the maximum length in bytes of a handshake line, which may contain a
+// certificate.
 const maxHandshake = 64 << 10
 
-// Limits for what a process prints before its handshake.
+// Limits on the output kept from before the handshake.
 const (
-	maxEarlyLines      = 8   // lines that are kept for the error, the last ones
-	maxEarlyLineLength = 500 // bytes that are kept of each
+	maxEarlyLines      = 8   // most recent lines kept for the error message
+	maxEarlyLineLength = 500 // bytes kept per line
 )
 
-// ownHandshake is the beginning of the handshake of this same program.
+// ownHandshake matches the start of this program's own handshake.
 var ownHandshake = regexp.MustCompile(fmt.Sprintf(`%d\|%d\|(unix|tcp)\|`, plugin.CoreProtocolVersion, pluginhandshake.Bootstrap))
 
-// firstOutput reads the standard output of a process until its handshake. A program that
-// starts itself again as a worker may print something before: whatever its main does first. So may an interpreter of the user's
-// choice, whose environment is loaded when it starts.
-// Other plugins may not, but then the error quotes what they print.
+// firstOutput reads a process's stdout up to the handshake. Two kinds of process may
+// print before it: a program that re-executes itself as a worker, whose main may do other
+// work first, and a user-chosen interpreter, which loads its environment at startup. For
+// any other plugin, early output is an error and is quoted in the message.
 type firstOutput struct {
 	mayPrint bool
-	print    func(lines []string) // gets the lines before the handshake; may be nil
+	print    func(lines []string) // receives the lines before the handshake; may be nil
 
 	mu        sync.Mutex
-	lines     []string      // those lines, oldest first
-	handshake handshakeLine // the zero value until it was read
+	lines     []string      // lines before the handshake, oldest first
+	handshake handshakeLine // zero until it has been read
 }
 
-// forward copies the handshake of in to out and closes out. It then reads and discards the
-// rest, since the process would block on a full pipe.
+// forward copies the handshake from in to out and closes out. It then discards the
+// remaining input so that the process does not block on a full pipe.
 func (o *firstOutput) forward(in io.Reader, out *io.PipeWriter) {
 	r := bufio.NewReaderSize(in, 4<<10)
 	for {
@@ -64,8 +65,9 @@ func (o *firstOutput) forward(in io.Reader, out *io.PipeWriter) {
 	_, _ = io.Copy(io.Discard, r)
 }
 
-// split returns what a line has before the handshake, and the handshake. For other programs
-// the first line is it in any case, and go-plugin says what is wrong with it.
+// split separates a line into the output before the handshake and the handshake itself.
+// For external plugins, the first line is always treated as the handshake, and go-plugin
+// reports any problem with it.
 func (o *firstOutput) split(line []byte) (before, handshake []byte) {
 	at := ownHandshake.FindIndex(line)
 	switch {
@@ -79,10 +81,11 @@ func (o *firstOutput) split(line []byte) (before, handshake []byte) {
 	return nil, line
 }
 
-// read keeps the handshake, and returns it for go-plugin: without the certificate, for which there are [handshakeCredentials].
+// read stores the handshake and returns it for go-plugin. The certificate is removed,
+// since [handshakeCredentials] handles it.
 func (o *firstOutput) read(handshake string) string {
 	line, err := pluginhandshake.ParseLine(handshake)
-	if err != nil { // go-plugin says so, too
+	if err != nil { // go-plugin reports the error
 		return handshake
 	}
 	o.mu.Lock()
@@ -92,8 +95,8 @@ func (o *firstOutput) read(handshake string) string {
 	return line.String() + "\n"
 }
 
-// readLine returns the next line with its end. Of a long one it returns the last part, with
-// maxHandshake bytes or more.
+// readLine returns the next line, including its terminator. For a very long line, it
+// returns only the tail, at least maxHandshake bytes.
 func readLine(r *bufio.Reader) ([]byte, error) {
 	var line []byte
 	for {
@@ -121,17 +124,18 @@ func (o *firstOutput) keep(line []byte) {
 	o.lines = append(o.lines, text[:min(len(text), maxEarlyLineLength)])
 }
 
-// line returns the handshake, the zero value when there was none.
+// line returns the handshake, or the zero value if there was none.
 func (o *firstOutput) line() handshakeLine {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.handshake
 }
 
-// handshakeLine is the handshake as this gdask judges it.
+// handshakeLine adds version checking to a parsed handshake.
 type handshakeLine pluginhandshake.Line
 
-// checkVersion returns an error if the handshake has another version than this gdask knows.
+// checkVersion returns an error if the handshake uses a version that this gdask does not
+// support.
 func (l handshakeLine) checkVersion() error {
 	for _, v := range []struct {
 		what, has string
@@ -149,7 +153,7 @@ func (l handshakeLine) checkVersion() error {
 	return nil
 }
 
-// early returns what was printed before the handshake.
+// early returns the output printed before the handshake.
 func (o *firstOutput) early() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// description is what a plugin says about itself. It is asked once.
+// description caches a plugin's Describe response.
 type description struct {
 	mu     sync.Mutex
 	answer *pluginv1.DescribeResponse
@@ -39,15 +39,16 @@ func (p *Process) describe(ctx context.Context) (*pluginv1.DescribeResponse, err
 	return answer, nil
 }
 
-// Version returns the version that the plugin has told; "" for this program itself.
+// Version returns the version that the plugin reported, or "" if the plugin is this program.
 func (p *Process) Version() string {
 	p.about.mu.Lock()
 	defer p.about.mu.Unlock()
 	return p.about.answer.GetVersion()
 }
 
-// identify asks the plugin what it is, and returns the services that gdask is going to use. The error is a *process.StartError if it is not
-// the plugin of the Spec, or has no version of a service that this gdask knows. This program itself need not be asked.
+// identify queries the plugin's identity and returns the services that gdask will use. It
+// returns a *process.StartError if the plugin does not match the Spec or has no supported
+// version of a service. The query is skipped if the plugin is this program.
 func (p *Process) identify(ctx context.Context) (services []string, err error) {
 	if p.spec.Path == "" {
 		return nil, nil
@@ -69,15 +70,15 @@ func (p *Process) identify(ctx context.Context) (services []string, err error) {
 	return nil, p.StartFailed(ctx, reason, err)
 }
 
-// isMadeWithSDK reports whether the plugin is known to end in order at the end of the lifeline. Others may be in the middle of their own end.
+// isMadeWithSDK reports whether the plugin is known to shut down gracefully when its
+// lifeline closes. For other plugins, closing it could interrupt a shutdown in progress.
 func (p *Process) isMadeWithSDK() bool {
 	p.about.mu.Lock()
 	defer p.about.mu.Unlock()
 	return p.spec.Path == "" || p.about.answer.GetSdkVersion() != ""
 }
 
-// checkIdentity returns an error if a plugin that says it is of this kind, name and version is not the one that was asked
-// for.
+// checkIdentity returns an error if the reported kind, name and version do not match the Spec.
 func (s Spec) checkIdentity(kind, name, version string) error {
 	if s.AnyName {
 		name = s.Name
@@ -92,8 +93,8 @@ func (s Spec) checkIdentity(kind, name, version string) error {
 	return nil
 }
 
-// CheckIdentity returns an error if the file at path, which was found as the plugin of a kind and name, says that it is
-// another one.
+// CheckIdentity returns an error if the file at path, found under the given kind and
+// name, identifies as a different plugin.
 func CheckIdentity(path, kind, name, saysKind, saysName string) error {
 	switch {
 	case saysKind != kind:

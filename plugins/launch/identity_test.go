@@ -2,7 +2,7 @@ package launch
 
 import "testing"
 
-// A configured version stands for all versions that begin with the same numbers.
+// A configured version matches every version that starts with the same numbers.
 func TestOnlyTheConfiguredVersionIsAccepted(t *testing.T) {
 	for _, c := range []struct {
 		want, says string

@@ -22,52 +22,54 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// DefaultStartTimeout is how long a plugin may do nothing between its start and its handshake.
+// DefaultStartTimeout is how long a plugin may be idle between starting and sending its
+// handshake.
 const DefaultStartTimeout = 30 * time.Second
 
-// Spec says which plugin to start, and how.
+// Spec specifies which plugin to start and how.
 type Spec struct {
-	Kind         string               // kind of plugin, for the handshake
-	Name         string               // name of the plugin
-	AnyName      bool                 // the plugin may say that it has another name, see Process.Configure
-	Path         string               // executable; "" means that of this process
-	Args         []string             // without the program's name
-	Env          []string             // the whole environment, see process.Environment
-	Checksum     string               // "sha256:..." of the file; "" means that it is not checked
-	Mismatch     string               // what to say when the file has another checksum; "" if that is in the configuration
-	Version      string               // that the plugin must have, such as 1.2.0, or 1.2 for all that begin so; "" for any
-	Script       Script               // takes the place of Path and Args; nil for an executable
+	Kind         string               // plugin kind, for the handshake
+	Name         string               // plugin name
+	AnyName      bool                 // allow the plugin to report a different name; see Process.Configure
+	Path         string               // executable; "" means this process's executable
+	Args         []string             // arguments, excluding the program name
+	Env          []string             // complete environment; see process.Environment
+	Checksum     string               // expected "sha256:..." of the file; "" skips the check
+	Mismatch     string               // message for a checksum mismatch; "" if Checksum is from the configuration
+	Version      string               // required version, such as 1.2.0, or 1.2 for any 1.2.x; "" for any
+	Script       Script               // overrides Path and Args; nil for an executable
 	MTLS         bool                 // encrypt the control connection and authenticate both ends
-	TLSOptional  bool                 // with MTLS: also start a plugin that serves its socket without TLS
-	StartTimeout time.Duration        // until the handshake; 0 means DefaultStartTimeout
-	Config       map[string]any       // its configuration, as the user has written it; see StartConfigured and Validate
-	ConfigName   field.Name           // the option that has the configuration, for errors
-	Dir          *process.RunDir      // for its socket; nil makes one for this process alone
-	Dirs         []string             // where that is made, see process.NewRunDir
-	Logger       hclog.Logger         // gets what it logs; required
-	Print        func(lines []string) // gets what else it prints, see process.Command
+	TLSOptional  bool                 // with MTLS, also accept a plugin that does not use TLS
+	StartTimeout time.Duration        // handshake timeout; 0 means DefaultStartTimeout
+	Config       map[string]any       // configuration as written by the user; see StartConfigured and Validate
+	ConfigName   field.Name           // option that holds Config, for error messages
+	Dir          *process.RunDir      // directory for the socket; nil creates one for this process
+	Dirs         []string             // where to create that directory; see process.NewRunDir
+	Logger       hclog.Logger         // receives the plugin's logs; required
+	Print        func(lines []string) // receives its other output; see process.Command
 }
 
-// Script returns what to execute for a plugin that an interpreter runs, with the environment env. It writes the files that the plugin needs
-// below dir, which is removed when the process has ended. The interpreter is a program of the user's choice: others may own it.
+// A Script returns the command that runs an interpreted plugin with environment env. It
+// writes the plugin's files under dir, which is removed after the process exits. The user
+// chooses the interpreter, so it may be owned by another user.
 type Script func(ctx context.Context, dir string, env []string) (path string, args []string, err error)
 
-// Process is a started plugin process.
+// Process is a running plugin process.
 type Process struct {
 	spec     Spec
 	dir      processDir
-	identity *pluginhandshake.Identity // of this end; nil without TLS
+	identity *pluginhandshake.Identity // this end's TLS identity; nil without TLS
 	client   *plugin.Client
 	runner   *processRunner
 	conn     *grpc.ClientConn
 	about    description
 
-	*process.Process // set when the handshake is done
+	*process.Process // set once the handshake completes
 }
 
-// Start starts the process and returns when the handshake is done and the control
-// connection works. ctx bounds only the start. The error is a *process.StartError; the
-// process has ended then.
+// Start starts the process and waits until the handshake is complete and the control
+// connection is ready. ctx applies only to startup. On failure, the process has exited
+// and the error is a *process.StartError.
 func Start(ctx context.Context, spec Spec) (*Process, error) {
 	if spec.StartTimeout <= 0 {
 		spec.StartTimeout = DefaultStartTimeout
@@ -92,7 +94,7 @@ func Start(ctx context.Context, spec Spec) (*Process, error) {
 	p := &Process{spec: spec, dir: dir, identity: identity, runner: newRunner(process.Command{
 		Name: spec.title(), Path: spec.Path, Checksum: spec.Checksum, CheckAccess: spec.Script == nil, Args: spec.Args, Logger: spec.Logger, Print: spec.Print,
 		Env:        env,
-		EndDaemons: spec.Kind != "cluster" && spec.Kind != "scheduler", // since jobs outlive the process of their manager
+		EndDaemons: spec.Kind != "cluster" && spec.Kind != "scheduler", // jobs outlive their manager's process
 	})}
 	p.client = plugin.NewClient(p.config())
 	if err := p.connect(ctx); err != nil {
@@ -127,10 +129,10 @@ func (s Spec) makeDir() (d processDir, err error) {
 	return d, nil
 }
 
-// title names the plugin in messages.
+// title returns the plugin's name for messages.
 func (s Spec) title() string { return fmt.Sprintf("plugin %q", s.Name) }
 
-// config has go-plugin do the handshake and gRPC, and nothing else.
+// config limits go-plugin to the handshake and the gRPC connection.
 func (p *Process) config() *plugin.ClientConfig {
 	return &plugin.ClientConfig{
 		HandshakeConfig:  pluginhandshake.Config(p.spec.Kind),
@@ -142,16 +144,16 @@ func (p *Process) config() *plugin.ClientConfig {
 		},
 		UnixSocketConfig: &plugin.UnixSocketConfig{TempDir: p.dir.path},
 		SkipHostEnv:      true,
-		StartTimeout:     math.MaxInt64, // connect bounds it, since go-plugin would end a process that is only slow
+		StartTimeout:     math.MaxInt64, // enforced by connect; go-plugin would kill a process that is merely slow
 		MinPort:          0,
-		MaxPort:          1, // not used with unix sockets, but 0-0 means go-plugin's default range
+		MaxPort:          1, // unused with Unix sockets, but 0-0 would select go-plugin's default range
 		Logger:           hclog.NewNullLogger(),
 		GRPCDialOptions:  []grpc.DialOption{grpc.WithTransportCredentials(handshakeCredentials{p})},
 	}
 }
 
-// connect waits until go-plugin has connected. go-plugin takes no context, so the
-// process is killed when ctx ends, which ends the wait.
+// connect waits for go-plugin to connect. go-plugin does not take a context, so the
+// process is killed to unblock it when ctx is done.
 func (p *Process) connect(ctx context.Context) error {
 	ctx, cancel := supervise.WithIdleTimeout(ctx, p.spec.StartTimeout, p.runner.pid)
 	defer cancel()
@@ -191,10 +193,10 @@ func (p *Process) connect(ctx context.Context) error {
 	return nil
 }
 
-// handshakeError finds the reason of a failed start. go-plugin has no error values for
-// most of them, so this looks at its texts.
+// handshakeError determines why a start failed. go-plugin has no error values for most
+// causes, so it matches on error messages.
 func (p *Process) handshakeError(err error) error {
-	if failed, ok := errors.AsType[*process.StartError](err); ok { // before the handshake
+	if failed, ok := errors.AsType[*process.StartError](err); ok { // failed before the handshake
 		if failed.Reason == process.ReasonChecksum && p.spec.Mismatch != "" {
 			failed.Err = fmt.Errorf("%w: %s", process.ErrChecksum, p.spec.Mismatch)
 		}
@@ -220,7 +222,7 @@ func (p *Process) handshakeError(err error) error {
 	case started == nil:
 		out.Reason = process.ReasonSpawn
 	case isVersionError(err):
-		out.Reason, out.Stderr = process.ReasonVersion, nil // it has printed the handshake
+		out.Reason, out.Stderr = process.ReasonVersion, nil // the output is just the handshake
 	case p.spec.Path == "":
 		out.Err = fmt.Errorf("it ended before its handshake (%s)%s", exit, p.spec.mainHint())
 	case ended && p.fileProblem(exit) != "":
@@ -233,8 +235,8 @@ func (p *Process) handshakeError(err error) error {
 	return out
 }
 
-// fileProblem says what is wrong with the file of a process that has ended as interpreters do when they cannot execute a program, or as
-// programs of other systems.
+// fileProblem diagnoses the executable if the exit status suggests that an interpreter
+// could not run it, or that it was built for another platform.
 func (p *Process) fileProblem(exit process.Exit) string {
 	const usage, notExecutable, notFound = 2, 126, 127
 	if p.spec.Script != nil || exit.Signal == "" && !slices.Contains([]int{usage, notExecutable, notFound}, exit.Code) {
@@ -243,8 +245,8 @@ func (p *Process) fileProblem(exit process.Exit) string {
 	return process.ExecutableProblem(p.spec.Path, p.spec.Env)
 }
 
-// mainHint is the end of an error about a process that is this program again. Most such
-// errors are about programs whose main does something else first.
+// mainHint returns the hint appended to errors from a process that re-executes this
+// program. Most such errors come from a main function that does other work first.
 func (s Spec) mainHint() string {
 	if s.Path != "" {
 		return ""
@@ -252,16 +254,16 @@ func (s Spec) mainHint() string {
 	return "; worker processes are this program again, so main must begin with cluster.Main, and do nothing before that takes long or ends the program"
 }
 
-// Conn is the control connection, for the services of the plugin's kind.
+// Conn returns the control connection, for calling kind-specific services.
 func (p *Process) Conn() *grpc.ClientConn { return p.conn }
 
-// Close kills the process group, if it still runs, and removes the directory of
-// the process. It is safe to call twice.
+// Close kills the process group if it is still running and removes the process's
+// directory. It is safe to call more than once.
 func (p *Process) Close() {
 	p.runner.kill()
 	if started := p.runner.started(); started != nil {
 		<-started.Done()
 	}
-	p.client.Kill() // only cleans up: it would block if the process still ran and did not answer
+	p.client.Kill() // cleanup only; this would block on a live, unresponsive process
 	_ = p.dir.remove()
 }

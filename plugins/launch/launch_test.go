@@ -21,11 +21,11 @@ import (
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 )
 
-// testTimeout is how long the tests wait for anything.
+// testTimeout is the timeout for every wait in these tests.
 const testTimeout = 30 * time.Second
 
-// spec returns how to start this test binary as a plugin in one of the modes of helper.
-// It logs to the buffer.
+// spec returns a Spec that runs this test binary as a plugin in the given helper mode,
+// and the buffer that it logs to.
 func spec(t *testing.T, mode string) (Spec, *testoutput.Buffer) {
 	t.Helper()
 	dir, err := process.NewRunDir(shortDir(t))
@@ -40,7 +40,7 @@ func spec(t *testing.T, mode string) (Spec, *testoutput.Buffer) {
 	}, log
 }
 
-// shortDir is a private directory with a short path.
+// shortDir returns a private directory with a short path.
 func shortDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "gl")
@@ -63,7 +63,7 @@ func start(t *testing.T, s Spec) *Process {
 	return p
 }
 
-// startWorker starts a worker in a plugin. Some modes of helper do something then.
+// startWorker starts a worker in a plugin, which triggers some of the helper modes.
 func startWorker(ctx context.Context, p *Process) (*workerv1.StartResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()

@@ -24,7 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// helperEnv is the environment variable with the mode of helper.
+// helperEnv is the environment variable that selects the helper mode.
 const helperEnv = "LAUNCH_TEST_HELPER"
 
 func TestMain(m *testing.M) {
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// helper is the main function of a plugin. Most modes do something wrong, and then serve.
+// helper is the plugin's entry point. Most modes misbehave in some way and then serve.
 func helper(mode string) {
 	switch mode {
 	case "noise":
@@ -49,7 +49,7 @@ func helper(mode string) {
 		forever := make(chan os.Signal, 1)
 		signal.Notify(forever, syscall.SIGHUP)
 		<-forever
-	case "busy": // as an interpreter that imports large packages on a busy machine
+	case "busy": // like an interpreter importing large packages on a busy machine
 		for begun := time.Now(); time.Since(begun) < time.Second; {
 		}
 	case "crash":
@@ -76,7 +76,7 @@ func helper(mode string) {
 	sdk.Serve(&class{mode: mode})
 }
 
-// parent starts a plugin, prints the ids of its processes, and waits to be killed.
+// parent starts a plugin, prints its process IDs, and waits to be killed.
 func parent() {
 	dir, err := process.NewRunDir(os.Getenv("LAUNCH_TEST_BASE"))
 	if err == nil {
@@ -103,7 +103,7 @@ func (c *class) Name() string              { return "helper" }
 func (c *class) Describe() sdk.Description { return sdk.Description{Version: "1.2.3"} }
 func (c *class) Validate([]byte) error     { return nil }
 
-// Configure does what the mode says.
+// Configure behaves according to the mode.
 func (c *class) Configure([]byte) error {
 	switch c.mode {
 	case "configure-panic":
@@ -114,13 +114,13 @@ func (c *class) Configure([]byte) error {
 	return nil
 }
 
-// StartWorker does what the mode says.
+// StartWorker behaves according to the mode.
 func (c *class) StartWorker(_ context.Context, o worker.StartOptions) (sdk.RunningWorker, error) {
 	name := ""
 	switch c.mode {
 	case "longline":
 		line := bytes.Repeat([]byte("x"), 70<<10)
-		_, _ = os.NewFile(1, "raw").Write(append(line, '\n')) // on the true descriptor, past go-plugin
+		_, _ = os.NewFile(1, "raw").Write(append(line, '\n')) // write to the real descriptor, bypassing go-plugin
 	case "badjson":
 		raw := os.NewFile(2, "raw")
 		_, _ = raw.WriteString(`{"@message": 5, "@level": ["x"], "@timestamp": {}}` + "\n")
@@ -144,13 +144,13 @@ func (c *class) StartWorker(_ context.Context, o worker.StartOptions) (sdk.Runni
 	return &fake{name: name, done: make(chan struct{})}, nil
 }
 
-// grandchild starts a process that has our standard error, and returns its id. With
-// escape it leaves the process group.
+// grandchild starts a process that inherits our stderr, and returns its ID. If escape is
+// set, it leaves the process group.
 func grandchild(escape bool) string {
 	cmd := exec.Command("sleep", "1000")
 	cmd.Stderr = os.NewFile(2, "raw")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: escape}
-	if escape { // processes are found by their environment, too
+	if escape { // processes are also tracked by their environment
 		cmd.Env = []string{}
 	}
 	if err := cmd.Start(); err != nil {
@@ -164,7 +164,7 @@ func environment() string {
 	return string(js)
 }
 
-// descriptors lists the open files of the process.
+// descriptors lists the process's open files.
 func descriptors() string {
 	var out []string
 	entries, _ := os.ReadDir("/proc/self/fd")

@@ -16,13 +16,13 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// otherLanguage is a plugin that follows sdk/proto/CONTRACT.md, without the SDK.
+// otherLanguage is a plugin that implements sdk/proto/CONTRACT.md without the SDK.
 type otherLanguage struct {
 	pluginv1.UnimplementedPluginServer
 	stopped chan struct{}
 }
 
-// run is the main function of the plugin.
+// run is the plugin's entry point.
 func (o otherLanguage) run() error {
 	fd, err := strconv.Atoi(os.Getenv(pluginhandshake.LifelineEnv))
 	if err != nil {
@@ -42,7 +42,7 @@ func (o otherLanguage) run() error {
 	go func() { _ = server.Serve(listener) }()
 	fmt.Printf("1|1|unix|%s|grpc\n", path)
 	<-o.stopped
-	<-time.After(200 * time.Millisecond) // it removes what it has made
+	<-time.After(200 * time.Millisecond) // simulate cleanup
 	return nil
 }
 

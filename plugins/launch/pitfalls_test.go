@@ -27,8 +27,7 @@ import (
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 )
 
-// waitGone waits until the process has ended. It is not our child, so there is no event
-// for that.
+// waitGone polls until the process has exited. It is not our child, so we cannot wait for it.
 func waitGone(t *testing.T, pid int) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -43,7 +42,7 @@ func waitGone(t *testing.T, pid int) {
 	}
 }
 
-// alive reports whether the process runs.
+// alive reports whether the process is running.
 func alive(pid int) bool {
 	if unix.Kill(pid, 0) != nil {
 		return false
@@ -70,8 +69,8 @@ func atoi(t *testing.T, s string) int {
 	return n
 }
 
-// startParent starts a process that starts a plugin, which starts another process. dir is the
-// plugin's run directory.
+// startParent starts a process that starts a plugin, which in turn starts another
+// process. dir is the plugin's run directory.
 func startParent(t *testing.T, base string) (parent *exec.Cmd, pid, grandchild int, dir string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -163,12 +162,12 @@ func TestCloseKillsAFrozenPlugin(t *testing.T) {
 	}
 }
 
-// The SDK can only catch what is printed after the call of sdk.Serve.
+// The SDK can capture only output written after sdk.Serve is called.
 func TestTextBeforeTheHandshakeIsAnErrorOfPluginsOnly(t *testing.T) {
 	s, _ := spec(t, "noise")
 	var printed []string
 	s.Print = func(lines []string) { printed = append(printed, lines...) }
-	p := start(t, s) // this program again, whose main may print something first
+	p := start(t, s) // re-executes this program, whose main may print first
 	p.Close()
 	if len(printed) != 2 || printed[0] != "hello from an init function" || !strings.HasSuffix(printed[1], "xxx") {
 		t.Errorf("printed %.100q", printed)

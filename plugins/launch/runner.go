@@ -14,19 +14,19 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// exitTimeout is how long a process whose handshake failed may take to end by itself.
+// exitTimeout is how long a process has to exit on its own after a failed handshake.
 const exitTimeout = 200 * time.Millisecond
 
-// processRunner runs one plugin process, as go-plugin's runner.Runner.
+// processRunner runs one plugin process. It implements go-plugin's runner.Runner.
 type processRunner struct {
 	command         process.Command
 	output          firstOutput
 	handshake       *io.PipeReader // the handshake line, for go-plugin
 	handshakeWriter *io.PipeWriter
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	process *process.Process
-	killed  bool // a later Start fails
+	killed  bool // makes a later Start fail
 }
 
 var _ runner.Runner = (*processRunner)(nil)
@@ -55,14 +55,14 @@ func (r *processRunner) Start(context.Context) error {
 	return nil
 }
 
-// started returns the process, nil before Start.
+// started returns the process, or nil before Start.
 func (r *processRunner) started() *process.Process {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.process
 }
 
-// pid is the id of the process, 0 before Start.
+// pid returns the process ID, or 0 before Start.
 func (r *processRunner) pid() int {
 	if p := r.started(); p != nil {
 		return p.Pid()
@@ -70,7 +70,7 @@ func (r *processRunner) pid() int {
 	return 0
 }
 
-// kill kills the process group, or prevents the start. It does not wait.
+// kill kills the process group, or prevents it from starting. It does not wait.
 func (r *processRunner) kill() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -82,7 +82,7 @@ func (r *processRunner) kill() {
 	r.killed = true
 }
 
-// Wait returns when the process has ended and been reaped.
+// Wait blocks until the process has exited and been reaped.
 func (r *processRunner) Wait(ctx context.Context) error {
 	p := r.started()
 	if p == nil {
@@ -96,9 +96,9 @@ func (r *processRunner) Wait(ctx context.Context) error {
 	}
 }
 
-// Kill kills the process group and waits until the process is reaped. go-plugin
-// calls it after a failed handshake: a process that is ending by itself gets a
-// moment to write why.
+// Kill kills the process group and waits for the process to be reaped. go-plugin calls it
+// after a failed handshake, so a process that is already exiting gets a moment to print
+// the reason.
 func (r *processRunner) Kill(ctx context.Context) error {
 	p := r.started()
 	if p == nil {
@@ -113,16 +113,17 @@ func (r *processRunner) Kill(ctx context.Context) error {
 	return r.Wait(ctx)
 }
 
-// Stdout has the handshake line and nothing else.
+// Stdout returns a reader that yields only the handshake line.
 func (r *processRunner) Stdout() io.ReadCloser { return r.handshake }
 
-// Stderr is empty for go-plugin, which panics on log entries with fields of unexpected types.
+// Stderr returns an empty reader, because go-plugin panics on log entries with unexpected
+// field types.
 func (r *processRunner) Stderr() io.ReadCloser { return io.NopCloser(strings.NewReader("")) }
 
-// Name is the name of the plugin.
+// Name returns the plugin's name.
 func (r *processRunner) Name() string { return r.command.Name }
 
-// ID is the process id, "" before the start.
+// ID returns the process ID, or "" before Start.
 func (r *processRunner) ID() string {
 	if p := r.started(); p != nil {
 		return strconv.Itoa(p.Pid())
@@ -130,15 +131,15 @@ func (r *processRunner) ID() string {
 	return ""
 }
 
-// Diagnose is empty: handshakeError says what went wrong.
+// Diagnose returns "". Failures are diagnosed by handshakeError.
 func (r *processRunner) Diagnose(context.Context) string { return "" }
 
-// PluginToHost returns the address as it is: plugins run in no container.
+// PluginToHost returns the address unchanged, since plugins do not run in containers.
 func (r *processRunner) PluginToHost(network, addr string) (string, string, error) {
 	return network, addr, nil
 }
 
-// HostToPlugin returns the address as it is.
+// HostToPlugin returns the address unchanged.
 func (r *processRunner) HostToPlugin(network, addr string) (string, string, error) {
 	return network, addr, nil
 }

@@ -19,13 +19,14 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// service is a gRPC service with all its versions that this gdask knows. Each has a name of its own, such as gdask.worker.v1.Worker.
+// service is a gRPC service and its supported versions. Each version has its own name,
+// such as gdask.worker.v1.Worker.
 type service struct {
-	versions []string // that this gdask knows, the best first
-	method   string   // that all of them have
+	versions []string // supported versions, most preferred first
+	method   string   // a method present in every version
 }
 
-// servicesOf returns what gdask uses of plugins of a kind.
+// servicesOf returns the services that gdask uses for a plugin kind.
 func servicesOf(kind string) []service {
 	base := service{[]string{pluginhandshake.PluginV1}, "Configure"}
 	switch kind {
@@ -39,10 +40,11 @@ func servicesOf(kind string) []service {
 	return []service{base}
 }
 
-// chooseServices returns the services that gdask is going to use: of each, the best version that both know.
+// chooseServices returns the best mutually supported version of each service.
 //
-// Until 0.1 no gdask read the list of a plugin, so it may be missing or wrong. What it does not have is only missed if the plugin does not
-// serve it either.
+// Up to 0.1, gdask ignored the plugin's service list, so the list may be missing or
+// inaccurate. An unlisted service is treated as missing only if probing for it also
+// fails.
 func (p *Process) chooseServices(ctx context.Context, d *pluginv1.DescribeResponse) (use []string, err error) {
 	for _, s := range servicesOf(p.spec.Kind) {
 		best := slices.IndexFunc(s.versions, func(name string) bool { return slices.Contains(d.Services, name) })
@@ -57,7 +59,8 @@ func (p *Process) chooseServices(ctx context.Context, d *pluginv1.DescribeRespon
 	return use, nil
 }
 
-// serves reports whether the plugin has a method. The call has a message that nobody can read, so that nothing happens.
+// serves reports whether the plugin implements a method. It sends a malformed message, so
+// the call has no side effects.
 func (p *Process) serves(ctx context.Context, service, method string) bool {
 	unreadable := &emptypb.Empty{}
 	unreadable.ProtoReflect().SetUnknown([]byte{0xff})
@@ -65,7 +68,8 @@ func (p *Process) serves(ctx context.Context, service, method string) bool {
 	return status.Code(err) != codes.Unimplemented
 }
 
-// versionError says that gdask and a plugin have no version of something in common, and who must be updated.
+// versionError reports that gdask and a plugin have no version in common, and which one
+// to update.
 type versionError struct{ text string }
 
 func (e *versionError) Error() string { return e.text }
@@ -77,7 +81,7 @@ func isVersionError(err error) bool {
 
 var serviceName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(.+\.)v([0-9]+)(\..+)$`) })
 
-// missing is the error for a plugin that has no version of the service which this gdask knows.
+// missing returns the error for a plugin that has no supported version of the service.
 func (s service) missing(d *pluginv1.DescribeResponse) error {
 	known := serviceName().FindStringSubmatch(s.versions[0])
 	var others []string
@@ -102,7 +106,8 @@ func (s service) missing(d *pluginv1.DescribeResponse) error {
 	return &versionError{fmt.Sprintf("its version %s speaks only %s, and %s; update the plugin", d.Version, strings.Join(others, " and "), knows)}
 }
 
-// isNewer compares two numbers. What is not a number is newer, since older versions are known.
+// isNewer compares two version numbers. A non-numeric version counts as newer, since all
+// older versions are numeric.
 func isNewer(version, than string) bool {
 	a, err := strconv.Atoi(version)
 	b, _ := strconv.Atoi(than)

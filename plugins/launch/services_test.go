@@ -20,7 +20,8 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// Variables for the mode "services" of helper: which services the plugin has, besides that of all plugins, and which it says it has.
+// Environment variables for the "services" helper mode: the services that the plugin
+// implements besides the base one, and the services that it advertises.
 const (
 	servedEnv = "LAUNCH_TEST_SERVED"
 	saidEnv   = "LAUNCH_TEST_SAID"
@@ -28,7 +29,7 @@ const (
 
 const workerV2 = "gdask.worker.v2.Worker"
 
-// serveServices is a plugin of another release: newer, or older.
+// serveServices acts as a plugin from a newer or older release.
 func serveServices() {
 	started := func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
 		return nil, errors.New("started")
@@ -53,7 +54,7 @@ func TestTheBestVersionThatBothKnowIsUsed(t *testing.T) {
 	for _, c := range []struct{ served, said, refused string }{
 		{pluginhandshake.WorkerV1, pluginhandshake.PluginV1 + " " + pluginhandshake.WorkerV1, ""},
 		{workerV2 + " " + pluginhandshake.WorkerV1, pluginhandshake.PluginV1 + " " + workerV2 + " " + pluginhandshake.WorkerV1, ""},
-		{pluginhandshake.WorkerV1, "", ""}, // no gdask read the list until now
+		{pluginhandshake.WorkerV1, "", ""}, // earlier releases ignored the list
 		{pluginhandshake.WorkerV1, "worker", ""},
 		{pluginhandshake.WorkerV1, workerV2, ""},
 		{workerV2, pluginhandshake.PluginV1 + " " + workerV2, fmt.Sprintf(update, workerV2) + "gdask to 9.1.0 or newer"},

@@ -1,5 +1,5 @@
-// Package lockfile reads and writes the file plugins.lock, which says exactly which plugins belong to a configuration: their versions, where
-// they came from, and the checksums of their files.
+// Package lockfile reads and writes plugins.lock, which pins the plugins used by a
+// configuration: their versions, sources and checksums.
 package lockfile
 
 import (
@@ -20,41 +20,42 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// Name is the name of the file.
+// Name is the lock file's name.
 const Name = "plugins.lock"
 
-// Format is the newest version of the file's format that this package knows. Fields may be added without a new version.
+// Format is the newest file format version that this package supports. Adding fields does
+// not require a new version.
 const Format = 1
 
 // File is the content of a lock file.
 type File struct {
 	Format  int               `yaml:"format"`
-	Plugins map[string]Plugin `yaml:"plugins"` // by kind and name, see Key
+	Plugins map[string]Plugin `yaml:"plugins"` // by kind and name; see Key
 }
 
-// Plugin is a plugin in a lock file.
+// Plugin is a lock file entry.
 type Plugin struct {
-	Version string            `yaml:"version,omitempty"` // that it says it has
-	Files   map[string]Binary `yaml:"files"`             // by system and processor, see Platform
+	Version string            `yaml:"version,omitempty"` // as reported by the plugin
+	Files   map[string]Binary `yaml:"files"`             // by OS and architecture; see Platform
 }
 
-// Binary is the file of a plugin for one system and processor.
+// Binary describes a plugin's executable for one platform.
 type Binary struct {
-	Checksum string `yaml:"checksum"` // sha256: and 64 hexadecimal digits
-	Source   string `yaml:"source"`   // a path, an address, or a Go module with its version
+	Checksum string `yaml:"checksum"` // "sha256:" followed by 64 hexadecimal digits
+	Source   string `yaml:"source"`   // a path, a URL, or a Go module and version
 
-	// Of a file that was built from source.
-	ModuleChecksum string `yaml:"module-checksum,omitempty"` // of the module's content, as in go.sum; "" for a folder
-	Go             string `yaml:"go,omitempty"`              // the version of Go that has built it
+	// Set only for executables built from source.
+	ModuleChecksum string `yaml:"module-checksum,omitempty"` // module hash as in go.sum; "" for a directory
+	Go             string `yaml:"go,omitempty"`              // Go version used for the build
 }
 
-// Key returns the name of a plugin in a lock file, such as worker/mine.
+// Key returns a plugin's key in a lock file, such as worker/mine.
 func Key(kind, name string) string { return kind + "/" + name }
 
-// Platform is the system and processor of this program, such as linux/amd64.
+// Platform returns this program's OS and architecture, such as linux/amd64.
 func Platform() string { return runtime.GOOS + "/" + runtime.GOARCH }
 
-// Read reads the file at path. A missing one has no plugins.
+// Read reads the lock file at path. A missing file is treated as empty.
 func Read(path string) (*File, error) {
 	f := &File{Format: Format, Plugins: map[string]Plugin{}}
 	if path == "" {
@@ -77,10 +78,10 @@ func Read(path string) (*File, error) {
 	return f, nil
 }
 
-// checksum matches those of files.
+// checksum matches a valid file checksum.
 var checksum = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
-// check returns an error for what this package would not write.
+// check validates the file's content.
 func (f *File) check() error {
 	switch {
 	case f.Format > Format:
@@ -101,35 +102,38 @@ func (f *File) check() error {
 	return nil
 }
 
-// Keys are the keys of all plugins in order.
+// Keys returns the keys of all plugins, sorted.
 func (f *File) Keys() []string { return slices.Sorted(maps.Keys(f.Plugins)) }
 
-// Checksum returns the checksum that the file of a plugin must have on this system and processor; "" if the lock file does not say.
+// Checksum returns a plugin's expected checksum for this platform, or "" if the lock file
+// has none.
 func (f *File) Checksum(kind, name string) string {
 	return f.Plugins[Key(kind, name)].Files[Platform()].Checksum
 }
 
-// Set puts a plugin's file for this system and processor into the lock file. Those for others stay if they are of the same version.
+// Set records a plugin's executable for this platform. Entries for other platforms are
+// kept if they have the same version.
 func (f *File) Set(key, version string, b Binary) {
 	files := map[string]Binary{}
 	if p := f.Plugins[key]; p.Version == version && p.Files != nil {
 		files = maps.Clone(p.Files)
 	}
-	maps.DeleteFunc(files, func(_ string, other Binary) bool { // another module may call itself the same version
+	maps.DeleteFunc(files, func(_ string, other Binary) bool { // a different module may report the same version
 		return other.ModuleChecksum != "" && b.ModuleChecksum != "" && other.ModuleChecksum != b.ModuleChecksum
 	})
 	files[Platform()] = b
 	f.Plugins[key] = Plugin{Version: version, Files: files}
 }
 
-// comment is how the file begins.
+// comment is the file's header.
 const comment = "# Which plugins belong to the configuration beside this file. Keep it under version control, and leave changes to\n" +
 	"# `gdask plugin install` and `gdask plugin remove`.\n"
 
-// Write replaces the file at path, or removes it when it would have no plugins. It calls place just before, when nothing else is likely to fail:
-// with an error of that, the old file stays.
+// Write replaces the file at path, or removes it if there are no plugins. It calls place
+// just before the final step, when little else can fail. If place returns an error, the
+// old file is left unchanged.
 func (f *File) Write(path string, place func() error) error {
-	if resolved, err := filepath.EvalSymlinks(path); err == nil { // a link stays one
+	if resolved, err := filepath.EvalSymlinks(path); err == nil { // preserve a symlink
 		path = resolved
 	}
 	dir := filepath.Dir(path)
@@ -146,7 +150,7 @@ func (f *File) Write(path string, place func() error) error {
 	if err != nil {
 		return fmt.Errorf("lock file of plugins: %w", err)
 	}
-	defer func() { _ = os.Remove(next.Name()) }() // fails once it has its name
+	defer func() { _ = os.Remove(next.Name()) }() // fails harmlessly after the rename
 	_, err = next.Write(text.Bytes())
 	if err = errors.Join(err, next.Chmod(0o644), next.Close()); err != nil {
 		return err

@@ -29,7 +29,8 @@ func write(t *testing.T, text string) string {
 
 func nothing() error { return nil }
 
-// Later releases must read this file, and write it in the same way, so that version control shows only what has changed.
+// Later releases must read this file and write it back identically, so that version
+// control shows only real changes.
 func TestFilesOfTheFirstFormatAreReadAndWritten(t *testing.T) {
 	const stored = "testdata/format-1.lock"
 	f := read(t, stored)

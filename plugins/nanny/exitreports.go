@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// reportTimeout is how long the scheduler may take to get one report.
+	// reportTimeout limits the time to send one report to the scheduler.
 	reportTimeout = 5 * time.Second
-	// lastReportTimeout is how long Close waits for reports that are under way. The scheduler may be gone.
+	// lastReportTimeout is how long Close waits for pending reports, since the scheduler
+	// may be gone.
 	lastReportTimeout = 500 * time.Millisecond
 )
 
-// ReportExit tells the scheduler how a process of the worker has ended, or that it is about to end. It does not wait. A
-// scheduler that cannot be reached does not get the report.
+// ReportExit notifies the scheduler that a worker process has exited or is about to. It
+// does not block. The report is dropped if the scheduler is unreachable.
 func (n *Nanny) ReportExit(e worker.ExitReport) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -27,7 +28,7 @@ func (n *Nanny) ReportExit(e worker.ExitReport) {
 	}
 }
 
-// sendReports sends one report after the other, and closes reported when there are no more.
+// sendReports sends the pending reports in order, and closes reported when none are left.
 func (n *Nanny) sendReports(reported chan struct{}) {
 	defer close(reported)
 	for {
@@ -56,7 +57,7 @@ func (n *Nanny) sendReport(ctx context.Context, e worker.ExitReport) error {
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	if c.Peer().GDask == 0 {
-		return nil // Dask's schedulers have no such operation
+		return nil // Dask's scheduler does not support this operation
 	}
 	m, err := wire.NewRequest("worker_exited", "address", e.Address, "pid", e.Pid, "code", e.Code, "signal", e.Signal, "out_of_memory", e.OOM,
 		"last_log", e.LastLog, "expected", e.Expected, "cause", e.Cause, "reason", e.Reason)
@@ -67,7 +68,7 @@ func (n *Nanny) sendReport(ctx context.Context, e worker.ExitReport) error {
 	return err
 }
 
-// awaitReports waits for the reports that are under way.
+// awaitReports waits for pending reports to be sent.
 func (n *Nanny) awaitReports() {
 	n.mu.Lock()
 	reported := n.reported

@@ -1,16 +1,16 @@
-// Package nanny is the server that answers the operations of Dask's Nanny, such as
-// kill and restart. The worker tells the scheduler its address. The nanny does not
-// supervise the worker's process itself: it passes the operations on to a [Control],
-// which is the supervisor.
+// Package nanny implements the server for Dask's Nanny operations, such as kill and
+// restart. The worker advertises the nanny's address to the scheduler. The nanny does not
+// supervise the worker process itself; it forwards operations to the supervisor through
+// [Control].
 //
-// gdask runs one nanny for each worker that has a process of its own:
+// gdask runs one nanny for each worker that has its own process:
 //
-//  1. Start makes it listen.
-//  2. Register tells the scheduler about it, and Install installs the scheduler's nanny
-//     plugins. This happens before each process of the worker is started, which
-//     Environ then gives what the plugins have changed.
-//  3. Supervise connects it with the supervisor when the first process runs.
-//  4. Close tears down the plugins when the worker has ended for good.
+//  1. Start opens the listener.
+//  2. Register announces the nanny to the scheduler, and Install installs the scheduler's
+//     nanny plugins. Both run before each worker process starts, and Environ applies the
+//     plugins' changes to that process's environment.
+//  3. Supervise attaches the supervisor once the first process is running.
+//  4. Close tears down the plugins after the worker has permanently exited.
 package nanny
 
 import (
@@ -37,64 +37,63 @@ import (
 
 // Control is the supervisor of the worker's process.
 type Control interface {
-	// Kill ends the process within ctx's time. Another one is started.
+	// Kill stops the process, waiting until ctx is done. A new process is then started.
 	Kill(ctx context.Context, reason string) error
-	// Restart is Kill that waits until the next worker has joined.
+	// Restart is like Kill but waits until the new worker has joined.
 	Restart(ctx context.Context, reason string) error
 	// AwaitReady waits until the worker has joined.
 	AwaitReady(ctx context.Context) error
-	// ExpectExit says that the process is about to end by itself, and that no other
-	// one is to be started.
+	// ExpectExit records that the process is about to exit on its own and must not be restarted.
 	ExpectExit()
-	// Stop ends the process within ctx's time. No other one is started.
+	// Stop stops the process without restarting it, waiting until ctx is done.
 	Stop(ctx context.Context, reason string) error
-	// Worker is the contact address of the present worker.
+	// Worker returns the current worker's contact address.
 	Worker() string
-	// Pid is the id of the present process.
+	// Pid returns the current process ID.
 	Pid() int
 }
 
-// Settings of a nanny. Scheduler, Transports and Logger are required.
+// Settings configures a nanny. Scheduler, Transports and Logger are required.
 type Settings struct {
 	Scheduler  string // contact address
-	Name       string // of the worker
-	Address    string // to listen on; "" means one that the scheduler can reach
+	Name       string // worker name
+	Address    string // listen address; "" picks one that the scheduler can reach
 	Transports *comm.Set
-	Registry   *task.Registry // functions that clients may run, and that make plugins; nil none
-	Blocked    []string       // operations that are refused
-	Preload    hook.Preload   // runs at the nanny's start and end
+	Registry   *task.Registry // functions that clients may run, and plugin constructors; may be nil
+	Blocked    []string       // operations to reject
+	Preload    hook.Preload   // runs at nanny startup and shutdown
 	Security   security.Options
-	Python     *PythonSettings // for a worker of Python, else nil
+	Python     *PythonSettings // nil unless the worker runs Python
 	Logger     hclog.Logger
 }
 
-// Nanny answers requests until it is closed.
+// Nanny serves requests until it is closed.
 type Nanny struct {
 	settings Settings
 	listener *comm.Listener
 	server   *wire.Server
 	log      *logs.Logger
 	plugins  *hook.Set[hook.Nanny]
-	python   *python // nil for a worker of Go
+	python   *python // nil for a Go worker
 
 	olderScheduler atomic.Bool // see SchedulerIsOlder
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	closed sync.Once
-	err    error // of Close
+	err    error // result of Close
 
-	mu       sync.Mutex // guards the rest
+	mu       sync.Mutex // guards the fields below
 	control  Control    // nil before Supervise
 	environ  map[string]string
-	exits    []worker.ExitReport // that are not sent yet
-	reported chan struct{}       // closed when all are sent; nil when there are none
+	exits    []worker.ExitReport // reports not yet sent
+	reported chan struct{}       // closed once all reports are sent; nil if none are pending
 }
 
 var _ hook.Nanny = (*Nanny)(nil)
 
-// Start returns a nanny that listens. ctx bounds only the start.
+// Start creates a nanny and starts listening. ctx applies only to startup.
 func Start(ctx context.Context, s Settings) (*Nanny, error) {
 	n := &Nanny{settings: s, environ: map[string]string{}}
 	if n.settings.Registry == nil {
@@ -130,14 +129,14 @@ func (n *Nanny) wireSettings() wire.Settings {
 	return wire.Settings{WriteTimeout: writeTimeout, Access: n.settings.Transports.Access()}
 }
 
-// Supervise gives the nanny the supervisor of the worker's process.
+// Supervise attaches the worker process's supervisor to the nanny.
 func (n *Nanny) Supervise(c Control) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.control = c
 }
 
-// currentControl returns the supervisor, or an error before Supervise was called.
+// currentControl returns the supervisor, or an error if Supervise has not been called.
 func (n *Nanny) currentControl() (Control, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -147,19 +146,19 @@ func (n *Nanny) currentControl() (Control, error) {
 	return n.control, nil
 }
 
-// Address is the nanny's contact address.
+// Address returns the nanny's contact address.
 func (n *Nanny) Address() string { return n.listener.ContactAddress() }
 
-// Name is the worker's name.
+// Name returns the worker's name.
 func (n *Nanny) Name() string { return n.settings.Name }
 
-// Scheduler is the scheduler's contact address.
+// Scheduler returns the scheduler's contact address.
 func (n *Nanny) Scheduler() string { return n.settings.Scheduler }
 
-// Logger gets lines that get_logs shows.
+// Logger returns the logger whose output is served by get_logs.
 func (n *Nanny) Logger() hclog.Logger { return n.log }
 
-// Worker is the contact address of the present worker, "" before the first one.
+// Worker returns the current worker's contact address, or "" before the first worker starts.
 func (n *Nanny) Worker() string {
 	if c, err := n.currentControl(); err == nil {
 		return c.Worker()
@@ -167,7 +166,7 @@ func (n *Nanny) Worker() string {
 	return ""
 }
 
-// Pid is the id of the worker's process, 0 before the first one.
+// Pid returns the worker's process ID, or 0 before the first process starts.
 func (n *Nanny) Pid() int {
 	if c, err := n.currentControl(); err == nil {
 		return c.Pid()
@@ -175,8 +174,7 @@ func (n *Nanny) Pid() int {
 	return 0
 }
 
-// Setenv sets an environment variable for worker processes that are started from now
-// on.
+// Setenv sets an environment variable for future worker processes.
 func (n *Nanny) Setenv(name, value string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -190,7 +188,7 @@ func (n *Nanny) Unsetenv(name string) {
 	delete(n.environ, name)
 }
 
-// Environ returns an environment with the variables that plugins have set, and without those that they have removed.
+// Environ returns env with the changes made by plugins applied.
 func (n *Nanny) Environ(ctx context.Context, env []string) []string {
 	if n.python != nil {
 		changes := n.python.prepare(ctx)
@@ -205,13 +203,13 @@ func (n *Nanny) Environ(ctx context.Context, env []string) []string {
 	return process.WithOverrides(env, n.environ)
 }
 
-// writeTimeout is how long a peer may take to read an answer.
+// writeTimeout is how long a peer may take to read a response.
 const writeTimeout = 30 * time.Second
 
-// teardownTimeout is for the teardown of all plugins in Close.
+// teardownTimeout limits the teardown of all plugins in Close.
 const teardownTimeout = 5 * time.Second
 
-// Close tears down the plugins and closes all connections. It is safe to call twice.
+// Close tears down the plugins and closes all connections. It is safe to call more than once.
 func (n *Nanny) Close() error {
 	n.closed.Do(func() { n.err = n.shutDown() })
 	return n.err

@@ -27,7 +27,7 @@ const testTimeout = 30 * time.Second
 type recorder struct {
 	mu      sync.Mutex
 	notes   []string
-	restart func(ctx context.Context) error // the result of Restart; nil means nil
+	restart func(ctx context.Context) error // implements Restart; if nil, Restart succeeds
 }
 
 func (r *recorder) note(s string) error {
@@ -66,7 +66,7 @@ func transports(t *testing.T) *comm.Set {
 	return set
 }
 
-// startNanny starts a nanny that is closed with the test.
+// startNanny starts a nanny that is closed when the test finishes.
 func startNanny(t *testing.T, s Settings) *Nanny {
 	t.Helper()
 	s.Transports, s.Logger, s.Name = transports(t), hclog.NewNullLogger(), "w"
@@ -236,7 +236,7 @@ func TestPluginsChangeTheEnvironmentAndRestart(t *testing.T) {
 	}
 }
 
-// endless is a plugin that is never set up.
+// endless is a plugin whose setup never finishes.
 type endless chan struct{}
 
 func (e endless) Setup(ctx context.Context, _ hook.Nanny) error {
@@ -247,7 +247,7 @@ func (e endless) Setup(ctx context.Context, _ hook.Nanny) error {
 
 func (endless) Teardown(context.Context, hook.Nanny) error { return nil }
 
-// Otherwise no other plugin could be set up.
+// Otherwise it would block the setup of every other plugin.
 func TestASetupEndsWithTheClientThatWaitsForIt(t *testing.T) {
 	reg, pack := colours(t)
 	begun := make(endless)
@@ -284,8 +284,8 @@ func TestASetupEndsWithTheClientThatWaitsForIt(t *testing.T) {
 	}
 }
 
-// fakeScheduler answers register_nanny once. The channel gets the operation and the
-// status of the confirmation.
+// fakeScheduler handles one register_nanny request. The channel receives the operation
+// and the acknowledgment's status.
 func fakeScheduler(t *testing.T, address string, set *comm.Set, plugins wire.Opaque) chan string {
 	t.Helper()
 	l, err := set.Listen(t.Context(), address)
@@ -332,7 +332,7 @@ func TestRegisterInstallsTheSchedulersPlugins(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	joined := make(chan error, 1)
-	go func() { // the scheduler is not there yet
+	go func() { // the scheduler is not listening yet
 		plugins, err := n.Register(ctx)
 		if err == nil {
 			n.Install(ctx, plugins)

@@ -10,16 +10,16 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// maxLogLines is the number of lines that get_logs can show.
+// maxLogLines is the maximum number of lines that get_logs returns.
 const maxLogLines = 1000
 
-// Timeouts of operations whose request has none, as in Dask.
+// Default operation timeouts, matching Dask's.
 const (
 	killTimeout    = 5 * time.Second
 	restartTimeout = 30 * time.Second
 )
 
-// serveRequest answers one request. It returns true when the connection is to be closed.
+// serveRequest handles one request and reports whether the connection should be closed.
 func (n *Nanny) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	request := in.Msgs[0]
 	if op := request.Op(); op == "close" || op == "close-stream" {
@@ -30,7 +30,7 @@ func (n *Nanny) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		answer = wire.FailureOf(err)
 	} else {
 		ctx, stop := n.ctx, func() {}
-		if op := request.Op(); in.Reply && (op == "run" || op == "plugin_add" || op == "plugin_remove") { // it may take long
+		if op := request.Op(); in.Reply && (op == "run" || op == "plugin_add" || op == "plugin_remove") { // these can be slow
 			ctx, stop = c.EndWithPeer(ctx)
 		}
 		defer stop()
@@ -39,7 +39,8 @@ func (n *Nanny) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	return in.Reply && c.SendValue(answer) != nil
 }
 
-// execute executes an operation. ctx ends with the nanny or, for one that may take long, with its caller.
+// execute runs an operation. ctx is cancelled when the nanny closes or, for slow
+// operations, when the caller disconnects.
 func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, error) {
 	switch op {
 	case "identity":
@@ -52,13 +53,13 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 		if _, isGo := m.Field(hook.CallField); !isGo {
 			return n.callPython(ctx, op, m)
 		}
-		return hook.Run(n.ctx, n, n.settings.Registry, m, n.wg.Go), nil //nolint:contextcheck // it ends with the nanny
+		return hook.Run(n.ctx, n, n.settings.Registry, m, n.wg.Go), nil //nolint:contextcheck // bound to the nanny's lifetime
 	case "plugin_add":
 		return n.addPlugin(ctx, m)
 	case "plugin_remove":
 		return n.removePlugin(ctx, m)
 	case "kill", "restart", "instantiate", "close_gracefully", "terminate":
-		return n.controlWorker(op, m) //nolint:contextcheck // the worker ends also when the caller has left
+		return n.controlWorker(op, m) //nolint:contextcheck // stop the worker even if the caller disconnects
 	}
 	return nil, fmt.Errorf("nanny: unknown operation %q; a nanny answers kill, restart, instantiate, close_gracefully, "+
 		"terminate, run, get_logs, plugin_add, plugin_remove and identity", op)
@@ -71,7 +72,7 @@ func (n *Nanny) identity() map[string]any {
 	}
 }
 
-// controlWorker passes an operation on to the supervisor.
+// controlWorker forwards an operation to the supervisor.
 func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 	c, err := n.currentControl()
 	if err != nil {
@@ -99,7 +100,7 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 		c.ExpectExit()
 		return nil, nil
 	}
-	n.wg.Go(func() { // after the answer, since the nanny closes when its worker has ended
+	n.wg.Go(func() { // respond first: the nanny closes once its worker exits
 		ctx, cancel := context.WithTimeout(context.Background(), timeoutField(m, killTimeout))
 		defer cancel()
 		if err := c.Stop(ctx, reason); err != nil {
@@ -109,7 +110,7 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 	return "OK", nil
 }
 
-// restartReply is the answer to restart. A timeout is not a failure, as in Dask.
+// restartReply returns the response to restart. As in Dask, a timeout is not an error.
 func restartReply(ctx context.Context, err error) (any, error) {
 	switch {
 	case err == nil:
@@ -120,7 +121,7 @@ func restartReply(ctx context.Context, err error) (any, error) {
 	return nil, err
 }
 
-// timeoutField returns the request's timeout, or the default if it has no usable one.
+// timeoutField returns the request's timeout, or otherwise if it is missing or invalid.
 func timeoutField(m wire.Opaque, otherwise time.Duration) time.Duration {
 	o, ok := m.Field("timeout")
 	if !ok || o.IsNil() {
@@ -133,7 +134,7 @@ func timeoutField(m wire.Opaque, otherwise time.Duration) time.Duration {
 	return time.Duration(float64(d) * float64(time.Second))
 }
 
-// callPython has the nanny's Python process answer a request.
+// callPython forwards a request to the nanny's Python process.
 func (n *Nanny) callPython(ctx context.Context, op string, m wire.Opaque) (any, error) {
 	if n.python == nil {
 		return nil, fmt.Errorf("nanny: %s: %w", op, errNoPython)
@@ -141,7 +142,7 @@ func (n *Nanny) callPython(ctx context.Context, op string, m wire.Opaque) (any, 
 	return n.python.call(ctx, &wire.UnknownMsg{Name: op, Map: m})
 }
 
-// addPlugin installs a plugin, and restarts the worker if the plugin wants that.
+// addPlugin installs a plugin, and restarts the worker if the plugin requests it.
 func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 	if _, isGo := m.Field(hook.PluginField); !isGo && n.python != nil {
 		name, _ := m.Field("name")
@@ -155,12 +156,12 @@ func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 	}
 	c, err := n.currentControl()
 	if err != nil {
-		return reply, nil // the first process is only being started, and will see what the plugin has set
+		return reply, nil // the first process is still starting and will see the plugin's changes
 	}
 	killing, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	if err = c.Kill(killing, "nanny-plugin-restart"); err == nil {
-		err = c.AwaitReady(ctx) // the worker's own plugins may take long
+		err = c.AwaitReady(ctx) // the worker's own plugins may be slow
 	}
 	if err != nil {
 		return nil, fmt.Errorf("nanny: the plugin is installed, but the worker did not start again: %w", err)

@@ -20,57 +20,59 @@ import (
 )
 
 const (
-	// changesTimeout is how long the Python process may take to say what plugins have changed. It needs no plugin for that.
+	// changesTimeout is how long the Python process may take to report the changes made
+	// by plugins. No plugin code runs during that call.
 	changesTimeout = 30 * time.Second
-	// exitDelay is how long after a lost connection the exit of the process may follow.
+	// exitDelay is how long to wait for the process to exit after losing the connection.
 	exitDelay = time.Second
 )
 
-// PythonSettings make a nanny run the code that Dask's clients have for nannies: plugins, and functions of
-// run(nanny=True). They are for workers of Python.
+// PythonSettings enables a Python worker's nanny to run code from Dask clients: nanny
+// plugins, and functions passed to run(nanny=True).
 type PythonSettings struct {
-	// Launch starts the process that runs the code. There is none before the first code comes.
+	// Launch starts the process that runs the code. It is not called until there is code to run.
 	Launch func(ctx context.Context) (*launch.Process, error)
-	// Worker has the options of the worker. Its LocalDirectory is below that of the nanny.
+	// Worker holds the worker's options. Its LocalDirectory is inside the nanny's directory.
 	Worker worker.StartOptions
 }
 
-// python runs Python code for the nanny. When its process has died, the next one gets the same plugins.
+// python runs Python code for the nanny. If its process dies, the plugins are reinstalled
+// in the next one.
 type python struct {
 	nanny    *Nanny
 	settings PythonSettings
 
-	mu       sync.Mutex     // guards the rest
-	process  *pythonProcess // the last one; nil before the first
-	starting *pythonStart   // nil when none is being started
-	plugins  []pythonPlugin // in the order in which they were installed
+	mu       sync.Mutex     // guards the fields below
+	process  *pythonProcess // latest process; nil before the first
+	starting *pythonStart   // nil unless a process is starting
+	plugins  []pythonPlugin // in installation order
 	changes  *workerv1.ChangesResponse
 }
 
 type pythonPlugin struct {
 	name   string
-	pickle wire.Opaque // its msgpack
+	pickle wire.Opaque // msgpack-encoded
 }
 
-// newPythonPlugin returns a plugin that outlives the message with its pickle.
+// newPythonPlugin copies pickle so that the plugin can outlive the message it came in.
 func newPythonPlugin(name string, pickle []byte) pythonPlugin {
 	return pythonPlugin{name, wire.Opaque{Raw: slices.Clone(pickle)}}
 }
 
-// pythonProcess is a process after Begin.
+// pythonProcess is a process on which Begin has been called.
 type pythonProcess struct {
 	*launch.Process
 	client workerv1.NannyClient
 }
 
-// pythonStart is the start of a process, for which several callers may wait.
+// pythonStart is a process startup that several callers may wait for.
 type pythonStart struct {
-	done    chan struct{} // closed at its end, when the others are set
+	done    chan struct{} // closed once the other fields are set
 	process *pythonProcess
 	err     error
 }
 
-// running returns the process. If there is none, it starts one with all plugins.
+// running returns the running process, or starts one and installs all plugins in it.
 func (p *python) running(ctx context.Context) (*pythonProcess, error) {
 	p.mu.Lock()
 	if p.process != nil && !p.process.HasEnded() && p.starting == nil {
@@ -81,7 +83,7 @@ func (p *python) running(ctx context.Context) (*pythonProcess, error) {
 	if s == nil {
 		s = &pythonStart{done: make(chan struct{})}
 		p.starting = s
-		p.nanny.wg.Go(func() { p.start(s) }) // others may wait for it when ctx has ended
+		p.nanny.wg.Go(func() { p.start(s) }) // other callers may still be waiting after ctx is done
 	}
 	p.mu.Unlock()
 	select {
@@ -92,7 +94,7 @@ func (p *python) running(ctx context.Context) (*pythonProcess, error) {
 	}
 }
 
-// start starts a process after the last one has ended.
+// start starts a process after the previous one has exited.
 func (p *python) start(s *pythonStart) {
 	p.mu.Lock()
 	last := p.process
@@ -119,7 +121,7 @@ func (p *python) start(s *pythonStart) {
 	close(s.done)
 }
 
-// launch starts a process and has it make the nanny.
+// launch starts a process and creates the Python nanny in it.
 func (p *python) launch(ctx context.Context) (*pythonProcess, error) {
 	process, err := p.settings.Launch(ctx)
 	if err != nil {
@@ -129,7 +131,7 @@ func (p *python) launch(ctx context.Context) (*pythonProcess, error) {
 	if err == nil {
 		client := workerv1.NewNannyClient(process.Conn())
 		if _, err = client.Begin(ctx, request); err == nil {
-			p.nanny.wg.Go(func() { p.killWhenFrozen(process) }) // ctx may be that of one caller
+			p.nanny.wg.Go(func() { p.killWhenFrozen(process) }) // not tied to ctx, which may belong to a single caller
 			return &pythonProcess{process, client}, nil
 		}
 	}
@@ -137,7 +139,8 @@ func (p *python) launch(ctx context.Context) (*pythonProcess, error) {
 	return nil, fmt.Errorf("nanny: its Python process does not start: %w", err)
 }
 
-// killWhenFrozen ends a process that the system keeps stopped, since calls to it would hang. The next call starts another one.
+// killWhenFrozen kills a process that stays suspended, since calls to it would hang. The
+// next call starts a new one.
 func (p *python) killWhenFrozen(process *launch.Process) {
 	if err := supervise.WaitFrozen(p.nanny.ctx, process, 0); err != nil {
 		p.nanny.log.Error("the Python process of the nanny is started again with its plugins", "reason", err)
@@ -145,8 +148,8 @@ func (p *python) killWhenFrozen(process *launch.Process) {
 	}
 }
 
-// installAgain installs the plugins of the last process in a new one. If one of them ends the process, it is forgotten
-// and the result is false.
+// installAgain reinstalls the previous process's plugins in a new one. If a plugin
+// crashes the process, it is dropped and installAgain returns false.
 func (p *python) installAgain(process *pythonProcess) (alive bool) {
 	p.mu.Lock()
 	plugins := slices.Clone(p.plugins)
@@ -166,7 +169,7 @@ func (p *python) installAgain(process *pythonProcess) (alive bool) {
 	return true
 }
 
-// has reports whether there is a plugin of that name.
+// has reports whether the named plugin is installed.
 func (p *python) has(name string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -179,19 +182,19 @@ func (p *python) forget(name string) {
 	p.plugins = slices.DeleteFunc(p.plugins, func(other pythonPlugin) bool { return other.name == name })
 }
 
-// addPlugin installs a plugin. starting says that a process of the worker is about to start, which the plugin need
-// not restart.
+// addPlugin installs a plugin. starting means that a worker process is about to start, so
+// the plugin need not restart it.
 func (p *python) addPlugin(ctx context.Context, plugin pythonPlugin, starting bool) (wire.Opaque, error) {
 	process, err := p.running(ctx)
 	if err != nil {
 		return wire.Opaque{}, err
 	}
-	p.mu.Lock() // before the call, since the plugin may restart the worker, which installs what is missing
+	p.mu.Lock() // record it first: the plugin may restart the worker, which installs missing plugins
 	p.plugins = slices.DeleteFunc(p.plugins, func(other pythonPlugin) bool { return other.name == plugin.name })
 	p.plugins = append(p.plugins, plugin)
 	p.mu.Unlock()
 	answer, err := p.install(ctx, process, plugin, starting)
-	if err != nil && process.HasEnded() { // the next process must live
+	if err != nil && process.HasEnded() { // keep it from crashing the next process
 		p.forget(plugin.name)
 	}
 	return answer, err
@@ -205,7 +208,7 @@ func (p *python) install(ctx context.Context, process *pythonProcess, plugin pyt
 	return p.callProcess(ctx, process, m, starting)
 }
 
-// call has the process answer a request.
+// call sends a request to the process and returns the response.
 func (p *python) call(ctx context.Context, m wire.Msg) (wire.Opaque, error) {
 	process, err := p.running(ctx)
 	if err != nil {
@@ -214,7 +217,8 @@ func (p *python) call(ctx context.Context, m wire.Msg) (wire.Opaque, error) {
 	return p.callProcess(ctx, process, m, false)
 }
 
-// anySize is for messages with uploaded files, which stay on this machine.
+// anySize lifts the gRPC size limits for messages with uploaded files, which never leave
+// this machine.
 var anySize = []grpc.CallOption{grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)}
 
 func (p *python) callProcess(ctx context.Context, process *pythonProcess, m wire.Msg, starting bool) (wire.Opaque, error) {
@@ -238,7 +242,7 @@ func (p *python) callProcess(ctx context.Context, process *pythonProcess, m wire
 	return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, err)
 }
 
-// prepare returns what the worker's next process is to have: the environment as the plugins have changed it.
+// prepare returns the environment changes that plugins have made for the next worker process.
 func (p *python) prepare(ctx context.Context) *workerv1.ChangesResponse {
 	p.mu.Lock()
 	needed := p.process != nil || len(p.plugins) > 0
@@ -263,7 +267,7 @@ func (p *python) prepare(ctx context.Context) *workerv1.ChangesResponse {
 	return changes
 }
 
-// close tears down the plugins and ends the process within ctx's time.
+// close tears down the plugins and stops the process, waiting until ctx is done.
 func (p *python) close(ctx context.Context) {
 	p.mu.Lock()
 	process := p.process
@@ -275,5 +279,5 @@ func (p *python) close(ctx context.Context) {
 	process.Close()
 }
 
-// errNoPython is the error for Python code in a nanny whose worker runs none.
+// errNoPython is returned when Python code is sent to the nanny of a Go worker.
 var errNoPython = errors.New("the nanny of a Go worker runs registered functions only, not Python ones; start workers with --worker-class=python for them")

@@ -15,19 +15,18 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// retryPause is the time between two attempts to reach the scheduler.
+// retryPause is the delay between attempts to reach the scheduler.
 const retryPause = 200 * time.Millisecond
 
-// Plugins are those that the scheduler has for a nanny. There may be one of each language with the same name.
+// Plugins holds the scheduler's nanny plugins. A Go plugin and a Python plugin may share a name.
 type Plugins struct {
-	names        []string // of plugins in Go
-	constructors [][]byte // the encoded calls that make them
+	names        []string // Go plugin names
+	constructors [][]byte // encoded constructor calls, parallel to names
 	python       []pythonPlugin
 }
 
-// Register tells the scheduler about the nanny and returns the plugins that the
-// scheduler has for nannies. If the scheduler cannot be reached, it tries again until
-// ctx ends.
+// Register registers the nanny with the scheduler and returns the scheduler's nanny
+// plugins. If the scheduler is unreachable, it retries until ctx is done.
 func (n *Nanny) Register(ctx context.Context) (*Plugins, error) {
 	for {
 		plugins, err := n.registerOnce(ctx)
@@ -46,8 +45,9 @@ func (n *Nanny) Register(ctx context.Context) (*Plugins, error) {
 	}
 }
 
-// SchedulerIsOlder reports whether the scheduler of the last registration is of a release that sends the plugins, functions and
-// shuffles of Python to Dask's own workers only.
+// SchedulerIsOlder reports whether the scheduler, as of the last registration, runs an
+// older release that sends Python plugins, functions and shuffles only to Dask's own
+// workers.
 func (n *Nanny) SchedulerIsOlder() bool { return n.olderScheduler.Load() }
 
 // connect connects to the scheduler.
@@ -59,7 +59,7 @@ func (n *Nanny) connect(ctx context.Context) (*wire.Conn, error) {
 	return wire.NewConn(ctx, nc, n.wireSettings())
 }
 
-// registerOnce sends the request and confirms the answer.
+// registerOnce sends the request and acknowledges the response.
 func (n *Nanny) registerOnce(ctx context.Context) (*Plugins, error) {
 	c, err := n.connect(ctx)
 	if err != nil {
@@ -68,7 +68,7 @@ func (n *Nanny) registerOnce(ctx context.Context) (*Plugins, error) {
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	fields := []any{"address", n.Address()}
-	if c.Peer().GDask > 0 { // Dask's schedulers refuse unknown fields
+	if c.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
 		fields = append(fields, hook.WorkerField, n.settings.Name, hook.PythonField, n.python != nil)
 	}
 	m, err := wire.NewRequest("register_nanny", fields...)
@@ -99,10 +99,11 @@ func (n *Nanny) registerOnce(ctx context.Context) (*Plugins, error) {
 	return plugins, c.SendValue(map[string]any{"status": "ok"})
 }
 
-// registerInterval is how often a nanny tells the scheduler that its worker will come, while it sets up plugins.
+// registerInterval is how often a nanny re-registers while it sets up plugins, so that
+// the scheduler keeps expecting its worker.
 const registerInterval = 20 * time.Second
 
-// keepRegistered registers again and again until ctx ends.
+// keepRegistered re-registers periodically until ctx is done.
 func (n *Nanny) keepRegistered(ctx context.Context) {
 	for wait.Sleep(ctx, registerInterval) == nil {
 		if _, err := n.registerOnce(ctx); err != nil {
@@ -111,7 +112,7 @@ func (n *Nanny) keepRegistered(ctx context.Context) {
 	}
 }
 
-// Install installs those plugins that are not installed already. One that fails is logged.
+// Install installs the plugins that are not already installed. Failures are logged.
 func (n *Nanny) Install(ctx context.Context, plugins *Plugins) {
 	var registering sync.WaitGroup
 	defer registering.Wait()
@@ -141,7 +142,7 @@ func (n *Nanny) Install(ctx context.Context, plugins *Plugins) {
 	}
 }
 
-// identityTimeout is how long the scheduler may take to say which workers there are.
+// identityTimeout limits how long the scheduler may take to list its workers.
 const identityTimeout = 10 * time.Second
 
 // WorkerIsRegistered asks the scheduler whether it has a worker with this nanny.

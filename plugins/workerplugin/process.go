@@ -1,4 +1,4 @@
-// Package workerplugin is the contract of worker plugins, as those who start them see it.
+// Package workerplugin implements the client side of the worker plugin protocol.
 package workerplugin
 
 import (
@@ -12,19 +12,19 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Process is a plugin process with one worker in it, as supervise.Instance.
+// Process is a plugin process that runs one worker. It implements supervise.Instance.
 type Process struct {
 	*launch.Process
-	id, address string // of the worker
+	id, address string // the worker's ID and address
 	stopWatch   context.CancelFunc
 	watcher     sync.WaitGroup
 	workerDone  chan struct{}
 	workerErr   error // set before workerDone is closed
 }
 
-// StartWorker has a configured plugin start a worker and returns when that has
-// joined the scheduler. ctx bounds only the start. The error is a
-// *process.StartError, and p then still runs.
+// StartWorker asks a configured plugin to start a worker, and waits until the worker has
+// joined the scheduler. ctx applies only to startup. On failure, p is left running and
+// the error is a *process.StartError.
 func StartWorker(ctx context.Context, p *launch.Process, o worker.StartOptions) (*Process, error) {
 	request, err := workerv1.NewStartRequest(o)
 	if err != nil {
@@ -40,15 +40,16 @@ func StartWorker(ctx context.Context, p *launch.Process, o worker.StartOptions) 
 	w.stopWatch = cancel
 	watched := make(chan struct{})
 	w.watcher.Go(func() { w.watch(watching, client, watched) })
-	select { // the plugin waits with its end only for those who watch already
+	select { // the plugin delays its exit only for watches already established
 	case <-watched:
 	case <-ctx.Done():
 	}
 	return w, nil
 }
 
-// watch waits for the worker to end. It closes watched when the plugin has answered. When the
-// stream breaks, the process has ended or is frozen, which the supervisor notices by itself.
+// watch waits for the worker to exit. It closes watched after the plugin's first
+// response. If the stream breaks, the process has exited or is frozen, and the supervisor
+// detects that itself.
 func (w *Process) watch(ctx context.Context, client workerv1.WorkerClient, watched chan struct{}) {
 	first := sync.OnceFunc(func() { close(watched) })
 	defer first()
@@ -65,7 +66,8 @@ func (w *Process) watch(ctx context.Context, client workerv1.WorkerClient, watch
 		info := event.GetWorker()
 		ofOurs := info.GetId() == w.id
 		present = present || ofOurs
-		if ofOurs && info.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED || event.GetSnapshotEnd() && !present { // it has ended before this call
+		// A worker that is missing from the snapshot exited before the watch started.
+		if ofOurs && info.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED || event.GetSnapshotEnd() && !present {
 			if info.GetError() != "" {
 				w.workerErr = errors.New(info.GetError())
 			}
@@ -75,17 +77,18 @@ func (w *Process) watch(ctx context.Context, client workerv1.WorkerClient, watch
 	}
 }
 
-// Address is the contact address of the worker.
+// Address returns the worker's contact address.
 func (w *Process) Address() string { return w.address }
 
-// WorkDone is closed when the worker has ended while its process still runs.
+// WorkDone returns a channel that is closed if the worker exits while its process is
+// still running.
 func (w *Process) WorkDone() <-chan struct{} { return w.workerDone }
 
-// WorkErr says why, once WorkDone is closed: nil when it was asked to end.
+// WorkErr returns the worker's error once WorkDone is closed, or nil after a requested stop.
 func (w *Process) WorkErr() error { return w.workerErr }
 
-// Close kills the process group, if it still runs, and releases everything. It is
-// safe to call twice.
+// Close kills the process group if it is still running and releases all resources. It is
+// safe to call more than once.
 func (w *Process) Close() {
 	w.stopWatch()
 	w.Process.Close()

@@ -36,13 +36,13 @@ func TestMain(m *testing.M) {
 
 var _ supervise.Instance = (*Process)(nil)
 
-// limit is how long the tests wait for anything.
+// limit is the timeout for every wait in these tests.
 const limit = 30 * time.Second
 
-// spec returns how to start this test binary as a plugin.
+// spec returns a Spec that runs this test binary as a plugin.
 func spec(t *testing.T) launch.Spec {
 	t.Helper()
-	base, err := os.MkdirTemp("/tmp", "gw") // names of sockets must be short
+	base, err := os.MkdirTemp("/tmp", "gw") // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,8 +137,9 @@ func TestStartAndShutdown(t *testing.T) {
 	v.Close()
 }
 
-// After its answer to Shutdown a plugin waits 200 ms for gdask to close the lifeline.
-// If it ends sooner, gdask did. On a busy machine this may need several attempts.
+// After responding to Shutdown, a plugin waits 200 ms for gdask to close the lifeline, so
+// an earlier exit shows that gdask closed it. On a busy machine this may take several
+// attempts.
 func TestShutdownClosesTheLifeline(t *testing.T) {
 	t.Setenv("GORACE", "atexit_sleep_ms=0")
 	for deadline := time.Now().Add(limit); ; {
@@ -228,7 +229,7 @@ func TestStartEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// writerFunc is a log output that calls a function for each line.
+// writerFunc is a log writer that calls a function for each line.
 type writerFunc func(line string)
 
 func (f writerFunc) Write(p []byte) (int, error) {
@@ -236,7 +237,7 @@ func (f writerFunc) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// The plugin does not even send what gdask would not log.
+// The plugin does not send entries below the configured level.
 func TestThePluginHasTheConfiguredLogLevel(t *testing.T) {
 	for _, level := range []string{"debug", "warn"} {
 		var mu sync.Mutex
@@ -253,7 +254,7 @@ func TestThePluginHasTheConfiguredLogLevel(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		v.Close() // what the process wrote is read by then
+		v.Close() // Close drains the process's output
 		mu.Lock()
 		got := log.String()
 		mu.Unlock()

@@ -8,40 +8,43 @@ import (
 	"github.com/gdask/gdask/sdk/internal/pluginclass"
 )
 
-// Kind is the kind of plugin that a cluster manager is.
+// Kind is the plugin kind of cluster managers.
 const Kind = "cluster"
 
-// Class is a cluster manager as a plugin serves it. [New] makes one. It is safe for concurrent use.
+// Class is a cluster manager packaged as a plugin. Create one with [New]. It is safe for
+// concurrent use.
 //
-// gdask calls it in this order:
+// gdask calls its methods in this order:
 //
-//  1. Validate, as often as it likes: it changes nothing.
+//  1. Validate, any number of times. It has no side effects.
 //  2. Configure, once.
-//  3. Manager, once, which calls the function that was given to New.
-//  4. The methods of the manager, for all pools of a cluster that use it.
-//  5. Close of the manager, if it is a [Closer].
+//  3. Manager, once. It calls the function passed to New.
+//  4. The manager's methods, for every pool in the cluster that uses it.
+//  5. The manager's Close method, if it is a [Closer].
 //
-// Each cluster has a process of its own of a plugin. When the process dies, another one is started,
-// which begins with step 2 and is asked about the jobs of the last one.
+// Each cluster runs its own plugin process. If the process dies, gdask starts a new one,
+// resumes at step 2, and asks it about the previous process's jobs.
 type Class struct {
 	core    *pluginclass.Core[Manager]
 	manager reflect.Type
 }
 
-// ClassOption is an optional property of a manager's class.
+// A ClassOption configures a [Class].
 type ClassOption func(*Class)
 
-// Version sets the semantic version of the manager; default "0.0.0".
+// Version sets the manager's semantic version. The default is "0.0.0".
 func Version(v string) ClassOption { return func(c *Class) { c.core.SetVersion(v) } }
 
-// New makes a plugin of a manager. name is what users call it. C is the struct of its configuration: json tags name
-// the fields, tags default:"..." have their defaults, and doc:"..." explains them.
+// New returns a plugin class for a cluster manager. Users select the manager by name. C
+// is its configuration struct: json tags name the fields, default:"..." tags set their
+// defaults, and doc:"..." tags describe them.
 //
-// build gets the configuration and returns the manager. It is also called to check a configuration, so it must
-// not connect to anything or start anything. By sdk.FieldErrorf it says which field is wrong.
+// build creates the manager from its configuration. It is also called to validate
+// configurations, so it must not connect to or start anything. Use sdk.FieldErrorf to
+// report an invalid field.
 //
-// M should be the manager's own type and not an interface: gdask sees from it which of the optional interfaces the
-// manager has.
+// M should be the manager's concrete type, not an interface, because gdask inspects it to
+// find out which optional interfaces the manager implements.
 func New[C any, M Manager](name string, build func(cfg *C) (M, error), options ...ClassOption) *Class {
 	c := &Class{manager: reflect.TypeFor[M](), core: pluginclass.New("cluster manager", name, func(cfg *C) (Manager, error) {
 		if build == nil {
@@ -58,17 +61,17 @@ func New[C any, M Manager](name string, build func(cfg *C) (M, error), options .
 // Kind returns "cluster".
 func (c *Class) Kind() string { return Kind }
 
-// Name returns the name by which users choose the manager.
+// Name returns the name that users select the manager by.
 func (c *Class) Name() string { return c.core.Name() }
 
 // Description describes a manager to gdask and to users.
 type Description struct {
 	Version      string
-	Capabilities []string        // names of the optional interfaces that the manager has: "check", "render", "logs" and "watch"
-	ConfigSchema json.RawMessage // JSON schema; nil when it takes no configuration
+	Capabilities []string        // optional interfaces implemented: "check", "render", "logs" and "watch"
+	ConfigSchema json.RawMessage // JSON schema; nil if the manager takes no configuration
 }
 
-// Describe returns the description of the manager.
+// Describe returns the manager's description.
 func (c *Class) Describe() Description {
 	d := Description{Version: c.core.Version(), ConfigSchema: c.core.Schema()}
 	for _, o := range []struct {
@@ -87,11 +90,11 @@ func (c *Class) Describe() Description {
 	return d
 }
 
-// Validate checks a configuration, a JSON object.
+// Validate validates a configuration, given as a JSON object.
 func (c *Class) Validate(config []byte) error { return c.core.Validate(config) }
 
-// Configure sets the configuration, a JSON object. Empty data means the defaults.
+// Configure sets the configuration, given as a JSON object. Empty input selects the defaults.
 func (c *Class) Configure(config []byte) error { return c.core.Configure(config) }
 
-// Manager returns a manager with the configuration.
+// Manager builds a manager from the current configuration.
 func (c *Class) Manager() (Manager, error) { return c.core.Make() }

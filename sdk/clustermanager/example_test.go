@@ -12,19 +12,19 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// config is what users write under plugins.cluster.queue.config.
+// config is the schema of plugins.cluster.queue.config.
 type config struct {
 	Partition string `json:"partition" default:"all" doc:"where jobs run"`
 }
 
-// queue starts jobs by the commands of a batch system.
+// queue runs jobs using a batch system's commands.
 type queue struct{ partition string }
 
 func (q *queue) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	for _, job := range jobs {
 		submit := exec.CommandContext(ctx, "queue", "submit", "--once", "--partition="+q.partition, "--name="+pool.ID+"/"+job.ID, "--")
 		submit.Args, submit.Env = append(submit.Args, pool.Command...), os.Environ()
-		for _, variables := range []map[string]string{pool.Env, job.Env} { // which the system gives to the job
+		for _, variables := range []map[string]string{pool.Env, job.Env} { // the batch system passes these to the job
 			for name, value := range variables {
 				submit.Env = append(submit.Env, name+"="+value)
 			}
@@ -53,7 +53,8 @@ func (q *queue) Cancel(ctx context.Context, pool string, ids []string, grace tim
 	return errors.Join(errs...)
 }
 
-// The main function of a plugin for a batch system, whose executable has the name gdask-plugin-cluster-queue.
+// This example is the main function of a batch system plugin. Its executable is named
+// gdask-plugin-cluster-queue.
 func Example() {
 	sdk.Serve(clustermanager.New("queue", func(c *config) (*queue, error) { return &queue{c.Partition}, nil }, clustermanager.Version("1.0.0")))
 }

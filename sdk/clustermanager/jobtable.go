@@ -9,17 +9,20 @@ import (
 )
 
 const (
-	// remembered is how long a JobTable knows a job after its end.
+	// remembered is how long a JobTable keeps a finished job.
 	remembered = 10 * time.Minute
-	// closeGrace is the time between SIGTERM and SIGKILL for jobs that still run when their manager closes.
+	// closeGrace is the delay between SIGTERM and SIGKILL for jobs still running when
+	// their manager closes.
 	closeGrace = 30 * time.Second
 )
 
-// JobTable has the jobs of a manager that runs them itself, in place of a batch system. Such a manager embeds the table, and writes only Submit, which
-// calls [JobTable.Start]. The table knows each job until ten minutes after List has first told its
-// end. The zero value is ready for use.
+// JobTable tracks the jobs of a manager that runs them itself instead of using a batch
+// system. Such a manager embeds the table and implements only Submit, which calls
+// [JobTable.Start]. A job is kept for ten minutes after List first reports it as ended.
+// The zero value is ready to use.
 //
-// The lock guards the table and what its jobs consist of. It is held while their methods are called, except for Done.
+// The embedded mutex guards the table and the state of its jobs. It is held during calls
+// to all job methods except Done.
 type JobTable[J TableJob] struct {
 	Notifier
 	sync.Mutex
@@ -29,15 +32,16 @@ type JobTable[J TableJob] struct {
 
 // TableJob is a job in a [JobTable].
 type TableJob interface {
-	// Status returns what is known of the job. The table adds the ID.
+	// Status returns the job's current status. The table fills in the ID.
 	Status() JobStatus
-	// End asks the job to end, and has it killed after the grace. It may be called several times, also when the job has ended.
+	// End asks the job to stop, and kills it after the grace period. It may be called
+	// more than once, including after the job has finished.
 	End(why Cause, grace time.Duration)
-	// Kill ends the job at once.
+	// Kill terminates the job immediately.
 	Kill()
-	// LastLines returns the end of what the job has printed.
+	// LastLines returns the last lines of the job's output.
 	LastLines() []string
-	// Done is closed when the job has ended and Status says how.
+	// Done returns a channel that is closed when the job has finished and its status is final.
 	Done() <-chan struct{}
 }
 
@@ -45,10 +49,11 @@ type jobKey struct{ pool, id string }
 
 type tableEntry[J TableJob] struct {
 	job   J
-	ended time.Time // when List first told the end; zero before
+	ended time.Time // when List first reported the job as ended; zero until then
 }
 
-// Start calls start for each job that the table does not have yet, and adds what it returns. It ends with the first error.
+// Start calls start for each job that is not yet in the table, and adds the result. It
+// stops at the first error.
 func (t *JobTable[J]) Start(pool string, jobs []Job, start func(Job) (J, error)) error {
 	defer t.Notify()
 	t.Lock()
@@ -59,7 +64,7 @@ func (t *JobTable[J]) Start(pool string, jobs []Job, start func(Job) (J, error))
 	}
 	for _, j := range jobs {
 		key := jobKey{pool, j.ID}
-		if t.jobs[key] != nil { // an answer was lost
+		if t.jobs[key] != nil { // retried after a lost response
 			continue
 		}
 		started, err := start(j)
@@ -74,7 +79,7 @@ func (t *JobTable[J]) Start(pool string, jobs []Job, start func(Job) (J, error))
 	return nil
 }
 
-// Find returns a job; ok is false when the table does not have it. The caller holds the lock.
+// Find returns a job and reports whether it is in the table. The caller must hold the lock.
 func (t *JobTable[J]) Find(pool, id string) (job J, ok bool) {
 	if e := t.jobs[jobKey{pool, id}]; e != nil {
 		return e.job, true
@@ -82,7 +87,7 @@ func (t *JobTable[J]) Find(pool, id string) (job J, ok bool) {
 	return job, false
 }
 
-// Change calls f with the lock, and tells those who watch that List has news.
+// Change calls f with the lock held, and then notifies watchers.
 func (t *JobTable[J]) Change(f func()) {
 	defer t.Notify()
 	t.Lock()
@@ -90,7 +95,7 @@ func (t *JobTable[J]) Change(f func()) {
 	f()
 }
 
-// forgetOld forgets the jobs whose end was told long ago.
+// forgetOld removes the jobs that were reported as ended long ago.
 func (t *JobTable[J]) forgetOld() {
 	for key, e := range t.jobs {
 		if !e.ended.IsZero() && time.Since(e.ended) > remembered {
@@ -142,7 +147,8 @@ func (t *JobTable[J]) Logs(_ context.Context, pool, id string, lines int) ([]str
 	return last[max(0, len(last)-max(0, lines)):], nil
 }
 
-// Close implements [Closer]. It ends the jobs that still run, and kills them when ctx ends.
+// Close implements [Closer]. It stops the jobs that are still running, and kills them
+// once ctx is done.
 func (t *JobTable[J]) Close(ctx context.Context) error {
 	t.Lock()
 	t.closed = true
@@ -160,7 +166,7 @@ func (t *JobTable[J]) Close(ctx context.Context) error {
 		}
 		t.Lock()
 		select {
-		case <-j.Done(): // it has ended as well
+		case <-j.Done(): // already finished
 		default:
 			j.Kill()
 		}

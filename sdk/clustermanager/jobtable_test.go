@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// fakeJob ends when it is asked to, unless it is stubborn.
+// fakeJob stops on request, unless it is stubborn.
 type fakeJob struct {
 	status   JobStatus
 	stubborn bool
@@ -54,7 +54,7 @@ func TestATableKeepsTheJobsOfEachPool(t *testing.T) {
 			started[j.ID] = newFakeJob(false)
 			return started[j.ID], nil
 		}
-		for range 2 { // the second time as if the answer had been lost
+		for range 2 { // the second call simulates a retry after a lost response
 			if err := table.Start("p", []Job{{ID: "1"}, {ID: "2"}}, start); err != nil {
 				t.Fatal(err)
 			}
@@ -80,7 +80,7 @@ func TestATableKeepsTheJobsOfEachPool(t *testing.T) {
 		if err := table.Start("p", nil, start); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(2 * remembered) // without a list, which alone tells the end
+		<-time.After(2 * remembered) // the retention period starts only once List reports the job
 		check("1 ended", "2 running")
 		if lines, err := table.Logs(t.Context(), "p", "1", 2); err != nil || !slices.Equal(lines, []string{"two", "three"}) {
 			t.Errorf("logs: %q, %v", lines, err)

@@ -1,17 +1,18 @@
-// Package clustermanager is for authors of cluster managers: plugins that start workers on something, such as hosts
-// that are reached by SSH, a batch system or a cloud.
+// Package clustermanager defines the API for writing cluster managers: plugins that start
+// workers on a backend such as SSH hosts, a batch system or a cloud.
 //
-// A manager only starts, lists and ends jobs. gdask decides how many there should be, sees which workers join the
-// scheduler, replaces those that end, and lets workers hand their results to others before their job is cancelled.
+// A manager only starts, lists and cancels jobs. gdask decides how many jobs to run,
+// tracks which workers join the scheduler, replaces workers that exit, and moves a
+// worker's results elsewhere before cancelling its job.
 //
-// Workers connect to the scheduler by themselves. It listens on this machine only, so users of a manager for other machines
-// set its host, as in
+// Workers connect to the scheduler themselves. By default the scheduler accepts only
+// local connections, so users of a remote manager must set its host:
 //
 //	gdask --cluster=slurm --host=0.0.0.0
 //
-// The jobs get the token or the certificates that they need then.
+// Jobs then receive the token or certificates that they need to connect.
 //
-// The page core/docs/write-a-cluster-manager.md leads from an empty folder to a manager that starts workers.
+// For a step-by-step guide, see core/docs/write-a-cluster-manager.md.
 package clustermanager
 
 import (
@@ -20,51 +21,64 @@ import (
 	"time"
 )
 
-// Manager starts jobs. Each job is one process, which brings one worker to the scheduler.
+// A Manager starts jobs. Each job is one process that runs one worker.
 //
-// The methods may be called at the same time. Their contexts have a deadline.
-// A manager that runs its jobs itself, in place of a batch system, embeds a [JobTable], which has all methods but Submit.
+// Its methods may be called concurrently, and their contexts have a deadline. A manager
+// that runs jobs itself instead of using a batch system can embed a [JobTable], which
+// provides every method except Submit.
 //
-// A manager can also implement [Checker], [Renderer], [LogReader], [Watcher], [OutputPrinter] and [Closer]. When a
-// method of these returns errors.ErrUnsupported, gdask goes on as if the manager did not have it.
+// A manager may also implement [Checker], [Renderer], [LogReader], [Watcher],
+// [OutputPrinter] and [Closer]. If one of those methods returns errors.ErrUnsupported,
+// gdask treats it as not implemented.
 type Manager interface {
-	// Submit starts jobs, or puts them into the queue of a batch system. It does not wait for their workers.
-	// When gdask does not know whether a call has succeeded, it repeats it: a job with an ID that was
-	// submitted before must not be started again, also when it has ended. The first call may still run then, or have
-	// been one of an earlier process of the plugin, so the system itself should know the IDs, for instance in the names of jobs.
+	// Submit starts jobs or queues them in a batch system, without waiting for their
+	// workers.
+	//
+	// Submit must be idempotent, because gdask retries calls whose outcome is unknown. A
+	// job whose ID was already submitted must not be started again, even if it has
+	// finished. The earlier call may still be in progress, or may have gone to a previous
+	// plugin process, so store the IDs in the backend itself, for example in job names.
 	Submit(ctx context.Context, pool Pool, jobs []Job) error
-	// List returns the jobs of a pool that wait or run, and if possible those that ended in the last minutes, with
-	// the cause. A job that is not in the list has ended.
+	// List returns a pool's queued and running jobs. If possible, it also returns the
+	// jobs that finished in the last few minutes, with their cause. A job missing from
+	// the list is considered finished.
 	List(ctx context.Context, pool string) ([]JobStatus, error)
-	// Cancel ends jobs: with SIGTERM or what the system has for it, and by force after the grace period. It need not wait
-	// for their end. Jobs that have ended, or that nobody knows, are no error. gdask calls it again for jobs that live much
-	// longer than that.
+	// Cancel stops jobs with SIGTERM or the backend's equivalent, and kills them after
+	// the grace period. It need not wait for them to exit. Finished or unknown jobs are
+	// not an error. gdask calls Cancel again for jobs that keep running well past the
+	// grace period.
 	Cancel(ctx context.Context, pool string, ids []string, grace time.Duration) error
 }
 
-// Pool describes jobs that are alike.
+// Pool describes a group of identical jobs.
 type Pool struct {
-	// ID is different for each pool of each cluster. It has only letters, digits and -.
+	// ID is unique across all pools and clusters. It contains only letters, digits and hyphens.
 	ID string
-	// Name is what the user calls the pool; "" when the cluster has only one.
+	// Name is the user's name for the pool, or "" if the cluster has only one.
 	Name string
-	// Command is the command line of each job. The first item is the absolute path of an executable on this machine. Other
-	// machines need the same file, for instance on a file system that they share.
+	// Command is the command line for each job. The first element is the absolute path of
+	// an executable on this machine. Other machines need the same file, for example on a
+	// shared file system.
 	Command []string
-	// Env has the variables that the command needs. Some are secret: they must not be in a command line, nor in a
-	// file that other users can read. A value has up to 128 KiB of any characters but NUL, also quotes and spaces, so it is best
-	// passed on as a variable, and not in the text of a script.
+	// Env holds the environment variables that the command needs. Some are secret and
+	// must not appear on a command line or in a file that other users can read. A value
+	// can be up to 128 KiB and contain any character except NUL, including quotes and
+	// spaces, so pass it through the environment instead of embedding it in a script.
 	Env map[string]string
-	// Threads and Memory, in bytes, are what each worker uses. A Memory of 0 is not known. Where a job is killed at its limit,
-	// that should be [Pool.JobMemory].
+	// Threads and Memory (in bytes) are the resources that each worker uses. Memory is 0
+	// if unknown. If the backend kills jobs that exceed a memory limit, request
+	// [Pool.JobMemory] instead.
 	Threads int
 	Memory  int64
-	// TimeLimit is how long a job may run; 0 is no limit. Workers hand their results to others before it is over.
+	// TimeLimit is how long a job may run; zero means no limit. Workers transfer their
+	// results to other workers before it expires.
 	TimeLimit time.Duration
 }
 
-// JobMemory returns how many bytes a job needs, in whole MiB; 0 when Memory is not known. That is a tenth more than its worker uses, and at least
-// 128 MiB: the job has some processes beside the worker, and a worker that comes near to its limit should act before the job is killed.
+// JobMemory returns the memory that a job needs in bytes, rounded up to a whole MiB, or 0
+// if Memory is unknown. It adds 10% to Memory, and at least 128 MiB. The headroom covers
+// the job's other processes, and lets a worker near its limit react before the job is
+// killed.
 func (p Pool) JobMemory() int64 {
 	if p.Memory <= 0 {
 		return 0
@@ -73,52 +87,55 @@ func (p Pool) JobMemory() int64 {
 	return (p.Memory + max(p.Memory/10, 128*mebibyte) + mebibyte - 1) / mebibyte * mebibyte
 }
 
-// Job is one process that a manager starts.
+// Job is one process started by a manager.
 type Job struct {
-	// ID is different for each job of a pool. It has only letters, digits and -.
+	// ID is unique within a pool. It contains only letters, digits and hyphens.
 	ID string
-	// Worker is the name of the worker.
+	// Worker is the worker's name.
 	Worker string
-	// Env has variables of this job, beside those of the pool. None of them is secret.
+	// Env holds environment variables for this job, in addition to the pool's. None of
+	// them are secret.
 	Env map[string]string
 }
 
-// JobState says where a job is in its life.
+// JobState is the lifecycle state of a job.
 type JobState string
 
-// The states of jobs.
+// Job states.
 const (
-	Queued   JobState = "queued"   // it waits until the system has room for it, which may take days
-	Starting JobState = "starting" // the system is about to start it, and copies its files, for example
-	Running  JobState = "running"  // its process runs
+	Queued   JobState = "queued"   // waiting for resources, possibly for days
+	Starting JobState = "starting" // being prepared, for example by copying files
+	Running  JobState = "running"  // the process is running
 	Ended    JobState = "ended"
 )
 
-// JobStatus is what a manager knows of a job. Only ID and State are required.
+// JobStatus is a manager's report on a job. Only ID and State are required.
 type JobStatus struct {
 	ID    string
 	State JobState
-	// Reason says why the job waits or how it has ended, in the words of the system.
+	// Reason is the backend's explanation of why the job is waiting or how it finished.
 	Reason string
-	// Cause is why the job has ended; "" when that is not known.
+	// Cause is why the job finished, or "" if unknown.
 	Cause Cause
-	// ExitCode of the process, when Cause is Failed.
+	// ExitCode is the process's exit code if Cause is Failed.
 	ExitCode int
-	// Host is where the job runs, and Pid its process there.
+	// Host is the host that runs the job, and Pid is its process ID there.
 	Host string
 	Pid  int
-	// Deadline is when the system will end the job; zero when it has no limit, or none that is known.
+	// Deadline is when the backend will terminate the job. It is zero if there is no
+	// known limit.
 	Deadline time.Time
 }
 
-// Cause is why a job has ended.
+// Cause is the reason that a job finished.
 type Cause string
 
-// Causes. Tasks are blamed for the end of their worker only when it was Failed, OutOfMemory or unknown, and never when gdask has
-// cancelled the job: then the cause may also be Succeeded.
+// Causes. A worker's tasks are blamed for its exit only if the cause is Failed,
+// OutOfMemory or unknown. They are never blamed if gdask cancelled the job, in which case
+// the cause may also be Succeeded.
 const (
 	Succeeded   Cause = "succeeded" // exit code 0
-	Cancelled   Cause = "cancelled" // by Cancel, or by a user of the system
+	Cancelled   Cause = "cancelled" // by Cancel or by a user of the backend
 	Failed      Cause = "failed"
 	OutOfMemory Cause = "out-of-memory"
 	TimeLimit   Cause = "time-limit"
@@ -126,15 +143,16 @@ const (
 	Preempted   Cause = "preempted"
 )
 
-// Checker is a manager that can find out, without starting a job, whether the system would accept the pool's jobs.
-// gdask calls it when a pool starts, and logs the error as a warning. The jobs are submitted all the same. For `gdask config check`, it is a
-// mistake in the configuration unless it is a [Warning].
+// Checker is implemented by managers that can check whether the backend would accept a
+// pool's jobs, without starting one. gdask calls Check when a pool starts, logs any error
+// as a warning, and submits the jobs anyway. `gdask config check` treats the error as a
+// configuration error unless it is a [Warning].
 type Checker interface {
 	Check(ctx context.Context, pool Pool) error
 }
 
-// Warning is an error of a [Checker] that is no reason to change the configuration: the system would accept the jobs, or it cannot be asked
-// from this machine.
+// Warning is a [Checker] error that does not require a configuration change: either the
+// backend would accept the jobs, or it cannot be reached from this machine.
 type Warning struct{ Err error }
 
 func (w Warning) Error() string { return w.Err.Error() }
@@ -142,33 +160,38 @@ func (w Warning) Error() string { return w.Err.Error() }
 // Unwrap returns Err.
 func (w Warning) Unwrap() error { return w.Err }
 
-// Renderer is a manager that can show what it would submit, such as a script or a manifest. Secrets must be left out.
-// gdask logs the text when a pool starts, at the log level debug.
+// Renderer is implemented by managers that can show what they would submit, such as a
+// script or a manifest. The result must not contain secrets. gdask logs it at debug level
+// when a pool starts.
 type Renderer interface {
 	Render(ctx context.Context, pool Pool, job Job) (string, error)
 }
 
-// LogReader is a manager that can read the output of jobs, also of those that never joined the scheduler.
+// LogReader is implemented by managers that can read job output, including that of jobs
+// whose workers never joined the scheduler.
 type LogReader interface {
 	// Logs returns the last lines of a job's output, oldest first.
 	Logs(ctx context.Context, pool, id string, lines int) ([]string, error)
 }
 
-// Watcher is a manager that notices changes by itself, such as by a [Notifier]. Others are asked for their list every few seconds.
+// Watcher is implemented by managers that can report job changes, for example with a
+// [Notifier]. Other managers are polled every few seconds.
 type Watcher interface {
-	// Watch calls changed once when it begins to watch, since something may have changed before, and then whenever List would have
-	// news, until ctx ends.
+	// Watch calls changed whenever the result of List may have changed, until ctx is
+	// done. It must also call changed once at the start, to cover any earlier changes.
 	Watch(ctx context.Context, changed func()) error
 }
 
-// OutputPrinter is a manager that gets the output of its jobs while they run, and can show it to the user.
+// OutputPrinter is implemented by managers that can stream job output to the user.
 type OutputPrinter interface {
-	// PrintTo says where to write the output. It is called once, before all other methods. Each call of Write must have whole
-	// lines, and may block. The lines of workers already begin with the worker's name.
+	// PrintTo sets the writer for job output. It is called once, before any other method.
+	// Each Write must contain only whole lines, and may block. Lines from workers are
+	// already prefixed with the worker's name.
 	PrintTo(out io.Writer)
 }
 
-// Closer is a manager that has something to release. Close is called last. All jobs have been cancelled by then.
+// Closer is implemented by managers that have resources to release. Close is called last,
+// after all jobs have been cancelled.
 type Closer interface {
 	Close(ctx context.Context) error
 }

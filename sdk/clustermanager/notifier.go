@@ -6,10 +6,11 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// Notifier is a [Watcher] for managers that know when their jobs have news: they embed it. The zero value is ready for use.
+// Notifier implements [Watcher] for managers that know when their jobs change. Embed it
+// and call Notify. The zero value is ready to use.
 type Notifier struct{ news wait.Notifier }
 
-// Notify tells all who watch that List has news.
+// Notify signals all watchers that the job list has changed.
 func (n *Notifier) Notify() { n.news.Notify() }
 
 // Watch implements [Watcher].

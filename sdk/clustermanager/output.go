@@ -7,14 +7,16 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// JobLogger returns a logger for the log entries of a worker's job. out is what an [OutputPrinter] has got; gdask recognises the entries there.
-// Package process takes the result as the Logger of a command, and that of [JobPrinter] as its Print.
+// JobLogger returns a logger for a worker job's log entries. out is the writer passed to
+// an [OutputPrinter]; gdask recognizes the entries in that stream. With package process,
+// use the result as a command's Logger and the result of [JobPrinter] as its Print.
 func JobLogger(out io.Writer, worker string) hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: out, JSONFormat: true}).With("worker", worker)
 }
 
-// JobPrinter returns a function that writes the other lines of a worker's job to out. They begin with the name of the worker, which
-// those of a worker's own process have already.
+// JobPrinter returns a function that writes a worker job's other output to out. It
+// prefixes each line with the worker's name, unless the worker's process has already done
+// so.
 func JobPrinter(out io.Writer, worker string) func(lines []string) {
 	prefix := "worker " + worker + ": "
 	return func(lines []string) {
@@ -25,6 +27,6 @@ func JobPrinter(out io.Writer, worker string) func(lines []string) {
 			}
 			text = append(append(text, line...), '\n')
 		}
-		_, _ = out.Write(text) // like fmt.Print, it has nowhere to report an error
+		_, _ = out.Write(text) // as with fmt.Print, there is nowhere to report an error
 	}
 }

@@ -13,32 +13,32 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// limitGrace is the time between SIGTERM and SIGKILL when the time of a job is over.
+// limitGrace is the delay between SIGTERM and SIGKILL when a job reaches its time limit.
 const limitGrace = 30 * time.Second
 
-// Process is the process of a job on this machine, for managers that start jobs here, or start
-// something here that brings them elsewhere. It can be the job of a [JobTable]. Its methods may be
-// called at the same time.
+// Process is a job that runs as a local process. It is for managers that run jobs on this
+// machine, or that run a local command to launch them elsewhere. It implements [TableJob]
+// and is safe for concurrent use.
 type Process struct {
 	process  *process.Process
-	host     string    // the name of this machine; "" when it is unknown
-	memory   int64     // that its worker may use, in bytes; 0 is not known
-	deadline time.Time // when its time is over; zero when it has no limit
+	host     string    // local host name; "" if unknown
+	memory   int64     // worker memory limit in bytes; 0 if unknown
+	deadline time.Time // zero if there is no time limit
 
-	mu     sync.Mutex // guards the rest
+	mu     sync.Mutex // guards the fields below
 	kill   *time.Timer
-	killAt time.Time // when that timer ends
-	cause  Cause     // why it was asked to end; "" when it was not
+	killAt time.Time // when kill fires
+	cause  Cause     // reason for the stop request; "" if none
 }
 
 var _ TableJob = (*Process)(nil)
 
-// StartProcess starts the command of a pool for a job. The process has the variables of this one,
-// of the pool and of the job. It ends when its time is over, and when this process ends, in
-// whatever way.
+// StartProcess runs a pool's command for a job. The process inherits the current
+// environment, plus the pool's and the job's variables. It is stopped when its time limit
+// expires, or when the calling process exits for any reason.
 //
-// out gets what it prints, as [JobLogger] and [JobPrinter] write it: os.Stderr, or what an
-// [OutputPrinter] has got.
+// Its output is written to out as by [JobLogger] and [JobPrinter]. Pass os.Stderr or the
+// writer given to an [OutputPrinter].
 func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 	if len(pool.Command) == 0 {
 		return nil, errors.New("the pool " + pool.ID + " has no command")
@@ -58,12 +58,12 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 	p.host, _ = os.Hostname()
 	if pool.TimeLimit > 0 {
 		p.deadline = time.Now().Add(pool.TimeLimit)
-		go p.endInTime() // until the process has ended
+		go p.endInTime() // returns when the process exits
 	}
 	return p, nil
 }
 
-// endInTime ends the process when its time is over.
+// endInTime stops the process when its time limit expires.
 func (p *Process) endInTime() {
 	timer := time.NewTimer(time.Until(p.deadline))
 	defer timer.Stop()
@@ -74,8 +74,9 @@ func (p *Process) endInTime() {
 	}
 }
 
-// End sends SIGTERM to the process and to those that it has started, and has them killed after the
-// grace. A later call can only shorten the grace. After the end of the process it does nothing.
+// End sends SIGTERM to the process and its children, and kills them after the grace
+// period. Later calls can only shorten the grace period. End does nothing once the
+// process has exited.
 func (p *Process) End(why Cause, grace time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,16 +93,18 @@ func (p *Process) End(why Cause, grace time.Duration) {
 	}
 }
 
-// Kill ends the process, and those that it has started, at once.
+// Kill kills the process and its children immediately.
 func (p *Process) Kill() { p.process.Kill() }
 
-// Done is closed when the process has ended and all that it printed was written.
+// Done returns a channel that is closed when the process has exited and all its output
+// has been written.
 func (p *Process) Done() <-chan struct{} { return p.process.Done() }
 
-// LastLines returns the last lines that the process has printed, oldest first.
+// LastLines returns the last lines of the process's output, oldest first.
 func (p *Process) LastLines() []string { return p.process.LastLines() }
 
-// Status says whether the process runs, or how it has ended. The caller adds the ID of the job.
+// Status reports whether the process is running, or how it exited. The caller fills in
+// the job ID.
 func (p *Process) Status() JobStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()

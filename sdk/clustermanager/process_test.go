@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// testTimeout is how long the tests wait for anything.
+// testTimeout is the timeout for every wait in these tests.
 const testTimeout = time.Minute
 
-// printed is what processes print, by writes.
+// printed receives process output, one value per write.
 type printed chan string
 
 func (p printed) Write(text []byte) (int, error) {
@@ -58,7 +58,7 @@ func TestHowProcessesEnd(t *testing.T) {
 			if c.end {
 				p.End(Cancelled, testTimeout)
 				if strings.Contains(c.script, "trap") {
-					p.End(Preempted, time.Millisecond) // somebody is in more of a hurry
+					p.End(Preempted, time.Millisecond) // shorten the grace period
 				}
 			}
 			got := awaitProcess(t, p)

@@ -11,13 +11,14 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// Check implements clustermanager.Checker. The API server checks a pod and a Secret as if it had to create them.
+// Check implements clustermanager.Checker. It validates a pod and a Secret with a
+// server-side dry run.
 func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	settings, err := m.config.settingsOf(pool.Name)
 	if err != nil {
 		return err
 	}
-	pool.ID, pool.Env = "gdask-check", nil // nothing has this name, which would be an error
+	pool.ID, pool.Env = "gdask-check", nil // an unused name, since a name conflict would fail the dry run
 	text, err := encode(secretManifest(pool), podManifest(settings, pool, clustermanager.Job{ID: "job"}))
 	if err != nil {
 		return err
@@ -39,7 +40,8 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	return nil
 }
 
-// hasMemoryLimit reports whether the worker's memory is limited in the pod that the API server would create. It adds the defaults of the namespace.
+// hasMemoryLimit reports whether the pod returned by the dry run limits the worker's
+// memory. The API server has applied the namespace's defaults to it.
 func hasMemoryLimit(answer []byte) (bool, error) {
 	type resources struct {
 		Limits map[string]any `json:"limits"`
@@ -48,7 +50,7 @@ func hasMemoryLimit(answer []byte) (bool, error) {
 		var object struct {
 			Kind string `json:"kind"`
 			Spec struct {
-				Resources  resources `json:"resources"` // of all containers together
+				Resources  resources `json:"resources"` // pod-level resources
 				Containers []struct {
 					Name      string    `json:"name"`
 					Resources resources `json:"resources"`

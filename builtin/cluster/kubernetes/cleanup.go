@@ -12,17 +12,20 @@ import (
 )
 
 const (
-	// abandonedAfter is the age at which what is left of a pool belongs to a cluster that was killed: others remove it much earlier.
+	// abandonedAfter is the age after which a pool's leftover objects are assumed to
+	// belong to a killed cluster. A live cluster removes them much sooner.
 	abandonedAfter = time.Hour
-	// maxWait is how long pods may wait for their start before the next cluster removes them. Should theirs still run, it creates them again.
+	// maxWait is how long a pod may stay pending before another cluster deletes it. If
+	// its own cluster is still running, it recreates the pod.
 	maxWait = 24 * time.Hour
 )
 
-// tidy deletes what a pool does not need any more: its Secret when no pod waits for its start, and pods that ended some time ago. asked is when the
-// list of its pods was asked for. When something fails, the next call tries again.
+// tidy deletes the objects that a pool no longer needs: its Secret once no pod is
+// pending, and pods that finished a while ago. asked is when the pod list was requested.
+// Failed deletions are retried on the next call.
 func (m *manager) tidy(ctx context.Context, pool string, asked time.Time) {
 	select {
-	case m.submitting <- struct{}{}: // no pods are created meanwhile
+	case m.submitting <- struct{}{}: // block pod creation
 		defer func() { <-m.submitting }()
 	default:
 		return
@@ -48,7 +51,8 @@ func (m *manager) tidy(ctx context.Context, pool string, asked time.Time) {
 	_ = m.deleteObjects(ctx, "pods", old)
 }
 
-// cleanUp removes what clusters have left behind that were killed. What it cannot do is left to the next cluster.
+// cleanUp removes objects left behind by killed clusters. Anything it fails to remove is
+// left for the next cluster.
 func (m *manager) cleanUp(ctx context.Context, now time.Time) {
 	selector := ownLabel + "=" + ownValue
 	pods, err := m.getPods(ctx, selector)
@@ -57,7 +61,7 @@ func (m *manager) cleanUp(ctx context.Context, now time.Time) {
 	}
 	names, needed := abandoned(pods, now)
 	_ = m.deleteObjects(ctx, "pods", names)
-	const format = `--output=jsonpath={range .items[*]}{.metadata.name} {.metadata.creationTimestamp}{"\n"}{end}` // without what is in them
+	const format = `--output=jsonpath={range .items[*]}{.metadata.name} {.metadata.creationTimestamp}{"\n"}{end}` // omit the Secrets' contents
 	out, err := m.config.kubectl(ctx, "", "get", "secrets", "--selector="+selector, format)
 	if err != nil {
 		return
@@ -73,7 +77,7 @@ func (m *manager) cleanUp(ctx context.Context, now time.Time) {
 	_ = m.deleteObjects(ctx, "secrets", secrets)
 }
 
-// abandoned returns the names of pods that nobody looks after any more, and of the Secrets that others need.
+// abandoned returns the names of orphaned pods, and the Secrets that other pods still need.
 func abandoned(pods []pod, now time.Time) (names []string, needed map[string]bool) {
 	needed = map[string]bool{}
 	for _, p := range pods {

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk"
 )
 
-// config is what users write under plugins.cluster.kubernetes.config.
+// config is the schema of plugins.cluster.kubernetes.config.
 type config struct {
 	jobSettings
 
@@ -18,7 +18,7 @@ type config struct {
 	Context   string                 `json:"context" doc:"context of kubectl, which says which cluster and which user; default is its current one"`
 }
 
-// jobSettings are what pods of a pool have beyond what gdask knows of its workers.
+// jobSettings holds a pool's pod settings that gdask cannot derive from the worker options.
 type jobSettings struct {
 	Image      string         `json:"image" doc:"container image with gdask or this program, such as registry.example.org/gdask:1.0; required"`
 	Executable string         `json:"executable" doc:"path of gdask or of this program in the image, or of a script that ends with exec gdask \"$@\"; default is gdask, wherever PATH has it"`
@@ -27,7 +27,8 @@ type jobSettings struct {
 
 const defaultExecutable = "gdask"
 
-// reserved are fields of pods without which gdask would lose sight of its workers, with what users can do in their place.
+// reserved lists the pod fields that gdask needs to track its workers, each with a hint
+// for the user.
 var reserved = map[string]map[string]string{
 	"metadata": {
 		"name": "gdask finds its pods by their names", "generateName": "gdask finds its pods by their names", "namespace": "set the manager's own option namespace",
@@ -49,7 +50,7 @@ func (c *config) check() error {
 	return errors.Join(errs...)
 }
 
-// check finds mistakes. The API server checks the rest of a pod.
+// check validates the settings. The API server validates the rest of the pod.
 func (s *jobSettings) check() error {
 	var errs []error
 	for _, part := range slices.Sorted(maps.Keys(s.Pod)) {
@@ -80,7 +81,7 @@ func (s *jobSettings) check() error {
 	return errors.Join(errs...)
 }
 
-// settingsOf returns the settings of the pods of a pool.
+// settingsOf returns the pod settings for a pool.
 func (c *config) settingsOf(pool string) (jobSettings, error) {
 	s, own := c.jobSettings, c.Pools[pool]
 	if own.Image != "" {
@@ -101,8 +102,9 @@ func (c *config) settingsOf(pool string) (jobSettings, error) {
 	return s, nil
 }
 
-// merge returns an object with the fields of another one over its own. Lists of objects are joined, and those with the same name in both are merged.
-// Other values take the place of those below, and null removes them.
+// merge returns below with the fields of over merged in. Lists of objects are
+// concatenated, and entries with the same name are merged. Other values are replaced, and
+// null deletes a field.
 func merge(below, over map[string]any) map[string]any {
 	merged := maps.Clone(below)
 	if merged == nil {
@@ -134,7 +136,7 @@ func mergeLists(below, over []any) []any {
 	for _, item := range over {
 		object, _ := item.(map[string]any)
 		key := "name"
-		if object["mountPath"] != nil { // a volume can be in several places
+		if object["mountPath"] != nil { // a volume can be mounted at several paths
 			key = "mountPath"
 		}
 		i := slices.IndexFunc(merged, func(old any) bool {

@@ -9,7 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Messages of the kubelet say who was evicted for what. Releases before 1.27 write "which exceeds its request of" in place of "request is".
+// Patterns for the kubelet's eviction messages. Releases before 1.27 write "which exceeds
+// its request of" instead of "request is".
 var (
 	usageMessage = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`Container ` + container + ` was using (\S+?), (?:request is|which exceeds its request of) (\S+?)[,. ]`)
@@ -17,8 +18,10 @@ var (
 	shortageMessage = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`Threshold quantity: (\S+?), available: (\S+?)\. `) })
 )
 
-// evictedFor returns the cause when the kubelet has evicted a pod for what its worker has used; "" when others have needed the room. Tasks are
-// blamed for the first, else one that fills the disk would run again for ever, each time on another node.
+// evictedFor returns the cause if the kubelet evicted a pod for its worker's own resource
+// usage, or "" if it was evicted to make room for others. Tasks are blamed in the first
+// case; otherwise a task that fills the disk would be retried forever, on one node after
+// another.
 func evictedFor(message string) clustermanager.Cause {
 	if !usedTooMuch(message) {
 		return ""
@@ -30,23 +33,24 @@ func evictedFor(message string) clustermanager.Cause {
 }
 
 func usedTooMuch(message string) bool {
-	if !strings.Contains(message, "low on resource") { // a limit of the pod, of one of its volumes or of a container
+	if !strings.Contains(message, "low on resource") { // a pod, volume or container limit
 		return strings.Contains(message, "exceed") && (!strings.HasPrefix(message, "Container ") || strings.HasPrefix(message, "Container "+container+" "))
 	}
 	usage := usageMessage().FindStringSubmatch(message + " ")
 	if usage == nil {
-		return false // it has used less than it has requested
+		return false // usage was below the request
 	}
 	used, request := quantity(usage[1]), quantity(usage[2])
 	if request > 0 {
 		return used > request
 	}
-	// Without a request, the kubelet tells any use. It counts when the node would have had enough without it.
+	// Without a request, the kubelet reports any usage. Blame the worker only if the node
+	// would otherwise have had enough.
 	shortage := shortageMessage().FindStringSubmatch(message)
 	return shortage != nil && quantity(shortage[2])+used >= quantity(shortage[1])
 }
 
-// quantity reads an amount as Kubernetes writes it; 0 when it is not understood.
+// quantity parses a Kubernetes quantity. It returns 0 if text is invalid.
 func quantity(text string) int64 {
 	n, err := units.ParseBytes(text)
 	if err != nil {

@@ -17,7 +17,7 @@ var (
 	errNoCluster = errors.New("kubectl knows no cluster: set KUBECONFIG, or context in the configuration of the manager kubernetes, so that `kubectl get pods` works")
 )
 
-// arguments returns arguments of kubectl with those that choose the cluster and the namespace.
+// arguments appends the context and namespace flags to a kubectl command line.
 func (c *config) arguments(args ...string) []string {
 	if c.Context != "" {
 		args = append(args, "--context="+c.Context)
@@ -28,9 +28,9 @@ func (c *config) arguments(args ...string) []string {
 	return args
 }
 
-// kubectl runs a command of kubectl and returns its output.
+// kubectl runs a kubectl command and returns its output.
 func (c *config) kubectl(ctx context.Context, input string, args ...string) ([]byte, error) {
-	cmd := exec.Command("kubectl", c.arguments(args...)...) //nolint:noctx // process.Output kills more than the context would
+	cmd := exec.Command("kubectl", c.arguments(args...)...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
 	cmd.Stdin = strings.NewReader(input)
 	cmd.Env = process.FullEnvironment(os.Environ(), nil)
 	out, err := process.Output(ctx, cmd)
@@ -46,7 +46,7 @@ func (c *config) kubectl(ctx context.Context, input string, args ...string) ([]b
 	return out, nil
 }
 
-// plainText returns what kubectl has written to standard error without its log entries, and each line only once.
+// plainText strips log entries and duplicate lines from kubectl's stderr.
 func plainText(text string) string {
 	var lines []string
 	for line := range strings.Lines(text) {
@@ -68,12 +68,12 @@ func plainText(text string) string {
 	return strings.Join(lines, "; ")
 }
 
-// neededRights are those of Kubernetes without which this manager does not work.
+// neededRights lists the Kubernetes permissions that this manager requires.
 const neededRights = "create, get, list, watch and delete pods, to get pods/log, and to create, patch and delete secrets"
 
-// explain makes an error of what kubectl has said, with what to do where it does not say it.
+// explain converts kubectl's error output to an error, adding a hint where kubectl gives none.
 func explain(text string) error {
-	if strings.Contains(text, "localhost:8080") { // which it tries then
+	if strings.Contains(text, "localhost:8080") { // kubectl's fallback when nothing is configured
 		return errNoCluster
 	}
 	for _, r := range []struct{ said, remedy string }{

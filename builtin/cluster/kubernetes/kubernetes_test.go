@@ -29,7 +29,7 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 	}
 }
 
-// gpuPod is what TestWhatIsSubmitted expects.
+// gpuPod is the manifest that TestWhatIsSubmitted expects.
 const gpuPod = `{
   "apiVersion": "v1",
   "kind": "Pod",
@@ -189,7 +189,8 @@ func TestStatesOfPods(t *testing.T) {
 	}
 }
 
-// Tasks are blamed for what their worker has used, and not for others on the node. The messages are those of the kubelet.
+// Tasks are blamed for their own worker's usage, not for other pods on the node. The
+// messages come from the kubelet.
 func TestWhoIsBlamedForEvictions(t *testing.T) {
 	const low = "The node was low on resource: "
 	for message, want := range map[string]clustermanager.Cause{
@@ -219,7 +220,7 @@ func TestWhoIsBlamedForEvictions(t *testing.T) {
 	}
 }
 
-// Lists may come in another order than they were asked for.
+// Lists may arrive out of order.
 func TestJobsWhosePodsAreGoneHaveEnded(t *testing.T) {
 	s, start := poolState{jobs: map[string]*knownJob{}}, time.Now()
 	at := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
@@ -230,12 +231,12 @@ func TestJobsWhosePodsAreGoneHaveEnded(t *testing.T) {
 		want       clustermanager.JobState
 	}{
 		{[]pod{running}, 2, 3, clustermanager.Running},
-		{nil, 1, 4, clustermanager.Running}, // it was created meanwhile
+		{nil, 1, 4, clustermanager.Running}, // created after the list was requested
 		{nil, 5, 6, clustermanager.Ended},
 		{nil, 500, 501, clustermanager.Ended},
 		{nil, 1000, 1001, ""},
 		{[]pod{running}, 1100, 1101, clustermanager.Running},
-		{nil, 9000, 9001, clustermanager.Ended}, // there was no list for hours
+		{nil, 9000, 9001, clustermanager.Ended}, // first list in hours
 	} {
 		var got clustermanager.JobState
 		for _, j := range s.update(c.pods, at(c.asked), at(c.now)) {

@@ -1,17 +1,22 @@
-// Package kubernetes is the builtin cluster manager that starts workers as pods of Kubernetes, as Dask's KubeCluster does:
+// Package kubernetes implements the built-in cluster manager that runs workers as
+// Kubernetes pods, like Dask's KubeCluster:
 //
 //	cluster: {manager: kubernetes, host: 0.0.0.0, n-workers: 10, threads-per-worker: 4, memory-limit: 8GiB}
 //	plugins: {cluster: {kubernetes: {config: {image: registry.example.org/gdask:1.0}}}}
 //
-// It uses the program kubectl, so the user's kubeconfig counts, with its contexts and logins, and in a pod the account of that. The image must
-// have gdask or this program. Pods connect to the scheduler, which is easiest when that runs in the same cluster.
+// It runs kubectl, so it uses the contexts and credentials in the user's kubeconfig or,
+// inside a pod, the pod's service account. The image must contain gdask or this program.
+// Pods connect to the scheduler, which is easiest if the scheduler runs in the same
+// Kubernetes cluster.
 //
-// Each worker is a pod of its own, with the threads, the memory and the time limit of its pool. Options of the worker, among them the cluster's token,
-// are in a Secret, which exists only while pods of the pool wait for their start.
+// Each worker runs in its own pod, with its pool's thread count, memory limit and time
+// limit. Worker options, including the cluster's token, are stored in a Secret that
+// exists only while the pool has pending pods.
 //
-// Everything that must be known about a job is in Kubernetes: labels of its pod have the IDs of the pool and the job. So another process of this
-// manager finds the jobs again. Workers end by themselves when their scheduler is gone. What remains of them then is removed by the next cluster
-// in the same namespace, after an hour, and pods that have never started after a day.
+// All job state is stored in Kubernetes: each pod is labeled with its pool and job IDs,
+// so a restarted manager can recover its jobs. Workers exit when they lose their
+// scheduler. The next cluster in the same namespace deletes their leftover objects once
+// they are an hour old, or a day old for pods that never started.
 package kubernetes
 
 import (
@@ -29,40 +34,40 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// Name is what users call the manager.
+// Name is the manager's name in configuration.
 const Name = "kubernetes"
 
-// remembered is how long a job is known after its end, and its pod can be looked at.
+// remembered is how long a finished job stays listed and its pod is kept for inspection.
 const remembered = 10 * time.Minute
 
-// New returns the class of the manager.
+// New returns the manager's class.
 func New() *clustermanager.Class {
 	return clustermanager.New(Name, newManager, clustermanager.Version("1.0.0"))
 }
 
 type manager struct {
 	config     *config
-	submitting chan struct{} // has an item while pods are submitted or a Secret is deleted; its capacity is 1
+	submitting chan struct{} // semaphore held while submitting pods or deleting a Secret
 
-	cleanUpOnce sync.Once // removes what other clusters have left
+	cleanUpOnce sync.Once // removes leftovers from other clusters
 
-	mu    sync.Mutex // guards the rest
+	mu    sync.Mutex // guards the fields below
 	pools map[string]*poolState
 }
 
-// poolState is what is known of a pool.
+// poolState holds the last known state of a pool.
 type poolState struct {
-	jobs map[string]*knownJob // by their IDs
-	// hasSecret is false when the Secret of the pool is certainly gone.
+	jobs map[string]*knownJob // by job ID
+	// hasSecret is false only if the pool's Secret is known to be deleted.
 	hasSecret bool
-	submitted time.Time // when pods were created for the last time
+	submitted time.Time // when pods were last created
 }
 
-// knownJob is a job whose pod was listed.
+// knownJob is a job whose pod has been listed.
 type knownJob struct {
 	pod    pod
 	status clustermanager.JobStatus
-	seen   time.Time // when the pod was there for the last time
+	seen   time.Time // when the pod was last listed
 }
 
 var (
@@ -80,15 +85,15 @@ func newManager(c *config) (*manager, error) {
 	return &manager{config: c, submitting: make(chan struct{}, 1), pools: map[string]*poolState{}}, nil
 }
 
-// pool returns the state of a pool. The caller holds m.mu.
+// pool returns the state of a pool. The caller must hold m.mu.
 func (m *manager) pool(id string) *poolState {
 	if m.pools[id] == nil {
-		m.pools[id] = &poolState{jobs: map[string]*knownJob{}, hasSecret: true} // an earlier process may have made it
+		m.pools[id] = &poolState{jobs: map[string]*knownJob{}, hasSecret: true} // an earlier process may have created it
 	}
 	return m.pools[id]
 }
 
-// Submit implements clustermanager.Manager. Two pods cannot have the same name, so none is created twice.
+// Submit implements clustermanager.Manager. It is idempotent because pod names are unique.
 func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	settings, err := m.config.settingsOf(pool.Name)
 	if err != nil {
@@ -114,7 +119,8 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 		if len(missing) == 0 {
 			return nil
 		}
-		// An earlier call that seemed to fail may have created some pods since the list.
+		// An earlier call that appeared to fail may have created some pods since they
+		// were listed.
 		err = m.create(ctx, settings, pool, missing)
 		if err == nil {
 			m.cleanUpOnce.Do(func() { m.cleanUp(ctx, time.Now()) })
@@ -126,10 +132,10 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	}
 }
 
-// maxTries is how often the creation of pods is tried when some exist already.
+// maxTries is the number of attempts to create pods when some already exist.
 const maxTries = 3
 
-// applySecret creates the Secret that the pods of a pool need for their start.
+// applySecret creates the Secret that a pool's pods need in order to start.
 func (m *manager) applySecret(ctx context.Context, pool clustermanager.Pool) error {
 	m.mu.Lock()
 	m.pool(pool.ID).hasSecret = true
@@ -142,7 +148,7 @@ func (m *manager) applySecret(ctx context.Context, pool clustermanager.Pool) err
 	return err
 }
 
-// create creates the pods of jobs.
+// create creates a pod for each job.
 func (m *manager) create(ctx context.Context, settings jobSettings, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	pods := make([]map[string]any, len(jobs))
 	for i, j := range jobs {
@@ -180,7 +186,8 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 	return jobs, nil
 }
 
-// listJobs returns the jobs of a pool, also those whose pods were deleted some minutes ago.
+// listJobs returns a pool's jobs, including those whose pods were deleted in the last few
+// minutes.
 func (m *manager) listJobs(ctx context.Context, pool string) ([]clustermanager.JobStatus, error) {
 	asked := time.Now()
 	pods, err := m.getPods(ctx, poolLabel+"="+pool)
@@ -192,7 +199,7 @@ func (m *manager) listJobs(ctx context.Context, pool string) ([]clustermanager.J
 	return m.pool(pool).update(pods, asked, time.Now()), nil
 }
 
-// getPods returns the pods with a label.
+// getPods returns the pods that match a label selector.
 func (m *manager) getPods(ctx context.Context, selector string) ([]pod, error) {
 	out, err := m.config.kubectl(ctx, "", "get", "pods", "--selector="+selector, "--output=json")
 	if err != nil {
@@ -207,7 +214,8 @@ func (m *manager) getPods(ctx context.Context, selector string) ([]pod, error) {
 	return list.Items, nil
 }
 
-// update takes over a list of pods, which was asked for at one time and has come at another, and returns the state of all jobs.
+// update applies a pod list that was requested at asked and received at now, and returns
+// the status of all jobs.
 func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.JobStatus {
 	listed := map[string]bool{}
 	for _, p := range pods {
@@ -219,8 +227,8 @@ func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.Jo
 	for _, id := range slices.Sorted(maps.Keys(s.jobs)) {
 		j := s.jobs[id]
 		switch {
-		case listed[id] || !j.seen.Before(asked): // a list that was asked for later may have come earlier
-		case j.status.State != clustermanager.Ended: // remembered from now on, since no list may have come for long
+		case listed[id] || !j.seen.Before(asked): // lists can arrive out of order
+		case j.status.State != clustermanager.Ended: // restart the retention period, since the last list may be old
 			j.status, j.seen = j.pod.deleted(), now
 		case now.Sub(j.seen) > remembered:
 			delete(s.jobs, id)
@@ -240,7 +248,7 @@ func (m *manager) Cancel(ctx context.Context, pool string, ids []string, grace t
 	return m.deleteObjects(ctx, "pods", names, "--grace-period="+strconv.Itoa(max(int(math.Ceil(grace.Seconds())), 1)))
 }
 
-// deleteObjects begins to delete objects of a kind. Those that do not exist are no error.
+// deleteObjects starts deleting objects of the given kind. It ignores objects that do not exist.
 func (m *manager) deleteObjects(ctx context.Context, kind string, names []string, options ...string) error {
 	if len(names) == 0 {
 		return nil

@@ -46,7 +46,7 @@ func newJobs(first, count int) []clustermanager.Job {
 	return jobs
 }
 
-// await waits until the jobs of a pool are as wanted. It looks at them when the manager has news.
+// await waits until a pool's jobs satisfy done, checking whenever the manager reports a change.
 func await(t *testing.T, m *manager, pool, what string, done func(jobs []clustermanager.JobStatus) bool) []clustermanager.JobStatus {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -89,7 +89,7 @@ func areAll(state clustermanager.JobState) func(jobs []clustermanager.JobStatus)
 	}
 }
 
-// The tests share a cluster, since its start takes some seconds.
+// The tests share one cluster because it takes several seconds to start.
 func TestWithKubernetes(t *testing.T) {
 	c := kubernetestest.Start(t, 2)
 	for name, test := range map[string]func(t *testing.T, c *kubernetestest.Cluster, m *manager){
@@ -112,7 +112,7 @@ func TestWithKubernetes(t *testing.T) {
 	}
 }
 
-// Calls of several pools come at the same time, and some are repeated.
+// Several pools make concurrent calls, and some calls are repeated.
 func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
 	one := newPool("gdask-1", `trap 'echo "terminated $NAME"; exit 0' TERM; printf %s "$SECRET" | wc -c; while :; do sleep 0.1; done`)
@@ -137,7 +137,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 	}
 	awaitLine(t, m, one.ID, "job-1", "15")
 
-	other := newTestManager(t) // another process of the plugin
+	other := newTestManager(t) // simulates another plugin process
 	if err := other.Submit(t.Context(), one, newJobs(1, 2)); err != nil {
 		t.Error(err)
 	}
@@ -169,7 +169,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 	}
 }
 
-// awaitLine waits until a job has printed a line.
+// awaitLine waits until a job prints the given line.
 func awaitLine(t *testing.T, m *manager, pool, id, want string) {
 	t.Helper()
 	var lines []string
@@ -188,7 +188,7 @@ func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) 
 	cases := []struct {
 		name   string
 		change func(*clustermanager.Pool)
-		end    string // a command of kubectl that ends the job; POD is its own
+		end    string // kubectl command that terminates the job; POD stands for its pod
 		want   status
 	}{
 		{"succeeds", func(p *clustermanager.Pool) { p.Command[2] = "exit 0" }, "", status{State: ended, Cause: clustermanager.Succeeded, Reason: "Completed"}},
@@ -224,7 +224,7 @@ func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) 
 	}
 }
 
-// As kubectl drain does it. The worker may take some time to hand its results to others.
+// Evict the pod as kubectl drain does. The worker gets time to transfer its results.
 func testEviction(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
 	release, eviction := filepath.Join(t.TempDir(), "release"), filepath.Join(t.TempDir(), "eviction.json")
@@ -282,7 +282,7 @@ exec ` + kubectl + ` "$@"
 	}()
 	<-changed
 	name := podName(pool.ID, "job-1")
-	c.Kubectl("delete", "pod", name, "--grace-period=1") // which waits until it is gone
+	c.Kubectl("delete", "pod", name, "--grace-period=1") // blocks until the pod is gone
 	if err := os.WriteFile(filepath.Join(dir, "deleted"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -297,7 +297,7 @@ exec ` + kubectl + ` "$@"
 	}
 }
 
-// A call that was given up may have reached the server all the same.
+// An abandoned call may still have reached the server.
 func testHangingServer(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
 	pool, jobs := newPool("hangs", "exec sleep 1000"), newJobs(1, 2)
@@ -327,7 +327,7 @@ func testHangingServer(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 func testCleanUp(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
 	ended, waiting := newPool("left-ended", "exit 0"), newPool("left-waiting", "exit 0")
-	waiting.Threads = 5 // no node has so many
+	waiting.Threads = 5 // more than any node has
 	for _, pool := range []clustermanager.Pool{ended, waiting} {
 		if err := errors.Join(m.Submit(t.Context(), pool, newJobs(1, 1)), m.applySecret(t.Context(), pool)); err != nil {
 			t.Fatal(err)
@@ -353,7 +353,7 @@ func testCleanUp(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	}
 }
 
-// testRights does everything as a user who has no other rights.
+// testRights runs every operation as a user with only the required permissions.
 func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 	t.Helper()
 	config, err := os.ReadFile(os.Getenv("KUBECONFIG"))
@@ -424,7 +424,7 @@ func testMistakes(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 			t.Errorf("%s: got %v, want %q", name, err, test.want)
 		}
 	}
-	t.Setenv("KUBECONFIG", "/dev/null") // for this test alone
+	t.Setenv("KUBECONFIG", "/dev/null") // for this test only
 	if err := newTestManager(t).Check(t.Context(), pool); !errors.Is(err, errNoCluster) {
 		t.Errorf("without a cluster: got %v", err)
 	}

@@ -13,23 +13,23 @@ import (
 )
 
 const (
-	// container is the name of the container in which the worker runs.
+	// container is the name of the worker's container.
 	container = "worker"
-	// Labels by which pods and Secrets are found.
+	// Labels used to find pods and Secrets.
 	poolLabel = "gdask/pool"
 	jobLabel  = "gdask/job"
-	// ownLabel is what all objects of gdask have.
+	// ownLabel is set on every object that gdask creates.
 	ownLabel = "app.kubernetes.io/managed-by"
 	ownValue = "gdask"
 )
 
-// podName returns the name of a job's pod. Kubernetes wants lower case.
+// podName returns the name of a job's pod. Kubernetes requires lowercase names.
 func podName(pool, job string) string { return strings.ToLower(pool + "-" + job) }
 
-// secretName returns the name of the Secret with the variables of a pool.
+// secretName returns the name of the Secret that holds a pool's environment variables.
 func secretName(pool string) string { return strings.ToLower(pool) }
 
-// podManifest returns the pod of a job.
+// podManifest returns the pod manifest for a job.
 func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job) map[string]any {
 	var command, env []any
 	command = append(command, literal(s.Executable))
@@ -44,8 +44,9 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 		limits["memory"] = fmt.Sprintf("%dMi", pool.JobMemory()>>20)
 	}
 	spec := map[string]any{
-		"restartPolicy": "Never", // gdask replaces workers by itself
-		// Functions of users run here. They need neither rights in the cluster nor a variable for each of its services.
+		"restartPolicy": "Never", // gdask replaces workers itself
+		// The pod runs user code, which needs neither cluster credentials nor service
+		// environment variables.
 		"automountServiceAccountToken": false, "enableServiceLinks": false,
 		"containers": []any{map[string]any{
 			"name": container, "image": s.Image, "command": command, "env": env,
@@ -66,11 +67,11 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 	}, s.Pod)
 }
 
-// secretManifest returns the Secret with the variables of a pool.
+// secretManifest returns the manifest of the Secret that holds a pool's environment variables.
 func secretManifest(pool clustermanager.Pool) map[string]any {
 	data := map[string]any{}
 	for name, value := range pool.Env {
-		data[name] = []byte(value) // which json writes as base64
+		data[name] = []byte(value) // encoded as base64 in JSON
 	}
 	return map[string]any{
 		"apiVersion": "v1", "kind": "Secret", "data": data,
@@ -78,10 +79,10 @@ func secretManifest(pool clustermanager.Pool) map[string]any {
 	}
 }
 
-// literal escapes a text in which Kubernetes would replace $(NAME).
+// literal escapes a string so that Kubernetes does not expand $(NAME) in it.
 func literal(text string) string { return strings.ReplaceAll(text, "$", "$$") }
 
-// encode returns objects as kubectl reads them.
+// encode serializes objects as input for kubectl.
 func encode(objects ...map[string]any) (string, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)

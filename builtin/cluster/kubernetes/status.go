@@ -9,13 +9,13 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// pod has the parts of a pod, as the API server describes it, that matter here.
+// pod is the subset of the API server's Pod object that the manager uses.
 type pod struct {
 	Metadata struct {
 		Name              string            `json:"name"`
 		Labels            map[string]string `json:"labels"`
 		CreationTimestamp time.Time         `json:"creationTimestamp"`
-		DeletionTimestamp time.Time         `json:"deletionTimestamp"` // when it has to be gone; zero when it is not being deleted
+		DeletionTimestamp time.Time         `json:"deletionTimestamp"` // deletion deadline; zero if not being deleted
 	} `json:"metadata"`
 	Spec struct {
 		NodeName              string `json:"nodeName"`
@@ -59,10 +59,11 @@ type terminated struct {
 	FinishedAt time.Time `json:"finishedAt"`
 }
 
-// deletionDelay is how long after its time a pod that is being deleted may still be there. After that, nobody on its node answers.
+// deletionDelay is how long a pod may outlive its deletion deadline before its node is
+// considered unresponsive.
 const deletionDelay = 30 * time.Second
 
-// worker returns the state of the container in which the worker runs.
+// worker returns the status of the worker's container.
 func (p *pod) worker() containerStatus {
 	for _, c := range p.Status.ContainerStatuses {
 		if c.Name == container {
@@ -72,13 +73,13 @@ func (p *pod) worker() containerStatus {
 	return containerStatus{}
 }
 
-// waits reports whether the worker's container has not been made yet.
+// waits reports whether the worker's container has yet to be created.
 func (p *pod) waits() bool { return p.Status.Phase == "Pending" || p.worker().State.Waiting != nil }
 
-// jobStatus translates the state of a pod.
+// jobStatus converts a pod's status to a job status.
 func (p *pod) jobStatus(now time.Time) clustermanager.JobStatus {
 	s := clustermanager.JobStatus{ID: p.Metadata.Labels[jobLabel], Host: p.Spec.NodeName}
-	ended := p.worker().State.Terminated // other containers of the pod may still run
+	ended := p.worker().State.Terminated // the pod's other containers may still be running
 	switch {
 	case p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" || ended != nil:
 		s.State = clustermanager.Ended
@@ -100,7 +101,7 @@ func (p *pod) jobStatus(now time.Time) clustermanager.JobStatus {
 	return s
 }
 
-// describe begins with the name of the pod, by which kubectl knows it.
+// describe prefixes text with the pod's name, for use with kubectl.
 func (p *pod) describe(text string) string {
 	if text == "" {
 		return "pod " + p.Metadata.Name
@@ -108,14 +109,15 @@ func (p *pod) describe(text string) string {
 	return "pod " + p.Metadata.Name + ": " + text
 }
 
-// waitReason says why a pod has not started. The state is Starting when that is only a matter of time.
+// waitReason explains why a pod has not started. The state is Starting if nothing is
+// blocking it.
 func (p *pod) waitReason() (clustermanager.JobState, string) {
 	for _, c := range p.Status.Conditions {
 		if c.Type == "PodScheduled" && c.Status == "False" {
 			return clustermanager.Queued, join(c.Reason, c.Message)
 		}
 	}
-	// The container of the worker waits for those before it, which know more.
+	// The worker's container waits for the init containers, whose reasons are more specific.
 	for _, c := range slices.Concat(p.Status.InitContainers, p.Status.ContainerStatuses) {
 		if w := c.State.Waiting; w != nil && w.Reason != "PodInitializing" && w.Reason != creating {
 			return clustermanager.Queued, join(w.Reason, w.Message) + remedies[w.Reason]
@@ -127,10 +129,10 @@ func (p *pod) waitReason() (clustermanager.JobState, string) {
 	return clustermanager.Starting, creating
 }
 
-// creating is the reason of a container that waits for nothing but its node.
+// creating is the waiting reason of a container that its node is setting up.
 const creating = "ContainerCreating"
 
-// remedies follow the reason when a pod does not start by itself.
+// remedies holds hints for waiting reasons that require user action.
 var remedies = map[string]string{
 	"ErrImagePull": imageRemedy, "ImagePullBackOff": imageRemedy, "ErrImageNeverPull": imageRemedy, "InvalidImageName": imageRemedy,
 }
@@ -141,7 +143,7 @@ func join(parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), ": ")
 }
 
-// end says why a pod has ended.
+// end reports why a pod terminated.
 func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
 	ended := cmp.Or(p.worker().State.Terminated, &terminated{ExitCode: -1})
 	reason = join(p.Status.Reason, p.Status.Message)
@@ -156,7 +158,8 @@ func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
 		return clustermanager.OutOfMemory, 0, join(ended.Reason, ended.Message)
 	case disruption != "":
 		return disruption, 0, cmp.Or(reason, why, "it was deleted")
-	case p.Status.Reason == "Evicted" || p.Status.Reason == "Preempting" || strings.HasPrefix(p.Status.Reason, "OutOf"): // for others, or the node was full
+	// The pod made room for others, or the node was full.
+	case p.Status.Reason == "Evicted" || p.Status.Reason == "Preempting" || strings.HasPrefix(p.Status.Reason, "OutOf"):
 		return clustermanager.Preempted, 0, reason
 	case p.Status.Reason == "NodeLost" || p.Status.Reason == "NodeShutdown" || p.Status.Reason == "Terminated" || p.Status.Reason == "Shutdown":
 		return clustermanager.NodeLost, 0, reason
@@ -168,7 +171,7 @@ func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
 	return clustermanager.Failed, ended.ExitCode, cmp.Or(reason, join(ended.Reason, ended.Message))
 }
 
-// disruption says why somebody other than the worker ends the pod; "" when nobody does.
+// disruption reports why the pod is being terminated externally. cause is "" if it is not.
 func (p *pod) disruption() (cause clustermanager.Cause, reason string) {
 	for _, c := range p.Status.Conditions {
 		if c.Type != "DisruptionTarget" || c.Status != "True" {
@@ -186,16 +189,17 @@ func (p *pod) disruption() (cause clustermanager.Cause, reason string) {
 	return "", ""
 }
 
-// endedBefore reports whether a pod ended before a time.
+// endedBefore reports whether the pod terminated before t.
 func (p *pod) endedBefore(t time.Time) bool {
 	if w := p.worker().State.Terminated; w != nil {
 		return w.FinishedAt.Before(t)
 	}
 	hasEnded := p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed"
-	return hasEnded && p.Metadata.CreationTimestamp.Before(t) // its node did not accept it
+	return hasEnded && p.Metadata.CreationTimestamp.Before(t) // rejected by its node
 }
 
-// deleted returns the status of a job whose pod is gone. Somebody has deleted that, since pods that have ended stay.
+// deleted returns the status of a job whose pod is gone. The pod must have been deleted,
+// because finished pods remain listed.
 func (p *pod) deleted() clustermanager.JobStatus {
 	cause, reason := p.disruption()
 	return clustermanager.JobStatus{

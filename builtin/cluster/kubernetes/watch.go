@@ -17,16 +17,17 @@ import (
 )
 
 const (
-	// watchTime is how long a kubectl watches before another one takes its place. One whose gdask was killed ends by then.
+	// watchTime is how long each kubectl watch runs before it is restarted. It also
+	// bounds how long kubectl survives if gdask is killed.
 	watchTime = 5 * time.Minute
-	// watchPause is the time between two of them when the first has failed.
+	// watchPause is the delay before restarting a failed watch.
 	watchPause = 10 * time.Second
 )
 
 // Watch implements clustermanager.Watcher.
 func (m *manager) Watch(ctx context.Context, changed func()) error {
 	for {
-		changed() // whatever kubectl can do
+		changed() // even if the watch fails
 		started := time.Now()
 		if err := m.watchPods(ctx, changed); err != nil {
 			return err
@@ -36,12 +37,12 @@ func (m *manager) Watch(ctx context.Context, changed func()) error {
 			pause = 0
 		}
 		if err := wait.Sleep(ctx, pause); err != nil {
-			return nil //nolint:nilerr // gdask has ended the watch
+			return nil //nolint:nilerr // the caller cancelled the watch
 		}
 	}
 }
 
-// watchPods calls changed when a pod of a known pool is another, until kubectl ends.
+// watchPods calls changed whenever a pod in a known pool changes, until kubectl exits.
 func (m *manager) watchPods(ctx context.Context, changed func()) error {
 	path, err := exec.LookPath("kubectl")
 	if err != nil {
@@ -50,9 +51,9 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 	p, err := process.Start(process.Command{
 		Name: "kubectl", Path: path, Env: process.FullEnvironment(os.Environ(), nil), Logger: hclog.NewNullLogger(),
 		Args: m.config.arguments("get", "pods", "--watch", "--output=name", "--selector="+ownLabel+"="+ownValue, fmt.Sprintf("--request-timeout=%v", watchTime), "-v=6"),
-		Print: func(log []string) { // with -v=6 it logs its requests, and from this one on no change is missed
+		Print: func(log []string) { // -v=6 logs requests; no change is missed after the watch request
 			if slices.ContainsFunc(log, func(line string) bool { return strings.Contains(line, "watch=true") }) {
-				changed() // a pod that was deleted while kubectl started is never printed
+				changed() // a pod deleted while kubectl was starting is never printed
 			}
 		},
 		Stdout: func(out io.Reader) {
@@ -78,7 +79,7 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 	return nil
 }
 
-// isMine reports whether a pod belongs to one of the pools here, and not to another cluster.
+// isMine reports whether a pod belongs to one of this manager's pools.
 func (m *manager) isMine(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -7,14 +7,16 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// Jobs that are submitted together are one job array of Slurm, so that a thousand take as long as one. Its name has the ID of the pool and
-// that of the first job. The IDs of the others follow from their indexes: the array of job-5, job-6 and job-8 is called POOL.job-5+ and has the
-// indexes 0, 1 and 3. A job that is submitted alone is no array, and its name has no plus. So Slurm knows the IDs of all jobs, also when this process has forgotten them.
+// Jobs submitted together form one Slurm job array, so submitting a thousand takes as
+// long as submitting one. The array's name contains the pool ID and the first job's ID,
+// and the other IDs are derived from the array indexes: job-5, job-6 and job-8 become the
+// array POOL.job-5+ with indexes 0, 1 and 3. A single job is not an array, and its name
+// has no plus sign. All job IDs can therefore be recovered from Slurm.
 
-// maxIndex is the highest index of an array in Slurm's default configuration.
+// maxIndex is the highest array index in Slurm's default configuration.
 const maxIndex = 1000
 
-// jobName returns the name in Slurm of a job, or of an array that begins with this job.
+// jobName returns the Slurm name of a job, or of the array that starts with that job.
 func jobName(pool, first string, isArray bool) string {
 	if isArray {
 		first += "+"
@@ -22,8 +24,10 @@ func jobName(pool, first string, isArray bool) string {
 	return pool + "." + first
 }
 
-// parseName returns the IDs of the pool and the job that have a name in Slurm and an index, which is "" outside of arrays. They are "" for jobs that
-// are none of gdask, and for what Slurm lists once nothing in an array waits any more: the rest of the array, without an index.
+// parseName returns the pool and job IDs for a Slurm job name and array index. index is
+// "" for a job that is not in an array. Both results are "" for jobs not submitted by
+// gdask, and for the entry without an index that Slurm lists once an array has no pending
+// jobs.
 func parseName(name, index string) (pool, id string) {
 	pool, first, ok := strings.Cut(name, ".")
 	first, isArray := strings.CutSuffix(first, "+")
@@ -34,7 +38,7 @@ func parseName(name, index string) (pool, id string) {
 	return pool, idAt(first, n)
 }
 
-// arrays divides jobs into arrays.
+// arrays groups jobs into arrays.
 func arrays(jobs []clustermanager.Job) [][]clustermanager.Job {
 	var all [][]clustermanager.Job
 	for _, j := range jobs {
@@ -47,7 +51,8 @@ func arrays(jobs []clustermanager.Job) [][]clustermanager.Job {
 	return all
 }
 
-// indexOf returns the index of a job in the array that begins with the job first; -1 when it cannot be there.
+// indexOf returns a job's index in the array that starts with first, or -1 if it cannot
+// be part of that array.
 func indexOf(id, first string) int {
 	if id == first {
 		return 0
@@ -60,7 +65,7 @@ func indexOf(id, first string) int {
 	return n - firstN
 }
 
-// idAt returns the ID of the job with an index in the array that begins with the job first.
+// idAt returns the ID of the job at index in the array that starts with first.
 func idAt(first string, index int) string {
 	prefix, n, ok := splitNumber(first)
 	if !ok || index == 0 {
@@ -69,10 +74,11 @@ func idAt(first string, index int) string {
 	return prefix + strconv.Itoa(n+index)
 }
 
-// splitNumber splits an ID such as job-12 into job- and 12. ok says whether it has such a number.
+// splitNumber splits an ID such as job-12 into "job-" and 12. ok reports whether the ID
+// ends in a number.
 func splitNumber(id string) (prefix string, n int, ok bool) {
 	prefix = strings.TrimRight(id, "0123456789")
 	digits := id[len(prefix):]
 	n, err := strconv.Atoi(digits)
-	return prefix, n, err == nil && strconv.Itoa(n) == digits // not for 007
+	return prefix, n, err == nil && strconv.Itoa(n) == digits // reject leading zeros
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Check implements clustermanager.Checker. It has sbatch check a job, which accepts closed partitions and more time than the
-// partition allows, and looks for these itself.
+// Check implements clustermanager.Checker. It validates a job with sbatch, and then
+// checks the partition's state and time limit, which sbatch does not.
 func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	s, err := m.submission(pool, []clustermanager.Job{{ID: "check"}})
 	if err != nil {
@@ -41,17 +41,17 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	}
 	timeLimit := pool.TimeLimit
 	if text, ok := timeOptions.last(given); ok {
-		timeLimit, _ = units.ParseSlurmTime(text) // sbatch has accepted it
+		timeLimit, _ = units.ParseSlurmTime(text) // already validated by sbatch
 	}
 	var problems []error
 	for line := range strings.Lines(out) {
 		f := strings.Split(strings.TrimSpace(line), "|")
-		if len(f) != 3 || partition == "" && !strings.HasSuffix(f[0], "*") { // the default partition has a star
+		if len(f) != 3 || partition == "" && !strings.HasSuffix(f[0], "*") { // an asterisk marks the default partition
 			continue
 		}
 		problem := checkPartition(strings.TrimSuffix(f[0], "*"), f[1], f[2], timeLimit)
 		if problem == nil {
-			return nil // one is enough
+			return nil // one usable partition is enough
 		}
 		problems = append(problems, problem)
 	}

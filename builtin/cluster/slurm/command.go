@@ -13,9 +13,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// run runs a command of Slurm and returns its output.
+// run runs a Slurm command and returns its output.
 func run(ctx context.Context, env []string, input, name string, args ...string) (string, error) {
-	cmd := exec.Command(name, args...) //nolint:noctx // process.Output kills more than the context would
+	cmd := exec.Command(name, args...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
 	cmd.Env, cmd.Stdin = env, strings.NewReader(input)
 	out, err := process.Output(ctx, cmd)
 	if errors.Is(err, exec.ErrNotFound) {
@@ -31,7 +31,7 @@ func run(ctx context.Context, env []string, input, name string, args ...string) 
 	return string(out), nil
 }
 
-// plainError returns the text of an error without what Slurm writes before each of its lines.
+// plainError returns an error's message without the prefix that Slurm adds to each line.
 func plainError(name string, err error) string {
 	var lines []string
 	for line := range strings.Lines(err.Error()) {
@@ -46,13 +46,13 @@ func plainError(name string, err error) string {
 	return strings.Join(lines, "; ")
 }
 
-// remedyFor returns what to do about an error, where Slurm does not say it.
+// remedyFor returns a hint for errors where Slurm gives none.
 func remedyFor(text string) string {
 	for _, r := range []struct{ text, remedy string }{
 		{"Invalid partition", "sinfo lists the partitions; set partition in the configuration of the manager slurm"},
 		{"Invalid account", "set account in the configuration of the manager slurm"},
 		{"Invalid qos", "set qos in the configuration of the manager slurm"},
-		{"ime limit", "set the time-limit of the pool to what the partition allows"}, // it is missing or too long
+		{"ime limit", "set the time-limit of the pool to what the partition allows"}, // missing or too long
 		{"Invalid feature", "sinfo --Format=nodelist,features lists the features; set constraint in the configuration of the manager slurm"},
 		{"node configuration is not available", "no node has so many CPUs or so much memory; lower the threads or the memory limit of the workers, or set another partition"},
 		{"Socket timed out", "the controller of Slurm does not answer; workers that run go on"},
@@ -65,8 +65,10 @@ func remedyFor(text string) string {
 	return ""
 }
 
-// queryEnvironment is the environment of commands that ask for something, or end jobs. clusters are those of a site that they ask; "" is the usual one. sbatch
-// knows more ways to choose a cluster than other commands, but all obey SLURM_CLUSTERS. Users may have variables with their own filters and formats.
+// queryEnvironment returns the environment for commands that query or cancel jobs. It
+// drops variables that set the user's own filters and formats. clusters selects the Slurm
+// clusters, with "" meaning the default. It is passed as SLURM_CLUSTERS, the only
+// selection method that every command supports.
 func queryEnvironment(clusters string) []string {
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		return strings.HasPrefix(kv, "SQUEUE_") || strings.HasPrefix(kv, "SINFO_") || strings.HasPrefix(kv, "SCANCEL_") || strings.HasPrefix(kv, "SLURM_CLUSTERS=")
@@ -74,11 +76,12 @@ func queryEnvironment(clusters string) []string {
 	if clusters != "" {
 		env = append(env, "SLURM_CLUSTERS="+clusters)
 	}
-	return append(env, "SLURM_TIME_FORMAT=%s") // seconds since 1970
+	return append(env, "SLURM_TIME_FORMAT=%s") // Unix time
 }
 
-// jobEnvironment is the environment of sbatch, which the job gets. As everywhere in Slurm, this is the environment of the user, but for what
-// means something on this machine alone.
+// jobEnvironment returns the environment for sbatch, which the job inherits. As usual
+// with Slurm, this is the user's environment, minus variables that are meaningful only on
+// this machine.
 func jobEnvironment(parent []string, own map[string]string) []string {
 	kept := slices.DeleteFunc(slices.Clone(parent), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
@@ -89,15 +92,16 @@ func jobEnvironment(parent []string, own map[string]string) []string {
 
 func isLocalVariable(name string) bool {
 	switch name {
-	case "SLURM_CONF", "SLURM_CONF_SERVER", "SLURM_CLUSTERS", "SLURM_JWT": // where and how sbatch finds the controller
+	case "SLURM_CONF", "SLURM_CONF_SERVER", "SLURM_CLUSTERS", "SLURM_JWT": // needed by sbatch to reach the controller
 		return false
-	case "SBATCH_ARRAY_INX", "SBATCH_ERROR", "SBATCH_GET_USER_ENV", "SBATCH_INPUT", "SBATCH_SIGNAL", "SBATCH_WAIT": // they are for other jobs
+	// These are intended for the user's other jobs.
+	case "SBATCH_ARRAY_INX", "SBATCH_ERROR", "SBATCH_GET_USER_ENV", "SBATCH_INPUT", "SBATCH_SIGNAL", "SBATCH_WAIT":
 		return true
 	case "HOSTNAME", "TMPDIR", "TMP", "TEMP", "XDG_RUNTIME_DIR", "DBUS_SESSION_BUS_ADDRESS", "DISPLAY", "WAYLAND_DISPLAY", "XAUTHORITY",
 		"TMUX", "TMUX_PANE", "STY", "NOTIFY_SOCKET", "JOURNAL_STREAM", "INVOCATION_ID":
 		return true
 	}
-	// If this program is in a job itself, the variables of that job would count for the new ones.
+	// If this program itself runs in a job, that job's variables would affect the new ones.
 	for _, prefix := range []string{"SLURM_", "SLURMD_", "XDG_SESSION_", "SSH_"} {
 		if strings.HasPrefix(name, prefix) {
 			return true

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk"
 )
 
-// config is what users write under plugins.cluster.slurm.config.
+// config is the schema of plugins.cluster.slurm.config.
 type config struct {
 	jobSettings
 
@@ -19,7 +19,7 @@ type config struct {
 	LogDirectory string                 `json:"log-directory" doc:"where jobs write their output, on a file system that the nodes share with this machine; /dev/null for none; default is gdask/slurm in the cache directory of the user, such as ~/.cache"`
 }
 
-// jobSettings are what jobs of a pool have beyond what gdask knows of its workers.
+// jobSettings holds a pool's job settings that gdask cannot derive from the worker options.
 type jobSettings struct {
 	Partition  string   `json:"partition" doc:"partition, or several with commas between them; default is that of Slurm"`
 	Account    string   `json:"account" doc:"account that pays for the jobs; default is that of Slurm"`
@@ -70,7 +70,8 @@ func (s *jobSettings) check() error {
 	return errors.Join(errs...)
 }
 
-// optionWords returns an option as arguments. People write "--account physics" as well as "--account=physics".
+// optionWords splits an option into arguments. It accepts both "--account physics" and
+// "--account=physics".
 func optionWords(option string) []string {
 	option = strings.TrimSpace(option)
 	name, value, found := strings.Cut(option, " ")
@@ -80,7 +81,7 @@ func optionWords(option string) []string {
 	return []string{name, strings.TrimSpace(value)}
 }
 
-// settingsOf returns the settings of the jobs of a pool.
+// settingsOf returns the job settings for a pool.
 func (c *config) settingsOf(pool string) jobSettings {
 	s, own := c.jobSettings, c.Pools[pool]
 	s.Partition = cmp.Or(own.Partition, s.Partition)

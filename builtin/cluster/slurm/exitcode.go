@@ -10,10 +10,11 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// exit is how the script of a job has ended: with a code, or by a signal. Both are 0 as long as it runs.
+// exit is the exit code or terminating signal of a job's script. Both are 0 while it is running.
 type exit struct{ code, signal int }
 
-// parseExit reads CODE:SIGNAL, as squeue prints it since Slurm 23.02, and the number of wait(2) that it printed before.
+// parseExit parses the CODE:SIGNAL format that squeue prints since Slurm 23.02, and the
+// wait(2) status that older releases print.
 func parseExit(text string) exit {
 	if code, signal, ok := strings.Cut(text, ":"); ok {
 		c, codeErr := strconv.Atoi(code)
@@ -24,7 +25,7 @@ func parseExit(text string) exit {
 		return exit{c, s}
 	}
 	status, err := strconv.Atoi(text)
-	if err != nil || status < 0 { // -2 when the script has not ended by itself
+	if err != nil || status < 0 { // -2 if the script did not exit on its own
 		return exit{}
 	}
 	return exit{status >> 8, status & 0x7f}
@@ -32,18 +33,19 @@ func parseExit(text string) exit {
 
 // Exit codes and signals with a special meaning.
 const (
-	notExecutable = 126 // of bash
+	notExecutable = 126 // bash exit codes
 	notFound      = 127
-	noOutput      = 53 // the signal that stands for an output file that could not be made
+	noOutput      = 53 // pseudo-signal: the output file could not be created
 )
 
-// moreMemory follows the reason when a job was killed for its memory.
+// moreMemory is appended to the reason when a job was killed for exceeding its memory.
 const moreMemory = "; give the workers a higher memory limit"
 
-// stateByReason has the states that Slurm hides while it cleans up after a job. A job that has ended without an error, was cancelled or had to make room has none of
-// these reasons.
+// stateByReason recovers a job's final state, which Slurm hides during cleanup, from its
+// reason. Jobs that succeeded, were cancelled or were preempted have none of these
+// reasons.
 var stateByReason = map[string]string{
-	"JobLaunchFailure": "FAILED", // up to Slurm 22.05 also when it has ended by a signal
+	"JobLaunchFailure": "FAILED", // up to Slurm 22.05, also used for signals
 	"NonZeroExitCode":  "FAILED",
 	"RaisedSignal":     "FAILED",
 	"SystemFailure":    "FAILED",
@@ -52,7 +54,7 @@ var stateByReason = map[string]string{
 	"NodeDown":         "NODE_FAIL",
 }
 
-// cause says why a job has ended.
+// cause reports why a job finished.
 func (j slurmJob) cause() (cause clustermanager.Cause, exitCode int, reason string) {
 	state := j.state
 	if state == "COMPLETING" || state == "STAGE_OUT" {
@@ -85,7 +87,7 @@ func (j slurmJob) failure() (cause clustermanager.Cause, exitCode int, reason st
 		return clustermanager.Failed, code, "the node cannot run the program of the workers; put it on a file system that the nodes share, or set executable to its path there"
 	case code != 0:
 		return clustermanager.Failed, code, j.state
-	case signal == int(syscall.SIGKILL): // without control groups, Slurm does not know why
+	case signal == int(syscall.SIGKILL): // without cgroups, Slurm does not know the cause
 		return clustermanager.Failed, -1, "signal: killed; if nobody has done that, its node had no memory left"
 	case signal != 0 && j.reason != "BadConstraints":
 		return clustermanager.Failed, -1, fmt.Sprintf("signal: %v", syscall.Signal(signal))

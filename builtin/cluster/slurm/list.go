@@ -12,27 +12,29 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// slurmJob is a job as Slurm lists it.
+// slurmJob is a job as listed by Slurm.
 type slurmJob struct {
-	cluster  string // "" for the usual one
+	cluster  string // "" for the default cluster
 	number   string // such as 12, or 12_3 in an array
-	pool, id string // IDs of gdask; "" for a job that gdask has not submitted
+	pool, id string // gdask IDs; "" if not submitted by gdask
 	state    string // such as PENDING
 	reason   string // such as Resources
 	host     string
-	exit     exit      // of its script
-	end      time.Time // when it has ended or will be ended; zero when that is not known
+	exit     exit      // exit status of the script
+	end      time.Time // actual or scheduled end time; zero if unknown
 }
 
-// fields are what squeue prints of each job. The name is the last, since others may give their jobs any name.
+// fields is the squeue output format. The name comes last because other jobs' names may
+// contain any character.
 const fields = "JobArrayID:|,State:|,exit_code:|,EndTime:|,BatchHost:|,Reason:|,Name"
 
-// listJobs returns all jobs of the user that Slurm remembers, the oldest first. Some minutes after its end it forgets a job.
+// listJobs returns all of the user's jobs known to Slurm, oldest first. Slurm forgets a
+// job a few minutes after it finishes.
 func (c *config) listJobs(ctx context.Context) ([]slurmJob, error) {
 	clusters := c.clusters()
 	args := []string{"--array", "--states=all", "--user=" + strconv.Itoa(os.Getuid()), "--Format=" + fields + ":|"}
 	if clusters == "" {
-		args = append(args, "--noheader") // otherwise there is one with the name of each cluster
+		args = append(args, "--noheader") // with clusters, the headers are needed for the cluster names
 	}
 	out, err := run(ctx, queryEnvironment(clusters), "", "squeue", args...)
 	if err != nil {
@@ -55,10 +57,10 @@ func (c *config) listJobs(ctx context.Context) ([]slurmJob, error) {
 func parseJob(line string) (slurmJob, bool) {
 	f := strings.SplitN(strings.TrimSpace(line), "|", 7)
 	if len(f) < 7 || f[0] == "" || f[0][0] < '0' || f[0][0] > '9' {
-		return slurmJob{}, false // a heading
+		return slurmJob{}, false // header line
 	}
 	j := slurmJob{number: f[0], state: f[1], exit: parseExit(f[2]), host: f[4], reason: f[5]}
-	if seconds, err := strconv.ParseInt(f[3], 10, 64); err == nil { // others are NONE or N/A
+	if seconds, err := strconv.ParseInt(f[3], 10, 64); err == nil { // otherwise NONE or N/A
 		j.end = time.Unix(seconds, 0)
 	}
 	if j.host == "n/a" {
@@ -69,24 +71,25 @@ func parseJob(line string) (slurmJob, bool) {
 	return j, true
 }
 
-// arrayNumber is the number of the job or its array. Later ones have higher numbers.
+// arrayNumber returns the Slurm ID of the job or its array. IDs increase with submission order.
 func (j slurmJob) arrayNumber() int {
 	text, _, _ := strings.Cut(j.number, "_")
 	n, _ := strconv.Atoi(text)
 	return n
 }
 
-// completingTime is how long a job in the state COMPLETING counts as running: its process may have got SIGTERM, and Slurm does not say yet why it
-// ends. After that, the node is being cleaned up, which can take long.
+// completingTime is how long a COMPLETING job is still reported as running. Its process
+// may just have received SIGTERM, and Slurm does not report the cause yet. After that,
+// the node is being cleaned up, which can take a long time.
 const completingTime = 15 * time.Second
 
-// jobStatus translates the state of a job.
+// jobStatus converts a Slurm job's state to a job status.
 func (j slurmJob) jobStatus(now time.Time) clustermanager.JobStatus {
 	s := clustermanager.JobStatus{ID: j.id, Host: j.host}
 	switch j.state {
 	case "PENDING", "CONFIGURING", "REQUEUED", "REQUEUE_FED", "REQUEUE_HOLD", "RESV_DEL_HOLD", "SPECIAL_EXIT":
 		s.State, s.Reason = clustermanager.Queued, j.describe(cmp.Or(j.knownReason(), j.state))
-		reason, _, _ := strings.Cut(j.reason, ",") // the names of nodes may follow
+		reason, _, _ := strings.Cut(j.reason, ",") // node names may follow
 		if remedy := remedies[reason]; remedy != "" {
 			s.Reason += ": " + remedy
 		}
@@ -102,7 +105,7 @@ func (j slurmJob) jobStatus(now time.Time) clustermanager.JobStatus {
 		s.Reason = j.describe(s.Reason)
 		return s
 	}
-	s.State = clustermanager.Running // also in states that are not known here: another worker starts only when it is sure that this one has ended
+	s.State = clustermanager.Running // includes unknown states, so a worker is replaced only if it has definitely exited
 	s.Reason = j.describe(j.state)
 	if j.state == "RUNNING" {
 		s.Deadline, s.Reason = j.end, "Slurm job "+j.number
@@ -110,10 +113,10 @@ func (j slurmJob) jobStatus(now time.Time) clustermanager.JobStatus {
 	return s
 }
 
-// describe begins with the number of the job, by which other commands of Slurm know it.
+// describe prefixes text with the Slurm job ID, for use with other Slurm commands.
 func (j slurmJob) describe(text string) string { return "Slurm job " + j.number + ": " + text }
 
-// knownReason is the reason; "" when Slurm has none.
+// knownReason returns the job's reason, or "" if Slurm reports none.
 func (j slurmJob) knownReason() string {
 	if j.reason == "None" {
 		return ""
@@ -121,7 +124,7 @@ func (j slurmJob) knownReason() string {
 	return j.reason
 }
 
-// remedies say what to do when a job waits for something that does not come by itself.
+// remedies holds hints for pending reasons that require user action.
 var remedies = map[string]string{
 	"BadConstraints":                "no node has what the jobs ask for; change constraint or options",
 	"JobHeldAdmin":                  "an administrator holds it back",

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// maxLogAge is how long the output of jobs is kept after the last job of a pool has started.
+	// maxLogAge is how long job output is kept after a pool's last job started.
 	maxLogAge = 7 * 24 * time.Hour
-	// maxLogBytes is how much of a job's output is read for its last lines.
+	// maxLogBytes limits how much of a job's output is read to find its last lines.
 	maxLogBytes = 1 << 20
-	// noLogs in place of a directory means that the output is not kept.
+	// noLogs is the log directory value that discards job output.
 	noLogs = os.DevNull
-	// poolPrefix begins the IDs of pools, after which their directories are called.
+	// poolPrefix is the prefix of pool IDs, which are also the names of their log directories.
 	poolPrefix = "gdask-"
 )
 
-// logDirectory returns the directory with the output of all pools; noLogs when it is not kept.
+// logDirectory returns the root directory for job output, or noLogs if output is discarded.
 func (c *config) logDirectory() (string, error) {
 	if c.LogDirectory != "" {
 		return c.LogDirectory, nil
@@ -37,10 +37,11 @@ func (c *config) logDirectory() (string, error) {
 	return filepath.Join(cache, "gdask", "slurm"), nil
 }
 
-// outputName returns the name of the output file of a job in an array. index is "%a" for all of them, as sbatch wants it.
+// outputName returns the output file name for a job in an array. For sbatch, pass "%a" as
+// index to cover the whole array.
 func outputName(first, index string) string { return first + "." + index + ".log" }
 
-// makeLogDirectory makes the directory with the output of a pool, which nobody else can read.
+// makeLogDirectory creates a pool's log directory, readable only by the user.
 func (c *config) makeLogDirectory(pool string) error {
 	dir, err := c.logDirectory()
 	if err != nil || dir == noLogs {
@@ -70,13 +71,14 @@ func (m *manager) Logs(_ context.Context, pool, id string, lines int) ([]string,
 			return lastLines(filepath.Join(dir, pool, f.Name()), lines)
 		}
 	}
-	return nil, nil // it has not started yet
+	return nil, nil // the job has not started yet
 }
 
-// lackedMemory returns the line that Slurm has written to the output of a job when it killed that for its memory; "" when it did not. Without cgroups
-// and without that line, such a job has ended by a signal for no reason.
+// lackedMemory returns the line that Slurm wrote to a job's output when it killed the job
+// for exceeding its memory, or "" if there is none. Without cgroups, this line is the
+// only evidence of why the job was killed.
 func (m *manager) lackedMemory(ctx context.Context, pool, id string) string {
-	lines, _ := m.Logs(ctx, pool, id, 10) // without the output, it is not known
+	lines, _ := m.Logs(ctx, pool, id, 10) // without output, the cause stays unknown
 	for _, line := range lines {
 		if strings.HasPrefix(line, "slurmstepd") && (strings.Contains(line, "memory limit") || strings.Contains(line, "oom")) {
 			return line
@@ -85,7 +87,7 @@ func (m *manager) lackedMemory(ctx context.Context, pool, id string) string {
 	return ""
 }
 
-// logID returns the ID of the job whose output a file has; "" when it is another file.
+// logID returns the job ID for an output file name, or "" for any other file.
 func logID(file string) string {
 	first, rest, _ := strings.Cut(file, ".")
 	index, isLog := strings.CutSuffix(rest, ".log")
@@ -117,13 +119,14 @@ func lastLines(path string, n int) ([]string, error) {
 	return lines[max(0, len(lines)-max(n, 0)):], nil
 }
 
-// removeOldLogs removes the output of pools that have ended long ago. jobs are those that Slurm knows.
+// removeOldLogs removes the output of pools that finished long ago. jobs lists the jobs
+// still known to Slurm.
 func (c *config) removeOldLogs(jobs []slurmJob, now time.Time) {
 	dir, err := c.logDirectory()
 	if err != nil || dir == noLogs {
 		return
 	}
-	pools, _ := os.ReadDir(dir) // there may be none yet
+	pools, _ := os.ReadDir(dir) // the directory may not exist yet
 	for _, p := range pools {
 		info, err := p.Info()
 		isOld := err == nil && p.IsDir() && strings.HasPrefix(p.Name(), poolPrefix) && now.Sub(info.ModTime()) > maxLogAge
@@ -134,9 +137,9 @@ func (c *config) removeOldLogs(jobs []slurmJob, now time.Time) {
 	}
 }
 
-// removeLogs removes files with the output of jobs, and the directory if nothing is left in it.
+// removeLogs removes the selected job output files, and then the directory if it is empty.
 func removeLogs(dir string, which func(path string) bool) {
-	files, _ := os.ReadDir(dir) // what cannot be read stays
+	files, _ := os.ReadDir(dir) // skip anything unreadable
 	for _, f := range files {
 		if path := filepath.Join(dir, f.Name()); logID(f.Name()) != "" && which(path) {
 			_ = os.Remove(path)
@@ -145,7 +148,8 @@ func removeLogs(dir string, which func(path string) bool) {
 	_ = os.Remove(dir)
 }
 
-// saysNothing reports whether nobody needs the output of a job that has ended: it is empty, or says only that the job was cancelled.
+// saysNothing reports whether a finished job's output is empty or contains only
+// cancellation notices.
 func saysNothing(path string) bool {
 	lines, err := lastLines(path, 3)
 	return err == nil && !slices.ContainsFunc(lines, func(line string) bool { return !isAboutCancelling(line) })

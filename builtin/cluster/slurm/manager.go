@@ -1,5 +1,5 @@
-// Package slurm is the builtin cluster manager that starts the jobs of workers on a cluster with Slurm, by its commands sbatch, squeue and
-// scancel:
+// Package slurm implements the built-in cluster manager that runs workers as Slurm jobs,
+// using sbatch, squeue and scancel. Select it on the command line:
 //
 //	gdask --cluster=slurm --host=0.0.0.0
 //
@@ -8,19 +8,22 @@
 //	cluster: {manager: slurm, host: 0.0.0.0, n-workers: 10, threads-per-worker: 4, memory-limit: 8GiB}
 //	plugins: {cluster: {slurm: {config: {partition: main, account: physics}}}}
 //
-// Each worker is a job of its own, with the threads, the memory and the time limit of its pool. Where these are not set, it uses what
-// Slurm gives to jobs, which is mostly one processor. The program must be at the same path on the nodes, which is so in a home directory that they
-// share, or at the one that the configuration gives. What "go run" has built is copied to the home directory.
+// Each worker runs in its own job, with its pool's thread count, memory limit and time
+// limit. If these are unset, the worker uses Slurm's default allocation, usually one CPU.
+// The program must be available on the nodes, either at the same path, as in a shared
+// home directory, or at the configured path. Binaries built by "go run" are copied to the
+// home directory.
 //
-// Options of the worker, among them the cluster's token, travel as a variable of the job's environment. Slurm shows that to nobody but
-// the user and its administrators.
+// Worker options, including the cluster's token, are passed in the job's environment,
+// which Slurm shows only to the user and administrators.
 //
-// What users ask for by options or variables of sbatch takes the place of what gdask would ask for, as --mem-per-cpu does for --mem.
+// The user's sbatch options and environment variables override the corresponding gdask
+// options. For example, --mem-per-cpu replaces --mem.
 //
-// It works with Slurm 21.08 to 26.05, and needs no accounting.
+// Slurm 21.08 through 26.05 is supported. Accounting is not required.
 //
-// Everything that must be known about a job is in Slurm: its name has the IDs of the pool and the job. So another process of this
-// manager finds the jobs again.
+// All job state is stored in Slurm: each job's name contains its pool and job IDs, so a
+// restarted manager can recover its jobs.
 package slurm
 
 import (
@@ -40,22 +43,22 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// Name is what users call the manager.
+// Name is the manager's name in configuration.
 const Name = "slurm"
 
-// New returns the class of the manager.
+// New returns the manager's class.
 func New() *clustermanager.Class {
 	return clustermanager.New(Name, newManager, clustermanager.Version("1.0.0"))
 }
 
 type manager struct {
 	config     *config
-	submitting chan struct{} // has an item while jobs are submitted; its capacity is 1
-	output     *follower     // nil when nobody wants to see the output of jobs
+	submitting chan struct{} // semaphore held while submitting jobs
+	output     *follower     // nil if job output is not printed
 	now        func() time.Time
 
 	mu    sync.Mutex
-	pools map[string]bool // for which jobs were submitted
+	pools map[string]bool // pools with submitted jobs
 }
 
 var (
@@ -76,8 +79,8 @@ func newManager(c *config) (*manager, error) {
 // PrintTo implements clustermanager.OutputPrinter.
 func (m *manager) PrintTo(out io.Writer) { m.output = newFollower(out) }
 
-// Close implements clustermanager.Closer. It leaves the output of jobs that have written something, since users may want to know why a
-// worker has failed.
+// Close implements clustermanager.Closer. It keeps non-empty job output so that users can
+// investigate worker failures.
 func (m *manager) Close(context.Context) error {
 	if m.output != nil {
 		m.output.close()
@@ -94,11 +97,11 @@ func (m *manager) Close(context.Context) error {
 	return nil
 }
 
-// Submit implements clustermanager.Manager. It asks Slurm for the jobs that it has. When the controller did not answer an earlier call, it
-// may have accepted the jobs all the same.
+// Submit implements clustermanager.Manager. It lists the existing jobs first, because the
+// controller may have accepted an earlier submission without responding.
 func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	select {
-	case m.submitting <- struct{}{}: // one call after the other, so that each sees the jobs of those before
+	case m.submitting <- struct{}{}: // serialize calls so that each sees the earlier jobs
 		defer func() { <-m.submitting }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -125,7 +128,8 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	return nil
 }
 
-// prepare makes what the jobs of a pool need, and returns the pool with the command for the nodes.
+// prepare sets up what a pool's jobs need and returns the pool with the command to run on
+// the nodes.
 func (m *manager) prepare(ctx context.Context, pool clustermanager.Pool) (clustermanager.Pool, error) {
 	m.mu.Lock()
 	m.pools[pool.ID] = true
@@ -141,7 +145,8 @@ func (m *manager) prepare(ctx context.Context, pool clustermanager.Pool) (cluste
 	return pool, err
 }
 
-// submitArray submits jobs by one call. When the cluster does not take so many at once, it submits them in smaller parts.
+// submitArray submits jobs with one sbatch call. If Slurm rejects that many, it splits
+// them into smaller arrays.
 func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	s, err := m.submission(pool, jobs)
 	if err != nil {
@@ -163,7 +168,7 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 	return nil
 }
 
-// isTooMany reports whether fewer jobs might be accepted.
+// isTooMany reports whether a smaller submission might succeed.
 func isTooMany(err error) bool {
 	return strings.Contains(err.Error(), "Invalid job array specification") || strings.Contains(err.Error(), "job submit limit")
 }
@@ -189,7 +194,7 @@ func (m *manager) submission(pool clustermanager.Pool, jobs []clustermanager.Job
 	return s, nil
 }
 
-// follow has the output of the jobs of an array printed.
+// follow starts printing the output of an array's jobs.
 func (m *manager) follow(pool string, jobs []clustermanager.Job) {
 	dir, err := m.config.logDirectory()
 	if m.output == nil || err != nil || dir == noLogs {
@@ -238,12 +243,14 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 			twice = append(twice, j)
 		}
 	}
-	// A controller that hangs may accept a job after the call was repeated. The first one counts.
+	// A hung controller may accept a job after the submission was retried. Keep the first
+	// and cancel the duplicates.
 	return list, cancelJobs(ctx, twice)
 }
 
-// Cancel implements clustermanager.Manager. Slurm sends SIGTERM, and SIGKILL after a time that is the same for all jobs of a cluster, its
-// KillWait. So a job is also killed when nobody is left who could ask for that.
+// Cancel implements clustermanager.Manager. Slurm sends SIGTERM, followed by SIGKILL
+// after the cluster-wide KillWait period, so the job is killed even if this process has
+// exited by then.
 func (m *manager) Cancel(ctx context.Context, pool string, ids []string, _ time.Duration) error {
 	jobs, err := m.config.listJobs(ctx)
 	if err != nil {
@@ -258,9 +265,9 @@ func (m *manager) Cancel(ctx context.Context, pool string, ids []string, _ time.
 	return cancelJobs(ctx, living)
 }
 
-// cancelJobs ends jobs. That they end at the same moment is no error.
+// cancelJobs cancels jobs. Jobs that finish concurrently do not cause an error.
 func cancelJobs(ctx context.Context, jobs []slurmJob) error {
-	numbers := map[string][]string{} // by cluster: another one can have a job with the same number
+	numbers := map[string][]string{} // by cluster, since Slurm job IDs are unique only within one
 	for _, j := range jobs {
 		numbers[j.cluster] = append(numbers[j.cluster], j.number)
 	}

@@ -47,7 +47,7 @@ func newJobs(first, count int) []clustermanager.Job {
 	return jobs
 }
 
-// await waits until the jobs of a pool are as wanted.
+// await waits until a pool's jobs satisfy done.
 func await(t *testing.T, m *manager, pool, what string, done func(jobs []clustermanager.JobStatus) bool) []clustermanager.JobStatus {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -60,7 +60,7 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 		if done(jobs) {
 			return jobs
 		}
-		if wait.Sleep(ctx, 50*time.Millisecond) != nil { // Slurm tells no changes
+		if wait.Sleep(ctx, 50*time.Millisecond) != nil { // Slurm has no change notifications
 			t.Fatalf("%s: the jobs are %+v", what, jobs)
 		}
 	}
@@ -70,7 +70,7 @@ func haveEnded(jobs []clustermanager.JobStatus) bool {
 	return len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool { return j.State != clustermanager.Ended })
 }
 
-// Calls of several pools come at the same time, and some are repeated.
+// Several pools make concurrent calls, and some calls are repeated.
 func TestJobsAreStartedOnceAndEnded(t *testing.T) {
 	slurmtest.EachRelease(t, testJobsAreStartedOnceAndEnded)
 }
@@ -126,7 +126,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 		t.Errorf("a job that has ended was started again: %+v, %v", all, err)
 	}
 
-	// Slurm then lists what was left of the array as a job without an index.
+	// Slurm then lists the remainder of the array as a job without an index.
 	waiting := newJobs(10, 20)
 	if err := m.Submit(t.Context(), one, waiting); err != nil {
 		t.Error(err)
@@ -147,7 +147,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	})
 }
 
-// Slurm does not take so many at once here.
+// The test cluster does not accept this many jobs in one submission.
 func TestManyJobsStartTogether(t *testing.T) { slurmtest.EachRelease(t, testManyJobsStartTogether) }
 
 func testManyJobsStartTogether(t *testing.T) {
@@ -186,7 +186,7 @@ func testHowJobsEnd(t *testing.T) {
 	m := newTestManager(t, config{})
 	cases := map[string]struct {
 		script string
-		end    []string // a command of Slurm that ends the job; HOST is its node
+		end    []string // Slurm command that terminates the job; HOST stands for its node
 		want   clustermanager.JobStatus
 	}{
 		"succeeds":     {"exit 0", nil, clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: "COMPLETED"}},
@@ -205,7 +205,8 @@ func testHowJobsEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range slices.SortedFunc(maps.Keys(cases), func(a, b string) int { return len(cases[a].end) - len(cases[b].end) }) { // the lost node last
+	// Run the lost-node case last.
+	for _, name := range slices.SortedFunc(maps.Keys(cases), func(a, b string) int { return len(cases[a].end) - len(cases[b].end) }) {
 		t.Run(name, func(t *testing.T) {
 			test := cases[name]
 			if test.end != nil {
@@ -238,7 +239,8 @@ func TestOutputThatCannotBeWrittenIsExplained(t *testing.T) {
 	})
 }
 
-// What Slurm runs after a job can take long, and hides the state of the job until then.
+// Slurm's post-job cleanup can take a long time, and hides the job's final state until it
+// finishes.
 func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 	slurmtest.EachRelease(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -310,7 +312,7 @@ func TestSlurmAcceptsOptionsOfTheUserBesideThoseOfGdask(t *testing.T) {
 	}
 }
 
-// A call that was given up may have reached the controller all the same.
+// An abandoned call may still have reached the controller.
 func TestAControllerThatHangsStartsNoJobTwice(t *testing.T) {
 	slurmtest.EachRelease(t, testAControllerThatHangsStartsNoJobTwice)
 }
@@ -326,7 +328,7 @@ func testAControllerThatHangsStartsNoJobTwice(t *testing.T) {
 	late := errors.New("no answer")
 	for range 2 {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, late)
-		m.submitting <- struct{}{} // sbatch hangs, and not the question before it
+		m.submitting <- struct{}{} // make sbatch hang, not the query before it
 		err := m.submitArray(ctx, pool, jobs)
 		<-m.submitting
 		cancel()
@@ -344,7 +346,7 @@ func testAControllerThatHangsStartsNoJobTwice(t *testing.T) {
 	})
 }
 
-// Slurm shows jobs to all users.
+// Slurm jobs are visible to all users.
 func TestSecretsAreInNoPlaceThatOthersSee(t *testing.T) {
 	c := slurmtest.Start(t, 1)
 	m := newTestManager(t, config{})

@@ -7,11 +7,13 @@ import (
 	"strings"
 )
 
-// optionKind has options of sbatch that set the same thing. Some of them exclude each other, and sbatch refuses a job that has two. So gdask leaves out its own
-// option when the user has given one of its kind. Variables of sbatch, such as SBATCH_TIMELIMIT, count less than options, also for sbatch itself.
+// optionKind is a group of sbatch options that control the same setting. sbatch rejects
+// some combinations within a group, so gdask omits its own option if the user gave one
+// from the same group. Options take precedence over environment variables such as
+// SBATCH_TIMELIMIT, as they do in sbatch itself.
 type optionKind struct {
-	names  []string // long ones
-	remedy string   // for options without which gdask would lose sight of its jobs: what users can do in their place
+	names  []string // long option names
+	remedy string   // hint for the user; set only for options reserved by gdask
 }
 
 var (
@@ -22,7 +24,7 @@ var (
 
 	clusterOptions = optionKind{names: []string{"clusters", "cluster"}}
 
-	// The configuration has keys for these, which count more than variables.
+	// These have configuration keys, which take precedence over environment variables.
 	partitionOptions  = optionKind{names: []string{"partition"}}
 	accountOptions    = optionKind{names: []string{"account"}}
 	qosOptions        = optionKind{names: []string{"qos"}}
@@ -40,22 +42,25 @@ var (
 	}
 )
 
-// cpusOfTRES is --tres-per-task when it has CPUs, such as cpu:4. It can also be for GPUs alone.
+// cpusOfTRES stands for a --tres-per-task option that requests CPUs, such as cpu:4, as
+// opposed to only GPUs.
 const cpusOfTRES = "tres-per-task=cpu"
 
-// shortNames are the letters of options in optionKinds.
+// shortNames maps short options to their long names in optionKinds.
 var shortNames = map[byte]string{
 	'n': "ntasks", 'c': "cpus-per-task", 't': "time", 'M': "clusters", 'p': "partition", 'A': "account", 'q': "qos", 'C': "constraint",
 	'a': "array", 'o': "output", 'e': "error", 'J': "job-name", 'W': "wait",
 }
 
-// lettersAlone are the options without a value. Others may follow them in the same word.
+// lettersAlone lists the short options that take no value and can be combined with others
+// in one argument.
 const lettersAlone = "hHOQsvVW"
 
-// option is an option of sbatch, with its long name if it is in optionKinds.
+// option is an sbatch option. Options in optionKinds use their long name.
 type option struct{ name, value string }
 
-// parseOption reads what users write as one option, in all forms that sbatch knows: --mem=4G, "--mem 4G", -c4, "-c 4", or -Hc4, which are two.
+// parseOption parses one configured option in any form that sbatch accepts: --mem=4G,
+// "--mem 4G", -c4, "-c 4", or -Hc4, which yields two options.
 func parseOption(text string) []option {
 	words := append(optionWords(text), "")
 	if long, ok := strings.CutPrefix(words[0], "--"); ok {
@@ -77,7 +82,8 @@ func parseOption(text string) []option {
 	return options
 }
 
-// fullName returns the name of an option that users may have shortened, as in --part=main. When others begin in the same way, sbatch refuses it.
+// fullName expands an abbreviated option name, as in --part=main. sbatch itself rejects
+// ambiguous abbreviations.
 func fullName(name string) string {
 	beginning := ""
 	for _, k := range optionKinds {
@@ -93,7 +99,8 @@ func fullName(name string) string {
 	return cmp.Or(beginning, name)
 }
 
-// remedyForOption returns what users can do in place of an option that gdask sets itself; "" when the option is theirs.
+// remedyForOption returns the hint for an option reserved by gdask, or "" if users may
+// set the option.
 func remedyForOption(o option) string {
 	i := slices.IndexFunc(optionKinds, func(k optionKind) bool { return slices.Contains(k.names, o.name) })
 	if i < 0 {
@@ -102,7 +109,7 @@ func remedyForOption(o option) string {
 	return optionKinds[i].remedy
 }
 
-// last returns the value of the last option of this kind, which is the one that counts.
+// last returns the value of the last option of this kind, which takes precedence.
 func (k optionKind) last(options []option) (value string, given bool) {
 	for _, o := range slices.Backward(options) {
 		if slices.Contains(k.names, o.name) {
@@ -112,12 +119,12 @@ func (k optionKind) last(options []option) (value string, given bool) {
 	return "", false
 }
 
-// allOptions returns the options of the user, also those that the prologue has in lines for sbatch.
+// allOptions returns the user's options, including #SBATCH directives in the prologue.
 func (s *jobSettings) allOptions() []option {
 	var options []option
 	for line := range strings.Lines(strings.Join(s.Prologue, "\n")) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-			break // sbatch reads no further
+			break // sbatch stops reading directives here
 		}
 		directive, ok := strings.CutPrefix(line, "#SBATCH ")
 		if !ok {
@@ -133,8 +140,9 @@ func (s *jobSettings) allOptions() []option {
 	return options
 }
 
-// clusters returns the clusters that sbatch chooses from, as for SLURM_CLUSTERS; "" is the usual one.
+// clusters returns the clusters that sbatch chooses from, in SLURM_CLUSTERS format, or ""
+// for the default cluster.
 func (c *config) clusters() string {
 	names, _ := clusterOptions.last(c.allOptions())
-	return cmp.Or(names, os.Getenv("SLURM_CLUSTERS"), os.Getenv("SBATCH_CLUSTERS")) // as sbatch does it
+	return cmp.Or(names, os.Getenv("SLURM_CLUSTERS"), os.Getenv("SBATCH_CLUSTERS")) // same precedence as sbatch
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// sbatch refuses some options together, such as --mem and --mem-per-cpu.
+// sbatch rejects some combinations, such as --mem with --mem-per-cpu.
 func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
 	const tasks, cpus, memory, limit, partition = "--ntasks=1", "--cpus-per-task=4", "--mem=2253M", "--time=60", "--partition=main"
 	for name, c := range map[string]struct {
 		settings  jobSettings
 		variables map[string]string
-		left      []string // which of gdask's own options are left
+		left      []string // gdask's own options that remain
 	}{
 		"none":              {left: []string{tasks, cpus, memory, limit, partition}},
 		"others":            {settings: jobSettings{Options: []string{"--gres=gpu:1", "--mem-bind=local", "--time-min=10", "--tres-per-task=gres/gpu:1", "-Q"}}, left: []string{tasks, cpus, memory, limit, partition}},
@@ -38,7 +38,7 @@ func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
 		},
 		"variables": {
 			variables: map[string]string{"SBATCH_MEM_PER_CPU": "2G", "SBATCH_TIMELIMIT": "10", "SBATCH_PARTITION": "x"},
-			left:      []string{tasks, cpus, memory, limit, partition}, // which sbatch then ignores
+			left:      []string{tasks, cpus, memory, limit, partition}, // sbatch then ignores the variables
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -78,7 +78,8 @@ func TestOptionsWithoutWhichJobsWouldBeLostAreRefusedInAllForms(t *testing.T) {
 	}
 }
 
-// siteWithTwoClusters are commands of Slurm for the clusters here and far. Each keeps its jobs in a file of its name.
+// siteWithTwoClusters holds fake Slurm commands for the clusters "here" and "far". Each
+// cluster stores its jobs in a file named after it.
 var siteWithTwoClusters = map[string]string{
 	"sbatch": `cluster=${SLURM_CLUSTERS:-${SBATCH_CLUSTERS:-here}}
 while [ $# -gt 0 ]; do
@@ -134,7 +135,7 @@ func TestJobsAreFoundOnTheClusterThatTheUserHasChosen(t *testing.T) {
 			if err := errors.Join(m.Submit(t.Context(), pool, jobs), m.Submit(t.Context(), pool, jobs)); err != nil { // the second call finds the job
 				t.Fatal(err)
 			}
-			// Another cluster may have a job with the same number.
+			// Another cluster may have a job with the same ID.
 			other := filepath.Join(site, map[string]string{"far": "here", "here": "far"}[c.want])
 			if err := os.WriteFile(other, []byte("7|RUNNING|0:0|NONE|n1|None|another|\n"), 0o600); err != nil {
 				t.Fatal(err)

@@ -13,42 +13,45 @@ import (
 )
 
 const (
-	// followInterval is the time between two looks at the output of jobs; each job adds followShare to it, to spare the file system.
+	// followInterval is the polling interval for job output. Each job adds followShare to
+	// it, to limit the load on the file system.
 	followInterval = time.Second
 	followShare    = 2 * time.Millisecond
-	// lateOutput is how long after the end of a job its output may arrive. Nodes write to shared file systems with a delay.
+	// lateOutput is how long to keep reading a finished job's output, since writes to
+	// shared file systems are delayed.
 	lateOutput = time.Minute
-	// maxRead is how many bytes of a job's output are read at once.
+	// maxRead is the read buffer size for job output.
 	maxRead = 1 << 20
 )
 
-// follower prints what jobs write to their files. It starts with the first job.
+// follower tails the output files of jobs. It starts when the first job is added.
 type follower struct {
 	out     io.Writer
 	closing chan struct{}
-	closed  chan struct{} // nil before the start
+	closed  chan struct{} // nil until started
 	now     func() time.Time
 
 	mu   sync.Mutex // guards closed and jobs
 	jobs map[jobKey]*followedJob
 }
 
-// jobKey identifies a job of gdask.
+// jobKey identifies a gdask job.
 type jobKey struct{ pool, id string }
 
-// followedJob is the output of a job. The goroutine of run owns all but ended, which the lock of the follower guards.
+// followedJob tracks one job's output. ended is guarded by the follower's lock; the run
+// goroutine owns the other fields.
 type followedJob struct {
 	file   string
 	print  func(lines []string)
-	offset int64     // up to which it has been printed
-	ended  time.Time // when its end was noticed; zero before
+	offset int64     // bytes printed so far
+	ended  time.Time // when the job was seen to finish; zero until then
 }
 
 func newFollower(out io.Writer) *follower {
 	return &follower{out: out, closing: make(chan struct{}), jobs: map[jobKey]*followedJob{}, now: time.Now}
 }
 
-// add has the output of a job printed.
+// add starts following a job's output.
 func (f *follower) add(pool string, j clustermanager.Job, file string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -59,7 +62,7 @@ func (f *follower) add(pool string, j clustermanager.Job, file string) {
 	f.jobs[jobKey{pool, j.ID}] = &followedJob{file: file, print: clustermanager.JobPrinter(f.out, j.Worker)}
 }
 
-// jobEnded lets the follower forget a job soon.
+// jobEnded marks a job as finished, so that it is dropped after lateOutput.
 func (f *follower) jobEnded(pool, id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -84,7 +87,7 @@ func (f *follower) run(closed chan<- struct{}) {
 	}
 }
 
-// current returns the jobs that may still write, and forgets the others.
+// current returns the jobs that may still produce output, and drops the rest.
 func (f *follower) current() []*followedJob {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -99,7 +102,7 @@ func (f *follower) current() []*followedJob {
 	return jobs
 }
 
-// close prints the rest and waits for that.
+// close prints any remaining output and waits for the follower to stop.
 func (f *follower) close() {
 	f.mu.Lock()
 	closed := f.closed
@@ -110,10 +113,10 @@ func (f *follower) close() {
 	}
 }
 
-// printNews prints the whole lines that the job has written since the last call.
+// printNews prints the complete lines that the job has written since the last call.
 func (j *followedJob) printNews() {
 	if info, err := os.Stat(j.file); err != nil || info.Size() <= j.offset {
-		return // it has not started, or has written nothing
+		return // not started, or no new output
 	}
 	file, err := os.Open(j.file)
 	if err != nil {
@@ -125,7 +128,7 @@ func (j *followedJob) printNews() {
 		text := buffer[:n]
 		if end := bytes.LastIndexByte(text, '\n'); end >= 0 {
 			text = text[:end+1]
-		} else if n < maxRead { // the line goes on
+		} else if n < maxRead { // incomplete line
 			return
 		}
 		j.offset += int64(len(text))
@@ -144,7 +147,8 @@ func (j *followedJob) printNews() {
 	}
 }
 
-// isAboutCancelling reports whether Slurm has written the line because somebody has ended the job, which gdask does all the time.
+// isAboutCancelling reports whether line is Slurm's cancellation notice, which is noise
+// because gdask cancels jobs routinely.
 func isAboutCancelling(line string) bool {
 	return strings.HasPrefix(line, "slurmstepd") && strings.Contains(line, " CANCELLED AT ")
 }

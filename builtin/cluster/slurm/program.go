@@ -10,8 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-// sharedProgram returns the path of an executable for the nodes. It is the same path, unless that is in a directory for temporary files, as with
-// "go run". Such directories belong to one machine, so the program is copied to the user's store, which is in the home directory.
+// sharedProgram returns the path at which the nodes can run an executable. Temporary
+// directories, such as the one "go run" uses, are local to a machine, so executables
+// there are copied to the program store in the user's home directory. Other paths are
+// returned unchanged.
 func sharedProgram(ctx context.Context, path string) (string, error) {
 	if !isTemporary(path) {
 		return path, nil
@@ -41,7 +43,7 @@ func storeProgram(ctx context.Context, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	id, err := program.Self() // which also works when the file has been removed
+	id, err := program.Self() // works even if the file was deleted
 	if self, selfErr := os.Executable(); selfErr != nil || self != path {
 		id, err = program.ProvideFile(path)
 	}

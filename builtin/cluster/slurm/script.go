@@ -11,20 +11,20 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// submission is a call of sbatch for the jobs of an array.
+// submission is one sbatch invocation for a job array.
 type submission struct {
 	pool     clustermanager.Pool
 	jobs     []clustermanager.Job
 	settings jobSettings
-	output   string // pattern of the file with the output
+	output   string // output file name pattern
 }
 
-// arguments returns the arguments of sbatch. What the user asks for by his own options takes precedence.
+// arguments returns the sbatch arguments. The user's options take precedence.
 func (s submission) arguments() []string {
 	args := []string{
 		"--parsable", "--job-name=" + jobName(s.pool.ID, s.jobs[0].ID, len(s.jobs) > 1), "--output=" + s.output,
-		"--export=ALL", // the variables of the environment, which nobody else can read, neither in Slurm nor in a list of processes
-		"--no-requeue", // gdask replaces a worker whose node is lost; a second one with its name would disturb
+		"--export=ALL", // other users cannot see the environment, in Slurm or in process listings
+		"--no-requeue", // gdask replaces workers on lost nodes; a requeued one would duplicate the name
 	}
 	if len(s.jobs) > 1 {
 		indexes := make([]string, len(s.jobs))
@@ -58,7 +58,7 @@ func (s submission) arguments() []string {
 	return args
 }
 
-// script returns the script of the jobs. It has no secrets: those are in the environment.
+// script returns the batch script. It contains no secrets; those are passed in the environment.
 func (s submission) script() string {
 	var b strings.Builder
 	b.WriteString("#!/bin/bash\n")
@@ -74,17 +74,17 @@ func (s submission) script() string {
 		b.WriteString(";\n")
 	}
 	b.WriteString("esac\n")
-	b.WriteString("exec " + quoteAll(s.pool.Command) + "\n") // so that the worker gets the signals, and its exit code is that of the job
+	b.WriteString("exec " + quoteAll(s.pool.Command) + "\n") // exec so that the worker receives signals and sets the job's exit code
 	return b.String()
 }
 
-// text shows the submission as a command for a shell.
+// text renders the submission as a shell command.
 func (s submission) text() string {
 	names := slices.Sorted(maps.Keys(s.pool.Env))
 	return fmt.Sprintf("# with the variables %s, which may have secrets\nsbatch %s <<'SCRIPT'\n%sSCRIPT\n", strings.Join(names, ", "), quoteAll(s.arguments()), s.script())
 }
 
-// quote returns a text as a word for a shell.
+// quote quotes a string as a single shell word.
 func quote(text string) string {
 	isPlain := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_=/.,:%+@", r)

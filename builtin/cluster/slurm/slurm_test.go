@@ -126,7 +126,7 @@ func TestStatesOfJobs(t *testing.T) {
 	}
 }
 
-// Lines as squeue prints them up to Slurm 22.05, and since 23.02.
+// Each case has the squeue output for Slurm 22.05 and earlier, and for 23.02 and later.
 func TestEndsOfJobsAreUnderstoodInAllReleases(t *testing.T) {
 	const cannotRun, cannotWrite = "set executable", "set log-directory"
 	for lines, want := range map[[2]string]clustermanager.JobStatus{
@@ -171,7 +171,7 @@ func TestClosedPartitionsAndTooShortOnesAreFound(t *testing.T) {
 	}
 }
 
-// What "go run" builds is on this machine alone.
+// Binaries built by "go run" exist only on this machine.
 func TestProgramsInTemporaryDirectoriesAreCopied(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {

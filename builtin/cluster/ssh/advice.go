@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// explain adds to an error of a host what the user can do.
+// explain adds the host name and a troubleshooting hint to an error.
 func (c client) explain(host string, err error) error {
 	said, ok := errors.AsType[sshError](err)
 	if !ok {
@@ -17,7 +17,7 @@ func (c client) explain(host string, err error) error {
 	}
 	server := "the host"
 	if first := slices.DeleteFunc(slices.Clone(said), isAboutClosing); len(first) > 0 && len(first) < len(said) {
-		said, server = first, "a jump host" // which has closed the connection for this reason
+		said, server = first, "a jump host" // the jump host's error caused the disconnect
 	}
 	text := strings.TrimPrefix(strings.TrimPrefix(said.Error(), "ssh: "), host+": ")
 	advice := ""
@@ -45,12 +45,14 @@ func (c client) explain(host string, err error) error {
 	return fmt.Errorf("host %s: %s%s", host, text, otherPort(host))
 }
 
-// isAboutClosing reports whether ssh has only said that the connection to the host has ended. If a jump host is the reason, its own ssh has said why.
+// isAboutClosing reports whether line says only that the connection was closed. If a jump
+// host caused that, its own ssh process has printed the reason.
 func isAboutClosing(line string) bool {
 	return strings.HasPrefix(line, "kex_exchange_identification: ") || strings.Contains(line, "UNKNOWN port 65535")
 }
 
-// otherPort returns how to write the host if the end of its IPv6 address was meant as a port; "" when it cannot be one.
+// otherPort returns a hint in case the last group of an IPv6 address was meant as a port,
+// or "" if it cannot be one.
 func otherPort(host string) string {
 	at := strings.IndexByte(host, '@') + 1
 	user, address := host[:at], host[at:]

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/typed"
 )
 
-// config is what users write under plugins.cluster.ssh.config.
+// config is the schema of plugins.cluster.ssh.config.
 type config struct {
 	jobSettings
 
@@ -21,16 +21,16 @@ type config struct {
 	ConnectOptions map[string]optionValue `json:"connect-options" doc:"options of ssh_config for all hosts, such as Port: 2222 or IdentityFile: ~/.ssh/cluster; those in ~/.ssh/config count as well"`
 }
 
-// jobSettings say where jobs run.
+// jobSettings specifies where jobs run.
 type jobSettings struct {
 	Hosts      []string `json:"hosts" doc:"machines that run workers: names of ~/.ssh/config, HOST, USER@HOST or USER@HOST:PORT; each worker starts where the fewest are, and a host that is listed twice gets twice as many"`
 	Executable string   `json:"executable" doc:"path of gdask or of this program on the hosts, or of a script that ends with exec gdask \"$@\"; by default this program is copied to them"`
 }
 
-// optionValue is a text, also when it is written like a number or a truth value.
+// optionValue is a string that may also be written as a number or boolean.
 type optionValue string
 
-// UnmarshalText writes truth values as ssh does.
+// UnmarshalText converts booleans to ssh's yes and no.
 func (v *optionValue) UnmarshalText(text []byte) error {
 	switch *v = optionValue(text); *v {
 	case "true":
@@ -43,7 +43,7 @@ func (v *optionValue) UnmarshalText(text []byte) error {
 
 var optionName = regexp.MustCompile(`^[A-Za-z]+$`)
 
-// options returns the command-line options of ssh for the user's options.
+// options converts the user's connect options to ssh command-line arguments.
 func (c *config) options() (options []string, err error) {
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(c.ConnectOptions)) {
@@ -55,14 +55,14 @@ func (c *config) options() (options []string, err error) {
 			errs = append(errs, sdk.FieldErrorf("connect-options."+name, "the value is empty; give a text or a number, as in ~/.ssh/config"))
 		}
 		if strings.EqualFold(name, "IgnoreUnknown") {
-			value = "*" // as in ownOptions, which come too late then
+			value = "*" // as in ownOptions, which the user's value would override
 		}
 		options = append(options, "-o", fmt.Sprintf("%s=%s", name, value))
 	}
 	return options, errors.Join(errs...)
 }
 
-// check finds mistakes. It completes the names of hosts.
+// check validates the configuration and normalizes host names.
 func (c *config) check() error {
 	if len(c.Hosts) == 0 && len(c.Pools) == 0 {
 		return sdk.FieldErrorf("hosts", "there are none; list the machines that run workers, such as [node1, me@node2], or start gdask ssh node1 me@node2")
@@ -78,10 +78,11 @@ func (c *config) check() error {
 	return errors.Join(errs...)
 }
 
-// hostWithPort is HOST:PORT or USER@HOST:PORT, which ssh knows only with ssh:// in front.
+// hostWithPort matches HOST:PORT and USER@HOST:PORT, which ssh accepts only with an
+// ssh:// prefix.
 var hostWithPort = regexp.MustCompile(`^([^-@:/\s][^@:/\s]*@)?([^-@:/\s\[\]][^@:/\s\[\]]*|\[[0-9A-Fa-f:.%]+\]):[0-9]+$`)
 
-// readHosts brings the hosts, as people type and copy them, into forms that ssh knows.
+// readHosts normalizes typed or pasted host names to forms that ssh accepts.
 func (s *jobSettings) readHosts() {
 	for i, h := range s.Hosts {
 		h = strings.TrimRight(typed.Clean(h), ",;/'\"")
@@ -96,7 +97,7 @@ func (s *jobSettings) readHosts() {
 	}
 }
 
-// check finds names that ssh would take for options.
+// check rejects invalid host names, including those that ssh would parse as options.
 func (s *jobSettings) check() error {
 	var errs []error
 	for _, h := range s.Hosts {
@@ -107,7 +108,7 @@ func (s *jobSettings) check() error {
 	return errors.Join(errs...)
 }
 
-// settingsOf returns the settings of the jobs of a pool.
+// settingsOf returns the job settings for a pool.
 func (c *config) settingsOf(pool string) (jobSettings, error) {
 	s, own := c.jobSettings, c.Pools[pool]
 	if len(own.Hosts) > 0 {

@@ -14,10 +14,12 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-// arrivalTimeout is how long the end of a program may be on its way. A slow connection has some megabytes in its buffers.
+// arrivalTimeout is how long to wait for a copy to complete after the last write. A slow
+// connection may still have megabytes buffered.
 const arrivalTimeout = 5 * time.Minute
 
-// pathOnHost returns the path of a job's program on the host of a session, after it has been copied there if that is necessary.
+// pathOnHost returns the path of a job's program on the session's host, copying the
+// program there if necessary.
 func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 	ctx := j.start
 	if j.executable != "" {
@@ -35,7 +37,7 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	select { // one job copies the program, and the others use it
+	select { // one job copies the program while the others wait
 	case h.copying <- struct{}{}:
 		defer func() { <-h.copying }()
 	case <-ctx.Done():
@@ -56,8 +58,8 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 	return "", fmt.Errorf("copy this program: %w", err)
 }
 
-// sourceFor returns the executable of a program for a platform as uname calls it, such as "Linux x86_64". builds are files with this
-// program for other platforms.
+// sourceFor returns the build of a program for a platform in uname format, such as "Linux
+// x86_64". builds lists this program's executables for other platforms.
 func sourceFor(command, platform string, builds []string) (*program.Source, error) {
 	id, err := program.Self()
 	if self, selfErr := os.Executable(); selfErr != nil || self != command {
@@ -71,7 +73,7 @@ func sourceFor(command, platform string, builds []string) (*program.Source, erro
 		"x86_64": "amd64", "amd64": "amd64", "aarch64": "arm64", "arm64": "arm64", "i386": "386", "i686": "386", "armv6l": "arm", "armv7l": "arm",
 	}[machine]
 	if !ok {
-		arch = machine // as Go calls the others
+		arch = machine // other architectures have the same name in Go
 	}
 	for {
 		sources, err := program.Sources(id)
@@ -110,7 +112,7 @@ func (m *manager) copyProgram(ctx context.Context, h *host, source *program.Sour
 	if err = s.send(receiveProgram(source.ID, source.Size)); err == nil {
 		_, err = io.CopyBuffer(patientWriter{s.input}, content, make([]byte, 256<<10))
 	}
-	_ = s.input.Close() // the end of the file
+	_ = s.input.Close() // signal EOF
 	ctx, cancel := context.WithTimeoutCause(ctx, arrivalTimeout, fmt.Errorf("not complete after %v", arrivalTimeout))
 	defer cancel()
 	if reply, replyErr := s.reply(ctx); reply == "" {
@@ -119,7 +121,7 @@ func (m *manager) copyProgram(ctx context.Context, h *host, source *program.Sour
 	return err
 }
 
-// patientWriter gives each write its own time.
+// patientWriter resets the write deadline before each write.
 type patientWriter struct{ to *os.File }
 
 // Write implements io.Writer.

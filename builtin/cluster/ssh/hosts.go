@@ -6,18 +6,21 @@ import (
 )
 
 const (
-	// avoidTime is how long a host that could not start a job gets no more, unless all others fail as well.
+	// avoidTime is how long a host is skipped after failing to start a job, unless all
+	// other hosts have failed too.
 	avoidTime = time.Minute
-	// maxLogins is how many logins on a host are under way at once. Many SSH servers refuse some from the tenth on.
+	// maxLogins limits concurrent logins per host. Many SSH servers start dropping
+	// connections at ten.
 	maxLogins = 4
 )
 
-// host is a machine that runs jobs. The manager's lock guards all but the name and the channels.
+// host is a machine that runs jobs. The manager's lock guards all fields except name and
+// the channels.
 type host struct {
 	name       string
-	logins     chan struct{} // has an item for each login that is under way
-	copying    chan struct{} // has an item while somebody looks for the program there, and copies it
-	jobs       int           // that start or run there
+	logins     chan struct{} // semaphore for logins in progress
+	copying    chan struct{} // semaphore held while checking for and copying the program
+	jobs       int           // number of starting or running jobs
 	avoidUntil time.Time
 }
 
@@ -25,8 +28,9 @@ func newHost(name string) *host {
 	return &host{name: name, logins: make(chan struct{}, maxLogins), copying: make(chan struct{}, 1)}
 }
 
-// chooseHost returns the host with the fewest jobs, without those that were tried; nil when none is left. A host that is listed twice
-// gets twice as many. Hosts that have failed a moment ago come last.
+// chooseHost returns the untried host with the fewest jobs, or nil if none is left. A
+// host that is listed twice gets twice as many jobs. Hosts that failed recently are
+// chosen last.
 func chooseHost(listed, tried []*host, now time.Time) (best *host) {
 	share := map[*host]int{}
 	for _, h := range listed {

@@ -21,7 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/sshtest"
 )
 
-// Jobs go where the fewest are, and a host that is listed twice gets twice as many.
+// Jobs go to the host with the fewest, and a host listed twice gets twice as many.
 func TestJobsAreSpreadOverHosts(t *testing.T) {
 	now := time.Now()
 	a, b, c := newHost("a"), newHost("b"), newHost("c")
@@ -85,7 +85,7 @@ func TestHostsAreReadAsPeopleWriteThem(t *testing.T) {
 	}
 }
 
-// ssh accepts URLs with names and IPv4 addresses only.
+// ssh accepts only host names and IPv4 addresses in URLs.
 func TestSSHAcceptsAllHostsThatUsersCanGive(t *testing.T) {
 	for host, want := range map[string]string{
 		"node1": "node1 22", "node1:2222": "node1 2222", "127.0.0.1:2222": "127.0.0.1 2222", "me@[::1]:2222": "::1 2222", "ssh://[::1]:2222/": "::1 2222", "[::1]": "::1 22", "ssh://[fe80::1%lo]": "fe80::1%lo 22",
@@ -154,7 +154,7 @@ func TestHostsGetTheBuildForTheirPlatform(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	content[18], content[19] = byte(elf.EM_S390), 0 // the machine that the file is for
+	content[18], content[19] = byte(elf.EM_S390), 0 // ELF machine type
 	build := filepath.Join(t.TempDir(), "for-s390x")
 	if err := os.WriteFile(build, content, 0o700); err != nil {
 		t.Fatal(err)
@@ -167,7 +167,8 @@ func TestHostsGetTheBuildForTheirPlatform(t *testing.T) {
 	}
 }
 
-// A connection may break while the program is copied, and a machine may lose power before all is on its disk.
+// The connection may break during the copy, or the host may lose power before the file is
+// flushed.
 func TestIncompleteProgramsAreNeverUsed(t *testing.T) {
 	hosts := sshtest.Start(t, 1)
 	m, _ := start(t, config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(hosts.Options)})

@@ -15,36 +15,38 @@ import (
 )
 
 const (
-	// maxHosts is how many hosts are tried for a job.
+	// maxHosts is the maximum number of hosts tried for one job.
 	maxHosts = 3
-	// limitGrace is the time between SIGTERM and SIGKILL when the time of a job is over.
+	// limitGrace is the delay between SIGTERM and SIGKILL when a job reaches its time limit.
 	limitGrace = 30 * time.Second
-	// killTimeout is how long a host may take to kill a job. After that, the connection is closed.
+	// killTimeout is how long to wait for a host to kill a job before closing the connection.
 	killTimeout = 5 * time.Second
 )
 
-// job is a process on a host, from the search for a host to its end. One goroutine runs it.
+// job tracks a remote process from host selection until it exits. Each job is run by one
+// goroutine.
 type job struct {
 	pool       clustermanager.Pool
 	job        clustermanager.Job
-	executable string          // on the hosts; "" when this machine has it
-	hosts      []*host         // that may run the job
-	start      context.Context // ends when the job is asked to end
+	executable string          // path on the hosts; "" to copy the local program
+	hosts      []*host         // candidate hosts
+	start      context.Context // cancelled when the job is asked to stop
 	cancel     context.CancelFunc
-	asked      chan struct{} // has an item when somebody has asked it to end; its capacity is 1
-	done       chan struct{} // closed when it has ended
+	asked      chan struct{} // signals a stop request; capacity 1
+	done       chan struct{} // closed when the job finishes
 
-	// The lock of the table guards the rest.
+	// The table's lock guards the fields below.
 	status  clustermanager.JobStatus
-	cause   clustermanager.Cause // why it was asked to end; "" when it was not
-	killAt  time.Time            // when it is killed then
-	session *session             // the latest one; nil before the first
+	cause   clustermanager.Cause // reason for the stop request; "" if none
+	killAt  time.Time            // kill deadline after a stop request
+	session *session             // latest session; nil before the first
 }
 
 // Status implements clustermanager.TableJob.
 func (j *job) Status() clustermanager.JobStatus { return j.status }
 
-// LastLines implements clustermanager.TableJob. What ssh has said before the job has begun is in the reason of its status.
+// LastLines implements clustermanager.TableJob. Output from ssh before the job started is
+// reported in the status's Reason instead.
 func (j *job) LastLines() []string {
 	if j.session == nil || !j.session.working.Load() {
 		return nil
@@ -55,7 +57,7 @@ func (j *job) LastLines() []string {
 // Done implements clustermanager.TableJob.
 func (j *job) Done() <-chan struct{} { return j.done }
 
-// Kill implements clustermanager.TableJob. It closes the connection, with which the job ends.
+// Kill implements clustermanager.TableJob. It closes the connection, which terminates the job.
 func (j *job) Kill() {
 	if j.session != nil {
 		j.session.process.Kill()
@@ -66,7 +68,7 @@ func (j *job) Kill() {
 func (j *job) End(why clustermanager.Cause, grace time.Duration) {
 	at := time.Now().Add(grace)
 	if j.cause != "" && !at.Before(j.killAt) {
-		return // it is asked already
+		return // already requested
 	}
 	j.cause, j.killAt = cmp.Or(j.cause, why), at
 	j.cancel()
@@ -76,7 +78,7 @@ func (j *job) End(why clustermanager.Cause, grace time.Duration) {
 	}
 }
 
-// run runs a job.
+// run starts a job and waits for it to finish.
 func (m *manager) run(j *job) {
 	defer close(j.done)
 	defer j.cancel()
@@ -103,8 +105,8 @@ func (m *manager) run(j *job) {
 	m.Notify()
 }
 
-// startAnywhere starts the process of a job on the first host that can do that. After an error there is no host; otherwise the caller decreases its
-// number of jobs.
+// startAnywhere starts a job's process on the first host that works. On success, the
+// caller must later decrement the host's job count. On error, the host is nil.
 func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 	var tried []*host
 	var reasons []string
@@ -130,7 +132,7 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 	return nil, nil, errors.New(strings.Join(reasons, "; "))
 }
 
-// takeHost chooses the next host for a job; nil when there is none.
+// takeHost chooses the next host for a job, or returns nil if none is left.
 func (m *manager) takeHost(j *job, tried []*host) *host {
 	m.Lock()
 	defer m.Unlock()
@@ -143,7 +145,8 @@ func (m *manager) takeHost(j *job, tried []*host) *host {
 	return h
 }
 
-// giveBackHost is called when a job will not run on a host. If that is because the host has failed, it is avoided; isNew says that it was not before.
+// giveBackHost releases a host that will not run the job. If hasFailed is set, the host
+// is avoided for a while, and isNew reports whether that is a change.
 func (m *manager) giveBackHost(h *host, hasFailed bool) (isNew bool) {
 	m.Lock()
 	defer m.Unlock()
@@ -155,7 +158,7 @@ func (m *manager) giveBackHost(h *host, hasFailed bool) (isNew bool) {
 	return isNew
 }
 
-// startOn starts the process of a job on a host.
+// startOn starts a job's process on a host.
 func (m *manager) startOn(j *job, h *host) (*session, error) {
 	select {
 	case h.logins <- struct{}{}:
@@ -177,7 +180,7 @@ func (m *manager) startOn(j *job, h *host) (*session, error) {
 	return s, err
 }
 
-// execute has the session of a job start its process.
+// execute starts a job's process in an open session.
 func (m *manager) execute(j *job, h *host, s *session) error {
 	path, err := m.pathOnHost(j, s, h)
 	if err != nil {
@@ -188,7 +191,7 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 		return err
 	}
 	s.working.Store(true)
-	reply, err := s.ask(context.WithoutCancel(j.start), line) // from now on, it is ended as a process
+	reply, err := s.ask(context.WithoutCancel(j.start), line) // from here on, the job is stopped by signaling its process
 	if err != nil {
 		return err
 	}
@@ -205,7 +208,8 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 	return nil
 }
 
-// await returns how the process of a job has ended. It ends it when somebody asks for that, and when its time is over.
+// await waits for a job's process to exit and returns its status. It stops the process on
+// request or when the time limit expires.
 func (m *manager) await(j *job, s *session) clustermanager.JobStatus {
 	limit, kill, abandon := time.NewTimer(time.Hour), time.NewTimer(time.Hour), time.NewTimer(time.Hour)
 	for _, t := range []*time.Timer{limit, kill, abandon} {
@@ -215,7 +219,7 @@ func (m *manager) await(j *job, s *session) clustermanager.JobStatus {
 	if j.pool.TimeLimit > 0 {
 		limit.Reset(j.pool.TimeLimit)
 	}
-	pid := j.status.Pid // only this goroutine sets it
+	pid := j.status.Pid // written only by this goroutine
 	terminated := false
 	for {
 		select {
@@ -234,7 +238,7 @@ func (m *manager) await(j *job, s *session) clustermanager.JobStatus {
 			}
 			m.Change(func() { kill.Reset(time.Until(j.killAt)) })
 		case <-kill.C:
-			_ = s.send(fmt.Sprintf("kill -KILL %d", pid)) // the shell kills the rest of its group then
+			_ = s.send(fmt.Sprintf("kill -KILL %d", pid)) // the shell then kills the rest of the process group
 			abandon.Reset(killTimeout)
 		case <-abandon.C:
 			s.process.Kill()
@@ -242,10 +246,11 @@ func (m *manager) await(j *job, s *session) clustermanager.JobStatus {
 	}
 }
 
-// maxSignal is the highest signal that ends processes on its own account. Shells add 128 to it.
+// maxSignal is the highest standard signal number. Shells report death by signal as 128
+// plus the signal number.
 const maxSignal = 31
 
-// exitStatus is the end of a process with an exit code as shells have it.
+// exitStatus converts a shell exit code to a job status.
 func exitStatus(reply string, lastLines []string) clustermanager.JobStatus {
 	code, err := strconv.Atoi(reply)
 	exit := process.Exit{Code: code, Stderr: lastLines}
@@ -264,7 +269,8 @@ func exitStatus(reply string, lastLines []string) clustermanager.JobStatus {
 	return s
 }
 
-// lostConnection returns the status of a job whose connection has ended. If the host still runs, the job ends there by itself.
+// lostConnection returns the status of a job whose connection was lost. If the host is
+// still up, the job exits on its own.
 func lostConnection(host string, s *session) clustermanager.JobStatus {
 	s.close()
 	return clustermanager.JobStatus{Cause: clustermanager.NodeLost, Reason: fmt.Sprintf("lost the connection to %s; ssh has ended with %v", host, s.process.Exit())}

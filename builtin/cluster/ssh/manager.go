@@ -1,14 +1,19 @@
-// Package ssh is the builtin cluster manager that starts workers on hosts which this machine reaches by SSH, as Dask's SSHCluster does:
+// Package ssh implements the built-in cluster manager that starts workers on remote hosts
+// over SSH, like Dask's SSHCluster:
 //
 //	cluster: {manager: ssh, host: 0.0.0.0, n-workers: 4}
 //	plugins: {cluster: {ssh: {config: {hosts: [node1, node2]}}}}
 //
-// It uses the program ssh, so everything in ~/.ssh/config counts: names, keys, agents, jump hosts. Whatever lets "ssh node1" log in without a
-// question is enough. Lines for other uses of a host, such as RemoteCommand and LocalForward, do not count. The hosts need nothing but an SSH
-// server: this program is copied to ~/.cache/gdask/programs there, once for each build. Hosts with another platform need the option builds or executable.
+// It runs the ssh command, so aliases, keys, agents and jump hosts from ~/.ssh/config
+// apply. Any setup in which "ssh node1" logs in without a prompt will work. Settings
+// meant for other uses of a host, such as RemoteCommand and LocalForward, are ignored.
+// Hosts need only an SSH server: each build of this program is copied once to
+// ~/.cache/gdask/programs. Hosts on a different platform require the builds or executable
+// option.
 //
-// A worker lives as long as the connection in which it was started. When this program ends, in whatever way, its workers end, too. So does a job
-// of a plugin's process that has ended: the next process does not list it.
+// A worker lives only as long as the connection that started it, so workers exit when
+// this program exits for any reason. Likewise, if the manager runs as a plugin process,
+// its jobs exit with it, and a restarted plugin does not list them.
 package ssh
 
 import (
@@ -23,10 +28,10 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// Name is what users call the manager.
+// Name is the manager's name in configuration.
 const Name = "ssh"
 
-// New returns the class of the manager.
+// New returns the manager's class.
 func New() *clustermanager.Class {
 	return clustermanager.New(Name, newManager, clustermanager.Version("1.0.0"))
 }
@@ -37,7 +42,7 @@ type manager struct {
 	client client
 	output io.Writer
 	log    hclog.Logger
-	hosts  map[string]*host // by name; the lock of the table guards it
+	hosts  map[string]*host // by name; guarded by the table's lock
 }
 
 var (
@@ -86,7 +91,7 @@ func (m *manager) Submit(_ context.Context, pool clustermanager.Pool, jobs []clu
 	})
 }
 
-// listHosts returns the hosts with these names. The caller holds the lock.
+// listHosts returns the named hosts. The caller must hold the lock.
 func (m *manager) listHosts(names []string) []*host {
 	list := make([]*host, len(names))
 	for i, name := range names {

@@ -48,7 +48,7 @@ func start(t *testing.T, c config) (*manager, *testoutput.Buffer) {
 	return m, printed
 }
 
-// startOnHosts starts a manager for hosts of the test.
+// startOnHosts starts n test hosts and a manager for them.
 func startOnHosts(t *testing.T, n int) (*manager, *testoutput.Buffer, *sshtest.Hosts) {
 	t.Helper()
 	hosts := sshtest.Start(t, n)
@@ -56,7 +56,7 @@ func startOnHosts(t *testing.T, n int) (*manager, *testoutput.Buffer, *sshtest.H
 	return m, printed, hosts
 }
 
-// await waits until a job has a state, and returns its status.
+// await waits until a job reaches the given state and returns its status.
 func await(t *testing.T, m *manager, id string, state clustermanager.JobState) (job clustermanager.JobStatus) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -83,7 +83,7 @@ func await(t *testing.T, m *manager, id string, state clustermanager.JobState) (
 	return job
 }
 
-// eventually waits until something that nobody reports is as it should be.
+// eventually polls until isSo returns true.
 func eventually(t *testing.T, what string, isSo func() bool) {
 	t.Helper()
 	for limit := time.Now().Add(time.Minute); !isSo(); <-time.After(10 * time.Millisecond) {
@@ -93,7 +93,7 @@ func eventually(t *testing.T, what string, isSo func() bool) {
 	}
 }
 
-// submit submits jobs that run a script. They have the ids of their workers.
+// submit submits jobs that run a script, using the worker names as job IDs.
 func submit(t *testing.T, m *manager, pool clustermanager.Pool, script string, workers ...string) {
 	t.Helper()
 	pool.ID, pool.Command = "p", []string{"/bin/sh", "-c", script}
@@ -149,7 +149,7 @@ func TestJobsThatDoNotEndAreKilled(t *testing.T) {
 	eventually(t, "processes remain on the host", func() bool { return len(hosts.Processes(0)) == 0 })
 }
 
-// A variable can have any character, and nobody else can read it.
+// Environment values may contain any character and must not be visible to other users.
 func TestVariablesReachJobsUnchangedAndUnseen(t *testing.T) {
 	t.Parallel()
 	m, printed, _ := startOnHosts(t, 1)
@@ -208,14 +208,14 @@ func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
 			t.Errorf("got %+v", got)
 		}
 	}
-	m.Change(func() { m.hosts[one.Host].avoidUntil = time.Time{} }) // a minute later
+	m.Change(func() { m.hosts[one.Host].avoidUntil = time.Time{} }) // as if a minute had passed
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "five")
 	if got := await(t, m, "five", clustermanager.Running); got.Host != two.Host || !strings.Contains(printed.String(), "no SSH server listens there") {
 		t.Errorf("got %+v", got)
 	}
 }
 
-// A machine may accept connections and never answer.
+// A host may accept connections and never respond.
 func TestAFrozenHostDelaysNoOther(t *testing.T) {
 	t.Parallel()
 	hosts := sshtest.Start(t, 2)
@@ -237,7 +237,7 @@ func TestAFrozenHostDelaysNoOther(t *testing.T) {
 	}
 }
 
-// Each program is on the host, so the lifeline has to do.
+// The processes run on the remote host, so only the lifeline can stop them.
 func TestJobsEndWithTheirConnection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -250,7 +250,7 @@ func TestJobsEndWithTheirConnection(t *testing.T) {
 		await(t, m, id, clustermanager.Running)
 		m.Lock()
 		j, _ := m.Find("p", id)
-		j.Kill() // closes the connection alone
+		j.Kill() // only closes the connection
 		m.Unlock()
 		if got := await(t, m, id, clustermanager.Ended); got.Cause != clustermanager.NodeLost {
 			t.Errorf("%s: got %+v", id, got)
@@ -308,10 +308,10 @@ func TestMistakesOfUsersAreExplained(t *testing.T) {
 	}
 }
 
-// A program in the place of ssh runs the shell on this machine.
+// A fake ssh runs the shell locally.
 func TestHostsMayPrintWhateverTheyLike(t *testing.T) {
 	for name, c := range map[string]struct {
-		login string // what happens before the shell
+		login string // runs before the shell
 		want  clustermanager.JobStatus
 	}{
 		"greets":       {`printf 'welcome\n\ngdask is here. '; echo "careful" >&2`, clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: "exit code 0"}},
@@ -358,7 +358,8 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 	}
 }
 
-// jobRules runs the rules of the suite for cluster managers that depend on this one, and not those about the sdk.
+// jobRules runs only the conformance rules that depend on this manager, skipping those
+// that test the SDK.
 type jobRules struct{ *testing.T }
 
 func (r jobRules) Run(name string, rule func(jobRules)) bool {
@@ -382,12 +383,12 @@ func TestTheManagerConforms(t *testing.T) {
 	suite.Cluster(jobRules{t}, suite.Program{Path: path, Config: text, Class: Name})
 }
 
-// optionsOf returns options as users write them.
+// optionsOf parses options in the form that users write them.
 func optionsOf(written map[string]any) map[string]optionValue {
 	options := map[string]optionValue{}
 	for name, value := range written {
 		v := new(optionValue)
-		_ = v.UnmarshalText(fmt.Append(nil, value)) // it takes any text
+		_ = v.UnmarshalText(fmt.Append(nil, value)) // never fails
 		options[name] = *v
 	}
 	return options

@@ -20,26 +20,29 @@ import (
 )
 
 const (
-	// answerTimeout is how long a host may take to let us in and to answer.
+	// answerTimeout limits how long a host may take to log in and reply.
 	answerTimeout = 30 * time.Second
-	// writeTimeout is how long the connection may take no data.
+	// writeTimeout limits how long a write to the connection may block.
 	writeTimeout = time.Minute
-	// outputTimeout is how long the output of a job is read after its end. Processes that it has left behind may keep the connection open.
+	// outputTimeout is how long to keep reading output after a job exits. Leftover
+	// processes may hold the connection open.
 	outputTimeout = 2 * time.Second
-	// maxReplies is more than a session ever has that nobody has read.
+	// maxReplies exceeds the number of unread replies that a session can have.
 	maxReplies = 8
-	// maxStrayLines is how many lines are kept that are no replies.
+	// maxStrayLines is the number of non-reply lines kept.
 	maxStrayLines = 8
 )
 
-// ownOptions are those that a session needs. Those of the user come before them, and the first one counts.
+// ownOptions returns the ssh options that a session needs. The user's options come first
+// and take precedence.
 func ownOptions() []string {
 	options := []string{"-T", "-x", "-a"}
 	for _, o := range []string{
 		"BatchMode=yes", "LogLevel=ERROR", "ConnectTimeout=10", "ServerAliveInterval=10", "ServerAliveCountMax=3",
-		"ControlMaster=no", "ClearAllForwardings=yes", // a shared connection of the user is used, but no job has to keep one for others
-		// People have these in ~/.ssh/config for their own logins. They would run something else than a job, or take its input.
-		"IgnoreUnknown=*", // clients before OpenSSH 8.7 do not know all of them; whatever else is in the file, "ssh HOST" accepts it
+		"ControlMaster=no", "ClearAllForwardings=yes", // reuse the user's shared connection, but never become the master
+		// Override interactive settings from ~/.ssh/config that would run something other
+		// than the job or consume its input.
+		"IgnoreUnknown=*", // clients before OpenSSH 8.7 lack some of these; the rest of the file already works with "ssh HOST"
 		"RemoteCommand=none", "SessionType=default", "StdinNull=no", "ForkAfterAuthentication=no", "PermitLocalCommand=no", "Tunnel=no",
 	} {
 		options = append(options, "-o", o)
@@ -47,20 +50,21 @@ func ownOptions() []string {
 	return options
 }
 
-// environment is that of ssh. A jump host has an ssh of its own, which does not get the options. It may ask neither at the terminal nor by a window: nobody would
-// see why nothing happens, and for many workers there would be many questions.
+// environment returns the environment for ssh. A jump host uses a separate ssh process
+// that does not inherit the options. It must not prompt on the terminal or in a window:
+// startup would hang for no visible reason, with one prompt per worker.
 func environment() []string {
 	return process.FullEnvironment(os.Environ(), map[string]string{
-		"SSH_ASKPASS_REQUIRE": "never", "SSH_ASKPASS": "false", // clients before OpenSSH 8.4 know only the second one
+		"SSH_ASKPASS_REQUIRE": "never", "SSH_ASKPASS": "false", // clients before OpenSSH 8.4 support only the latter
 	})
 }
 
 // client starts sessions.
 type client struct {
-	options []string // of the user
+	options []string // the user's ssh options
 }
 
-// command returns the command line by which the user can try the same connection.
+// command returns a command line that the user can run to test the same connection.
 func (c client) command(host string) string {
 	port, name := destination(host)
 	words := slices.Concat([]string{"ssh"}, c.options, port, []string{name})
@@ -72,10 +76,11 @@ func (c client) command(host string) string {
 	return strings.Join(words, " ")
 }
 
-// addressURL is an IPv6 address as a URL, which ssh accepts for names alone.
+// addressURL matches a URL with an IPv6 address, which ssh does not accept.
 var addressURL = regexp.MustCompile(`^ssh://([^/@]*@)?\[([^]]+)\](?::([0-9]+))?/?$`)
 
-// destination returns how ssh is told a host, and its port if that is not a part of the name.
+// destination returns the ssh destination for a host, and the port arguments if the port
+// cannot be part of it.
 func destination(host string) (port []string, name string) {
 	m := addressURL.FindStringSubmatch(host)
 	if m == nil {
@@ -87,18 +92,18 @@ func destination(host string) (port []string, name string) {
 	return port, m[1] + m[2]
 }
 
-// session is a shell on a host. It lives as long as its connection.
+// session is a shell on a remote host. It lives as long as its connection.
 type session struct {
 	process *process.Process
 	input   *os.File
-	replies chan string // closed at the end of the session
-	working atomic.Bool // a job prints, and not only ssh
+	replies chan string // closed when the session terminates
+	working atomic.Bool // output now comes from the job, not just from ssh
 
 	mu    sync.Mutex // guards stray
-	stray []string   // the last lines that are no replies
+	stray []string   // most recent non-reply lines
 }
 
-// open starts a session. logger and print get the output of the job that it will run.
+// open starts a session. logger and printLines receive the output of the job that it will run.
 func (c client) open(host string, logger hclog.Logger, printLines func([]string)) (*session, error) {
 	path, err := exec.LookPath("ssh")
 	if err != nil {
@@ -128,7 +133,7 @@ func (c client) open(host string, logger hclog.Logger, printLines func([]string)
 
 var errNoProgram = errors.New("the program ssh is not on this machine; install the client of OpenSSH")
 
-// readReplies reads the standard output of ssh.
+// readReplies reads ssh's stdout.
 func (s *session) readReplies(out io.Reader) {
 	defer close(s.replies)
 	process.ReadOutput(out, hclog.NewNullLogger(), func(lines []string) {
@@ -136,7 +141,7 @@ func (s *session) readReplies(out io.Reader) {
 			if reply, ok := strings.CutPrefix(line, replyPrefix); ok {
 				select {
 				case s.replies <- reply:
-				default: // a host that says more than it was asked for
+				default: // drop unsolicited replies
 				}
 				continue
 			}
@@ -150,18 +155,18 @@ func (s *session) readReplies(out io.Reader) {
 	})
 }
 
-// send has the shell run a line.
+// send runs a line in the remote shell.
 func (s *session) send(line string) error {
 	_ = s.input.SetWriteDeadline(time.Now().Add(writeTimeout))
 	_, err := io.WriteString(s.input, line+"\n")
 	return err
 }
 
-// ask has the shell run a line, and returns its reply.
+// ask runs a line in the remote shell and returns its reply.
 func (s *session) ask(ctx context.Context, line string) (string, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, fmt.Errorf("no answer within %v", answerTimeout))
 	defer cancel()
-	_ = s.send(line) // the session ends when the connection is broken
+	_ = s.send(line) // a broken connection terminates the session
 	return s.reply(ctx)
 }
 
@@ -177,7 +182,7 @@ func (s *session) reply(ctx context.Context) (string, error) {
 	}
 }
 
-// failure says why the session has ended.
+// failure returns an error explaining why the session terminated.
 func (s *session) failure() error {
 	s.close()
 	s.mu.Lock()
@@ -192,12 +197,12 @@ func (s *session) failure() error {
 	return sshError(lines)
 }
 
-// sshError has the last lines that ssh or the login shell has printed.
+// sshError holds the last lines printed by ssh or the login shell.
 type sshError []string
 
 func (e sshError) Error() string { return strings.Join(e, "; ") }
 
-// close ends the session, and with it all that runs there.
+// close terminates the session and everything running in it.
 func (s *session) close() {
 	_ = s.input.Close()
 	select {

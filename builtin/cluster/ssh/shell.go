@@ -11,49 +11,54 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// The commands for a host are lines that a shell there reads from the connection and runs. So secrets are in no command line, and
-// users may have any login shell.
+// Commands are sent as lines that a remote shell reads from the connection and evaluates.
+// This keeps secrets off command lines and works with any login shell.
 
-// remoteShell is the command line that starts this shell. All login shells understand it.
+// remoteShell is the command that starts that shell. Its syntax is valid in every login shell.
 const remoteShell = `exec /bin/sh -c 'while IFS= read -r line; do eval "$line"; done'`
 
-// replyPrefix begins the lines that answer. Others come from what the user's login shell runs.
+// replyPrefix marks reply lines. Other lines come from the user's login scripts.
 const replyPrefix = "gdask: "
 
-// endGrace is how many seconds a job may take to end when the connection is lost. It is longer than a worker needs that has noticed it.
+// endGrace is the number of seconds a job has to exit after the connection is lost. It is
+// longer than a worker needs to shut down once it notices.
 const endGrace = 10
 
-// askReady asks for an empty reply, once the user has logged in. What his login shell prints may have no line break at its end.
+// askReady requests an empty reply to confirm the login. The first echo is needed because
+// the login shell's output may not end in a newline.
 const askReady = `echo; echo "gdask: "`
 
 // askPlatform asks for the platform, such as "Linux x86_64".
 const askPlatform = `echo "gdask: $(uname -s) $(uname -m)"`
 
-// programs sets directory to that of the programs of this user on the host: the store of package program on Linux. Workers that run
-// there remove old programs from it.
+// programs sets $directory to the user's program directory on the host, which on Linux is
+// the store of package program. Workers on the host remove old programs from it.
 const programs = `directory="${XDG_CACHE_HOME:-$HOME/.cache}/gdask/programs"; `
 
-// askProgram asks for the path of a program that was copied completely; "" when there is none.
+// askProgram asks for the path of a completely copied program. The reply is "" if there is none.
 func askProgram(id string, size int64) string {
 	return programs + fmt.Sprintf(`file="$directory/%s"; if [ -x "$file" ] && [ $(wc -c <"$file") -eq %d ]; then touch -c "$file"; else file=; fi; echo "gdask: $file"`, id, size)
 }
 
-// receiveProgram writes all that follows in the connection to the file of a program, which gets its name when it is complete. It removes
-// programs that were not used for a week.
+// receiveProgram writes the rest of the input to a temporary file and renames it once it
+// is complete. It also removes programs that have not been used for a week.
 func receiveProgram(id string, size int64) string {
 	return programs + fmt.Sprintf(`umask 077; mkdir -p "$directory" && new="$directory/%s.$(uname -n).$$" && `+
 		`if cat >"$new" && [ $(wc -c <"$new") -eq %d ] && chmod 500 "$new" && mv -f "$new" "$directory/%[1]s"; then `+
 		`find "$directory" -type f -mtime +7 ! -name id -exec rm -f {} +; echo "gdask: received"; else rm -f "$new"; fi`, id, size)
 }
 
-// askExecutable asks for the path of an executable that the user has named; "" when there is none.
+// askExecutable asks for the path of a user-specified executable. The reply is "" if
+// there is none.
 func askExecutable(name string) string {
 	return `file=$(command -v ` + quote(name) + `); [ -f "$file" ] && [ -x "$file" ] || file=; echo "gdask: $file"`
 }
 
-// startJob starts the process of a job. The shell answers with its id, and later with its exit code. Until then it runs more
-// lines. The process has a lifeline, see package lifeline: a pipe from the part of the shell that reads the connection. At the end of that, or of
-// the process, the process group is killed, which sshd makes for each session.
+// startJob returns the command that starts a job's process. The shell replies with the
+// process ID and later with the exit code, and keeps evaluating lines in between. The
+// process's lifeline (see package lifeline) is a pipe from the subshell that reads the
+// connection. When the connection closes or the process exits, the process group that
+// sshd created for the session is killed.
 func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (string, error) {
 	variables := maps.Clone(pool.Env)
 	if variables == nil {
@@ -80,7 +85,8 @@ func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (stri
 
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// quote returns a text as a word for the shell, in one line. The variable newline has a line break.
+// quote quotes a string as a single shell word on one line. It relies on $newline
+// containing a line break.
 func quote(text string) string {
 	return "'" + strings.NewReplacer("'", `'\''`, "\n", `'"$newline"'`).Replace(text) + "'"
 }

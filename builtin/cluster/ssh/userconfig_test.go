@@ -18,7 +18,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/sshtest"
 )
 
-// useConfig has ssh read a file with these lines in place of ~/.ssh/config. The hosts have the names host0 and so on there.
+// useConfig makes ssh read the given lines instead of ~/.ssh/config. The hosts are
+// aliased as host0, host1, and so on.
 func useConfig(t *testing.T, hosts *sshtest.Hosts, lines string) {
 	t.Helper()
 	ssh, err := exec.LookPath("ssh")
@@ -44,7 +45,7 @@ func useConfig(t *testing.T, hosts *sshtest.Hosts, lines string) {
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 }
 
-// People write them for logins at a terminal, and for tunnels.
+// Users add these settings for interactive logins and tunnels.
 func TestLinesForOtherUsesOfAHostDoNoHarm(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -86,7 +87,8 @@ func TestOlderClientsIgnoreOptionsThatTheyDoNotKnow(t *testing.T) {
 	}
 }
 
-// ssh asks at the terminal whether to accept the key of a jump host. In the background, that would stop it for ever.
+// ssh prompts on the terminal to accept a jump host's key, which would suspend a
+// background process forever.
 func TestJumpHostsDoNotAskAtTheTerminal(t *testing.T) {
 	const inTerminal = "GDASK_TEST_IN_TERMINAL"
 	if os.Getenv(inTerminal) == "" {
@@ -132,7 +134,7 @@ func TestTheConnectionToAJumpHostEndsWithItsJob(t *testing.T) {
 	eventually(t, "the ssh for the jump host runs on", func() bool { return membersOf(group) == 0 })
 }
 
-// membersOf returns how many processes of a group live.
+// membersOf returns the number of live processes in a process group.
 func membersOf(group int) (count int) {
 	files, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range files {
@@ -145,7 +147,7 @@ func membersOf(group int) (count int) {
 	return count
 }
 
-// runInTerminal runs the test again, in a process that has a terminal.
+// runInTerminal reruns the test in a process with a controlling terminal.
 func runInTerminal(t *testing.T, variable string) {
 	t.Helper()
 	terminal, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)

@@ -1,5 +1,5 @@
-// Package subprocess is the builtin cluster manager that starts the jobs of workers as processes on this machine. It is made
-// with the SDK alone, and an example for managers that start them elsewhere.
+// Package subprocess implements the built-in cluster manager that runs worker jobs as
+// local processes. It uses only the SDK and serves as an example for other managers.
 package subprocess
 
 import (
@@ -11,10 +11,10 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// Name is what users call the manager.
+// Name is the manager's name in configuration.
 const Name = "subprocess"
 
-// New returns the class of the manager.
+// New returns the manager's class.
 func New() *clustermanager.Class {
 	return clustermanager.New(Name, func(*struct{}) (*manager, error) { return newManager(), nil }, clustermanager.Version("1.0.0"))
 }

@@ -31,7 +31,7 @@ func start(t *testing.T) (*manager, *testoutput.Buffer) {
 	return m, printed
 }
 
-// awaitEnd waits for the end of the only job of a pool.
+// awaitEnd waits for a pool's only job to finish.
 func awaitEnd(t *testing.T, m *manager, pool string) clustermanager.JobStatus {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -39,7 +39,7 @@ func awaitEnd(t *testing.T, m *manager, pool string) clustermanager.JobStatus {
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
 	var job clustermanager.JobStatus
-	_ = m.Watch(watching, func() { // also tells that the job ended before this call
+	_ = m.Watch(watching, func() { // also fires if the job finished before this call
 		jobs, err := m.List(ctx, pool)
 		if err != nil || len(jobs) != 1 {
 			t.Fatalf("the jobs are %+v, %v", jobs, err)
@@ -84,7 +84,7 @@ func TestHowJobsEnd(t *testing.T) {
 	}
 }
 
-// Workers in processes of their own print their names, others do not.
+// Workers in separate processes prefix their output with their name; others do not.
 func TestTheOutputOfJobsHasTheNamesOfWorkers(t *testing.T) {
 	m, printed := start(t)
 	script := `echo "worker $NAME: from a function"; echo "from $FROM" >&2; echo '{"@level":"warn","@message":"careful"}'`

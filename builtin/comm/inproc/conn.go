@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// conn is one end of a connection. The order of bytes relative to values is not defined.
+// conn is one end of a connection. The ordering of bytes relative to values is undefined.
 type conn struct {
 	in, out       *stream
 	local, remote net.Addr
@@ -23,13 +23,13 @@ func newConnPair(near, far addr) (a, b *conn) {
 	return a, b
 }
 
-// SendValue hands v to the peer by reference: the sender must not change it
-// afterwards. It waits while the peer is far behind, up to the write deadline.
-// After a close by either end it fails with net.ErrClosed.
+// SendValue passes v to the peer by reference; the sender must not modify it afterward.
+// It blocks while the peer's queue is full, until the write deadline. It returns
+// net.ErrClosed once either end is closed.
 func (c *conn) SendValue(v any) error { return c.wrap("write", c.out.send(v)) }
 
-// RecvValue waits for the peer's next value, up to the read deadline. After the
-// peer closed it returns what was sent before and then io.EOF.
+// RecvValue waits for the peer's next value, until the read deadline. After the peer
+// closes, it returns the remaining values and then io.EOF.
 func (c *conn) RecvValue() (any, error) {
 	v, err := c.in.recv()
 	return v, c.wrap("read", err)
@@ -47,7 +47,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	return n, c.wrap("write", err)
 }
 
-// CloseWrite ends this direction. Reading is still possible.
+// CloseWrite shuts down the writing side. The connection can still be read.
 func (c *conn) CloseWrite() error {
 	c.out.closeWrite()
 	return nil
@@ -70,7 +70,7 @@ func (c *conn) LocalAddr() net.Addr { return c.local }
 // RemoteAddr implements net.Conn.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
-// SetDeadline implements net.Conn; it bounds values as well as bytes.
+// SetDeadline implements net.Conn. The deadline applies to values as well as bytes.
 func (c *conn) SetDeadline(at time.Time) error {
 	return errors.Join(c.SetReadDeadline(at), c.SetWriteDeadline(at))
 }

@@ -1,6 +1,6 @@
-// Package inproc is the builtin comm protocol "inproc": connections between
-// parts of one process. Messages pass as Go values by reference; for everything
-// else a connection is also an ordinary byte stream.
+// Package inproc implements the built-in "inproc" comm protocol, which connects
+// components within one process. Messages are passed by reference as Go values. A
+// connection also works as an ordinary byte stream.
 //
-// Addresses are "ip/pid/n" as in Dask: the machine, the process and a counter.
+// As in Dask, addresses have the form "ip/pid/n": the host, the process and a counter.
 package inproc

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// listener queues the far ends of dialled connections.
+// listener queues the server ends of dialed connections.
 type listener struct {
 	transport *Transport
 	addr      addr
@@ -36,7 +36,7 @@ func (l *listener) errClosed() error {
 // Addr implements net.Listener.
 func (l *listener) Addr() net.Addr { return l.addr }
 
-// Close implements net.Listener: connections that nobody accepted are closed.
+// Close implements net.Listener. It also closes connections that were never accepted.
 func (l *listener) Close() error {
 	err := l.errClosed()
 	l.closeOnce.Do(func() {

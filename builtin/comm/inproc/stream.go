@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// deadline ends the waits on cond. Its methods are called with cond's lock held.
+// deadline wakes the waiters on cond when it expires. Its methods must be called with
+// cond's lock held.
 type deadline struct {
 	cond       *sync.Cond
 	timer      *time.Timer
-	generation int // counts settings, so that a timer that fired late is ignored
+	generation int // incremented on each change so that stale timers are ignored
 	expired    bool
 }
 
-// set replaces the deadline; the zero time is none.
+// set replaces the deadline. The zero time means no deadline.
 func (d *deadline) set(at time.Time) {
 	d.stop()
 	d.expired = false
@@ -40,7 +41,7 @@ func (d *deadline) set(at time.Time) {
 	})
 }
 
-// stop ends the timer.
+// stop stops the timer.
 func (d *deadline) stop() {
 	d.generation++
 	if d.timer != nil {
@@ -50,28 +51,27 @@ func (d *deadline) stop() {
 }
 
 const (
-	// maxBytes is how much one direction buffers before a writer waits.
+	// maxBytes is the number of bytes buffered per direction before a writer blocks.
 	maxBytes = 256 << 10
-	// maxValues is how many values one direction queues before a writer waits. A value is
-	// one batch of messages.
+	// maxValues is the number of values queued per direction before a writer blocks. Each
+	// value is one batch of messages.
 	maxValues = 1 << 14
 )
 
-// stream is one direction of a connection: a buffer of bytes and a queue of values, both
-// of limited size. After the writer closed, the rest can still be read. net.Pipe could
-// not carry the bytes: it has no buffer, and a transport must deliver what was written
-// before a close.
+// stream is one direction of a connection: a bounded byte buffer and a bounded value
+// queue. Buffered data remains readable after the writer closes. net.Pipe is unsuitable
+// because it is unbuffered, and a transport must deliver data written before a close.
 type stream struct {
 	mu       sync.Mutex
-	readable sync.Cond // bytes, values or an end; shared by byte and value readers, hence broadcast
-	writable sync.Cond // room, or an end of waiting for writers
+	readable sync.Cond // data available or closed; broadcast because byte and value readers share it
+	writable sync.Cond // space available, or writers should stop waiting
 
-	bytes  []byte // unread from bytes[off]
+	bytes  []byte // unread data starts at off
 	off    int
 	values valueQueue
 
-	writerClosed bool // the writing side closed
-	readerClosed bool // the reading side closed
+	writerClosed bool
+	readerClosed bool
 	readTimeout  deadline
 	writeTimeout deadline
 }
@@ -83,7 +83,7 @@ func newStream() *stream {
 	return s
 }
 
-// read fills p with what there is, at least one byte.
+// read reads the available bytes into p, blocking until there is at least one.
 func (s *stream) read(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,7 +133,7 @@ func (s *stream) write(p []byte) (n int, err error) {
 	}
 }
 
-// compact moves the unread bytes to the front when most of the buffer is read.
+// compact moves the unread bytes to the front once more than half the buffer is consumed.
 func (s *stream) compact() {
 	if s.off > len(s.bytes)/2 {
 		s.bytes = s.bytes[:copy(s.bytes, s.bytes[s.off:])]
@@ -200,7 +200,7 @@ func (s *stream) writeError() error {
 	return nil
 }
 
-// closeWrite lets the reader come to the end.
+// closeWrite closes the writing side. The reader gets io.EOF after the buffered data.
 func (s *stream) closeWrite() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,7 +209,7 @@ func (s *stream) closeWrite() {
 	s.wakeAll()
 }
 
-// closeRead drops everything that was not read.
+// closeRead closes the reading side and discards unread data.
 func (s *stream) closeRead() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -240,9 +240,9 @@ func (s *stream) setWriteDeadline(at time.Time) {
 	}
 }
 
-// valueQueue is a queue that reuses its memory.
+// valueQueue is a growable ring buffer.
 type valueQueue struct {
-	buf  []any // its length is a power of two
+	buf  []any // length is a power of two
 	head int
 	n    int
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// Name is the protocol's name in configuration, and its scheme.
+// Name is the protocol's scheme and its name in configuration.
 const Name = "inproc"
 
-// backlog is how many connections may wait for Accept, as with Dask's sockets.
+// backlog is the maximum number of connections waiting for Accept. It matches Dask's sockets.
 const backlog = 2048
 
-// Transport connects the parts of one process. They must share it, since it reaches only
-// its own listeners.
+// Transport connects components within one process. They must share one Transport,
+// because it can reach only its own listeners.
 type Transport struct {
 	host       string
 	pid        string
@@ -31,7 +31,7 @@ type Transport struct {
 	listeners map[string]*listener
 }
 
-// New returns a transport without listeners.
+// New returns a transport with no listeners.
 func New() *Transport {
 	return &Transport{host: comm.RoutableIP(), pid: strconv.Itoa(os.Getpid()), listeners: map[string]*listener{}}
 }
@@ -39,7 +39,7 @@ func New() *Transport {
 // Scheme implements comm.Transport.
 func (t *Transport) Scheme() string { return Name }
 
-// check refuses malformed addresses and those of other processes.
+// check rejects malformed addresses and addresses of other processes.
 func (t *Transport) check(address string) error {
 	parts := strings.Split(address, "/")
 	if len(parts) != 3 || parts[2] == "" {
@@ -58,7 +58,7 @@ func (t *Transport) newAddress() string {
 	return t.host + "/" + t.pid + "/" + strconv.FormatInt(t.lastNumber.Add(1), 10)
 }
 
-// Listen implements comm.Transport; an empty address is a fresh one.
+// Listen implements comm.Transport. If address is empty, it picks an unused one.
 func (t *Transport) Listen(_ context.Context, address string) (net.Listener, error) {
 	if address == "" {
 		address = t.newAddress()
@@ -97,7 +97,7 @@ func (t *Transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 		return nil, ctx.Err()
 	case l.queue <- far:
 	}
-	// The listener may have closed and drained between: then far has no owner.
+	// If the listener was closed and drained in the meantime, nothing else would close far.
 	select {
 	case <-l.closed:
 		l.drain()
@@ -118,7 +118,7 @@ func (t *Transport) Resolve(_ context.Context, address string) (string, error) {
 // Contact implements comm.Transport.
 func (t *Transport) Contact(bound net.Addr) (string, error) { return bound.String(), nil }
 
-// OwnAddresses implements comm.OwnAddresses: addresses are names within this process.
+// OwnAddresses implements comm.OwnAddresses. Addresses are names local to this process.
 func (*Transport) OwnAddresses() bool { return true }
 
 // Host implements comm.Transport.
@@ -127,7 +127,7 @@ func (t *Transport) Host(address string) string {
 	return host
 }
 
-// addr is "ip/pid/n".
+// addr is an address of the form "ip/pid/n".
 type addr string
 
 func (addr) Network() string  { return Name }

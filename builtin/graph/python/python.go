@@ -1,5 +1,5 @@
-// Package python has the program of the builtin graph reader "python". It reads the
-// graphs of Dask's Python clients, with the user's own interpreter and packages.
+// Package python provides the program for the built-in "python" graph reader, which reads
+// graphs from Dask's Python clients using the user's own interpreter and packages.
 package python
 
 import (
@@ -19,25 +19,26 @@ import (
 // Name is the reader's name in configuration.
 const Name = "python"
 
-// Program is the program of the graph reader. The zero value is ready to use.
+// Program launches the graph reader. The zero value is ready to use.
 type Program struct {
-	// Python is the interpreter, by path or name. Default is the one that GDASK_PYTHON
-	// names, or else python3 or python on PATH.
+	// Python is the interpreter's path or name. It defaults to $GDASK_PYTHON, or else
+	// python3 or python on PATH.
 	Python string
 }
 
-// Script returns what to execute with the environment env, and writes the reader's source below dir. If no
-// interpreter can be used, the error is an *interpreter.MissingError.
+// Script writes the reader's source under dir and returns the command to run with
+// environment env. If there is no usable interpreter, it returns an
+// *interpreter.MissingError.
 func (p Program) Script(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
 	return interpreter.Plugin(ctx, p.Python, interpreterKey, env, dir, gdaskgraph.Name+".server",
 		map[string]fs.FS{gdaskgraph.Name: gdaskgraph.Source, gdaskplugin.Name: gdaskplugin.Source})
 }
 
-// interpreterKey is the key of the configuration that names the interpreter.
+// interpreterKey is the configuration key that selects the interpreter.
 const interpreterKey = "plugins.graph.python.cmd"
 
-// versionsScript prints the versions of the interpreter and of the packages in its arguments as
-// JSON; "" for those that it does not have.
+// versionsScript prints, as JSON, the versions of the interpreter and of the packages
+// named in its arguments. Missing packages have the version "".
 const versionsScript = `import importlib.metadata as m, json, sys
 def version(name):
     try:
@@ -47,8 +48,9 @@ def version(name):
 own = {"python": ".".join(map(str, sys.version_info))}
 print(json.dumps({name: version(name) for name in sys.argv[1:]} | own))`
 
-// PackageVersions returns the versions of Python packages that graphs are read with, and that of
-// Python itself as "python". A package that is not installed has the version "".
+// PackageVersions returns the versions of the named packages in the reader's Python
+// environment, and the interpreter's version under "python". A package that is not
+// installed has the version "".
 func (p Program) PackageVersions(ctx context.Context, names []string) (map[string]string, error) {
 	if told := p.toldVersions(names); told != nil {
 		return told, nil
@@ -64,12 +66,15 @@ func (p Program) PackageVersions(ctx context.Context, names []string) (map[strin
 	return versions, nil
 }
 
-// packagesEnv is a variable in which programs in Python tell the scheduler that they start the versions of their packages, as JSON with null
-// for packages that are not installed. Otherwise the scheduler would start another Python process to ask it, and the first client would wait
-// for that. The scheduler reads graphs with the interpreter of these programs, see [interpreter.PythonEnv].
+// packagesEnv is the environment variable in which a Python program passes its package
+// versions to the scheduler it starts, as JSON with null for missing packages. It saves
+// the scheduler from starting another Python process to find out, which would delay the
+// first client. The scheduler reads graphs with that program's interpreter; see
+// [interpreter.PythonEnv].
 const packagesEnv = "GDASK_PYTHON_PACKAGES"
 
-// toldVersions returns the versions of the packages when the program that has started this one has told all of them, or nil.
+// toldVersions returns the package versions passed by the parent program, or nil if any
+// of names is missing.
 func (p Program) toldVersions(names []string) map[string]string {
 	var versions map[string]string
 	if p.Python != "" || json.Unmarshal([]byte(os.Getenv(packagesEnv)), &versions) != nil {
@@ -83,19 +88,19 @@ func (p Program) toldVersions(names []string) map[string]string {
 	return versions
 }
 
-// variables returns the names of the environment variables that the reader gets: those
-// with which an interpreter finds the user's packages.
+// variables returns the names of the environment variables passed to the reader, which
+// the interpreter needs to find the user's packages.
 func variables() []string {
 	return []string{"PATH", "HOME", "USER", "LOGNAME", "LANG", "LANGUAGE", "TZ", "TMPDIR",
 		"LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "VIRTUAL_ENV", "SSL_CERT_FILE"}
 }
 
-// variablePrefixes returns what the names of further such variables begin with.
+// variablePrefixes returns the name prefixes of additional variables to pass.
 func variablePrefixes() []string {
 	return []string{"LC_", "PYTHON", "CONDA_", "DASK_", "PYENV_", "OMP_", "OPENBLAS_", "MKL_"}
 }
 
-// Environment returns those variables of environ that the reader gets.
+// Environment filters environ down to the variables passed to the reader.
 func Environment(environ []string) []string {
 	names, prefixes := variables(), variablePrefixes()
 	return slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/python/interpreter"
 )
 
-// fakePython is a shell script that answers the probe, and prints something before.
+// fakePython creates a shell script that responds to the probe after printing unrelated output.
 func fakePython(t *testing.T, script string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "python")

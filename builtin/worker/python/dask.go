@@ -10,15 +10,16 @@ import (
 	"github.com/gdask/gdask/sdk/python/interpreter"
 )
 
-// Program is the program of a worker process of the class "dask". The zero value is ready to use.
+// Program launches worker processes of the "dask" class. The zero value is ready to use.
 type Program struct {
-	// Python is the interpreter, by path or name. Default is the one that GDASK_PYTHON
-	// names, or else python3 or python on PATH.
+	// Python is the interpreter's path or name. It defaults to $GDASK_PYTHON, or else
+	// python3 or python on PATH.
 	Python string
 }
 
-// Script returns what to execute with the environment env, and writes the source of the class below dir. If no interpreter
-// can be used, the error is an *interpreter.MissingError.
+// Script writes the class's source under dir and returns the command to run with
+// environment env. If there is no usable interpreter, it returns an
+// *interpreter.MissingError.
 func (p Program) Script(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
 	return interpreter.Plugin(ctx, p.Python, interpreterKey, env, dir, gdaskworker.Name+".server",
 		map[string]fs.FS{gdaskworker.Name: gdaskworker.Source, gdaskplugin.Name: gdaskplugin.Source, gdasktoken.Name: gdasktoken.Source})

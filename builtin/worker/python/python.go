@@ -1,5 +1,6 @@
-// Package python has the builtin worker classes that run the tasks of Dask's Python clients, with the user's own interpreter and
-// packages: "python", whose workers are in Go, and "dask", whose workers are Dask's own.
+// Package python provides the built-in worker classes that run tasks from Dask's Python
+// clients, using the user's own interpreter and packages. The "python" class uses Go
+// workers, and the "dask" class uses Dask's own.
 package python
 
 import (
@@ -18,10 +19,11 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// interpreterKey is the key of the configuration that names the Python of both classes.
+// interpreterKey is the configuration key that selects the interpreter for both classes.
 const interpreterKey = "plugins.worker.python.cmd"
 
-// New returns the class "python". Each of its workers has a Python process for Dask's tasks, and can also run the Go functions of reg.
+// New returns the "python" class. Each worker runs Dask tasks in a Python process, and
+// can also run the Go functions in reg.
 func New(reg *task.Registry, transports *comm.Set) *worker.Class {
 	return worker.New[struct{}](worker.Python, nil, worker.Functions(reg), worker.Transports(transports), worker.Version(sdk.Version), worker.PythonTasks(script))
 }

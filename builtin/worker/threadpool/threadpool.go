@@ -1,5 +1,5 @@
-// Package threadpool has the builtin worker class "threadpool", which Dask calls Worker:
-// it runs tasks in goroutines of the process that starts it.
+// Package threadpool provides the built-in "threadpool" worker class, the equivalent of
+// Dask's Worker. It runs tasks in goroutines of the calling process.
 package threadpool
 
 import (
@@ -9,8 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// New returns the class. Its workers can run the functions of reg, and connect with
-// transports; nil means those of package transports.
+// New returns the threadpool class. Its workers can run the functions in reg, and connect
+// using transports. If transports is nil, the defaults from package transports are used.
 func New(reg *task.Registry, transports *comm.Set, options ...worker.ClassOption) *worker.Class {
 	options = append([]worker.ClassOption{worker.Functions(reg), worker.Transports(transports), worker.Version(sdk.Version)}, options...)
 	return worker.New[struct{}](worker.Threadpool, nil, options...)

@@ -1,5 +1,5 @@
-// Package adaptive decides how many workers a pool should have, so that their number follows the work. It reads no clock, does no
-// I/O and starts no goroutine.
+// Package adaptive implements adaptive scaling: it decides how many workers a pool needs
+// for its load. It does not read the clock, perform I/O or start goroutines.
 package adaptive
 
 import (
@@ -10,44 +10,47 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// fullMemory is the part of the workers' memory that results may fill before there should be twice as many workers.
+// fullMemory is the fraction of worker memory that results may occupy before the worker
+// count is doubled.
 const fullMemory = 0.6
 
-// Controller scales one pool. One goroutine owns it.
+// Controller scales one pool. It is not safe for concurrent use.
 type Controller struct {
 	worker           Worker
-	options          *scaling.Adaptive // nil while the pool is scaled by hand
+	options          *scaling.Adaptive // nil while the pool is scaled manually
 	minimum, maximum int
-	unneeded         map[string]int // how many decisions in a row found a worker unnecessary, by its name
+	unneeded         map[string]int // consecutive decisions that found a worker unneeded, by name
 	waitCount        waitCount
-	latest           cause // of the latest decision
+	latest           cause // cause of the latest decision
 }
 
-// Observation is what a decision is based on. Workers that retire or close are in none of the lists.
+// Observation is the input to a decision. Its lists exclude retiring and closing workers.
 type Observation struct {
 	Load state.PoolLoad
-	// Target is how many workers there should be according to the decision before.
+	// Target is the worker count set by the previous decision.
 	Target int
-	// Queued, Starting and Running are the names of the pool's workers in these states, oldest first.
+	// Queued, Starting and Running list the names of the pool's workers in each state,
+	// oldest first.
 	Queued, Starting, Running []string
 }
 
-// Step is what to do after a decision.
+// Step is the outcome of a decision.
 type Step struct {
-	// Target is how many workers there should be, without those in Close.
+	// Target is the new worker count, excluding the workers in Close.
 	Target int
-	// Close are workers that should end. Those that run retire first.
+	// Close lists the workers to stop. Running workers are retired first.
 	Close []string
-	// Reason is in plain words. It is "" when neither the number of workers nor the kind of reason has changed.
+	// Reason is a human-readable explanation. It is "" if neither the worker count nor
+	// the cause has changed.
 	Reason string
 }
 
-// New returns a controller for a pool that is scaled by hand, until Start.
+// New returns a controller that is inactive until Start is called.
 func New(w Worker) *Controller {
 	return &Controller{worker: w}
 }
 
-// Start begins automatic scaling, or replaces all its options. After an error nothing has changed.
+// Start enables adaptive scaling or replaces its options. On error, the controller is unchanged.
 func (c *Controller) Start(o scaling.Adaptive) error {
 	minimum, maximum, err := Limits(o, c.worker)
 	if err != nil {
@@ -59,17 +62,19 @@ func (c *Controller) Start(o scaling.Adaptive) error {
 	return nil
 }
 
-// Stop ends automatic scaling.
+// Stop disables adaptive scaling.
 func (c *Controller) Stop() { c.options = nil }
 
-// Options returns the options with their defaults, or nil while the pool is scaled by hand.
+// Options returns the options with defaults applied, or nil if the pool is scaled manually.
 func (c *Controller) Options() *scaling.Adaptive { return c.options }
 
-// Maximum is how many workers the pool may have while scaling is automatic.
+// Maximum returns the maximum number of workers under adaptive scaling.
 func (c *Controller) Maximum() int { return c.maximum }
 
-// Decide compares the workers with the work. More workers are wanted at once. Workers end only after several decisions
-// in a row have found them unnecessary: first those that have not started, then idle ones. Only a lower maximum ends busy ones.
+// Decide compares the workers with the load. It scales up immediately, but removes a
+// worker only after several consecutive decisions have found it unneeded. Workers that
+// have not started are removed first, then idle ones. Busy workers are removed only if
+// the maximum is lowered.
 func (c *Controller) Decide(o Observation) Step {
 	if c.options == nil {
 		return Step{Target: o.Target}
@@ -85,7 +90,7 @@ func (c *Controller) Decide(o Observation) Step {
 	}
 	surplus := o.Target - want
 	have := len(o.Queued) + len(o.Starting) + len(o.Running)
-	missing := min(surplus, max(o.Target-have, 0)) // could not be started so far
+	missing := min(surplus, max(o.Target-have, 0)) // workers that have not been started yet
 	candidates := unnecessary(&o, surplus-missing)
 	closing := c.mayEnd(candidates)
 	if excess := o.Target - missing - c.maximum; len(closing) < excess {
@@ -93,7 +98,7 @@ func (c *Controller) Decide(o Observation) Step {
 		closing = closing[:min(excess, len(closing))]
 	}
 	if have > o.Target {
-		closing = nil // workers of an earlier decision have not begun to end, and would be counted twice
+		closing = nil // workers from an earlier decision are not closing yet and would be counted twice
 	}
 	if len(closing) > 0 {
 		c.waitCount.workersEnd()
@@ -101,7 +106,8 @@ func (c *Controller) Decide(o Observation) Step {
 	return c.step(o.Target, o.Target-missing-len(closing), closing, c.explainSurplus(&o, missing, len(candidates), closing))
 }
 
-// mayEnd counts how many times in a row these workers were unnecessary, and returns those that have been for long enough.
+// mayEnd updates the count of consecutive decisions in which each worker was unneeded,
+// and returns the workers that reached the wait count.
 func (c *Controller) mayEnd(unnecessary []string) (workers []string) {
 	counts := make(map[string]int, len(unnecessary))
 	for _, name := range unnecessary {
@@ -114,7 +120,7 @@ func (c *Controller) mayEnd(unnecessary []string) (workers []string) {
 	return workers
 }
 
-// step returns the step, with its reason if there is news.
+// step builds a Step, including the reason only if something changed.
 func (c *Controller) step(from, to int, closing []string, r reason) Step {
 	s := Step{Target: to, Close: closing}
 	if from != to || r.cause != c.latest {
@@ -124,12 +130,12 @@ func (c *Controller) step(from, to int, closing []string, r reason) Step {
 	return s
 }
 
-// want returns how many workers there should be.
+// want returns the desired number of workers.
 func (c *Controller) want(l *state.PoolLoad) int {
 	return min(max(workersFor(l), c.minimum), c.maximum)
 }
 
-// workersFor returns how many workers the work needs, without limits.
+// workersFor returns the number of workers that the load requires, ignoring limits.
 func workersFor(l *state.PoolLoad) int {
 	n := int(min(math.Ceil(l.Workers-1e-6), noMaximum))
 	if memoryIsFull(l) {
@@ -142,7 +148,7 @@ func memoryIsFull(l *state.PoolLoad) bool {
 	return l.MemoryLimit > 0 && float64(l.Nbytes) > fullMemory*float64(l.MemoryLimit)
 }
 
-// unnecessary returns up to n workers that could end.
+// unnecessary returns up to n workers that could be removed.
 func unnecessary(o *Observation, n int) (workers []string) {
 	for _, pending := range [][]string{o.Queued, o.Starting} {
 		for _, name := range slices.Backward(pending) {

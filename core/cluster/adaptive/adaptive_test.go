@@ -44,7 +44,8 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// observe returns an observation with these numbers of workers. The running ones are r0, r1, ...
+// observe returns an observation with the given worker counts. Running workers are named
+// r0, r1, and so on.
 func observe(queued, starting, running int, load state.PoolLoad) Observation {
 	names := func(prefix string, n int) (r []string) {
 		for i := range n {
@@ -63,7 +64,7 @@ func TestDecisions(t *testing.T) {
 	work := state.PoolLoad{Workers: 7.2, Waiting: 12, Seconds: 40}
 	for name, c := range map[string]struct {
 		options scaling.Adaptive
-		seen    []Observation // one after the other
+		seen    []Observation // applied in order
 		target  int
 		close   string // after the last observation
 		reason  string
@@ -112,7 +113,7 @@ func TestDecisions(t *testing.T) {
 				t.Fatal(err)
 			}
 			var s Step
-			reason := "" // of the latest news
+			reason := "" // last non-empty reason
 			for _, o := range c.seen {
 				s = controller.Decide(o)
 				reason = cmp.Or(s.Reason, reason)

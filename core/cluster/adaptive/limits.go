@@ -14,18 +14,18 @@ import (
 const (
 	defaultInterval  = time.Second
 	defaultWaitCount = 3
-	// noMaximum is the largest number of workers when the options give none.
+	// noMaximum is the worker limit used when the options set none.
 	noMaximum = math.MaxInt32
 )
 
-// Worker is what each worker of the pool has.
+// Worker describes the size of each worker in the pool.
 type Worker struct {
 	Threads int
-	Memory  int64 // bytes; 0 is no limit
-	Maximum int   // how many workers there can be, whatever the options say; 0 is no limit
+	Memory  int64 // bytes; 0 means unlimited
+	Maximum int   // hard cap on the worker count, overriding the options; 0 means unlimited
 }
 
-// withDefaults returns the options with Dask's defaults in place of zeros.
+// withDefaults replaces zero options with Dask's defaults.
 func withDefaults(o scaling.Adaptive) scaling.Adaptive {
 	if o.Interval == 0 {
 		o.Interval = defaultInterval
@@ -39,8 +39,9 @@ func withDefaults(o scaling.Adaptive) scaling.Adaptive {
 	return o
 }
 
-// Limits returns the smallest and largest number of workers that the options allow, or says what is wrong with them. Minima
-// in threads and bytes are rounded up, and maxima down.
+// Limits returns the minimum and maximum number of workers that the options allow, or an
+// error if they are invalid. When converting from threads or bytes, minimums are rounded
+// up and maximums down.
 func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 	if err := errors.Join(checkNumbers(o), checkMemory(o, w)); err != nil {
 		return 0, 0, fmt.Errorf("adaptive scaling: %w", err)
@@ -106,7 +107,7 @@ func divideUp(a, b int64) int {
 	return int(min(n, noMaximum))
 }
 
-// String is for example "4 threads and 2.00 GiB".
+// String returns a description such as "4 threads and 2.00 GiB".
 func (w Worker) String() string {
 	text := units.Count(max(w.Threads, 1), "thread")
 	if w.Memory > 0 {

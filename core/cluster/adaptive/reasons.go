@@ -9,8 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// reason says why a decision was made. A cause is the same as long as there is nothing new to tell, though the numbers in the
-// text change.
+// reason explains a decision. The cause stays the same as long as the situation does,
+// even if the numbers in the text change.
 type reason struct {
 	cause cause
 	text  string
@@ -31,7 +31,7 @@ const (
 	holdData    cause = "data"
 )
 
-// explainEnough explains why there should be as many workers as there are, or more.
+// explainEnough explains a decision to keep or increase the worker count.
 func (c *Controller) explainEnough(l *state.PoolLoad, have, want int) reason {
 	needed := workersFor(l)
 	switch {
@@ -52,7 +52,7 @@ func (c *Controller) explainEnough(l *state.PoolLoad, have, want int) reason {
 	return reason{forWork, fmt.Sprintf("%s; %s finish it in %s", describeWork(l, have), units.Count(want, "worker"), timeOn(l, want))}
 }
 
-// describeWork is for example "12 tasks wait, and all work takes 40s on 2 workers".
+// describeWork returns a summary such as "12 tasks waiting, estimated 40s of work on 2 workers".
 func describeWork(l *state.PoolLoad, workers int) string {
 	text := subject(l.Running, "task", "runs", "run")
 	if l.Waiting > 0 {
@@ -72,7 +72,7 @@ func subject(n int, what, one, many string) string {
 	return units.Count(n, what) + " " + many
 }
 
-// timeOn returns how long the workers need for all tasks.
+// timeOn estimates how long the given number of workers would take to run all tasks.
 func timeOn(l *state.PoolLoad, workers int) string {
 	seconds := l.Seconds / float64(max(workers, 1))
 	d := time.Duration(min(seconds, 1e9) * float64(time.Second))
@@ -82,7 +82,7 @@ func timeOn(l *state.PoolLoad, workers int) string {
 	return d.Round(100 * time.Millisecond).String()
 }
 
-// explainSurplus explains why workers end, or why they do not although there are more than the work needs.
+// explainSurplus explains why surplus workers are being removed or kept.
 func (c *Controller) explainSurplus(o *Observation, missing, unnecessary int, closing []string) reason {
 	need := c.describeNeed(&o.Load)
 	switch {
@@ -100,7 +100,7 @@ func (c *Controller) explainSurplus(o *Observation, missing, unnecessary int, cl
 	return reason{stillBusy, need + ", but the others are busy"}
 }
 
-// describeNeed says how many workers there have to be, and why.
+// describeNeed describes how many workers are required and why.
 func (c *Controller) describeNeed(l *state.PoolLoad) string {
 	switch needed := workersFor(l); {
 	case needed > c.maximum:

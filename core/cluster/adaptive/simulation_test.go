@@ -14,19 +14,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// simulation is a cluster on virtual time: the real scheduler's state machine, workers that take a given time to start, and
-// tasks that take a given time to run.
+// simulation is a cluster running in virtual time. It uses the real scheduler state
+// machine, with configurable worker startup times and task durations.
 type simulation struct {
 	t          *testing.T
 	machine    *state.Machine
 	controller *Controller
 	now        time.Duration
 	events     heap.Heap[event]
-	order      int // of events at the same time
+	order      int // breaks ties between simultaneous events
 	startTime  time.Duration
-	duration   func() time.Duration // of each task
+	duration   func() time.Duration // task duration
 	workers    map[string]*simulatedWorker
-	names      []string // of workers that start or run, oldest first
+	names      []string // starting and running workers, oldest first
 	started    int
 	submitted  int
 	finished   int
@@ -75,7 +75,7 @@ func (s *simulation) every(d time.Duration, do func()) {
 	})
 }
 
-// run lets time pass.
+// run advances virtual time by d.
 func (s *simulation) run(d time.Duration) {
 	for end := s.now + d; s.events.Len() > 0 && s.events.First().at <= end; {
 		e := s.events.Pop()
@@ -144,7 +144,7 @@ func (s *simulation) submit(n int) {
 	s.apply(e)
 }
 
-// decide does what the cluster does in each interval.
+// decide performs the cluster's periodic scaling step.
 func (s *simulation) decide() {
 	var o Observation
 	for _, name := range s.names {
@@ -215,8 +215,9 @@ func TestWorkersFollowTheWork(t *testing.T) {
 	}
 }
 
-// Under a steady load, the number of workers must settle: starting one can take minutes and cost money. If the wait count did not grow,
-// there are up to 250 changes in ten minutes.
+// The worker count must settle under a steady load, because starting a worker can take
+// minutes and cost money. With a fixed wait count, there would be up to 250 changes in
+// ten minutes.
 func TestASteadyLoadDoesNotFlap(t *testing.T) {
 	for seed := range uint64(12) {
 		r := rand.New(rand.NewPCG(seed, 0))

@@ -1,18 +1,19 @@
 package adaptive
 
-// maxRaise is how many times higher than in the options the wait count can become.
+// maxRaise is the maximum factor by which the wait count can exceed its configured value.
 const maxRaise = 32
 
-// waitCount is how many decisions in a row must find a worker unnecessary before it ends. It doubles when workers are needed again
-// soon after others have ended, so that a load that varies does not start and end workers all the time. When that has not happened
-// for long, it halves again.
+// waitCount is the number of consecutive decisions that must find a worker unneeded
+// before it is removed. To prevent flapping under a variable load, it doubles when
+// workers are needed again soon after a scale-down. It halves after a long period without
+// that happening.
 type waitCount struct {
-	minimum, current int // minimum is that of the options
-	sinceEnd         int // number of decisions since workers ended; 0 when none have
-	sinceChange      int // number of decisions since the count has changed
+	minimum, current int // minimum is the configured value
+	sinceEnd         int // decisions since the last scale-down; 0 if none
+	sinceChange      int // decisions since the count last changed
 }
 
-// countDecision is called for each decision, before the other methods.
+// countDecision must be called for each decision, before the other methods.
 func (w *waitCount) countDecision() {
 	if w.sinceEnd > 0 {
 		w.sinceEnd++
@@ -20,7 +21,7 @@ func (w *waitCount) countDecision() {
 	w.sinceChange++
 }
 
-// workersEnd is called when a decision ends workers.
+// workersEnd records a decision to remove workers.
 func (w *waitCount) workersEnd() {
 	if w.sinceChange > 32*w.current {
 		w.current, w.sinceChange = max(w.current/2, w.minimum), 0
@@ -28,7 +29,7 @@ func (w *waitCount) workersEnd() {
 	w.sinceEnd = 1
 }
 
-// workersNeeded is called when a decision starts workers.
+// workersNeeded records a decision to add workers.
 func (w *waitCount) workersNeeded() {
 	if w.sinceEnd == 0 || w.sinceEnd > 4*w.current {
 		return

@@ -7,16 +7,18 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// A worker whose job has a time limit leaves before that: at twice its lead time before the end, another worker is started, and when that
-// has joined, or at the lead time at the latest, it hands its results on.
+// A worker whose job has a time limit is replaced before the limit expires. The
+// replacement starts two lead times before the deadline. The old worker retires when the
+// replacement joins, or one lead time before the deadline at the latest.
 
-// maxLead is the longest lead time. Otherwise it is a tenth of the job's time.
+// maxLead caps the lead time, which is otherwise a tenth of the job's time limit.
 const maxLead = 10 * time.Minute
 
-// shortTime is less than anybody wants workers to run: they would replace each other all the time.
+// shortTime is the time limit below which workers would be replaced too often to be useful.
 const shortTime = 10 * time.Minute
 
-// deadline returns when the system ends the job of a worker, and the lead time. The deadline is zero when there is none.
+// deadline returns the time at which a worker's job will be terminated, and the lead
+// time. end is zero if there is no deadline.
 func (p *Pool) deadline(w *worker) (end time.Time, lead time.Duration) {
 	end = w.job.Deadline
 	if end.IsZero() && p.settings.TimeLimit > 0 && !w.started.IsZero() {
@@ -26,24 +28,25 @@ func (p *Pool) deadline(w *worker) (end time.Time, lead time.Duration) {
 		return time.Time{}, 0
 	}
 	lead = min(end.Sub(w.started)/10, maxLead)
-	// Workers that were started together leave one after the other: multiples of the golden ratio are spread evenly.
+	// Stagger the retirement of workers that started together. Multiples of the golden
+	// ratio are evenly distributed.
 	_, part := math.Modf(float64(w.number) * math.Phi)
 	return end, lead + time.Duration(part*float64(lead))
 }
 
-// isExpiring reports whether a worker needs a replacement because its time is nearly over.
+// isExpiring reports whether a worker is close enough to its deadline to need a replacement.
 func (p *Pool) isExpiring(w *worker) bool {
 	end, lead := p.deadline(w)
 	return !end.IsZero() && p.reached(end.Add(-2*lead))
 }
 
-// isOver reports whether the time of a worker's job is over, or nearly.
+// isOver reports whether a worker's job has reached or nearly reached its deadline.
 func (p *Pool) isOver(w *worker) bool {
 	end, lead := p.deadline(w)
 	return !end.IsZero() && !end.Add(-lead/2).After(p.now)
 }
 
-// retireBeforeDeadlines retires the workers whose time is nearly over.
+// retireBeforeDeadlines retires workers that are close to their deadline.
 func (p *Pool) retireBeforeDeadlines() {
 	connected := 0
 	for _, w := range p.staying() {
@@ -70,7 +73,8 @@ func (p *Pool) retireBeforeDeadlines() {
 	}
 }
 
-// warnOfShortTime tells the user once when workers replace each other because their time is so short. It may be a mistake in a unit.
+// warnOfShortTime warns once if the time limit is very short, which may be a mistake in
+// the unit.
 func (p *Pool) warnOfShortTime(length time.Duration) {
 	if p.warnedOfTime || length >= shortTime {
 		return

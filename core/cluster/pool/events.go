@@ -7,49 +7,52 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// Event is something that has happened to a pool.
+// Event is an input to a pool's state machine.
 type Event interface{ apply(p *Pool) }
 
-// Scale sets how many workers there should be. After failures, it makes the pool try again.
+// Scale sets the target number of workers. It also makes the pool retry after failures.
 type Scale struct {
 	Target scaling.Target
-	// EndFirst has the names of workers that should end before others, if any must end.
+	// EndFirst names the workers to remove first when scaling down.
 	EndFirst []string
-	// DropResults ends workers without handing on their results: no worker of the cluster is to stay.
+	// DropResults stops workers without transferring their results, for when the whole
+	// cluster scales to zero.
 	DropResults bool
-	// Automatic is set by automatic scaling. Only people end the pause after failures.
+	// Automatic is set by adaptive scaling. Only manual scaling resumes a pool that
+	// paused after failures.
 	Automatic bool
-	// Reason says who wants it, or why, for the list of decisions.
+	// Reason records the requester or cause in the list of decisions.
 	Reason string
 }
 
-// Connected has all workers that are connected to the scheduler, also those that do not belong to the pool.
+// Connected lists all workers connected to the scheduler, including those outside the pool.
 type Connected struct{ Workers []Member }
 
 // Member is a worker that is connected to the scheduler.
 type Member struct {
 	Name, Address string
 	Pid           int
-	Ready         bool // it accepts tasks and data
-	Preparing     bool // it is not connected: its nanny sets up plugins, which may take long
+	Ready         bool // accepts tasks and data
+	Preparing     bool // not connected yet: its nanny is setting up plugins, which can be slow
 	MemoryLimit   int64
 }
 
-// RetiredByClient has the names of workers that the scheduler has retired because a client asked for it. They are not replaced.
+// RetiredByClient names workers that the scheduler retired at a client's request. They
+// are not replaced.
 type RetiredByClient struct{ Names []string }
 
-// JobsChanged means that the manager's list of jobs may have news.
+// JobsChanged signals that the manager's job list may have changed.
 type JobsChanged struct{}
 
-// Tick means that the time of [Pool.Wake] has come.
+// Tick signals that the time returned by [Pool.Wake] has been reached.
 type Tick struct{}
 
-// Close ends all workers at once. Nothing is started any more.
+// Close stops all workers immediately and prevents new ones from starting.
 type Close struct{ Grace time.Duration }
 
-// The following events are the results of actions. Each action has exactly one.
+// The following events are action results. Each action produces exactly one.
 type (
-	// Submitted is the result of [Submit]. With an error it is not known whether the jobs exist.
+	// Submitted is the result of [Submit]. After an error, the jobs may or may not exist.
 	Submitted struct{ Err error }
 	// Listed is the result of [List].
 	Listed struct {
@@ -58,9 +61,11 @@ type (
 	}
 	// Cancelled is the result of [Cancel].
 	Cancelled struct{ Err error }
-	// Chosen is the result of [Choose]: the names of workers, the cheapest to close first.
+	// Chosen is the result of [Choose]. Names is ordered with the cheapest worker to
+	// close first.
 	Chosen struct{ Names []string }
-	// Retired is the result of [Retire]. Kept has the reasons of the workers that must stay, by name.
+	// Retired is the result of [Retire]. Kept maps the name of each worker that could not
+	// retire to the reason.
 	Retired struct {
 		Kept map[string]string
 		Err  error
@@ -69,54 +74,56 @@ type (
 	LogRead struct{ Lines []string }
 )
 
-// Action is something that the pool wants to be done.
+// Action is an operation that the pool asks its caller to perform.
 type Action interface{ action() }
 
-// The actions. At most one of each kind is under way, except for Report and Log, which have no result.
+// Actions. At most one of each type is in flight, except for Report and Log, which have
+// no result.
 type (
-	// Submit asks the manager for jobs.
+	// Submit asks the manager to start jobs.
 	Submit struct{ Jobs []clustermanager.Job }
 	// List asks the manager for the state of all jobs.
 	List struct{}
-	// Cancel asks the manager to end jobs.
+	// Cancel asks the manager to stop jobs.
 	Cancel struct {
 		IDs   []string
 		Grace time.Duration
 	}
-	// Choose asks the scheduler which workers are the cheapest to close. Among equals, those that come first
-	// in Names close first.
+	// Choose asks the scheduler which workers are cheapest to close. Ties are broken by
+	// the order of Names.
 	Choose struct {
 		Names []string
 		Count int
 	}
-	// Retire asks the scheduler to move the results of workers to others, and to give them no more tasks. It goes on after
-	// Timeout as long as results arrive.
+	// Retire asks the scheduler to stop assigning tasks to workers and to move their
+	// results elsewhere. It continues past Timeout as long as transfers make progress.
 	Retire struct {
 		Names   []string
 		Timeout time.Duration
 	}
-	// StopRetiring interrupts the Retire that is under way. Its result still comes.
+	// StopRetiring interrupts the Retire in flight, which still produces a result.
 	StopRetiring struct{}
-	// ReadLog asks for the last lines that a job has printed.
+	// ReadLog requests the last lines of a job's output.
 	ReadLog struct{ Job string }
-	// Report tells the scheduler how a worker has ended, so that it knows whether tasks are to blame.
+	// Report notifies the scheduler of a worker's exit so that it can decide whether to
+	// blame the worker's tasks.
 	Report struct {
 		Worker Member
 		Job    clustermanager.JobStatus
-		// Expected says that tasks have nothing to do with it.
+		// Expected is true if the exit was not caused by tasks.
 		Expected bool
 	}
-	// Log is a message for people.
+	// Log is a message for the user.
 	Log struct {
 		Level   Level
 		Message string
 	}
 )
 
-// Level is how important a message is.
+// Level is the severity of a log message.
 type Level int
 
-// The levels of messages.
+// Log levels.
 const (
 	Info Level = iota
 	Warn

@@ -8,16 +8,17 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// failures are the unexpected ends of workers in a row. After maxFailures the pool pauses until somebody scales it.
+// failures tracks consecutive unexpected worker exits. After maxFailures, the pool pauses
+// until it is scaled manually.
 type failures struct {
 	count   int
-	attempt int       // of the newest worker at the last failure: those that were started with it do not count again
-	retry   time.Time // when the next worker may start
+	attempt int       // newest attempt at the last failure; workers started by then are not counted again
+	retry   time.Time // earliest start time for the next worker
 	paused  bool
-	text    string // the last reason; "" when all workers have started since
+	text    string // latest reason; "" once all workers have started
 }
 
-// countFailure counts the unexpected end of a worker. It is nil when the manager did not accept a job.
+// countFailure records a worker's unexpected exit. w is nil if the manager rejected the job.
 func (p *Pool) countFailure(w *worker, reason string) {
 	f := &p.failure
 	if f.paused || w != nil && f.count > 0 && w.attempt <= f.attempt {
@@ -30,7 +31,7 @@ func (p *Pool) countFailure(w *worker, reason string) {
 	f.attempt, f.text = p.attempt, reason
 	delay := firstDelay << (f.count - 1)
 	if f.count == 1 && w != nil && !w.joined.IsZero() {
-		delay = 0 // it worked, so the next one will
+		delay = 0 // the worker had joined, so its replacement should too
 	}
 	f.retry = p.now.Add(delay)
 	if f.count < maxFailures {
@@ -48,13 +49,14 @@ func (p *Pool) countFailure(w *worker, reason string) {
 		return
 	}
 	if p.readLog.busy {
-		return // its result makes the report
+		return // the pause is reported when the log arrives
 	}
 	p.readLog.busy = true
 	p.do(ReadLog{Job: w.job.ID})
 }
 
-// hasStableWorker reports whether a worker that was started after the last failure has run for some time. w has just ended.
+// hasStableWorker reports whether any worker started since the last failure has run for
+// stableTime. That includes w, which just exited.
 func (p *Pool) hasStableWorker(w *worker) bool {
 	stable := func(w *worker) bool {
 		return w.attempt > p.failure.attempt && !w.joined.IsZero() && p.now.Sub(w.joined) >= stableTime
@@ -70,7 +72,7 @@ func (p *Pool) hasStableWorker(w *worker) bool {
 func (e LogRead) apply(p *Pool) {
 	p.readLog.busy = false
 	if !p.failure.paused {
-		return // somebody has scaled the pool meanwhile
+		return // the pool was scaled in the meantime
 	}
 	if len(e.Lines) > 0 {
 		p.failure.text += "; its last lines:\n  " + strings.Join(e.Lines, "\n  ")
@@ -83,7 +85,7 @@ func (p *Pool) reportPause() {
 	p.log(Error, "%s", p.failure.text)
 }
 
-// clearFailure forgets the last reason once there are as many workers as there should be.
+// clearFailure clears the failure reason once the pool has reached its target.
 func (p *Pool) clearFailure() {
 	if p.failure.text == "" || p.failure.paused {
 		return
@@ -99,7 +101,7 @@ func (p *Pool) clearFailure() {
 	}
 }
 
-// describeEnd says how a job ended.
+// describeEnd describes why a job finished.
 func describeEnd(j clustermanager.JobStatus) string {
 	text := map[clustermanager.Cause]string{
 		clustermanager.Succeeded:   "it ended without an error",

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// listJobs asks the manager for the state of all jobs, when there may be news and at intervals.
+// listJobs requests the state of all jobs, both periodically and whenever it may have changed.
 func (p *Pool) listJobs() {
 	if len(p.workers) == 0 && len(p.unknownJobs) == 0 && !p.list.wanted || !p.list.wanted && p.settings.ListInterval == 0 {
 		return
@@ -24,9 +24,10 @@ func (p *Pool) listJobs() {
 }
 
 const (
-	// endingInterval is how often the manager is asked for its jobs while some are ending, because the cluster waits for that.
+	// endingInterval is the faster polling interval used while jobs are stopping, since
+	// the cluster is waiting for them.
 	endingInterval = 500 * time.Millisecond
-	// endingTime is how long after the loss of a worker its job is probably ending.
+	// endingTime is how long a job is assumed to be stopping after its worker disconnects.
 	endingTime = 10 * time.Second
 )
 
@@ -47,7 +48,7 @@ func (JobsChanged) apply(p *Pool) {
 
 func (e Listed) apply(p *Pool) {
 	p.list.end(p, e.Err)
-	if e.Err != nil { // nothing is known, so nothing changes
+	if e.Err != nil { // no new information, so keep the current state
 		p.problems.list = "the manager does not say which jobs there are: " + e.Err.Error()
 		p.list.wanted = true
 		return
@@ -68,9 +69,9 @@ func (e Listed) apply(p *Pool) {
 		case ok:
 			p.jobLives(w, j)
 		case w.listed && (!w.connected() || w.stage == ending):
-			// A job that is not in the list has ended, but not while its worker works. One that was
-			// asked to end need not be seen leaving the scheduler, which a cluster that closes no
-			// longer watches.
+			// A job missing from the list has finished, unless its worker is still
+			// connected. For a cancelled job, ignore the connection: a closing cluster no
+			// longer watches the scheduler.
 			p.jobEnded(w, clustermanager.JobStatus{ID: w.job.ID, State: clustermanager.Ended, Reason: "the manager no longer lists its job"})
 		}
 	}
@@ -90,7 +91,8 @@ func (p *Pool) jobLives(w *worker, j clustermanager.JobStatus) {
 	}
 }
 
-// jobEnded removes a worker whose job has ended. Unless somebody wanted that, another one takes its place.
+// jobEnded removes a worker whose job has finished. The worker is replaced unless its
+// exit was requested.
 func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
 	wanted, staying := w.stage == ending, w.stage == needed && !p.isExpiring(w)
 	if w.stage, w.endedAt = ended, p.now; !w.connected() || p.closing {
@@ -119,7 +121,7 @@ func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
 	}
 }
 
-// forgetEnded no longer waits until the scheduler has noticed the end of workers.
+// forgetEnded removes exited workers that the scheduler has not dropped within noticeTime.
 func (p *Pool) forgetEnded() {
 	for _, w := range p.workers {
 		if w.stage == ended && p.reached(w.endedAt.Add(noticeTime)) {
@@ -128,7 +130,7 @@ func (p *Pool) forgetEnded() {
 	}
 }
 
-// isExpected reports whether the end of a job has nothing to do with the tasks of its worker.
+// isExpected reports whether a job finished for a reason unrelated to its worker's tasks.
 func isExpected(c clustermanager.Cause) bool {
 	switch c {
 	case clustermanager.Succeeded, clustermanager.Cancelled, clustermanager.TimeLimit, clustermanager.NodeLost, clustermanager.Preempted:
@@ -138,8 +140,8 @@ func isExpected(c clustermanager.Cause) bool {
 	return false
 }
 
-// replaceUnconnected replaces workers whose process runs, but which do not join the scheduler, or have been lost
-// for long: they may be frozen, or on a machine that cannot be reached.
+// replaceUnconnected replaces workers whose process is running but that never joined or
+// have been disconnected for too long. They may be frozen or on an unreachable machine.
 func (p *Pool) replaceUnconnected() {
 	if p.settings.JoinTimeout == 0 {
 		return
@@ -169,22 +171,23 @@ func (e RetiredByClient) apply(p *Pool) {
 	}
 }
 
-// end has the job of a worker cancelled.
+// end marks a worker's job for cancellation.
 func (p *Pool) end(w *worker, reason string) {
 	w.stage, w.reason = ending, reason
-	if w.attempt == 0 { // the manager does not know it
+	if w.attempt == 0 { // never submitted
 		p.remove(w)
 	}
 }
 
-// cancelJobs asks the manager to end the jobs of workers that are not needed. It asks again when they live too long.
+// cancelJobs asks the manager to stop the jobs of unneeded workers, and repeats the
+// request if they keep running.
 func (p *Pool) cancelJobs() {
 	if !p.cancel.ready(p) {
 		return
 	}
 	var ids []string
 	for _, w := range p.workers {
-		unknown := !w.submitted && p.submit.busy // it could arrive after the call to end it
+		unknown := !w.submitted && p.submit.busy // the submission could arrive after the cancellation
 		if w.stage == ending && !unknown && (w.cancelled.IsZero() || p.reached(w.cancelled.Add(p.grace+repeatDelay))) {
 			w.cancelled = p.now
 			ids = append(ids, w.job.ID)
@@ -222,8 +225,9 @@ func (e Cancelled) apply(p *Pool) {
 	p.list.next = p.now
 }
 
-// giveUp forgets the workers of a pool that closes, if no call of its manager has ever succeeded: the manager's system is probably not there. A job that
-// was started in spite of errors ends by itself when its worker does not find the scheduler.
+// giveUp drops the workers of a closing pool if no call to its manager has ever
+// succeeded, since the backend is probably unavailable. Any job that started despite the
+// errors exits when its worker cannot reach the scheduler.
 func (p *Pool) giveUp() {
 	if !p.closing || p.answered || slices.ContainsFunc(p.workers, func(w *worker) bool { return !w.joined.IsZero() }) {
 		return

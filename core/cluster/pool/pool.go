@@ -1,7 +1,8 @@
-// Package pool decides when the workers of a pool start and end. It compares how many there should be with the jobs
-// that the cluster manager has and the workers that have joined the scheduler.
+// Package pool decides when to start and stop a pool's workers. It reconciles the target
+// size with the cluster manager's jobs and the workers connected to the scheduler.
 //
-// It is a pure state machine: events go in with their time, and actions come out, such as a call of the manager.
+// A pool is a pure state machine: it takes timestamped events and returns actions, such
+// as calls to the manager.
 package pool
 
 import (
@@ -15,51 +16,59 @@ import (
 )
 
 const (
-	// maxFailures is how often in a row workers may fail before the pool pauses.
+	// maxFailures is the number of consecutive worker failures after which the pool pauses.
 	maxFailures = 3
-	// firstDelay is the time before a worker that never joined is replaced. It doubles with each failure.
+	// firstDelay is the delay before replacing a worker that never joined. It doubles
+	// with each failure.
 	firstDelay = time.Second
-	// stableTime is how long a worker must have run so that its end is no failure of the same kind as those before.
+	// stableTime is how long a worker must run for its exit to be considered unrelated to
+	// earlier failures.
 	stableTime = time.Minute
-	// repeatDelay is the time between a call that failed and the next one for the same purpose.
+	// repeatDelay is the delay before retrying a failed call.
 	repeatDelay = 5 * time.Second
-	// retireDelay is the time after which workers that had to stay are asked to retire again.
+	// retireDelay is the delay before retrying a failed retirement.
 	retireDelay = 30 * time.Second
-	// retireTimeout is how long workers may take to hand their results on and to end their tasks.
+	// retireTimeout is how long workers have to transfer their results and finish their tasks.
 	retireTimeout = time.Minute
-	// endGrace is how long a worker may take to end before its manager kills it.
+	// endGrace is how long a worker has to exit before its manager kills it.
 	endGrace = 30 * time.Second
-	// noticeTime is how long the scheduler may take to notice that a worker is gone. Until then nobody can have its name.
+	// noticeTime is how long to wait for the scheduler to notice that a worker is gone.
+	// The worker's name is not reused until then.
 	noticeTime = 5 * time.Second
-	// maxDecisions is how many decisions are kept.
+	// maxDecisions is the number of scaling decisions kept.
 	maxDecisions = 100
 )
 
-// Settings of a pool.
+// Settings configures a pool.
 type Settings struct {
-	// Name of the pool; "" for the only one of a cluster.
+	// Name is the pool's name, or "" for a cluster's only pool.
 	Name string
-	// Threads and Memory, in bytes, of each worker. They turn targets into numbers of workers.
+	// Threads and Memory (in bytes) are the size of each worker, used to convert targets
+	// to worker counts.
 	Threads int
 	Memory  int64
-	// TimeLimit is how long a job may run; 0 is no limit but the one that the manager reports.
+	// TimeLimit is how long a job may run. If it is zero, only the deadline reported by
+	// the manager applies.
 	TimeLimit time.Duration
-	// JoinTimeout is how long the process of a job may run without being connected to the scheduler. After that it is
-	// replaced; 0 leaves that to the manager.
+	// JoinTimeout is how long a job may run without being connected to the scheduler
+	// before it is replaced. Zero leaves this to the manager.
 	JoinTimeout time.Duration
-	// Supervised says that a job runs only once its worker has joined, and not before it can be ended and started again.
-	// The manager of this process does so.
+	// Supervised means that a job is reported as running only once its worker has joined
+	// and can be stopped and restarted. This is true of the local manager.
 	Supervised bool
-	// ListInterval is how often the manager is asked for its jobs; 0 means only after the event [JobsChanged].
+	// ListInterval is how often the manager's jobs are polled. If it is zero, they are
+	// listed only after a [JobsChanged] event.
 	ListInterval time.Duration
-	// Maximum is for how many workers the memory of this machine suffices; 0 when they run elsewhere.
+	// Maximum is the number of workers that fit in this machine's memory, or 0 for remote
+	// workers.
 	Maximum int
 }
 
-// MaxWorkers is how many workers a pool can have, wherever they run.
+// MaxWorkers is the maximum size of any pool, local or remote.
 const MaxWorkers = 10_000
 
-// Workers returns how many workers the target needs. More than the pool can have are an error.
+// Workers converts a target to a worker count. It returns an error if the count exceeds
+// the pool's maximum.
 func (s Settings) Workers(t scaling.Target) (int, error) {
 	if t.Workers < 0 || t.Cores < 0 || t.Memory < 0 {
 		return 0, fmt.Errorf("cannot scale to %d workers, %d cores and %s of memory; give 0 or more", t.Workers, t.Cores, units.FormatBytes(t.Memory))
@@ -83,56 +92,56 @@ func (s Settings) Workers(t scaling.Target) (int, error) {
 	return int(n), nil
 }
 
-// divideUp returns a/b, rounded up. a is not 0.
+// divideUp returns a/b, rounded up. a must not be 0.
 func divideUp(a, b int64) int64 { return (a-1)/b + 1 }
 
-// Pool is the state of a pool.
+// Pool is the state machine for one pool.
 type Pool struct {
 	settings Settings
 	now      time.Time
-	wake     time.Time // when something is due; zero when nothing is
+	wake     time.Time // time of the next Tick; zero if none is needed
 	actions  []Action
 
 	target      int
-	dropResults bool              // workers end without handing on their results
-	endFirst    []string          // names of workers that end before others
-	workers     []*worker         // in order of their numbers
-	connected   map[string]Member // all workers of the scheduler by name
-	preparing   map[string]bool   // names of workers that set up plugins before they accept tasks
+	dropResults bool              // stop workers without transferring their results
+	endFirst    []string          // names of workers to remove first
+	workers     []*worker         // ordered by number
+	connected   map[string]Member // all of the scheduler's workers, by name
+	preparing   map[string]bool   // workers still setting up plugins, by name
 	decisions   []scaling.Decision
 	closing     bool
 	grace       time.Duration
 
-	latest      map[string]string // the latest job of each worker there has been, by its name
-	jobs        int               // how many jobs there have been
-	attempt     int               // counts the calls of Submit with new jobs
+	latest      map[string]string // latest job ID for every worker name ever used
+	jobs        int               // number of jobs created so far
+	attempt     int               // number of Submit calls that had new jobs
 	submit      call
-	submitting  []clustermanager.Job // by the call of Submit that is under way
+	submitting  []clustermanager.Job // jobs in the in-flight Submit
 	list        call
 	cancel      call
 	choose      call
 	retire      call
-	interrupted bool // the retirement that is under way
+	interrupted bool // the in-flight Retire was interrupted
 	readLog     call
-	cancelling  []string // by the call of Cancel that is under way
-	unknownJobs []string // jobs of the manager that belong to no worker
+	cancelling  []string // job IDs in the in-flight Cancel
+	unknownJobs []string // listed jobs that belong to no worker
 
-	warnedOfTime bool // the user knows that the time limit is very short
+	warnedOfTime bool // the short time limit warning was logged
 
 	failure          failures
-	scaleDownProblem string // why workers that should end do not; "" when there are none
+	scaleDownProblem string // why scale-down is blocked; "" if it is not
 	problems         struct{ list, cancel string }
-	answered         bool // the manager has done what the pool wanted at least once
+	answered         bool // at least one call to the manager succeeded
 }
 
-// call is the state of one kind of action. There is at most one of a kind at a time.
+// call tracks one type of action. At most one action of each type is in flight.
 type call struct {
 	busy   bool
-	wanted bool      // it is needed as soon as possible
-	next   time.Time // not before this time
+	wanted bool      // needed as soon as possible
+	next   time.Time // earliest time for the next call
 }
 
-// ready reports whether the call can be made now. If it must wait for its time, the pool wakes up then.
+// ready reports whether the call can be made now. If it is too early, ready schedules a wakeup.
 func (c *call) ready(p *Pool) bool { return !c.busy && p.reached(c.next) }
 
 // end records the result of the call.
@@ -143,10 +152,10 @@ func (c *call) end(p *Pool, err error) {
 	}
 }
 
-// New returns a pool without workers.
+// New returns an empty pool.
 func New(s Settings) *Pool { return &Pool{settings: s, grace: endGrace, latest: map[string]string{}} }
 
-// Apply processes an event and returns what is to be done.
+// Apply processes an event and returns the actions to perform.
 func (p *Pool) Apply(now time.Time, e Event) []Action {
 	p.now, p.wake, p.actions = now, time.Time{}, nil
 	e.apply(p)
@@ -162,10 +171,10 @@ func (p *Pool) Apply(now time.Time, e Event) []Action {
 	return p.actions
 }
 
-// Wake returns when the event [Tick] is due; zero when it is not needed.
+// Wake returns the time at which the next [Tick] is due, or the zero time if none is needed.
 func (p *Pool) Wake() time.Time { return p.wake }
 
-// reached reports whether it is time. If not, the pool wakes up then.
+// reached reports whether t has been reached. If not, it schedules a wakeup for t.
 func (p *Pool) reached(t time.Time) bool {
 	if !t.After(p.now) {
 		return true
@@ -187,7 +196,7 @@ func (Tick) apply(*Pool) {}
 func (e Scale) apply(p *Pool) {
 	n, err := p.settings.Workers(e.Target)
 	if err != nil || p.closing {
-		return // the caller has checked both
+		return // the caller already checked both
 	}
 	if !e.Automatic {
 		p.failure, p.scaleDownProblem = failures{}, ""
@@ -196,11 +205,11 @@ func (e Scale) apply(p *Pool) {
 	p.dropResults, p.endFirst = e.DropResults, e.EndFirst
 	for _, w := range p.workers {
 		if w.byEndAll && w.stage == ending && w.cancelled.IsZero() && !e.DropResults {
-			w.stage, w.reason, w.byEndAll = needed, "", false // the manager has not been told yet
+			w.stage, w.reason, w.byEndAll = needed, "", false // the cancellation has not been sent yet
 		}
 	}
 	if n == p.target && e.Automatic && e.Reason != "" {
-		p.decided(n, e.Reason) // the reason for no change is news, too
+		p.decided(n, e.Reason) // also record why the target did not change
 	}
 	p.setTarget(n, e.Reason)
 }

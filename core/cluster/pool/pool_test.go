@@ -15,7 +15,8 @@ import (
 
 func scaleTo(n int) Scale { return Scale{Target: scaling.Target{Workers: n}} }
 
-// Whatever happens, no worker with results ends, no job is started twice, and the pool reaches its target once nothing fails any more.
+// Under any sequence of faults, no worker that holds results is stopped, no job starts
+// twice, and the pool reaches its target once the faults stop.
 func TestAPoolReachesItsTarget(t *testing.T) {
 	for seed := range uint64(200) {
 		s := Settings{ListInterval: 5 * time.Second, JoinTimeout: time.Minute}
@@ -35,13 +36,13 @@ func TestAPoolReachesItsTarget(t *testing.T) {
 				w.kill([]clustermanager.Cause{clustermanager.Failed, clustermanager.Preempted, clustermanager.OutOfMemory, ""}[w.random.IntN(4)])
 			case 4:
 				w.retireByClient()
-			case 5: // somebody ends a worker
+			case 5: // a worker is stopped externally
 				w.kill(clustermanager.Succeeded)
 			}
 			w.run(time.Duration(w.random.IntN(int(10 * time.Second))))
 		}
 		w.faults, w.listFaults = 0, 0
-		w.run(20 * time.Second) // so that all ends are known
+		w.run(20 * time.Second) // let the pool observe every exit
 		want := w.random.IntN(8)
 		w.apply(scaleTo(want))
 		w.run(90 * time.Second)
@@ -62,7 +63,7 @@ func TestAPoolReachesItsTarget(t *testing.T) {
 	}
 }
 
-// kill ends a worker that runs.
+// kill terminates a running worker.
 func (w *world) kill(why clustermanager.Cause) {
 	for _, x := range w.p.workers {
 		if j := w.jobs[x.job.ID]; j != nil && j.joined {
@@ -82,7 +83,7 @@ func (w *world) retireByClient() {
 	}
 }
 
-// retirements returns the times at which workers began to retire.
+// retirements returns the times at which workers started retiring.
 func (w *world) retirements() map[time.Duration]bool {
 	times := map[time.Duration]bool{}
 	for _, h := range w.log {
@@ -95,7 +96,7 @@ func (w *world) retirements() map[time.Duration]bool {
 
 func TestNamesAreTheLowestFreeNumbers(t *testing.T) {
 	w := newWorld(t, Settings{Name: "gpu", ListInterval: time.Second}, 1)
-	w.apply(Connected{Workers: []Member{{Name: "gpu-1", Ready: true}}}) // somebody else's worker
+	w.apply(Connected{Workers: []Member{{Name: "gpu-1", Ready: true}}}) // a worker from outside the pool
 	w.apply(scaleTo(3))
 	w.run(10 * time.Second)
 	if got := w.working(); got != "gpu-0 gpu-2 gpu-3" {
@@ -198,13 +199,14 @@ func TestWorkersWhoseResultsNobodyCanTakeStay(t *testing.T) {
 		t.Errorf("warnings %q", w.warned)
 	}
 	clear(w.keep)
-	w.run(time.Minute) // they are asked again
+	w.run(time.Minute) // retirement is retried
 	if s := w.p.State(); s.ScaleDownProblem != "" || len(s.Workers) != 1 {
 		t.Errorf("%d workers, problem %q", len(s.Workers), s.ScaleDownProblem)
 	}
 }
 
-// A worker can join before the manager lists its job as running, and its job can end long before the next list is due.
+// A worker can join before the manager lists its job as running, and its job can finish
+// long before the next list is due.
 func TestAPoolKnowsMoreThanTheLastList(t *testing.T) {
 	p := New(Settings{ListInterval: time.Minute, JoinTimeout: time.Hour})
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -226,7 +228,7 @@ func TestAPoolKnowsMoreThanTheLastList(t *testing.T) {
 	}
 }
 
-// Most managers do not tell changes by themselves.
+// Most managers do not push change notifications.
 func TestALostWorkerIsReplacedSoon(t *testing.T) {
 	p := New(Settings{ListInterval: time.Minute, JoinTimeout: time.Hour})
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -244,7 +246,8 @@ func TestALostWorkerIsReplacedSoon(t *testing.T) {
 	}
 }
 
-// A job whose files are being copied waits in no queue, and its worker has all the time to join once its process runs.
+// A job whose files are being copied is not queued, and its join timeout starts only when
+// its process is running.
 func TestPreparingAJobIsNeitherWaitingNorRunning(t *testing.T) {
 	p := New(Settings{ListInterval: time.Minute, JoinTimeout: time.Minute})
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -260,7 +263,7 @@ func TestPreparingAJobIsNeitherWaitingNorRunning(t *testing.T) {
 	}
 }
 
-// Jobs in a queue end before any that run, and no worker has to retire for that.
+// Queued jobs are cancelled before running ones, so no worker has to retire.
 func TestQueuedJobsEndFirst(t *testing.T) {
 	w := newWorld(t, Settings{ListInterval: time.Second}, 1)
 	w.apply(scaleTo(2))
@@ -275,7 +278,7 @@ func TestQueuedJobsEndFirst(t *testing.T) {
 	}
 }
 
-// Each worker has a replacement before its time is over, retires in time, and no two leave together.
+// Each worker is replaced and retires before its time limit, and no two retire at the same time.
 func TestWorkersLeaveBeforeTheirTimeIsOver(t *testing.T) {
 	w := newWorld(t, Settings{TimeLimit: time.Hour, ListInterval: time.Second}, 1)
 	w.apply(scaleTo(4))
@@ -297,7 +300,7 @@ func TestWorkersLeaveBeforeTheirTimeIsOver(t *testing.T) {
 	}
 }
 
-// A limit of 240 seconds may have been meant as minutes.
+// A limit of 240 seconds may have been intended as minutes.
 func TestUsersLearnOnceThatWorkersReplaceEachOtherAllTheTime(t *testing.T) {
 	w := newWorld(t, Settings{TimeLimit: 4 * time.Minute, ListInterval: time.Second}, 1)
 	w.apply(scaleTo(2))
@@ -309,7 +312,7 @@ func TestUsersLearnOnceThatWorkersReplaceEachOtherAllTheTime(t *testing.T) {
 
 func TestAWorkerThatNeverJoinsIsReplaced(t *testing.T) {
 	w := newWorld(t, Settings{ListInterval: time.Second, JoinTimeout: time.Minute}, 1)
-	w.starts = 24 * time.Hour // it is frozen
+	w.starts = 24 * time.Hour // frozen
 	w.apply(scaleTo(1))
 	w.run(50 * time.Second)
 	w.starts = time.Second
@@ -319,7 +322,8 @@ func TestAWorkerThatNeverJoinsIsReplaced(t *testing.T) {
 	}
 }
 
-// Nanny plugins run before a worker joins, and its own ones before it takes tasks. They may install packages for minutes.
+// Nanny plugins run before a worker joins, and worker plugins before it accepts tasks.
+// Both may spend minutes installing packages.
 func TestAWorkerThatSetsUpPluginsIsNotReplaced(t *testing.T) {
 	p := New(Settings{ListInterval: time.Hour, JoinTimeout: time.Minute})
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -339,7 +343,7 @@ func TestAWorkerThatSetsUpPluginsIsNotReplaced(t *testing.T) {
 	}
 }
 
-// Nobody should wait at the end of a cluster for a manager whose system is not there.
+// Closing a cluster should not block on a manager whose backend is unavailable.
 func TestAPoolClosesWhenItsManagerHasNeverWorked(t *testing.T) {
 	for _, works := range []bool{false, true} {
 		p, now := New(Settings{ListInterval: time.Second}), time.Now()
@@ -360,8 +364,8 @@ func TestAPoolClosesWhenItsManagerHasNeverWorked(t *testing.T) {
 	}
 }
 
-// A manager may forget a job the moment it ends, and a cluster that closes no longer tells its
-// pools who leaves the scheduler.
+// A manager may drop a job as soon as it finishes, and a closing cluster no longer
+// notifies its pools when workers leave the scheduler.
 func TestAPoolThatHasScaledOftenClosesAtOnce(t *testing.T) {
 	for name, s := range map[string]Settings{
 		"of this process": {Supervised: true},

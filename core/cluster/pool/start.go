@@ -4,8 +4,8 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// replaceMissing adds workers until there are as many as there should be. Workers that retire because
-// they were too many stay.
+// replaceMissing adds workers until the pool reaches its target. Workers that are
+// retiring because of a scale-down are kept instead.
 func (p *Pool) replaceMissing() {
 	missing := p.target - len(p.staying())
 	if missing <= 0 || p.closing {
@@ -14,9 +14,9 @@ func (p *Pool) replaceMissing() {
 	for _, w := range p.workers {
 		switch {
 		case w.stage == ended:
-			missing-- // another one will have its name
+			missing-- // its replacement will reuse the name
 		case w.stage == retiring && !p.isExpiring(w):
-			missing-- // it stays, unless it has retired meanwhile
+			missing-- // kept, unless it finishes retiring first
 			p.stopRetiring()
 		}
 	}
@@ -28,7 +28,8 @@ func (p *Pool) replaceMissing() {
 	}
 }
 
-// staying returns the workers that count: those that neither end nor have to be replaced soon.
+// staying returns the workers that count toward the target: those that are neither
+// stopping nor about to expire.
 func (p *Pool) staying() []*worker {
 	var out []*worker
 	for _, w := range p.workers {
@@ -39,7 +40,7 @@ func (p *Pool) staying() []*worker {
 	return out
 }
 
-// submitJobs asks the manager for the jobs that it has not confirmed.
+// submitJobs submits the jobs that the manager has not yet confirmed.
 func (p *Pool) submitJobs() {
 	if p.failure.paused || !p.submit.ready(p) {
 		return
@@ -66,7 +67,7 @@ func (p *Pool) submitJobs() {
 
 func (e Submitted) apply(p *Pool) {
 	p.submit.end(p, e.Err)
-	if e.Err != nil { // the jobs may exist all the same, so the next call has the same ones
+	if e.Err != nil { // the jobs may exist anyway, so retry with the same ones
 		p.countFailure(nil, "the manager does not accept jobs: "+e.Err.Error())
 		return
 	}
@@ -78,5 +79,5 @@ func (e Submitted) apply(p *Pool) {
 	for _, w := range p.workers {
 		w.submitted = w.submitted || accepted[w.job.ID]
 	}
-	p.list.next = p.now // to learn what became of them
+	p.list.next = p.now // fetch their state right away
 }

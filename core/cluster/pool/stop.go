@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// endSurplus ends workers when there are too many: first those that have not joined, then those that the scheduler
-// finds the cheapest to close, after they have handed their results on.
+// endSurplus removes excess workers. It stops workers that have not joined first, and
+// then retires the ones that the scheduler considers cheapest to close.
 func (p *Pool) endSurplus() {
 	if p.dropResults && p.target == 0 {
 		p.endAll()
@@ -16,7 +16,7 @@ func (p *Pool) endSurplus() {
 	staying := p.staying()
 	surplus := len(staying) - p.target
 	if surplus <= 0 {
-		if !p.retire.busy { // otherwise the workers that could not retire are asked again
+		if !p.retire.busy { // otherwise a failed retirement is being retried
 			p.scaleDownProblem = ""
 		}
 		return
@@ -33,7 +33,7 @@ func (p *Pool) endSurplus() {
 		return
 	}
 	names, named := p.candidates()
-	if named >= surplus { // the caller of Scale has chosen them
+	if named >= surplus { // chosen by the caller of Scale
 		p.retireWorkers(names[:surplus])
 		return
 	}
@@ -55,8 +55,8 @@ func (p *Pool) endAll() {
 	}
 }
 
-// compareProgress sorts workers by how far they are: those that wait for the manager first, then those that start, then those that
-// work. Among equals, the highest number comes first.
+// compareProgress orders workers by startup progress: queued, then starting, then
+// running. Ties go to the highest number.
 func compareProgress(a, b *worker) int {
 	progress := func(w *worker) int {
 		switch {
@@ -75,8 +75,8 @@ func compareProgress(a, b *worker) int {
 	return b.number - a.number
 }
 
-// candidates returns the names of workers that can retire: first those that the caller of Scale has named, whose number
-// is named, then the others, those with the highest numbers first.
+// candidates returns the names of the workers that can be retired. The first named
+// entries are those in Scale.EndFirst. Each group is ordered by descending worker number.
 func (p *Pool) candidates() (names []string, named int) {
 	var first, others []string
 	for _, w := range slices.Backward(p.staying()) {
@@ -92,7 +92,8 @@ func (p *Pool) candidates() (names []string, named int) {
 	return append(first, others...), len(first)
 }
 
-// Workers that the scheduler would not choose, such as one with an actor, follow in order of their numbers.
+// If the scheduler chose too few workers, for example because some hold actors, the rest
+// are picked by number.
 func (e Chosen) apply(p *Pool) {
 	p.choose.end(p, nil)
 	surplus := len(p.staying()) - p.target
@@ -109,10 +110,10 @@ func (e Chosen) apply(p *Pool) {
 	p.retireWorkers(names)
 }
 
-// retireWorkers asks the scheduler to move the results of workers to others.
+// retireWorkers asks the scheduler to retire the named workers.
 func (p *Pool) retireWorkers(names []string) {
 	var found []string
-	for _, w := range p.workers { // in order of their numbers
+	for _, w := range p.workers { // ordered by number
 		if slices.Contains(names, w.name) {
 			w.stage, w.reason = retiring, "it hands its results to others"
 			found = append(found, w.name)
@@ -164,12 +165,13 @@ func (e Retired) apply(p *Pool) {
 		return
 	}
 	p.retire.next = p.now.Add(retireDelay)
-	if !reported { // the next attempts fail for the same reason
+	if !reported { // retries would log the same reason
 		p.log(Warn, "cannot scale down: %s", p.scaleDownProblem)
 	}
 }
 
-// describeKept says why workers could not retire. reason is that of the first one; the state of the pool has all.
+// describeKept explains why workers could not be retired. reason applies to the first
+// worker; the pool's state has the others.
 func describeKept(names []string, reason string) string {
 	text := "worker " + names[0] + " stays"
 	if len(names) > 1 {

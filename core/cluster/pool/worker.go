@@ -10,41 +10,42 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-// worker is a worker of the pool, from the decision to start it until the end of its job.
+// worker tracks a pool member from the decision to start it until its job finishes.
 type worker struct {
 	name   string
 	number int
-	job    clustermanager.JobStatus // as the manager knows it; it has no State before that
+	job    clustermanager.JobStatus // last status from the manager; State is empty until then
 	stage  stage
-	reason string // why it has its stage
+	reason string // why the worker is in its current stage
 
-	attempt       int       // the call of Submit that had it first; 0 before that
-	submitted     bool      // the manager has confirmed the job
-	listed        bool      // the manager must know the job in the answer to the List that is under way
-	started       time.Time // when the manager first said that the process runs
-	joined        time.Time // when it first connected to the scheduler; zero before
-	lost          time.Time // when it disconnected; zero while it is connected
-	member        Member    // as the scheduler knows it, or knew it last
-	retryRetiring time.Time // when it may be asked to retire again
-	cancelled     time.Time // when the manager was last asked to end its job
-	endedAt       time.Time // when its job ended
-	byEndAll      bool      // endAll ended it, though it was needed
+	attempt       int       // first Submit call that included it; 0 if none
+	submitted     bool      // the manager confirmed the job
+	listed        bool      // the in-flight List must include the job
+	started       time.Time // when the manager first reported the job as running
+	joined        time.Time // when it first connected to the scheduler; zero if never
+	lost          time.Time // when it disconnected; zero while connected
+	member        Member    // last state reported by the scheduler
+	retryRetiring time.Time // earliest time to retry retirement
+	cancelled     time.Time // when its job was last cancelled
+	endedAt       time.Time // when its job finished
+	byEndAll      bool      // was in stage needed when endAll stopped it
 }
 
-// stage is what the pool wants of a worker.
+// stage is the pool's intended state for a worker.
 type stage int
 
 const (
 	needed   stage = iota
-	retiring       // it is handing its results on
-	ending         // its job is being cancelled
-	ended          // its job has ended, but the scheduler has not noticed that yet
+	retiring       // transferring its results
+	ending         // job is being cancelled
+	ended          // job finished, but the scheduler still lists the worker
 )
 
-// connected reports whether the worker can work.
+// connected reports whether the worker is connected to the scheduler.
 func (w *worker) connected() bool { return !w.joined.IsZero() && w.lost.IsZero() }
 
-// addWorker adds a worker with the lowest free number. A name is not free as long as a worker of the scheduler has it.
+// addWorker adds a worker with the lowest free number. Names still in use on the
+// scheduler are skipped.
 func (p *Pool) addWorker() {
 	n := 0
 	for at, w := range p.workers {
@@ -74,7 +75,7 @@ func (p *Pool) insertWorker(at, number int) {
 	p.latest[w.name] = w.job.ID
 }
 
-// JobOf returns the id of the latest job of a worker, also when that has ended; "" when there was none.
+// JobOf returns the ID of a worker's latest job, even a finished one, or "" if there was none.
 func (p *Pool) JobOf(name string) string { return p.latest[name] }
 
 func (p *Pool) workerName(number int) string {
@@ -88,7 +89,7 @@ func (p *Pool) remove(w *worker) {
 	p.workers = slices.DeleteFunc(slices.Clone(p.workers), func(x *worker) bool { return x == w })
 }
 
-// find returns the worker with this name; nil when there is none.
+// find returns the named worker, or nil.
 func (p *Pool) find(name string) *worker {
 	for _, w := range p.workers {
 		if w.name == name {
@@ -113,7 +114,7 @@ func (e Connected) apply(p *Pool) {
 	}
 }
 
-// updateMember looks whether a worker is connected.
+// updateMember updates a worker's connection state.
 func (p *Pool) updateMember(w *worker) {
 	m, ok := p.connected[w.name]
 	switch {
@@ -121,37 +122,38 @@ func (p *Pool) updateMember(w *worker) {
 		if w.joined.IsZero() {
 			w.joined = p.now
 			if w.stage == ending && w.cancelled.IsZero() && !p.closing {
-				w.stage, w.reason = needed, "" // if it is too much, it has to retire first
+				w.stage, w.reason = needed, "" // if it is surplus, it must now be retired first
 			}
 			p.log(Info, "worker %s joined at %s", w.name, m.Address)
 		}
 		w.member, w.lost, w.submitted = m, time.Time{}, true
 	case w.connected():
 		w.lost = p.now
-		JobsChanged{}.apply(p) // its job has probably ended
+		JobsChanged{}.apply(p) // the job has probably finished
 	}
 	if w.stage == ended && !ok {
 		p.remove(w)
 	}
 }
 
-// State is what others may know of a pool.
+// State is a snapshot of a pool.
 type State struct {
 	Target int
-	// InQueue is how many workers wait for the system of their manager to start them.
+	// InQueue is the number of workers queued in the manager's backend.
 	InQueue   int
-	Workers   []scaling.Worker // in order of their numbers
+	Workers   []scaling.Worker // ordered by number
 	Decisions []scaling.Decision
-	// StartProblem says why workers do not start. The pool tries again, unless Paused is set.
+	// StartProblem explains why workers fail to start. The pool keeps retrying unless
+	// Paused is set.
 	StartProblem string
 	Paused       bool
-	// ScaleDownProblem says why workers that should end do not.
+	// ScaleDownProblem explains why surplus workers cannot be removed.
 	ScaleDownProblem string
-	// ManagerProblem says which call of the manager fails.
+	// ManagerProblem describes a failing call to the manager.
 	ManagerProblem string
 }
 
-// State returns the present state.
+// State returns a snapshot of the pool.
 func (p *Pool) State() State {
 	s := State{
 		Target: p.target, Decisions: slices.Clone(p.decisions), StartProblem: p.failure.text, Paused: p.failure.paused, ScaleDownProblem: p.scaleDownProblem,
@@ -192,5 +194,6 @@ func (w *worker) view() scaling.Worker {
 	return v
 }
 
-// isQueued reports whether the worker waits for the system of its manager. Its job may have started since the last list.
+// isQueued reports whether the worker is queued in the manager's backend. Its job may
+// have started since the last List.
 func (w *worker) isQueued() bool { return w.job.State == clustermanager.Queued && !w.connected() }

@@ -14,7 +14,8 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// world is a cluster manager and a scheduler on virtual time. What happens, and how long it takes, depends on a seed.
+// world simulates a cluster manager and a scheduler in virtual time. A seed determines
+// what happens and how long it takes.
 type world struct {
 	t      *testing.T
 	random *rand.Rand
@@ -22,24 +23,24 @@ type world struct {
 	start  time.Time
 	now    time.Time
 	todo   []todo
-	jobs   map[string]*fakeJob // that the manager has started
-	asked  map[string]string   // the names of workers by the IDs of all jobs there have been
-	busy   map[string]bool     // kinds of actions that are under way
-	stop   func()              // ends the retirement that is under way
+	jobs   map[string]*fakeJob // jobs the manager has started
+	asked  map[string]string   // worker name for every job ID ever submitted
+	busy   map[string]bool     // action types in flight
+	stop   func()              // interrupts the retirement in flight
 	log    []happened
 	warned []string
 
-	// faults are how often of 100 times something goes wrong.
+	// faults and listFaults are failure probabilities, in percent.
 	faults, listFaults int
-	forgotten          int  // how many of 100 jobs that have ended the manager has forgotten
+	forgotten          int  // percentage of finished jobs that the manager forgets
 	startFails         bool // no worker ever joins
-	unwatched          bool // nobody tells the pool which workers are connected
+	unwatched          bool // the pool gets no Connected events
 	starts             time.Duration
 	keep               map[string]string // workers that cannot retire, with the reason
 	reports            []Report
 }
 
-// happened is an event or an action.
+// happened records an event or an action.
 type happened struct {
 	at time.Duration
 	x  any
@@ -68,7 +69,7 @@ type fakeJob struct {
 	clustermanager.JobStatus
 	worker  string
 	joined  bool
-	retired bool // it may be ended without losing results
+	retired bool // can be stopped without losing results
 }
 
 func newWorld(t *testing.T, s Settings, seed uint64) *world {
@@ -79,17 +80,17 @@ func newWorld(t *testing.T, s Settings, seed uint64) *world {
 	}
 }
 
-// after does something at a later time.
+// after schedules do to run after d.
 func (w *world) after(d time.Duration, do func()) {
 	w.todo = append(w.todo, todo{w.now.Add(d), do})
 }
 
-// soon is a short random time.
+// soon returns a short random delay.
 func (w *world) soon() time.Duration { return time.Duration(w.random.IntN(int(time.Second))) }
 
 func (w *world) fails(percent int) bool { return w.random.IntN(100) < percent }
 
-// run lets time pass.
+// run advances virtual time by d.
 func (w *world) run(d time.Duration) {
 	end := w.now.Add(d)
 	for steps := 0; ; steps++ {
@@ -145,7 +146,7 @@ func (w *world) apply(e Event) {
 
 func (w *world) note(x any) { w.log = append(w.log, happened{w.now.Sub(w.start), x}) }
 
-// act does what the pool wants, and gives the result to answer.
+// act performs an action and passes its result to answer.
 func (w *world) act(a Action, answer func(time.Duration, Event)) {
 	switch a := a.(type) {
 	case Submit:
@@ -225,14 +226,14 @@ func (w *world) startJob(j *fakeJob) {
 	})
 }
 
-// allJobs returns the jobs in order of their numbers, so that a seed always does the same.
+// allJobs returns the jobs ordered by number, to keep runs deterministic.
 func (w *world) allJobs() []*fakeJob {
 	return slices.SortedFunc(maps.Values(w.jobs), func(a, b *fakeJob) int {
 		return cmp.Or(len(a.ID)-len(b.ID), strings.Compare(a.ID, b.ID))
 	})
 }
 
-// end ends a job for any reason. The scheduler and the manager notice it in any order.
+// end terminates a job. The scheduler and the manager notice in random order.
 func (w *world) end(j *fakeJob, why clustermanager.Cause) {
 	if j.State == clustermanager.Ended {
 		return
@@ -304,7 +305,7 @@ func (w *world) retire(a Retire, answer func(time.Duration, Event)) {
 	w.after(2*w.soon(), func() { end(e) })
 }
 
-// check looks at what must always be true.
+// check verifies the pool's invariants.
 func (w *world) check() {
 	names := map[string]bool{}
 	for _, x := range w.p.workers {
@@ -318,7 +319,7 @@ func (w *world) check() {
 	}
 }
 
-// working returns the names of the workers that have joined, in order.
+// working returns the names of the joined workers, in order.
 func (w *world) working() string {
 	var names []string
 	for _, x := range w.p.State().Workers {
@@ -329,7 +330,7 @@ func (w *world) working() string {
 	return strings.Join(names, " ")
 }
 
-// String is the end of what has happened.
+// String returns the tail of the event log.
 func (w *world) String() string {
 	var b strings.Builder
 	for _, h := range w.log[max(0, len(w.log)-60):] {

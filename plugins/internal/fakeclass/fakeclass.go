@@ -1,6 +1,6 @@
-// Package fakeclass has a worker class for tests. A test binary whose TestMain calls Serve
-// first is a plugin when a test starts it again. The workers join no scheduler. The name of a
-// worker says what it does.
+// Package fakeclass provides a worker class for tests. A test binary whose TestMain calls
+// Serve first acts as a plugin when re-executed. The workers do not join a scheduler, and
+// each worker's name selects its behavior.
 package fakeclass
 
 import (
@@ -18,25 +18,25 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// Names of workers, which say what they do.
+// Worker names, each of which selects a behavior.
 const (
-	Plain  = "plain"  // runs until it is stopped
-	Refuse = "refuse" // does not start
-	Exit   = "exit"   // ends its process with exit code 7 while it starts
-	Hang   = "hang"   // never finishes its start
-	Ends   = "ends"   // ends at once without an error
-	Fails  = "fails"  // ends at once with an error
+	Plain  = "plain"  // runs until stopped
+	Refuse = "refuse" // fails to start
+	Exit   = "exit"   // exits with code 7 during startup
+	Hang   = "hang"   // never finishes starting
+	Ends   = "ends"   // exits immediately without an error
+	Fails  = "fails"  // exits immediately with an error
 	Deaf   = "deaf"   // ignores Stop and SIGTERM
 )
 
-// Errors of the workers.
+// Errors returned by the workers.
 var (
-	ErrRefused = errors.New("no such model") // what Refuse says
-	ErrFailed  = errors.New("model is gone") // what Fails says
+	ErrRefused = errors.New("no such model") // returned by Refuse
+	ErrFailed  = errors.New("model is gone") // returned by Fails
 )
 
-// Serve is the main function of the plugin. In a process that was not started as a
-// plugin it does nothing and returns false.
+// Serve is the plugin's entry point. If the process was not started as a plugin, it does
+// nothing and returns false.
 func Serve() bool {
 	if os.Getenv(pluginhandshake.CookieEnv) != pluginhandshake.KindWorker {
 		return false
@@ -49,13 +49,12 @@ func Serve() bool {
 	return true
 }
 
-// class is the worker class.
 type class struct {
 	name string
 	log  hclog.Logger
 }
 
-// Config is the configuration of the class.
+// Config is the class's configuration.
 type Config struct {
 	Model string `json:"model"`
 	Size  int    `json:"size"`
@@ -70,7 +69,7 @@ func (c *class) Configure(b []byte) error        { return c.Validate(b) }
 func (c *class) SetDefaultLogger(l hclog.Logger) { c.log = l }
 func (c *class) Validate(b []byte) error         { return sdk.DecodeConfig(b, new(Config)) }
 
-// StartWorker does what the name of the worker says.
+// StartWorker starts a worker with the behavior that its name selects.
 func (c *class) StartWorker(ctx context.Context, o worker.StartOptions) (sdk.RunningWorker, error) {
 	_, _ = fmt.Fprintf(os.Stderr, "worker %s of %s starts\n", o.Name, c.name)
 	c.log.Debug("worker starts in detail", "name", o.Name)
@@ -80,7 +79,7 @@ func (c *class) StartWorker(ctx context.Context, o worker.StartOptions) (sdk.Run
 	case Refuse:
 		return nil, ErrRefused
 	case Exit:
-		os.Exit(7) //nolint:forbidigo // a plugin that dies
+		os.Exit(7) //nolint:forbidigo // simulate a crash
 	case Hang:
 		<-ctx.Done()
 		return nil, ctx.Err()
@@ -109,7 +108,7 @@ func (w *fakeWorker) Done() <-chan struct{}       { return w.done }
 func (w *fakeWorker) Err() error                  { return w.err }
 func (w *fakeWorker) Drain(context.Context) error { return nil }
 
-// Stop is called only once, since the SDK does not stop workers that have ended.
+// Stop is called at most once, since the SDK does not stop workers that have already exited.
 func (w *fakeWorker) Stop(ctx context.Context, _ string) error {
 	_, _ = fmt.Fprintln(os.Stdout, "worker stops")
 	if w.name == Deaf {
