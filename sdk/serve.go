@@ -63,10 +63,10 @@ func Main(p Plugin, args []string) (code int, err error) {
 	}
 }
 
-// ChildRequested reports whether this program re-executed itself to serve one of its own
-// classes, and if so, which. A program that defines such classes should call it first in
-// main and then call [Serve] with the matching class. Main in package core/cluster does
-// this automatically.
+// ChildRequested reports whether this program re-executed itself to serve a class that it
+// defines, and if so, which one. Such a program should call it first in main and then
+// call [Serve] with the matching class. Main in package core/cluster does this
+// automatically.
 func ChildRequested() (kind, name string, ok bool) {
 	kind, name = os.Getenv(pluginhandshake.CookieEnv), os.Getenv(pluginhandshake.NameEnv)
 	return kind, name, kind != "" && name != ""

@@ -97,8 +97,9 @@ func TestAPluginThatIsStartedWronglySaysWhatToDo(t *testing.T) {
 	}{
 		"alone":           {nil, nil, 2, []string{"is a gdask worker plugin", "not by hand", "gdask-plugin-worker-tested", "describe"}},
 		"other arguments": {nil, []string{"--help"}, 2, []string{"not by hand"}},
-		"another kind":    {[]string{pluginhandshake.CookieEnv + "=comm"}, nil, 2, []string{"tested is a worker plugin", "started it as a comm plugin", "plugins.worker"}},
-		"odd":             {[]string{mainEnv + "=odd"}, nil, 1, []string{"cannot serve", "unknownKind", `"comm"`}},
+		"another kind": {[]string{pluginhandshake.CookieEnv + "=comm"}, nil, 2,
+			[]string{"tested is a worker plugin", "started it as a comm plugin", "plugins.worker"}},
+		"odd": {[]string{mainEnv + "=odd"}, nil, 1, []string{"cannot serve", "unknownKind", `"comm"`}},
 		"a wrong lifeline": {[]string{pluginhandshake.CookieEnv + "=worker", pluginhandshake.LifelineEnv + "=77"}, nil, 1,
 			[]string{"lifeline: file descriptor 77"}},
 	} {

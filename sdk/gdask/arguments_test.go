@@ -75,7 +75,8 @@ func TestFuturesOfOtherTypesAreRefusedWhenTheCallIsMade(t *testing.T) {
 			t.Errorf("%s: %v", name, f)
 			continue
 		}
-		if err := f.Exception(ctx); !strings.Contains(err.Error(), "is a future") && !strings.Contains(err.Error(), "is a nil future") && !strings.Contains(err.Error(), "stands for no task") {
+		if err := f.Exception(ctx); !strings.Contains(err.Error(), "is a future") &&
+			!strings.Contains(err.Error(), "is a nil future") && !strings.Contains(err.Error(), "stands for no task") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -132,7 +133,7 @@ func TestRefusedCallsAreSaidAloudWhenNobodyAsks(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	if strings.Contains(text, "args.twice") || strings.Count(text, "refused") != 3 {
+	if strings.Contains(text, "args.twice") || strings.Count(text, "rejected calls") != 3 {
 		t.Errorf("logged\n%s", text)
 	}
 }

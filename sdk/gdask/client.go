@@ -222,7 +222,8 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 	}
 	connecting, stop := scheduler.UntilReplaced(ctx)
 	c.client, err = client.Dial(connecting, scheduler.Address, client.Settings{
-		Transports: set, InProcessAddress: inProcess, Name: cmp.Or(o.Name, filepath.Base(os.Args[0])), ReconnectTimeout: o.ReconnectTimeout, SchedulerFile: o.SchedulerFile,
+		Transports: set, InProcessAddress: inProcess, Name: cmp.Or(o.Name, filepath.Base(os.Args[0])),
+		ReconnectTimeout: o.ReconnectTimeout, SchedulerFile: o.SchedulerFile,
 		Logger: c.logger, Report: func(text string) { c.logger.Warn(text) },
 		CallsRefused: c.logRefusedCalls,
 	})

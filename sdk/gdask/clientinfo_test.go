@@ -15,7 +15,8 @@ import (
 func TestAClientByAddressKnowsTheClusterAndItsDashboard(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	lc, err := cluster.Local(ctx, cluster.LocalOptions{
-		Workers: 2, Threads: 3, WorkerClass: worker.Threadpool, MemoryLimit: "0", Scheduler: scheduler.Options{Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: ":0", DashboardPrefix: "/foo"},
+		Workers: 2, Threads: 3, WorkerClass: worker.Threadpool, MemoryLimit: "0",
+		Scheduler: scheduler.Options{Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: ":0", DashboardPrefix: "/foo"},
 	})
 	must(t, err)
 	defer func() { must(t, lc.Close()) }()

@@ -59,7 +59,8 @@ func TestNewClientSaysThatNoSchedulerAnswersYet(t *testing.T) {
 		cancel()
 	})})
 	_, err := NewClient(ctx, "tcp://127.0.0.1:1", ClientOptions{Timeout: 10 * time.Second, Logger: logger})
-	if !errors.Is(err, context.Canceled) || !strings.Contains(said.String(), "still waiting for the scheduler") || !strings.Contains(said.String(), "tcp://127.0.0.1:1") {
+	if !errors.Is(err, context.Canceled) || !strings.Contains(said.String(), "still waiting for the scheduler") ||
+		!strings.Contains(said.String(), "tcp://127.0.0.1:1") {
 		t.Errorf("it said %q and ended with %v", &said, err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A TaskError reports that a task's function returned an error or panicked. Its fields
+// TaskError reports that a task's function returned an error or panicked. Its fields
 // are:
 //
 //	Key       wire.Key    // task that failed; Key.String() formats it as Dask does
@@ -20,7 +20,7 @@ import (
 //	Exception wire.Opaque // encoded error; a pickle if it came from a Python worker
 type TaskError = client.TaskError
 
-// A KilledWorkerError reports that workers died while running a task more times than the
+// KilledWorkerError reports that workers died while running a task more times than the
 // scheduler's allowed-failures option permits. Its fields are:
 //
 //	Task     *TaskError
@@ -42,7 +42,7 @@ type KilledWorkerError = client.KilledWorkerError
 //	Cause       string   // why the worker killed that process; "" if it did not
 type WorkerDeath = client.WorkerDeath
 
-// A CancelledError reports that a future was cancelled, by this client or another. Its
+// CancelledError reports that a future was cancelled, by this client or another. Its
 // fields are:
 //
 //	Key    wire.Key
@@ -50,27 +50,27 @@ type WorkerDeath = client.WorkerDeath
 //	Msg    string // additional detail, if any
 type CancelledError = client.CancelledError
 
-// A FuturesCancelledError is returned by [Wait] if any futures were cancelled. Use
+// FuturesCancelledError is returned by [Wait] if any futures were cancelled. Use
 // errors.As to get the [*CancelledError] of the first one. Its only field is:
 //
 //	ByReason map[string][]wire.Key
 type FuturesCancelledError = client.FuturesCancelledError
 
-// A ConnectionError reports that a future's client lost its connection to the scheduler
+// ConnectionError reports that a future's client lost its connection to the scheduler
 // and could not reconnect in time. Its fields are:
 //
 //	Address string // scheduler address
 //	Err     error  // why the connection broke and why the last reconnect attempt failed
 type ConnectionError = client.ConnectionError
 
-// An ActorLostError reports that an actor's worker was lost. Its fields are:
+// ActorLostError reports that an actor's worker was lost. Its fields are:
 //
 //	Key     wire.Key
 //	Address string // worker address, if known
 //	Err     error  // error observed by the caller; may be nil
 type ActorLostError = actor.LostError
 
-// An ActorCallError reports that an actor's method returned an error or panicked. Its
+// ActorCallError reports that an actor's method returned an error or panicked. Its
 // fields are:
 //
 //	Key       wire.Key    // actor's key
@@ -80,7 +80,7 @@ type ActorLostError = actor.LostError
 //	Exception wire.Opaque // encoded error; a pickle if it came from a Python worker
 type ActorCallError = actor.CallError
 
-// A CopiesError is returned by [Admin.Replicate], [Admin.Rebalance] and [Scatter] when
+// CopiesError is returned by [Admin.Replicate], [Admin.Rebalance] and [Scatter] when
 // results cannot be copied, because they are not in memory or no worker can accept them.
 // Its fields are:
 //
@@ -124,9 +124,9 @@ func RegisterError(name string, err error) error {
 }
 
 // RegisterErrorType registers the error type E so that errors.As matches it even when the
-// error was returned in another process. Its fields must be serializable, like those of a
-// result. For errors larger than 64 KiB, only the message is preserved. Call it from an
-// init function:
+// error was returned in another process. As with a task's result, its fields must be
+// serializable. For errors larger than 64 KiB, only the message is preserved. Call it
+// from an init function:
 //
 //	func init() { gdask.RegisterErrorType[*SyntaxError]("syntax") }
 func RegisterErrorType[E error](name string) {

@@ -63,7 +63,10 @@ func testStory(t *testing.T, ctx context.Context, c *gdask.Client) {
 			t.Errorf("row %d: %v", i, r)
 		}
 	}
-	for _, want := range []string{"scheduler " + f.Key() + ": released > waiting (update-graph)", "processing > memory (task-finished)", "ready > executing", "executing > memory (run-ended)"} {
+	for _, want := range []string{
+		"scheduler " + f.Key() + ": released > waiting (update-graph)", "processing > memory (task-finished)",
+		"ready > executing", "executing > memory (run-ended)",
+	} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("no %q in\n%s", want, &text)
 		}
@@ -163,7 +166,8 @@ func testDump(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil || strings.Count(string(b), `"`+f.Key()+`": {`) != 2 || !strings.Contains(string(b), `"transition_log"`) {
 		t.Errorf("%v in\n%s", err, b)
 	}
-	if _, err := c.Admin().DumpClusterState(ctx, "d", gdask.DumpOptions{OnScheduler: true}); err == nil || !strings.Contains(err.Error(), "scheduler.dump-directory") {
+	if _, err := c.Admin().DumpClusterState(ctx, "d", gdask.DumpOptions{OnScheduler: true}); err == nil ||
+		!strings.Contains(err.Error(), "scheduler.dump-directory") {
 		t.Error(err)
 	}
 }
@@ -256,7 +260,8 @@ func TestMissingSchedulerFileIsAnError(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "scheduler file "+path) || !strings.Contains(err.Error(), "--scheduler-file") {
 		t.Error(err)
 	}
-	if _, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1", gdask.ClientOptions{SchedulerFile: path}); err == nil || !strings.Contains(err.Error(), "accepts only one of") {
+	if _, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1", gdask.ClientOptions{SchedulerFile: path}); err == nil ||
+		!strings.Contains(err.Error(), "accepts only one of") {
 		t.Error(err)
 	}
 }

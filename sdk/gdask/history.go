@@ -15,9 +15,9 @@ func (a Admin) History(ctx context.Context, last time.Duration) (*status.History
 	return h, a.c.callForJSON(ctx, "history", h, "last", last.Seconds())
 }
 
-// Errors returns task failures grouped by cause, including those of tasks that were later
-// retried or whose program has exited. If last is nonzero, only groups with a failure in
-// that period are returned.
+// Errors returns task failures grouped by cause, even if the task was later retried or
+// its program has exited. If last is nonzero, only groups with a failure in that period
+// are returned.
 func (a Admin) Errors(ctx context.Context, last time.Duration) (*status.Errors, error) {
 	e := new(status.Errors)
 	return e, a.c.callForJSON(ctx, "errors", e, "last", last.Seconds())

@@ -87,7 +87,8 @@ func TestFunctionsRegisteredWhileTheProgramRunsAreRefused(t *testing.T) {
 		"Delay":     errorOf(late.Delay(1).Compute(ctx, c)),
 		"Run":       errorOf(gdask.Run(ctx, c, late, gdask.RunOptions{}, 1)),
 	} {
-		if err == nil || !regexp.MustCompile(`function "late" was registered at \w+_test.go:\d+ after .* in a package-level variable declaration`).MatchString(err.Error()) {
+		want := regexp.MustCompile(`function "late" was registered at \w+_test.go:\d+ after .* in a package-level variable declaration`)
+		if err == nil || !want.MatchString(err.Error()) {
 			t.Errorf("%s: %v", way, err)
 		}
 	}

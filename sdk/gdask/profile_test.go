@@ -35,7 +35,11 @@ func TestProfileNamesTheFunctionsOfTasks(t *testing.T) {
 		}
 		return slices.ContainsFunc(p.Functions, isWorksHere)
 	})
-	for name, o := range map[string]gdask.ProfileOptions{"another task": {Task: "inc"}, "a later time": {Start: time.Now().Add(time.Hour)}, "no worker": {Workers: []string{"none"}}} {
+	for name, o := range map[string]gdask.ProfileOptions{
+		"another task": {Task: "inc"},
+		"a later time": {Start: time.Now().Add(time.Hour)},
+		"no worker":    {Workers: []string{"none"}},
+	} {
 		if p, err := c.Admin().Profile(ctx, o); err != nil || p.Samples != 0 {
 			t.Errorf("%s: got %+v, %v", name, p, err)
 		}

@@ -98,7 +98,7 @@ func (f *Function[R]) refused(c *Client, k wire.Key, err error) *Future[R] {
 // logRefusedCalls logs that calls to a function were rejected. Their futures might never
 // be checked, while other parts of the program wait for the calls' side effects.
 func (c *Client) logRefusedCalls(function string, calls int, reason error) {
-	c.logger.Error("calls rejected and will not run", "function", function, "calls", calls, "reason", reason)
+	c.logger.Error("rejected calls will not run", "function", function, "calls", calls, "reason", reason)
 }
 
 // mapKeys returns a function that yields the keys of n calls in order, or nil if keys are

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// A TopicEvent is an event published to a topic. Its fields are:
+// TopicEvent is an event published to a topic. Its fields are:
 //
 //	Topic string
 //	Time  time.Time   // when it was published

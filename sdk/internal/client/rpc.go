@@ -45,7 +45,10 @@ var onlyOnce = map[string]bool{"queue_put": true, "queue_create": true, "run_fun
 // sharesTasks is the set of operations that can make tasks outlive this client.
 var sharesTasks = map[string]bool{"publish_put": true, "queue_put": true, "variable_set": true}
 
-func (c *Client) callUsing(ctx context.Context, once bool, ask func(context.Context, string, wire.Msg) (wire.Opaque, error), op string, fields ...any) (wire.Opaque, error) {
+func (c *Client) callUsing(
+	ctx context.Context, once bool, ask func(context.Context, string, wire.Msg) (wire.Opaque, error),
+	op string, fields ...any,
+) (wire.Opaque, error) {
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
 		return wire.Opaque{}, err
