@@ -1,4 +1,4 @@
-// Package conformance tests whether a plugin keeps the rules of its kind. Call one of
-// its functions in a test of yours: each rule is a subtest, and one that fails says
-// what to do.
+// Package conformance checks that a plugin follows the rules for its kind. Call one of
+// its functions from your own test. Each rule runs as a subtest, and a failing rule
+// suggests a fix.
 package conformance

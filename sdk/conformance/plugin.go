@@ -13,70 +13,79 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// Program says which executable to test, and how to start it.
+// Program specifies the executable to test and how to start it.
 type Program = suite.Program
 
-// Worker tests the executable of a worker plugin in any language: the file, the
-// handshake, the configuration, start and end, and its workers. `gdask plugin test` runs
-// the same cases.
+// Worker tests a worker plugin executable written in any language. It covers the file,
+// the handshake, configuration, startup and shutdown, and the plugin's workers. `gdask
+// plugin test` runs the same cases.
 func Worker(t *testing.T, p Program) {
 	t.Helper()
 	suite.Worker(t, p)
 }
 
-// Comm tests the executable of a comm plugin in any language: the file, the handshake, the configuration, start and
-// end, and its connections. `gdask plugin test` runs the same cases.
+// Comm tests a comm plugin executable written in any language. It covers the file, the
+// handshake, configuration, startup and shutdown, and the plugin's connections. `gdask
+// plugin test` runs the same cases.
 func Comm(t *testing.T, p Program) {
 	t.Helper()
 	suite.Comm(t, p)
 }
 
-// Cluster tests the executable of a cluster manager in any language: the file, the handshake, the configuration, start
-// and end, and its jobs. These run a script of the suite with /bin/sh, and must do so on this machine. `gdask plugin test`
+// Cluster tests a cluster manager executable written in any language. It covers the file,
+// the handshake, configuration, startup and shutdown, and the manager's jobs. The jobs
+// run a test script with /bin/sh and must run on the local machine. `gdask plugin test`
 // runs the same cases.
 func Cluster(t *testing.T, p Program) {
 	t.Helper()
 	suite.Cluster(t, p)
 }
 
-// ProgramHost tests an executable in any language in the role of a program host, as workers
-// start it to run its functions: connections, runs, values and end. Package programhost has
-// the contract. `gdask programs test` runs the same cases.
+// ProgramHost tests an executable written in any language as a program host, the role in
+// which a worker starts it to run its functions. It covers connections, runs, values and
+// shutdown. See package programhost for the contract. `gdask programs test` runs the same
+// cases.
 //
-// Most cases call functions of the program. In Go, [ProgramFunctions] returns them. Other
-// languages define them under the same names: all begin with "gdask.conformance.", and are
-// echo (returns its number), fail (fails with the text that it gets), panic (the same in the
-// worst way), wait (returns when it is cancelled), large (returns so many bytes, "gdask" again
-// and again), env (returns an environment variable) and copy (returns the bytes that it gets).
+// Most cases call functions in the program. In Go, register the ones returned by
+// [ProgramFunctions]. In other languages, define the following, each with the prefix
+// "gdask.conformance.":
+//
+//   - echo returns its numeric argument
+//   - fail fails with the given message
+//   - panic fails with the given message in the most severe way the language offers
+//   - wait returns when it is cancelled
+//   - large returns the given number of bytes, consisting of "gdask" repeated
+//   - env returns the value of an environment variable
+//   - copy returns the bytes that it is given
 func ProgramHost(t *testing.T, p Program) {
 	t.Helper()
 	suite.ProgramHost(t, p)
 }
 
-// ProgramFunctions returns the functions that a program in Go registers for [ProgramHost], by
-// name.
+// ProgramFunctions returns the functions, by name, that a Go program must register for
+// [ProgramHost].
 func ProgramFunctions() map[string]any { return suite.Functions() }
 
-// Build builds the Go package in dir as the worker plugin of the name, and returns the
-// path of the executable. It is removed after the test.
+// Build builds the Go package in dir as a worker plugin with the given name, and returns
+// the path of the executable. The executable is removed when the test finishes.
 func Build(t *testing.T, dir, name string) string {
 	t.Helper()
 	return build(t, dir, pluginhandshake.KindWorker, name)
 }
 
-// BuildComm is Build for a comm plugin.
+// BuildComm is like Build, for a comm plugin.
 func BuildComm(t *testing.T, dir, name string) string {
 	t.Helper()
 	return build(t, dir, pluginhandshake.KindComm, name)
 }
 
-// BuildCluster is Build for a cluster manager.
+// BuildCluster is like Build, for a cluster manager.
 func BuildCluster(t *testing.T, dir, name string) string {
 	t.Helper()
 	return build(t, dir, pluginhandshake.KindCluster, name)
 }
 
-// buildTimeout suffices for a busy machine whose cache is empty.
+// buildTimeout allows for a busy machine with a cold build cache.
 const buildTimeout = 5 * time.Minute
 
 func build(t *testing.T, dir, kind, name string) string {

@@ -10,9 +10,9 @@ import (
 	"github.com/gdask/gdask/sdk/conformance/suite"
 )
 
-// Transport tests a transport. newTransport returns a new one and an address on which
-// it can listen many times at once, such as one with port 0. It registers its cleanup
-// with t.
+// Transport tests a transport. newTransport must return a new transport and an address
+// that supports several concurrent listeners, such as one with port 0. It should register
+// its cleanup with t.
 func Transport(t *testing.T, newTransport func(t *testing.T) (comm.Transport, string)) {
 	t.Helper()
 	for _, rule := range suite.TransportRules() {

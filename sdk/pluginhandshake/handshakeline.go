@@ -8,21 +8,23 @@ import (
 	"strings"
 )
 
-// Line is the handshake: the first line that a plugin prints on standard output, with bars between the fields.
+// Line is the handshake line: the first line that a plugin prints to stdout, with fields
+// separated by "|".
 type Line struct {
-	Core        string // version of the line itself: 1
-	Version     string // version of all that comes before the first call, see Bootstrap
-	Network     string // unix
-	Address     string // of the socket
-	Protocol    string // grpc
-	Certificate []byte // of the plugin, as DER; on the line it is base64. Empty when it serves without TLS
-	Multiplex   string // go-plugin's; "" when nobody has asked for it
+	Core        string // version of the line format; always 1
+	Version     string // bootstrap protocol version; see Bootstrap
+	Network     string // always unix
+	Address     string // socket path
+	Protocol    string // always grpc
+	Certificate []byte // the plugin's DER certificate, base64 on the line; empty without TLS
+	Multiplex   string // go-plugin's multiplexing flag; "" unless requested
 }
 
-// coreVersion is the version of the line that this package knows.
+// coreVersion is the line format version that this package supports.
 const coreVersion = "1"
 
-// ParseLine parses the line. The error shows how it must look. Of a line with another version it returns only the versions.
+// ParseLine parses a handshake line. Errors describe the expected format. If the line has
+// an unsupported core version, only the version fields are returned.
 func ParseLine(text string) (Line, error) {
 	f := strings.Split(strings.TrimSpace(text), "|")
 	if _, err := strconv.Atoi(f[0]); err == nil && len(f) > 1 && f[0] != coreVersion {
@@ -44,7 +46,7 @@ func ParseLine(text string) (Line, error) {
 	return l, nil
 }
 
-// String returns the line as go-plugin reads it, without its end.
+// String formats the line for go-plugin, without a trailing newline.
 func (l Line) String() string {
 	fields := []string{l.Core, l.Version, l.Network, l.Address, l.Protocol, base64.RawStdEncoding.EncodeToString(l.Certificate)}
 	if l.Multiplex != "" {
@@ -53,7 +55,7 @@ func (l Line) String() string {
 	return strings.Join(fields, "|")
 }
 
-// PeerCertificate returns the certificate of the plugin.
+// PeerCertificate returns the plugin's certificate.
 func (l Line) PeerCertificate() (*x509.Certificate, error) {
 	if len(l.Certificate) == 0 {
 		return nil, fmt.Errorf("%s was set, but the handshake line has no certificate in field 6", ClientCertEnv)
@@ -65,7 +67,7 @@ func (l Line) PeerCertificate() (*x509.Certificate, error) {
 	return c, nil
 }
 
-// shorten keeps a text readable in an error.
+// shorten truncates text for use in an error message.
 func shorten(text string) string {
 	const most = 200
 	if len(text) > most {

@@ -14,28 +14,31 @@ import (
 	"time"
 )
 
-// ClientCertEnv is the environment variable with the certificate of the parent, as PEM. A plugin that has it serves with TLS, accepts
-// that client alone, and has its own certificate in its handshake line.
+// ClientCertEnv is the environment variable that holds the parent's PEM certificate. If
+// it is set, the plugin must serve TLS, accept only that client, and include its own
+// certificate in its handshake line.
 const ClientCertEnv = "PLUGIN_CLIENT_CERT"
 
-// serverName is the name that the certificates of both ends have. Their connection is a socket, which has none.
+// serverName is the name in both ends' certificates, since a Unix socket has no host name.
 const serverName = "localhost"
 
-// Times for which an identity is valid. gRPC connects again after a pause, so it must last as long as any process, and a clock may be set
-// back meanwhile.
+// The validity period of an identity. gRPC reconnects after idle periods, so the
+// certificate must outlast any process and tolerate the clock being set back.
 const (
 	validBefore = 24 * time.Hour
 	validFor    = 30 * 365 * 24 * time.Hour
 )
 
-// Identity is a certificate that one end of a control connection makes for that connection alone, with its key. Each end tells the other
-// its certificate over a channel that only the two have: the parent by [ClientCertEnv], the plugin by its handshake line.
+// Identity is a certificate and key that one end of a control connection generates for
+// that connection only. The two ends exchange certificates over private channels: the
+// parent through [ClientCertEnv], and the plugin through its handshake line.
 type Identity struct {
 	certificate tls.Certificate
 }
 
-// NewIdentity makes an identity. Its key is on the curve P-256, since gRPC's C core, which Python, C++, Ruby and others use, does not
-// accept the curve P-521 of go-plugin's own certificates.
+// NewIdentity generates an identity. It uses a P-256 key because gRPC's C core, which
+// Python, C++, Ruby and others use, rejects the P-521 keys in go-plugin's own
+// certificates.
 func NewIdentity() (*Identity, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -59,15 +62,16 @@ func NewIdentity() (*Identity, error) {
 	return &Identity{tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}}, nil
 }
 
-// PEM is the certificate as text, for [ClientCertEnv].
+// PEM returns the certificate in PEM format, for [ClientCertEnv].
 func (i *Identity) PEM() string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: i.DER()}))
 }
 
-// DER is the certificate, for [Line.Certificate].
+// DER returns the certificate in DER format, for [Line.Certificate].
 func (i *Identity) DER() []byte { return i.certificate.Certificate[0] }
 
-// ClientTLS returns what the parent connects with. The plugin must have its certificate. nil can be set later, as RootCAs.
+// ClientTLS returns the parent's TLS configuration, which only trusts the given plugin
+// certificate. If plugin is nil, the caller can set RootCAs later.
 func (i *Identity) ClientTLS(plugin *x509.Certificate) *tls.Config {
 	c := &tls.Config{Certificates: []tls.Certificate{i.certificate}, ServerName: serverName, MinVersion: tls.VersionTLS12}
 	if plugin != nil {
@@ -77,7 +81,7 @@ func (i *Identity) ClientTLS(plugin *x509.Certificate) *tls.Config {
 	return c
 }
 
-// ServerTLS returns what the plugin serves with. parent is the value of [ClientCertEnv].
+// ServerTLS returns the plugin's TLS configuration. parent is the value of [ClientCertEnv].
 func (i *Identity) ServerTLS(parent string) (*tls.Config, error) {
 	clients := x509.NewCertPool()
 	if !clients.AppendCertsFromPEM([]byte(parent)) {

@@ -35,7 +35,7 @@ func TestIdentitiesSuitGRPCsCCore(t *testing.T) {
 	}
 }
 
-// connect does a TLS handshake between a parent and a plugin.
+// connect performs a TLS handshake between a parent and a plugin.
 func connect(parent, plugin *tls.Config) error {
 	a, b := net.Pipe()
 	defer a.Close()
@@ -49,7 +49,7 @@ func connect(parent, plugin *tls.Config) error {
 	c := tls.Client(a, parent)
 	err := c.Handshake()
 	if err == nil {
-		_, _ = c.Read(make([]byte, 1)) // with TLS 1.3 the client learns later that it is refused
+		_, _ = c.Read(make([]byte, 1)) // in TLS 1.3, the client only sees a rejection on its first read
 	}
 	_ = a.Close()
 	if refused := <-served; refused != nil {

@@ -1,6 +1,7 @@
-// Package program identifies executables and keeps them.
+// Package program identifies and stores executables.
 //
-// A program is an executable with functions that tasks call. Its ID is the SHA-256 of its
-// content, in 64 hexadecimal digits, so a rebuilt program is another one. Workers that are
-// another program get the executable, and start it to have the functions run.
+// A program is an executable that contains task functions. Its ID is the SHA-256 of its
+// contents as 64 hexadecimal digits, so a rebuilt program has a new ID. A worker that
+// runs a different executable downloads the program and starts it as a subprocess to run
+// its functions.
 package program

@@ -10,14 +10,15 @@ import (
 	"os"
 )
 
-// Executable is an open executable, whose content has the hash ID.
+// Executable is an open executable file whose contents hash to ID.
 type Executable struct {
 	ID   string
-	Name string // for people: the name of the file that it was built as
-	// Path is where the file was when it was opened. Start File in its place, since another file may be there now.
+	Name string // original file name, for display
+	// Path is the file's location when it was opened. Execute File instead, since the
+	// path may have been replaced.
 	Path string
-	File *os.File // nil if the program belongs to the worker and is started by its path
-	OS   string   // as in GOOS; empty for scripts, which run wherever their interpreter is
+	File *os.File // nil for the worker's own programs, which are started by path
+	OS   string   // GOOS value; empty for scripts, which only need their interpreter
 }
 
 // Close closes the file.
@@ -28,9 +29,9 @@ func (e *Executable) Close() error {
 	return e.File.Close()
 }
 
-// Platform returns the operating system and architecture that an executable is for, as in GOOS
-// and GOARCH. They are empty for a script, which begins with "#!". Executables of unix systems
-// other than macOS count as those of Linux.
+// Platform returns an executable's target operating system and architecture, as GOOS and
+// GOARCH values. Both are empty for a script that starts with "#!". Executables for Unix
+// systems other than macOS are treated as Linux executables.
 func Platform(file io.ReaderAt) (system, arch string, err error) {
 	start := make([]byte, 4)
 	if _, err := file.ReadAt(start, 0); err != nil && !errors.Is(err, io.EOF) {

@@ -11,8 +11,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// awaitExecutable returns when nobody has the file open for writing, since the system refuses to execute it before
-// ("text file busy"). A process that this one starts while it writes the file has it open for an instant.
+// awaitExecutable waits until no process has the file open for writing. Until then,
+// executing it fails with "text file busy". A child that is forked while this process is
+// writing the file briefly inherits the descriptor.
 func awaitExecutable(ctx context.Context, path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -22,10 +23,10 @@ func awaitExecutable(ctx context.Context, path string) error {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	for {
-		// A lease for reading is given only if there are no writers.
+		// A read lease is only granted if there are no writers.
 		_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
 		if !errors.Is(err, unix.EAGAIN) {
-			return nil // also if the file system has no leases; closing the file gives the lease back
+			return nil // also if leases are unsupported; Close releases the lease
 		}
 		if err := wait.Sleep(ctx, lockPause); err != nil {
 			return fmt.Errorf("%s cannot be executed, because another process still writes it: %w", path, err)
@@ -33,7 +34,7 @@ func awaitExecutable(ctx context.Context, path string) error {
 	}
 }
 
-// forbidsPrograms reports whether a directory is on a file system from which nothing can be executed.
+// forbidsPrograms reports whether dir is on a file system mounted with noexec.
 func forbidsPrograms(dir string) bool {
 	var st unix.Statfs_t
 	return unix.Statfs(dir, &st) == nil && st.Flags&unix.ST_NOEXEC != 0

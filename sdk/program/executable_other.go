@@ -4,8 +4,9 @@ package program
 
 import "context"
 
-// awaitExecutable does nothing, since this system does not tell who writes to a file.
+// awaitExecutable does nothing, since this platform cannot detect a file's writers.
 func awaitExecutable(context.Context, string) error { return nil }
 
-// forbidsPrograms returns false, since this system does not tell. The start of a program fails then.
+// forbidsPrograms returns false, since this platform cannot detect noexec mounts.
+// Starting the program fails instead.
 func forbidsPrograms(string) bool { return false }

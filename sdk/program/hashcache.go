@@ -9,11 +9,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 )
 
-// maxCachedHashes is how many hashes the cache has. Each takes about 150 bytes.
+// maxCachedHashes is the capacity of the hash cache. Each entry takes about 150 bytes.
 const maxCachedHashes = 100
 
-// cachedHash is [Hash] with a cache in the user's cache directory, since a program is started much more
-// often than it is built. Without such a directory it reads the file each time.
+// cachedHash is like [Hash] but caches results in the user's cache directory, since a
+// program is started far more often than it is built. Without a cache directory, it reads
+// the file every time.
 func cachedHash(f *os.File) (string, error) {
 	version := fileVersion(f)
 	dir, err := os.UserCacheDir()
@@ -21,7 +22,7 @@ func cachedHash(f *os.File) (string, error) {
 		return Hash(f)
 	}
 	dir = filepath.Join(dir, "gdask", "hashes")
-	if lockeddir.MakePrivate(dir) != nil { // it belongs to somebody else, or cannot be made
+	if lockeddir.MakePrivate(dir) != nil { // owned by another user, or cannot be created
 		return Hash(f)
 	}
 	lines := readHashCache(dir)
@@ -38,7 +39,7 @@ func cachedHash(f *os.File) (string, error) {
 	return id, err
 }
 
-// readHashCache returns a line for each known file: its hash and its version.
+// readHashCache returns the cache entries, each of which holds a file's hash and version.
 func readHashCache(dir string) []string {
 	f, err := os.Open(filepath.Join(dir, "files"))
 	if err != nil {
@@ -52,7 +53,8 @@ func readHashCache(dir string) []string {
 	return strings.Split(strings.TrimSpace(string(text)), "\n")
 }
 
-// writeHashCache replaces the lines. When several processes do so at once, only the lines of the last one stay.
+// writeHashCache replaces the cache entries. If several processes write concurrently, the
+// last one wins.
 func writeHashCache(dir string, lines []string) {
 	f, err := os.CreateTemp(dir, "new-*")
 	if err != nil {

@@ -4,5 +4,5 @@ package program
 
 import "os"
 
-// fileVersion returns "", so the hash is computed each time.
+// fileVersion returns "", which disables the cache.
 func fileVersion(*os.File) string { return "" }

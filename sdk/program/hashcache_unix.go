@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileVersion returns a text that changes with the content of the file. Whoever writes to a file
-// changes its ctime, which cannot be set back. It is "" if that is unknown.
+// fileVersion returns a string that changes whenever the file's contents do, or "" if
+// that cannot be determined. It relies on ctime, which every write updates and which
+// cannot be set back.
 func fileVersion(f *os.File) string {
 	var st unix.Stat_t
 	if unix.Fstat(int(f.Fd()), &st) != nil {
@@ -20,8 +21,9 @@ func fileVersion(f *os.File) string {
 }
 
 func versionOf(st *unix.Stat_t) string {
-	// Some file systems count whole seconds, in which a file may be built twice. Those of images, such as
-	// squashfs, have the time of their sources.
+	// Some file systems have one-second timestamps, and a file can be built twice within
+	// a second. Image file systems such as squashfs report the times of their source
+	// files.
 	if st.Ctim.Nano()%1e9 == 0 {
 		return ""
 	}

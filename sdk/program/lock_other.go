@@ -4,7 +4,7 @@ package program
 
 import "os"
 
-// On this system files that are open cannot be removed, which is what the locks are for.
+// The locks only protect open files from removal, which this platform already prevents.
 
 func lockShared(*os.File) bool    { return true }
 func lockExclusive(*os.File) bool { return true }

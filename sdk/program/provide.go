@@ -14,24 +14,25 @@ import (
 // Source is an executable that clients in this process can send to workers.
 type Source struct {
 	ID       string
-	Name     string // of the file, for people
+	Name     string // file name, for display
 	OS, Arch string // see [Executable]
 	Size     int64  // bytes
 	open     func() (io.ReadSeekCloser, error)
 }
 
-// Open returns the content. The caller closes it.
+// Open returns the executable's contents. The caller must close the reader.
 func (s *Source) Open() (io.ReadSeekCloser, error) { return s.open() }
 
-// provided has the sources that were added, by the ID of their program. A program may have several, for
-// different platforms.
+// provided holds the registered sources by program ID. A program can have one source per
+// platform.
 var provided struct {
 	mu        sync.Mutex
 	byProgram map[string][]*Source
 }
 
-// Provide adds another program, whose file has this content, and returns its ID. Clients in this
-// process send it to the workers that need it. The content must not change afterwards.
+// Provide registers another program with the given contents and returns its ID. Clients
+// in this process send it to the workers that need it. The caller must not modify content
+// afterwards.
 func Provide(name string, content []byte) (id string, err error) {
 	s := &Source{Name: name, Size: int64(len(content)), open: func() (io.ReadSeekCloser, error) {
 		return nopCloser{bytes.NewReader(content)}, nil
@@ -50,7 +51,7 @@ type nopCloser struct{ io.ReadSeeker }
 
 func (nopCloser) Close() error { return nil }
 
-// ProvideFile is Provide for a file, which must not change afterwards.
+// ProvideFile is like Provide but reads a file, which must not be modified afterwards.
 func ProvideFile(path string) (id string, err error) {
 	s, err := fileSource(path)
 	if err != nil {
@@ -60,8 +61,8 @@ func ProvideFile(path string) (id string, err error) {
 	return s.ID, nil
 }
 
-// ProvideOtherBuild adds a file that is this program, built for another operating system or architecture.
-// Workers of that kind run it in place of this one.
+// ProvideOtherBuild registers a build of this program for another operating system or
+// architecture. Workers on that platform run it instead of this executable.
 func ProvideOtherBuild(path string) error {
 	id, err := Self()
 	if err != nil {
@@ -109,7 +110,8 @@ func addSource(program string, s *Source) {
 	}
 }
 
-// Sources returns the executables of a program, if this process is that program or has provided it.
+// Sources returns the executables of a program, if it is the running program or was
+// provided by this process.
 func Sources(program string) ([]*Source, error) {
 	provided.mu.Lock()
 	sources := slices.Clone(provided.byProgram[program])

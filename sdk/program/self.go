@@ -9,16 +9,16 @@ import (
 	"sync/atomic"
 )
 
-// self is the ID of this process's executable.
+// self caches the ID of this process's executable.
 var self struct {
 	once  sync.Once
 	id    string
 	err   error
-	known atomic.Bool // id is there
+	known atomic.Bool // whether id is set
 }
 
-// Self returns the ID of the program that this process runs. The first process of a program reads
-// the whole executable for it, which takes 25 ms for 30 MB; see [PrepareSelf].
+// Self returns the ID of the running program. The first time a program is run, this reads
+// the whole executable, which takes about 25 ms for 30 MB; see [PrepareSelf].
 func Self() (string, error) {
 	self.once.Do(func() {
 		f, err := openSelf()
@@ -35,7 +35,7 @@ func Self() (string, error) {
 	return self.id, self.err
 }
 
-// KnownSelf is [Self] if that was computed already, and else "".
+// KnownSelf returns the result of [Self] if it has already been computed, and "" otherwise.
 func KnownSelf() string {
 	if self.known.Load() {
 		return self.id
@@ -43,11 +43,12 @@ func KnownSelf() string {
 	return ""
 }
 
-// PrepareSelf has the ID of this program computed in the background, for a later [Self].
+// PrepareSelf computes this program's ID in the background, to speed up a later call to [Self].
 func PrepareSelf() { go func() { _, _ = Self() }() }
 
-// SetSelf makes [Self] return id without reading the executable. It is for processes whose parent runs the
-// same executable and has told them its ID. It has no effect after a call of Self.
+// SetSelf makes [Self] return id without reading the executable. It is intended for
+// processes that receive their ID from a parent running the same executable. It has no
+// effect once Self has been called.
 func SetSelf(id string) {
 	if ValidID(id) {
 		self.once.Do(func() {
@@ -57,7 +58,7 @@ func SetSelf(id string) {
 	}
 }
 
-// Hash returns the ID of an executable with this content.
+// Hash returns the ID of an executable with the given contents.
 func Hash(content io.Reader) (string, error) {
 	h := sha256.New()
 	if _, err := io.CopyBuffer(onlyWriter{h}, content, make([]byte, 256<<10)); err != nil {
@@ -66,10 +67,10 @@ func Hash(content io.Reader) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// onlyWriter hides other methods, so that io.CopyBuffer uses its buffer.
+// onlyWriter hides a writer's other methods so that io.CopyBuffer uses the given buffer.
 type onlyWriter struct{ io.Writer }
 
-// ValidID reports whether id could be that of a program: 64 hexadecimal digits, in lower case.
+// ValidID reports whether id is a well-formed program ID: 64 lowercase hexadecimal digits.
 func ValidID(id string) bool {
 	if len(id) != 2*sha256.Size {
 		return false

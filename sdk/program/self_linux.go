@@ -2,6 +2,6 @@ package program
 
 import "os"
 
-// openSelf opens the executable that runs, even when its file has been deleted or replaced
-// since the start, as "go run" and rebuilds do.
+// openSelf opens the running executable, even if its file has since been deleted or
+// replaced, as happens with "go run" and rebuilds.
 func openSelf() (*os.File, error) { return os.Open("/proc/self/exe") }

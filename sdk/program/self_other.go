@@ -4,8 +4,8 @@ package program
 
 import "os"
 
-// openSelf opens the file that this process was started from. If it has been replaced since,
-// this is another program.
+// openSelf opens the file that this process was started from. If the file has since been
+// replaced, the result is a different program.
 func openSelf() (*os.File, error) {
 	path, err := os.Executable()
 	if err != nil {

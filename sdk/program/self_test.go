@@ -36,7 +36,7 @@ func TestSelfIsTheHashOfThisExecutable(t *testing.T) {
 	}
 }
 
-// printSelfEnv makes the test binary print its ID, after its file has been removed.
+// printSelfEnv makes the test binary print its ID after its file has been removed.
 const printSelfEnv = "GDASK_TEST_PRINT_SELF"
 
 func TestMain(m *testing.M) {
@@ -68,7 +68,7 @@ func TestSelfInOtherProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 	if runtime.GOOS != "linux" {
-		return // elsewhere a removed executable cannot be read
+		return // only Linux can read a removed executable
 	}
 	content, err := os.ReadFile("/proc/self/exe")
 	if err != nil {

@@ -18,28 +18,29 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// Store is a private directory of programs, whose files are named by their IDs. Processes of
-// the same user share it. When one is added, those are removed that were not used for a week and, if the
-// store would exceed its size limit, those that were not used for the longest time, but none that is in use.
+// Store is a private directory of programs, named by ID and shared by all of a user's
+// processes. Adding a program evicts programs that have been unused for a week, and then
+// the least recently used ones until the store is within its size limit. Programs that
+// are in use are never evicted.
 type Store struct {
 	dir   string
-	limit int64 // bytes of all files
+	limit int64 // total size limit in bytes
 	id    string
 }
 
-// DefaultStoreSize is the size limit in bytes of a store, unless another one is given.
+// DefaultStoreSize is the default size limit of a store, in bytes.
 const DefaultStoreSize = 4 << 30
 
-// DirectoryEnv is the environment variable by which clients name the directory of their store. It is that of the
-// configuration key of schedulers and workers.
+// DirectoryEnv is the environment variable that sets a client's store directory. It
+// matches the corresponding configuration key for schedulers and workers.
 const DirectoryEnv = "GDASK_PROGRAMS__DIRECTORY"
 
-// ErrNotStored is the error for a program that the store does not have.
+// ErrNotStored is returned for a program that is not in the store.
 var ErrNotStored = errors.New("the store does not have this program")
 
-// defaultDirectories are the places for this user's store, the best one first: gdask/programs in the
-// user's cache directory and, for processes without a home that they can write to, in the system's one for
-// temporary files.
+// defaultDirectories returns the candidate locations of this user's store, in order of
+// preference: gdask/programs in the user's cache directory, and then the system's
+// temporary directory, for processes without a writable home directory.
 func defaultDirectories() (dirs []string) {
 	if dir, err := os.UserCacheDir(); err == nil {
 		dirs = append(dirs, filepath.Join(dir, "gdask", "programs"))
@@ -47,17 +48,18 @@ func defaultDirectories() (dirs []string) {
 	return append(dirs, lockeddir.UserPaths(os.TempDir(), "gdask-programs")...)
 }
 
-// StoreOptions say where a store is. The zero value is this user's store with the default size.
+// StoreOptions configures a store. The zero value selects the user's default store and
+// size limit.
 type StoreOptions struct {
-	// Directory must belong to this user and be closed to others; it is created if there is
-	// none. "" means gdask/programs in the user's cache directory or, if that cannot be used, a
-	// directory for temporary files.
+	// Directory must be owned by this user and inaccessible to others. It is created if
+	// it does not exist. The default is gdask/programs in the user's cache directory, or
+	// a temporary directory if that is unusable.
 	Directory string `json:"directory,omitempty"`
-	// Size is the size limit in bytes; 0 is DefaultStoreSize.
+	// Size is the size limit in bytes. Zero means DefaultStoreSize.
 	Size int64 `json:"size,omitempty"`
 }
 
-// OpenStore opens a store.
+// OpenStore opens a store, creating it if necessary.
 func OpenStore(o StoreOptions) (*Store, error) {
 	limit := o.Size
 	if limit <= 0 {
@@ -78,7 +80,7 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	return nil, fmt.Errorf("open the store of programs: %w; set programs.directory", errors.Join(errs...))
 }
 
-// openDirectory makes the directory of a store if there is none, and returns the store's ID.
+// openDirectory creates a store's directory if necessary and returns the store's ID.
 func openDirectory(dir string) (id string, err error) {
 	if err := lockeddir.MakePrivate(dir); err != nil {
 		return "", err
@@ -89,13 +91,14 @@ func openDirectory(dir string) (id string, err error) {
 	return secrets.ReadOrCreateFile(filepath.Join(dir, "id"))
 }
 
-// ID is a random text that was made with the store. Two processes use the same store if
-// they see the same ID.
+// ID returns the random string that was generated when the store was created. Processes
+// that see the same ID share the same store.
 func (s *Store) ID() string { return s.id }
 
 func (s *Store) path(id string) string { return filepath.Join(s.dir, id) }
 
-// Has reports whether the store has a file for the program. Open checks its content.
+// Has reports whether the store has a file for the program. Unlike Open, it does not
+// verify the contents.
 func (s *Store) Has(id string) bool {
 	if !ValidID(id) {
 		return false
@@ -104,14 +107,14 @@ func (s *Store) Has(id string) bool {
 	return err == nil && st.Mode().IsRegular()
 }
 
-// openTimeout limits how long Open waits for a process that is adding or removing the same
-// program, which takes that process an instant.
+// openTimeout limits how long Open waits for another process that is adding or removing
+// the same program, which normally takes only a moment.
 const openTimeout = time.Second
 
-// Open returns a program after it has checked the hash of the open file. The program stays in the
-// store until the file is closed, and until the processes have ended that inherited the
-// descriptor. A file with another content is removed. The error is ErrNotStored if there is
-// no such program.
+// Open opens a program and verifies the hash of the open file. The program cannot be
+// evicted until the file is closed and all processes that inherited the descriptor have
+// exited. A file with the wrong hash is removed. Open returns ErrNotStored if the program
+// is not in the store.
 func (s *Store) Open(ctx context.Context, id string) (*Executable, error) {
 	if !ValidID(id) {
 		return nil, fmt.Errorf("%q is no ID of a program: %w", id, ErrNotStored)
@@ -139,18 +142,18 @@ func (s *Store) Open(ctx context.Context, id string) (*Executable, error) {
 	return e, nil
 }
 
-// markUsed sets the time at which the program was last used.
+// markUsed updates the program's last-used time.
 func (s *Store) markUsed(id string) {
 	now := time.Now()
-	_ = os.Chtimes(s.path(id), now, now) // only the order of removal depends on it
+	_ = os.Chtimes(s.path(id), now, now) // only affects the eviction order
 }
 
-// openLocked opens the file of a program with a lock that others may have too.
+// openLocked opens a program's file and takes a shared lock on it.
 func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	for {
-		if !s.Has(id) { // a link or a directory counts as nothing and is replaced
+		if !s.Has(id) { // a symlink or directory counts as missing and is replaced
 			return nil, ErrNotStored
 		}
 		f, err := os.Open(s.path(id))
@@ -170,24 +173,24 @@ func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 	}
 }
 
-// lockPause is the time before another look at a file that somebody else has locked.
+// lockPause is the interval between attempts to lock a file.
 const lockPause = 10 * time.Millisecond
 
-// isAt reports whether the open file is still the one at that path.
+// isAt reports whether path still refers to the open file f.
 func isAt(f *os.File, path string) bool {
 	open, err1 := f.Stat()
 	now, err2 := os.Lstat(path)
 	return err1 == nil && err2 == nil && os.SameFile(open, now)
 }
 
-// storedFile is a program, or the unfinished file of one that is being written.
+// storedFile is a program, or the partial file of a program that is being written.
 type storedFile struct {
 	name     string
 	size     int64     // bytes
-	lastUsed time.Time // zero for an unfinished file
+	lastUsed time.Time // zero for a partial file
 }
 
-// files returns the files of the store in the order in which they are removed.
+// files returns the store's files in eviction order.
 func (s *Store) files() ([]storedFile, error) {
 	found, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -197,7 +200,7 @@ func (s *Store) files() ([]storedFile, error) {
 	for _, d := range found {
 		info, err := d.Info()
 		if err != nil || !info.Mode().IsRegular() {
-			continue // it was removed meanwhile, or is none of ours
+			continue // removed concurrently, or not a store file
 		}
 		switch {
 		case ValidID(d.Name()):
@@ -210,10 +213,10 @@ func (s *Store) files() ([]storedFile, error) {
 	return files, nil
 }
 
-// ErrInUse is the error for removing a program that is in use.
+// ErrInUse is returned when removing a program that is in use.
 var ErrInUse = errors.New("the program is in use")
 
-// Remove removes a program. The error is ErrInUse while somebody uses it.
+// Remove removes a program. It returns ErrInUse if any process is using it.
 func (s *Store) Remove(id string) error {
 	if !ValidID(id) {
 		return fmt.Errorf("%q is no ID of a program: %w", id, ErrNotStored)
@@ -236,12 +239,12 @@ func (s *Store) remove(name string) error {
 	return os.Remove(f.Name())
 }
 
-// maxUnused is how long programs are kept that nobody uses. A developer makes many in a day.
+// maxUnused is how long unused programs are kept. A developer can produce many builds in a day.
 const maxUnused = 7 * 24 * time.Hour
 
-// makeRoom removes unfinished files that nobody writes any more, programs that were not used for maxUnused, and
-// then more programs until the store is within its size limit. The file of the new program, which has added bytes,
-// is in the store already.
+// makeRoom removes abandoned partial files and programs that have been unused for
+// maxUnused, and then evicts further programs until the store is within its size limit.
+// added is the size of the new program, whose file must already be in the store.
 func (s *Store) makeRoom(added int64) error {
 	files, err := s.files()
 	if err != nil {
@@ -265,7 +268,8 @@ func (s *Store) makeRoom(added int64) error {
 	return nil
 }
 
-// fullError is the error for a program of this size while programs in use take so many bytes.
+// fullError returns the error for a program of the given size that does not fit alongside
+// inUse bytes of programs in use.
 func (s *Store) fullError(size, inUse int64) error {
 	text := fmt.Sprintf("the program has %s, and the store of programs %s is limited to %s", units.FormatBytes(size), s.dir, units.FormatBytes(s.limit))
 	if inUse > 0 {
@@ -274,8 +278,8 @@ func (s *Store) fullError(size, inUse int64) error {
 	return errors.New(text + "; raise programs.store-size")
 }
 
-// ReadAt returns a part of a program's file, which is shorter at its end. The reader must check the hash of
-// the whole.
+// ReadAt returns up to size bytes of a program's file, starting at offset. The caller
+// must verify the hash of the complete file.
 func (s *Store) ReadAt(id string, offset int64, size int) ([]byte, error) {
 	if !ValidID(id) || offset < 0 {
 		return nil, fmt.Errorf("byte %d of program %q: %w", offset, id, ErrNotStored)

@@ -23,7 +23,7 @@ func openStore(t *testing.T, dir string, limit int64) *Store {
 	return s
 }
 
-// script returns a program of 100 bytes and its ID.
+// script returns a 100-byte program and its ID.
 func script(t *testing.T, n int) (content, id string) {
 	t.Helper()
 	content = fmt.Sprintf("%-100s", fmt.Sprintf("#!/bin/sh\necho %d\n#", n))
@@ -54,7 +54,7 @@ func put(t *testing.T, s *Store, n int) string {
 	return id
 }
 
-// setLastUsed makes programs with a smaller number those that were not used for a longer time.
+// setLastUsed sets a program's last-used time. Lower numbers are older.
 func setLastUsed(t *testing.T, s *Store, id string, number int) {
 	t.Helper()
 	at := time.Now().Add(time.Duration(number-1000) * time.Second)
@@ -96,7 +96,7 @@ func TestAddCopiesTheRunningProgram(t *testing.T) {
 	}
 	self := sources[0]
 	var both sync.WaitGroup
-	for range 2 { // as two clients do
+	for range 2 { // simulate two clients
 		both.Go(func() {
 			if err := s.Add(t.Context(), self); err != nil {
 				t.Error(err)
@@ -131,7 +131,7 @@ func TestChangedFileIsNotOpened(t *testing.T) {
 	}
 }
 
-// Tools that save space replace files by links.
+// Deduplication tools replace files with links.
 func TestALinkInTheStoreIsReplaced(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	content, id := script(t, 1)
@@ -223,7 +223,7 @@ func TestProgramsThatNobodyUsesAreRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := s.ReadAt(read, 0, 10); err != nil { // a worker elsewhere copies it
+	if _, err := s.ReadAt(read, 0, 10); err != nil { // simulate a download by a remote worker
 		t.Fatal(err)
 	}
 	put(t, s, 4)
@@ -277,7 +277,7 @@ func TestOneWritesWhileOthersWait(t *testing.T) {
 func TestFilesOfEndedAndStalledWriters(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 250)
 	content, id := script(t, 1)
-	// A process was killed while it wrote a program that nobody needs any more.
+	// Simulate a process that was killed while writing a program that is no longer needed.
 	_, abandoned := script(t, 2)
 	if err := os.WriteFile(s.path(abandoned)+".0"+partSuffix, make([]byte, 200), 0o700); err != nil {
 		t.Fatal(err)
@@ -296,7 +296,7 @@ func TestFilesOfEndedAndStalledWriters(t *testing.T) {
 	if err := write(s, id, content, 100); err != nil {
 		t.Error(err)
 	}
-	_, err = frozen.Write([]byte(content)) // it goes on
+	_, err = frozen.Write([]byte(content)) // the stalled writer resumes
 	if err = errors.Join(err, frozen.Commit(t.Context())); err != nil {
 		t.Error(err)
 	}
@@ -330,14 +330,15 @@ func TestProcessesWithoutAHomeHaveAStore(t *testing.T) {
 	}
 }
 
-// The message must name the reason, since "permission denied" at the start of a program does not.
+// The error must explain the cause, because starting the program would only report
+// "permission denied".
 func TestStoresNeedAFileSystemThatExecutes(t *testing.T) {
 	mounts, err := os.ReadFile("/proc/mounts")
 	if err != nil {
-		return // this system has no such file
+		return // not available on this platform
 	}
 	forbids := map[string]bool{"/proc": false, "/sys": false, "/dev/shm": false}
-	for line := range strings.Lines(string(mounts)) { // the last mount of a directory hides the others
+	for line := range strings.Lines(string(mounts)) { // later mounts shadow earlier ones
 		fields := strings.Fields(line)
 		if _, ok := forbids[fields[1]]; ok {
 			forbids[fields[1]] = slices.Contains(strings.Split(fields[3], ","), "noexec")
@@ -348,13 +349,13 @@ func TestStoresNeedAFileSystemThatExecutes(t *testing.T) {
 			t.Errorf("%s forbids programs: %v, want %v", dir, !want, want)
 		}
 	}
-	if forbidsPrograms(t.TempDir()) { // where these tests run programs
+	if forbidsPrograms(t.TempDir()) { // these tests run programs from here
 		t.Error("the directory of this test seems to forbid programs")
 	}
 }
 
-// A process that is being started has the files of its parent for an instant. If one of them is open for
-// writing, the system refuses to execute it: "text file busy".
+// A new child process briefly inherits its parent's descriptors. If one is open for
+// writing, executing that file fails with "text file busy".
 func TestNewProgramsCanBeExecutedAtOnce(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	var all sync.WaitGroup

@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	// partSuffix ends the names of files that are being written.
+	// partSuffix is the file name suffix of programs that are being written.
 	partSuffix = ".part"
-	// writerStalled is the time after which others write a program themselves if its writer has written nothing.
+	// writerStalled is how long a writer may make no progress before other processes
+	// write the program themselves.
 	writerStalled = 10 * time.Second
 )
 
@@ -33,8 +34,9 @@ type Writer struct {
 	closed  bool
 }
 
-// Create begins to write a program of that size in bytes, after it has removed others if the store is full.
-// While another process writes the same program, Create waits. It returns nil if the store has the program by then.
+// Create starts writing a program of the given size in bytes, evicting other programs if
+// the store is full. If another process is writing the same program, Create waits for it.
+// It returns a nil Writer if the program is then already in the store.
 func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, error) {
 	if !ValidID(id) {
 		return nil, fmt.Errorf("%q is no ID of a program", id)
@@ -47,7 +49,7 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 		return nil, err
 	}
 	w := &Writer{store: s, file: f, id: id, size: size, hash: sha256.New()}
-	err = errors.Join(f.Truncate(0), f.Truncate(size)) // others see its full size at once
+	err = errors.Join(f.Truncate(0), f.Truncate(size)) // let other processes see the full size immediately
 	if err == nil {
 		err = s.makeRoom(size)
 	}
@@ -57,8 +59,8 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 	return w, nil
 }
 
-// createPart creates and locks the file in which a program is written. It returns nil if the
-// store has the program.
+// createPart creates and locks a partial file for a program. It returns nil if the
+// program is already in the store.
 func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 	for n := 0; !s.Has(id); {
 		path := s.path(id) + "." + strconv.Itoa(n) + partSuffix
@@ -67,7 +69,7 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 			return nil, fmt.Errorf("write a program: %w", err)
 		}
 		if lockExclusive(f) && isAt(f, path) {
-			if !s.Has(id) { // it may have been completed before we got the lock
+			if !s.Has(id) { // another writer may have finished before we got the lock
 				return f, nil
 			}
 			return nil, errors.Join(os.Remove(path), f.Close())
@@ -75,7 +77,7 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 		st, err := f.Stat()
 		_ = f.Close()
 		if err == nil && time.Since(st.ModTime()) > writerStalled {
-			n++ // that process is frozen or waits for data
+			n++ // that process is frozen or waiting for data
 			continue
 		}
 		if err := wait.Sleep(ctx, lockPause); err != nil {
@@ -85,10 +87,10 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 	return nil, nil
 }
 
-// Written is how many bytes have been written.
+// Written returns the number of bytes written so far.
 func (w *Writer) Written() int64 { return w.written }
 
-// Write implements io.Writer. More bytes than the program has are an error.
+// Write implements io.Writer. It returns an error if the data exceeds the program's size.
 func (w *Writer) Write(b []byte) (int, error) {
 	if int64(len(b)) > w.size-w.written {
 		return 0, fmt.Errorf("more than the %d bytes of program %s arrived", w.size, w.id)
@@ -99,8 +101,8 @@ func (w *Writer) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Commit ends the writing. It checks the size and the hash, and then the store has the program, ready to be executed.
-// After an error there is nothing left.
+// Commit verifies the size and hash and adds the program to the store, ready to execute.
+// On error, the partial file is removed.
 func (w *Writer) Commit(ctx context.Context) error {
 	if found := hex.EncodeToString(w.hash.Sum(nil)); w.written != w.size || found != w.id {
 		err := fmt.Errorf("program %s did not arrive as it was sent: %d of %d bytes, with the hash %s", w.id, w.written, w.size, found)
@@ -127,7 +129,7 @@ func (w *Writer) commit(ctx context.Context) error {
 	return awaitExecutable(ctx, w.store.path(w.id))
 }
 
-// Close ends the writing without a result. After Commit it does nothing.
+// Close discards the partial file. It has no effect after Commit.
 func (w *Writer) Close() error {
 	if w.closed {
 		return nil
@@ -136,7 +138,7 @@ func (w *Writer) Close() error {
 	return errors.Join(os.Remove(w.file.Name()), w.file.Close())
 }
 
-// Add copies an executable into the store, unless the store has it.
+// Add copies an executable into the store, unless it is already there.
 func (s *Store) Add(ctx context.Context, from *Source) error {
 	if s.Has(from.ID) {
 		return nil
@@ -150,7 +152,8 @@ func (s *Store) Add(ctx context.Context, from *Source) error {
 	if w == nil || err != nil {
 		return err
 	}
-	// The system copies files, which takes few milliseconds or none. Open checks the hash.
+	// The kernel copies file to file, which takes a few milliseconds at most. Open
+	// verifies the hash.
 	n, err := io.Copy(w.file, io.LimitReader(content, from.Size))
 	if err == nil && n != from.Size {
 		err = fmt.Errorf("%s has only %d of %d bytes", from.Name, n, from.Size)

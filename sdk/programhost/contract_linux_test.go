@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// The file is made as the page says.
+// The test creates the shared memory file as described in CONTRACT.md.
 func TestExampleWithSharedMemory(t *testing.T) {
 	for _, e := range contractExample.FindAllStringSubmatch(contractPage(t), -1) {
 		if e[1] != "SharedMemory" {

@@ -30,17 +30,18 @@ func contractPage(t *testing.T) string {
 	return string(page)
 }
 
-// contractExample is a message on the page: its type, its bytes and what these say.
+// contractExample matches an example message in CONTRACT.md: its type, its bytes and
+// their JSON equivalent.
 var contractExample = regexp.MustCompile("(?s)<!-- (\\w+) -->\n```\n(.*?)```\n```json\n(.*?)```")
 
-// The examples are what a worker reads and sends, byte for byte.
+// The examples must match what a worker reads and sends, byte for byte.
 func TestExamplesOfTheContractAreMessages(t *testing.T) {
 	examples := contractExample.FindAllStringSubmatch(contractPage(t), -1)
 	if len(examples) < 4 {
 		t.Fatalf("found %d examples", len(examples))
 	}
 	for _, e := range examples {
-		if e[1] == "SharedMemory" { // it needs a file
+		if e[1] == "SharedMemory" { // requires a file descriptor
 			continue
 		}
 		data := exampleBytes(t, e[2])
@@ -53,7 +54,7 @@ func TestExamplesOfTheContractAreMessages(t *testing.T) {
 		if got := firstFrame(t, data); got != want {
 			t.Errorf("the bytes say\n%s\nand the page\n%s", got, want)
 		}
-		// A field that the type does not have would be lost here.
+		// This round trip drops any field that the Go type does not have.
 		if got := firstFrame(t, sent(t, m)); got != want {
 			t.Errorf("the worker understands\n%s\nand the page says\n%s", got, want)
 		}
@@ -63,7 +64,7 @@ func TestExamplesOfTheContractAreMessages(t *testing.T) {
 	}
 }
 
-// exampleBytes returns the bytes of an example, in which explanations follow some of the numbers.
+// exampleBytes parses an example's hex dump, ignoring the annotations at the ends of lines.
 func exampleBytes(t *testing.T, text string) (data []byte) {
 	t.Helper()
 	for line := range strings.Lines(text) {
@@ -84,7 +85,7 @@ func checkExampleArray(t *testing.T, m *ToWorker) {
 	}
 }
 
-// receive reads one message, and fails if bytes are left over.
+// receive reads one message and fails the test if any bytes remain.
 func receive(t *testing.T, data []byte, m wire.Body) {
 	t.Helper()
 	a, b := net.Pipe()
@@ -162,7 +163,7 @@ var (
 	exampleOfRequest  = regexp.MustCompile("(?s)\n```json\n(.*?)```")
 )
 
-// Each operation has a section of its own, with an example whose fields are explained.
+// Each operation must have its own section, with an example whose fields are all documented.
 func TestContractDescribesAllOperations(t *testing.T) {
 	source, err := os.ReadFile("operations.go")
 	if err != nil {

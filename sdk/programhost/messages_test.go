@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Values with frames must arrive with the run and the input that they belong to.
+// Frames must stay attached to the right run and input.
 func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 	var large [3]wire.Opaque
 	for i := range large {
@@ -63,7 +63,8 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 	}
 }
 
-// A value that EachOpaque misses stays a view of the connection's buffer, which the next message overwrites.
+// A value that EachOpaque misses would alias the connection's buffer, which the next
+// message overwrites.
 func TestAllValuesOfResultsAreVisited(t *testing.T) {
 	m := ToWorker{Results: []Result{{Failure: &Failure{}}}}
 	visited := map[*wire.Opaque]bool{}

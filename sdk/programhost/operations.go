@@ -1,55 +1,59 @@
 package programhost
 
-// Requests that the worker makes to the program host. Hello.Operations lists those that a program
-// host answers. The bodies and answers of the first seven are those of the operations that Dask's
-// workers have under these names. CONTRACT.md has the fields and an example of each operation.
+// Requests from the worker to the program host. Hello.Operations lists the ones that a
+// program host handles. The first seven use the same request and response bodies as the
+// Dask worker operations of the same name. CONTRACT.md documents the fields of each
+// operation, with an example.
 const (
-	OpActorExecute   = "actor_execute"   // calls a method of an actor
-	OpActorAttribute = "actor_attribute" // reads a field of an actor
-	OpRun            = "run"             // calls a function outside of tasks
-	// OpPluginAdd starts a worker plugin. The answer has transitions: true if the plugin is
-	// to get OpTransitions.
+	OpActorExecute   = "actor_execute"   // calls an actor method
+	OpActorAttribute = "actor_attribute" // reads an actor field
+	OpRun            = "run"             // calls a function outside of any task
+	// OpPluginAdd starts a worker plugin. The response has transitions: true if the
+	// plugin should receive OpTransitions.
 	OpPluginAdd    = "plugin-add"
 	OpPluginRemove = "plugin-remove"
-	OpCallStack    = "call_stack" // where the running tasks are
-	OpProfile      = "profile"    // in which functions tasks have spent their time
-	// OpTransitions tells plugins the changes of tasks, as a list of lists: key, state
-	// before, state after. It has no answer.
+	OpCallStack    = "call_stack" // returns the call stacks of running tasks
+	OpProfile      = "profile"    // reports the functions in which tasks spent their time
+	// OpTransitions notifies plugins of task state changes, as a list of [key, old state,
+	// new state] lists. It has no response.
 	OpTransitions = "transitions"
-	// OpCollectGarbage collects garbage, gives the memory back to the system, and then answers.
+	// OpCollectGarbage runs garbage collection and returns memory to the OS before responding.
 	OpCollectGarbage = "collect-garbage"
-	// OpGather copies a result from another worker, and keeps it under a handle as if the worker
-	// had sent it. The body is a [Gather], and the answer the size in bytes. After an error, the
-	// worker copies the result itself.
+	// OpGather fetches a result from another worker and keeps it under a handle, as if
+	// the worker had sent it. The body is a [Gather], and the response is the size in
+	// bytes. On error, the worker fetches the result itself.
 	OpGather = "gather"
-	// OpForward has the program host of Dask's tasks answer an operation of Dask's protocol that the
-	// worker does not know. The body and the answer are the frames of a message, behind a header.
+	// OpForward forwards a Dask operation that the worker does not implement to the
+	// program host for Dask tasks. The body and the response each consist of a header
+	// followed by the frames of a message.
 	OpForward = "forward"
 )
 
-// Requests that the program host makes to the worker. Those with a Run are for a function that
-// runs.
+// Requests from the program host to the worker. Requests that set Run are made on behalf
+// of a running function.
 const (
-	// OpRejoin waits until a run that has seceded has a slot again. A program host that gives up
-	// waiting reports the outcome Seceded once more, which returns a slot that came too late.
+	// OpRejoin waits until a seceded run regains a slot. A program host that stops
+	// waiting reports the Seceded outcome again, which releases the slot if it was
+	// granted too late.
 	OpRejoin = "rejoin"
-	// OpLogEvent publishes an event, as Dask's message log-event: the body has topic (a text
-	// or a list of texts) and msg.
+	// OpLogEvent publishes an event, like Dask's log-event message. The body has topic (a
+	// string or a list of strings) and msg.
 	OpLogEvent = "log-event"
 	// OpLog writes a line to the worker's log. The body has level (debug, info, warn or error)
 	// and text.
 	OpLog = "log"
-	// OpKeys asks for the keys of the results that the worker has, as a list.
+	// OpKeys requests the list of keys whose results the worker holds.
 	OpKeys = "keys"
-	// OpIdentity asks for the map that Dask's operation identity returns. Its field status is
-	// what the worker does, such as running.
+	// OpIdentity requests the map that Dask's identity operation returns. Its status
+	// field holds the worker's status, such as running.
 	OpIdentity = "identity"
-	// OpTasks asks for the states of the worker's tasks: of all, or of the one with the key of the body.
+	// OpTasks requests the state of all of the worker's tasks, or of the task whose key
+	// is in the body.
 	OpTasks = "tasks"
-	// OpScatter has the worker store a value that the program host of Dask's tasks has under a handle
-	// of its own choice.
+	// OpScatter asks the worker to register a value that the program host for Dask tasks
+	// holds under a handle of its own choosing.
 	OpScatter = "scatter"
-	// OpChangeWorker is for the program host of Dask's tasks, whose code may set the worker's status,
-	// resources and metrics, and add plugins that follow tasks.
+	// OpChangeWorker lets code in the program host for Dask tasks set the worker's
+	// status, resources and metrics, and add plugins that observe tasks.
 	OpChangeWorker = "change-worker"
 )

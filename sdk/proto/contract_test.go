@@ -1,6 +1,7 @@
 //go:build python
 
-// This test needs a Python with grpcio and grpcio-tools, which GDASK_PYTHON names: see make interop.
+// This test requires GDASK_PYTHON to point to a Python with grpcio and grpcio-tools; see
+// make interop.
 
 package proto_test
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// benchRules print figures of the plugin.
+// benchRules report the plugin's performance.
 var benchRules = []rule{
 	{name: "bench/start", measures: true, check: benchStart},
 	{name: "bench/control", measures: true, check: with((*env).startPlugin, benchControl)},

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// configRules are about the configuration.
+// configRules check how the plugin handles its configuration.
 var configRules = []rule{
 	{name: "config/defaults", check: with((*env).startPlugin, checkDefaults),
 		why:    "no configuration and the empty object are valid: they mean the defaults; only a plugin that the suite has a configuration for may need one",
@@ -50,7 +50,7 @@ func checkDefaults(ctx context.Context, e *env, p *plugin) error {
 	return nil
 }
 
-// unknownKey is a key that no plugin has.
+// unknownKey is a configuration key that no plugin defines.
 const unknownKey = "gdask_conformance_no_such_key"
 
 func checkUnknownKey(ctx context.Context, _ *env, p *plugin) error {

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake/peercred"
 )
 
-// checkLine compares a handshake line with what the host asked for.
+// checkLine checks a handshake line against what the host requested.
 func checkLine(l pluginhandshake.Line, sockets string) error {
 	switch {
 	case l.Core != "1":
@@ -30,9 +30,9 @@ func checkLine(l pluginhandshake.Line, sockets string) error {
 	return nil
 }
 
-// dial connects to the plugin. With an identity it uses TLS, as hosts do by default: the plugin must have the
-// certificate of its handshake line. Otherwise the plugin's process must belong to our
-// user.
+// dial connects to the plugin. Given an identity, it uses TLS, as hosts do by default,
+// and the plugin must present the certificate from its handshake line. Otherwise the
+// plugin process must belong to the current user.
 func dial(l pluginhandshake.Line, identity *pluginhandshake.Identity) (*grpc.ClientConn, error) {
 	var creds credentials.TransportCredentials = peercred.Credentials{}
 	if identity != nil {
@@ -45,8 +45,8 @@ func dial(l pluginhandshake.Line, identity *pluginhandshake.Identity) (*grpc.Cli
 	return grpc.NewClient("unix://"+l.Address, grpc.WithTransportCredentials(creds))
 }
 
-// awaitReady waits until the client is connected. Calls before that would fail at once or
-// wait, depending on their options.
+// awaitReady waits until the client is connected. Earlier calls would either fail
+// immediately or block, depending on their options.
 func awaitReady(ctx context.Context, c *grpc.ClientConn) error {
 	ctx, cancel := withTimeout(ctx, "a connection to the socket that the plugin named")
 	defer cancel()

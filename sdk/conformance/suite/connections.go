@@ -17,8 +17,8 @@ import (
 	commv1 "github.com/gdask/gdask/sdk/proto/gdask/comm/v1"
 )
 
-// connectionRules are about the connections of a comm plugin: the rules for all transports, checked through
-// the plugin's socket, and those for its process.
+// connectionRules returns the rules for a comm plugin's connections: the general
+// transport rules, checked through the plugin's socket, and the rules for its process.
 func connectionRules() []rule {
 	all := []rule{
 		{name: "connections/socket", check: with((*env).startConfigured, checkPrivateSocket),
@@ -40,7 +40,8 @@ func connectionRules() []rule {
 	return all
 }
 
-// listenAddress returns an address on which a comm plugin can listen many times at once.
+// listenAddress returns an address on which a comm plugin can open several listeners
+// concurrently.
 func (p *plugin) listenAddress() string {
 	if p.transport.OwnAddresses() {
 		return ""
@@ -48,7 +49,7 @@ func (p *plugin) listenAddress() string {
 	return "127.0.0.1:0"
 }
 
-// serve has a comm plugin make its socket, once.
+// serve asks a comm plugin to create its socket, unless it already has.
 func (p *plugin) serve(ctx context.Context, e *env) error {
 	if p.transport != nil {
 		return nil
@@ -67,7 +68,7 @@ func (p *plugin) serve(ctx context.Context, e *env) error {
 	return nil
 }
 
-// connect has a comm plugin make a connection, and sends a byte over it.
+// connect opens a connection through a comm plugin and sends one byte over it.
 func (p *plugin) connect(ctx context.Context, e *env) error {
 	if err := p.serve(ctx, e); err != nil {
 		return err
@@ -107,7 +108,7 @@ func checkUsedByOthers(ctx context.Context, e *env, p *plugin) error {
 		}
 		p.hangUp()
 		s := newTransportTest(t, p.transport, "")
-		near, far := s.connect(ln) // the process still works for its listener
+		near, far := s.connect(ln) // the process must still serve its listener
 		closeAll(near, far, ln)
 		if err := p.waitForExit(ctx, "end of the process when nobody uses it"); err != nil {
 			t.Errorf("%v", err)
@@ -115,11 +116,11 @@ func checkUsedByOthers(ctx context.Context, e *env, p *plugin) error {
 	})
 }
 
-// checkWith calls check and returns what it reports as an error.
+// checkWith calls check and returns the failures that it reports as an error.
 func checkWith(ctx context.Context, check func(t TransportT)) error {
 	t := &collectingT{ctx: ctx}
 	done := make(chan struct{})
-	go func() { // Fatalf ends only this goroutine
+	go func() { // Fatalf only exits this goroutine
 		defer close(done)
 		defer t.cleanUp()
 		check(t)
@@ -128,7 +129,7 @@ func checkWith(ctx context.Context, check func(t TransportT)) error {
 	return errors.Join(t.errors...)
 }
 
-// collectingT is a TransportT outside of go test.
+// collectingT implements TransportT for use outside go test.
 type collectingT struct {
 	ctx     context.Context
 	cleanup []func()
@@ -158,7 +159,7 @@ func (t *collectingT) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// connectionBenchRules print figures of the connections.
+// connectionBenchRules report connection performance.
 var connectionBenchRules = []rule{
 	{name: "bench/start", measures: true, check: benchStart},
 	{name: "bench/connect", measures: true, check: with((*env).startConfigured, benchConnect)},

@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// protocol is TCP with the fault that mode says.
+// protocol is TCP with the fault selected by mode.
 type protocol struct {
 	Suffix string `json:"suffix" default:"!"`
 	mode   string
@@ -43,7 +43,7 @@ func (p *protocol) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return comm.TCP().Dial(ctx, address)
 }
 
-// forgetfulListener has connections that lose the first byte of each read.
+// forgetfulListener returns connections that drop the first byte of each read.
 type forgetfulListener struct{ net.Listener }
 
 func (l forgetfulListener) Accept() (net.Conn, error) {

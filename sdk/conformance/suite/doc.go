@@ -1,4 +1,4 @@
-// Package suite tests plugin executables of any language from the outside, as a
-// host and a scheduler would meet them. The same cases run under go test and in
-// `gdask plugin test`; see [Worker].
+// Package suite runs black-box tests against plugin executables in any language, acting
+// as their host and scheduler. The same cases run under go test and `gdask plugin test`;
+// see [Worker].
 package suite

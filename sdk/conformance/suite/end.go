@@ -8,7 +8,7 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// endRules are about the end of a plugin of any kind.
+// endRules check how a plugin of any kind shuts down.
 var endRules = []rule{
 	{name: "lifecycle/shutdown", check: checkShutdown,
 		why:    "Shutdown ends the work of the plugin within its grace, is answered, and then the process ends by itself with exit status 0, with work and without, also when called twice",
@@ -33,7 +33,7 @@ func checkShutdown(ctx context.Context, e *env) error {
 	second := make(chan error, 1)
 	call, cancel := withTimeout(ctx, "the second Shutdown")
 	defer cancel()
-	go func() { // it may fail, as the server may be gone by then; it must not hang
+	go func() { // may fail if the server is already gone, but must not hang
 		_, err := p.pluginClient.Shutdown(call, &pluginv1.ShutdownRequest{GraceMs: 1000, Reason: "twice"})
 		second <- err
 	}()
@@ -44,7 +44,7 @@ func checkShutdown(ctx context.Context, e *env) error {
 	return err
 }
 
-// cycles is how often the plugin is started and shut down.
+// cycles is the number of times that the plugin is started and shut down.
 const cycles = 10
 
 func checkCycles(ctx context.Context, e *env) error {

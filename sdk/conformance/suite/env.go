@@ -10,17 +10,17 @@ import (
 	"strings"
 )
 
-// env has what belongs to one case: its directories, processes and schedulers.
+// env holds the resources of one case: its directories, processes and schedulers.
 type env struct {
 	program   Program
 	logf      func(format string, args ...any)
 	progress  *progress
-	directory string // the directory of the case
+	directory string // root directory of the case
 	started   []*process
 	cleanup   []func() error
 }
 
-// newEnv makes the directories of a case.
+// newEnv creates the directories for a case.
 func newEnv(p Program, logf func(string, ...any)) (*env, error) {
 	e := &env{program: p, logf: logf}
 	if !filepath.IsAbs(p.Path) {
@@ -38,8 +38,8 @@ func newEnv(p Program, logf func(string, ...any)) (*env, error) {
 	return e, nil
 }
 
-// shortTemp returns a directory for temporary files with a short path, since the length
-// of a socket's path is limited.
+// shortTemp returns a temporary directory with a short path, since socket paths are
+// limited in length.
 func shortTemp() string {
 	if st, err := os.Stat("/tmp"); err == nil && st.IsDir() {
 		return "/tmp"
@@ -47,12 +47,12 @@ func shortTemp() string {
 	return os.TempDir()
 }
 
-func (e *env) sockets() string { return filepath.Join(e.directory, "s") } // for the sockets of the plugin
-func (e *env) temp() string    { return filepath.Join(e.directory, "t") } // TMPDIR of the plugin
-func (e *env) local() string   { return filepath.Join(e.directory, "l") } // for the local directories of workers
+func (e *env) sockets() string { return filepath.Join(e.directory, "s") } // the plugin's sockets
+func (e *env) temp() string    { return filepath.Join(e.directory, "t") } // the plugin's TMPDIR
+func (e *env) local() string   { return filepath.Join(e.directory, "l") } // the workers' local directories
 
-// environment returns the variables that hosts give every plugin, those of the program,
-// and more.
+// environment returns the environment variables that hosts pass to every plugin, followed
+// by the program's own and by more.
 func (e *env) environment(more ...string) []string {
 	var vars []string
 	for _, kv := range os.Environ() {
@@ -65,10 +65,10 @@ func (e *env) environment(more ...string) []string {
 	return append(append(vars, e.program.Env...), more...)
 }
 
-// atEnd has f called at the end of the case. The last one is called first.
+// atEnd registers f to be called when the case finishes, in reverse order of registration.
 func (e *env) atEnd(f func() error) { e.cleanup = append(e.cleanup, f) }
 
-// close ends all that the case started.
+// close stops everything that the case started.
 func (e *env) close() error {
 	var errs []error
 	for _, f := range slices.Backward(e.cleanup) {
@@ -84,7 +84,7 @@ func (e *env) close() error {
 	return errors.Join(errs...)
 }
 
-// stderrText returns the last lines of the processes' standard errors.
+// stderrText returns the last lines that the processes wrote to stderr.
 func (e *env) stderrText() string {
 	var lines []string
 	for _, p := range e.started {
@@ -96,9 +96,8 @@ func (e *env) stderrText() string {
 	return "\nits last lines:\n  " + strings.Join(lines[max(0, len(lines)-16):], "\n  ")
 }
 
-// files returns the files that the plugin has left in the directories of the case.
-// Directories directly below TMPDIR may stay, since workers of other processes may use
-// them too.
+// files returns the files that the plugin left in the case's directories. Directories
+// directly under TMPDIR are ignored, since workers in other processes may share them.
 func (e *env) files() ([]string, error) {
 	var left []string
 	for _, dir := range []string{e.sockets(), e.temp(), e.local()} {
@@ -119,7 +118,8 @@ func (e *env) files() ([]string, error) {
 	return left, nil
 }
 
-// withTimeout returns a context for one wait. what is awaited, for the error.
+// withTimeout returns a context for a single wait. what describes the awaited event in
+// the timeout error.
 func withTimeout(ctx context.Context, what string) (context.Context, context.CancelFunc) {
 	d := waitTimeout(ctx)
 	return context.WithTimeoutCause(ctx, d, fmt.Errorf("%s: nothing within %v", what, d))

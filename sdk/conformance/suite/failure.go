@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// failureRules are about a plugin whose host ends, or that prints too much.
+// failureRules check how a plugin handles the death of its host and excessive output.
 var failureRules = []rule{
 	{name: "failure/host-gone", check: with((*env).startWithWorker, checkHostGone),
 		why:    "when the host dies, which closes the lifeline (file descriptor GDASK_LIFELINE) and breaks the pipes of its output, the plugin and all that it started end soon, with their workers",

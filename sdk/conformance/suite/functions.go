@@ -27,16 +27,16 @@ const (
 // largeSize is the size of a large result.
 const largeSize = 16 << 20
 
-// longLine is the length of a line that fits into no pipe and few buffers.
+// longLine is a line length that exceeds any pipe and most buffers.
 const longLine = 70 << 10
 
 // Functions returns the functions that Go workers run for the suite, by name. If a plugin
-// does not have them, the suite only checks that its workers refuse the tasks.
+// does not register them, the suite only checks that its workers reject the tasks.
 func Functions() map[string]any {
 	return map[string]any{
 		echoName:  func(n int64) int64 { return n },
 		failName:  errors.New,
-		panicName: func(text string) { panic(text) }, //nolint:forbidigo // a worker must survive this
+		panicName: func(text string) { panic(text) }, //nolint:forbidigo // workers must survive this
 		waitName: func(ctx context.Context) error {
 			<-ctx.Done()
 			return ctx.Err()
@@ -51,7 +51,7 @@ func Functions() map[string]any {
 	}
 }
 
-// RegisterFunctions adds the functions to a registry.
+// RegisterFunctions adds the suite's functions to a registry.
 func RegisterFunctions(r *task.Registry) error {
 	var errs []error
 	for name, fn := range Functions() {
@@ -60,10 +60,10 @@ func RegisterFunctions(r *task.Registry) error {
 	return errors.Join(errs...)
 }
 
-// reference is an argument that is the result of another task.
+// reference is an argument that refers to another task's result.
 type reference wire.Key
 
-// encodeCall returns the run spec of a call of one of the functions.
+// encodeCall returns the run spec for a call to one of the suite's functions.
 func encodeCall(name string, args ...any) (wire.Opaque, error) {
 	r := task.NewRegistry()
 	if err := RegisterFunctions(r); err != nil {
@@ -80,7 +80,7 @@ func encodeCall(name string, args ...any) (wire.Opaque, error) {
 	return c.Encode()
 }
 
-// goSpecs returns the tasks for the runtime "go".
+// goSpecs returns the tasks for the "go" runtime.
 func goSpecs() (*Specs, error) {
 	s := &Specs{Runtime: "go"}
 	var errs [6]error
@@ -88,7 +88,7 @@ func goSpecs() (*Specs, error) {
 	s.Fail, errs[1] = encodeCall(failName, failText)
 	s.Wait, errs[2] = encodeCall(waitName)
 	s.Large, errs[3] = encodeCall(largeName, largeSize)
-	s.Value, errs[4] = task.EncodeLarge(int64(42)) // as results are
+	s.Value, errs[4] = task.EncodeLarge(int64(42)) // encoded like a result
 	s.Use = func(k wire.Key) wire.Opaque {
 		o, err := encodeCall(echoName, reference(k))
 		errs[5] = err
@@ -98,5 +98,5 @@ func goSpecs() (*Specs, error) {
 	return s, errors.Join(errs[:]...)
 }
 
-// failText is the error of the task that fails.
+// failText is the error message of the failing task.
 const failText = "the conformance suite wanted this error"

@@ -15,9 +15,9 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// handmade is the main function of a plugin without the SDK and with many faults: it has
-// no health service, no valid certificate and no lifeline, accepts every version, and lists services
-// that it does not have.
+// handmade is the main function of a faulty plugin written without the SDK. It has no
+// health service, valid certificate or lifeline, accepts any version, and lists services
+// that it does not implement.
 func handmade() {
 	path := filepath.Join(os.Getenv("PLUGIN_UNIX_SOCKET_DIR"), "sock")
 	ln, err := net.Listen("unix", path)

@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// handshakeRules are about the start of the plugin, until its first calls.
+// handshakeRules check the plugin's startup, up to its first calls.
 var handshakeRules = []rule{
 	{name: "handshake/line", check: checkHandshakeLine,
 		why:    "the first line on standard output is the handshake: core version 1, version 1, a unix socket in the directory of PLUGIN_UNIX_SOCKET_DIR, grpc",
@@ -35,7 +35,7 @@ var handshakeRules = []rule{
 		remedy: "make both from one description"},
 }
 
-// configuredRules are about a plugin that has taken its configuration.
+// configuredRules check a plugin after it has been configured.
 var configuredRules = []rule{
 	{name: "handshake/stdout-clean", check: with((*env).startConfigured, checkStdoutClean),
 		why:    "nothing follows the first line on standard output: hosts do not read it, and some are disturbed by it",
@@ -63,8 +63,7 @@ func checkStdoutClean(ctx context.Context, e *env, p *plugin) error {
 	return p.checkStdoutEmpty()
 }
 
-// checkStdoutEmpty checks that an ended process has written only one line to standard
-// output.
+// checkStdoutEmpty checks that an exited process wrote only one line to stdout.
 func (p *process) checkStdoutEmpty() error {
 	_, rest, _ := strings.Cut(p.stdout.text(), "\n")
 	if rest != "" {
@@ -124,7 +123,7 @@ func checkMTLS(ctx context.Context, e *env) error {
 	return e.checkRefusesOthers(ctx, h)
 }
 
-// checkRefusesOthers checks that a client with another certificate is refused.
+// checkRefusesOthers checks that a client with a different certificate is rejected.
 func (e *env) checkRefusesOthers(ctx context.Context, h pluginhandshake.Line) error {
 	other, err := pluginhandshake.NewIdentity()
 	if err != nil {
@@ -166,14 +165,14 @@ func checkDescribeCall(ctx context.Context, e *env, p *plugin) error {
 	return sameDescription(got, want)
 }
 
-// sameDescription compares the two descriptions. Of the schema it only checks that both
-// have one.
+// sameDescription compares two descriptions. It only compares the presence of a schema,
+// not its contents.
 func sameDescription(call, command sdk.Description) error {
 	if (len(call.ConfigSchema) > 0) != (len(command.ConfigSchema) > 0) {
 		return errors.New("only one of the Describe call and the describe command has a configuration schema")
 	}
 	call.ConfigSchema, command.ConfigSchema = nil, nil
-	for _, d := range []*sdk.Description{&call, &command} { // nil and empty are one on the wire
+	for _, d := range []*sdk.Description{&call, &command} { // nil and empty are the same on the wire
 		d.Capabilities, d.Runtimes, d.Services = append([]string{}, d.Capabilities...), append([]string{}, d.Runtimes...), append([]string{}, d.Services...)
 	}
 	if !reflect.DeepEqual(call, command) {

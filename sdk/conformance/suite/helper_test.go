@@ -20,7 +20,7 @@ type helperConfig struct {
 	Suffix string `json:"suffix" default:"!"`
 }
 
-// helper is the main function of a plugin. mode says what is wrong with it.
+// helper is the main function of a plugin with the fault selected by mode.
 func helper(mode string) {
 	switch mode {
 	case "handmade":
@@ -49,7 +49,7 @@ func helper(mode string) {
 			os.Exit(1)
 		}
 	}
-	stdout, _ := unix.Dup(1) // what the SDK protects authors from
+	stdout, _ := unix.Dup(1) // bypass the SDK's protection of stdout
 	version := "1.2.3"
 	if mode == "bad-version" {
 		version = "one"
@@ -62,7 +62,7 @@ func helper(mode string) {
 	sdk.Serve(&broken{Class: c, mode: mode, stdout: stdout})
 }
 
-// executor runs tasks with the fault that mode says.
+// executor runs tasks with the fault selected by mode.
 type executor struct {
 	mode   string
 	stdout int
@@ -89,7 +89,7 @@ func (x executor) Execute(ctx context.Context, t worker.Task) (worker.Result, er
 	return r, err
 }
 
-// broken is a worker class with the fault that mode says.
+// broken is a worker class with the fault selected by mode.
 type broken struct {
 	*worker.Class
 	mode   string
@@ -188,7 +188,7 @@ func (stubborn) Stop(ctx context.Context, _ string) error {
 
 func (s stubborn) Drain(ctx context.Context) error { return s.Stop(ctx, "") }
 
-// pretender is a worker that never joins its scheduler.
+// pretender is a worker that never registers with its scheduler.
 type pretender struct{ done chan struct{} }
 
 func (*pretender) Name() string                       { return "suite-worker" }

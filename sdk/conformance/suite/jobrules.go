@@ -15,7 +15,7 @@ import (
 	clusterv1 "github.com/gdask/gdask/sdk/proto/gdask/cluster/v1"
 )
 
-// jobRules are about the jobs of a cluster manager.
+// jobRules check a cluster manager's jobs.
 var jobRules = []rule{
 	{name: "jobs/submit", check: with((*env).startConfigured, checkSubmit),
 		why:    "Submit starts each job with the command and the variables of its pool and its own, and List shows it",
@@ -58,7 +58,8 @@ func checkSubmit(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 	for _, id := range []string{"1", "2"} {
-		if s, err := j.status(ctx, id); err != nil || s == nil || s.State == string(clustermanager.Ended) { // the jobs run until the case ends
+		// the jobs run until the case finishes
+		if s, err := j.status(ctx, id); err != nil || s == nil || s.State == string(clustermanager.Ended) {
 			return errors.Join(err, fmt.Errorf("after Submit, List says of the job %q: %v", id, s))
 		}
 		if err := j.await(ctx, id+" started pool"); err != nil {
@@ -99,7 +100,7 @@ func checkSubmitTwice(ctx context.Context, e *env, p *plugin) error {
 		err = j.submit(ctx, "1")
 	}
 	if err == nil {
-		err = j.start(ctx, "last") // by then a second one would have started
+		err = j.start(ctx, "last") // by now a duplicate would have started
 	}
 	if err != nil {
 		return err
@@ -155,7 +156,7 @@ func checkCancelJob(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
-	// A system that was only told to send the signal sees a job that ended by itself, with exit code 0.
+	// A system that only relays the signal sees the job exit normally, with code 0.
 	if !slices.Contains([]string{"", string(clustermanager.Cancelled), string(clustermanager.Succeeded)}, s.GetCause()) {
 		return fmt.Errorf("List says that a cancelled job, which ended with exit code 0, has the cause %q; want cancelled, succeeded, or none", s.Cause)
 	}
@@ -280,7 +281,7 @@ func checkNews(ctx context.Context, j *jobs) error {
 		_, err := stream.Recv()
 		news <- err
 	}()
-	for i := 0; ; i++ { // the plugin may not watch yet when the first job starts
+	for i := 0; ; i++ { // the watch may not be active yet when the first job starts
 		if err := j.submit(ctx, fmt.Sprintf("watch-%d", i)); err != nil {
 			return err
 		}

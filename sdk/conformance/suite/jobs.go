@@ -16,7 +16,8 @@ import (
 	clusterv1 "github.com/gdask/gdask/sdk/proto/gdask/cluster/v1"
 )
 
-// jobScript is what the jobs of the suite run in place of a worker. They write what happens to a file, and end when somebody has removed that.
+// jobScript is the script that the suite's jobs run instead of a worker. It logs events
+// to a file, and exits when that file is removed.
 const jobScript = `
 say() { echo "$SUITE_JOB $1" >> "$SUITE_FILE"; }
 trap 'say terminated; [ -n "$SUITE_STUBBORN" ] || exit 0' TERM
@@ -27,14 +28,14 @@ echo "hello from $SUITE_JOB"
 while [ -e "$SUITE_FILE" ]; do sleep 0.05; done
 `
 
-// jobs has a plugin start jobs, and sees what becomes of them.
+// jobs submits jobs through a plugin and observes them.
 type jobs struct {
 	client clusterv1.ClusterClient
 	pool   *clusterv1.Pool
 	file   string
 }
 
-// newJobs returns the jobs of a pool. variables are for all of them.
+// newJobs returns a pool of jobs with the given environment variables.
 func (p *plugin) newJobs(e *env, pool string, variables map[string]string) (*jobs, error) {
 	j := &jobs{client: clusterv1.NewClusterClient(p.conn), file: filepath.Join(e.directory, "jobs-"+pool)}
 	if err := os.WriteFile(j.file, nil, 0o600); err != nil {
@@ -42,7 +43,7 @@ func (p *plugin) newJobs(e *env, pool string, variables map[string]string) (*job
 	}
 	vars := map[string]string{"SUITE_FILE": j.file, "SUITE_POOL": pool, "SUITE_STUBBORN": "", "SUITE_EXIT": ""}
 	maps.Copy(vars, variables)
-	id := "suite-" + strings.ToLower(rand.Text()[:8]) + "-" + pool // managers find the jobs of earlier runs in their system
+	id := "suite-" + strings.ToLower(rand.Text()[:8]) + "-" + pool // random, since managers may still see jobs from earlier runs
 	j.pool = &clusterv1.Pool{Id: id, Name: pool, Command: []string{"/bin/sh", "-c", jobScript}, Env: vars, Threads: 1}
 	return j, nil
 }
@@ -73,7 +74,7 @@ func (j *jobs) cancel(ctx context.Context, grace time.Duration, ids ...string) e
 	return nil
 }
 
-// status returns what List says of a job; nil when it is not in the list.
+// status returns a job's status from List, or nil if it is not listed.
 func (j *jobs) status(ctx context.Context, id string) (*clusterv1.JobStatus, error) {
 	ctx, cancel := withTimeout(ctx, "List")
 	defer cancel()
@@ -96,13 +97,13 @@ func (j *jobs) status(ctx context.Context, id string) (*clusterv1.JobStatus, err
 	return found, nil
 }
 
-// happened returns what the jobs have written so far: lines such as "1 started pool".
+// happened returns the lines that the jobs have logged so far, such as "1 started pool".
 func (j *jobs) happened() ([]string, error) {
 	text, err := os.ReadFile(j.file)
 	return strings.Split(strings.TrimSpace(string(text)), "\n"), err
 }
 
-// await waits for a line of a job.
+// await waits until a job has logged line.
 func (j *jobs) await(ctx context.Context, line string) error {
 	return eventually(ctx, func() error {
 		lines, err := j.happened()
@@ -113,7 +114,7 @@ func (j *jobs) await(ctx context.Context, line string) error {
 	})
 }
 
-// start submits a job and waits until it runs.
+// start submits a job and waits until it is running.
 func (j *jobs) start(ctx context.Context, id string) error {
 	if err := j.submit(ctx, id); err != nil {
 		return err
@@ -121,7 +122,7 @@ func (j *jobs) start(ctx context.Context, id string) error {
 	return j.await(ctx, id+" started "+j.pool.Name)
 }
 
-// awaitEnd waits until List no longer says that the job 1 waits or runs, and returns what it says.
+// awaitEnd waits until job 1 is unlisted or listed as ended, and returns its last status.
 func (j *jobs) awaitEnd(ctx context.Context) (last *clusterv1.JobStatus, err error) {
 	err = eventually(ctx, func() error {
 		s, err := j.status(ctx, "1")
@@ -134,7 +135,7 @@ func (j *jobs) awaitEnd(ctx context.Context) (last *clusterv1.JobStatus, err err
 	return last, err
 }
 
-// runJob has the plugin run a job from its start to its end.
+// runJob starts a job through the plugin, cancels it and waits for it to exit.
 func (p *plugin) runJob(ctx context.Context, e *env) error {
 	j, err := p.newJobs(e, "work", nil)
 	if err != nil {

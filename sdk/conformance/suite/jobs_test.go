@@ -19,7 +19,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// jobStarter is a cluster manager for this machine with the fault that mode says.
+// jobStarter is a local cluster manager with the fault selected by mode.
 type jobStarter struct {
 	mode string
 

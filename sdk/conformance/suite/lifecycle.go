@@ -13,7 +13,7 @@ import (
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 )
 
-// lifecycleRules are about the start and the end of workers.
+// lifecycleRules check how workers start and stop.
 var lifecycleRules = []rule{
 	{name: "lifecycle/start", check: with((*env).startConfigured, checkStart),
 		why:    "Start answers when the worker has joined: its scheduler knows it by the name and the address of the answer, and List shows it running",
@@ -32,7 +32,7 @@ var lifecycleRules = []rule{
 		remedy: "stop trying to join after death_timeout_ms, and at the call's deadline"},
 }
 
-// pluginWithWorker is a plugin with one worker, which has joined the suite's scheduler.
+// pluginWithWorker is a plugin with one worker that has registered with the suite's scheduler.
 type pluginWithWorker struct {
 	*plugin
 	scheduler *scheduler
@@ -91,7 +91,7 @@ func checkStart(ctx context.Context, e *env, p *plugin) error {
 	return errors.Join(errs...)
 }
 
-// watchUntil reads the stream of Watch until match returns true.
+// watchUntil reads the Watch stream until match returns true.
 func (p *plugin) watchUntil(ctx context.Context, what string, match func(*workerv1.WatchResponse) bool) error {
 	ctx, cancel := withTimeout(ctx, what)
 	defer cancel()
@@ -173,7 +173,7 @@ func checkOrder(ctx context.Context, e *env, p *plugin) error {
 	return err
 }
 
-// noWorkers checks that no worker is there any more.
+// noWorkers checks that the plugin lists no workers.
 func (p *plugin) noWorkers(ctx context.Context, after string) error {
 	infos, err := p.listWorkers(ctx)
 	if err == nil && len(infos) > 0 {
@@ -208,7 +208,7 @@ func checkUnreachable(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
-	call, cancel := context.WithCancel(ctx) // no deadline: the plugin would see it
+	call, cancel := context.WithCancel(ctx) // no deadline, since gRPC would pass it to the plugin
 	defer cancel()
 	defer time.AfterFunc(waitTimeout(ctx), cancel).Stop()
 	_, err = p.workerClient.Start(call, &workerv1.StartRequest{

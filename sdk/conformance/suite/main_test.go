@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// Environment variables with the mode of helper or programHelper.
+// Environment variables that select the mode of helper and programHelper.
 const (
 	helperEnv        = "SUITE_TEST_HELPER"
 	programHelperEnv = "SUITE_TEST_PROGRAM"
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// program returns this test binary as a plugin, with the file name of one.
+// program returns this test binary as a plugin, under a valid plugin file name.
 func program(t *testing.T, mode string) Program {
 	t.Helper()
 	return programOfKind(t, pluginhandshake.KindWorker, mode)

@@ -7,23 +7,23 @@ import (
 	"sync"
 )
 
-// maxOutput is how many bytes of an output are kept, from its beginning.
+// maxOutput is the number of bytes that are kept from the start of an output.
 const maxOutput = 1 << 20
 
-// output keeps what a process writes, and signals the end of the first line.
+// output records what a process writes, and signals when the first line is complete.
 type output struct {
 	line chan struct{} // closed when the first line is complete
 
-	mu    sync.Mutex // guards the rest
-	data  []byte     // the beginning
-	total int        // bytes
-	ring  []string   // the last lines, shortened
-	part  []byte     // the line that is not complete yet
+	mu    sync.Mutex // guards the fields below
+	data  []byte     // the first maxOutput bytes
+	total int        // total bytes written
+	ring  []string   // the last lines, truncated
+	part  []byte     // the current incomplete line
 }
 
 func newOutput() *output { return &output{line: make(chan struct{})} }
 
-// Write implements io.Writer. It never fails, so that the process does not block.
+// Write implements io.Writer. It never fails, so the process never blocks.
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -37,7 +37,7 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// lines adds to the last lines.
+// lines appends p to the ring of recent lines.
 func (o *output) lines(p []byte) {
 	o.part = append(o.part, p...)
 	for {
@@ -54,14 +54,14 @@ func (o *output) lines(p []byte) {
 	}
 }
 
-// text returns the beginning of the output.
+// text returns the recorded start of the output.
 func (o *output) text() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return string(o.data)
 }
 
-// firstLine returns the first line, and whether it is complete.
+// firstLine returns the first line and reports whether it is complete.
 func (o *output) firstLine() (string, bool) {
 	line, _, ok := strings.Cut(o.text(), "\n")
 	return strings.TrimRight(line, "\r"), ok
@@ -74,7 +74,7 @@ func (o *output) last(n int) []string {
 	return slices.Clone(o.ring[max(0, len(o.ring)-n):])
 }
 
-// shorten returns at most 200 bytes of a text, for messages.
+// shorten truncates text to 200 bytes for use in messages.
 func shorten(text string) string {
 	if len(text) > 200 {
 		return text[:200] + "..."

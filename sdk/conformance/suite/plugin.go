@@ -20,17 +20,17 @@ import (
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 )
 
-// plugin is a started plugin with its control connection.
+// plugin is a running plugin and its control connection.
 type plugin struct {
 	*process
 	line         pluginhandshake.Line
 	conn         *grpc.ClientConn
 	pluginClient pluginv1.PluginClient
 	workerClient workerv1.WorkerClient
-	transport    *pluginsocket.Transport // of a comm plugin, once it serves its socket
+	transport    *pluginsocket.Transport // set once a comm plugin is serving its socket
 }
 
-// startPlugin starts the plugin and connects to it, as hosts do.
+// startPlugin starts the plugin and connects to it as a host would.
 func (e *env) startPlugin(ctx context.Context) (*plugin, error) {
 	p, err := e.connectPlugin(ctx)
 	return p, needed(&e.progress.connected, err)
@@ -64,9 +64,9 @@ func (e *env) connectPlugin(ctx context.Context) (*plugin, error) {
 	return out, e.drainOutput(ctx, conn)
 }
 
-// drainOutput reads what the plugin prints, which go-plugin sends to the host: otherwise
-// the plugin would block when it prints much. Plugins without go-plugin's service for
-// this do not send it.
+// drainOutput consumes the output that go-plugin forwards to the host, so that a plugin
+// that prints a lot does not block. Plugins without go-plugin's stdio service do not
+// forward any.
 func (e *env) drainOutput(ctx context.Context, conn *grpc.ClientConn) error {
 	ctx, cancel := context.WithCancel(ctx)
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, "/plugin.GRPCStdio/StreamStdio")
@@ -80,7 +80,7 @@ func (e *env) drainOutput(ctx context.Context, conn *grpc.ClientConn) error {
 		if stream.SendMsg(&emptypb.Empty{}) != nil || stream.CloseSend() != nil {
 			return
 		}
-		for stream.RecvMsg(&emptypb.Empty{}) == nil { // the fields are unknown to it and dropped
+		for stream.RecvMsg(&emptypb.Empty{}) == nil { // unknown fields are discarded
 		}
 	}()
 	e.atEnd(func() error {
@@ -104,7 +104,7 @@ func (e *env) startConfigured(ctx context.Context) (*plugin, error) {
 	return p, needed(&e.progress.configured, err)
 }
 
-// howToConfigure is how the suite gets a configuration for the plugin.
+// howToConfigure explains how to pass a plugin configuration to the suite.
 const howToConfigure = "`gdask --config FILE plugin test NAME` takes that of the file, and a Go test has Program.Config"
 
 func (p *plugin) configure(ctx context.Context, config []byte) error {
@@ -116,7 +116,7 @@ func (p *plugin) configure(ctx context.Context, config []byte) error {
 	return nil
 }
 
-// validate returns the errors that the plugin finds in a configuration.
+// validate returns the errors that the plugin reports for a configuration.
 func (p *plugin) validate(ctx context.Context, config []byte) ([]*pluginv1.FieldError, error) {
 	ctx, cancel := withTimeout(ctx, "Validate")
 	defer cancel()
@@ -140,7 +140,7 @@ func (p *plugin) health(ctx context.Context) error {
 	return nil
 }
 
-// description returns the plugin's answer to Describe.
+// description returns the plugin's response to Describe.
 func (p *plugin) description(ctx context.Context) (sdk.Description, error) {
 	ctx, cancel := withTimeout(ctx, "Describe")
 	defer cancel()
@@ -158,7 +158,7 @@ func (p *plugin) description(ctx context.Context) (sdk.Description, error) {
 	return d, nil
 }
 
-// startWorker has the plugin start a worker with one thread.
+// startWorker asks the plugin to start a worker with one thread.
 func (p *plugin) startWorker(ctx context.Context, e *env, s *scheduler, name string) (*workerv1.StartResponse, error) {
 	ctx, cancel := withTimeout(ctx, "Start")
 	defer cancel()
@@ -191,7 +191,8 @@ func (p *plugin) listWorkers(ctx context.Context) ([]*workerv1.WorkerInfo, error
 	return r.Workers, nil
 }
 
-// work has the plugin do what it is for: start a worker, make a connection, or run a job.
+// work exercises the plugin's main function by starting a worker, opening a connection or
+// running a job.
 func (p *plugin) work(ctx context.Context, e *env) error {
 	switch e.program.Kind {
 	case pluginhandshake.KindComm:
@@ -207,7 +208,7 @@ func (p *plugin) work(ctx context.Context, e *env) error {
 	return err
 }
 
-// startWorking starts a plugin that works.
+// startWorking starts a plugin and gives it work.
 func (e *env) startWorking(ctx context.Context) (*plugin, error) {
 	p, err := e.startConfigured(ctx)
 	if err != nil {
@@ -216,8 +217,8 @@ func (e *env) startWorking(ctx context.Context) (*plugin, error) {
 	return p, p.work(ctx, e)
 }
 
-// shutdown calls Shutdown and checks that the process then ends by itself, with exit code
-// 0, and leaves nothing behind.
+// shutdown calls Shutdown and checks that the process exits with code 0 and leaves
+// nothing behind.
 func (p *plugin) shutdown(ctx context.Context) error {
 	call, cancel := withTimeout(ctx, "the answer to Shutdown")
 	defer cancel()
@@ -234,7 +235,7 @@ func (p *plugin) shutdown(ctx context.Context) error {
 	return p.checkNothingLeft(ctx)
 }
 
-// checkNothingLeft checks that no child process and no socket is left.
+// checkNothingLeft checks that no child processes or sockets remain.
 func (p *plugin) checkNothingLeft(ctx context.Context) error {
 	err := eventually(ctx, func() error {
 		if p.groupAlive() {
@@ -251,8 +252,8 @@ func (p *plugin) checkNothingLeft(ctx context.Context) error {
 	return nil
 }
 
-// eventually calls check again and again until it returns nil. This is for what the
-// system does after the end of a process, which it does not report.
+// eventually polls check until it returns nil. It is used for changes that the OS does
+// not signal, such as cleanup after a process exits.
 func eventually(ctx context.Context, check func() error) error {
 	ctx, cancel := withTimeout(ctx, "wait")
 	defer cancel()

@@ -13,23 +13,23 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// process is a process of the program, in a process group of its own.
+// process is a running instance of the program, in its own process group.
 type process struct {
 	cmd        *exec.Cmd
 	stdout     *output
 	stderr     *output
-	lifeline   *os.File   // our end; the process ends when it is closed
-	pipes      []*os.File // our ends of its output
+	lifeline   *os.File   // our end; closing it tells the process to exit
+	pipes      []*os.File // our ends of its stdout and stderr
 	copies     sync.WaitGroup
-	done       chan struct{} // closed when it was reaped
+	done       chan struct{} // closed once the process has been reaped
 	hangUpOnce sync.Once
 }
 
-// pipeDelay is how long the output of an ended process is still read. A process that it
-// has started may keep the pipes open.
+// pipeDelay is how long output is read after a process exits, since its children may keep
+// the pipes open.
 const pipeDelay = 2 * time.Second
 
-// start executes the program, with a lifeline or without.
+// start executes the program, optionally with a lifeline.
 func (e *env) start(args, environ []string, lifeline bool) (*process, error) {
 	p := &process{stdout: newOutput(), stderr: newOutput(), done: make(chan struct{})}
 	p.cmd = &exec.Cmd{Path: e.program.Path, Args: append([]string{e.program.Path}, args...), Env: environ, Dir: e.directory}
@@ -47,11 +47,11 @@ func (e *env) start(args, environ []string, lifeline bool) (*process, error) {
 	}
 	e.progress.executed = true
 	e.started = append(e.started, p)
-	go p.reap() // ends with the process, which close kills
+	go p.reap() // exits with the process, which close kills
 	return p, nil
 }
 
-// openPipes makes the pipes for the output and returns the process's ends.
+// openPipes creates the output pipes and returns the process's ends.
 func (p *process) openPipes() (theirs []*os.File, err error) {
 	for _, o := range []*output{p.stdout, p.stderr} {
 		r, w, err := os.Pipe()
@@ -59,15 +59,15 @@ func (p *process) openPipes() (theirs []*os.File, err error) {
 			return theirs, err
 		}
 		theirs, p.pipes = append(theirs, w), append(p.pipes, r)
-		p.copies.Go(func() { _, _ = io.Copy(o, r) }) // to its end, or until it is closed
+		p.copies.Go(func() { _, _ = io.Copy(o, r) }) // until EOF or Close
 	}
 	p.cmd.Stdout, p.cmd.Stderr = theirs[0], theirs[1]
 	return theirs, nil
 }
 
-// reap reads the output until the process has ended, and reaps it.
+// reap waits for the process to exit and drains its output.
 func (p *process) reap() {
-	_ = p.cmd.Wait() // the state tells more than the error
+	_ = p.cmd.Wait() // ProcessState has more detail than the error
 	for _, r := range p.pipes {
 		_ = r.SetReadDeadline(time.Now().Add(pipeDelay))
 	}
@@ -76,14 +76,14 @@ func (p *process) reap() {
 	close(p.done)
 }
 
-// breakPipes closes the suite's ends of the output, so that the process cannot write.
+// breakPipes closes the suite's ends of the output pipes, so that the process's writes fail.
 func (p *process) breakPipes() {
 	for _, r := range p.pipes {
 		_ = r.Close()
 	}
 }
 
-// startPluginProcess starts the program as hosts start a plugin.
+// startPluginProcess starts the program the way a host starts a plugin.
 func (e *env) startPluginProcess(more ...string) (*process, error) {
 	vars := []string{
 		pluginhandshake.CookieEnv + "=" + e.program.Kind, pluginhandshake.LifelineEnv + "=3",
@@ -95,7 +95,7 @@ func (e *env) startPluginProcess(more ...string) (*process, error) {
 	return e.start(e.program.Args, e.environment(append(vars, more...)...), true)
 }
 
-// run runs the program to its end, as if it were started by hand.
+// run runs the program to completion, as if a user had started it.
 func (e *env) run(ctx context.Context, args []string, more ...string) (*process, error) {
 	p, err := e.start(args, e.environment(more...), false)
 	if err != nil {
@@ -104,7 +104,7 @@ func (e *env) run(ctx context.Context, args []string, more ...string) (*process,
 	return p, p.waitForExit(ctx, "end of the program")
 }
 
-// waitForExit waits for the end of the process.
+// waitForExit waits for the process to exit.
 func (p *process) waitForExit(ctx context.Context, what string) error {
 	ctx, cancel := withTimeout(ctx, what)
 	defer cancel()
@@ -116,8 +116,8 @@ func (p *process) waitForExit(ctx context.Context, what string) error {
 	}
 }
 
-// hangUp closes the suite's ends of the pipes and of the lifeline, as the death of a
-// host does.
+// hangUp simulates the death of the host by closing the suite's ends of the pipes and the
+// lifeline.
 func (p *process) hangUp() {
 	p.hangUpOnce.Do(func() {
 		p.breakPipes()
@@ -127,7 +127,7 @@ func (p *process) hangUp() {
 	})
 }
 
-// exited reports whether the process has ended.
+// exited reports whether the process has exited.
 func (p *process) exited() bool {
 	select {
 	case <-p.done:
@@ -137,7 +137,7 @@ func (p *process) exited() bool {
 	}
 }
 
-// readHandshake waits for the first line.
+// readHandshake waits for the handshake line.
 func (p *process) readHandshake(ctx context.Context) (string, error) {
 	ctx, cancel := withTimeout(ctx, "the line on standard output with which a plugin introduces itself")
 	defer cancel()

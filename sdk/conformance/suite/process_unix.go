@@ -15,8 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 )
 
-// spawn starts the process in a process group of its own. The lifeline is its file
-// descriptor 3.
+// spawn starts the process in its own process group, with the lifeline as file descriptor 3.
 func (p *process) spawn(withLifeline bool) error {
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if !withLifeline {
@@ -38,8 +37,8 @@ func (p *process) spawn(withLifeline bool) error {
 // terminate sends SIGTERM to the group.
 func (p *process) terminate() { p.signal(unix.SIGTERM) }
 
-// kill kills the process group. Its id cannot belong to another group as long as the
-// process is not reaped or the group has members.
+// kill kills the process group. The group ID cannot be reused while the process is
+// unreaped or the group has members.
 func (p *process) kill() {
 	if !p.exited() || p.groupAlive() {
 		p.signal(unix.SIGKILL)
@@ -48,13 +47,13 @@ func (p *process) kill() {
 
 func (p *process) signal(s unix.Signal) {
 	if err := unix.Kill(-p.cmd.Process.Pid, s); errors.Is(err, unix.EPERM) {
-		_ = unix.Kill(p.cmd.Process.Pid, s) // darwin returns EPERM for a group in which all have ended
+		_ = unix.Kill(p.cmd.Process.Pid, s) // darwin returns EPERM if all members have exited
 	}
 }
 
-// groupAlive reports whether a process of the group still runs after the first one was
-// reaped. Where /proc exists, ended processes do not count: in containers without an
-// init process nobody reaps them.
+// groupAlive reports whether any process in the group is still running after the leader
+// was reaped. If /proc is available, zombies are ignored, since nothing reaps them in a
+// container without an init process.
 func (p *process) groupAlive() bool {
 	group := p.cmd.Process.Pid
 	if unix.Kill(-group, 0) != nil {
@@ -65,7 +64,7 @@ func (p *process) groupAlive() bool {
 		return true
 	}
 	for _, name := range stats {
-		text, _ := os.ReadFile(name) // fails if the process has just ended
+		text, _ := os.ReadFile(name) // fails if the process just exited
 		_, rest, ok := strings.Cut(string(text), ") ")
 		if f := strings.Fields(rest); ok && len(f) > 2 && f[0] != "Z" && f[2] == strconv.Itoa(group) {
 			return true
@@ -74,7 +73,7 @@ func (p *process) groupAlive() bool {
 	return false
 }
 
-// signalled returns the name of the signal that ended the process, or "".
+// signalled returns the name of the signal that killed the process, or "".
 func (p *process) signalled() string {
 	if ws, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
 		return ws.Signal().String()

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// hostProgram returns this test binary as a program that workers start.
+// hostProgram returns this test binary as a program host.
 func hostProgram(t *testing.T, mode string) Program {
 	t.Helper()
 	self, err := os.Executable()
@@ -28,7 +28,7 @@ func TestAProgramHostInGoPasses(t *testing.T) {
 	ProgramHost(t, hostProgram(t, "good"))
 }
 
-// Cases that need functions of the suite are left out, not passed.
+// Cases that need the suite's functions are skipped, not reported as passing.
 func TestAProgramWithoutTheFunctionsOfTheSuitePasses(t *testing.T) {
 	r := &report{ctx: t.Context(), only: "host/error"}
 	p := hostProgram(t, "without-functions")
@@ -65,7 +65,7 @@ var programFaults = []fault{
 
 func TestBrokenProgramHostsFail(t *testing.T) {
 	var wg sync.WaitGroup
-	places := make(chan struct{}, 8) // many only wait, so more than there are cores
+	places := make(chan struct{}, 8) // more than the core count, since most cases just wait
 	for _, f := range programFaults {
 		places <- struct{}{}
 		wg.Go(func() {

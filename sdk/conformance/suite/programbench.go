@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/programhost"
 )
 
-// benchProgram measures runs in groups, runs one by one, and the way of large values.
+// benchProgram measures batched runs, single runs and the transfer of large values.
 func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 	const groups, size = 100, 64
 	done, began := 0, time.Now()
@@ -50,8 +50,8 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 	return nil
 }
 
-// countResults waits for the results of so many runs behind the first messages, and returns
-// how many of them were done.
+// countResults skips the first seen messages, waits for the given number of results, and
+// returns how many of them succeeded.
 func (p *startedProgram) countResults(ctx context.Context, seen, runs int) (done int, err error) {
 	position := 0
 	_, err = p.work.received.find(ctx, "the results of a message", func(m *programhost.ToWorker) bool {

@@ -32,7 +32,7 @@ func checkLongRun(ctx context.Context, _ *env, p *startedProgram) error {
 	return err
 }
 
-// cancel cancels a run and waits for its end.
+// cancel cancels a run and waits for its result.
 func (p *startedProgram) cancel(ctx context.Context, run programhost.Run) (programhost.Result, error) {
 	if err := p.control.send(&programhost.ToHost{Cancel: []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}}}); err != nil {
 		return programhost.Result{}, err
@@ -45,7 +45,7 @@ func (p *startedProgram) cancel(ctx context.Context, run programhost.Run) (progr
 }
 
 func checkCancelledRun(ctx context.Context, _ *env, p *startedProgram) error {
-	for begun := false; !begun; { // the cancellation may be faster than the function
+	for begun := false; !begun; { // the cancellation may arrive before the function starts
 		run, err := p.newRun(waitName)
 		if err == nil {
 			err = p.send(run)
@@ -66,7 +66,7 @@ func checkCancelledRun(ctx context.Context, _ *env, p *startedProgram) error {
 	return err
 }
 
-// checkEarlyCancellation cancels a run before the program gets it.
+// checkEarlyCancellation cancels a run before the program receives it.
 func checkEarlyCancellation(ctx context.Context, p *startedProgram) error {
 	run, err := p.newRun(waitName)
 	if err != nil {
@@ -74,7 +74,7 @@ func checkEarlyCancellation(ctx context.Context, p *startedProgram) error {
 	}
 	err = p.control.send(&programhost.ToHost{
 		Cancel:  []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}},
-		Request: &programhost.Request{ID: 1, Op: "gdask_conformance_unknown"}, // its answer comes after the cancellation
+		Request: &programhost.Request{ID: 1, Op: "gdask_conformance_unknown"}, // its response confirms that the cancellation arrived
 	})
 	if err != nil {
 		return err

@@ -15,8 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// programHelper is the main function of a program that workers start as a program host. mode
-// says what is wrong with it.
+// programHelper is the main function of a program host with the fault selected by mode.
 func programHelper(mode string) {
 	switch mode {
 	case "never-connects":
@@ -64,8 +63,9 @@ func programHelper(mode string) {
 	os.Exit(0)
 }
 
-// handmadeProgram speaks the contract with many mistakes: hello says little, every run
-// succeeds without a value, and requests, cancellations and the worker's end are ignored.
+// handmadeProgram is a faulty implementation of the contract: its hello is incomplete,
+// every run succeeds without a value, and it ignores requests, cancellations and the
+// worker's exit.
 func handmadeProgram() error {
 	connect := func(hello *programhost.Hello) (*wire.Conn, error) {
 		nc, err := net.Dial("unix", os.Getenv(programhost.SocketEnv))

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// startedProgram is a program that a case has started as a worker starts a program host.
+// startedProgram is a program that a case started as a program host, the way a worker would.
 type startedProgram struct {
 	process *process
 	hello   *programhost.Hello
@@ -19,10 +19,10 @@ type startedProgram struct {
 	work    *hostConnection
 	accept  chan *hostConnection
 	lastID  uint64
-	shares  bool // large frames are in shared memory if the program can read them there
+	shares  bool // use shared memory for large frames if the program supports it
 }
 
-// hostConnection is a connection that the program has opened.
+// hostConnection is a connection opened by the program.
 type hostConnection struct {
 	conn     *wire.Conn
 	received *record[*programhost.ToWorker]
@@ -30,12 +30,14 @@ type hostConnection struct {
 
 const programToken = "token-of-the-suite"
 
-// startProgram starts the program, welcomes it, and waits for its first work connection. All frames are sent.
+// startProgram starts the program, sends Welcome and waits for its first work connection.
+// Shared memory is disabled.
 func (e *env) startProgram(ctx context.Context) (*startedProgram, error) {
 	return e.startProgramOf(ctx, false)
 }
 
-// startSharingProgram is startProgram with shared memory, if the program and this system have it.
+// startSharingProgram is like startProgram but enables shared memory if the program and
+// the platform support it.
 func (e *env) startSharingProgram(ctx context.Context) (*startedProgram, error) {
 	return e.startProgramOf(ctx, true)
 }
@@ -65,7 +67,7 @@ func (e *env) welcome() *programhost.Welcome {
 	}
 }
 
-// executeProgram starts the process and accepts its connections until the end of the case.
+// executeProgram starts the process and accepts its connections until the case finishes.
 func (e *env) executeProgram(ctx context.Context, shares bool) (*startedProgram, error) {
 	path := filepath.Join(e.sockets(), "worker")
 	listener, err := new(net.ListenConfig).Listen(ctx, "unix", path)
@@ -75,7 +77,7 @@ func (e *env) executeProgram(ctx context.Context, shares bool) (*startedProgram,
 	p := &startedProgram{accept: make(chan *hostConnection), shares: shares}
 	ended := make(chan struct{})
 	done := make(chan struct{})
-	go func() { // ends when the listener is closed
+	go func() { // exits when the listener is closed
 		defer close(done)
 		p.acceptAll(listener, ended)
 	}()
@@ -89,7 +91,7 @@ func (e *env) executeProgram(ctx context.Context, shares bool) (*startedProgram,
 	return p, err
 }
 
-// acceptAll reads from all connections, and hands them to nextConnection.
+// acceptAll accepts connections, starts reading from them and passes them to nextConnection.
 func (p *startedProgram) acceptAll(listener net.Listener, ended <-chan struct{}) {
 	var readers []*hostConnection
 	finished := make(chan struct{})
@@ -100,7 +102,7 @@ func (p *startedProgram) acceptAll(listener net.Listener, ended <-chan struct{})
 		}
 		c := &hostConnection{conn: wire.NewPlainConn(nc, wire.Settings{}), received: &record[*programhost.ToWorker]{}}
 		readers = append(readers, c)
-		go func() { // ends when the connection is closed
+		go func() { // exits when the connection is closed
 			c.read(p.shares)
 			finished <- struct{}{}
 		}()
@@ -124,7 +126,7 @@ func (c *hostConnection) read(shares bool) {
 		if c.conn.RecvValue(m) != nil {
 			return
 		}
-		if shares && m.Hello != nil && m.Hello.SharedMemory { // nobody sends before the hello is in the record
+		if shares && m.Hello != nil && m.Hello.SharedMemory { // safe: nothing is sent until the hello is recorded
 			c.conn.ShareMemory()
 		}
 		if m.Hello != nil && m.Hello.LargeValues {
@@ -168,7 +170,7 @@ func (p *startedProgram) nextConnection(ctx context.Context, kind string) (*host
 	return c, nil
 }
 
-// has reports whether the program has a function of the suite.
+// has reports whether the program defines one of the suite's functions.
 func (p *startedProgram) has(function string) bool {
 	for _, f := range p.hello.Functions {
 		if f.Name == function {
@@ -178,7 +180,7 @@ func (p *startedProgram) has(function string) bool {
 	return false
 }
 
-// newRun returns a run of a function of the suite.
+// newRun returns a run of one of the suite's functions.
 func (p *startedProgram) newRun(function string, args ...any) (programhost.Run, error) {
 	call, err := encodeCall(function, args...)
 	p.lastID++
@@ -190,7 +192,7 @@ func (p *startedProgram) send(runs ...programhost.Run) error {
 	return p.work.send(&programhost.ToHost{Runs: runs})
 }
 
-// result waits for what became of a run.
+// result waits for the final result of a run.
 func (p *startedProgram) result(ctx context.Context, run programhost.Run) (programhost.Result, error) {
 	var found programhost.Result
 	_, err := p.work.received.find(ctx, fmt.Sprintf("the result of run %d", run.ID), func(m *programhost.ToWorker) bool {
@@ -217,7 +219,7 @@ func (p *startedProgram) call(ctx context.Context, function string, args ...any)
 	return p.result(ctx, run)
 }
 
-// get asks for values and waits for them.
+// get requests the values of handles and waits for them.
 func (p *startedProgram) get(ctx context.Context, handles ...uint64) ([]programhost.Value, error) {
 	answers := 0
 	for _, m := range p.work.received.list() {
@@ -243,7 +245,7 @@ func (p *startedProgram) get(ctx context.Context, handles ...uint64) ([]programh
 	return m.Values, nil
 }
 
-// valueOf returns the value of a result, wherever it is.
+// valueOf returns a result's value, fetching it if the program kept it.
 func (p *startedProgram) valueOf(ctx context.Context, r programhost.Result) (wire.Opaque, error) {
 	if r.Outcome != "" {
 		return wire.Opaque{}, fmt.Errorf("run %d has the outcome %q%s, want a value", r.Run, r.Outcome, textOfFailure(r))

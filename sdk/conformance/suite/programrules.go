@@ -16,11 +16,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ProgramHost tests a program in the role of a program host, as workers start it: its
-// connections, runs, values and end. See package programhost for the contract.
+// ProgramHost tests a program as a program host, the role in which a worker starts it. It
+// covers connections, runs, values and shutdown. See package programhost for the
+// contract.
 //
-// Most cases call functions that the program has for the suite; see [Functions]. They are
-// left out for programs without these functions.
+// Most cases call the suite's functions, and are skipped if the program does not define
+// them; see [Functions].
 func ProgramHost[S T[S]](t S, p Program) {
 	complete := hasFunctions(t, p)
 	runRules(t, p, slices.DeleteFunc(slices.Clone(programRules), func(r rule) bool { return r.functions && !complete }))
@@ -29,7 +30,7 @@ func ProgramHost[S T[S]](t S, p Program) {
 	}
 }
 
-// ProgramHostNames returns the names of all cases of ProgramHost in their order.
+// ProgramHostNames returns the names of ProgramHost's cases, in order.
 func ProgramHostNames() []string {
 	var names []string
 	for _, r := range programRules {
@@ -38,8 +39,8 @@ func ProgramHostNames() []string {
 	return names
 }
 
-// hasFunctions reports whether a program has the functions of the suite. The cases themselves
-// report what goes wrong here.
+// hasFunctions reports whether a program defines the suite's functions. It ignores
+// errors, which the cases themselves will report.
 func hasFunctions(t reporter, p Program) bool {
 	has := false
 	probe := rule{measures: true, check: with((*env).startProgram, func(_ context.Context, _ *env, p *startedProgram) error {
@@ -50,13 +51,13 @@ func hasFunctions(t reporter, p Program) bool {
 	return has
 }
 
-// quiet is a reporter that reports nothing.
+// quiet is a reporter that discards all output.
 type quiet struct{ reporter }
 
 func (quiet) Errorf(string, ...any) {}
 func (quiet) Logf(string, ...any)   {}
 
-// programRules are about programs that workers start.
+// programRules check a program in the role of a program host.
 var programRules = []rule{
 	{name: "host/hello", check: with((*env).startProgram, checkHello),
 		why:    "the program connects to the worker's socket and says which contract it speaks, its language and its functions",
@@ -188,7 +189,7 @@ func wantFailure(r programhost.Result, text string) error {
 	return nil
 }
 
-// checkUnknownFields sends a request with fields that no version has.
+// checkUnknownFields sends a request with fields that no contract version defines.
 func checkUnknownFields(ctx context.Context, _ *env, p *startedProgram) error {
 	request, err := wire.OpaqueOf(map[string]any{"id": 7, "op": "gdask_conformance_unknown", "later": []any{1, "two"}})
 	if err != nil {
@@ -290,7 +291,7 @@ func checkRuns(ctx context.Context, _ *env, p *startedProgram) error {
 		runs = append(runs, run)
 	}
 	began := time.Now()
-	for left := runs; len(left) > 0; { // a slow program gives some back
+	for left := runs; len(left) > 0; { // a slow program may return some runs unstarted
 		if err := p.send(left...); err != nil {
 			return err
 		}

@@ -80,7 +80,8 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 	return err
 }
 
-// checkSharedMemory has large values go both ways, several times, since memory is used again.
+// checkSharedMemory sends large values in both directions. It does so several times,
+// since shared memory is reused.
 func checkSharedMemory(ctx context.Context, e *env, p *startedProgram) error {
 	if !p.hello.SharedMemory {
 		e.logf("the program does not read shared memory, which is optional: large values are sent")
@@ -97,7 +98,7 @@ func checkSharedMemory(ctx context.Context, e *env, p *startedProgram) error {
 	return nil
 }
 
-// checkCopy runs a function that returns what it gets.
+// checkCopy runs a function that returns its argument.
 func (p *startedProgram) checkCopy(ctx context.Context, want []byte) error {
 	value, err := task.EncodeValue(want)
 	if err != nil {

@@ -5,14 +5,16 @@ import (
 	"fmt"
 )
 
-// progress is how far any case has come with the program. A step that no case has managed before fails in all others, too.
+// progress records the furthest setup step that any case has completed. If a step has
+// never succeeded, it would fail in all other cases too.
 type progress struct {
-	executed   bool // the system executes the file
-	connected  bool // it has done its handshake, and there is a connection
-	configured bool // it has taken its configuration
+	executed   bool // the file could be executed
+	connected  bool // the handshake completed and the suite connected
+	configured bool // the plugin accepted its configuration
 }
 
-// needed returns the error of a step, and remembers when it succeeds. Unless it has succeeded before, all cases that follow need it.
+// needed records the success of a step, or returns its error. If the step has never
+// succeeded, the error is a *neededError, since all remaining cases depend on the step.
 func needed(managed *bool, err error) error {
 	if err == nil {
 		*managed = true
@@ -22,13 +24,13 @@ func needed(managed *bool, err error) error {
 	return err
 }
 
-// neededError is the error of a step without which no further case can pass.
+// neededError is the error of a step that all remaining cases depend on.
 type neededError struct{ err error }
 
 func (e *neededError) Error() string { return e.err.Error() }
 func (e *neededError) Unwrap() error { return e.err }
 
-// runRules runs the cases until one fails in a step that all others need.
+// runRules runs the cases, stopping early if a step that they all depend on fails.
 func runRules[S T[S]](t S, p Program, rules []rule) {
 	far := &progress{}
 	for i, r := range rules {

@@ -9,13 +9,13 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// record keeps everything that a peer has sent, so that a case can look for a message
-// whether it has come already or not.
+// record stores everything that a peer has sent, so that a case can look for a message
+// whether or not it has arrived yet.
 type record[E any] struct {
 	changes wait.Notifier
 	mu      sync.Mutex
-	all     []E  // in the order in which they came
-	over    bool // nothing more comes
+	all     []E  // in arrival order
+	over    bool // no more entries will be added
 }
 
 func (r *record[E]) add(e E) {
@@ -33,7 +33,7 @@ func (r *record[E]) end() {
 	r.changes.Notify()
 }
 
-// find waits for an entry that matches and returns it. what says which one, for the error.
+// find waits for a matching entry and returns it. what describes the entry in errors.
 func (r *record[E]) find(ctx context.Context, what string, match func(E) bool) (E, error) {
 	ctx, cancel := withTimeout(ctx, what)
 	defer cancel()
@@ -59,7 +59,7 @@ func (r *record[E]) find(ctx context.Context, what string, match func(E) bool) (
 	}
 }
 
-// list returns what has come so far.
+// list returns the entries received so far.
 func (r *record[E]) list() []E {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// textExecutor runs tasks whose run specs are single words.
+// textExecutor runs tasks whose run spec is a single word.
 type textExecutor struct{}
 
 func (textExecutor) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {

@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// scheduler is the scheduler of the suite. It sends workers only what a case sends. To
-// workers it is also a peer that has data.
+// scheduler is the suite's fake scheduler. It only sends workers what a case tells it to,
+// and also acts as a peer that holds data.
 type scheduler struct {
 	set      *comm.Set
 	ln       *comm.Listener
@@ -25,14 +25,14 @@ type scheduler struct {
 
 	mu       sync.Mutex
 	byAddr   map[string]*session
-	data     map[wire.Key]wire.Opaque // values that it holds for workers
-	requests map[wire.Key]int         // how often they were asked for
+	data     map[wire.Key]wire.Opaque // values served to workers
+	requests map[wire.Key]int         // number of requests for each value
 }
 
-// heartbeat is the interval that workers are told, in seconds.
+// heartbeat is the heartbeat interval sent to workers, in seconds.
 const heartbeat = 0.1
 
-// newScheduler listens on loopback until the end of the case.
+// newScheduler starts a scheduler that listens on loopback until the case finishes.
 func (e *env) newScheduler(ctx context.Context) (*scheduler, error) {
 	set, err := comm.NewSet(comm.TCP())
 	if err != nil {
@@ -63,8 +63,8 @@ func (s *scheduler) close() error {
 	return err
 }
 
-// serveRequest answers a request. When a worker registers, it serves its stream until
-// that ends.
+// serveRequest handles a request. For a worker registration, it serves the worker's
+// stream until it closes.
 func (s *scheduler) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	if in.Close {
 		return true
@@ -77,7 +77,7 @@ func (s *scheduler) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool
 	return in.Reply && c.SendValue(answer) != nil
 }
 
-// answer answers a request.
+// answer returns the response to a request.
 func (s *scheduler) answer(m wire.Msg) any {
 	switch m := m.(type) {
 	case *wire.HeartbeatWorker:
@@ -92,20 +92,20 @@ func (s *scheduler) answer(m wire.Msg) any {
 	case *wire.GetData:
 		return s.getData(m)
 	}
-	if m.Op() == "retire_workers" { // there is no other worker that could take the data
+	if m.Op() == "retire_workers" { // no other worker can take the data
 		return encodeMap(map[string]any{})
 	}
 	return wire.FailureOf(fmt.Errorf("the scheduler of the suite has no operation %q", m.Op()))
 }
 
-// addData keeps a value for workers that ask for it.
+// addData stores a value for workers to fetch.
 func (s *scheduler) addData(k wire.Key, v wire.Opaque) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.data[k] = v
 }
 
-// requestCount returns how often workers have asked for a value.
+// requestCount returns the number of times that workers requested a value.
 func (s *scheduler) requestCount(k wire.Key) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,11 +15,10 @@ type session struct {
 	messages   *record[wire.Msg]
 	heartbeats *record[*wire.HeartbeatWorker]
 	runs       int64
-	ended      chan struct{} // closed when the worker's connection has ended
+	ended      chan struct{} // closed when the worker's connection closes
 }
 
-// register answers a registration and then reads the worker's messages until the
-// connection ends.
+// register accepts a registration and reads the worker's messages until the connection closes.
 func (s *scheduler) register(c *wire.Conn, m *wire.RegisterWorker) {
 	w := &session{
 		s: s, reg: m, conn: c, ended: make(chan struct{}),
@@ -53,8 +52,8 @@ func (s *scheduler) register(c *wire.Conn, m *wire.RegisterWorker) {
 	}
 }
 
-// waitForWorker waits for the registration of a worker with the name. With after, it must
-// come after that one.
+// waitForWorker waits for a worker with the given name to register. If after is not nil,
+// only later registrations count.
 func (s *scheduler) waitForWorker(ctx context.Context, name string, after *session) (*session, error) {
 	passed := after == nil
 	return s.sessions.find(ctx, "registration of a worker named "+name, func(w *session) bool {
@@ -74,7 +73,7 @@ func (w *session) send(ms ...wire.Msg) error {
 	return nil
 }
 
-// compute sends the worker a task.
+// compute sends a task to the worker.
 func (w *session) compute(key, runtime string, spec wire.Opaque, dependencies ...wire.KeyAddress) error {
 	w.runs++
 	m := &wire.ComputeTask{
@@ -87,8 +86,8 @@ func (w *session) compute(key, runtime string, spec wire.Opaque, dependencies ..
 	return w.send(m)
 }
 
-// waitForResult waits until a task has finished or failed, and returns the worker's
-// message: a *wire.TaskFinished or a *wire.TaskErred.
+// waitForResult waits for a task to finish or fail, and returns the worker's
+// *wire.TaskFinished or *wire.TaskErred message.
 func (w *session) waitForResult(ctx context.Context, key string) (wire.Msg, error) {
 	k := wire.StrKey(key)
 	return w.messages.find(ctx, "task-finished or task-erred of "+key, func(m wire.Msg) bool {
@@ -102,7 +101,7 @@ func (w *session) waitForResult(ctx context.Context, key string) (wire.Msg, erro
 	})
 }
 
-// waitFinished waits until a task has finished. A failure is an error.
+// waitFinished waits for a task to finish, and returns an error if it fails.
 func (w *session) waitFinished(ctx context.Context, key string) error {
 	m, err := w.waitForResult(ctx, key)
 	if err != nil {
@@ -114,7 +113,7 @@ func (w *session) waitFinished(ctx context.Context, key string) error {
 	return nil
 }
 
-// waitFailed waits until a task has failed, and returns the text of its error.
+// waitFailed waits for a task to fail and returns its error message.
 func (w *session) waitFailed(ctx context.Context, key string) (string, error) {
 	m, err := w.waitForResult(ctx, key)
 	if err != nil {
@@ -134,7 +133,7 @@ func failureText(m *wire.TaskErred) string {
 	return m.Exception.Text()
 }
 
-// value fetches a result from the worker, as other workers do.
+// value fetches a result from the worker, as a peer would.
 func (w *session) value(ctx context.Context, key string) (wire.Opaque, error) {
 	ctx, cancel := withTimeout(ctx, "get_data of "+key)
 	defer cancel()
@@ -148,7 +147,7 @@ func (w *session) value(ctx context.Context, key string) (wire.Opaque, error) {
 	return r.Data[0].Value, nil
 }
 
-// waitRunning waits for a heartbeat which says that the task runs.
+// waitRunning waits for a heartbeat that lists the task as executing.
 func (w *session) waitRunning(ctx context.Context, key string) error {
 	_, err := w.heartbeats.find(ctx, fmt.Sprintf("heartbeat with %s under executing", key), func(b *wire.HeartbeatWorker) bool {
 		_, ok := b.Executing.Field(key)
@@ -157,7 +156,7 @@ func (w *session) waitRunning(ctx context.Context, key string) error {
 	return err
 }
 
-// registered returns the present registration of a worker; nil when there is none.
+// registered returns a worker's current registration, or nil if there is none.
 func (s *scheduler) registered(name string) *session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,7 +168,7 @@ func (s *scheduler) registered(name string) *session {
 	return nil
 }
 
-// waitForEnd waits until the worker's connection has ended.
+// waitForEnd waits for the worker's connection to close.
 func (w *session) waitForEnd(ctx context.Context) error {
 	ctx, cancel := withTimeout(ctx, "end of the worker's stream to the scheduler")
 	defer cancel()

@@ -17,7 +17,8 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// staticRules are about the file, and about the program when no host starts it.
+// staticRules check the executable file, and the program's behavior when it is not
+// started by a host.
 var staticRules = []rule{
 	{name: "static/file", file: true, check: checkFile,
 		why:    "a plugin is found by its file name, gdask-plugin-<kind>-<name>, and started only when nobody else can have changed it",
@@ -85,7 +86,7 @@ func checkDescribe(ctx context.Context, e *env) error {
 	return errors.Join(err, checkComplete(d, e.program.Kind))
 }
 
-// checkComplete returns an error for each field that is missing or wrong.
+// checkComplete returns an error for each missing or invalid field.
 func checkComplete(d sdk.Description, kind string) error {
 	var errs []error
 	if d.Kind != kind {
@@ -114,7 +115,7 @@ func checkComplete(d sdk.Description, kind string) error {
 	return errors.Join(errs...)
 }
 
-// semver is the pattern of semver.org, shortened.
+// semver is a simplified version of the pattern from semver.org.
 var semver = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?$`)
 })
@@ -150,8 +151,8 @@ func checkWrongKind(ctx context.Context, e *env) error {
 	return checkExplains(p)
 }
 
-// checkExplains checks that a program which was started in the wrong way has failed and
-// has printed why.
+// checkExplains checks that a program that was started incorrectly failed and printed the
+// reason.
 func checkExplains(p *process) error {
 	var errs []error
 	if p.cmd.ProcessState.ExitCode() <= 0 {

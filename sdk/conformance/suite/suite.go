@@ -11,13 +11,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// defaultTimeout is how long a case waits for anything. It is no measure of speed.
+// defaultTimeout limits each wait in a case. It is not a performance requirement.
 const defaultTimeout = 30 * time.Second
 
-// timeoutKey is the key of Program.Timeout in the context of a case.
+// timeoutKey is the context key for Program.Timeout.
 type timeoutKey struct{}
 
-// waitTimeout returns how long a case waits for anything.
+// waitTimeout returns the timeout for each wait in a case.
 func waitTimeout(ctx context.Context) time.Duration {
 	if d, ok := ctx.Value(timeoutKey{}).(time.Duration); ok && d > 0 {
 		return d
@@ -25,80 +25,81 @@ func waitTimeout(ctx context.Context) time.Duration {
 	return defaultTimeout
 }
 
-// caseTimeout is how long a whole case may take.
+// caseTimeout limits the total duration of a case.
 const caseTimeout = 5 * time.Minute
 
-// T is the part of *testing.T that the suite uses, so that commands can run it as well.
+// T is the subset of *testing.T that the suite uses, so that commands can also run it.
 type T[Self any] interface {
-	// Context is cancelled to end the suite early.
+	// Context returns a context that is cancelled to abort the suite.
 	Context() context.Context
-	// Run runs f as the case of the name and reports whether it passed.
+	// Run runs f as the named case and reports whether it passed.
 	Run(name string, f func(Self)) bool
-	// Errorf fails the case and says why.
+	// Errorf marks the case as failed and logs the reason.
 	Errorf(format string, args ...any)
-	// Logf adds a line to the output of the case.
+	// Logf adds a line to the case's output.
 	Logf(format string, args ...any)
 }
 
-// Program says which executable to test, and how to start it.
+// Program specifies the executable to test and how to start it.
 type Program struct {
-	// Kind is the kind of plugin: "worker", "comm" or "cluster". [Worker], [Comm] and [Cluster] set it.
+	// Kind is the plugin kind: "worker", "comm" or "cluster". [Worker], [Comm] and
+	// [Cluster] set it.
 	Kind string
 	// Path is the absolute path of the executable.
 	Path string
-	// Args are its arguments.
+	// Args holds the command-line arguments.
 	Args []string
-	// Env are environment variables, as NAME=value. A few others, such as PATH, are
-	// always set.
+	// Env holds environment variables in the form NAME=value. A few others, such as PATH,
+	// are always set.
 	Env []string
-	// Config is the configuration, a JSON object; empty means the defaults.
+	// Config is the plugin's configuration as a JSON object. If empty, the defaults are used.
 	Config []byte
-	// Class is the name of a class of a program that is more than a plugin, such as a
-	// builtin one of gdask. The program gets the name by its environment. The rules for
-	// the file name and the describe command are left out.
+	// Class selects a class in a program that is not just a plugin, such as one of
+	// gdask's built-in classes. The name is passed in the environment. If Class is set,
+	// the rules for the file name and the describe command are skipped.
 	Class string
-	// Timeout is how long a case waits for anything; 0 means 30 s.
+	// Timeout limits each wait in a case. Zero means 30 seconds.
 	Timeout time.Duration
-	// RequireTLS says that hosts start the plugin only if it serves with TLS, as with the setting mtls: on.
+	// RequireTLS requires the plugin to serve TLS, as hosts do with the setting mtls: on.
 	RequireTLS bool
-	// Specs are tasks for classes that do not run those of the runtime "go".
+	// Specs provides tasks for classes that do not support the "go" runtime.
 	Specs *Specs
 }
 
-// Specs are tasks, as run specs of the class's runtime. If one is missing, the cases that
-// need it check less and say so.
+// Specs holds test tasks as run specs for the class's runtime. If a task is missing, the
+// cases that need it skip some checks and log a note.
 type Specs struct {
 	// Runtime is the name of the runtime.
 	Runtime string
-	// Quick returns a small result at once.
+	// Quick is a task that immediately returns a small result.
 	Quick wire.Opaque
-	// Fail fails.
+	// Fail is a task that fails.
 	Fail wire.Opaque
-	// Wait runs until it is cancelled.
+	// Wait is a task that runs until it is cancelled.
 	Wait wire.Opaque
-	// Large returns at least 16 MiB.
+	// Large is a task that returns at least 16 MiB.
 	Large wire.Opaque
-	// Use returns a task that needs the result of another one, which is Value.
+	// Use returns a task that depends on another task, whose result will be Value.
 	Use func(dependency wire.Key) wire.Opaque
 	// Value is an encoded result.
 	Value wire.Opaque
 }
 
-// rule is one case of the suite.
+// rule is one case in the suite.
 type rule struct {
 	name   string
-	why    string // what a plugin must do, and the reason
-	remedy string // what the author can do if it does not
-	// file says that the rule is about the file, so that it does not apply to a Class.
+	why    string // the requirement and its rationale
+	remedy string // how the plugin's author can fix a failure
+	// file marks a rule about the executable file, which does not apply to a Class.
 	file bool
-	// functions says that the rule calls functions that the program must have for the suite.
+	// functions marks a rule that requires the program to define the suite's functions.
 	functions bool
-	// measures says that the rule prints figures and cannot fail.
+	// measures marks a benchmark, which logs results and cannot fail.
 	measures bool
 	check    func(ctx context.Context, e *env) error
 }
 
-// with returns a check that starts a plugin, or a plugin with a worker, and then checks it.
+// with returns a check that calls start and passes the resulting plugin to check.
 func with[P any](start func(*env, context.Context) (P, error), check func(context.Context, *env, P) error) func(context.Context, *env) error {
 	return func(ctx context.Context, e *env) error {
 		p, err := start(e, ctx)
@@ -109,28 +110,27 @@ func with[P any](start func(*env, context.Context) (P, error), check func(contex
 	}
 }
 
-// Worker tests a worker plugin: its file, handshake, configuration, start and end, and
-// its workers. These join a scheduler that belongs to the suite.
+// Worker tests a worker plugin's file, handshake, configuration, startup, shutdown and
+// workers. The workers register with a scheduler run by the suite.
 func Worker[S T[S]](t S, p Program) {
 	p.Kind = pluginhandshake.KindWorker
 	Plugin(t, p)
 }
 
-// Comm tests a comm plugin: its file, handshake, configuration, start and end, and the connections that it
-// makes.
+// Comm tests a comm plugin's file, handshake, configuration, startup, shutdown and connections.
 func Comm[S T[S]](t S, p Program) {
 	p.Kind = pluginhandshake.KindComm
 	Plugin(t, p)
 }
 
-// Cluster tests a cluster manager: its file, handshake, configuration, start and end, and its jobs, which must run on this
-// machine.
+// Cluster tests a cluster manager's file, handshake, configuration, startup, shutdown and
+// jobs. The jobs must run on the local machine.
 func Cluster[S T[S]](t S, p Program) {
 	p.Kind = pluginhandshake.KindCluster
 	Plugin(t, p)
 }
 
-// Plugin tests a plugin of the kind that the program names, as [Worker], [Comm] or [Cluster] does.
+// Plugin tests a plugin of kind p.Kind, like [Worker], [Comm] or [Cluster].
 func Plugin[S T[S]](t S, p Program) {
 	rules := rulesFor(p.Kind)
 	if p.Class != "" {
@@ -139,7 +139,7 @@ func Plugin[S T[S]](t S, p Program) {
 	runRules(t, p, rules)
 }
 
-// Names returns the names of all cases for a kind of plugin in their order.
+// Names returns the names of the cases for a plugin kind, in order.
 func Names(kind string) []string {
 	var names []string
 	for _, r := range rulesFor(kind) {
@@ -148,9 +148,10 @@ func Names(kind string) []string {
 	return names
 }
 
-// rulesFor returns the rules for a kind of plugin.
+// rulesFor returns the rules for a plugin kind.
 func rulesFor(kind string) []rule {
-	all := slices.Concat(staticRules, handshakeRules, configRules, configuredRules, endRules) // those that need no configuration come first
+	// Rules that need no configuration come first.
+	all := slices.Concat(staticRules, handshakeRules, configRules, configuredRules, endRules)
 	switch kind {
 	case pluginhandshake.KindComm:
 		return slices.Concat(all, connectionRules(), connectionBenchRules)
@@ -160,14 +161,14 @@ func rulesFor(kind string) []rule {
 	return slices.Concat(all, lifecycleRules, failureRules, taskRules, benchRules)
 }
 
-// reporter is the part of T that one case uses.
+// reporter is the subset of T that a single case uses.
 type reporter interface {
 	Context() context.Context
 	Errorf(format string, args ...any)
 	Logf(format string, args ...any)
 }
 
-// run runs the case, and returns why it has failed.
+// run runs the case and returns its failure, if any.
 func (r *rule) run(t reporter, p Program, far *progress) error {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), caseTimeout, fmt.Errorf("the case took longer than %v", caseTimeout))
 	defer cancel()
@@ -183,7 +184,7 @@ func (r *rule) run(t reporter, p Program, far *progress) error {
 	switch {
 	case err == nil:
 	case errors.Is(err, errNoSpecs):
-		t.Logf("%v", err) // which begins with NotChecked
+		t.Logf("%v", err) // starts with NotChecked
 	case r.measures:
 		t.Logf("not measured: %v", err)
 	default:

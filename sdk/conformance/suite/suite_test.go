@@ -23,11 +23,11 @@ func TestAWorkerWithoutTheFunctionsOfTheSuitePasses(t *testing.T) {
 	Worker(t, program(t, "bare"))
 }
 
-// fault is a plugin with a fault, and the rule that must fail.
+// fault pairs a faulty plugin with the rule that it must fail.
 type fault struct {
 	mode, rule string
-	says       string // part of the report
-	slow       bool   // it is noticed by a wait in vain
+	says       string // expected substring of the report
+	slow       bool   // only detected by a timeout
 }
 
 var faults = []fault{
@@ -76,7 +76,7 @@ var faults = []fault{
 
 func TestBrokenPluginsFail(t *testing.T) {
 	var wg sync.WaitGroup
-	places := make(chan struct{}, 8) // many only wait, so more than there are cores
+	places := make(chan struct{}, 8) // more than the core count, since most cases just wait
 	for _, f := range faults {
 		places <- struct{}{}
 		wg.Go(func() {
@@ -122,7 +122,7 @@ func TestEveryRuleHasAReasonAndARemedy(t *testing.T) {
 	}
 }
 
-// report is a T that runs one case and keeps its result.
+// report is a T that runs a single case and records its result.
 type report struct {
 	ctx        context.Context
 	only, text string

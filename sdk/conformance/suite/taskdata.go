@@ -42,7 +42,7 @@ func checkResult(ctx context.Context, e *env) error {
 	return nil
 }
 
-// produce has the worker run a task, and waits for its result.
+// produce runs a task on the worker and waits for it to finish.
 func (p *pluginWithWorker) produce(ctx context.Context, key, runtime string, spec wire.Opaque) error {
 	if err := p.session.compute(key, runtime, spec); err != nil {
 		return err
@@ -50,7 +50,7 @@ func (p *pluginWithWorker) produce(ctx context.Context, key, runtime string, spe
 	return p.session.waitFinished(ctx, key)
 }
 
-// scatter sends the worker a value, as clients do.
+// scatter sends a value to the worker, as a client would.
 func (p *pluginWithWorker) scatter(ctx context.Context, key string, value wire.Opaque) error {
 	ctx, cancel := withTimeout(ctx, "update_data")
 	defer cancel()
@@ -155,7 +155,7 @@ func checkClose(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	return p.health(ctx)
 }
 
-// waitForWorkerExit waits until the plugin says that the worker has ended.
+// waitForWorkerExit waits until the plugin reports that the worker has exited.
 func (p *pluginWithWorker) waitForWorkerExit(ctx context.Context) error {
 	present := false
 	return p.watchUntil(ctx, "the event of the worker's end", func(r *workerv1.WatchResponse) bool {
@@ -163,7 +163,7 @@ func (p *pluginWithWorker) waitForWorkerExit(ctx context.Context) error {
 			present = true
 			return r.Worker.State == workerv1.WorkerState_WORKER_STATE_EXITED
 		}
-		return r.SnapshotEnd && !present // it may have ended before the call
+		return r.SnapshotEnd && !present // it may have exited before the call
 	})
 }
 
@@ -177,7 +177,7 @@ func checkComesBack(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	var wg sync.WaitGroup
 	first := func(err error) error {
 		if err == nil {
-			cancel() // one of them is enough
+			cancel() // either outcome is acceptable
 		}
 		return err
 	}

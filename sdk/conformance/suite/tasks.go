@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// taskRules are about the worker and its tasks.
+// taskRules check the worker and how it runs tasks.
 var taskRules = []rule{
 	{name: "worker/registers", check: with((*env).startWithWorker, checkRegisters),
 		why:    "the worker registers with the name and slots that it was started with, the runtimes that the class describes, and an address at which it answers",
@@ -44,20 +44,22 @@ var taskRules = []rule{
 		remedy: "register again with what is held, or end the worker and report it as exited"},
 }
 
-// knownSpecs are the tasks for a class, and whether its workers can run them. Otherwise
-// they refuse them with an error that names the function.
+// knownSpecs holds the tasks for a class, and whether its workers can run them. Workers
+// that cannot must reject them with an error that names the function.
 type knownSpecs struct {
 	*Specs
 	canRun bool
 }
 
-// NotChecked is how the note of a case begins that had nothing to check.
+// NotChecked is the prefix of the note logged by a case that had nothing to check.
 const NotChecked = "not checked"
 
-// errNoSpecs means that the suite has no tasks for the class, as for those in other languages. Cases that need tasks say so and check nothing.
+// errNoSpecs indicates that the suite has no tasks for the class, as is the case for
+// classes in other languages. Cases that need tasks log a note and check nothing.
 var errNoSpecs = errors.New(NotChecked)
 
-// findSpecs finds out which tasks the worker can run. The error is errNoSpecs if the suite has none for it.
+// findSpecs determines which tasks the worker can run. It returns errNoSpecs if the suite
+// has none for it.
 func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, error) {
 	if s := e.program.Specs; s != nil {
 		return knownSpecs{s, true}, nil
@@ -95,7 +97,7 @@ func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, e
 	return knownSpecs{s, false}, nil
 }
 
-// startWithSpecs is startWithWorker and findSpecs.
+// startWithSpecs calls startWithWorker and then findSpecs.
 func (e *env) startWithSpecs(ctx context.Context) (*pluginWithWorker, knownSpecs, error) {
 	p, err := e.startWithWorker(ctx)
 	if err != nil {
@@ -112,7 +114,7 @@ func checkRegisters(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	}
 	var errs []error
 	got := slices.Sorted(slices.Values(p.session.reg.Runtimes))
-	if len(got) == 0 { // what workers of Dask mean by saying nothing
+	if len(got) == 0 { // Dask workers omit the field
 		got = []string{"python"}
 	}
 	if want := slices.Sorted(slices.Values(d.Runtimes)); !slices.Equal(got, want) {
@@ -138,7 +140,7 @@ func checkHeartbeats(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	return err
 }
 
-// manyTasks is how many tasks checkTasks sends at once.
+// manyTasks is the number of tasks that checkTasks submits in one burst.
 const manyTasks = 200
 
 func checkTasks(ctx context.Context, e *env) error {
@@ -165,7 +167,7 @@ func checkTasks(ctx context.Context, e *env) error {
 	return nil
 }
 
-// waitForRefusal waits until a task has failed with an error that names the function.
+// waitForRefusal waits for a task to fail with an error that names the function.
 func (w *session) waitForRefusal(ctx context.Context, key, function string) error {
 	text, err := w.waitFailed(ctx, key)
 	if err == nil && !strings.Contains(text, function) {
@@ -188,7 +190,7 @@ func checkError(ctx context.Context, e *env) error {
 	}
 	want := failText
 	if !s.canRun {
-		want = failName // the worker does not have the function, and says so
+		want = failName // the error must name the missing function
 	}
 	if s.Runtime == "go" && !strings.Contains(text, want) {
 		return fmt.Errorf("the error came back as %q, want %q in it", shorten(text), want)

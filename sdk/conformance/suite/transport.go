@@ -8,20 +8,20 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// transportTimeout is how long a rule for transports waits for anything. It is no measure of speed.
+// transportTimeout limits each wait in a transport rule. It is not a performance requirement.
 const transportTimeout = 20 * time.Second
 
-// TransportRule is a rule for transports.
+// TransportRule is a requirement that every transport must meet.
 type TransportRule struct {
 	Name  string
-	Why   string // what a transport must do, and the reason
+	Why   string // the requirement and its rationale
 	check func(*transportTest)
 }
 
-// TransportRules returns all rules for transports.
+// TransportRules returns all transport rules.
 func TransportRules() []TransportRule { return transportRules }
 
-// TransportT is the part of *testing.T that the rules for transports use.
+// TransportT is the subset of *testing.T that the transport rules use.
 type TransportT interface {
 	Helper()
 	Context() context.Context
@@ -31,7 +31,7 @@ type TransportT interface {
 	Logf(format string, args ...any)
 }
 
-// Check checks the rule. address is one on which the transport can listen many times at once.
+// Check tests transport against the rule. address must support several concurrent listeners.
 func (r TransportRule) Check(t TransportT, transport comm.Transport, address string) {
 	t.Helper()
 	s := newTransportTest(t, transport, address)
@@ -51,13 +51,13 @@ func ConnectTransport(t TransportT, transport comm.Transport, address string) (n
 	return near, far, func() { closeAll(near, far, ln) }
 }
 
-// transportTest has the transport to test and helpers for the rules.
+// transportTest holds the transport under test and provides helpers for the rules.
 type transportTest struct {
 	TransportT
 	ctx       context.Context
 	transport comm.Transport
 	addr      string
-	timeout   time.Duration // for anything that the test waits for
+	timeout   time.Duration // limit for each wait
 }
 
 func newTransportTest(t TransportT, transport comm.Transport, address string) *transportTest {
@@ -65,7 +65,7 @@ func newTransportTest(t TransportT, transport comm.Transport, address string) *t
 	return &transportTest{TransportT: t, ctx: ctx, transport: transport, addr: address, timeout: min(transportTimeout, waitTimeout(ctx))}
 }
 
-// listen listens on the address of the test until the end of the test.
+// listen opens a listener on the test's address and closes it when the test finishes.
 func (s *transportTest) listen() net.Listener {
 	s.Helper()
 	ln, err := s.transport.Listen(s.ctx, s.addr)
@@ -76,7 +76,7 @@ func (s *transportTest) listen() net.Listener {
 	return ln
 }
 
-// contact returns the address that peers of ln dial.
+// contact returns the address at which peers can dial ln.
 func (s *transportTest) contact(ln net.Listener) string {
 	s.Helper()
 	address, err := s.transport.Contact(ln.Addr())
@@ -104,7 +104,7 @@ func (s *transportTest) connect(ln net.Listener) (near, far net.Conn) {
 		s.Fatalf("Accept did not return within %v of a successful Dial", s.timeout)
 	}
 	s.Cleanup(func() { closeAll(near, far) })
-	for _, c := range []net.Conn{near, far} { // a transport that loses bytes must not block the test
+	for _, c := range []net.Conn{near, far} { // so that a transport that drops bytes cannot hang the test
 		_ = c.SetDeadline(time.Now().Add(s.timeout))
 	}
 	return near, far

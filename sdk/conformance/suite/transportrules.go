@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// transportRules are the rules for a comm.Transport, besides those for any net.Conn.
+// transportRules are the rules for a comm.Transport, in addition to those for any net.Conn.
 var transportRules = []TransportRule{
 	{"scheme", "Scheme is a bare lower-case name: addresses are made as scheme + \"://\" + address", checkScheme},
 	{"bind", "Listen works many times at once with the given address, and each listener has an address of its own", checkBind},

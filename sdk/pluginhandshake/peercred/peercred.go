@@ -1,5 +1,5 @@
-// Package peercred has gRPC credentials for unix sockets without TLS: they accept a
-// connection if the process at its other end belongs to the same user or to root.
+// Package peercred provides gRPC credentials for Unix sockets without TLS. They accept a
+// connection if the peer process belongs to the same user or to root.
 package peercred
 
 import (
@@ -13,49 +13,50 @@ import (
 	"github.com/gdask/gdask/sdk/helper/peeruid"
 )
 
-// Credentials are gRPC transport credentials. The zero value is ready to use.
+// Credentials implements gRPC transport credentials. The zero value is ready to use.
 type Credentials struct{}
 
 var _ credentials.TransportCredentials = Credentials{}
 
-// Info is the authenticated peer.
+// Info describes an authenticated peer.
 type Info struct {
 	credentials.CommonAuthInfo
-	UID int // -1 on systems where it is unknown
+	UID int // -1 if the platform does not report it
 }
 
-// AuthType names the method.
+// AuthType returns "peercred".
 func (Info) AuthType() string { return "peercred" }
 
-// ServerHandshake checks who has connected.
+// ServerHandshake verifies the client's user.
 func (Credentials) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return check(c, peeruid.Of, isOwn(c))
 }
 
-// ClientHandshake checks who listens.
+// ClientHandshake verifies the server's user.
 func (Credentials) ClientHandshake(_ context.Context, _ string, c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return check(c, peeruid.Of, isOwn(c))
 }
 
-// Info has the name of the method.
+// Info returns the name of the security protocol.
 func (Credentials) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "peercred"}
 }
 
-// Clone returns c, which has no state.
+// Clone returns c, which is stateless.
 func (c Credentials) Clone() credentials.TransportCredentials { return c }
 
-// OverrideServerName does nothing, since no name is checked.
+// OverrideServerName does nothing, since names are not checked.
 func (Credentials) OverrideServerName(string) error { return nil }
 
-// isOwn returns what accepts the user of a peer. Where a user id may stand for many users, only the parent and
-// children of this process are known to have the same one.
+// isOwn returns a function that reports whether a peer's user ID is trusted. Where one ID
+// can represent many users, only this process's parent and children are known to belong
+// to the same user.
 func isOwn(c net.Conn) func(uid int) bool {
 	return func(uid int) bool { return peeruid.IsOwn(uid) || uid == os.Getuid() && peeruid.IsRelative(c) }
 }
 
-// check accepts a peer that is root or this user. Tests replace peer and isOwn,
-// since they have no second user.
+// check accepts a peer that is root or the current user. Tests replace peer and isOwn,
+// since they cannot run as a second user.
 func check(c net.Conn, peer func(net.Conn) (int, error), isOwn func(uid int) bool) (net.Conn, credentials.AuthInfo, error) {
 	uid, err := peer(c)
 	if err != nil {

@@ -47,7 +47,7 @@ func TestOnlyOurUserAndRootAreAccepted(t *testing.T) {
 	}{
 		{peer: 1000, own: 1000, accepted: true},
 		{peer: 0, own: 1000, accepted: true},
-		{peer: -1, own: 1000, accepted: true}, // the system does not tell; the socket's directory is private
+		{peer: -1, own: 1000, accepted: true}, // unknown peer; the socket's directory is private
 		{peer: 1001, own: 1000},
 		{peer: 1000, own: 0},
 	} {
@@ -60,7 +60,7 @@ func TestOnlyOurUserAndRootAreAccepted(t *testing.T) {
 
 func TestRefusesOtherSockets(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		return // elsewhere the system does not tell
+		return // other platforms do not report the peer
 	}
 	a, b := net.Pipe()
 	defer a.Close()

@@ -10,20 +10,21 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Call sends a request to the scheduler and reads the answer into reply.
+// Call sends a request to the scheduler and decodes the response into reply.
 type Call func(ctx context.Context, request wire.Msg, reply wire.Body) error
 
 const (
-	// callTimeout limits one request. The scheduler answers those for programs earlier.
+	// callTimeout limits a single request. The scheduler responds to program requests
+	// well within it.
 	callTimeout = time.Minute
-	// lostTimeout is how long a request is tried again while the scheduler cannot be reached.
+	// lostTimeout is how long a request is retried while the scheduler is unreachable.
 	lostTimeout = 30 * time.Second
-	// lostPause is the time between two tries.
+	// lostPause is the interval between retries.
 	lostPause = 200 * time.Millisecond
 )
 
-// untilAnswered makes a request that may arrive twice, and repeats it while there is no connection to the
-// scheduler. The scheduler's own errors are returned without the request's name and the address.
+// untilAnswered sends an idempotent request, retrying while the scheduler is unreachable.
+// Errors reported by the scheduler are returned without the op and address prefix.
 func (c Call) untilAnswered(ctx context.Context, request wire.Msg, reply wire.Body) error {
 	for start := time.Now(); ; {
 		err := c.once(ctx, request, reply)
@@ -36,7 +37,7 @@ func (c Call) untilAnswered(ctx context.Context, request wire.Msg, reply wire.Bo
 		if ctx.Err() != nil || errors.Is(err, wire.ErrPoolClosed) || wire.IsFinal(err) || time.Since(start) > lostTimeout {
 			return fmt.Errorf("ask the scheduler: %w", err)
 		}
-		_ = wait.Sleep(ctx, lostPause) // the next attempt notices the end of ctx
+		_ = wait.Sleep(ctx, lostPause) // the next attempt reports cancellation
 	}
 }
 

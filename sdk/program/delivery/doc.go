@@ -1,9 +1,10 @@
-// Package delivery brings programs from clients to the workers that need them.
+// Package delivery transfers programs from clients to the workers that need them.
 //
-// A worker asks its scheduler for the program of a task. The scheduler asks its clients, and the
-// one that has the program offers it: it says what the executables are. A client on the scheduler's
-// machine then copies the executable into the store that both use, and others send it in pieces. The worker
-// copies it from the scheduler into its own store, unless both use the same one.
+// A worker requests a task's program from the scheduler. The scheduler asks its clients,
+// and a client that has the program responds with an offer that lists the executables. A
+// client on the scheduler's host copies the executable directly into their shared store;
+// other clients upload it in chunks. The worker then downloads it from the scheduler into
+// its own store, unless they share one.
 //
-// Workers that run the program themselves need none of this.
+// Workers that are already running the program skip all of this.
 package delivery

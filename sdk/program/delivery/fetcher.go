@@ -12,21 +12,22 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-// Fetcher gets programs for a worker.
+// Fetcher downloads programs for a worker.
 type Fetcher struct {
 	Call   Call
-	Worker string // its address
+	Worker string // worker address
 	Store  program.StoreOptions
 	Logger hclog.Logger
 }
 
-// ErrElsewhere is the error for a program that was built for other workers than this one. Its tasks are to be
-// rescheduled.
+// ErrElsewhere is returned for a program that was built for other workers' platforms but
+// not this one's. Its tasks should be rescheduled.
 var ErrElsewhere = errors.New("the program was not built for this worker's operating system and architecture, but for those of other workers")
 
-// Open returns the executable of a program, whose hash was checked on the open file. It asks the
-// scheduler even if the store has the program, because only the scheduler knows whether the
-// program may run. The caller closes it.
+// Open returns a program's executable, with the hash of the open file verified. It
+// contacts the scheduler even if the program is already in the store, because only the
+// scheduler knows whether the program is allowed to run. The caller must close the
+// executable.
 func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, error) {
 	for try := 1; ; try++ {
 		found, err := f.find(ctx, id)
@@ -45,11 +46,12 @@ func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, err
 	}
 }
 
-// maxTries is how often Open tries to get a program. Somebody may remove it at any time, here or at the
-// scheduler.
+// maxTries is the number of attempts that Open makes. A program can be removed at any
+// time, from the local store or the scheduler's.
 const maxTries = 3
 
-// openFound opens an executable that the scheduler has, in this worker's store.
+// openFound opens an executable from this worker's store, downloading it from the
+// scheduler if necessary.
 func (f *Fetcher) openFound(ctx context.Context, x Executable) (*program.Executable, error) {
 	store, err := program.OpenStore(f.Store)
 	if err != nil {
@@ -81,8 +83,8 @@ func (f *Fetcher) find(ctx context.Context, id string) (Executable, error) {
 	}
 }
 
-// download copies an executable from the scheduler into the store. If another worker of this machine does
-// so at the moment, it waits for that one.
+// download copies an executable from the scheduler into the store. If another worker on
+// this host is already downloading it, download waits for that worker instead.
 func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executable) error {
 	w, err := store.Create(ctx, e.ID, e.Size)
 	if w == nil || err != nil {

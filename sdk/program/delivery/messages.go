@@ -2,83 +2,87 @@ package delivery
 
 //go:generate msgp -io=false -tests=false -o messages_gen.go -file messages.go
 
-// Executable is one of the files of a program. Programs have several if the workers differ in
-// operating system or architecture.
+// Executable describes one build of a program. A program has several if the workers
+// differ in operating system or architecture.
 type Executable struct {
 	ID   string `msg:"id"`
-	Name string `msg:"name"` // of the file, for people
-	OS   string `msg:"os"`   // as in GOOS; empty for scripts, which run everywhere
-	Arch string `msg:"arch"` // as in GOARCH; empty for scripts
+	Name string `msg:"name"` // file name, for display
+	OS   string `msg:"os"`   // GOOS value; empty for scripts, which run anywhere
+	Arch string `msg:"arch"` // GOARCH value; empty for scripts
 	Size int64  `msg:"size"` // bytes
 }
 
-// Wanted (scheduler to clients, "program-wanted", on the stream) asks who has a program. Each
-// client answers with an Offer.
+// Wanted (scheduler to clients, "program-wanted", on the stream) asks which clients have
+// a program. Each client responds with an Offer.
 type Wanted struct {
 	Program string `msg:"program"`
 }
 
-// Offer (client to scheduler, "program_offer").
+// Offer (client to scheduler, "program_offer") lists the executables that a client has
+// for a program.
 type Offer struct {
 	Client  string `msg:"client"`
-	Program string `msg:"program"` // the ID that tasks name
-	// Executables are the program's files. None says that this client does not have the program.
+	Program string `msg:"program"` // the ID that tasks refer to
+	// Executables lists the program's builds. It is empty if this client does not have
+	// the program.
 	Executables []Executable `msg:"executables,allownil"`
 	// Leaving asks the scheduler to keep the program for tasks that outlive the client.
 	Leaving bool `msg:"leaving,omitempty"`
 }
 
-// OfferReply answers it.
+// OfferReply is the response to Offer.
 type OfferReply struct {
-	// Missing are the executables that the scheduler needs now. The client copies them to the
-	// store with the ID Store if it uses that one too, and offers again. Otherwise it sends them.
+	// Missing lists the executables that the scheduler needs now. If Store is the ID of
+	// the client's own store, the client copies them there and repeats the offer.
+	// Otherwise it uploads them.
 	Missing []string `msg:"missing,omitempty,allownil"`
 	Store   string   `msg:"store,omitempty"`
-	Ticket  string   `msg:"ticket,omitempty"` // for Upload
+	Ticket  string   `msg:"ticket,omitempty"` // passed to Upload
 }
 
-// Upload (client to scheduler, "program_upload") is a piece of an executable. The first one has no
-// data, and the answer says where to begin.
+// Upload (client to scheduler, "program_upload") carries one chunk of an executable. The
+// first Upload has no data, and its response gives the starting offset.
 type Upload struct {
 	ID     string `msg:"id"`
 	Ticket string `msg:"ticket"`
 	Offset int64  `msg:"offset"`
-	Data   []byte `msg:"data"` // compressed by s2
+	Data   []byte `msg:"data"` // s2-compressed
 }
 
-// UploadReply answers it.
+// UploadReply is the response to Upload.
 type UploadReply struct {
-	Next int64 `msg:"next"` // where the next piece begins
+	Next int64 `msg:"next"` // offset of the next chunk
 	Done bool  `msg:"done,omitempty"`
 }
 
-// Find (worker to scheduler, "program_find") asks for the executable of a program.
+// Find (worker to scheduler, "program_find") requests a program's executable.
 type Find struct {
 	Program string `msg:"program"`
-	Worker  string `msg:"worker"` // its address
+	Worker  string `msg:"worker"` // worker address
 	OS      string `msg:"os"`
 	Arch    string `msg:"arch"`
 }
 
-// FindReply answers it, with one of the fields.
+// FindReply is the response to Find. Exactly one field is set.
 type FindReply struct {
-	// Pending says that the scheduler is still getting it. The worker asks again.
+	// Pending indicates that the scheduler is still fetching the program. The worker
+	// should retry.
 	Pending bool `msg:"pending,omitempty"`
-	// Elsewhere says that the program was not built for this worker's platform, but for that of
-	// others. The scheduler has the task run there.
+	// Elsewhere indicates that the program was built for other workers' platforms but not
+	// this one's. The scheduler runs the task on one of those workers.
 	Elsewhere  bool       `msg:"elsewhere,omitempty"`
 	Executable Executable `msg:"executable"`
 }
 
-// Read (worker to scheduler, "program_read") asks for a piece of an executable.
+// Read (worker to scheduler, "program_read") requests one chunk of an executable.
 type Read struct {
 	ID     string `msg:"id"`
 	Offset int64  `msg:"offset"`
 }
 
-// ReadReply answers it.
+// ReadReply is the response to Read.
 type ReadReply struct {
-	Data []byte `msg:"data"` // compressed by s2
+	Data []byte `msg:"data"` // s2-compressed
 }
 
 // Info describes a program that the scheduler has accepted.
@@ -86,14 +90,14 @@ type Info struct {
 	ID        string   `msg:"id" json:"id"`
 	Name      string   `msg:"name" json:"name"`
 	Platforms []string `msg:"platforms,allownil" json:"platforms"` // such as "linux/amd64"; "any" for scripts
-	Size      int64    `msg:"size" json:"size"`                    // bytes of all its executables
-	Stored    bool     `msg:"stored" json:"stored"`                // the scheduler has an executable, and not only a client
-	Since     float64  `msg:"since" json:"since"`                  // when it was accepted, in seconds since 1970
+	Size      int64    `msg:"size" json:"size"`                    // total bytes of all executables
+	Stored    bool     `msg:"stored" json:"stored"`                // whether the scheduler itself holds an executable
+	Since     float64  `msg:"since" json:"since"`                  // time of acceptance, in Unix seconds
 	Clients   []string `msg:"clients,allownil" json:"clients"`     // IDs of connected clients that have the program
-	Workers   []string `msg:"workers,allownil" json:"workers"`     // addresses of connected workers that have got it
+	Workers   []string `msg:"workers,allownil" json:"workers"`     // addresses of connected workers that have fetched it
 }
 
-// InfoList (scheduler to clients) answers the request "programs".
+// InfoList (scheduler to clients) is the response to the "programs" request.
 type InfoList struct {
 	Programs []Info `msg:"programs,allownil" json:"programs"`
 }

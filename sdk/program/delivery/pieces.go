@@ -6,14 +6,14 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// PieceSize is the size in bytes of the pieces in which executables are sent, before their
-// compression. The last one is smaller.
+// PieceSize is the uncompressed size in bytes of the chunks in which executables are
+// sent. The last chunk may be smaller.
 const PieceSize = 4 << 20
 
-// Compress returns a piece as it is sent.
+// Compress compresses a chunk for sending.
 func Compress(piece []byte) []byte { return s2.Encode(nil, piece) }
 
-// Decompress returns a piece that has arrived. It refuses those that would be larger than a piece.
+// Decompress decompresses a received chunk. It rejects data that would expand beyond PieceSize.
 func Decompress(data []byte) ([]byte, error) {
 	if n, err := s2.DecodedLen(data); err == nil && n > PieceSize {
 		return nil, fmt.Errorf("a piece of a program has %d bytes, the limit is %d", n, PieceSize)

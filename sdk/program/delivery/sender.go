@@ -13,21 +13,22 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-// Sender gives the programs of a client to the scheduler.
+// Sender delivers a client's programs to the scheduler.
 type Sender struct {
 	Call   Call
-	Client string // its ID
+	Client string // client ID
 	Store  program.StoreOptions
-	// Report gets sentences for the user: that sending takes long, and that programs are refused.
+	// Report receives messages for the user, about slow uploads and rejected programs.
 	Report func(text string)
 
 	mu       sync.Mutex
-	sending  map[string]bool // by ID of the program
-	reported string          // the last problem
+	sending  map[string]bool // keyed by program ID
+	reported string          // the last error reported
 }
 
-// Answer answers the scheduler's question for a program. It returns when the scheduler has it, or needs
-// nothing. While another call does the same, it returns at once.
+// Answer responds to the scheduler's request for a program. It returns once the scheduler
+// has everything it needs, or immediately if another call is already sending the same
+// program.
 func (s *Sender) Answer(ctx context.Context, id string) {
 	if !s.begin(id) {
 		return
@@ -38,7 +39,8 @@ func (s *Sender) Answer(ctx context.Context, id string) {
 	}
 }
 
-// reportOnce reports a problem that many workers may have, unless it was the last one.
+// reportOnce reports an error unless it repeats the previous one, as happens when many
+// workers hit the same problem.
 func (s *Sender) reportOnce(text string) {
 	s.mu.Lock()
 	known := s.reported == text
@@ -49,7 +51,7 @@ func (s *Sender) reportOnce(text string) {
 	}
 }
 
-// Leave gives the scheduler a program that tasks need after this client has closed.
+// Leave delivers a program that tasks will still need after this client closes.
 func (s *Sender) Leave(ctx context.Context, id string) error { return s.offer(ctx, id, true) }
 
 func (s *Sender) begin(id string) bool {
@@ -71,7 +73,8 @@ func (s *Sender) end(id string) {
 	delete(s.sending, id)
 }
 
-// offer tells the scheduler what this process has of a program, and gives it what is missing there.
+// offer lists this process's executables for a program and delivers the ones that the
+// scheduler is missing.
 func (s *Sender) offer(ctx context.Context, id string, leaving bool) error {
 	sources, err := program.Sources(id)
 	if err != nil {
@@ -86,7 +89,7 @@ func (s *Sender) offer(ctx context.Context, id string, leaving bool) error {
 		return err
 	}
 	if s.copyToStore(ctx, reply, sources) {
-		if reply, err = s.sendOffer(ctx, o); err != nil { // says that they are there
+		if reply, err = s.sendOffer(ctx, o); err != nil { // report that they have been copied
 			return err
 		}
 	}
@@ -108,17 +111,17 @@ func find(sources []*program.Source, id string) *program.Source {
 	return sources[i]
 }
 
-// sendOffer sends an offer.
+// sendOffer sends a copy of o and returns the reply.
 func (s *Sender) sendOffer(ctx context.Context, o *Offer) (*OfferReply, error) {
-	m, reply := *o, new(OfferReply) // a message belongs to its connection once it is sent
+	m, reply := *o, new(OfferReply) // sending a message transfers its ownership
 	return reply, s.Call.untilAnswered(ctx, &m, reply)
 }
 
-// copyToStore copies what the scheduler misses into the store of this user, if the scheduler uses the
-// same one. It reports whether it has done so.
+// copyToStore copies the missing executables into this user's store if the scheduler
+// shares it, and reports whether it succeeded.
 func (s *Sender) copyToStore(ctx context.Context, reply *OfferReply, sources []*program.Source) bool {
 	store, err := program.OpenStore(s.Store)
-	if err != nil || store.ID() != reply.Store { // then it is sent
+	if err != nil || store.ID() != reply.Store { // fall back to uploading
 		return false
 	}
 	for _, missing := range reply.Missing {
@@ -129,11 +132,12 @@ func (s *Sender) copyToStore(ctx context.Context, reply *OfferReply, sources []*
 	return true
 }
 
-// reportAfter is how long sending takes before the user is told, and then between two reports.
+// reportAfter is the delay before the first progress report of an upload, and the
+// interval between reports.
 const reportAfter = 3 * time.Second
 
-// upload sends an executable in pieces. The scheduler says where each begins, so a second client that sends the
-// same program helps, and an interrupted upload continues.
+// upload sends an executable in chunks. The scheduler chooses each offset, so several
+// clients can cooperate on the same program and an interrupted upload can resume.
 func (s *Sender) upload(ctx context.Context, x *program.Source, ticket string) error {
 	content, err := x.Open()
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// NewPool returns a pool as it is sent to a plugin.
+// NewPool converts a pool to its protobuf form.
 func NewPool(p clustermanager.Pool) *Pool {
 	return &Pool{
 		Id: p.ID, Name: p.Name, Command: p.Command, Env: p.Env,
@@ -14,7 +14,7 @@ func NewPool(p clustermanager.Pool) *Pool {
 	}
 }
 
-// Value is the pool that was sent.
+// Value converts x to a clustermanager.Pool.
 func (x *Pool) Value() clustermanager.Pool {
 	return clustermanager.Pool{
 		ID: x.GetId(), Name: x.GetName(), Command: x.GetCommand(), Env: x.GetEnv(),
@@ -22,15 +22,15 @@ func (x *Pool) Value() clustermanager.Pool {
 	}
 }
 
-// NewJob returns a job as it is sent to a plugin.
+// NewJob converts a job to its protobuf form.
 func NewJob(j clustermanager.Job) *Job { return &Job{Id: j.ID, Worker: j.Worker, Env: j.Env} }
 
-// Value is the job that was sent.
+// Value converts x to a clustermanager.Job.
 func (x *Job) Value() clustermanager.Job {
 	return clustermanager.Job{ID: x.GetId(), Worker: x.GetWorker(), Env: x.GetEnv()}
 }
 
-// NewJobStatus returns the status of a job as a plugin sends it.
+// NewJobStatus converts a job status to its protobuf form.
 func NewJobStatus(s clustermanager.JobStatus) *JobStatus {
 	out := &JobStatus{
 		Id: s.ID, State: string(s.State), Reason: s.Reason, Cause: string(s.Cause), ExitCode: int32(s.ExitCode), Host: s.Host, Pid: int32(s.Pid),
@@ -41,7 +41,7 @@ func NewJobStatus(s clustermanager.JobStatus) *JobStatus {
 	return out
 }
 
-// Value is the status that was sent.
+// Value converts x to a clustermanager.JobStatus.
 func (x *JobStatus) Value() clustermanager.JobStatus {
 	s := clustermanager.JobStatus{
 		ID: x.GetId(), State: clustermanager.JobState(x.GetState()), Reason: x.GetReason(), Cause: clustermanager.Cause(x.GetCause()),

@@ -1,3 +1,3 @@
-// Package clusterv1 is generated from cluster.proto: version 1 of the contract of cluster managers. It also has
-// the conversion from and to the types of package clustermanager.
+// Package clusterv1 contains version 1 of the cluster manager contract, generated from
+// cluster.proto, and conversions to and from the types in package clustermanager.
 package clusterv1

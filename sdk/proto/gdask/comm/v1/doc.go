@@ -1,3 +1,2 @@
-// Package commv1 is generated from comm.proto: version 1 of the contract of comm
-// plugins.
+// Package commv1 contains version 1 of the comm plugin contract, generated from comm.proto.
 package commv1

@@ -1,3 +1,3 @@
-// Package pluginv1 is generated from plugin.proto: version 1 of the contract of
-// every plugin process.
+// Package pluginv1 contains version 1 of the contract shared by all plugins, generated
+// from plugin.proto.
 package pluginv1

@@ -1,3 +1,3 @@
-// Package workerv1 is version 1 of the contract of worker plugins: code generated
-// from worker.proto, and the conversion of a worker's options to a request and back.
+// Package workerv1 contains version 1 of the worker plugin contract, generated from
+// worker.proto, and conversions between worker options and start requests.
 package workerv1

@@ -8,10 +8,10 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// NewStartRequest is the request of a host that starts a worker with these options.
-// NannyListen is not in it: only the process that starts the nanny needs it.
+// NewStartRequest returns the request that starts a worker with the given options. It
+// omits NannyListen, which only the process that starts the nanny needs.
 func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
-	others := o.Options // without those that have fields of their own
+	others := o.Options // minus the options that have dedicated fields
 	others.Resources, others.LocalDirectory, others.DashboardAddress, others.DeathTimeout, others.Memory = nil, "", "", 0, nil
 	options, err := json.Marshal(others)
 	if err != nil {
@@ -25,7 +25,7 @@ func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
 	}, nil
 }
 
-// StartOptions are the options that the request carries.
+// StartOptions returns the options in the request.
 func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	o := worker.StartOptions{
 		Scheduler: x.Scheduler, Name: x.Name, NThreads: max(1, int(x.Nthreads)), MemoryLimit: x.MemoryLimit,

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// fill gives every field below v a value other than zero.
+// fill recursively sets every field of v to a non-zero value.
 func fill(t *testing.T, v reflect.Value) {
 	t.Helper()
 	if v.Type() == reflect.TypeFor[time.Duration]() {
@@ -65,7 +65,7 @@ func TestEveryOptionOfAWorkerReachesItsProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sent.NannyListen = "" // the host's own business
+	sent.NannyListen = "" // only used by the host
 	if !reflect.DeepEqual(got, sent) {
 		t.Errorf("arrived as\n%+v, sent\n%+v", got, sent)
 	}
