@@ -120,7 +120,7 @@ func (u *unit) importedFunctions() (map[string]check.Functions, error) {
 		}
 		var functions check.Functions
 		if err := gob.NewDecoder(bytes.NewReader(content)).Decode(&functions); err != nil {
-			return nil, fmt.Errorf("gdask-vet: functions of %s: %w", path, err)
+			return nil, fmt.Errorf("gdask-vet: reading functions of %s: %w", path, err)
 		}
 		path, _, _ = strings.Cut(path, " ") // strip the test variant suffix
 		all[path] = functions
@@ -172,7 +172,7 @@ func (u *unit) compiled(path string) (io.ReadCloser, error) {
 		list.Dir, list.Stderr = u.Dir, os.Stderr
 		out, err := list.Output()
 		if err != nil {
-			return nil, fmt.Errorf("gdask-vet: find the compiled package %s: %w", path, err)
+			return nil, fmt.Errorf("gdask-vet: finding export data for %s: %w", path, err)
 		}
 		file = strings.TrimSpace(string(out))
 	}

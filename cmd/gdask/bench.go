@@ -20,13 +20,14 @@ func (a *app) benchCommand() *cobra.Command {
 		o                             bench.Options
 	)
 	cmd := &cobra.Command{
-		Use: "bench [WORKLOAD ...]", Short: "Measure a cluster of two workers on this machine",
-		Long: "Measure a cluster of two workers with one thread each, in processes of their own or\n" +
-			"all in this process, and print one line of JSON for each figure.\n\nWorkloads: " + strings.Join(bench.Names(), ", "),
+		Use: "bench [WORKLOAD ...]", Short: "Benchmark a two-worker cluster on this machine",
+		Long: "Benchmark a cluster of two single-threaded workers, running either as separate processes or\n" +
+			"inside this process. Prints one line of JSON per measurement.\n\n" +
+			"Workloads: " + strings.Join(bench.Names(), ", "),
 		ValidArgs: bench.Names(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if processes && threads {
-				return usagef("give --processes or --threads, not both")
+				return usagef("--processes and --threads are mutually exclusive")
 			}
 			var err error
 			if o.Sizes, err = parseSizes(sizes); err != nil {
@@ -40,14 +41,14 @@ func (a *app) benchCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.BoolVar(&processes, "processes", false, "run each worker in a process of its own (default)")
+	f.BoolVar(&processes, "processes", false, "run each worker in a separate process (default)")
 	f.BoolVar(&threads, "threads", false, "run both workers in this process")
-	flagvalue.IntVar(f, &o.Repeats, "repeats", "", 3, "run each workload this many times, and print the median")
-	f.StringSliceVar(&sizes, "n", nil, "`numbers` of tasks of the workload noop (default 1k,10k,100k,1M)")
-	f.StringVar(&o.WorkerClass, "worker-class", "", "measure the workload hosts also with workers of this `class`")
-	f.StringVar(&o.Peer, "peer", "", "compare transfers of large values with this `system`: "+strings.Join(bench.PeerNames(), " or "))
-	f.StringVar(&o.Python, "python", "python3", "the `command` of the Python that has the packages of the peer")
-	f.BoolVar(&reference, "reference", false, "print a table at the end that compares the figures with Dask's")
+	flagvalue.IntVar(f, &o.Repeats, "repeats", "", 3, "number of times to run each workload; the median is reported")
+	f.StringSliceVar(&sizes, "n", nil, "task `counts` for the noop workload (default 1k,10k,100k,1M)")
+	f.StringVar(&o.WorkerClass, "worker-class", "", "also run the hosts workload on workers of this `class`")
+	f.StringVar(&o.Peer, "peer", "", "compare large transfers with this `system`: "+strings.Join(bench.PeerNames(), " or "))
+	f.StringVar(&o.Python, "python", "python3", "Python `command` that has the peer's packages installed")
+	f.BoolVar(&reference, "reference", false, "print a final table comparing the results with Dask's")
 	return cmd
 }
 
@@ -62,7 +63,7 @@ func (a *app) runBench(cmd *cobra.Command, o bench.Options, reference bool) erro
 		return err
 	}
 	if reference {
-		_, _ = fmt.Fprintf(a.err, "\nThe reference is %s.\n", bench.ReferenceLabel)
+		_, _ = fmt.Fprintf(a.err, "\nReference: %s.\n", bench.ReferenceLabel)
 	}
 	for _, r := range all {
 		_, _ = fmt.Fprintln(a.err, r)
@@ -83,7 +84,7 @@ func parseSizes(texts []string) ([]int, error) {
 		}
 		n, err := strconv.Atoi(number)
 		if err != nil || n < 1 || n > 1<<30 {
-			return nil, usagef("--n has %q; give numbers such as 1000, 10k or 1M", t)
+			return nil, usagef("invalid --n value %q: must be a number such as 1000, 10k or 1M", t)
 		}
 		sizes = append(sizes, n*factor)
 	}

@@ -11,9 +11,9 @@ import (
 // the Python package. Users generate certificates with --security instead.
 func (a *app) certificatesCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "certificates", Short: "Print new certificates for the scheduler, the workers and the clients of one cluster as JSON", Hidden: true,
-		Long: "Print new certificates for the scheduler, the workers and the clients of one cluster as JSON, with\n" +
-			"their private keys. They are valid for 30 days. The output is secret: who has it can use the cluster.",
+		Use: "certificates", Short: "Generate scheduler, worker and client certificates for a cluster as JSON", Hidden: true,
+		Long: "Generate scheduler, worker and client certificates for a cluster and print them as JSON, including\n" +
+			"the private keys. They are valid for 30 days. Keep the output secret: it grants access to the cluster.",
 		Args: arguments(0, 0, ""),
 		RunE: func(*cobra.Command, []string) error {
 			o, err := security.Temporary()

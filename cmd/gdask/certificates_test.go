@@ -148,7 +148,7 @@ func TestTheCheckFindsCertificatesOfOtherAuthorities(t *testing.T) {
 
 func TestWorkersNeedTheCertificatesOfTheirScheduler(t *testing.T) {
 	command(t, environ(t, "GDASK_SECURITY=true"), "worker", "tls://127.0.0.1:1").
-		want(t, exitFailed, "GDASK_SECURITY needs a scheduler that has made certificates", "--tls-cert")
+		want(t, exitFailed, "GDASK_SECURITY requires a scheduler with generated certificates", "--tls-cert")
 }
 
 // The scheduler file contains both worker and client certificates.

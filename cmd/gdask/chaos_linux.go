@@ -16,12 +16,11 @@ func (a *app) chaosCommand() *cobra.Command {
 	var o chaos.Options
 	var verbose bool
 	cmd := &cobra.Command{
-		Use: "chaos", Short: "Run random graphs on this machine under faults and check the results", Args: arguments(0, 0, ""),
-		Long: "Run random graphs on a scheduler and worker processes of this machine while workers are\n" +
-			"killed, stopped for a while and short of memory, and their connections are cut. Every other\n" +
-			"worker runs the tasks in program hosts, which are killed and stopped, too. Fails when\n" +
-			"a result differs from that of a sequential run, or when a process, file, goroutine or\n" +
-			"directory is left at the end.",
+		Use: "chaos", Short: "Run random graphs on this machine while injecting faults", Args: arguments(0, 0, ""),
+		Long: "Run random graphs on a local scheduler and worker processes while killing workers, freezing\n" +
+			"them, starving them of memory and cutting their connections. Half of the workers run their\n" +
+			"tasks in program hosts, which are also killed and frozen. The command fails if a result\n" +
+			"differs from a sequential run, or if a process, file, goroutine or directory is leaked.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if o.Executable, err = os.Executable(); err != nil {
@@ -40,13 +39,13 @@ func (a *app) chaosCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.DurationVar(&o.Duration, "duration", 0, "start new graphs for this long (default 1m)")
+	f.DurationVar(&o.Duration, "duration", 0, "how long to keep starting new graphs (default 1m)")
 	f.IntVar(&o.Tasks, "tasks", 0, "number of tasks in each graph (default 1000)")
 	f.IntVar(&o.Workers, "workers", 0, "number of worker processes (default 4)")
 	f.StringVar(&o.MemoryLimit, "memory-limit", "", "memory limit of each worker (default 256MiB)")
-	f.DurationVar(&o.Pause, "pause", 0, "average time between two faults (default 600ms)")
-	f.StringSliceVar(&o.Faults, "faults", nil, "only faults of these kinds, such as \"kill program host,freeze worker\" (default all)")
-	f.Uint64Var(&o.Seed, "seed", 0, "seed of the random graphs and faults; the same seed repeats them (default from the clock)")
-	f.BoolVar(&verbose, "verbose", false, "print the output of the workers, each fault, and why results are not there")
+	f.DurationVar(&o.Pause, "pause", 0, "average time between faults (default 600ms)")
+	f.StringSliceVar(&o.Faults, "faults", nil, "inject only these faults, such as \"kill program host,freeze worker\" (default all)")
+	f.Uint64Var(&o.Seed, "seed", 0, "random seed; reuse it to repeat the same graphs and faults (default from the clock)")
+	f.BoolVar(&verbose, "verbose", false, "print worker output, each fault, and the reasons for missing results")
 	return cmd
 }

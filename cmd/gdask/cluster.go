@@ -29,8 +29,8 @@ func (a *app) clusterCommand() *cobra.Command {
 	var pidFile string
 	cmd := &cobra.Command{
 		Use: "gdask", Short: "Run a scheduler, workers and a dashboard on this machine", Args: arguments(0, 0, ""),
-		Long: "Run a scheduler, workers and a dashboard on this machine until Ctrl-C. Programs in Go\n" +
-			"and Python connect to the address that the command prints.",
+		Long: "Run a scheduler, workers and a dashboard on this machine until interrupted with Ctrl-C.\n" +
+			"Go and Python programs connect to the address printed at startup.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := a.loadCluster(cmd.Flags())
 			if err != nil {
@@ -65,21 +65,21 @@ func (a *app) loadCluster(f *pflag.FlagSet) (*settings.Settings, error) {
 // addClusterFlags adds the flags of commands that start a whole cluster.
 func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 	addGroup(f, "Number of workers", func(f *pflag.FlagSet) {
-		flagvalue.Int(f, "n-workers", 0, "number of workers (default follows the number of cores)")
-		flagvalue.Int(f, "threads-per-worker", 0, "number of tasks that each worker runs at a time (default follows the number of cores)")
-		f.String("adapt", "", "let the number of workers follow the work, in the `range` MINIMUM:MAXIMUM such as 1:10; 1: has no limit")
-		f.String("cluster", "", "`manager` that starts the workers: local, subprocess, ssh, slurm, kubernetes or a plugin (default local)")
-		flagvalue.Bool(f, "processes", true, "run each worker in a process of its own")
+		flagvalue.Int(f, "n-workers", 0, "number of workers (default based on the number of cores)")
+		flagvalue.Int(f, "threads-per-worker", 0, "number of tasks each worker runs concurrently (default based on the number of cores)")
+		f.String("adapt", "", "scale the number of workers adaptively within this `range`, MINIMUM:MAXIMUM, such as 1:10; 1: means no upper limit")
+		f.String("cluster", "", "cluster `manager` that starts the workers: local, subprocess, ssh, slurm, kubernetes or a plugin (default local)")
+		flagvalue.Bool(f, "processes", true, "run each worker in a separate process")
 		flagvalue.Bool(f, "no-processes", false, "run all workers in this process")
 	})
 	addGroup(f, "Workers", settings.AddWorkerFlags)
 	addGroup(f, "Scheduler and dashboard", func(f *pflag.FlagSet) {
-		f.String("name", "", "`name` of the cluster (default a random one)")
-		settings.AddSchedulerFlags(f, "a free one")
-		f.Bool("no-dashboard", false, "serve no dashboard, like --dashboard-address=none")
+		f.String("name", "", "`name` of the cluster (default random)")
+		settings.AddSchedulerFlags(f, "a free port")
+		f.Bool("no-dashboard", false, "disable the dashboard; same as --dashboard-address=none")
 	})
 	addGroup(f, "Network and security", settings.AddListenFlags, func(f *pflag.FlagSet) {
-		flagvalue.Bool(f, "security", false, "encrypt all connections, with certificates that the command makes; your programs find them by themselves")
+		flagvalue.Bool(f, "security", false, "encrypt all connections with generated certificates, which your programs find automatically")
 		settings.AddTLSFlags(f)
 	})
 	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) { service.AddPidFlag(f, pidFile) })
@@ -93,9 +93,9 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings) error {
 		defer service.FreeMemoryWhenQuiet(ctx)()
 		select {
 		case <-ctx.Done():
-			_, _ = fmt.Fprintln(a.err, "gdask: closing; interrupt again to kill")
+			_, _ = fmt.Fprintln(a.err, "gdask: shutting down; interrupt again to kill")
 		case <-lc.Done():
-			_, _ = fmt.Fprintln(a.err, "gdask: closing, because the scheduler has ended")
+			_, _ = fmt.Fprintln(a.err, "gdask: shutting down because the scheduler stopped")
 		}
 		return nil
 	})
@@ -124,7 +124,7 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, use func(
 	lc, err := cluster.Local(start, o)
 	if err != nil {
 		if ctx.Err() != nil { // the original error only reports the cancellation
-			err = errors.New("interrupted before the cluster had started")
+			err = errors.New("interrupted during cluster startup")
 		}
 		return errors.Join(err, closeInTime(ctx, reader.Close))
 	}
@@ -155,12 +155,12 @@ func (a *app) banner(c *cluster.LocalCluster) {
 			}
 		}
 		if queued > 0 {
-			_, _ = fmt.Fprintf(a.out, "  Queued:        %d, until %s can start them; `gdask status` shows them\n", queued, p.Manager)
+			_, _ = fmt.Fprintf(a.out, "  Queued:        %d, waiting for %s to start them; see `gdask status`\n", queued, p.Manager)
 		}
 		if reason != "" {
 			_, _ = fmt.Fprintf(a.out, "                 %s\n", reason)
 		}
 	}
 	runsPython := slices.ContainsFunc(c.Pools(), func(p scaling.Pool) bool { return p.WorkerClass == worker.Python || p.WorkerClass == worker.Dask })
-	_, _ = fmt.Fprintf(a.out, "\nRun programs on it, %s\nInterrupt (Ctrl-C) to close.\n", howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), runsPython))
+	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\nInterrupt (Ctrl-C) to close.\n", howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), runsPython))
 }

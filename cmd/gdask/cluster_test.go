@@ -66,7 +66,7 @@ func TestTheCommandRunsAClusterUntilItIsInterrupted(t *testing.T) {
 			}
 			compute(t, address, 2)
 			r.close(t)
-			if got := r.err.String(); got != "gdask: closing; interrupt again to kill\n" {
+			if got := r.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
 				t.Errorf("standard error has %q", got)
 			}
 		})
@@ -170,7 +170,7 @@ func TestWorkersEndWithTheirCluster(t *testing.T) {
 func TestAWorkerWithoutASchedulerEndsWithAnError(t *testing.T) {
 	for _, class := range []string{"threadpool", "subprocess"} {
 		command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class", class, "--death-timeout=200ms").
-			want(t, exitFailed, "no "+class+" worker joined the scheduler tcp://127.0.0.1:1 within 200ms", "yet; trying for 200ms")
+			want(t, exitFailed, class+" worker failed to join scheduler tcp://127.0.0.1:1 within 200ms", "yet; retrying for up to 200ms")
 	}
 	command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class=treadpool").want(t, exitFailed, `did you mean "threadpool"?`)
 }
@@ -180,11 +180,11 @@ func TestAnInterruptDuringTheStartIsNoFailureOfAWorker(t *testing.T) {
 	cancel()
 	out := new(transcript)
 	code := run(ctx, []string{"--no-processes", "--dashboard-address=none"}, environ(t), out, out)
-	result{code, out.String(), ""}.want(t, exitFailed, "Error: interrupted before the cluster had started\n")
+	result{code, out.String(), ""}.want(t, exitFailed, "Error: interrupted during cluster startup\n")
 }
 
 func TestASchedulerThatNobodyCouldReachDoesNotStart(t *testing.T) {
-	command(t, environ(t), "scheduler", "--protocol=inproc").want(t, exitFailed, "parts of one process")
+	command(t, environ(t), "scheduler", "--protocol=inproc").want(t, exitFailed, "only works within one process")
 }
 
 func TestASchedulerOnATakenPortFails(t *testing.T) {
@@ -206,7 +206,7 @@ func TestClusterEndsWithItsScheduler(t *testing.T) {
 		t.Error(err)
 	}
 	r.ends(t)
-	if got := r.err.String(); got != "gdask: closing, because the scheduler has ended\n" {
+	if got := r.err.String(); got != "gdask: shutting down because the scheduler stopped\n" {
 		t.Errorf("standard error has %q", got)
 	}
 }
@@ -250,13 +250,13 @@ func TestACommandSaysHowToConnect(t *testing.T) {
 	const want = `from a shell on any machine:
 
   GDASK_TOKEN=t GDASK_SCHEDULER_ADDRESS=tcp://10.0.0.7:8786 go run .
-  GDASK_TOKEN=t gdask worker tcp://10.0.0.7:8786  # gives it more workers
+  GDASK_TOKEN=t gdask worker tcp://10.0.0.7:8786  # adds a worker
 
-or in Python, on other machines with the same GDASK_TOKEN:
+or from Python (on other machines, set the same GDASK_TOKEN):
 
   from gdask import Client; client = Client("tcp://10.0.0.7:8786")
 
-What Python programs submit runs on workers for Python, which you start where its packages are:
+Python tasks need Python workers. Start them in an environment that has your packages:
 
   gdask worker --worker-class=python tcp://10.0.0.7:8786
 `
@@ -306,8 +306,8 @@ func TestFlagsOfDasksScheduler(t *testing.T) {
 		t.Errorf("a dashboard in spite of --no-dashboard:\n%s", out)
 	}
 	command(t, environ(t), "scheduler", "--port=0", "--preload=/no/setup.py").want(t, exitFailed, "--preload: /no/setup.py: no such file")
-	command(t, environ(t), "scheduler", "--port=0", "--jupyter").want(t, exitUsage, "start `jupyter server`")
-	command(t, environ(t), "scheduler", "--no-dashboard", "--dashboard-address=:1").want(t, exitUsage, "leave one out")
+	command(t, environ(t), "scheduler", "--port=0", "--jupyter").want(t, exitUsage, "run `jupyter server`")
+	command(t, environ(t), "scheduler", "--no-dashboard", "--dashboard-address=:1").want(t, exitUsage, "remove one of them")
 	command(t, environ(t), "scheduler", "--version").want(t, exitOK, "gdask ")
 	command(t, environ(t), "worker", "--version").want(t, exitOK, "gdask ")
 }

@@ -19,10 +19,10 @@ import (
 
 func (a *app) configCommand() *cobra.Command {
 	show := &cobra.Command{
-		Use: "print", Short: "Print every key with its meaning, its value and where that came from", Args: arguments(0, 0, ""),
-		Long: "Print the configuration as YAML: every key with its value and, as comments, what it means\n" +
-			"and where the value came from: default, file or variable. The output can be used as a\n" +
-			"configuration file. Secrets are redacted.",
+		Use: "print", Short: "Print every key with its description, value and source", Args: arguments(0, 0, ""),
+		Long: "Print the configuration as YAML. Comments describe each key and show the source of its value:\n" +
+			"a default, a file or an environment variable. The output can be used as a configuration file.\n" +
+			"Secrets are redacted.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := a.load(cmd.Flags(), settings.ClusterFlagKeys())
 			if err != nil {
@@ -33,11 +33,11 @@ func (a *app) configCommand() *cobra.Command {
 	}
 	asJSON := false
 	check := &cobra.Command{
-		Use: "check [FILE...]", Short: "Find what would keep a cluster from starting", Args: cobra.ArbitraryArgs,
-		Long: "Find mistakes in the files, besides those of --config, in the usual places and in variables: all that\n" +
-			"would keep `gdask` from starting with this configuration. Each plugin runs for a moment to check\n" +
-			"its own part, also one that nothing uses yet. Nothing else starts. Notes name plugins that are\n" +
-			"missing or are not those of plugins.lock.",
+		Use: "check [FILE...]", Short: "Check the configuration for errors", Args: cobra.ArbitraryArgs,
+		Long: "Check the configuration for errors that would prevent `gdask` from starting. This covers the given\n" +
+			"files, the --config files, the default locations and environment variables. Each plugin is run\n" +
+			"briefly to validate its own section, even if it is not in use yet; nothing else is started.\n" +
+			"Plugins that are missing or do not match plugins.lock are reported as notes.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.files = append(a.files, args...)
 			return a.checkConfig(cmd, asJSON)
@@ -45,11 +45,11 @@ func (a *app) configCommand() *cobra.Command {
 	}
 	addJSONFlag(check.Flags(), &asJSON)
 	schema := &cobra.Command{
-		Use: "schema", Short: "Print a JSON Schema of configuration files, for editors", Args: arguments(0, 0, ""),
-		Long: "Print a JSON Schema of configuration files. Editors use it to complete keys, to explain them and\n" +
-			"to mark mistakes, when the first line of a file names it:\n\n" +
+		Use: "schema", Short: "Print the JSON Schema for configuration files", Args: arguments(0, 0, ""),
+		Long: "Print the JSON Schema for configuration files. Editors use it for completion, documentation and\n" +
+			"validation when the first line of a file refers to it:\n\n" +
 			"  # yaml-language-server: $schema=gdask.schema.json\n\n" +
-			"It also describes the configurations of the plugins that are installed here.",
+			"The schema also covers the configuration of the plugins installed on this machine.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text, err := settings.Schema(a.pluginSchemas(cmd)...)
 			if err == nil {
@@ -65,7 +65,7 @@ func (a *app) configCommand() *cobra.Command {
 // does not respond is skipped with a warning.
 func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 	leftOut := func(what string, err error) {
-		_, _ = fmt.Fprintf(a.err, "gdask: the schema is without the configuration of %s: %v\n", what, err)
+		_, _ = fmt.Fprintf(a.err, "gdask: schema omits the configuration of %s: %v\n", what, err)
 	}
 	s, err := a.load(cmd.Flags(), nil)
 	var known knownPlugins

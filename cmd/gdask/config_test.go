@@ -45,7 +45,7 @@ func TestConfigPrintReadsFlagsAfterFiles(t *testing.T) {
 func TestConfigCheckExplainsMistakes(t *testing.T) {
 	command(t, environ(t), "config", "check").want(t, exitOK, "configuration is valid\n")
 	for name, c := range map[string]struct{ yaml, says string }{
-		"wrong word":     {"log-level: wran\n", `log-level is "wran"; use trace, debug, info, warn, error, off; did you mean "warn"?`},
+		"wrong word":     {"log-level: wran\n", `log-level is "wran"; must be one of trace, debug, info, warn, error, off; did you mean "warn"?`},
 		"unknown key":    {"cluster:\n  n-wrokers: 2\n", `did you mean cluster.n-workers?`},
 		"wrong choice":   {"scheduler:\n  unsatisfiable: wiat\n", `did you mean "wait"?`},
 		"wrong type":     {"cluster:\n  n-workers: many\n", `cluster.n-workers`},
@@ -71,7 +71,7 @@ func TestConfigCheckAsksPlugins(t *testing.T) {
 	}{
 		"{model: small}": {exitOK, "configuration is valid"},
 		"{modl: small}":  {exitFailed, `did you mean "model"?`},
-		"{model: [7]}":   {exitFailed, `config.model: a list is not a text`},
+		"{model: [7]}":   {exitFailed, `config.model: a list is not a string`},
 	} {
 		text := "plugins:\n  worker:\n    demo:\n      cmd: " + self + "\n      env: {" + pluginEnv + ": 1.2.3}\n      config: " + config + "\n"
 		command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", text)).want(t, c.code, c.says)
@@ -105,11 +105,11 @@ func TestTheSchemaKnowsTheInstalledPlugins(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := command(t, environ(t, "GDASK_PLUGIN_PATH="+dir), "config", "schema", "--config", withDemo(t, "        model: small\n"))
-	r.want(t, exitOK, `"description": "memory for values that wait"`, "the schema is without the configuration of the comm plugin mute: ")
+	r.want(t, exitOK, `"description": "memory for values that wait"`, "schema omits the configuration of the comm plugin mute: ")
 	if schema := strings.TrimSpace(r.out); !json.Valid([]byte(schema)) || strings.Contains(schema, `"mute"`) {
 		t.Errorf("the schema is %s", schema)
 	}
-	command(t, environ(t), "config", "schema", "--config", write(t, "c.yaml", "clutser: {}\n")).want(t, exitOK, "without the configuration of plugins: ", "did you mean cluster?", `"n-workers"`)
+	command(t, environ(t), "config", "schema", "--config", write(t, "c.yaml", "clutser: {}\n")).want(t, exitOK, "omits the configuration of plugins: ", "did you mean cluster?", `"n-workers"`)
 }
 
 func TestTextsInConfigurationsOfPluginsStayAsTheyWereTyped(t *testing.T) {
@@ -147,8 +147,8 @@ func TestLogMessagesGoToTheConfiguredFile(t *testing.T) {
 	if b, err := os.ReadFile(path); err != nil || !bytes.Contains(b, []byte("[INFO]")) {
 		t.Errorf("the file has %q, %v", b, err)
 	}
-	if got := r.err.String(); got != "gdask: closing; interrupt again to kill\n" {
+	if got := r.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
 	}
-	command(t, environ(t), "--log-file", "/no/such/gdask.log").want(t, exitFailed, `--log-file is "/no/such/gdask.log", whose directory does not exist`)
+	command(t, environ(t), "--log-file", "/no/such/gdask.log").want(t, exitFailed, `--log-file is "/no/such/gdask.log", but its directory does not exist`)
 }

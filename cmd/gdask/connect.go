@@ -50,7 +50,7 @@ var connectTexts = template.Must(template.New("").Parse(`
 {{- define "python"}}  from {{if .Token}}gdask{{else}}dask.distributed{{end}} import Client; client = Client({{printf "%q" .Address}})
 {{- if not .RunsPython}}
 
-What Python programs submit runs on workers for Python, which you start where its packages are:
+Python tasks need Python workers. Start them in an environment that has your packages:
 
   gdask worker --worker-class=python {{.Address}}
 {{- end}}{{end}}
@@ -58,13 +58,13 @@ What Python programs submit runs on workers for Python, which you start where it
 {{- if and .IsDasks .Token}}from a shell on any machine:
 
   {{.Token}}GDASK_SCHEDULER_ADDRESS={{.Address}} go run .
-  {{.Token}}gdask worker {{if .RunsPython}}--worker-class=python {{end}}{{.Address}}  # gives it more workers
+  {{.Token}}gdask worker {{if .RunsPython}}--worker-class=python {{end}}{{.Address}}  # adds a worker
 
-or in Python, on other machines with the same GDASK_TOKEN:
+or from Python (on other machines, set the same GDASK_TOKEN):
 
 {{template "python" .}}
 
-{{- else if .IsDasks}}from a shell or in Python:
+{{- else if .IsDasks}}from a shell or from Python:
 
   GDASK_SCHEDULER_ADDRESS={{.Address}} go run .
 {{template "python" .}}
@@ -72,12 +72,12 @@ or in Python, on other machines with the same GDASK_TOKEN:
 {{- else if .IsEncrypted}}from a shell:
 
   GDASK_SCHEDULER_ADDRESS={{.Address}} go run .
-  eval "$(gdask env {{.Address}})"  # gives other programs the certificates, such as those in Python
+  eval "$(gdask env {{.Address}})"  # exports the certificates for Python and other programs
 
-{{- else if .Token}}from a shell on any machine that has the plugin {{.Scheme}}, too:
+{{- else if .Token}}from a shell on any machine that also has the {{.Scheme}} plugin:
 
   {{.Token}}GDASK_SCHEDULER_ADDRESS={{.Address}} go run .
-  {{.Token}}gdask worker {{.Address}}  # gives it more workers
+  {{.Token}}gdask worker {{.Address}}  # adds a worker
 
 {{- else}}from a shell:
 

@@ -12,7 +12,7 @@ func addNoDashboardFlag(f *pflag.FlagSet, off *bool, usage string) {
 // switchDashboardOff implements --no-dashboard by setting --dashboard-address to "none".
 func switchDashboardOff(f *pflag.FlagSet) error {
 	if a := f.Lookup("dashboard-address"); a.Changed && a.Value.String() != "none" {
-		return usagef("there is --no-dashboard and also --dashboard-address %q; leave one out", a.Value)
+		return usagef("--no-dashboard conflicts with --dashboard-address %q; remove one of them", a.Value)
 	}
 	return f.Set("dashboard-address", "none")
 }
@@ -24,7 +24,7 @@ func addFlagsWithoutEffect(f *pflag.FlagSet) {
 	f.Bool("no-show", false, "")
 	f.String("use-xheaders", "", "")
 	for _, name := range []string{"show", "no-show", "use-xheaders"} {
-		_ = f.MarkDeprecated(name, "leave it out: it has no effect") // fails only for unknown flags
+		_ = f.MarkDeprecated(name, "it has no effect and can be removed") // fails only for unknown flags
 	}
 }
 
@@ -41,6 +41,6 @@ func refuseJupyter(f *pflag.FlagSet) error {
 	if on, err := f.GetBool("jupyter"); err != nil || !on {
 		return err
 	}
-	return usagef("--jupyter starts a Jupyter server in the process of Dask's scheduler, and that of gdask runs no Python; " +
-		"leave it out, start `jupyter server` beside the scheduler, and connect clients from there")
+	return usagef("--jupyter is not supported: the gdask scheduler does not run Python; remove the flag, run `jupyter server` " +
+		"on the scheduler's machine and connect clients from there")
 }

@@ -17,10 +17,10 @@ import (
 func (a *app) envCommand() *cobra.Command {
 	var q operate.Query
 	cmd := &cobra.Command{
-		Use: "env [ADDRESS]", Short: "Print the variables by which programs connect to a cluster",
-		Long: "Print the address of a cluster, with its token and certificates if there are any, as commands of\n" +
-			"a shell. Then programs in Go, gdask and Client() in Python connect to it. The output is secret:\n" +
-			"who has it can use the cluster.",
+		Use: "env [ADDRESS]", Short: "Print the environment variables for connecting to a cluster",
+		Long: "Print shell commands that export a cluster's address, token and certificates, if any. With these\n" +
+			"environment variables set, Go programs, gdask and Python's Client() connect to the cluster.\n" +
+			"Keep the output secret: it grants access to the cluster.",
 		Example: "  eval \"$(gdask env)\"\n  python analysis.py",
 		Args:    func(cmd *cobra.Command, args []string) error { return q.Arguments(0, 0, "")(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {

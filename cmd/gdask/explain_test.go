@@ -15,10 +15,10 @@ func TestCommandsFailWhenNobodyListens(t *testing.T) {
 	const address = "tcp://127.0.0.1:1" // another process could take a recently freed port
 	file := write(t, "scheduler.json", `{"address": "`+address+`"}`)
 	for _, args := range [][]string{{"explain", address, "x"}, {"dump", address}} {
-		command(t, environ(t), args...).want(t, operate.ExitNoCluster, "no scheduler answers at "+address, "refused", "check that it runs")
+		command(t, environ(t), args...).want(t, operate.ExitNoCluster, "cannot reach a scheduler at "+address, "refused", "check that it is running")
 	}
 	const stays = "which stays when its scheduler is killed"
-	command(t, environ(t), "dump", "--scheduler-file", file).want(t, operate.ExitNoCluster, "no scheduler answers at "+address, "scheduler file "+file, stays)
+	command(t, environ(t), "dump", "--scheduler-file", file).want(t, operate.ExitNoCluster, "cannot reach a scheduler at "+address, "scheduler file "+file, stays)
 	command(t, environ(t), "worker", "--scheduler-file", file, "--death-timeout=200ms").want(t, exitFailed, "scheduler file "+file, stays)
 }
 
@@ -30,7 +30,7 @@ func TestMalformedAddressesAreNotTried(t *testing.T) {
 	} {
 		for _, args := range [][]string{{"status", address}, {"worker", address}} {
 			r := command(t, environ(t), args...)
-			if r.want(t, exitFailed, problem); strings.Contains(r.err, "no scheduler answers") || strings.Contains(r.err, "trying") {
+			if r.want(t, exitFailed, problem); strings.Contains(r.err, "cannot reach a scheduler") || strings.Contains(r.err, "trying") {
 				t.Errorf("%v: %s", args, r.err)
 			}
 		}
@@ -52,7 +52,7 @@ func TestExplainAndDumpAskTheScheduler(t *testing.T) {
 	}
 	command(t, environ(t), "dump", "--scheduler-file", file, "-o", filepath.Join(dir, "two")).want(t, exitOK, "two.msgpack.gz")
 	command(t, environ(t), "dump", address, "--format", "xml").want(t, exitFailed, `"xml"`)
-	command(t, environ(t), "explain", address).want(t, exitOK, "the scheduler was started alone")
+	command(t, environ(t), "explain", address).want(t, exitOK, "this is a standalone scheduler")
 	command(t, environ(t), "scale", address, "2").want(t, exitFailed, "`gdask worker "+address+"`")
 	s.close(t)
 }

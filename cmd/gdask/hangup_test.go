@@ -38,10 +38,10 @@ func TestAHangUpEndsAClusterInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.signal(t, syscall.SIGHUP)
-	c.err.await(t, "gdask: closing", c.done)
+	c.err.await(t, "gdask: shutting down", c.done)
 	_ = c.cmd.Process.Signal(syscall.SIGHUP) // the process may have exited
 	c.ends(t, exitOK)
-	if got := c.err.String(); got != "gdask: closing; interrupt again to kill\n" {
+	if got := c.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
 	}
 	checkCleanedUp(t, pidFile, worker)

@@ -25,8 +25,8 @@ func TestHistoryErrorsAndCheckOfARunningCluster(t *testing.T) {
 		got.want(t, code, parts...)
 		return got.out
 	}
-	ask(exitOK, "history", "No task has run", "worker 0 joined with 1 thread")
-	ask(exitOK, "errors", "No task has failed")
+	ask(exitOK, "history", "No tasks have run", "worker 0 joined with 1 thread")
+	ask(exitOK, "errors", "No tasks have failed")
 	ask(exitOK, "status --check")
 
 	c, err := gdask.NewClient(t.Context(), address, gdask.ClientOptions{NotDefault: true})
@@ -37,7 +37,7 @@ func TestHistoryErrorsAndCheckOfARunningCluster(t *testing.T) {
 	if _, err := emptyFile.With(gdask.Options{Retries: 1}).Submit(c, 7).Result(t.Context()); err == nil {
 		t.Fatal("the task has not failed")
 	}
-	ask(exitOK, "errors --last 1h", "empty: 2 failures (1 tried again)", "file 7 is empty", "ATTEMPT", ".test (process ")
+	ask(exitOK, "errors --last 1h", "empty: 2 failures (1 retried)", "file 7 is empty", "ATTEMPT", ".test (process ")
 	ask(exitOK, "top", "1 worker, 1 thread", "tasks of empty have failed 2 times", "KIND", "WORKER")
 	report := t.TempDir() + "/report.html"
 	ask(exitOK, "report --last 1h -o "+report)

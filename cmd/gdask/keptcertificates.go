@@ -26,7 +26,7 @@ func keepCertificates(o *cluster.LocalOptions, log hclog.Logger) error {
 		return err
 	}
 	if renewed != nil {
-		log.Warn("workers and programs that have the old certificates cannot connect", "error", renewed)
+		log.Warn("workers and programs using the old certificates cannot connect", "error", renewed)
 	}
 	o.Security.CAFile, o.Security.Client, o.Security.Scheduler, o.Security.Worker = t.CAFile, t.Client, t.Scheduler, t.Worker
 	return nil

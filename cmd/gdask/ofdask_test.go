@@ -25,7 +25,7 @@ func TestDasksFilesNeverKeepAClusterFromStarting(t *testing.T) {
 		"distributed: {comm: {require-encryption: true}}":     "distributed.comm.require-encryption",
 		"temporary-directory: /proc/missing":                  "temporary-directory",
 	} {
-		start(file).want(t, exitOK, "it runs", "ignored in Dask's configuration: ", warning)
+		start(file).want(t, exitOK, "it runs", "ignoring values in Dask's configuration: ", warning)
 	}
 	start(certificates, "--host=0.0.0.0").want(t, exitFailed, "/missing.pem") // never drop encryption on a public address
 }

@@ -26,7 +26,7 @@ func TestARunningClusterIsOperatedByItsName(t *testing.T) {
 	ask(exitOK, "status "+name, name, address, "2 with 2 threads")
 	ask(exitOK, "scale --wait "+name+" 3", "workers started 1/1")
 	ask(exitOK, "retire "+name+" 1", "retired tcp://")
-	ask(exitFailed, "retire "+name+" 1", `no worker "1"; there are 0, 2`)
+	ask(exitFailed, "retire "+name+" 1", `unknown worker "1"; available workers: 0, 2`)
 	ask(exitOK, "explain "+name, "2 to 3")
 	ask(exitOK, "profile "+name+" inc", "no samples")
 	ask(exitOK, "profile --json "+name, `"functions": []`)
@@ -51,7 +51,7 @@ func TestARunningClusterIsOperatedByItsName(t *testing.T) {
 		t.Errorf("status %+v", status)
 	}
 	r.close(t)
-	ask(operate.ExitNoCluster, "scale "+address+" 1", "no scheduler answers")
+	ask(operate.ExitNoCluster, "scale "+address+" 1", "cannot reach a scheduler")
 }
 
 // A scheduler that accepts connections but never responds is reported as a timeout, not

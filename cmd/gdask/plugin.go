@@ -44,16 +44,16 @@ func (a *app) pluginCommand() *cobra.Command {
 		return cmd
 	}
 	return group("plugin", "Install, list, check and create plugins",
-		sub("list", "List the worker classes, comm protocols and cluster managers: builtin ones and plugins", 0, 0, "", a.listPlugins),
-		sub("inspect [KIND/]NAME", "Print what a plugin says about itself", 1, 1, "the plugin's name", a.inspectPlugin),
-		sub("verify [KIND/]NAME", "Check a plugin's file and print its checksum", 1, 1, "the plugin's name", a.verifyPlugin),
+		sub("list", "List builtin and installed worker classes, comm protocols and cluster managers", 0, 0, "", a.listPlugins),
+		sub("inspect [KIND/]NAME", "Print a plugin's metadata", 1, 1, "a plugin name", a.inspectPlugin),
+		sub("verify [KIND/]NAME", "Verify a plugin's executable and print its checksum", 1, 1, "a plugin name", a.verifyPlugin),
 		a.pluginInstallCommand(), a.pluginRemoveCommand(), a.pluginNewCommand(), a.pluginTestCommand(),
 	)
 }
 
 // addJSONFlag adds the --json flag for machine-readable output.
 func addJSONFlag(f *pflag.FlagSet, p *bool) {
-	f.BoolVar(p, "json", false, "print JSON, whose field names do not change")
+	f.BoolVar(p, "json", false, "print JSON with stable field names")
 }
 
 // newWorkerClasses returns the configured worker classes.
@@ -168,9 +168,9 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 
 // pluginTable formats list as table rows. The LOCKED column is omitted if there is no lock file.
 func pluginTable(list []listedPlugin, hasLock bool) [][]string {
-	rows := [][]string{{"KIND", "NAME", "WHERE", "VERSION", "STATE"}}
+	rows := [][]string{{"KIND", "NAME", "LOCATION", "VERSION", "STATE"}}
 	if hasLock {
-		rows[0] = []string{"KIND", "NAME", "WHERE", "VERSION", "LOCKED", "STATE"}
+		rows[0] = []string{"KIND", "NAME", "LOCATION", "VERSION", "LOCKED", "STATE"}
 	}
 	for _, p := range list {
 		where, version, locked := cmp.Or(p.Path, "-"), cmp.Or(p.Version, "-"), p.Locked
@@ -253,7 +253,7 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 	isPlugin := func(e catalog.Entry) bool { return !e.Builtin }
 	switch {
 	case len(found) > 1 && slices.ContainsFunc(found, isPlugin):
-		return found[0], fmt.Errorf("%q is the name of %s; write %s", name, strings.Join(titles, " and of "), strings.Join(choices, " or "))
+		return found[0], fmt.Errorf("%q is ambiguous: it names %s; use %s", name, strings.Join(titles, " and "), strings.Join(choices, " or "))
 	case len(found) > 0:
 		return found[0], nil
 	case problem != nil:
@@ -265,8 +265,8 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 			names = append(names, e.Name)
 		}
 	}
-	return catalog.Entry{}, fmt.Errorf("no plugin %q%s", name, cmp.Or(suggest.DidYouMean(name, names),
-		"; `gdask plugin list` shows all that are found, and --plugin-dir names one more directory to search for gdask-plugin-KIND-"+name))
+	return catalog.Entry{}, fmt.Errorf("plugin %q not found%s", name, cmp.Or(suggest.DidYouMean(name, names),
+		"; run `gdask plugin list` to see available plugins, or use --plugin-dir to add a directory to search for gdask-plugin-KIND-"+name))
 }
 
 // findPlugin looks up name among all known plugins.
@@ -293,7 +293,7 @@ func (a *app) inspectPlugin(ctx context.Context, s *settings.Settings, args []st
 		return operate.WriteJSON(a.out, inspectedPlugin{Builtin: true, Description: sdk.Description{Kind: e.Kind, Name: e.Name, ConfigSchema: managerSchema(e)}})
 	}
 	if e.Builtin {
-		_, err = fmt.Fprintf(a.out, "%s is a builtin %s of gdask %s\n%s", e.Name, known.title(e.Kind), versionText(), describeManagerConfig(e))
+		_, err = fmt.Fprintf(a.out, "%s is a builtin %s in gdask %s\n%s", e.Name, known.title(e.Kind), versionText(), describeManagerConfig(e))
 		return err
 	}
 	d, err := known.describe(ctx, e)
@@ -318,7 +318,7 @@ func describeManagerConfig(e catalog.Entry) string {
 	if json.Indent(&schema, managerSchema(e), "", "  ") != nil { // no schema
 		return ""
 	}
-	return fmt.Sprintf("Its configuration is below plugins.cluster.%s.config:\n%s\n", e.Name, &schema)
+	return fmt.Sprintf("Configure it under plugins.cluster.%s.config:\n%s\n", e.Name, &schema)
 }
 
 // managerSchema returns the JSON schema of a builtin cluster manager's configuration, or
@@ -353,7 +353,7 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 	}
 	p := verifiedPlugin{Kind: e.Kind, Name: e.Name, Builtin: e.Builtin, Path: e.Path, Locked: compareWithLock(lock, e)}
 	if e.Builtin && !asJSON {
-		_, err = fmt.Fprintf(a.out, "%s is builtin and has no file of its own to check\n", e.Name)
+		_, err = fmt.Fprintf(a.out, "%s is builtin and has no file to verify\n", e.Name)
 		return err
 	}
 	if !e.Builtin {
@@ -364,7 +364,8 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 	want := settingsOf(s, e).Checksum
 	switch {
 	case want != "" && !strings.EqualFold(want, p.Checksum):
-		return fmt.Errorf("%s has the checksum %s, but the configuration wants %s; put the right file there, or set plugins.%s.%s.checksum", e.Path, p.Checksum, want, e.Kind, e.Name)
+		return fmt.Errorf("checksum mismatch for %s: got %s, the configuration expects %s; replace the file or update "+
+			"plugins.%s.%s.checksum", e.Path, p.Checksum, want, e.Kind, e.Name)
 	case want == "" && p.Locked == lockDiffers:
 		return errors.New(s.Options.Plugins.Mismatch(e.Path))
 	case asJSON:

@@ -113,7 +113,7 @@ func TestPluginInspectPrintsWhatThePluginSaysOfItself(t *testing.T) {
 	r.want(t, exitOK, path+"\n", `  "version": "1.2.3"`, `  "services": [`, `"config_schema": {`)
 	command(t, environ(t), "plugin", "inspect", "threadpool").want(t, exitOK, "builtin worker class")
 	command(t, environ(t), "plugin", "inspect", "ssh").want(t, exitOK, "plugins.cluster.ssh.config", "machines that run workers")
-	command(t, environ(t), "plugin", "inspect", "demmo", "--plugin-dir", dir).want(t, exitFailed, `no plugin "demmo"; did you mean "demo"?`)
+	command(t, environ(t), "plugin", "inspect", "demmo", "--plugin-dir", dir).want(t, exitFailed, `plugin "demmo" not found; did you mean "demo"?`)
 	command(t, environ(t), "plugin", "inspect", "my.module.Class").want(t, exitFailed, "Python import paths")
 	command(t, environ(t), "plugin", "inspect", "mute", "--plugin-dir", dir).want(t, exitFailed, "is not a handshake")
 }
@@ -127,7 +127,7 @@ func TestPluginVerifyPrintsTheChecksum(t *testing.T) {
 	file := write(t, "pin.yaml", pin) // the output is valid configuration
 	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitOK)
 	script(t, dir, "demo", demo+" ")
-	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitFailed, "configuration wants sha256:")
+	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitFailed, "configuration expects sha256:")
 	command(t, environ(t), "plugin", "verify", "subprocess").want(t, exitOK, "builtin")
 }
 
@@ -149,7 +149,7 @@ func TestPluginTestOfAFileThatIsNoPlugin(t *testing.T) {
 	command(t, environ(t), "plugin", "test", "demo", "--plugin-dir", dir, "--run", "zebra").want(t, exitUsage, "static/file")
 	command(t, environ(t), "plugin", "test", "demo", "--run", "(").want(t, exitUsage, "--run")
 	command(t, environ(t), "plugin", "test", "./no-such-file").want(t, exitFailed, "no-such-file")
-	command(t, environ(t), "plugin", "test", "no-such-name").want(t, exitFailed, `no plugin "no-such-name"; `, "--plugin-dir")
+	command(t, environ(t), "plugin", "test", "no-such-name").want(t, exitFailed, `plugin "no-such-name" not found; `, "--plugin-dir")
 }
 
 func TestPluginTestGivesThePluginItsSettings(t *testing.T) {

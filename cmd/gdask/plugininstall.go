@@ -49,17 +49,17 @@ type installedPlugin struct {
 func (a *app) pluginInstallCommand() *cobra.Command {
 	in := installation{app: a}
 	cmd := &cobra.Command{
-		Use: "install [SOURCE...]", Short: "Install plugins, and lock their versions and checksums", Args: cobra.ArbitraryArgs,
-		Long: "Install plugins from files, addresses and Go modules into your plugin directory. A SOURCE is\n\n" +
-			"  ./gdask-plugin-worker-mine                      an executable, or a .tar.gz or .zip with one\n" +
-			"  ./mine                                          a folder with a Go module\n" +
-			"  https://example.org/gdask-plugin-worker-mine    an address of an executable or archive\n" +
-			"  example.com/gdask-plugin-worker-mine@v1.2.0     a Go package at a version, branch or latest\n\n" +
-			"Each plugin is started to check it before it takes the place of another version. A process that\n" +
-			"runs goes on with its old file. The lock file plugins.lock, beside the file of --config or in your\n" +
-			"configuration directory, gets the plugin's version, source and checksum. A cluster refuses a file\n" +
-			"that differs from it.\n\n" +
-			"Without a SOURCE, install exactly what the lock file names, such as on another machine.",
+		Use: "install [SOURCE...]", Short: "Install plugins and lock their versions and checksums", Args: cobra.ArbitraryArgs,
+		Long: "Install plugins from files, URLs or Go modules into your plugin directory. SOURCE is one of:\n\n" +
+			"  ./gdask-plugin-worker-mine                      an executable, or a .tar.gz or .zip containing one\n" +
+			"  ./mine                                          a directory containing a Go module\n" +
+			"  https://example.org/gdask-plugin-worker-mine    the URL of an executable or archive\n" +
+			"  example.com/gdask-plugin-worker-mine@v1.2.0     a Go package at a version, a branch or latest\n\n" +
+			"Each plugin is started and checked before it replaces an installed version. Running processes keep\n" +
+			"using the old file. The plugin's version, source and checksum are recorded in plugins.lock, which\n" +
+			"is stored next to the --config file or in your configuration directory. Clusters refuse to run a\n" +
+			"plugin that does not match the lock file.\n\n" +
+			"Without a SOURCE, install exactly the plugins in the lock file, for example on another machine.",
 		Example: "  gdask plugin install ./gdask-plugin-worker-mine\n" +
 			"  gdask plugin install example.com/gdask-plugin-worker-mine@latest\n" +
 			"  gdask --config cluster.yaml plugin install",
@@ -79,13 +79,14 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	settings.AddPluginDirFlag(f)
-	f.StringVar(&in.getter.Checksum, "sha256", "", "`checksum` that the file must have, as its publisher names it; an archive's is that of the archive")
-	f.BoolVar(&in.getter.AllowHTTP, "allow-http", false, "download also from addresses of other machines that are not encrypted")
+	f.StringVar(&in.getter.Checksum, "sha256", "", "expected `checksum` of the file, as published by its author; for an "+
+		"archive, the checksum of the archive")
+	f.BoolVar(&in.getter.AllowHTTP, "allow-http", false, "allow unencrypted downloads from other hosts")
 	addJSONFlag(f, &in.json)
 	return cmd
 }
 
-var errNoLockFile = errors.New("there is no place for the lock file of plugins; set HOME, or name a configuration file by --config")
+var errNoLockFile = errors.New("cannot determine the location of the plugin lock file; set HOME or pass a configuration file with --config")
 
 // checksumText matches a checksum as printed by sha256sum or gdask.
 var checksumText = regexp.MustCompile(`^(sha256:)?[0-9a-fA-F]{64}$`)
@@ -96,10 +97,10 @@ func (in *installation) prepare(s *settings.Settings, given bool, sources int) e
 	in.settings, in.getter.Environ, in.getter.Messages = s, in.environ, in.err
 	if sum := in.getter.Checksum; sum != "" {
 		if !checksumText.MatchString(sum) {
-			return usagef("--sha256 is %q, not 64 hexadecimal digits", sum)
+			return usagef("invalid --sha256 %q: must be 64 hexadecimal digits", sum)
 		}
 		if sources != 1 {
-			return usagef("--sha256 is the checksum of one file, and there are %d sources", sources)
+			return usagef("--sha256 requires exactly one source, got %d", sources)
 		}
 		in.getter.Checksum = "sha256:" + strings.ToLower(strings.TrimPrefix(sum, "sha256:"))
 	}
@@ -141,7 +142,7 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 			err = in.tell(p)
 			done = append(done, p)
 		} else {
-			err = fmt.Errorf("%s was not installed: %w", text, err)
+			err = fmt.Errorf("failed to install %s: %w", text, err)
 		}
 		if errs = append(errs, err); ctx.Err() != nil {
 			break
@@ -165,9 +166,9 @@ func (in *installation) tell(p installedPlugin) error {
 	}
 	done := "installed"
 	if !p.Changed {
-		done = "already there:"
+		done = "already installed"
 	}
-	_, err := fmt.Fprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  use it by  %s\n", done, lockfile.Key(p.Kind, p.Name), p.Version, p.Path, p.LockFile,
+	_, err := fmt.Fprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", done, lockfile.Key(p.Kind, p.Name), p.Version, p.Path, p.LockFile,
 		in.commandLine(skeleton.Flag(p.Kind, p.Name)))
 	return err
 }
@@ -202,10 +203,10 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 		return p, err
 	}
 	if found := lockfile.Key(about.Kind, about.Name); key != "" && found != key {
-		return p, fmt.Errorf("it is the plugin %s, and not %s", found, key)
+		return p, fmt.Errorf("source provides plugin %s, expected %s", found, key)
 	}
 	if !pluginhandshake.ValidName(about.Name) || !skeleton.HasKind(about.Kind) {
-		return p, fmt.Errorf("it says that it is the %s plugin %q, which this gdask cannot use", about.Kind, about.Name)
+		return p, fmt.Errorf("%s plugin %q is not supported by this version of gdask", about.Kind, about.Name)
 	}
 	p = installedPlugin{
 		Kind: about.Kind, Name: about.Name, Source: e.Source, Checksum: e.Checksum, LockFile: in.settings.LockFile,
@@ -245,7 +246,7 @@ func (in *installation) stage() (dir string, staged *lockeddir.Dir, err error) {
 		}
 		errs = append(errs, err)
 	}
-	return "", nil, fmt.Errorf("there is no plugin directory to which you can write; name one by --plugin-dir: %w", errors.Join(errs...))
+	return "", nil, fmt.Errorf("no writable plugin directory; specify one with --plugin-dir: %w", errors.Join(errs...))
 }
 
 // place moves a plugin to its final path and updates the lock file.
@@ -295,8 +296,8 @@ func (in *installation) warnOfOtherLock(p installedPlugin) {
 	own := filepath.Join(config.FromEnvironment(in.environ).UserDir, lockfile.Name)
 	lock, err := lockfile.Read(own)
 	if err == nil && own != p.LockFile && p.Changed && p.replaced != "" && lock.Checksum(p.Kind, p.Name) == p.replaced {
-		_, _ = fmt.Fprintf(in.err, "gdask: %s names the file of %s that was replaced, so clusters without --config refuse the new one; "+
-			"to have both, give this configuration a directory of its own by the key plugins.dirs\n", own, p.Name)
+		_, _ = fmt.Fprintf(in.err, "gdask: %s still locks the previous version of %s, so clusters started without --config "+
+			"will reject the new one; to keep both, set plugins.dirs to a separate directory in this configuration\n", own, p.Name)
 	}
 }
 
@@ -313,13 +314,14 @@ func (in *installation) warn(p installedPlugin) error {
 	option := "plugins." + p.Kind + "." + p.Name
 	switch {
 	case err != nil:
-		_, err = fmt.Fprintf(in.err, "gdask: %s is installed, but cannot be used yet: %v\n", p.Name, err)
+		_, err = fmt.Fprintf(in.err, "gdask: %s is installed but cannot be used yet: %v\n", p.Name, err)
 	case e.Path != path:
-		_, err = fmt.Fprintf(in.err, "gdask: %s is installed, but a cluster uses %s, which comes first\n", p.Name, e.Path)
+		_, err = fmt.Fprintf(in.err, "gdask: %s is installed, but %s takes precedence\n", p.Name, e.Path)
 	case pinned.Checksum != "" && !strings.EqualFold(pinned.Checksum, p.Checksum):
-		_, err = fmt.Fprintf(in.err, "gdask: %s is installed, but %s.checksum wants another file; remove that key, since the lock file has the checksum\n", p.Name, option)
+		_, err = fmt.Fprintf(in.err, "gdask: %s is installed but does not match %s.checksum; remove that key, since the lock "+
+			"file records the checksum\n", p.Name, option)
 	case !catalog.HasVersion(p.Version, pinned.Version):
-		_, err = fmt.Fprintf(in.err, "gdask: %s %s is installed, but %s.version wants %s\n", p.Name, p.Version, option, pinned.Version)
+		_, err = fmt.Fprintf(in.err, "gdask: %s %s is installed, but %s.version requires %s\n", p.Name, p.Version, option, pinned.Version)
 	}
 	return err
 }

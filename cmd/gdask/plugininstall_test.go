@@ -73,7 +73,7 @@ func TestAnInstalledPluginIsLockedAndUsed(t *testing.T) {
 		t.Errorf("the plugin directory has %s", got)
 	}
 	command(t, env, "plugin", "list").want(t, exitOK, "LOCKED", "1.2.3    yes     ok")
-	command(t, env, "plugin", "install", file).want(t, exitOK, "already there: worker/demo 1.2.3")
+	command(t, env, "plugin", "install", file).want(t, exitOK, "already installed worker/demo 1.2.3")
 	t.Setenv("HOME", homeOf(env)) // clusters read the real environment
 	command(t, env, "run", "--worker-class=demo", "--n-workers=1", "--dashboard-address=none", "--", "true").want(t, exitOK)
 }
@@ -102,15 +102,15 @@ func TestWhatIsNoUsablePluginIsNotInstalled(t *testing.T) {
 	}
 	elf := "\x7fELF\x02\x01\x01" + strings.Repeat("\x00", 9) + "\x02\x00\xf3\x00" + strings.Repeat("\x00", 100)
 	for text, want := range map[string]string{
-		"#!/bin/sh\necho no >&2\nexit 3\n": "it is not a plugin of gdask",
+		"#!/bin/sh\necho no >&2\nexit 3\n": "not a gdask plugin",
 		elf:                                "built for linux/riscv64",
-		describes("scheduler", "x"):        "which this gdask cannot use",
-		describes("worker", "../x"):        "which this gdask cannot use",
+		describes("scheduler", "x"):        "is not supported by this version of gdask",
+		describes("worker", "../x"):        "is not supported by this version of gdask",
 		describes("worker", "x"):           "not a handshake",
 		describes("worker", "threadpool"):  "would replace the builtin",
 	} {
 		r := command(t, env, "plugin", "install", write(t, "p", text))
-		r.want(t, exitFailed, "was not installed", want)
+		r.want(t, exitFailed, "failed to install", want)
 		if strings.Contains(r.err, ".install-") {
 			t.Errorf("the error names a file that has gone: %s", r.err)
 		}
@@ -121,8 +121,8 @@ func TestWhatIsNoUsablePluginIsNotInstalled(t *testing.T) {
 	if _, err := os.Stat(lockPath(env)); err == nil {
 		t.Error("there is a lock file")
 	}
-	command(t, env, "plugin", "install").want(t, exitUsage, "there is no plugin in "+lockPath(env))
-	command(t, env, "plugin", "install", "./a", "./b", "--sha256=1").want(t, exitUsage, "not 64 hexadecimal digits")
+	command(t, env, "plugin", "install").want(t, exitUsage, "no plugins in "+lockPath(env))
+	command(t, env, "plugin", "install", "./a", "./b", "--sha256=1").want(t, exitUsage, "must be 64 hexadecimal digits")
 }
 
 // TestTheLockFileBringsTheSamePluginsToAnotherMachine uses a server whose file changes
@@ -135,7 +135,7 @@ func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 	lock := filepath.Join(filepath.Dir(config), lockfile.Name)
 	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(text)))
 	first, second := environ(t), environ(t)
-	command(t, first, "--config", config, "plugin", "install", server.URL+"/demo", "--sha256", strings.Repeat("0", 64)).want(t, exitFailed, "has the checksum sha256:"+sum)
+	command(t, first, "--config", config, "plugin", "install", server.URL+"/demo", "--sha256", strings.Repeat("0", 64)).want(t, exitFailed, "got sha256:"+sum)
 	command(t, first, "--config", config, "plugin", "install", server.URL+"/demo", "--sha256", sum).want(t, exitOK, lock, "gdask --config "+config+" --worker-class=demo")
 	if _, err := os.Stat(lockPath(first)); err == nil {
 		t.Error("the lock file is not beside the configuration alone")
@@ -148,14 +148,14 @@ func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 	}
 	command(t, second, "--config", config, "plugin", "list").want(t, exitOK, "missing")
 	text += "# changed\n"
-	command(t, second, "--config", config, "plugin", "install").want(t, exitFailed, "worker/demo was not installed", "has another content", "if you trust it")
+	command(t, second, "--config", config, "plugin", "install").want(t, exitFailed, "failed to install worker/demo", "checksum mismatch", "if you trust the new contents")
 	if got := names(t, filepath.Dir(installedPath(second))); got != "" {
 		t.Errorf("the plugin directory has %s", got)
 	}
 	text = pluginText(t, "1.2.3")
 	before := textOf(t, lock)
 	command(t, second, "--config", config, "plugin", "install").want(t, exitOK, "installed worker/demo 1.2.3")
-	command(t, second, "--config", config, "plugin", "install").want(t, exitOK, "already there: worker/demo 1.2.3")
+	command(t, second, "--config", config, "plugin", "install").want(t, exitOK, "already installed worker/demo 1.2.3")
 	command(t, second, "config", "check", config).want(t, exitOK, "configuration is valid")
 	if after := textOf(t, lock); after != before {
 		t.Errorf("the lock file has changed from\n%s\nto\n%s", before, after)
@@ -167,7 +167,7 @@ func TestTwoConfigurationsCanHaveVersionsOfTheirOwn(t *testing.T) {
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK)
 	shared := write(t, "shared.yaml", "worker-class: demo\n")
 	command(t, env, "--config", shared, "plugin", "install", write(t, "p", pluginText(t, "2.0.0"))).want(t, exitOK,
-		lockPath(env)+" names the file of demo that was replaced", "plugins.dirs")
+		lockPath(env)+" still locks the previous version of demo", "plugins.dirs")
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK)
 	own := write(t, "own.yaml", "worker-class: demo\nplugins: {dirs: ["+dir+"]}\n")
 	r := command(t, env, "--config", own, "plugin", "install", write(t, "p", pluginText(t, "2.0.0")))
@@ -200,7 +200,7 @@ func TestAStartRefusesAFileThatIsNotTheLockedOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	command(t, env, start...).want(t, exitOK)
-	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.2.5"))).want(t, exitOK, "plugins.worker.demo.checksum wants another file")
+	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.2.5"))).want(t, exitOK, "does not match plugins.worker.demo.checksum")
 }
 
 func TestPluginsAreRemovedWithTheirLock(t *testing.T) {
@@ -213,7 +213,7 @@ func TestPluginsAreRemovedWithTheirLock(t *testing.T) {
 	if _, err := os.Stat(lockPath(env)); err == nil {
 		t.Error("the lock file is still there")
 	}
-	command(t, env, "plugin", "remove", "demo").want(t, exitFailed, `no plugin "demo" is installed`)
+	command(t, env, "plugin", "remove", "demo").want(t, exitFailed, `plugin "demo" is not installed`)
 	command(t, env, "plugin", "remove", "threadpool").want(t, exitFailed, "builtin and cannot be removed")
 	named := write(t, "c.yaml", "plugins: {worker: {demo: {cmd: "+write(t, "p", pluginText(t, "1"))+"}}}\n")
 	if err := os.Chmod(strings.TrimSuffix(strings.SplitAfter(textOf(t, named), "cmd: ")[1], "}}}\n"), 0o700); err != nil {
@@ -358,8 +358,8 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 	if !strings.Contains(locked, "source: "+module+"@v1.0.0\n") || !strings.Contains(locked, "module-checksum: h1:") || !strings.Contains(locked, "go: "+runtime.Version()) {
 		t.Errorf("lock file:\n%s", locked)
 	}
-	command(t, env, "plugin", "install", module+"@replaced").want(t, exitFailed, "replace or exclude directives", "plugin install ./FOLDER")
-	command(t, env, "plugin", "install", module+"@v3.0.0").want(t, exitFailed, "go could not build it")
+	command(t, env, "plugin", "install", module+"@replaced").want(t, exitFailed, "replace or exclude directives", "plugin install ./DIRECTORY")
+	command(t, env, "plugin", "install", module+"@v3.0.0").want(t, exitFailed, "build failed")
 
 	second := goEnviron(t, fromRepository...) // another machine builds an identical file
 	if err := os.MkdirAll(filepath.Dir(lockPath(second)), 0o700); err != nil {
@@ -399,5 +399,5 @@ func TestAFolderWithAModuleIsBuilt(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "other.go"), []byte(unknown), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command(t, env, "plugin", "install", dir).want(t, exitFailed, "type `go -C "+dir+" mod tidy` and try again")
+	command(t, env, "plugin", "install", dir).want(t, exitFailed, "run `go -C "+dir+" mod tidy` and try again")
 }

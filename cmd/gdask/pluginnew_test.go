@@ -92,7 +92,7 @@ func TestNewPluginSaysThatItsNameIsTaken(t *testing.T) {
 	}
 	t.Chdir(t.TempDir())
 	env := environ(t, "GDASK_PLUGIN_PATH="+plugins)
-	command(t, env, "plugin", "new", "shout").want(t, exitOK, "there is a plugin shout already: "+taken)
+	command(t, env, "plugin", "new", "shout").want(t, exitOK, "plugin shout already exists: "+taken)
 	command(t, env, "plugin", "test", "./gdask-plugin-worker-shout").want(t, exitFailed, "is a directory; build the plugin")
 	command(t, env, "plugin", "verify", "./gdask-plugin-worker-shout").want(t, exitFailed, "give a name and not a path")
 }
@@ -111,17 +111,17 @@ func TestNewPluginRefusesWrongNames(t *testing.T) {
 		args []string
 		says string
 	}{
-		{[]string{"Shout"}, "lower-case letters"},
-		{[]string{"my_class"}, "lower-case letters"},
-		{[]string{"../x"}, "lower-case letters"},
-		{[]string{strings.Repeat("a", 64)}, "up to 63"},
-		{[]string{"threadpool"}, "builtin worker class has that name"},
-		{[]string{"comm", "tcp"}, "builtin comm protocol has that name"},
-		{[]string{"cluster", "subprocess"}, "builtin cluster manager has that name"},
-		{[]string{"graph", "x"}, "write worker, comm or cluster"},
-		{[]string{"cluster"}, "write the plugin's name after it, such as `gdask plugin new cluster mine`"},
-		{[]string{"x", "--module", "a b"}, `--module is "a b"`},
-		{[]string{}, "needs the plugin's name"},
+		{[]string{"Shout"}, "lowercase letters"},
+		{[]string{"my_class"}, "lowercase letters"},
+		{[]string{"../x"}, "lowercase letters"},
+		{[]string{strings.Repeat("a", 64)}, "at most 63"},
+		{[]string{"threadpool"}, "taken by a builtin worker class"},
+		{[]string{"comm", "tcp"}, "taken by a builtin comm protocol"},
+		{[]string{"cluster", "subprocess"}, "taken by a builtin cluster manager"},
+		{[]string{"graph", "x"}, "must be worker, comm or cluster"},
+		{[]string{"cluster"}, "add a name after it, such as `gdask plugin new cluster mine`"},
+		{[]string{"x", "--module", "a b"}, `invalid --module "a b"`},
+		{[]string{}, "requires a plugin name"},
 	} {
 		t.Run(strings.Join(c.args, " "), func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "d")
@@ -132,7 +132,7 @@ func TestNewPluginRefusesWrongNames(t *testing.T) {
 		})
 	}
 	empty := t.TempDir()
-	command(t, environ(t), "plugin", "new", "x", "--dir", empty, "--replace", t.TempDir()).want(t, exitFailed, "is not a checkout of gdask")
+	command(t, environ(t), "plugin", "new", "x", "--dir", empty, "--replace", t.TempDir()).want(t, exitFailed, "is not a gdask checkout")
 }
 
 func TestNewPluginKeepsWhatExists(t *testing.T) {
@@ -141,7 +141,7 @@ func TestNewPluginKeepsWhatExists(t *testing.T) {
 	if err := os.WriteFile(path, []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command(t, environ(t), "plugin", "new", "shout", "--dir", dir).want(t, exitFailed, path+" exists already")
+	command(t, environ(t), "plugin", "new", "shout", "--dir", dir).want(t, exitFailed, path+" already exists")
 	entries, err := os.ReadDir(dir)
 	text, rerr := os.ReadFile(path)
 	if err != nil || rerr != nil || len(entries) != 1 || string(text) != "mine" {

@@ -26,8 +26,8 @@ type removedPlugin struct {
 func (a *app) pluginRemoveCommand() *cobra.Command {
 	asJSON := false
 	cmd := &cobra.Command{
-		Use: "remove [KIND/]NAME...", Short: "Remove plugins and their entries in the lock file", Args: cobra.MinimumNArgs(1),
-		Long: "Remove plugins from their plugin directory and from plugins.lock. Processes that run go on.",
+		Use: "remove [KIND/]NAME...", Short: "Remove plugins and their lock file entries", Args: cobra.MinimumNArgs(1),
+		Long: "Remove plugins from their plugin directory and from plugins.lock. Running processes are not affected.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
 			if err != nil {
@@ -102,11 +102,11 @@ func (k knownPlugins) removable(lock *lockfile.File, name string) (p removedPlug
 		if e, err := k.find(name); err == nil && e.Builtin {
 			return p, fmt.Errorf("%s is builtin and cannot be removed", name)
 		} else if err == nil {
-			return p, fmt.Errorf("%s is not in a plugin directory, but named by plugins.%s.%s.cmd; remove that key", name, e.Kind, e.Name)
+			return p, fmt.Errorf("%s is not in a plugin directory: it is configured by plugins.%s.%s.cmd; remove that key", name, e.Kind, e.Name)
 		}
-		return p, fmt.Errorf("no plugin %q is installed; `gdask plugin list` shows all", name)
+		return p, fmt.Errorf("plugin %q is not installed; run `gdask plugin list` to see installed plugins", name)
 	case 1:
 		return found[0], nil
 	}
-	return p, fmt.Errorf("%q is the name of several plugins; write %s/%s or %s/%s", name, found[0].Kind, name, found[1].Kind, name)
+	return p, fmt.Errorf("%q is ambiguous: it names several plugins; use %s/%s or %s/%s", name, found[0].Kind, name, found[1].Kind, name)
 }

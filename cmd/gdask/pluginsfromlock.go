@@ -20,7 +20,7 @@ func (in *installation) installLocked(ctx context.Context) error {
 		return err
 	}
 	if len(lock.Plugins) == 0 {
-		return usagef("there is no plugin in %s; name what to install", path)
+		return usagef("no plugins in %s; specify a source to install", path)
 	}
 	known, err := in.withoutLock()
 	if err != nil {
@@ -32,7 +32,7 @@ func (in *installation) installLocked(ctx context.Context) error {
 		if err == nil {
 			done, err = append(done, p), in.tell(p)
 		} else {
-			err = fmt.Errorf("%s was not installed: %w", key, err)
+			err = fmt.Errorf("failed to install %s: %w", key, err)
 		}
 		if errs = append(errs, err); ctx.Err() != nil {
 			break
@@ -46,7 +46,7 @@ func (in *installation) installKey(ctx context.Context, known knownPlugins, key 
 	b, ok := locked.Files[lockfile.Platform()]
 	if !ok {
 		if b = anyModule(locked); b.Source == "" {
-			return p, fmt.Errorf("%s has no file for %s; name one: %s", in.settings.LockFile, lockfile.Platform(), in.commandLine("plugin install SOURCE"))
+			return p, fmt.Errorf("%s has no file for %s; add one with: %s", in.settings.LockFile, lockfile.Platform(), in.commandLine("plugin install SOURCE"))
 		}
 	}
 	if e, err := known.find(key); err == nil && !e.Builtin {
@@ -82,13 +82,13 @@ func (in *installation) compare(e install.Executable, key string, locked lockfil
 	case key == "":
 		return nil
 	case locked.ModuleChecksum != e.ModuleChecksum:
-		return fmt.Errorf("%s has another content (%s) than when %s was written (%s); if you trust it: %s",
+		return fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s; if you trust the new contents, run: %s",
 			locked.Source, e.ModuleChecksum, in.settings.LockFile, locked.ModuleChecksum, again)
 	case locked.Checksum == "" || locked.Checksum == e.Checksum:
 		return nil
 	case e.Go != "":
-		return fmt.Errorf("%s, built by %s, gives another file (%s) than %s names (%s), perhaps with other settings of Go; to accept it: %s",
+		return fmt.Errorf("checksum mismatch for %s built with %s: got %s, %s expects %s; the Go settings may differ; to accept this build, run: %s",
 			locked.Source, e.Go, e.Checksum, in.settings.LockFile, locked.Checksum, again)
 	}
-	return fmt.Errorf("%s has another content (%s) than %s names (%s); if you trust it: %s", locked.Source, e.Checksum, in.settings.LockFile, locked.Checksum, again)
+	return fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s; if you trust the new contents, run: %s", locked.Source, e.Checksum, in.settings.LockFile, locked.Checksum, again)
 }

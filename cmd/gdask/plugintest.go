@@ -34,15 +34,15 @@ func registerFunctions() {
 func (a *app) pluginTestCommand() *cobra.Command {
 	var pattern string
 	cmd := &cobra.Command{
-		Use: "test NAME|PATH", Short: "Run the conformance suite on a plugin", Args: arguments(1, 1, "a plugin's name or the path of its executable"),
-		Long: "Start a plugin, in whatever language it is written, and check all that gdask relies on:\n" +
-			"file, handshake, configuration, start and end, and then tasks and data, connections, or jobs.\n" +
-			"Prints a line for each case, and for one that fails the broken rule and what to do. Ends early\n" +
-			"when all other cases would fail for the same reason. Exits with 1 when a case failed.\n\n" +
-			"The plugin gets the settings that a configuration file has for it, such as its own configuration:\n\n" +
+		Use: "test NAME|PATH", Short: "Run the conformance suite on a plugin", Args: arguments(1, 1, "a plugin name or the path to an executable"),
+		Long: "Start a plugin written in any language and check everything gdask relies on: the executable,\n" +
+			"handshake, configuration, startup and shutdown, followed by tasks and data, connections, or jobs.\n" +
+			"Prints one line per case, and for each failure the violated rule and how to fix it. Stops early\n" +
+			"if the remaining cases would fail for the same reason. Exits with code 1 if any case fails.\n\n" +
+			"The plugin receives its settings, including its own config section, from the configuration file:\n\n" +
 			"  gdask --config FILE plugin test NAME\n\n" +
-			"worker/NAME, comm/NAME and cluster/NAME are names with their kind; other\n" +
-			"arguments with a slash are paths.",
+			"worker/NAME, comm/NAME and cluster/NAME select a plugin by kind and name. Any other argument\n" +
+			"containing a slash is treated as a path.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
 			if err != nil {
@@ -77,7 +77,7 @@ func (a *app) findProgram(ctx context.Context, s *settings.Settings, arg string)
 		info, err := os.Stat(path)
 		if err == nil && info.IsDir() { // a module from "plugin new" builds an executable with the same name
 			if _, err = os.Stat(filepath.Join(path, filepath.Base(path))); err != nil {
-				return suite.Program{}, fmt.Errorf("%s is a directory; build the plugin and give the path of its executable", path)
+				return suite.Program{}, fmt.Errorf("%s is a directory; build the plugin and pass the path to its executable", path)
 			}
 			path = filepath.Join(path, filepath.Base(path))
 		}
@@ -116,7 +116,7 @@ func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Pro
 		return p, nil
 	}
 	if e.Kind == pluginhandshake.KindWorker && e.Name == worker.Dask {
-		return p, usagef("the workers of the class %s are Dask's own, and the suite has no tasks for them", e.Name)
+		return p, usagef("worker class %s runs Dask workers, which the suite has no tasks for", e.Name)
 	}
 	if p.Class = e.Name; e.Kind == pluginhandshake.KindWorker && e.Name == worker.Subprocess { // threadpool in a separate process
 		p.Class = worker.Threadpool
@@ -159,13 +159,13 @@ func (a *app) runSuite(ctx context.Context, path string, only *regexp.Regexp, na
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted after %d cases", r.cases)
 	case r.cases == 0:
-		return usagef("no case matches --run %q; cases are %s", only, strings.Join(names, ", "))
+		return usagef("no case matches --run %q; available cases: %s", only, strings.Join(names, ", "))
 	case r.failures > 0:
 		return fmt.Errorf("%d of %d cases failed", r.failures, r.cases)
 	}
 	summary := fmt.Sprintf("all %d cases passed", r.cases)
 	if r.unchecked > 0 {
-		summary = fmt.Sprintf("%d cases passed, and %d had nothing to check", r.cases-r.unchecked, r.unchecked)
+		summary = fmt.Sprintf("%d cases passed, %d had nothing to check", r.cases-r.unchecked, r.unchecked)
 	}
 	_, err := fmt.Fprintln(a.out, summary)
 	return err

@@ -22,9 +22,9 @@ func (a *app) programsCommand() *cobra.Command {
 	var q operate.Query
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use: "programs [ADDRESS]", Short: "List the programs whose functions run on the workers of a scheduler",
-		Long: "List the programs of clients that workers have needed, and who uses them. Programs that all\n" +
-			"workers are themselves are not among them.",
+		Use: "programs [ADDRESS]", Short: "List the client programs that run on a scheduler's workers",
+		Long: "List the client programs that workers have requested, and the clients and workers using them.\n" +
+			"A program is not listed if every worker is already an instance of it.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && !operate.IsCluster(args[0]) {
 				return unknownCommand(cmd, args[0])
@@ -45,14 +45,14 @@ func (a *app) programsCommand() *cobra.Command {
 		},
 	}
 	q.AddTo(a.operator(), cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print all that is known of the programs as JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print full program details as JSON")
 	cmd.AddCommand(a.programRemoveCommand(), a.programTestCommand())
 	return cmd
 }
 
 func (a *app) printPrograms(list []gdask.ProgramInfo) error {
 	if len(list) == 0 {
-		_, err := fmt.Fprintln(a.out, "no programs: workers have only run functions that they have themselves")
+		_, err := fmt.Fprintln(a.out, "no programs: workers have only run functions compiled into them")
 		return err
 	}
 	rows := [][]string{{"NAME", "ID", "PLATFORMS", "SIZE", "SINCE", "CLIENTS", "WORKERS"}}
@@ -70,9 +70,9 @@ func (a *app) programRemoveCommand() *cobra.Command {
 	var q operate.Query
 	cmd := &cobra.Command{
 		Use: "remove [ADDRESS] PROGRAM...", Short: "Remove programs from a scheduler",
-		Long: "Remove programs, which are named by their ID, the beginning of it, or their name. Workers that\n" +
-			"run them already go on. The scheduler accepts them again from clients that may send programs.",
-		Args: q.Arguments(1, 100, "the names or IDs of programs"),
+		Long: "Remove programs by ID, ID prefix or name. Workers already running them are not affected.\n" +
+			"Clients that are allowed to send programs can upload them again.",
+		Args: q.Arguments(1, 100, "program names or IDs"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return q.Ask(cmd.Context(), args, func(ctx context.Context, admin gdask.Admin, names []string) error {
 				for _, name := range names {
@@ -93,11 +93,10 @@ func (a *app) programRemoveCommand() *cobra.Command {
 func (a *app) programTestCommand() *cobra.Command {
 	var pattern string
 	cmd := &cobra.Command{
-		Use: "test PATH [ARGUMENTS]", Short: "Check that workers can run a program's functions", Args: arguments(1, 1000, "the path of an executable"),
-		Long: "Start a program as workers do to run its functions, in whatever language it is written, and\n" +
-			"check all that workers rely on: connections, calls, values and end. Most cases need the\n" +
-			"functions of the conformance suite: see ProgramHost in package sdk/conformance. Exits with 1\n" +
-			"when a case failed.",
+		Use: "test PATH [ARGUMENTS]", Short: "Check that workers can run a program's functions", Args: arguments(1, 1000, "the path to an executable"),
+		Long: "Start a program written in any language the same way a worker does, and check everything workers\n" +
+			"rely on: connections, calls, values and shutdown. Most cases require the conformance suite's\n" +
+			"functions; see ProgramHost in package sdk/conformance. Exits with code 1 if any case fails.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			only, err := regexp.Compile(pattern)
 			if err != nil {

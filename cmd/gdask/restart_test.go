@@ -213,7 +213,7 @@ func TestReportEndsWithTheCluster(t *testing.T) {
 	report.err.await(t, "recording", report.done)
 	command(t, environ(t), "stop", s.address).want(t, exitOK, "stopped "+s.address)
 	report.ends(t, exitFailed)
-	if got := report.err.String(); !strings.Contains(got, "the cluster ended before the report was written") {
+	if got := report.err.String(); !strings.Contains(got, "cluster shut down before the report was written") {
 		t.Errorf("the error does not say why:\n%s", got)
 	}
 }

@@ -75,7 +75,7 @@ func (a *app) use(s *settings.Settings) error {
 		sharedmemory.SwitchOff()
 	}
 	if s.Unused != nil {
-		_, _ = fmt.Fprintf(a.err, "gdask: ignored in Dask's configuration: %s\n", strings.ReplaceAll(s.Unused.Error(), "\n", "\n  "))
+		_, _ = fmt.Fprintf(a.err, "gdask: ignoring values in Dask's configuration: %s\n", strings.ReplaceAll(s.Unused.Error(), "\n", "\n  "))
 	}
 	if a.complete == nil {
 		return nil
@@ -137,7 +137,8 @@ func (a *app) root() *cobra.Command {
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.Version = versionText()
 	cmd.SetVersionTemplate("gdask {{.Version}}\n")
-	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil, "configuration `file` in YAML or JSON; may be repeated, and later files win")
+	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil, "YAML or JSON configuration `file`; may be repeated, with "+
+		"later files taking precedence")
 	addCommands(cmd, "start", "Start:", a.runCommand(), a.schedulerCommand(), a.workerCommand(), a.sshCommand())
 	addCommands(cmd, "operate", "Operate a running cluster:", append(a.operator().Commands(), a.programsCommand(), a.envCommand())...)
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
@@ -253,7 +254,7 @@ func arguments(least, most int, what string) cobra.PositionalArgs {
 		}
 		switch {
 		case len(args) < least:
-			return usagef("%s needs %s", cmd.CommandPath(), what)
+			return usagef("%s requires %s", cmd.CommandPath(), what)
 		case len(args) > most && most == 0:
 			return usagef("%s takes no arguments, got %q", cmd.CommandPath(), args)
 		case len(args) > most:
@@ -271,9 +272,9 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 		}
 	}
 	if hint := suggest.DidYouMean(name, names); hint != "" {
-		return usagef("unknown command %q of %s%s", name, cmd.CommandPath(), hint)
+		return usagef("unknown command %q for %s%s", name, cmd.CommandPath(), hint)
 	}
-	return usagef("unknown command %q of %s; the commands are %s", name, cmd.CommandPath(), strings.Join(names, ", "))
+	return usagef("unknown command %q for %s; available commands: %s", name, cmd.CommandPath(), strings.Join(names, ", "))
 }
 
 // group returns a command that only holds subcommands.

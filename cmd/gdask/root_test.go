@@ -12,19 +12,19 @@ func TestMistypedCommandsAndFlagsGetAHint(t *testing.T) {
 		args []string
 		says string
 	}{
-		{[]string{"shceduler"}, `unknown command "shceduler" of gdask; did you mean "scheduler"?`},
-		{[]string{"zebra"}, "the commands are "},
+		{[]string{"shceduler"}, `unknown command "shceduler" for gdask; did you mean "scheduler"?`},
+		{[]string{"zebra"}, "available commands: "},
 		{[]string{"plugin", "lst"}, `did you mean "list"?`},
 		{[]string{"scheduler", "--prot", "tcp"}, `unknown flag --prot; did you mean "--port"?`},
 		{[]string{"--n-wrokers=2"}, `unknown flag --n-wrokers; did you mean "--n-workers"?`},
 		{[]string{"scheduler", "--port", "high"}, "--port"},
 		{[]string{"version", "now"}, "takes no arguments"},
-		{[]string{"plugin", "inspect"}, "needs the plugin's name"},
-		{[]string{"worker"}, "needs the scheduler's address"},
-		{[]string{"worker", "tcp://127.0.0.1:1", "--scheduler-file", "x"}, "not both"},
-		{[]string{"worker", "tcp://127.0.0.1:1", "--nworkers=0"}, "give at least 1"},
-		{[]string{"bench", "--processes", "--threads"}, "not both"},
-		{[]string{"bench", "--n", "10x"}, `--n has "10x"`},
+		{[]string{"plugin", "inspect"}, "requires a plugin name"},
+		{[]string{"worker"}, "requires a scheduler address"},
+		{[]string{"worker", "tcp://127.0.0.1:1", "--scheduler-file", "x"}, "mutually exclusive"},
+		{[]string{"worker", "tcp://127.0.0.1:1", "--nworkers=0"}, "use at least 1"},
+		{[]string{"bench", "--processes", "--threads"}, "mutually exclusive"},
+		{[]string{"bench", "--n", "10x"}, `invalid --n value "10x"`},
 	} {
 		t.Run(strings.Join(c.args, " "), func(t *testing.T) {
 			command(t, environ(t), c.args...).want(t, exitUsage, "Error: ", c.says, "--help' for usage.")

@@ -39,19 +39,19 @@ const outputDelay = time.Second
 type programEnd struct{ code int }
 
 func (e *programEnd) Error() string {
-	return fmt.Sprint("the program has ended with exit code ", e.code)
+	return fmt.Sprint("program exited with code ", e.code)
 }
 
 func (a *app) runCommand() *cobra.Command {
 	r := programRun{app: a}
 	var pidFile string
 	cmd := &cobra.Command{
-		Use: "run [flags] -- PROGRAM [ARGUMENTS]", Short: "Start a cluster, run a program on it, and end the cluster with the program",
-		Long: "Start a cluster with the flags and the configuration of `gdask`, run a program that connects to\n" +
-			"it, and end the cluster when the program ends. The exit code is that of the program.\n\n" +
-			"The program gets the address in the variables GDASK_SCHEDULER_ADDRESS, and DASK_SCHEDULER_ADDRESS\n" +
-			"for Python, and certificates in those of Dask. Signals go to the program. Processes that it\n" +
-			"leaves behind lose the cluster, and are not ended.",
+		Use: "run [flags] -- PROGRAM [ARGUMENTS]", Short: "Run a program on a temporary cluster",
+		Long: "Start a cluster with the same flags and configuration as `gdask`, run a program that connects to\n" +
+			"it, and shut the cluster down when the program exits. The command exits with the program's code.\n\n" +
+			"The scheduler address is passed in GDASK_SCHEDULER_ADDRESS and, for Python, DASK_SCHEDULER_ADDRESS.\n" +
+			"Certificates are passed in Dask's environment variables. Signals are forwarded to the program.\n" +
+			"Processes that the program leaves behind lose access to the cluster but are not terminated.",
 		Example: "  gdask run --n-workers 4 -- go run .\n  gdask run --progress -- ./analysis",
 		Args:    arguments(1, 1000, "a program"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -79,7 +79,7 @@ func (a *app) runCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.SetInterspersed(false) // arguments after the program belong to it
 	addClusterFlags(f, &pidFile)
-	f.BoolVar(&r.progress, "progress", false, "show the progress of the program's tasks; on a terminal, what the program prints appears above")
+	f.BoolVar(&r.progress, "progress", false, "show task progress; on a terminal, the program's output appears above it")
 	f.StringVar(&r.report, "report", "", "write a performance report to this HTML `file`")
 	return cmd
 }
@@ -214,7 +214,7 @@ func (r *programRun) writeReport(ctx context.Context, a gdask.Admin, since time.
 		err = os.WriteFile(r.report, []byte(page), 0o644)
 	}
 	if err != nil {
-		return fmt.Errorf("no performance report: %w", err)
+		return fmt.Errorf("failed to write performance report: %w", err)
 	}
 	return nil
 }

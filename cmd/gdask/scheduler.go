@@ -31,12 +31,12 @@ func (a *app) schedulerCommand() *cobra.Command {
 	var file, pidFile string
 	var noDashboard bool
 	cmd := &cobra.Command{
-		Use: "scheduler", Version: versionText(), Short: "Run a scheduler for workers and clients of Go and Python",
-		Long: "Run a scheduler for workers and clients of Go and Python. The command prints the addresses of\n" +
-			"the scheduler and of its dashboard.\n\n" +
-			"Ctrl-C, SIGTERM and SIGHUP stop the scheduler alone: workers keep their results, and Go\n" +
-			"programs wait, so that the next scheduler at the same address can go on with their tasks, also\n" +
-			"as a newer release. `gdask stop` ends the scheduler with its workers.",
+		Use: "scheduler", Version: versionText(), Short: "Run a scheduler for Go and Python workers and clients",
+		Long: "Run a scheduler for Go and Python workers and clients. The scheduler and dashboard addresses are\n" +
+			"printed at startup.\n\n" +
+			"Ctrl-C, SIGTERM and SIGHUP stop only the scheduler. Workers keep their results and Go programs\n" +
+			"wait, so a new scheduler at the same address, even a newer release, can resume their tasks.\n" +
+			"Use `gdask stop` to shut down the scheduler together with its workers.",
 		Args: arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := refuseJupyter(cmd.Flags()); err != nil {
@@ -75,12 +75,12 @@ func (a *app) schedulerCommand() *cobra.Command {
 	f := cmd.Flags()
 	settings.AddListenFlags(f)
 	settings.AddPluginDirFlag(f)
-	settings.AddSchedulerFlags(f, strconv.Itoa(defaultPort)+", 0 for a free one")
-	addNoDashboardFlag(f, &noDashboard, "serve no dashboard, like --dashboard-address=none")
+	settings.AddSchedulerFlags(f, strconv.Itoa(defaultPort)+", 0 for a free port")
+	addNoDashboardFlag(f, &noDashboard, "disable the dashboard; same as --dashboard-address=none")
 	addFlagsWithoutEffect(f)
 	addJupyterFlag(f)
-	f.StringSlice("preload", nil, "`name` of an executable or Python module that runs when the scheduler starts and ends; may be repeated")
-	f.StringSlice("preload-argv", nil, "`argument` for what --preload names; may be repeated")
+	f.StringSlice("preload", nil, "`name` of an executable or Python module to run at scheduler startup and shutdown; may be repeated")
+	f.StringSlice("preload-argv", nil, "`argument` to pass to preloads; may be repeated")
 	settings.AddTLSFlags(f)
 	settings.AddLogFlags(f)
 	f.StringVar(&file, "scheduler-file", "", "write the address for workers and clients to this JSON `file`")
@@ -125,7 +125,7 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	defer func() { err = errors.Join(err, closeInTime(ctx, s.Close)) }()
 	withdraw, err := cluster.Publish(start, s, o.Security)
 	if err != nil {
-		log.Debug("other processes cannot find the token and the certificates of this scheduler", "error", err)
+		log.Debug("failed to publish token and certificates for local processes", "error", err)
 	} else {
 		defer func() { err = errors.Join(err, withdraw()) }()
 	}
@@ -137,7 +137,7 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	}
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
 	if scheduler.NeedsToken(o.Transports, o.Security, s.Address()) || o.Transports.IsReadable(s.Address()) {
-		_, _ = fmt.Fprintf(a.out, "Run programs on it, %s", howToConnect(o.Transports, s.Address(), o.Security, false))
+		_, _ = fmt.Fprintf(a.out, "Run programs on this cluster %s", howToConnect(o.Transports, s.Address(), o.Security, false))
 	}
 	if link := s.DashboardLink(); link != "" {
 		_, _ = fmt.Fprintf(a.out, "Dashboard at: %s\n", link)

@@ -116,7 +116,7 @@ func TestInterruptEndsWorkerProcesses(t *testing.T) {
 	compute(t, address, 2)
 	c.signal(t, syscall.SIGINT)
 	c.ends(t, exitOK)
-	if got := c.err.String(); got != "gdask: closing; interrupt again to kill\n" {
+	if got := c.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
 	}
 	workers := pids(t, c.out.String())
@@ -154,7 +154,7 @@ func TestSecondInterruptKills(t *testing.T) {
 	}
 	defer func() { _ = running.Close() }()
 	c.signal(t, syscall.SIGINT)
-	c.err.await(t, "gdask: closing; interrupt again to kill", c.done)
+	c.err.await(t, "gdask: shutting down; interrupt again to kill", c.done)
 	waiting := c.err.await(t, "waiting for workers to end", c.done) // logged after a second, so the next signal is not ignored
 	if !strings.Contains(waiting, "cmdtest.stubborn") {
 		t.Errorf("it does not say which task is waited for: %s", waiting)

@@ -18,12 +18,12 @@ import (
 func (a *app) sshCommand() *cobra.Command {
 	var pidFile, hostFile string
 	cmd := &cobra.Command{
-		Use: "ssh HOST...", Short: "Run a scheduler here, and workers on hosts that you reach by SSH",
-		Long: "Run a scheduler and a dashboard here, and a worker on each HOST, until Ctrl-C. `ssh HOST` must\n" +
-			"log in without a question; everything in ~/.ssh/config counts. The hosts need nothing else: gdask\n" +
-			"copies itself there. A host that is given twice runs two workers.\n\n" +
-			"Other machines can connect to the scheduler, with the token that the workers get. Encrypt the\n" +
-			"connections with --security.",
+		Use: "ssh HOST...", Short: "Run a local scheduler and start workers over SSH",
+		Long: "Run a scheduler and a dashboard on this machine and a worker on each HOST, until interrupted with\n" +
+			"Ctrl-C. `ssh HOST` must log in without prompting; ~/.ssh/config is honored. Nothing needs to be\n" +
+			"installed on the hosts, because gdask copies itself there. List a host twice to run two workers.\n\n" +
+			"The scheduler accepts connections from other machines that present the token given to the workers.\n" +
+			"Use --security to encrypt the connections.",
 		Example: "  gdask ssh node1 me@node2\n  gdask ssh --hostfile hosts.txt --worker-class python --security",
 		Args:    arguments(0, 10_000, ""),
 		RunE: func(cmd *cobra.Command, hosts []string) error {
@@ -35,7 +35,7 @@ func (a *app) sshCommand() *cobra.Command {
 				hosts = append(hosts, hostsOf(string(text))...)
 			}
 			if len(hosts) == 0 {
-				return usagef("gdask ssh needs the names of hosts, or a --hostfile that has some")
+				return usagef("gdask ssh requires at least one host, as an argument or in --hostfile")
 			}
 			a.complete = func(s *settings.Settings) error { return useHosts(&s.Options, hosts) }
 			s, err := a.loadCluster(cmd.Flags())
@@ -46,10 +46,10 @@ func (a *app) sshCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&hostFile, "hostfile", "", "`file` with more hosts, one on each line")
+	f.StringVar(&hostFile, "hostfile", "", "`file` listing additional hosts, one per line")
 	addClusterFlags(f, &pidFile)
-	f.Lookup("n-workers").Usage = "number of workers (default one for each host)"
-	f.Lookup("threads-per-worker").Usage = "number of tasks that each worker runs at a time (default the cores of its host)"
+	f.Lookup("n-workers").Usage = "number of workers (default one per host)"
+	f.Lookup("threads-per-worker").Usage = "number of tasks each worker runs concurrently (default the host's number of cores)"
 	for _, name := range []string{"cluster", "processes", "no-processes"} {
 		_ = f.MarkHidden(name) // fails only for unknown flags
 	}
@@ -69,7 +69,7 @@ func hostsOf(text string) (hosts []string) {
 // number of workers is already configured.
 func useHosts(o *cluster.LocalOptions, hosts []string) error {
 	if o.Manager != "" && o.Manager != ssh.Name {
-		return usagef("gdask ssh starts workers by SSH, but cluster.manager is %q; remove that, or use gdask --cluster=%[1]s", o.Manager)
+		return usagef("gdask ssh conflicts with cluster.manager %q; remove that key or use gdask --cluster=%[1]s", o.Manager)
 	}
 	o.Manager = ssh.Name
 	m := o.Plugins.Managers[ssh.Name]

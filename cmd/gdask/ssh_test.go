@@ -48,9 +48,9 @@ func TestASchedulerForHostsListensForOtherMachines(t *testing.T) {
 }
 
 func TestMistakesWithHosts(t *testing.T) {
-	command(t, environ(t), "ssh").want(t, exitUsage, "needs the names of hosts")
+	command(t, environ(t), "ssh").want(t, exitUsage, "requires at least one host")
 	file := write(t, "gdask.yaml", "cluster: {manager: subprocess}")
-	command(t, environ(t), "ssh", "--config", file, "node1").want(t, exitUsage, `cluster.manager is "subprocess"`)
+	command(t, environ(t), "ssh", "--config", file, "node1").want(t, exitUsage, `conflicts with cluster.manager "subprocess"`)
 }
 
 // Multi-line certificates must survive shell quoting.

@@ -26,7 +26,7 @@ const newestTestedDask = "2026.11.0"
 func (a *app) versionCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use: "version", Short: "Print the version, its commit, and the releases of Dask that it works with", Args: arguments(0, 0, ""),
+		Use: "version", Short: "Print the version, commit and supported Dask releases", Args: arguments(0, 0, ""),
 		RunE: func(*cobra.Command, []string) error {
 			info, _ := debug.ReadBuildInfo()
 			b := describeBuild(versionText(), info)
@@ -67,17 +67,17 @@ type daskRange struct {
 // String formats the build information. Scripts parse the first line, so its format must
 // not change.
 func (b build) String() string {
-	commit := "not known, since the build has no information from Git"
+	commit := "unknown (built without Git information)"
 	switch {
 	case b.Commit == "" && tag.MatchString(b.Version):
-		commit = "that of the tag " + b.Version
+		commit = "tag " + b.Version
 	case b.Commit != "":
 		commit = b.Commit
 		if b.CommitTime != nil {
-			commit += " of " + b.CommitTime.UTC().Format("2006-01-02 15:04:05 UTC")
+			commit += " from " + b.CommitTime.UTC().Format("2006-01-02 15:04:05 UTC")
 		}
 		if b.Modified != nil && *b.Modified {
-			commit += ", with changes that are not committed"
+			commit += ", with uncommitted changes"
 		}
 	}
 	return fmt.Sprintf("gdask %s (sdk %s, %s, %s/%s)\ncommit: %s\nDask:   %s and newer; tested up to %s\n",

@@ -44,19 +44,19 @@ func TestTheVersionNamesItsCommit(t *testing.T) {
 		info    *debug.BuildInfo
 		want    string
 	}{
-		"a clone": {"v0.0.0-20261224112834-03d529e31e82", &debug.BuildInfo{Settings: vcs("false")}, hash + " of 2026-12-24 11:28:34 UTC"},
+		"a clone": {"v0.0.0-20261224112834-03d529e31e82", &debug.BuildInfo{Settings: vcs("false")}, hash + " from 2026-12-24 11:28:34 UTC"},
 		"a clone with changes": {
-			"03d529e3-dirty", &debug.BuildInfo{Settings: vcs("true")}, hash + " of 2026-12-24 11:28:34 UTC, with changes that are not committed",
+			"03d529e3-dirty", &debug.BuildInfo{Settings: vcs("true")}, hash + " from 2026-12-24 11:28:34 UTC, with uncommitted changes",
 		},
 		"a module": {
-			"v0.0.0-20261224112834-03d529e31e82", &debug.BuildInfo{Main: debug.Module{Version: "v0.0.0-20261224112834-03d529e31e82"}}, "03d529e31e82 of 2026-12-24 11:28:34 UTC",
+			"v0.0.0-20261224112834-03d529e31e82", &debug.BuildInfo{Main: debug.Module{Version: "v0.0.0-20261224112834-03d529e31e82"}}, "03d529e31e82 from 2026-12-24 11:28:34 UTC",
 		},
 		"a module after a tag": {
-			"v1.2.4-0.20261224112834-03d529e31e82", &debug.BuildInfo{Main: debug.Module{Version: "v1.2.4-0.20261224112834-03d529e31e82"}}, "03d529e31e82 of 2026-12-24 11:28:34 UTC",
+			"v1.2.4-0.20261224112834-03d529e31e82", &debug.BuildInfo{Main: debug.Module{Version: "v1.2.4-0.20261224112834-03d529e31e82"}}, "03d529e31e82 from 2026-12-24 11:28:34 UTC",
 		},
-		"a module with a tag": {"v1.2.3", &debug.BuildInfo{Main: debug.Module{Version: "v1.2.3"}}, "that of the tag v1.2.3"},
-		"no Git":              {"devel", &debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, "not known, since the build has no information from Git"},
-		"no information":      {"devel", nil, "not known, since the build has no information from Git"},
+		"a module with a tag": {"v1.2.3", &debug.BuildInfo{Main: debug.Module{Version: "v1.2.3"}}, "tag v1.2.3"},
+		"no Git":              {"devel", &debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, "unknown (built without Git information)"},
+		"no information":      {"devel", nil, "unknown (built without Git information)"},
 	} {
 		if got := describeBuild(c.version, c.info).String(); !strings.Contains(got, "\ncommit: "+c.want+"\n") || !strings.HasPrefix(got, "gdask "+c.version+" (") {
 			t.Errorf("%s: printed %q, which lacks %q", name, got, c.want)

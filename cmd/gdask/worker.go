@@ -23,13 +23,13 @@ func (a *app) workerCommand() *cobra.Command {
 	var o workerCommandFlags
 	cmd := &cobra.Command{
 		Use: "worker [ADDRESS]", Version: versionText(), Short: "Run workers for a scheduler",
-		Long: "Run workers for the scheduler at ADDRESS. Without ADDRESS, the scheduler is that of\n" +
-			"--scheduler-file, GDASK_SCHEDULER_ADDRESS or DASK_SCHEDULER_ADDRESS.\n\n" +
-			"The command ends when all workers have ended, or with Ctrl-C, after the workers have handed\n" +
-			"their data to others. Workers that lose their scheduler keep their results and wait for the\n" +
-			"next one at its address, for the --death-timeout (default 5 minutes); then they end with an\n" +
-			"error. When `gdask stop` ends the scheduler, they end at once.",
-		Args: arguments(0, 1, "the scheduler's address"),
+		Long: "Run workers for the scheduler at ADDRESS. If ADDRESS is omitted, it is read from --scheduler-file,\n" +
+			"GDASK_SCHEDULER_ADDRESS or DASK_SCHEDULER_ADDRESS.\n\n" +
+			"The command exits when all workers have exited. On Ctrl-C, the workers first hand their data over\n" +
+			"to other workers. Workers that lose their scheduler keep their results and wait for a new one at\n" +
+			"the same address. They exit with an error after --death-timeout (default 5 minutes). If the\n" +
+			"scheduler is shut down with `gdask stop`, they exit immediately.",
+		Args: arguments(0, 1, "a scheduler address"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), settings.WorkerFlagKeys())
 			if err == nil {
@@ -105,16 +105,16 @@ func (a *app) startWorker(
 		return nil, err
 	}
 	defer logs.WhenSlow(min(3*time.Second, limit/10), func() {
-		_, _ = fmt.Fprintf(a.err, "gdask: no worker has joined the scheduler %s yet; trying for %v\n", o.Scheduler, limit)
+		_, _ = fmt.Fprintf(a.err, "gdask: no worker has joined scheduler %s yet; retrying for up to %v\n", o.Scheduler, limit)
 	})()
 	w, err := classes.StartWorker(ctx, class, e.Name == worker.Threadpool, o)
 	switch {
 	case err == nil:
 		return w, nil
 	case errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, context.DeadlineExceeded): // two equal timeouts race
-		return nil, fmt.Errorf("no %s worker joined the scheduler %s within %v: %w", e.Name, o.Scheduler, limit, err)
+		return nil, fmt.Errorf("%s worker failed to join scheduler %s within %v: %w", e.Name, o.Scheduler, limit, err)
 	}
-	return nil, fmt.Errorf("no %s worker joined the scheduler %s: %w", e.Name, o.Scheduler, err)
+	return nil, fmt.Errorf("%s worker failed to join scheduler %s: %w", e.Name, o.Scheduler, err)
 }
 
 // waitForWorkers blocks until ctx is done or all workers have exited. It returns the

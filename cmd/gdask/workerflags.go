@@ -33,22 +33,22 @@ type workerCommandFlags struct {
 // addTo adds the flags to f.
 func (o *workerCommandFlags) addTo(f *pflag.FlagSet) {
 	addAliases(f, map[string]string{"n-workers": "nworkers", "n-threads": "nthreads"})
-	f.StringVar(&o.workers, "nworkers", "1", "`number` of workers; auto fits it to the cores, -1 is one for each core, -2 one less")
-	flagvalue.IntVar(f, &o.threads, "nthreads", "", 0, "number of tasks that each worker runs at a time (default its share of the cores)")
-	f.StringVar(&o.name, "name", "", "`name` of the worker; several workers are called name-0, name-1 and so on (default their addresses)")
-	f.StringVar(&o.file, "scheduler-file", "", "JSON `file` that has the scheduler's address; the command waits until it exists")
-	f.StringVar(&o.death, "death-timeout", "", "end with an error when the scheduler does not answer for this `duration` (default 5m)")
-	f.BoolVar(&o.nanny, "nanny", true, "run each worker in a process of its own, which is started again when it fails")
+	f.StringVar(&o.workers, "nworkers", "1", "`number` of workers; auto chooses based on the cores, -1 means one per core, -2 one fewer")
+	flagvalue.IntVar(f, &o.threads, "nthreads", "", 0, "number of tasks each worker runs concurrently (default its share of the cores)")
+	f.StringVar(&o.name, "name", "", "worker `name`; multiple workers are named name-0, name-1 and so on (default their addresses)")
+	f.StringVar(&o.file, "scheduler-file", "", "JSON `file` containing the scheduler address; the command waits for it to appear")
+	f.StringVar(&o.death, "death-timeout", "", "exit with an error if the scheduler is unreachable for this `duration` (default 5m)")
+	f.BoolVar(&o.nanny, "nanny", true, "run each worker in a separate process that is restarted if it fails")
 	f.BoolVar(&o.noNanny, "no-nanny", false, "run a single worker in this process")
-	f.StringVar(&o.ports.worker, "worker-port", "", "`port` of the worker, or a range such as 8000:8100 that the workers share (default a free one)")
-	f.StringVar(&o.ports.nanny, "nanny-port", "", "`port` of the nanny, or a range (default a free one)")
-	f.String("protocol", "", "`protocol` of the workers' connections: tcp, tls, ws, wss, unix, inproc or a comm plugin (default the scheduler's)")
-	f.String("host", "", "`address` to listen on (default 127.0.0.1 when the scheduler listens there)")
+	f.StringVar(&o.ports.worker, "worker-port", "", "worker `port`, or a range such as 8000:8100 shared by all workers (default a free port)")
+	f.StringVar(&o.ports.nanny, "nanny-port", "", "nanny `port` or port range (default a free port)")
+	f.String("protocol", "", "`protocol` for worker connections: tcp, tls, ws, wss, unix, inproc or a comm plugin (default the scheduler's)")
+	f.String("host", "", "`address` to listen on (default 127.0.0.1 if the scheduler listens there)")
 	settings.AddInterfaceFlag(f)
-	f.StringVar(&o.listen, "listen-address", "", "`address` to listen on, with scheme and port; in place of --host and --worker-port")
-	f.StringVar(&o.contact, "contact-address", "", "`address` at which others reach the worker, when it is not the --listen-address")
-	f.StringVar(&o.dashboard, "dashboard-address", "", "Dask's name for --worker-dashboard-address, with the same `address`")
-	addNoDashboardFlag(f, &o.noDashboard, "serve no /health and /metrics, also when the configuration has an address for them")
+	f.StringVar(&o.listen, "listen-address", "", "`address` to listen on, including scheme and port; replaces --host and --worker-port")
+	f.StringVar(&o.contact, "contact-address", "", "`address` advertised to peers, if different from --listen-address")
+	f.StringVar(&o.dashboard, "dashboard-address", "", "Dask-compatible alias for --worker-dashboard-address, taking the same `address`")
+	addNoDashboardFlag(f, &o.noDashboard, "disable the /health and /metrics endpoints, even if an address is configured for them")
 }
 
 // addAliases adds flag aliases. other maps each alias to the canonical name.
@@ -69,7 +69,7 @@ func (o *workerCommandFlags) deathTimeout() (time.Duration, error) {
 	}
 	d, err := units.ParseDuration(o.death)
 	if err != nil || d < 0 {
-		return 0, usagef("--death-timeout is %q; give a duration such as 60s, or 60 for seconds", o.death)
+		return 0, usagef("invalid --death-timeout %q: must be a duration such as 60s, or a number of seconds", o.death)
 	}
 	return d, nil
 }
@@ -78,7 +78,7 @@ func (o *workerCommandFlags) deathTimeout() (time.Duration, error) {
 // environment. It adds the credentials that workers need to the settings.
 func (o *workerCommandFlags) findScheduler(ctx context.Context, a *app, s *settings.Settings, args []string) (*schedulerfile.File, error) {
 	if len(args) == 1 && o.file != "" {
-		return nil, usagef("give an ADDRESS or --scheduler-file, not both")
+		return nil, usagef("ADDRESS and --scheduler-file are mutually exclusive")
 	}
 	death, err := o.deathTimeout()
 	if err != nil {
@@ -91,7 +91,7 @@ func (o *workerCommandFlags) findScheduler(ctx context.Context, a *app, s *setti
 		return nil, err
 	}
 	if f.Address == "" {
-		return nil, usagef("gdask worker needs the scheduler's address, such as tcp://127.0.0.1:%d, or --scheduler-file", defaultPort)
+		return nil, usagef("gdask worker requires a scheduler address, such as tcp://127.0.0.1:%d, or --scheduler-file", defaultPort)
 	}
 	s.Options.Worker.Security = s.Options.Security.ForWorkers().WithDefaults(f.Security.ForWorkers())
 	if !s.Options.Worker.Security.HasCertificates() {
@@ -104,11 +104,11 @@ func (o *workerCommandFlags) findScheduler(ctx context.Context, a *app, s *setti
 func (o *workerCommandFlags) checkAddresses(s *settings.Settings, n int) error {
 	switch {
 	case o.contact != "" && o.listen == "":
-		return usagef("--contact-address %q needs --listen-address; give both", o.contact)
+		return usagef("--contact-address %q requires --listen-address", o.contact)
 	case o.listen != "" && n > 1:
-		return usagef("--listen-address is one address for %d workers; use --host and a range of ports as --worker-port", n)
+		return usagef("--listen-address cannot be shared by %d workers; use --host and a --worker-port range", n)
 	case o.listen != "" && (o.ports.worker != "" || s.Options.Host != "" || s.Options.Interface != ""):
-		return usagef("--listen-address %q has host and port; leave out --host, --interface and --worker-port", o.listen)
+		return usagef("--listen-address %q already sets the host and port; remove --host, --interface and --worker-port", o.listen)
 	}
 	for flag, a := range map[string]*string{"--listen-address": &o.listen, "--contact-address": &o.contact} {
 		if *a == "" {

@@ -62,7 +62,7 @@ func (o *workerCommandFlags) plan(s *settings.Settings, address string, l hclog.
 // counts returns the number of workers and the number of threads per worker.
 func (o *workerCommandFlags) counts(cores int) (workers, threads int, err error) {
 	if o.threads < 0 {
-		return 0, 0, usagef("--nthreads is %d; give at least 1, or 0 for the worker's share of the cores", o.threads)
+		return 0, 0, usagef("invalid --nthreads %d: must be at least 1, or 0 for the worker's share of the cores", o.threads)
 	}
 	threads = o.threads
 	if o.workers == "auto" {
@@ -70,13 +70,13 @@ func (o *workerCommandFlags) counts(cores int) (workers, threads int, err error)
 		return c.Workers, c.Threads, err
 	}
 	if workers, err = strconv.Atoi(o.workers); err != nil {
-		return 0, 0, usagef("--nworkers is %q; give a number, or auto", o.workers)
+		return 0, 0, usagef("invalid --nworkers %q: must be a number or auto", o.workers)
 	}
 	if workers < 0 {
 		workers += cores + 1
 	}
 	if workers < 1 {
-		return 0, 0, usagef("--nworkers is %s, which means no worker on a machine with %d cores; give at least 1, or auto", o.workers, cores)
+		return 0, 0, usagef("--nworkers %s leaves no workers on a machine with %d cores; use at least 1, or auto", o.workers, cores)
 	}
 	if threads == 0 {
 		threads = max(1, cores/workers)
@@ -89,9 +89,9 @@ func (o *workerCommandFlags) setClass(p *workerPlan, n int) error {
 	withoutNanny := o.noNanny || !o.nanny
 	switch {
 	case withoutNanny && n > 1:
-		return usagef("--no-nanny runs a single worker in this process, but --nworkers asks for %d; leave one of them out", n)
+		return usagef("--no-nanny runs a single worker in this process, but --nworkers is %d; remove one of the flags", n)
 	case withoutNanny && p.class != "" && p.class != worker.Threadpool:
-		return usagef("--no-nanny runs the worker in this process, but workers of the class %q run in processes of their own; leave one of them out", p.class)
+		return usagef("--no-nanny runs the worker in this process, but worker class %q uses separate processes; remove one of the flags", p.class)
 	case withoutNanny:
 		p.class = worker.Threadpool
 	case p.class == "":

@@ -101,16 +101,16 @@ func TestFlagsOfTheWorkerCommandBecomeOptions(t *testing.T) {
 
 func TestContradictingWorkerFlagsAreRefused(t *testing.T) {
 	for says, args := range map[string][]string{
-		"leave one of them out":     {"--no-nanny", "--nworkers=2"},
-		"processes of their own":    {"--nanny=false", "--worker-class=mycustom"},
-		"needs --listen-address":    {"--contact-address=tcp://1.2.3.4:5"},
-		"one address for 2 workers": {"--listen-address=tcp://127.0.0.1:5", "--nworkers=2"},
-		"has host and port":         {"--listen-address=tcp://127.0.0.1:5", "--worker-port=6"},
-		"port":                      {"--listen-address=tcp://127.0.0.1"},
-		`"soon"`:                    {"--death-timeout=soon"},
-		"give at least 1":           {"--nworkers=0"},
-		`"many"`:                    {"--nworkers=many"},
-		"--nthreads is -1":          {"--nthreads=-1"},
+		"remove one of the flags":        {"--no-nanny", "--nworkers=2"},
+		"uses separate processes":        {"--nanny=false", "--worker-class=mycustom"},
+		"requires --listen-address":      {"--contact-address=tcp://1.2.3.4:5"},
+		"cannot be shared by 2 workers":  {"--listen-address=tcp://127.0.0.1:5", "--nworkers=2"},
+		"already sets the host and port": {"--listen-address=tcp://127.0.0.1:5", "--worker-port=6"},
+		"port":                           {"--listen-address=tcp://127.0.0.1"},
+		`"soon"`:                         {"--death-timeout=soon"},
+		"use at least 1":                 {"--nworkers=0"},
+		`"many"`:                         {"--nworkers=many"},
+		"invalid --nthreads -1":          {"--nthreads=-1"},
 	} {
 		if _, _, err := planned(t, args...); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v: %v does not say %q", args, err, says)

@@ -100,7 +100,7 @@ func (k *Keys) Fraction(name, meaning string, targets ...*float64) *Key {
 		if f := v.(float64); f >= 0 && f <= 1 {
 			return ""
 		}
-		return "give a fraction of the memory limit up to 1, or false"
+		return "must be a fraction of the memory limit up to 1, or false"
 	})
 }
 

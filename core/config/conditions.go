@@ -78,7 +78,7 @@ func (k *Key) OneOf(words ...string) *Key {
 	}
 	return k.Check(func(v any) string {
 		if text, _ := v.(string); text != "" && !slices.Contains(words, text) {
-			return "use " + strings.Join(words, ", ") + suggest.DidYouMean(text, words)
+			return "must be one of " + strings.Join(words, ", ") + suggest.DidYouMean(text, words)
 		}
 		return ""
 	})
@@ -105,7 +105,7 @@ func (k *Key) AbsolutePath() *Key {
 			paths = []string{v.(string)}
 		}
 		if slices.ContainsFunc(paths, func(p string) bool { return p != "" && !filepath.IsAbs(p) }) {
-			return "give the absolute path"
+			return "must be an absolute path"
 		}
 		return ""
 	})
@@ -117,7 +117,7 @@ func (k *Key) AtLeast(limit float64) *Key {
 	k.atLeastOne = limit == 1
 	return k.Check(func(v any) string {
 		if number(v) < limit {
-			return fmt.Sprintf("give %v or more", limit)
+			return fmt.Sprintf("must be at least %v", limit)
 		}
 		return ""
 	})
@@ -131,7 +131,7 @@ func (k *Key) Positive(alternative string) *Key {
 		if number(v) > 0 {
 			return ""
 		}
-		return "give more than 0" + alternative
+		return "must be greater than 0" + alternative
 	})
 }
 

@@ -187,45 +187,45 @@ func TestWhatIsPrintedReadsBack(t *testing.T) {
 
 func TestErrorsNameTheLineAndTheRemedy(t *testing.T) {
 	for yaml, want := range map[string]string{
-		"namee: x":                                     `1: namee is not a key of gdask; did you mean name?`,
-		"cluster:\n  strict: no\n  n_wrokers: 3":       `3: cluster.n-wrokers is not a key of gdask; did you mean cluster.n-workers?`,
-		"plugins: {worker: {a: {cdm: /x}}}":            `1: plugins.worker.a.cdm is not a key of gdask; did you mean plugins.worker.a.cmd?`,
-		"distributed: {worker: {memory: {tagret: 1}}}": `1: distributed.worker.memory.tagret is not a key of gdask; did you mean distributed.worker.memory.target?`,
-		"zzz: 1":                            `1: zzz is not a key of gdask; known there: cluster, distributed, mode, name, plugins, title`,
-		"\nn_workers: 3":                    `2: n-workers is not a key of gdask; did you mean cluster.n-workers?`,
-		"scheduler: {worker-saturation: 3}": `1: scheduler is not a key of gdask; did you mean distributed.scheduler?`,
-		"cluster: 3":                        `1: cluster is 3, but it has keys of its own; write them below it, indented, such as environ: ...`,
-		"cluster: {environ: 3}":             `1: cluster.environ is 3, but it has keys of its own; write them below it, indented, such as NAME: VALUE`,
-		"cluster:\n  n-workers:3":           `1: cluster is "n-workers:3"; write a blank after the colon, as in n-workers: 3`,
-		"cluster: {n-workers: many}":        `1: cluster.n-workers is "many"; give a whole number`,
-		"cluster: {n-workers: true}":        `1: cluster.n-workers is true; give a whole number`,
-		"cluster: {strict: 1}":              `1: cluster.strict is 1; give true or false`,
+		"namee: x":                                     `1: namee is not a gdask key; did you mean name?`,
+		"cluster:\n  strict: no\n  n_wrokers: 3":       `3: cluster.n-wrokers is not a gdask key; did you mean cluster.n-workers?`,
+		"plugins: {worker: {a: {cdm: /x}}}":            `1: plugins.worker.a.cdm is not a gdask key; did you mean plugins.worker.a.cmd?`,
+		"distributed: {worker: {memory: {tagret: 1}}}": `1: distributed.worker.memory.tagret is not a gdask key; did you mean distributed.worker.memory.target?`,
+		"zzz: 1":                            `1: zzz is not a gdask key; valid keys: cluster, distributed, mode, name, plugins, title`,
+		"\nn_workers: 3":                    `2: n-workers is not a gdask key; did you mean cluster.n-workers?`,
+		"scheduler: {worker-saturation: 3}": `1: scheduler is not a gdask key; did you mean distributed.scheduler?`,
+		"cluster: 3":                        `1: cluster is 3, but must be a mapping; indent its keys below it, such as environ: ...`,
+		"cluster: {environ: 3}":             `1: cluster.environ is 3, but must be a mapping; indent its keys below it, such as NAME: VALUE`,
+		"cluster:\n  n-workers:3":           `1: cluster is "n-workers:3"; add a space after the colon, as in n-workers: 3`,
+		"cluster: {n-workers: many}":        `1: cluster.n-workers is "many"; must be an integer`,
+		"cluster: {n-workers: true}":        `1: cluster.n-workers is true; must be an integer`,
+		"cluster: {strict: 1}":              `1: cluster.strict is 1; must be true or false`,
 		"cluster: {limit: 2 XB}":            `1: cluster.limit: "2 XB" has the unknown unit "XB"; use B, kB, MB, GB, TB, PB, EB, KiB, MiB, GiB, TiB, PiB or EiB`,
-		"distributed:\n  worker:\n    resources:\n      A: 1\n      GPU: x": `5: distributed.worker.resources.GPU is "x"; give a number`,
-		"cluster: {n-workers: 1, n_workers: 2}":                             `1: cluster.n-workers is here twice, with - and with _; remove one of them`,
-		"name: yours\nname: mine":                                           `2: name is here a second time, after line 1; write it once, with all that belongs to it`,
-		"plugins: {worker: {a.b: {}}}":                                      `1: plugins.worker.a.b is written with a dot; write one name below the other, as in cluster: {n-workers: 4}`,
-		"cluster: {n-workers: -1}":                                          `1: cluster.n-workers is -1; give 0 or more`,
-		"distributed: {scheduler: {worker-saturation: 0}}":                  `1: distributed.scheduler.worker-saturation is 0; give more than 0, or inf`,
-		"distributed: {worker: {memory: {target: 1.2}}}":                    `1: distributed.worker.memory.target is 1.2; give a fraction of the memory limit up to 1, or false`,
-		"name: mien":              `1: name is "mien"; use mine, yours; did you mean "mine"?`,
-		"plugins: {dirs: [here]}": `1: plugins.dirs is ["here"]; give the absolute path`,
-		"distributed: {worker: {multiprocessing-method: fork}}": `1: distributed.worker.multiprocessing-method is a key of Dask that has no effect in gdask; remove it here (in Dask's own files it may stay)`,
-		"- name":                       "1: the file must have keys with values, such as\n  cluster:\n    n-workers: 4",
-		"name: mine\n---\nname: yours": "2: another document begins here; remove the line with ---, so that all keys are in one",
-		"cluster:\n\tn-workers: 3":     "2: the line begins with a tab; indent it with blanks",
-		"name: mine\ncluster:\n  strict: no\n n-workers: 3": "4: the line is not indented like the others of its mapping; give all of them the same number of blanks",
-		"cluster:\n  strict: no\n    n-workers: 3":          "3: the line is not indented like the others of its mapping; give all of them the same number of blanks",
-		"cluster:\n  n-workers:3\n  strict: no":             "2: there is no blank after the colon; write n-workers: 3",
-		"cluster:\n  n-workers 3\n  strict: no":             "2: the line has no colon; write a key, a colon, a blank and the value",
-		"plugins:\n  dirs: [/a, /b\nname: mine":             "2: a bracket is opened and not closed; close it, or put a comma between its items",
-		"name: 'mine\ncluster: {}":                          "1: a quotation mark has no counterpart; add it at the end of the text",
-		"name: @mine":                                       "1: the value begins with a character that has a meaning in YAML; put the value in quotation marks",
-		"name: a: b":                                        "1: the value has a colon and a blank; put it in quotation marks",
+		"distributed:\n  worker:\n    resources:\n      A: 1\n      GPU: x": `5: distributed.worker.resources.GPU is "x"; must be a number`,
+		"cluster: {n-workers: 1, n_workers: 2}":                             `1: cluster.n-workers is defined twice, with - and with _; remove one of them`,
+		"name: yours\nname: mine":                                           `2: name is already defined on line 1; merge the two entries`,
+		"plugins: {worker: {a.b: {}}}":                                      `1: plugins.worker.a.b is written with a dot; nest the keys instead, as in cluster: {n-workers: 4}`,
+		"cluster: {n-workers: -1}":                                          `1: cluster.n-workers is -1; must be at least 0`,
+		"distributed: {scheduler: {worker-saturation: 0}}":                  `1: distributed.scheduler.worker-saturation is 0; must be greater than 0, or inf`,
+		"distributed: {worker: {memory: {target: 1.2}}}":                    `1: distributed.worker.memory.target is 1.2; must be a fraction of the memory limit up to 1, or false`,
+		"name: mien":              `1: name is "mien"; must be one of mine, yours; did you mean "mine"?`,
+		"plugins: {dirs: [here]}": `1: plugins.dirs is ["here"]; must be an absolute path`,
+		"distributed: {worker: {multiprocessing-method: fork}}": `1: distributed.worker.multiprocessing-method is a Dask key that has no effect in gdask; remove it here (it can stay in Dask's own files)`,
+		"- name":                       "1: the file must contain keys and values, such as\n  cluster:\n    n-workers: 4",
+		"name: mine\n---\nname: yours": "2: multiple YAML documents are not supported; remove the --- line",
+		"cluster:\n\tn-workers: 3":     "2: line is indented with a tab; use spaces",
+		"name: mine\ncluster:\n  strict: no\n n-workers: 3": "4: inconsistent indentation; indent all keys of a mapping by the same number of spaces",
+		"cluster:\n  strict: no\n    n-workers: 3":          "3: inconsistent indentation; indent all keys of a mapping by the same number of spaces",
+		"cluster:\n  n-workers:3\n  strict: no":             "2: missing space after the colon; write n-workers: 3",
+		"cluster:\n  n-workers 3\n  strict: no":             "2: missing colon; write the line as key: value",
+		"plugins:\n  dirs: [/a, /b\nname: mine":             "2: unclosed bracket; close it, or add a comma between its items",
+		"name: 'mine\ncluster: {}":                          "1: unterminated string; add the closing quote",
+		"name: @mine":                                       "1: value starts with a character that is reserved in YAML; quote the value",
+		"name: a: b":                                        "1: value contains a colon followed by a space; quote the value",
 		"[cluster]\nn-workers = 2\nname = \"a\"\n":          "1: " + otherFormat,
 		"n-workers = 2\nname = a\n":                         "1: " + otherFormat,
-		"cluster: {limit: :87}":                             "1: a value that begins with a colon needs quotation marks here; write cluster: {limit: \":87\"}",
-		"name: *mine":                                       "1: the value begins with *, which refers to another place of the file; put it in quotation marks",
+		"cluster: {limit: :87}":                             "1: a value that starts with a colon must be quoted here; write cluster: {limit: \":87\"}",
+		"name: *mine":                                       "1: value starts with *, which YAML reads as an alias; quote the value",
 	} {
 		file := write(t, t.TempDir()+"/c.yaml", yaml)
 		var s sample
@@ -250,8 +250,8 @@ func TestAllMistakesAreReportedInTheOrderOfLines(t *testing.T) {
 
 func TestJSONFilesHaveLinesToo(t *testing.T) {
 	for text, want := range map[string]string{
-		"{\n \"name\": \"mine\",\n \"cluster\": {\"n-workers\": -1}\n}": `3: cluster.n-workers is -1; give 0 or more`,
-		"{\n \"name\": \"mine\"\n \"cluster\": {}\n}":                   "3: this is not valid JSON: invalid character '\"' after object key:value pair; look for a missing comma or bracket, or a comma too many, here or in the line above",
+		"{\n \"name\": \"mine\",\n \"cluster\": {\"n-workers\": -1}\n}": `3: cluster.n-workers is -1; must be at least 0`,
+		"{\n \"name\": \"mine\"\n \"cluster\": {}\n}":                   "3: invalid JSON: invalid character '\"' after object key:value pair; check this line and the previous one for a missing comma or bracket, or an extra comma",
 	} {
 		file := write(t, t.TempDir()+"/c.json", text)
 		var s sample
@@ -293,7 +293,7 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 		}
 	}
 	var s sample
-	if _, err := Load(s.keys(), Sources{Files: []string{write(t, t.TempDir()+"/c.yaml", "name: yours\n# Zo\xeb\n")}}); err == nil || !strings.Contains(err.Error(), "c.yaml:2: this is not text in UTF-8") {
+	if _, err := Load(s.keys(), Sources{Files: []string{write(t, t.TempDir()+"/c.yaml", "name: yours\n# Zo\xeb\n")}}); err == nil || !strings.Contains(err.Error(), "c.yaml:2: invalid UTF-8") {
 		t.Errorf("Latin-1: %v", err)
 	}
 }
@@ -309,7 +309,7 @@ func TestWhatGdaskCannotUseInDasksFilesIsIgnored(t *testing.T) {
 	}
 	write(t, dir+"/d.yaml", "distributed: {scheduler: {worker-saturation: often}}")
 	s, l := load(t, Sources{DaskDirs: []string{dir}})
-	if s.saturation != 1.1 || l.Unused() == nil || l.Unused().Error() != dir+`/d.yaml:1: distributed.scheduler.worker-saturation is "often"; give a number` {
+	if s.saturation != 1.1 || l.Unused() == nil || l.Unused().Error() != dir+`/d.yaml:1: distributed.scheduler.worker-saturation is "often"; must be a number` {
 		t.Errorf("%+v, ignored: %v", s, l.Unused())
 	}
 }
@@ -326,12 +326,12 @@ func TestVariablesAreKeys(t *testing.T) {
 
 func TestWrongVariablesAreErrorsInTheirOwnNames(t *testing.T) {
 	for variable, want := range map[string]string{
-		"GDASK_CLUSTER__N_WROKERS=1":                      "GDASK_CLUSTER__N_WROKERS is not a variable of gdask; did you mean GDASK_CLUSTER__N_WORKERS?",
-		"GDASK_NAMEE=x":                                   "GDASK_NAMEE is not a variable of gdask; did you mean GDASK_NAME?",
-		"GDASK_N_WORKERS=4":                               "GDASK_N_WORKERS is not a variable of gdask; did you mean GDASK_CLUSTER__N_WORKERS?",
-		"GDASK_CLUSTER_N_WORKERS=4":                       "GDASK_CLUSTER_N_WORKERS is not a variable of gdask; did you mean GDASK_CLUSTER__N_WORKERS?",
-		"GDASK_CLUSTER__N_WORKERS=-4":                     "GDASK_CLUSTER__N_WORKERS is -4; give 0 or more",
-		"GDASK_DISTRIBUTED__WORKER__RESOURCES={GPU: two}": `GDASK_DISTRIBUTED__WORKER__RESOURCES: GPU is "two"; give a number`,
+		"GDASK_CLUSTER__N_WROKERS=1":                      "GDASK_CLUSTER__N_WROKERS is not a gdask environment variable; did you mean GDASK_CLUSTER__N_WORKERS?",
+		"GDASK_NAMEE=x":                                   "GDASK_NAMEE is not a gdask environment variable; did you mean GDASK_NAME?",
+		"GDASK_N_WORKERS=4":                               "GDASK_N_WORKERS is not a gdask environment variable; did you mean GDASK_CLUSTER__N_WORKERS?",
+		"GDASK_CLUSTER_N_WORKERS=4":                       "GDASK_CLUSTER_N_WORKERS is not a gdask environment variable; did you mean GDASK_CLUSTER__N_WORKERS?",
+		"GDASK_CLUSTER__N_WORKERS=-4":                     "GDASK_CLUSTER__N_WORKERS is -4; must be at least 0",
+		"GDASK_DISTRIBUTED__WORKER__RESOURCES={GPU: two}": `GDASK_DISTRIBUTED__WORKER__RESOURCES: GPU is "two"; must be a number`,
 	} {
 		flags := map[string]string{"n-workers": "cluster.n-workers"}
 		if _, err := Load(new(sample).keys(), Sources{Env: []string{variable}, FlagKeys: flags}); err == nil || err.Error() != want {

@@ -81,13 +81,13 @@ worker.validate
 // daskReplacements holds advice for Dask keys that have a gdask equivalent. Each entry
 // also applies to nested keys.
 var daskReplacements = map[string]string{
-	"logging":                          "use log-level, which is for all parts of a cluster",
-	"distributed.logging":              "use log-level, which is for all parts of a cluster",
+	"logging":                          "use log-level, which applies to all cluster components",
+	"distributed.logging":              "use log-level, which applies to all cluster components",
 	"distributed.logging-file-config":  "use log-level and log-file",
 	"distributed.worker.preload-nanny": "use distributed.nanny.preload",
-	"scheduler-address":                "give the address to the command, or set GDASK_SCHEDULER_ADDRESS",
-	"jobqueue":                         "use cluster.manager or pools, with a plugin that starts workers there",
-	"kubernetes":                       "set cluster.manager to kubernetes, and configure that in plugins.cluster.kubernetes.config",
+	"scheduler-address":                "pass the address to the command, or set GDASK_SCHEDULER_ADDRESS",
+	"jobqueue":                         "use cluster.manager or pools, with a plugin for your job queue",
+	"kubernetes":                       "set cluster.manager to kubernetes and configure it under plugins.cluster.kubernetes.config",
 }
 
 // daskLibraries lists the top-level keys, other than "distributed", that configure Dask's
@@ -104,7 +104,7 @@ func adviceForDaskKey(path string) string {
 	}
 	top, _, _ := strings.Cut(path, ".")
 	if below, ok := strings.CutPrefix(path, "distributed."); ok && isUnusedDaskKey(below) || slices.Contains(daskLibraries, top) {
-		return "remove it here (in Dask's own files it may stay)"
+		return "remove it here (it can stay in Dask's own files)"
 	}
 	return ""
 }

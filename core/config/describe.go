@@ -36,7 +36,7 @@ func (n *node) describe(path string) (all []Description) {
 		}
 		d := Description{Name: at, Meaning: c.meaning, Type: c.key.typeName(c.meaning), Default: defaultText(c.key.initial)}
 		if c.key.other != "" {
-			d.Default = "that of " + c.key.other
+			d.Default = "same as " + c.key.other
 		}
 		all = append(all, d)
 	}
@@ -59,7 +59,7 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(mapping.Properties)) {
-		p, typeName := mapping.Properties[name], "text"
+		p, typeName := mapping.Properties[name], "string"
 		switch p.Type {
 		case "array":
 			typeName = "list"
@@ -75,6 +75,9 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 // meaning already does.
 func (k *Key) typeName(meaning string) string {
 	if types, _ := k.accepts["type"].([]string); slices.Contains(types, "array") {
+		if _, isStrings := k.targets[0].(*[]string); isStrings {
+			return "list of strings"
+		}
 		return "list"
 	}
 	if k.mapping {
@@ -88,9 +91,9 @@ func (k *Key) typeName(meaning string) string {
 	}
 	switch k.targets[0].(type) {
 	case *bool, **bool:
-		return "true or false"
+		return "boolean"
 	case *int:
-		return "whole number"
+		return "integer"
 	case *float64:
 		return "number"
 	case *int64:
@@ -98,9 +101,9 @@ func (k *Key) typeName(meaning string) string {
 	case *time.Duration:
 		return "duration"
 	case *[]string:
-		return "list"
+		return "list of strings"
 	}
-	return "text"
+	return "string"
 }
 
 func defaultText(v any) string {

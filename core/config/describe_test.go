@@ -21,8 +21,8 @@ func TestKeysAreDescribedForReaders(t *testing.T) {
 		{"a.size", "a size", "size", "64MiB"},
 		{"a.wait", "a time", "duration", "5m"},
 		{"level", "how much", "one of warn, info", "warn"},
-		{"on", "whether", "true or false", "true"},
-		{"pools.NAME.wait", "a time", "duration", "that of a.wait"},
+		{"on", "whether", "boolean", "true"},
+		{"pools.NAME.wait", "a time", "duration", "same as a.wait"},
 	}
 	if got := k.Describe(); !slices.Equal(got, want) {
 		t.Errorf("%+v", got)
@@ -31,7 +31,7 @@ func TestKeysAreDescribedForReaders(t *testing.T) {
 
 func TestSchemasAreDescribed(t *testing.T) {
 	got, err := DescribeSchema("p", []byte(`{"properties": {"b": {"type": "array", "description": "hosts"}, "a": {"type": "string", "default": "x"}}}`))
-	if want := []Description{{"p.a", "", "text", "x"}, {"p.b", "hosts", "list", ""}}; err != nil || !slices.Equal(got, want) {
+	if want := []Description{{"p.a", "", "string", "x"}, {"p.b", "hosts", "list", ""}}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

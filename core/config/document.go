@@ -27,7 +27,7 @@ func readDocument(path string, lastWins bool) (*document, error) {
 		if inner, ok := errors.AsType[*os.PathError](err); ok { // PathError repeats the path
 			err = inner.Err
 		}
-		return nil, &Mistake{File: path, text: "cannot read the file: " + err.Error(), err: err}
+		return nil, &Mistake{File: path, text: "cannot read file: " + err.Error(), err: err}
 	}
 	return parseDocument(path, text, lastWins)
 }
@@ -36,7 +36,7 @@ func parseDocument(path string, text []byte, lastWins bool) (*document, error) {
 	d := &document{path: path, lastWins: lastWins, lines: map[string]int{}}
 	text, line := toUTF8(text)
 	if line > 0 {
-		return nil, d.mistake(line, "this is not text in UTF-8; save the file with that encoding")
+		return nil, d.mistake(line, "invalid UTF-8; save the file in UTF-8 encoding")
 	}
 	text = withoutTraces(text)
 	isJSON := strings.EqualFold(filepath.Ext(path), ".json")
@@ -58,7 +58,7 @@ func (d *document) mistake(line int, format string, args ...any) *Mistake {
 
 // notAMapping returns the error for a file whose top level is not a mapping.
 func (d *document) notAMapping(line int) *Mistake {
-	return d.mistake(line, "the file must have keys with values, such as\n  cluster:\n    n-workers: 4")
+	return d.mistake(line, "the file must contain keys and values, such as\n  cluster:\n    n-workers: 4")
 }
 
 // set stores a value in m, the mapping at prefix. A duplicate key is an error except in
@@ -66,7 +66,7 @@ func (d *document) notAMapping(line int) *Mistake {
 func (d *document) set(m map[string]any, prefix, name string, line int, value func() any) {
 	key := join(prefix, name)
 	if _, twice := m[name]; twice && !d.lastWins {
-		d.mistakes = append(d.mistakes, d.mistake(line, "%s is here a second time, after line %d; write it once, with all that belongs to it", key, d.firstLine[key]))
+		d.mistakes = append(d.mistakes, d.mistake(line, "%s is already defined on line %d; merge the two entries", key, d.firstLine[key]))
 		return
 	} else if twice {
 		d.forgetLines(key)

@@ -25,7 +25,7 @@ func (l *loader) mergeInherited(environ []string) {
 		d, err = parseDocument(inheritedName+".json", text, true)
 	}
 	if err != nil {
-		l.unused = append(l.unused, &Mistake{File: inheritedVariable, text: "is not the configuration that Dask writes there", err: err})
+		l.unused = append(l.unused, &Mistake{File: inheritedVariable, text: "not a valid serialized Dask configuration", err: err})
 		return
 	}
 	l.merge(&layer{source: fromFile, file: inheritedName, ofDask: true}, onlyDistributed(d.values))

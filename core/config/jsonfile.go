@@ -17,7 +17,8 @@ func jsonProblem(text []byte) (line int, problem string) {
 	if !ok {
 		return 0, ""
 	}
-	return lineOf(text, syntax.Offset), "this is not valid JSON: " + syntax.Error() + "; look for a missing comma or bracket, or a comma too many, here or in the line above"
+	return lineOf(text, syntax.Offset), "invalid JSON: " + syntax.Error() + "; check this line and the previous one " +
+		"for a missing comma or bracket, or an extra comma"
 }
 
 func lineOf(text []byte, offset int64) int {

@@ -91,7 +91,7 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 		}
 		path := join(prefix, key)
 		if strings.Contains(key, ".") {
-			l.fail(path, " is written with a dot; write one name below the other, as in cluster: {n-workers: 4}")
+			l.fail(path, " is written with a dot; nest the keys instead, as in cluster: {n-workers: 4}")
 			continue
 		}
 		c := n.child(key)
@@ -103,7 +103,7 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 			continue // null keeps a lower layer's value
 		}
 		if _, twice := out[key]; twice {
-			l.fail(path, " is here twice, with - and with _; remove one of them")
+			l.fail(path, " is defined twice, with - and with _; remove one of them")
 		}
 		out[key] = v
 	}
@@ -127,7 +127,7 @@ func (l *layer) value(path string, v any, c *node) any {
 	m, ok := v.(map[string]any)
 	if text, isText := v.(string); isText && c.key != nil {
 		if m, ok = pairs(text); !ok {
-			l.failValue(path, v, Advice("write NAME=VALUE, and blanks between several of them"))
+			l.failValue(path, v, Advice("must be space-separated NAME=VALUE pairs"))
 			return nil
 		}
 	}
@@ -209,27 +209,27 @@ func (k *Key) isNone(text string) bool {
 // failMapping records an error for a value given where a mapping is expected.
 func (l *layer) failMapping(path string, v any, c *node) {
 	if text, ok := v.(string); ok && missingBlank.MatchString(text) {
-		l.fail(path, " is %q; write a blank after the colon, as in %s", text, missingBlank.ReplaceAllString(text, "$1: $2"))
+		l.fail(path, " is %q; add a space after the colon, as in %s", text, missingBlank.ReplaceAllString(text, "$1: $2"))
 		return
 	}
 	if text, ok := v.(string); ok {
 		if key, value, ok := strings.Cut(text, " "); ok && slices.Contains(c.names(), canonical(key)) {
-			l.fail(path, " is %q; write a colon after the key, as in %s: %s", text, key, strings.TrimSpace(value))
+			l.fail(path, " is %q; add a colon after the key, as in %s: %s", text, key, strings.TrimSpace(value))
 			return
 		}
 	}
 	if _, isList := v.([]any); isList && c.named != nil {
-		l.fail(path, " is a list, but its items have names; in place of each - write the name and a colon, and the keys of the item below it")
+		l.fail(path, " is a list, but must be a mapping; replace each - with the item's name and a colon, and indent its keys below it")
 		return
 	} else if isList {
-		l.fail(path, " is a list; write names with values, as in {NAME: VALUE}")
+		l.fail(path, " is a list, but must be a mapping, such as {NAME: VALUE}")
 		return
 	}
 	example := "NAME: VALUE"
 	if names := c.names(); len(names) > 0 && c.named == nil {
 		example = names[0] + ": ..."
 	}
-	l.fail(path, " is %s, but it has keys of its own; write them below it, indented, such as %s", shown(path, v), example)
+	l.fail(path, " is %s, but must be a mapping; indent its keys below it, such as %s", shown(path, v), example)
 }
 
 // unknown records an error for a key that node n does not have, unless the key can be ignored.
@@ -238,11 +238,11 @@ func (l *layer) unknown(path string, n *node, v any) {
 		return
 	}
 	if c := n.children["config"]; c != nil && c.key != nil && c.key.mapping && !n.isLike(path) {
-		l.fail(path, " is not a key of gdask; if it is one of the plugin, write it under %s", join(parent(path), "config"))
+		l.fail(path, " is not a gdask key; if it belongs to the plugin, move it under %s", join(parent(path), "config"))
 		return
 	}
 	if advice := adviceForDaskKey(path); advice != "" {
-		l.fail(path, " is a key of Dask that has no effect in gdask; %s", advice)
+		l.fail(path, " is a Dask key that has no effect in gdask; %s", advice)
 		return
 	}
 	if below, ok := strings.CutPrefix(path, "distributed."); ok {
@@ -253,7 +253,7 @@ func (l *layer) unknown(path string, n *node, v any) {
 			return
 		}
 	}
-	advice := "; known there: " + strings.Join(n.names(), ", ")
+	advice := "; valid keys: " + strings.Join(n.names(), ", ")
 	if similar := l.keys.similar(path, n); similar != "" {
 		if l.source == fromVariable {
 			similar = variableName(similar)
@@ -265,10 +265,10 @@ func (l *layer) unknown(path string, n *node, v any) {
 		advice = ""
 	}
 	if l.source == fromVariable {
-		l.fail(path, " is not a variable of gdask%s", advice)
+		l.fail(path, " is not a gdask environment variable%s", advice)
 		return
 	}
-	l.fail(path, " is not a key of gdask%s", advice)
+	l.fail(path, " is not a gdask key%s", advice)
 }
 
 // isLike reports whether the last element of path resembles a key under n.

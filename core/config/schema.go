@@ -25,7 +25,7 @@ func (k *Keys) Schema(title string) ([]byte, error) {
 	if others == nil {
 		others = map[string]any{}
 	}
-	others["^x-"] = map[string]any{"description": "anything, such as a mapping with an anchor that others refer to"}
+	others["^x-"] = map[string]any{"description": "arbitrary content, such as a mapping with a YAML anchor"}
 	s["patternProperties"] = others
 	s["$schema"], s["title"] = "http://json-schema.org/draft-07/schema#", title
 	text, err := json.MarshalIndent(s, "", " ")
@@ -79,7 +79,7 @@ func (k *Key) schema(meaning string) map[string]any {
 	s := maps.Clone(k.accepts)
 	s["description"] = meaning
 	if k.other != "" {
-		s["description"] = meaning + " (if not set, that of " + k.other + ")"
+		s["description"] = meaning + " (if not set, same as " + k.other + ")"
 	}
 	if v := schemaDefault(k.initial); v != nil {
 		s["default"] = v

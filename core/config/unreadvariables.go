@@ -48,7 +48,7 @@ func (l *loader) misnamedVariables(environ []string) []error {
 			continue
 		}
 		if near := suggest.Closest(word, slices.Sorted(maps.Keys(meant))); near != "" {
-			errs = append(errs, &Mistake{text: fmt.Sprintf("%s is not a variable of gdask; did you mean %s?", name, variableName(meant[near]))})
+			errs = append(errs, &Mistake{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?", name, variableName(meant[near]))})
 		}
 	}
 	return errs

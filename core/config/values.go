@@ -28,7 +28,7 @@ func Text(v any) (string, error) {
 	case float64:
 		return strconv.FormatFloat(x, 'g', -1, 64), nil
 	}
-	return "", Advice("give a single text or number")
+	return "", Advice("must be a single string or number")
 }
 
 // Bool parses true/false, yes/no and on/off.
@@ -44,7 +44,7 @@ func Bool(v any) (bool, error) {
 			return false, nil
 		}
 	}
-	return false, Advice("give true or false")
+	return false, Advice("must be true or false")
 }
 
 // written returns the original input if v came from the user and is not a program default.
@@ -70,7 +70,7 @@ func Int(v any) (int, error) {
 	}
 	text, ok := written(v)
 	if !ok || !strings.ContainsAny(text, digits) {
-		return 0, Advice("give a whole number")
+		return 0, Advice("must be an integer")
 	}
 	n, err := units.ParseInt(text)
 	return int(n), err
@@ -88,11 +88,11 @@ func Number(v any) (float64, error) {
 	}
 	text, ok := written(v)
 	if !ok {
-		return 0, Advice("give a number")
+		return 0, Advice("must be a number")
 	}
 	f, err := units.ParseNumber(text)
 	if err != nil && !strings.ContainsAny(text, digits) {
-		err = Advice("give a number")
+		err = Advice("must be a number")
 	}
 	return f, err
 }
@@ -103,7 +103,7 @@ func fraction(v any) (float64, error) {
 	}
 	f, err := Number(v)
 	if err != nil {
-		return 0, Advice("give a number up to 1, or false")
+		return 0, Advice("must be a number up to 1, or false")
 	}
 	return f, nil
 }
@@ -118,7 +118,7 @@ func Bytes(v any) (int64, error) {
 	}
 	text, err := Text(v)
 	if err != nil {
-		return 0, Advice("give a number of bytes, or an amount such as 2GiB")
+		return 0, Advice("must be a number of bytes or a size such as 2GiB")
 	}
 	return units.ParseBytes(text)
 }
@@ -130,7 +130,7 @@ func Duration(v any) (time.Duration, error) {
 	}
 	text, err := Text(v)
 	if err != nil {
-		return 0, Advice("give a number of seconds, or a duration such as 5m")
+		return 0, Advice("must be a number of seconds or a duration such as 5m")
 	}
 	return units.ParseDuration(text)
 }
@@ -161,7 +161,7 @@ func List(v any) ([]string, error) {
 		}
 		return list, nil
 	}
-	return nil, Advice("give a list, such as [a, b]")
+	return nil, Advice("must be a list, such as [a, b]")
 }
 
 // Any returns v unchanged.
@@ -192,7 +192,7 @@ func (e *entryError) Error() string { return e.name + ": " + e.err.Error() }
 func mapping[T any](v any, parse func(v any) (T, error)) (map[string]T, error) {
 	m, ok := v.(map[string]any)
 	if !ok {
-		return nil, Advice("give names with values, such as {a: 1}")
+		return nil, Advice("must be a mapping, such as {a: 1}")
 	}
 	out := make(map[string]T, len(m))
 	for name, item := range m {

@@ -24,7 +24,7 @@ func (d *document) readYAML(text []byte) error {
 		second := new(yaml.Node)
 		err = decoder.Decode(second)
 		if err == nil {
-			return d.mistake(separatorAbove(text, second.Line), "another document begins here; remove the line with ---, so that all keys are in one")
+			return d.mistake(separatorAbove(text, second.Line), "multiple YAML documents are not supported; remove the --- line")
 		}
 	}
 	if !errors.Is(err, io.EOF) {
@@ -115,7 +115,7 @@ func (d *document) merge(m map[string]any, prefix string, n *yaml.Node) {
 		return
 	}
 	if n.Kind != yaml.MappingNode {
-		d.mistakes = append(d.mistakes, d.mistake(n.Line, "<< takes a mapping, such as *NAME of one with &NAME"))
+		d.mistakes = append(d.mistakes, d.mistake(n.Line, "<< requires a mapping, such as an alias *NAME of an anchor &NAME"))
 		return
 	}
 	other := &document{path: d.path, lastWins: true, lines: map[string]int{}}

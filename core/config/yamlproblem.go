@@ -36,29 +36,29 @@ func yamlProblem(text []byte, err error) (line int, advice string) {
 	}
 	switch indentation := now[:len(now)-len(strings.TrimLeft(now, " \t"))]; {
 	case strings.Contains(indentation, "\t"):
-		return line, "the line begins with a tab; indent it with blanks"
+		return line, "line is indented with a tab; use spaces"
 	case missingBlank.MatchString(now):
-		return line, "there is no blank after the colon; write " + missingBlank.ReplaceAllString(now, "$1: $2")
+		return line, "missing space after the colon; write " + missingBlank.ReplaceAllString(now, "$1: $2")
 	case assignment.MatchString(now) || section.MatchString(now):
 		return line, otherFormat
 	case beginsWithColon.MatchString(now) && has("expected node content"):
-		return line, "a value that begins with a colon needs quotation marks here; write " + beginsWithColon.ReplaceAllString(now, `$1 "$2"$3`)
+		return line, "a value that starts with a colon must be quoted here; write " + beginsWithColon.ReplaceAllString(now, `$1 "$2"$3`)
 	case has("control characters"):
-		return line, "the file has characters that are not text; save it as UTF-8"
+		return line, "file contains control characters; save it as UTF-8"
 	case has("',' or"):
-		return line, "a bracket is opened and not closed; close it, or put a comma between its items"
+		return line, "unclosed bracket; close it, or add a comma between its items"
 	case has("unexpected end of stream"):
-		return line, "a quotation mark has no counterpart; add it at the end of the text"
+		return line, "unterminated string; add the closing quote"
 	case has("cannot start any token"):
-		return line, "the value begins with a character that has a meaning in YAML; put the value in quotation marks"
+		return line, "value starts with a character that is reserved in YAML; quote the value"
 	case has("mapping values are not allowed") && strings.Count(now, ": ") > 1:
-		return line, "the value has a colon and a blank; put it in quotation marks"
+		return line, "value contains a colon followed by a space; quote the value"
 	case has("expected ':'") || noKey.MatchString(now):
-		return line, "the line has no colon; write a key, a colon, a blank and the value"
+		return line, "missing colon; write the line as key: value"
 	case has("mapping values are not allowed", "did not find expected key", "block"):
-		return line, "the line is not indented like the others of its mapping; give all of them the same number of blanks"
+		return line, "inconsistent indentation; indent all keys of a mapping by the same number of spaces"
 	case has("unknown anchor"):
-		return line, "the value begins with *, which refers to another place of the file; put it in quotation marks"
+		return line, "value starts with *, which YAML reads as an alias; quote the value"
 	}
 	return line, problem
 }
@@ -68,7 +68,9 @@ func yamlProblem(text []byte, err error) (line int, advice string) {
 var noKey = regexp.MustCompile(`^\s*[A-Za-z][^:#\]},"']*$`)
 
 // otherFormat is the advice for files in TOML, INI and similar formats.
-const otherFormat = "configuration files are YAML or JSON, and not TOML or INI; write a key, a colon, a blank and the value, such as\n  cluster:\n    n-workers: 4"
+const otherFormat = "configuration files must be YAML or JSON, not TOML or INI; use key: value syntax, such as\n" +
+	"  cluster:\n" +
+	"    n-workers: 4"
 
 var (
 	section         = regexp.MustCompile(`(?m)^\s*\[+[\w.-]+\]+\s*$`)           // [cluster]

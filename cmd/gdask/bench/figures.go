@@ -21,7 +21,7 @@ type Record struct {
 	// if Dask was not measured.
 	Reference float64 `json:"reference,omitempty"`
 	Ratio     float64 `json:"ratio,omitempty"`
-	// OfRawTCP is the ratio of Median to that of a plain TCP connection, measured in
+	// OfRawTCP is Median divided by a plain TCP connection's median, measured in
 	// alternating runs.
 	OfRawTCP float64 `json:"of_raw_tcp,omitempty"`
 	// Peer is the system measured in alternating runs, PeerMedian is its median, and

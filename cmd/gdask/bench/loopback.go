@@ -48,7 +48,7 @@ func (r *benchmark) measureRoundTrip() (float64, error) {
 	}
 	_ = c.Close()
 	if n, e := echoed.Result(r.ctx); err == nil && e == nil && n != roundTrips {
-		err = fmt.Errorf("the worker sent %d bytes back, not %d", n, roundTrips)
+		err = fmt.Errorf("worker echoed %d bytes, expected %d", n, roundTrips)
 	} else if err == nil {
 		err = e
 	}

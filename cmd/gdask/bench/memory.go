@@ -127,7 +127,7 @@ func (r *benchmark) startProcess(prefix string, args ...string) (*gdaskProcess, 
 			return c, nil
 		}
 	}
-	err = fmt.Errorf("gdask %s printed no %q", strings.Join(args, " "), prefix)
+	err = fmt.Errorf("gdask %s did not print %q", strings.Join(args, " "), prefix)
 	c.stop(&err)
 	return nil, err
 }

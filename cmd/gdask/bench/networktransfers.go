@@ -114,7 +114,7 @@ func sendValue(from, to *wire.Conn, value wire.Opaque) error {
 		size += len(f)
 	}
 	if size < bigBlock {
-		return fmt.Errorf("%d bytes arrived of %d", size, bigBlock)
+		return fmt.Errorf("received %d of %d bytes", size, bigBlock)
 	}
 	return nil
 }

@@ -38,15 +38,17 @@ type peer struct {
 func checkPeer(ctx context.Context, name, python string) error {
 	packages, known := peerPackages[name]
 	if !known {
-		return fmt.Errorf("--peer has %q; peers are dask and ray", name)
+		return fmt.Errorf("invalid --peer %q: must be dask or ray", name)
 	}
 	err := exec.CommandContext(ctx, python, "-c", packages.try).Run()
 	if _, hasRun := errors.AsType[*exec.ExitError](err); hasRun && ctx.Err() == nil {
-		return fmt.Errorf("--peer %s: %s has not all of the packages that this needs; install them by\n\t%s -m pip install %s\nor name another Python by --python",
+		return fmt.Errorf("--peer %s: %s is missing required packages; install them with\n"+
+			"\t%s -m pip install %s\n"+
+			"or select another Python with --python",
 			name, python, python, packages.install)
 	}
 	if err != nil {
-		return fmt.Errorf("--peer %s: cannot start Python: %w; name another one by --python", name, err)
+		return fmt.Errorf("--peer %s: cannot start Python: %w; select another Python with --python", name, err)
 	}
 	return nil
 }
@@ -68,12 +70,12 @@ func startPeer(ctx context.Context, name, python string) (*peer, error) {
 // measure returns the throughput of each transfer in bytes per second.
 func (p *peer) measure() (map[string]float64, error) {
 	if _, err := io.WriteString(p.in, "measure\n"); err != nil {
-		return nil, fmt.Errorf("%s has ended: %w", p.name, err)
+		return nil, fmt.Errorf("%s exited: %w", p.name, err)
 	}
 	for {
 		line, err := p.out.ReadBytes('\n')
 		if err != nil {
-			return nil, fmt.Errorf("%s has ended without a figure: %w", p.name, err)
+			return nil, fmt.Errorf("%s exited without reporting results: %w", p.name, err)
 		}
 		var figures map[string]float64
 		if json.Unmarshal(line, &figures) == nil { // skip unrelated output

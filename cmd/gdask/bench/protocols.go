@@ -131,7 +131,7 @@ func measureBytes(l net.Listener, dial func() (net.Conn, error), size int) (floa
 	n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{in.conn}, make([]byte, 1<<20))
 	took := time.Since(start)
 	if err = errors.Join(err, <-sent); err == nil && n != int64(size) {
-		err = fmt.Errorf("%d bytes of %d came over the connection", n, size)
+		err = fmt.Errorf("received %d of %d bytes", n, size)
 	}
 	return rate(size, took), err
 }

@@ -95,12 +95,12 @@ func Run(ctx context.Context, o Options, emit func(Record) error) error {
 			o.Workloads = []string{"transfer"}
 		}
 		if !slices.Contains(o.Workloads, "transfer") {
-			return fmt.Errorf("--peer %s is only compared by the workload transfer; add it to %s", o.Peer, strings.Join(o.Workloads, ", "))
+			return fmt.Errorf("--peer %s only applies to the transfer workload; add transfer to %s", o.Peer, strings.Join(o.Workloads, ", "))
 		}
 	}
 	for _, name := range o.Workloads {
 		if !slices.Contains(Names(), name) {
-			return fmt.Errorf("unknown workload %q; workloads are %s%s", name, strings.Join(Names(), ", "), suggest.DidYouMean(name, Names()))
+			return fmt.Errorf("unknown workload %q; available workloads: %s%s", name, strings.Join(Names(), ", "), suggest.DidYouMean(name, Names()))
 		}
 	}
 	r := &benchmark{Options: o, ctx: ctx, emit: emit}

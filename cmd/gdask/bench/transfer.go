@@ -20,7 +20,7 @@ const (
 func (r *benchmark) move(produce *gdask.Function[[]byte], consume *gdask.Function[int], size, n int) (time.Duration, error) {
 	ws := r.cluster.Workers()
 	if len(ws) < 2 {
-		return 0, fmt.Errorf("the cluster has %d workers, not 2", len(ws))
+		return 0, fmt.Errorf("cluster has %d workers, need 2", len(ws))
 	}
 	made := produce.With(gdask.Options{Workers: []string{ws[0].Address}}).Map(r.client, size, r.newArguments(n))
 	defer gdask.Release(made...)
@@ -42,7 +42,7 @@ func (r *benchmark) use(made []*gdask.Future[[]byte], consume *gdask.Function[in
 	took := time.Since(start)
 	got, err := used[len(used)-1].Result(r.ctx)
 	if err == nil && got != size {
-		err = fmt.Errorf("%d bytes arrived of %d", got, size)
+		err = fmt.Errorf("received %d of %d bytes", got, size)
 	}
 	return took, err
 }
@@ -151,7 +151,7 @@ func (r *benchmark) measureGather(fs []*gdask.Future[[]byte]) (float64, error) {
 	back, err := gdask.Gather(r.ctx, fs)
 	took := time.Since(start)
 	if err == nil && (len(back) != 1 || len(back[0]) != bigBlock) {
-		err = fmt.Errorf("the gathered value has another size")
+		err = fmt.Errorf("gathered value has an unexpected size")
 	}
 	return rate(bigBlock, took), err
 }

@@ -55,7 +55,7 @@ func violation(format string, args ...any) error {
 // repeat runs step in a loop until ctx is done.
 func (b *backgroundWork) repeat(ctx context.Context, name string, step func(context.Context) error) {
 	for ctx.Err() == nil {
-		stepCtx, cancel := context.WithTimeoutCause(ctx, stepTimeout, violation("%s: a step had not ended after %v", name, stepTimeout))
+		stepCtx, cancel := context.WithTimeoutCause(ctx, stepTimeout, violation("%s: step did not finish within %v", name, stepTimeout))
 		err := step(stepCtx)
 		if late := context.Cause(stepCtx); late != nil && ctx.Err() == nil {
 			err = errors.Join(late, err)
@@ -127,7 +127,7 @@ func (b *backgroundWork) callActor() func(context.Context) error {
 		case err != nil:
 			failed++ // the call may still have run
 		case n <= last || n > last+1+failed:
-			return violation("the actor counted %d after %d, with %d calls that may have counted", n, last, failed)
+			return violation("actor returned %d after %d, with %d failed calls that may have run", n, last, failed)
 		default:
 			last, failed = n, 0
 		}
@@ -154,7 +154,7 @@ func (b *backgroundWork) useQueue() func(context.Context) error {
 			return err
 		}
 		if n > put || got[n] && n != last {
-			return violation("the queue gave %d, which had come before: %v; %d were put, and the last one was %d", n, got[n], put, last)
+			return violation("queue returned %d (duplicate: %v) after %d puts; the previous value was %d", n, got[n], put, last)
 		}
 		last, got[n] = n, true
 		return nil
@@ -218,7 +218,7 @@ func (b *backgroundWork) broadcast(ctx context.Context) error {
 	for _, f := range sums {
 		got, failed := f.Result(ctx)
 		if failed == nil && got != want {
-			return violation("the bytes of a broadcast value have the sum %d, and not %d", got, want)
+			return violation("broadcast value has byte sum %d, expected %d", got, want)
 		}
 		err = errors.Join(err, failed)
 	}
@@ -248,7 +248,7 @@ func (b *backgroundWork) publishEvents() func(context.Context) error {
 		}
 		n, err := gdask.TopicMsg[int](e)
 		if err == nil && n > sent {
-			err = violation("event %d came when only %d were sent; the one before was %d", n, sent, received)
+			err = violation("received event %d after sending only %d; the previous event was %d", n, sent, received)
 		}
 		received = n
 		return err

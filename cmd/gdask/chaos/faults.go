@@ -75,7 +75,7 @@ func chooseFaults(names []string) (chosen []fault, err error) {
 	for _, name := range names {
 		n := slices.Index(known, name)
 		if n < 0 {
-			return nil, fmt.Errorf("there is no fault %q; there are: %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("unknown fault %q; available faults: %s", name, strings.Join(known, ", "))
 		}
 		chosen = append(chosen, faults[n])
 	}
@@ -187,10 +187,10 @@ func (i *faultInjector) exhaustMemory(ctx context.Context) bool {
 		case ctx.Err() != nil:
 		case err != nil && !errors.As(err, new(*gdask.KilledWorkerError)):
 			i.mu.Lock()
-			i.violations = append(i.violations, fmt.Errorf("a task that exhausts its worker's memory failed for another reason: %w", err))
+			i.violations = append(i.violations, fmt.Errorf("memory exhaustion task failed for an unexpected reason: %w", err))
 			i.mu.Unlock()
 		case err == nil && !killed: // the nanny may be frozen
-			i.options.logf("a worker took twice its memory limit and was not killed")
+			i.options.logf("a worker used twice its memory limit and was not killed")
 		}
 	})
 	return true
@@ -205,7 +205,7 @@ const (
 // but must finish in time.
 func (i *faultInjector) request(ctx context.Context, what string, send func(context.Context) error) {
 	i.wg.Go(func() {
-		late := fmt.Errorf("%s had not ended after %v", what, requestTimeout+requestSlack)
+		late := fmt.Errorf("%s did not finish within %v", what, requestTimeout+requestSlack)
 		requestCtx, cancel := context.WithTimeoutCause(ctx, requestTimeout+requestSlack, late)
 		defer cancel()
 		if err := send(requestCtx); err != nil && ctx.Err() == nil && requestCtx.Err() != nil {
@@ -218,7 +218,7 @@ func (i *faultInjector) request(ctx context.Context, what string, send func(cont
 
 // retire retires a worker chosen by the scheduler. Its command is then restarted.
 func (i *faultInjector) retire(ctx context.Context) bool {
-	i.request(ctx, "a retirement", func(ctx context.Context) error {
+	i.request(ctx, "retirement", func(ctx context.Context) error {
 		_, err := i.client.Admin().RetireWorkers(ctx, gdask.RetireOptions{N: 1, Close: true, Timeout: requestTimeout})
 		return err
 	})
@@ -228,7 +228,7 @@ func (i *faultInjector) retire(ctx context.Context) bool {
 // restart restarts a random worker through its nanny.
 func (i *faultInjector) restart(ctx context.Context) bool {
 	n := i.random.Int()
-	i.request(ctx, "a restart", func(ctx context.Context) error {
+	i.request(ctx, "restart", func(ctx context.Context) error {
 		all, err := i.client.Admin().NThreads(ctx)
 		workers := slices.Sorted(maps.Keys(all))
 		if err != nil || len(workers) == 0 {

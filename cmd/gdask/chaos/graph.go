@@ -62,7 +62,7 @@ func (g graph) sequential() []Value {
 // compareValues returns an error if the result of task i differs from want.
 func compareValues(i int, got, want Value) error {
 	if got.Sum != want.Sum || !bytes.Equal(got.Pad, want.Pad) {
-		return fmt.Errorf("task %d has the sum %x and %d bytes; the sequential run has %x and %d", i, got.Sum, len(got.Pad), want.Sum, len(want.Pad))
+		return fmt.Errorf("task %d returned sum %x and %d bytes, but the sequential run returned %x and %d", i, got.Sum, len(got.Pad), want.Sum, len(want.Pad))
 	}
 	return nil
 }
@@ -71,7 +71,7 @@ func compareValues(i int, got, want Value) error {
 // of the futures are released unread. If such a result is lost and needed again, its
 // dependencies must be recomputed too.
 func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, c.options.GraphTimeout, fmt.Errorf("graph %d had not ended after %v", serial, c.options.GraphTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, c.options.GraphTimeout, fmt.Errorf("graph %d did not finish within %v", serial, c.options.GraphTimeout))
 	defer cancel()
 	g := newGraph(r, c.options.Tasks)
 	futures := make([]*gdask.Future[Value], 0, len(g.nodes))
@@ -123,7 +123,7 @@ func (c *chaosRun) explainLater(ctx context.Context, f *gdask.Future[Value]) (st
 				why = map[string][]string{f.Key(): {err.Error()}}
 			}
 			if ctx.Err() == nil {
-				c.options.debugf("after %v, a result is not there: %v", time.Since(start).Round(time.Second), why)
+				c.options.debugf("result still missing after %v: %v", time.Since(start).Round(time.Second), why)
 			}
 		}
 	}()
@@ -149,5 +149,5 @@ func (c *chaosRun) describeUnfinished(futures []*gdask.Future[Value]) error {
 	for _, f := range futures {
 		count[f.Status().String()]++
 	}
-	return fmt.Errorf("statuses of the tasks from there on: %v; faults so far: %s", count, c.faults.summary())
+	return fmt.Errorf("statuses of the remaining tasks: %v; faults so far: %s", count, c.faults.summary())
 }

@@ -49,7 +49,7 @@ func (b *backgroundWork) readLargeResults(memoryLimit int64) func(context.Contex
 					got = sumOf(read)
 				}
 				if err == nil && got != want {
-					err = violation("the bytes of a large result have the sum %d, and not %d", got, want)
+					err = violation("large result has byte sum %d, expected %d", got, want)
 				}
 				errs[i] = err
 			})

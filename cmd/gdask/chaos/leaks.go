@@ -33,7 +33,7 @@ type resources struct {
 // descendants so that checkLeaks can find them.
 func currentResources() (*resources, error) {
 	if err := adoptOrphans(); err != nil {
-		return nil, fmt.Errorf("adopt orphans: %w", err)
+		return nil, fmt.Errorf("adopting orphans: %w", err)
 	}
 	n, err := openFiles()
 	return &resources{n, goleak.IgnoreCurrent()}, err
@@ -57,7 +57,7 @@ func (r *resources) processes() error {
 	children, err := childrenOf(os.Getpid())
 	for _, c := range children {
 		line, _ := c.Cmdline() // fails if the process just exited
-		err = errors.Join(err, fmt.Errorf("process %d is left: %s", c.Pid, line))
+		err = errors.Join(err, fmt.Errorf("leaked process %d: %s", c.Pid, line))
 	}
 	return err
 }
@@ -65,7 +65,7 @@ func (r *resources) processes() error {
 func (r *resources) openFiles() error {
 	n, err := openFiles()
 	if err == nil && n > r.files {
-		err = fmt.Errorf("%d files are open, %d were before", n, r.files)
+		err = fmt.Errorf("%d files are open, up from %d", n, r.files)
 	}
 	return err
 }
@@ -82,7 +82,7 @@ func leftoverFiles(dir string) error {
 	var errs []error
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
-			errs = append(errs, fmt.Errorf("file %s is left", path))
+			errs = append(errs, fmt.Errorf("leaked file %s", path))
 		}
 		return nil
 	})

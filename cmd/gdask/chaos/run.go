@@ -70,7 +70,7 @@ type Report struct {
 
 // String formats the report as one line.
 func (r Report) String() string {
-	return fmt.Sprintf("%d tasks in %d graphs right in %v, with the faults: %s; %d worker commands started; in the background: %s; nothing left behind",
+	return fmt.Sprintf("%d tasks in %d graphs verified in %v; faults: %s; %d worker commands started; background work: %s; no leaks",
 		r.Tasks, r.Graphs, r.Elapsed.Round(time.Second), r.Faults, r.WorkersStarted, r.Background)
 }
 
@@ -173,7 +173,7 @@ func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 		if err = c.runGraph(ctx, random, r.Graphs); err == nil {
 			r.Graphs++
 			r.Tasks += c.options.Tasks
-			c.options.logf("graph %d is right after %v", r.Graphs, time.Since(start).Round(10*time.Millisecond))
+			c.options.logf("graph %d verified in %v", r.Graphs, time.Since(start).Round(10*time.Millisecond))
 		}
 	}
 	cancel()

@@ -59,7 +59,7 @@ func startWorkerCommands(ctx context.Context, o *Options, other, scheduler strin
 func (w *workerCommands) keepRunning(ctx context.Context, s *slot) {
 	for ctx.Err() == nil && !w.stopping.Load() {
 		if err := w.runOnce(ctx, s); err != nil && !w.stopping.Load() {
-			w.options.logf("worker command ended: %v", err)
+			w.options.logf("worker command exited: %v", err)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func (w *workerCommands) stop(ctx context.Context) error {
 			t.Stop()
 			w.forEach(func(p *os.Process) { _ = p.Kill() })
 			<-ended
-			return fmt.Errorf("worker commands had not ended after an interrupt: %w", context.Cause(ctx))
+			return fmt.Errorf("worker commands did not exit after an interrupt: %w", context.Cause(ctx))
 		}
 	}
 }

@@ -50,7 +50,7 @@ func parseBool(text string) (bool, error) {
 	case "false", "no", "off", "0", "f", "n":
 		return false, nil
 	}
-	return false, errors.New("give true or false")
+	return false, errors.New("must be true or false")
 }
 
 func add[T any](f *pflag.FlagSet, p *T, kind string, parse func(string) (T, error), format func(T) string, name, short string, value T, usage string) {

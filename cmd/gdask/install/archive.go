@@ -66,17 +66,17 @@ func (g *Getter) unpackFrom(a archive, to string) error {
 		return true, err
 	})
 	if err != nil {
-		return fmt.Errorf("read the archive: %w", err)
+		return fmt.Errorf("reading archive: %w", err)
 	}
 	if len(named) == 0 {
 		named = executable
 	}
 	switch {
 	case len(named) == 0:
-		return errors.New("the archive has no executable, such as gdask-plugin-worker-mine")
+		return errors.New("archive contains no executable such as gdask-plugin-worker-mine")
 	case len(named) > 1:
 		slices.Sort(named)
-		return fmt.Errorf("the archive has several executables: %s; unpack it and install each of them", strings.Join(named, ", "))
+		return fmt.Errorf("archive contains multiple executables: %s; unpack it and install them individually", strings.Join(named, ", "))
 	}
 	return a(func(name string, _ fs.FileMode, content io.Reader) (bool, error) {
 		if name != named[0] {

@@ -27,9 +27,9 @@ const buildTimeout = 30 * time.Minute
 func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lockfile.Binary) error {
 	program, err := exec.LookPath("go")
 	if err != nil {
-		return errors.New("this needs Go, which is not on PATH; get it from https://go.dev/dl, or install the plugin from an executable")
+		return errors.New("go not found in PATH; install it from https://go.dev/dl, or install the plugin from an executable")
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, buildTimeout, fmt.Errorf("it took longer than %s", units.FormatDuration(buildTimeout)))
+	ctx, cancel := context.WithTimeoutCause(ctx, buildTimeout, fmt.Errorf("build timed out after %s", units.FormatDuration(buildTimeout)))
 	defer cancel()
 	bin := filepath.Join(filepath.Dir(e.Path), "bin")
 	if err := os.Mkdir(bin, 0o700); err != nil {
@@ -46,7 +46,7 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 		cmd.Env = process.WithOverrides(cmd.Env, map[string]string{"GOTOOLCHAIN": built.Go})
 	}
 	began := time.Now()
-	end := g.report("building "+from.text, func() string { return units.FormatDuration(time.Since(began).Round(time.Second)) + " so far" })
+	end := g.report("building "+from.text, func() string { return units.FormatDuration(time.Since(began).Round(time.Second)) + " elapsed" })
 	_, err = process.Output(ctx, cmd)
 	end()
 	if err != nil {
@@ -62,7 +62,7 @@ func (e *Executable) takeFrom(bin string, from Source) error {
 		return err
 	}
 	if len(programs) != 1 {
-		return fmt.Errorf("%s is not one program, but %d; name the package of one", from, len(programs))
+		return fmt.Errorf("%s contains %d programs, expected one; specify a single package", from, len(programs))
 	}
 	if err := os.Rename(filepath.Join(bin, programs[0].Name()), e.Path); err != nil {
 		return err
@@ -91,11 +91,11 @@ func buildError(from Source, err error) error {
 	text = strings.Join(lines, "\n")
 	switch {
 	case from.kind == module && (strings.Contains(text, "replace directives") || strings.Contains(text, "exclude directives")):
-		return errors.New("its go.mod has replace or exclude directives, which count only where the module is at home: " +
-			"clone its repository and install the folder, such as by `gdask plugin install ./FOLDER`")
+		return errors.New("its go.mod has replace or exclude directives, which apply only in the main module; clone the " +
+			"repository and run `gdask plugin install ./DIRECTORY`")
 	case from.kind == folder && (strings.Contains(text, "go mod tidy") || strings.Contains(text, "go.sum") || strings.Contains(text, "no required module") ||
 		strings.Contains(text, "go get ")):
-		return fmt.Errorf("the module does not have all that it imports; type `go -C %s mod tidy` and try again:\n%s", from.text, text)
+		return fmt.Errorf("module has missing dependencies; run `go -C %s mod tidy` and try again:\n%s", from.text, text)
 	}
-	return fmt.Errorf("go could not build it:\n%s", text)
+	return fmt.Errorf("build failed:\n%s", text)
 }

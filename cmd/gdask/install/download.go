@@ -36,7 +36,7 @@ func (g *Getter) download(ctx context.Context, from, path string) error {
 	}
 	client := &http.Client{Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
 		if len(via) > maxRedirects {
-			return fmt.Errorf("it was redirected more than %d times", maxRedirects)
+			return fmt.Errorf("stopped after %d redirects", maxRedirects)
 		}
 		return g.checkScheme(next.URL, start)
 	}}
@@ -46,7 +46,7 @@ func (g *Getter) download(ctx context.Context, from, path string) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watch := time.AfterFunc(stalled, func() { cancel(fmt.Errorf("nothing came for %s", units.FormatDuration(stalled))) })
+	watch := time.AfterFunc(stalled, func() { cancel(fmt.Errorf("no data received for %s", units.FormatDuration(stalled))) })
 	defer watch.Stop()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
 	if err != nil {
@@ -72,9 +72,9 @@ func (g *Getter) download(ctx context.Context, from, path string) error {
 func (g *Getter) checkResponse(r *http.Response) error {
 	switch {
 	case r.StatusCode != http.StatusOK:
-		return fmt.Errorf("the server answered %s", r.Status)
+		return fmt.Errorf("server returned %s", r.Status)
 	case strings.HasPrefix(r.Header.Get("Content-Type"), "text/html"):
-		return errors.New("the server answered with a web page; give the address of the file itself")
+		return errors.New("server returned an HTML page; use the URL of the file itself")
 	case r.ContentLength > g.limit():
 		return g.tooLarge()
 	}
@@ -99,13 +99,14 @@ func (g *Getter) checkScheme(u, start *url.URL) error {
 	case u.Scheme == "https" || g.AllowHTTP && u.Scheme == "http":
 		return nil
 	case u.Scheme != "http":
-		return fmt.Errorf("it is redirected to %s, which is not an address of the web", u.Redacted())
+		return fmt.Errorf("redirected to %s: unsupported URL scheme", u.Redacted())
 	case start.Scheme == "http" && isLoopback(u.Hostname()):
 		return nil
 	case u == start:
-		return errors.New("the address is not encrypted, so anybody on the way could change the plugin; use https, or add --allow-http")
+		return errors.New("URL is not encrypted, so the plugin could be modified in transit; use https or pass --allow-http")
 	}
-	return fmt.Errorf("it is redirected to %s, which is not encrypted, so anybody on the way could change the plugin; --allow-http allows that", u.Redacted())
+	return fmt.Errorf("redirected to %s, which is not encrypted, so the plugin could be modified in transit; pass "+
+		"--allow-http to allow this", u.Redacted())
 }
 
 // isLoopback reports whether host is a loopback address.

@@ -51,7 +51,7 @@ func (g *Getter) Get(ctx context.Context, from Source, dir string, built lockfil
 	switch from.kind {
 	case module, folder:
 		if g.Checksum != "" {
-			return e, fmt.Errorf("--sha256 is for files and addresses, and %s is source code", from)
+			return e, fmt.Errorf("--sha256 applies only to files and URLs, but %s is source code", from)
 		}
 		err = g.build(ctx, from, &e, built)
 	case address:
@@ -78,7 +78,7 @@ func (g *Getter) checkChecksum(from Source, path string) error {
 	}
 	got, err := process.Checksum(path)
 	if err == nil && got != g.Checksum {
-		err = fmt.Errorf("%s has the checksum %s, not %s", from, got, g.Checksum)
+		err = fmt.Errorf("checksum mismatch for %s: got %s, expected %s", from, got, g.Checksum)
 	}
 	return err
 }
@@ -104,7 +104,7 @@ func (g *Getter) limit() int64 {
 }
 
 func (g *Getter) tooLarge() error {
-	return fmt.Errorf("it is larger than %s, the most for a plugin", units.FormatBytes(g.limit()))
+	return fmt.Errorf("plugin exceeds the size limit of %s", units.FormatBytes(g.limit()))
 }
 
 // describeTimeout is how long a plugin has to describe itself.
@@ -112,7 +112,7 @@ const describeTimeout = time.Minute
 
 // Describe runs the executable at path and returns its description.
 func Describe(ctx context.Context, path string, environ []string) (d sdk.Description, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, describeTimeout, fmt.Errorf("it did not answer in %s", units.FormatDuration(describeTimeout)))
+	ctx, cancel := context.WithTimeoutCause(ctx, describeTimeout, fmt.Errorf("no response within %s", units.FormatDuration(describeTimeout)))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, "describe")
 	cmd.Env = process.Environment(environ, nil, nil)
@@ -128,7 +128,7 @@ func Describe(ctx context.Context, path string, environ []string) (d sdk.Descrip
 		if err != nil {
 			text = ": " + strings.TrimSpace(err.Error())
 		}
-		return d, fmt.Errorf("it is not a plugin of gdask, since it does not say what it is when it runs with the argument describe%s", text)
+		return d, fmt.Errorf("not a gdask plugin: running it with the argument \"describe\" did not print a description%s", text)
 	}
 	return d, nil
 }

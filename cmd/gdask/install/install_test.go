@@ -94,13 +94,13 @@ func TestArchivesHaveOnePlugin(t *testing.T) {
 		"zip":                        {zipOf(t, readme, plugin, sums, other), "it", ""},
 		"without modes":              {zipOf(t, readme, withoutMode), "it", ""},
 		"another name":               {tarOf(t, readme, other), "it", ""},
-		"no executable":              {zipOf(t, readme), "", "the archive has no executable"},
-		"two":                        {tarOf(t, plugin, entry{"gdask-plugin-comm-x", "", 0o755}), "", "several executables: gdask-plugin-comm-x, mine-1.0/gdask-plugin-worker-mine"},
-		"a broken tar":               {tarOf(t, plugin)[:60], "", "read the archive: "},
-		"a broken zip":               {zipOf(t, plugin)[:60], "", "read the archive: "},
+		"no executable":              {zipOf(t, readme), "", "archive contains no executable"},
+		"two":                        {tarOf(t, plugin, entry{"gdask-plugin-comm-x", "", 0o755}), "", "multiple executables: gdask-plugin-comm-x, mine-1.0/gdask-plugin-worker-mine"},
+		"a broken tar":               {tarOf(t, plugin)[:60], "", "reading archive: "},
+		"a broken zip":               {zipOf(t, plugin)[:60], "", "reading archive: "},
 		"no archive":                 {"#!/bin/sh\n", "#!/bin/sh\n", ""},
 		"an empty file":              {"", "", ""},
-		"larger when it is unpacked": {tarOf(t, entry{"big", strings.Repeat("a", 2000), 0o644}, plugin), "", "larger than"},
+		"larger when it is unpacked": {tarOf(t, entry{"big", strings.Repeat("a", 2000), 0o644}, plugin), "", "exceeds the size limit"},
 	} {
 		path := filepath.Join(t.TempDir(), "file")
 		if err := os.WriteFile(path, []byte(c.content), 0o600); err != nil {
@@ -143,14 +143,14 @@ func TestDownloadsSayWhatIsWrong(t *testing.T) {
 	}))
 	defer server.Close()
 	for path, want := range map[string]string{
-		"/away": "redirected to http://plugins.example/plugin, which is not encrypted", "/round": "redirected more than 10 times", "/page": "a web page",
-		"/large": "larger than", "/endless": "larger than", "/missing": "404 Not Found",
+		"/away": "redirected to http://plugins.example/plugin, which is not encrypted", "/round": "stopped after 10 redirects", "/page": "an HTML page",
+		"/large": "exceeds the size limit", "/endless": "exceeds the size limit", "/missing": "404 Not Found",
 	} {
 		if got, err := get(t, Getter{largest: 1000}, server.URL+path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %q, %v; want %s", path, got, err, want)
 		}
 	}
-	if _, err := get(t, Getter{stalled: 10 * time.Millisecond}, server.URL+"/stalled"); err == nil || !strings.Contains(err.Error(), "nothing came for") {
+	if _, err := get(t, Getter{stalled: 10 * time.Millisecond}, server.URL+"/stalled"); err == nil || !strings.Contains(err.Error(), "no data received for") {
 		t.Errorf("a server that sends nothing: %v", err)
 	}
 	for _, path := range []string{"/plugin", "/moved"} {
@@ -227,8 +227,8 @@ func TestSourcesAreToldApart(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"": "is empty", "./example.com/other": "there is no file ./example.com/other", "mine": "there is no file mine", "./empty": "a folder without a Go module",
-		"ftp://example.org/x": "not with ftp://", "https:///x": "not a valid address",
+		"": "is empty", "./example.com/other": "file ./example.com/other does not exist", "mine": "file mine does not exist", "./empty": "a directory without a Go module",
+		"ftp://example.org/x": `unsupported URL scheme "ftp"`, "https:///x": "invalid URL",
 	} {
 		if got, err := ParseSource(text, dir); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, %v; want %s", text, got, err, want)

@@ -47,31 +47,31 @@ func ParseSource(text, dir string) (Source, error) {
 	info, err := os.Stat(path)
 	switch {
 	case text == "":
-		return Source{}, fmt.Errorf("the source of a plugin is empty; %s", sourceHint)
+		return Source{}, fmt.Errorf("plugin source is empty; %s", sourceHint)
 	case hasScheme && scheme != "http" && scheme != "https":
-		return Source{}, fmt.Errorf("%s: addresses begin with https://, not with %s://", text, scheme)
+		return Source{}, fmt.Errorf("%s: unsupported URL scheme %q; use https", text, scheme)
 	case hasScheme:
 		if u, err := url.Parse(text); err != nil || u.Host == "" {
-			return Source{}, fmt.Errorf("%q is not a valid address", text)
+			return Source{}, fmt.Errorf("invalid URL %q", text)
 		}
 		return Source{address, text}, nil
 	case err == nil && info.IsDir():
 		if _, err := os.Stat(filepath.Join(path, "go.mod")); err != nil {
-			return Source{}, fmt.Errorf("%s is a folder without a Go module; build the plugin and give the path of its executable", text)
+			return Source{}, fmt.Errorf("%s is a directory without a Go module; build the plugin and pass the path to its executable", text)
 		}
 		return Source{folder, path}, nil
 	case err == nil:
 		return Source{file, path}, nil
 	case isPath(text) || !isPackage(text):
-		return Source{}, fmt.Errorf("there is no file %s; %s", text, sourceHint)
+		return Source{}, fmt.Errorf("file %s does not exist; %s", text, sourceHint)
 	case !strings.Contains(text, "@"):
 		text += "@latest"
 	}
 	return Source{module, text}, nil
 }
 
-const sourceHint = "give the path of an executable, an address such as https://example.org/gdask-plugin-worker-mine, " +
-	"or a Go module with its version, such as example.com/gdask-plugin-worker-mine@latest"
+const sourceHint = "specify the path to an executable, a URL such as https://example.org/gdask-plugin-worker-mine, or a Go " +
+	"module with a version, such as example.com/gdask-plugin-worker-mine@latest"
 
 // isPath reports whether text is unambiguously a path.
 func isPath(text string) bool {

@@ -20,10 +20,10 @@ func (p *Program) errorsCommand() *cobra.Command {
 	var last time.Duration
 	var all bool
 	cmd := q.command(p, &cobra.Command{
-		Use: "errors [ADDRESS]", Short: "Show why tasks have failed, equal failures together",
-		Long: "Show the failures of tasks since the start of the scheduler, also those after which a task ran\n" +
-			"again or its program has ended. Failures of one function whose messages differ only in numbers\n" +
-			"are shown together, with the latest few of them.",
+		Use: "errors [ADDRESS]", Short: "Show task failures, grouped by error",
+		Long: "Show task failures since the scheduler started, including tasks that were retried and tasks whose\n" +
+			"program has exited. Failures of the same function are grouped if their messages differ only in\n" +
+			"numbers, and the most recent few are listed.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		e, err := a.Errors(ctx, last)
 		if err != nil {
@@ -32,8 +32,8 @@ func (p *Program) errorsCommand() *cobra.Command {
 		return q.print(e, errorsText(e.Groups, all))
 	})
 	q.addJSON(cmd)
-	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only errors with a failure in this `duration` up to now (default all)")
-	cmd.Flags().BoolVar(&all, "long", false, "show whole messages, tracebacks, and the latest 20 failures of each error in place of 3")
+	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only errors that occurred within this `duration` (default all)")
+	cmd.Flags().BoolVar(&all, "long", false, "show full messages, tracebacks, and the last 20 failures per error instead of 3")
 	return cmd
 }
 
@@ -43,7 +43,7 @@ func errorsText(groups []status.ErrorGroup, long bool) string {
 		g := &groups[i]
 		text := printable(g.Kind) + ": " + units.Count(int(g.Count), "failure")
 		if g.Retried > 0 {
-			text += fmt.Sprintf(" (%d tried again)", g.Retried)
+			text += fmt.Sprintf(" (%d retried)", g.Retried)
 		}
 		text += fmt.Sprintf(", first %s, last %s\n", localTime(g.First), localTime(g.Last))
 		attempts, lines := g.Latest[:min(len(g.Latest), 3)], g.Latest[0].Message
@@ -60,7 +60,7 @@ func errorsText(groups []status.ErrorGroup, long bool) string {
 		}
 		parts = append(parts, text+Table(rows))
 	}
-	return cmp.Or(strings.Join(parts, "\n"), "No task has failed.\n")
+	return cmp.Or(strings.Join(parts, "\n"), "No tasks have failed.\n")
 }
 
 func indent(lines string) string {

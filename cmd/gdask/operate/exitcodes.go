@@ -32,15 +32,15 @@ func usagef(format string, args ...any) error { return &Error{ExitUsage, fmt.Err
 // ExitCodesHelp returns the `gdask help exit-codes` topic.
 func ExitCodesHelp() *cobra.Command {
 	return &cobra.Command{
-		Use: "exit-codes", Short: "What the exit codes of gdask mean",
-		Long: "The exit codes of all commands:\n\n" +
-			"  0  the command did what it was asked for\n" +
-			"  1  it failed; the last lines on standard error say why\n" +
-			"  2  the command line is wrong\n" +
-			"  3  there is no cluster, or nobody answers at its address\n" +
-			"  4  the cluster did not get there within --timeout\n" +
-			"  5  `gdask status --check` has found problems\n\n" +
-			"`gdask run` ends with the exit code of its program, and with 128 plus the number of the signal\n" +
-			"when a signal has ended the program, as shells do.",
+		Use: "exit-codes", Short: "Exit codes used by gdask",
+		Long: "All commands use these exit codes:\n\n" +
+			"  0  success\n" +
+			"  1  failure; the last lines on stderr give the reason\n" +
+			"  2  invalid command line\n" +
+			"  3  no cluster found, or no response at its address\n" +
+			"  4  the operation did not complete within --timeout\n" +
+			"  5  `gdask status --check` found problems\n\n" +
+			"`gdask run` exits with its program's exit code. If the program was killed by a signal, the code\n" +
+			"is 128 plus the signal number, as in a shell.",
 	}
 }

@@ -16,13 +16,13 @@ import (
 func (p *Program) explainCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "explain [ADDRESS] [KEY | POOL]...", Short: "Say why the work is slow, why tasks do not run, or why a pool has so many workers",
-		Long: "Say why tasks do not run, or what became of them, with a sentence for each cause. The name of a\n" +
-			"function in place of a KEY stands for one of its tasks in each state. For pools, say which\n" +
-			"decisions were made about the number of workers, and why. Without arguments, say why the work is\n" +
-			"not faster and what to do about it, and explain all pools.",
+		Use: "explain [ADDRESS] [KEY | POOL]...", Short: "Explain bottlenecks, stuck tasks and scaling decisions",
+		Long: "For a task KEY, explain why the task is not running or what happened to it, with one sentence per\n" +
+			"cause. Pass a function name as KEY to explain one of its tasks in each state. For a POOL, list\n" +
+			"the scaling decisions and their reasons. Without arguments, report the bottlenecks with advice on\n" +
+			"fixing them, and explain all pools.",
 		Example: "  gdask explain load-prices\n  gdask explain load-prices-2f8a gpu",
-	}, 0, 100, "keys of tasks and names of pools", func(ctx context.Context, a gdask.Admin, names []string) error {
+	}, 0, 100, "task keys and pool names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		e, err := explain(ctx, a, names)
 		if err != nil {
 			return err
@@ -93,11 +93,11 @@ func (e *explanation) text(width int) string {
 		}
 	}
 	if b.Len() == 0 {
-		b.WriteString("the scheduler was started alone, so there are no decisions about the number of its workers\n")
+		b.WriteString("no scaling decisions: this is a standalone scheduler\n")
 	}
 	var reasons []string
 	for _, r := range e.Reasons {
 		reasons = append(reasons, strings.TrimSpace(r.Text+". "+r.Advice))
 	}
-	return b.String() + section("Why it is not faster", reasons, width)
+	return b.String() + section("Bottlenecks", reasons, width)
 }

@@ -18,9 +18,9 @@ func (p *Program) dumpCommand() *cobra.Command {
 	var out string
 	var o gdask.DumpOptions
 	cmd := q.command(p, &cobra.Command{
-		Use: "dump [ADDRESS] -o FILE", Short: "Write the state of a scheduler and its workers to a file",
-		Long: "Write the state of the scheduler and its workers to a file in the form of Dask's dumps:\n" +
-			"FILE.msgpack.gz, or YAML or JSON when FILE ends so or --format asks for it.",
+		Use: "dump [ADDRESS] -o FILE", Short: "Dump scheduler and worker state to a file",
+		Long: "Write the state of the scheduler and its workers to a file in Dask's cluster dump format. The\n" +
+			"default is FILE.msgpack.gz; select YAML or JSON with the file extension or with --format.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		name, err := a.DumpClusterState(ctx, out, o)
 		if err != nil {
@@ -29,9 +29,9 @@ func (p *Program) dumpCommand() *cobra.Command {
 		return q.print(writtenFile{name}, name+"\n")
 	})
 	f := cmd.Flags()
-	f.StringVarP(&out, "output", "o", "dask-cluster-dump", "`file` to write")
-	f.StringVar(&o.Format, "format", "", "`format` of the file: msgpack, yaml or json (default by the file's name, else msgpack)")
-	f.StringSliceVar(&o.Exclude, "exclude", []string{"run_spec"}, "`fields` of tasks to leave out")
+	f.StringVarP(&out, "output", "o", "dask-cluster-dump", "output `file`")
+	f.StringVar(&o.Format, "format", "", "output `format`: msgpack, yaml or json (default from the file extension, otherwise msgpack)")
+	f.StringSliceVar(&o.Exclude, "exclude", []string{"run_spec"}, "task `fields` to omit")
 	q.addJSON(cmd)
 	return cmd
 }
@@ -46,10 +46,10 @@ func (p *Program) reportCommand() *cobra.Command {
 	var out string
 	var duration, last time.Duration
 	cmd := q.command(p, &cobra.Command{
-		Use: "report [ADDRESS] -o FILE", Short: "Record what a cluster does, and write a performance report",
-		Long: "Record what the cluster does until Ctrl-C, or for the time of --duration, and write an HTML page\n" +
-			"about it that opens without a network: why the work was not faster, the charts and tables of the\n" +
-			"status page, profiles and the scheduler's log. With --last, write one about the past at once.",
+		Use: "report [ADDRESS] -o FILE", Short: "Record cluster activity and write a performance report",
+		Long: "Record cluster activity until Ctrl-C or for --duration, then write a self-contained HTML report.\n" +
+			"It includes the bottlenecks, the status page's charts and tables, profiles and the scheduler log.\n" +
+			"With --last, report on past activity immediately instead of recording.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		if err := CheckOutput("--output", out); err != nil { // fail now, not after hours of recording
 			return err
@@ -73,12 +73,12 @@ func (p *Program) reportCommand() *cobra.Command {
 	})
 	q.endless = true
 	f := cmd.Flags()
-	f.StringVarP(&out, "output", "o", "dask-report.html", "`file` to write")
+	f.StringVarP(&out, "output", "o", "dask-report.html", "output `file`")
 	flagvalue.DurationVar(f, &duration, "duration", 0, "record for this `duration` (default until Ctrl-C)")
-	flagvalue.DurationVar(f, &last, "last", 0, "report on this `duration` up to now, from what the scheduler remembers")
+	flagvalue.DurationVar(f, &last, "last", 0, "report on this past `duration`, using the scheduler's retained history")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if last != 0 && duration != 0 {
-			return usagef("--last is about the past, and --duration about what comes; remove one of them")
+			return usagef("--last and --duration are mutually exclusive")
 		}
 		return nil
 	}
@@ -95,7 +95,7 @@ func (p *Program) record(ctx context.Context, a gdask.Admin, d time.Duration) er
 		_, _ = fmt.Fprintln(p.Err, "gdask: recording; interrupt (Ctrl-C) to write the report")
 	}
 	if err := waitWhileRunning(ctx, a, d); err != nil {
-		return fmt.Errorf("the cluster ended before the report was written; `gdask run --report=FILE` writes that of one program in time: %w", err)
+		return fmt.Errorf("cluster shut down before the report was written; use `gdask run --report=FILE` to report on a single program: %w", err)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func CheckOutput(flag, file string) error {
 	if info, err := os.Stat(dir); err == nil && info.IsDir() {
 		return nil
 	}
-	return usagef("%s is %q, but there is no directory %s; make it, or name another file", flag, file, dir)
+	return usagef("invalid %s %q: directory %s does not exist; create it or choose another file", flag, file, dir)
 }
 
 // waitWhileRunning waits for d, or indefinitely if d is 0. It returns nil early if ctx is

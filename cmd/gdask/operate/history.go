@@ -24,12 +24,12 @@ func (p *Program) historyCommand() *cobra.Command {
 	var q Query
 	var last time.Duration
 	cmd := q.command(p, &cobra.Command{
-		Use: "history [ADDRESS] [KIND]...", Short: "Show what a cluster has done, and what happened to it",
-		Long: "Show the runs of tasks since the start of the scheduler by kind, by worker and by minute, which\n" +
-			"workers came, left and died, and who has scaled, retired, restarted or cancelled what. With the\n" +
-			"names of functions, count only their runs.",
+		Use: "history [ADDRESS] [KIND]...", Short: "Show a cluster's task and event history",
+		Long: "Show task runs since the scheduler started, by task prefix (KIND), by worker and by minute. Also\n" +
+			"list the workers that joined, left or died, and who scaled, retired, restarted or cancelled what.\n" +
+			"If function names are given, only their runs are counted.",
 		Example: "  gdask history\n  gdask history --last 10m train",
-	}, 0, 100, "kinds of tasks", func(ctx context.Context, a gdask.Admin, kinds []string) error {
+	}, 0, 100, "task prefixes", func(ctx context.Context, a gdask.Admin, kinds []string) error {
 		h, err := a.History(ctx, last)
 		if err == nil {
 			err = keepKinds(h, kinds)
@@ -40,7 +40,7 @@ func (p *Program) historyCommand() *cobra.Command {
 		return q.print(h, historyText(h))
 	})
 	q.addJSON(cmd)
-	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only this `duration` up to now; runs count by whole minutes (default all)")
+	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only this past `duration`; runs are counted in whole minutes (default all)")
 	return cmd
 }
 
@@ -55,7 +55,7 @@ func keepKinds(h *status.History, names []string) error {
 	}
 	for _, name := range names {
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("no task of %q has run in that time%s; `gdask history` lists the kinds that have", name, suggest.DidYouMean(name, known))
+			return fmt.Errorf("no %q tasks ran in that period%s; run `gdask history` to list the task prefixes", name, suggest.DidYouMean(name, known))
 		}
 	}
 	h.Kinds = slices.DeleteFunc(h.Kinds, func(k status.KindHistory) bool { return !slices.Contains(names, k.Name) })
@@ -69,7 +69,7 @@ func keepKinds(h *status.History, names []string) error {
 func historyText(h *status.History) string {
 	text := "Since " + localTime(h.Since) + "\n\n"
 	if len(h.Kinds) == 0 {
-		return text + "No task has run.\n" + eventText(h.Events)
+		return text + "No tasks have run.\n" + eventText(h.Events)
 	}
 	var kinds, workers, minutes []status.NamedRuns
 	places := map[string]int{}
@@ -101,7 +101,7 @@ func earlier(n int, noun string) string {
 	if n <= maxListed {
 		return ""
 	}
-	return "(--json also has " + units.Count(n-maxListed, "earlier "+noun) + ")\n"
+	return "(--json includes " + units.Count(n-maxListed, "earlier "+noun) + ")\n"
 }
 
 func runTable(first string, all []status.NamedRuns) string {
@@ -130,7 +130,7 @@ func eventText(events []status.Event) string {
 		}
 		_, _ = fmt.Fprintf(&b, "  %s  %s\n", localTime(e.Time), describeEvent(&e))
 	}
-	return "\nWhat happened:\n" + b.String() + earlier(left+maxListed, "event")
+	return "\nEvents:\n" + b.String() + earlier(left+maxListed, "event")
 }
 
 func describeEvent(e *status.Event) string {

@@ -28,17 +28,17 @@ func (p *Program) logsCommand() *cobra.Command {
 	var q Query
 	l := logReader{program: p, query: &q, shown: map[string][]gdask.LogLine{}}
 	cmd := q.command(p, &cobra.Command{
-		Use: "logs [ADDRESS] [scheduler | workers | cluster | WORKER]...", Short: "Print logs of a cluster",
-		Long: "Print the logs of the scheduler, of all workers, of the cluster that starts workers, or of single\n" +
-			"workers. Without such an argument, print all of them. For workers that have never joined the\n" +
-			"scheduler, print what their process has printed, and with --output for others too.",
+		Use: "logs [ADDRESS] [scheduler | workers | cluster | WORKER]...", Short: "Print cluster logs",
+		Long: "Print the logs of the scheduler, all workers, the cluster that starts the workers, or individual\n" +
+			"workers. By default, all logs are printed. For a worker that never joined the scheduler, its\n" +
+			"process output is printed instead; --output does the same for all workers.",
 		Example: "  gdask logs scheduler --follow\n  gdask logs gpu-0 --output",
-	}, 0, 100, "what to print the logs of", l.run)
+	}, 0, 100, "log sources", l.run)
 	q.addJSON(cmd)
 	f := cmd.Flags()
-	f.BoolVarP(&l.follow, "follow", "f", false, "go on with new lines until Ctrl-C; with --json, print one object on each line")
-	flagvalue.IntVar(f, &l.lines, "lines", "n", 100, "print at most this `number` of lines of each log; 0 for all")
-	f.BoolVar(&l.output, "output", false, "print what the processes of workers have printed, in place of their logs")
+	f.BoolVarP(&l.follow, "follow", "f", false, "stream new lines until Ctrl-C; with --json, print one object per line")
+	flagvalue.IntVar(f, &l.lines, "lines", "n", 100, "maximum `number` of lines to print per log; 0 for all")
+	f.BoolVar(&l.output, "output", false, "print the output of worker processes instead of their logs")
 	cmd.PreRun = func(*cobra.Command, []string) { q.endless = l.follow }
 	cmd.ValidArgsFunction = q.complete(func(ctx context.Context, a gdask.Admin) ([]string, error) {
 		names, err := workerNames(ctx, a)
@@ -68,7 +68,7 @@ type logLine struct {
 
 func (l *logReader) run(ctx context.Context, a gdask.Admin, sources []string) error {
 	if l.lines < 0 {
-		return usagef("--lines is %d; give 0 or more", l.lines)
+		return usagef("invalid --lines %d: must not be negative", l.lines)
 	}
 	tick := time.NewTicker(followInterval)
 	defer tick.Stop()

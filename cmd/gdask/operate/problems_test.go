@@ -13,7 +13,7 @@ func TestRestartsOfWorkersThatAreStartingAreShown(t *testing.T) {
 	exit := status.Exit{Worker: "0", SecondsAgo: 5, Cause: "exit code 3"}
 	s := &status.Cluster{Exits: status.Exits{Count: 2, Latest: []status.Exit{exit, exit}}}
 	text := workerTable(newWorkerViews(s, []scaling.Pool{{Workers: []scaling.Worker{{Name: "0", State: scaling.Starting}}}}))
-	if !strings.Contains(text, "2, the last 5s ago: exit code 3") {
+	if !strings.Contains(text, "2, last 5s ago: exit code 3") {
 		t.Error(text)
 	}
 }

@@ -17,12 +17,12 @@ func (p *Program) profileCommand() *cobra.Command {
 	var last time.Duration
 	var lines int
 	cmd := q.command(p, &cobra.Command{
-		Use: "profile [ADDRESS] [TASK]", Short: "Print in which functions tasks spend their time",
-		Long: "Print in which functions the tasks of the last minutes have spent their time: all tasks, or those with\n" +
-			"this name. Time in which a function waits counts, too. The page /profile of the dashboard also shows\n" +
-			"which function has called which.",
+		Use: "profile [ADDRESS] [TASK]", Short: "Show the functions in which tasks spend their time",
+		Long: "Show the functions in which tasks spent their time during the last few minutes, either for all\n" +
+			"tasks or for those named TASK. Time spent waiting is included. The dashboard's /profile page also\n" +
+			"shows the call tree.",
 		Example: "  gdask profile\n  gdask profile --last 10s load-prices",
-	}, 0, 1, "the name of tasks", func(ctx context.Context, a gdask.Admin, names []string) error {
+	}, 0, 1, "a task name", func(ctx context.Context, a gdask.Admin, names []string) error {
 		if len(names) > 0 {
 			o.Task = names[0]
 		}
@@ -37,9 +37,9 @@ func (p *Program) profileCommand() *cobra.Command {
 	})
 	q.addJSON(cmd)
 	f := cmd.Flags()
-	flagvalue.DurationVar(f, &last, "last", 0, "only what was done in this last `duration`, such as 10s")
-	f.StringSliceVar(&o.Workers, "worker", nil, "only tasks on the workers with these `names` or addresses")
-	flagvalue.IntVar(f, &lines, "lines", "n", 20, "print at most this `number` of functions; 0 for all")
+	flagvalue.DurationVar(f, &last, "last", 0, "include only this past `duration`, such as 10s")
+	f.StringSliceVar(&o.Workers, "worker", nil, "include only tasks on workers with these `names` or addresses")
+	flagvalue.IntVar(f, &lines, "lines", "n", 20, "maximum `number` of functions to print; 0 for all")
 	return cmd
 }
 
@@ -66,10 +66,10 @@ func newProfileView(p *gdask.Profile) profileView {
 
 func profileText(p *gdask.Profile, most int) string {
 	if p.Samples == 0 {
-		return "no samples: such tasks have not run in the last minutes, or only for some milliseconds\n"
+		return "no samples: no matching tasks ran for more than a few milliseconds in the last few minutes\n"
 	}
-	share := func(n int64) string { return fmt.Sprintf("%.1f %%", 100*float64(n)/float64(p.Samples)) }
-	rows := [][]string{{"ITSELF", "WITH CALLS", "FUNCTION", "FILE"}}
+	share := func(n int64) string { return fmt.Sprintf("%.1f%%", 100*float64(n)/float64(p.Samples)) }
+	rows := [][]string{{"SELF", "TOTAL", "FUNCTION", "FILE"}}
 	for i, f := range p.Functions {
 		if most > 0 && i == most {
 			break

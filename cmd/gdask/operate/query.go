@@ -43,12 +43,12 @@ type Query struct {
 func (q *Query) AddTo(p *Program, cmd *cobra.Command) {
 	f := cmd.Flags()
 	q.program, q.flags = p, f
-	f.StringVar(&q.file, "scheduler-file", "", "JSON `file` that has the scheduler's address, in place of ADDRESS")
+	f.StringVar(&q.file, "scheduler-file", "", "JSON `file` containing the scheduler address, used instead of ADDRESS")
 	flagvalue.DurationVar(f, &q.timeout, "timeout", askTimeout, "give up after this `duration`")
 }
 
 func (q *Query) addJSON(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&q.json, "json", false, "print JSON, whose field names do not change")
+	cmd.Flags().BoolVar(&q.json, "json", false, "print JSON with stable field names")
 }
 
 // hostPort matches host:port. The host cannot be a plain number, so that 1:10 is parsed
@@ -89,9 +89,9 @@ func (q *Query) Arguments(least, most int, names string) cobra.PositionalArgs {
 		_, others := q.split(args)
 		switch {
 		case len(others) < least:
-			return usagef("%s needs %s", cmd.CommandPath(), names)
+			return usagef("%s requires %s", cmd.CommandPath(), names)
 		case len(others) > most && most == 0:
-			return usagef("%s takes only the address of a scheduler or the name of a cluster, got %q", cmd.CommandPath(), args)
+			return usagef("%s takes only a scheduler address or cluster name, got %q", cmd.CommandPath(), args)
 		case len(others) > most:
 			return usagef("%s takes only %s, got %q", cmd.CommandPath(), names, others)
 		}
@@ -133,7 +133,7 @@ func (q *Query) explainTimeout(ctx context.Context, err error) error {
 	if err == nil || !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return err
 	}
-	return &Error{ExitTimeout, fmt.Errorf("no success within %v (--timeout): %w", q.timeout, err)}
+	return &Error{ExitTimeout, fmt.Errorf("timed out after %v (--timeout): %w", q.timeout, err)}
 }
 
 // withoutRoute reduces an error returned by the scheduler to the scheduler's own message.
@@ -185,10 +185,11 @@ func (q *Query) findScheduler(ctx context.Context, given string, o security.Opti
 		return "", o, err
 	}
 	if err != nil && f.Path != "" {
-		return "", o, &Error{ExitNoCluster, schedulerfile.Unreachable(f.Path, fmt.Errorf("no scheduler answers at %s: %w", address, err))}
+		return "", o, &Error{ExitNoCluster, schedulerfile.Unreachable(f.Path, fmt.Errorf("cannot reach a scheduler at %s: %w", address, err))}
 	}
 	if err != nil {
-		return "", o, &Error{ExitNoCluster, fmt.Errorf("no scheduler answers at %s: %w; check that it runs, and that the address is the one it printed as \"Scheduler at\"", address, err)}
+		return "", o, &Error{ExitNoCluster, fmt.Errorf("cannot reach a scheduler at %s: %w; check that it is running and that "+
+			"the address matches its \"Scheduler at\" line", address, err)}
 	}
 	return address, o, conn.Close()
 }
@@ -223,9 +224,10 @@ func choose(running []*schedulerfile.File, name string) (*schedulerfile.File, er
 	case len(found) == 1:
 		return found[0], nil
 	case len(running) == 0:
-		return nil, &Error{ExitNoCluster, errors.New("no cluster of this user runs on this machine; give the address of a scheduler, or start a cluster with `gdask`")}
+		return nil, &Error{ExitNoCluster, errors.New("no cluster is running on this machine for the current user; specify a " +
+			"scheduler address or start a cluster with `gdask`")}
 	case len(found) == 0:
-		return nil, &Error{ExitNoCluster, fmt.Errorf("no cluster %q runs on this machine; there are:%s", name, &list)}
+		return nil, &Error{ExitNoCluster, fmt.Errorf("cluster %q is not running on this machine; running clusters:%s", name, &list)}
 	}
-	return nil, usagef("several clusters run on this machine; give the name or the address of one:%s", &list)
+	return nil, usagef("multiple clusters are running on this machine; specify one by name or address:%s", &list)
 }

@@ -21,11 +21,11 @@ const closeReserve = 5 * time.Second
 func (p *Program) retireCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "retire [ADDRESS] WORKER...", Short: "End workers without losing their results",
-		Long: "End workers, which are given by name, or by address after that of the scheduler. They finish their\n" +
-			"tasks and hand their results to others first. A worker whose results no other one can take stays.\n" +
-			"The cluster does not replace retired workers.",
-	}, 1, 1000, "names of workers", func(ctx context.Context, a gdask.Admin, names []string) error {
+		Use: "retire [ADDRESS] WORKER...", Short: "Shut down workers without losing their results",
+		Long: "Shut down workers gracefully. They first finish their tasks and hand their results to other\n" +
+			"workers. A worker keeps running if no other worker can take its results. The cluster does not\n" +
+			"replace retired workers. Specify workers by name, or by address after the scheduler's address.",
+	}, 1, 1000, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		if err := checkWorkers(ctx, a, names); err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (p *Program) retireCommand() *cobra.Command {
 			Kept    map[string]string `json:"kept"`
 		}{append([]string{}, r.Retired...), r.Kept}, text.String())
 		for _, address := range slices.Sorted(maps.Keys(r.Kept)) {
-			err = errors.Join(err, fmt.Errorf("worker %s stays: %s", address, r.Kept[address]))
+			err = errors.Join(err, fmt.Errorf("worker %s was not retired: %s", address, r.Kept[address]))
 		}
 		return err
 	})
@@ -68,9 +68,9 @@ func checkWorkers(ctx context.Context, a gdask.Admin, names []string) error {
 	}
 	for _, name := range names {
 		if !known[name] && len(list) == 0 {
-			return fmt.Errorf("no worker %q: the cluster has no workers", name)
+			return fmt.Errorf("unknown worker %q: the cluster has no workers", name)
 		} else if !known[name] {
-			return fmt.Errorf("no worker %q; there are %s", name, strings.Join(list[:min(len(list), 20)], ", "))
+			return fmt.Errorf("unknown worker %q; available workers: %s", name, strings.Join(list[:min(len(list), 20)], ", "))
 		}
 	}
 	return nil
@@ -80,10 +80,10 @@ func (p *Program) restartCommand() *cobra.Command {
 	var q Query
 	var noWait bool
 	cmd := q.command(p, &cobra.Command{
-		Use: "restart [ADDRESS] [WORKER...]", Short: "Restart all workers and forget all tasks, or restart some workers",
-		Long: "Without names of workers, cancel all tasks of all clients, forget all results, and restart all\n" +
-			"workers. With names, restart only these workers: others take over their tasks and results.",
-	}, 0, 1000, "names of workers", func(ctx context.Context, a gdask.Admin, names []string) error {
+		Use: "restart [ADDRESS] [WORKER...]", Short: "Restart the whole cluster or individual workers",
+		Long: "Without arguments, cancel the tasks of all clients, discard all results and restart every worker.\n" +
+			"With worker names, restart only those workers; other workers take over their tasks and results.",
+	}, 0, 1000, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		if err := checkWorkers(ctx, a, names); err != nil {
 			return err
 		}
@@ -101,13 +101,13 @@ func (p *Program) restartCommand() *cobra.Command {
 		}
 		for _, name := range slices.Sorted(maps.Keys(outcomes)) {
 			if outcomes[name] == gdask.RestartRemoved {
-				err = errors.Join(err, fmt.Errorf("worker %s was closed and does not come back: nobody was there to start it again", name))
+				err = errors.Join(err, fmt.Errorf("worker %s was closed but not restarted: it has no supervisor", name))
 			}
 		}
 		return err
 	})
 	q.addJSON(cmd)
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return when the old workers have ended, without waiting for the new ones")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return once the old workers have exited, without waiting for the new ones")
 	cmd.ValidArgsFunction = q.complete(workerNames)
 	return cmd
 }

@@ -24,13 +24,13 @@ func (p *Program) scaleCommand() *cobra.Command {
 	var memory string
 	var wait bool
 	cmd := q.command(p, &cobra.Command{
-		Use: "scale [ADDRESS] [N | POOL=N | POOL]...", Short: "Set how many workers a cluster has",
-		Long: "Set how many workers a cluster or its pools should have, and end automatic scaling of them. With\n" +
-			"--cores and --memory, the cluster has as many workers as are needed for that much together. The\n" +
-			"command returns at once, while workers start or hand their results to others; --wait waits for\n" +
-			"that.",
+		Use: "scale [ADDRESS] [N | POOL=N | POOL]...", Short: "Set the number of workers",
+		Long: "Set the number of workers in a cluster or its pools, and turn off adaptive scaling for them. With\n" +
+			"--cores or --memory, use as many workers as it takes to reach that total. The command returns\n" +
+			"immediately, while workers are still starting or handing over their results; use --wait to block\n" +
+			"until they are done.",
 		Example: "  gdask scale 10\n  gdask scale cpu=10 gpu=2 --wait\n  gdask scale gpu --memory 1TiB",
-	}, 0, 100, "numbers of workers", func(ctx context.Context, a gdask.Admin, args []string) error {
+	}, 0, 100, "worker counts", func(ctx context.Context, a gdask.Admin, args []string) error {
 		targets, err := parseTargets(args, cores, memory)
 		if err != nil {
 			return err
@@ -58,9 +58,9 @@ func (p *Program) scaleCommand() *cobra.Command {
 	})
 	q.addJSON(cmd)
 	f := cmd.Flags()
-	flagvalue.IntVar(f, &cores, "cores", "", 0, "`number` of threads that all workers should have together")
-	f.StringVar(&memory, "memory", "", "`amount` of memory that all workers should have together, such as 64GiB")
-	f.BoolVar(&wait, "wait", false, "wait until there are that many workers, and show the progress")
+	flagvalue.IntVar(f, &cores, "cores", "", 0, "total `number` of threads across all workers")
+	f.StringVar(&memory, "memory", "", "total `amount` of memory across all workers, such as 64GiB")
+	f.BoolVar(&wait, "wait", false, "wait until the target is reached, showing progress")
 	cmd.ValidArgsFunction = q.complete(poolNames)
 	return cmd
 }
@@ -75,7 +75,7 @@ func checkPoolNamed(pools []scaling.Pool, name, example string) error {
 	for i, p := range pools {
 		names[i] = p.Name
 	}
-	return usagef("the cluster has the pools %s; say which one, such as %s%s", strings.Join(names, ", "), names[0], example)
+	return usagef("the cluster has multiple pools (%s); specify one, such as %s%s", strings.Join(names, ", "), names[0], example)
 }
 
 // printPools prints the state of the pools after a change if --json is set.
@@ -110,7 +110,7 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 		}
 	}
 	if cores < 0 {
-		return nil, usagef("--cores is %d; give 0 or more", cores)
+		return nil, usagef("invalid --cores %d: must not be negative", cores)
 	}
 	if len(args) == 0 {
 		args = []string{""}
@@ -123,10 +123,10 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 		t := poolTarget{pool, all}
 		if hasNumber {
 			if t.target.Workers, err = strconv.Atoi(number); err != nil || t.target.Workers < 0 {
-				return nil, usagef("%q is not a valid number of workers; give one such as 10, or POOL=10", arg)
+				return nil, usagef("invalid number of workers %q; use a value such as 10 or POOL=10", arg)
 			}
 		} else if all == (scaling.Target{}) {
-			return nil, usagef("how many workers should there be? Give a number such as %s, or --cores or --memory", strings.TrimPrefix(pool+"=10", "="))
+			return nil, usagef("missing number of workers; specify a value such as %s, or use --cores or --memory", strings.TrimPrefix(pool+"=10", "="))
 		}
 		targets = append(targets, t)
 	}
@@ -148,7 +148,7 @@ func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolT
 	for {
 		pools, err := a.Pools(ctx)
 		if ctx.Err() != nil {
-			return fmt.Errorf("the number of workers is not reached: %s", cmp.Or(reason, "no reason is known"))
+			return fmt.Errorf("target number of workers not reached: %s", cmp.Or(reason, "reason unknown"))
 		}
 		if err != nil {
 			return err
@@ -186,7 +186,7 @@ func scaleProgress(pools []scaling.Pool, targets []poolTarget, started map[strin
 		}
 		kind := progress.Kind{Name: strings.TrimSpace(pool.Name + " workers started"), Total: v.Desired - first, Done: v.Running - first}
 		if v.Desired < first {
-			kind = progress.Kind{Name: strings.TrimSpace(pool.Name + " workers ended"), Total: first - v.Desired, Done: first - v.Running}
+			kind = progress.Kind{Name: strings.TrimSpace(pool.Name + " workers stopped"), Total: first - v.Desired, Done: first - v.Running}
 		}
 		kind.Done = min(max(kind.Done, 0), kind.Total)
 		kinds = append(kinds, kind)
@@ -202,15 +202,15 @@ func (p *Program) adaptCommand() *cobra.Command {
 	var off bool
 	var o scaling.Adaptive
 	cmd := q.command(p, &cobra.Command{
-		Use: "adapt [ADDRESS] [POOL=]MIN:MAX...", Short: "Let the number of workers follow the work",
-		Long: "Let the number of workers of a cluster or its pools follow the work, between a least and a\n" +
-			"greatest number. Without MAX there is no limit. `gdask explain` says what was decided, and why.",
+		Use: "adapt [ADDRESS] [POOL=]MIN:MAX...", Short: "Scale the number of workers with the load",
+		Long: "Turn on adaptive scaling for a cluster or its pools, between MIN and MAX workers. Omit MAX for no\n" +
+			"upper limit. Use `gdask explain` to see the scaling decisions and their reasons.",
 		Example: "  gdask adapt 1:10\n  gdask adapt cpu=1:20 gpu=0:4\n  gdask adapt --off",
 	}, 0, 100, "ranges such as 1:10", func(ctx context.Context, a gdask.Admin, args []string) error {
 		if len(args) == 0 && off {
 			args = []string{""}
 		} else if len(args) == 0 {
-			return usagef("between which numbers of workers? Give a range such as 1:10, or --off")
+			return usagef("missing worker range; specify a range such as 1:10, or use --off")
 		}
 		pools, err := a.Pools(ctx)
 		if err != nil {
@@ -241,10 +241,11 @@ func (p *Program) adaptCommand() *cobra.Command {
 	})
 	q.addJSON(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&off, "off", false, "end automatic scaling of the cluster, or of the pools that are named; the workers stay")
-	flagvalue.DurationVar(f, &o.Interval, "interval", 0, "`time` between two decisions (default 1s)")
-	flagvalue.DurationVar(f, &o.TargetDuration, "target-duration", 0, "`time` within which the current work should be finished (default 5s)")
-	flagvalue.IntVar(f, &o.WaitCount, "wait-count", "", 0, "`number` of decisions in a row that must find a worker unnecessary before it ends (default 3)")
+	f.BoolVar(&off, "off", false, "turn off adaptive scaling for the cluster or the named pools, keeping the current workers")
+	flagvalue.DurationVar(f, &o.Interval, "interval", 0, "`time` between scaling decisions (default 1s)")
+	flagvalue.DurationVar(f, &o.TargetDuration, "target-duration", 0, "target `time` for finishing the current work (default 5s)")
+	flagvalue.IntVar(f, &o.WaitCount, "wait-count", "", 0, "`number` of consecutive decisions that must find a worker "+
+		"unneeded before it is retired (default 3)")
 	cmd.ValidArgsFunction = q.complete(poolNames)
 	return cmd
 }
@@ -263,10 +264,10 @@ func parseRange(arg string, o scaling.Adaptive) (pool string, _ scaling.Adaptive
 		o.Maximum, err = strconv.Atoi(most)
 	}
 	if ok && err == nil && most != "" && o.Minimum > o.Maximum && o.Maximum > 0 {
-		return "", o, usagef("%q begins with the greater number; write %d:%d", arg, o.Maximum, o.Minimum)
+		return "", o, usagef("invalid range %q: minimum exceeds maximum; did you mean %d:%d?", arg, o.Maximum, o.Minimum)
 	}
 	if !ok || err != nil || o.Minimum < 0 || o.Maximum < 0 || most != "" && o.Maximum < max(o.Minimum, 1) {
-		return "", o, usagef("%q is not a valid range of workers; give the least and the greatest number, such as 1:10, or 1: for no limit; --off ends automatic scaling", arg)
+		return "", o, usagef("invalid range %q; use MIN:MAX such as 1:10, 1: for no upper limit, or --off to turn off adaptive scaling", arg)
 	}
 	return pool, o, nil
 }

@@ -17,10 +17,9 @@ func (p *Program) statusCommand() *cobra.Command {
 	var q Query
 	var watch, check bool
 	cmd := q.command(p, &cobra.Command{
-		Use: "status [ADDRESS]", Short: "Show what a cluster does, its pools and its problems",
-		Long: "Show the scheduler, the workers, the tasks by state, the pools with the number of workers that\n" +
-			"they have and should have, problems, and why the work is not faster. With --watch, show the\n" +
-			"progress of each kind of task until Ctrl-C.",
+		Use: "status [ADDRESS]", Short: "Show a cluster's activity, pools and problems",
+		Long: "Show the scheduler, workers, task counts by state, pools with their current and desired sizes,\n" +
+			"problems and bottlenecks. With --watch, show the progress of each task prefix until Ctrl-C.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		if watch {
 			return p.watchTasks(ctx, a)
@@ -41,15 +40,15 @@ func (p *Program) statusCommand() *cobra.Command {
 		return &Error{ExitProblems, fmt.Errorf("the cluster has %s", units.Count(len(v.Problems), "problem"))}
 	})
 	q.addJSON(cmd)
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "show the progress of tasks until Ctrl-C")
-	cmd.Flags().BoolVar(&check, "check", false, "end with the exit code 5 if there are problems, for monitoring")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "show task progress until Ctrl-C")
+	cmd.Flags().BoolVar(&check, "check", false, "exit with code 5 if there are problems, for use in monitoring")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		q.endless = watch
 		if watch && q.json {
-			return usagef("--watch shows the progress on a terminal, and --json prints one state; remove one of them")
+			return usagef("--watch and --json are mutually exclusive")
 		}
 		if watch && check {
-			return usagef("--watch goes on until Ctrl-C, and --check ends with an exit code; remove one of them")
+			return usagef("--watch and --check are mutually exclusive")
 		}
 		return nil
 	}
@@ -141,8 +140,8 @@ func kindOf(p *status.Prefix) progress.Kind {
 func (p *Program) workersCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "workers [ADDRESS]", Short: "List the workers of a cluster",
-		Long: "List the workers of a cluster, also those that have been asked for and have not joined yet.",
+		Use: "workers [ADDRESS]", Short: "List a cluster's workers",
+		Long: "List a cluster's workers, including those that were requested but have not joined yet.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		workers, err := listWorkers(ctx, a)
 		if err != nil {

@@ -14,10 +14,10 @@ import (
 func (p *Program) stopCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "stop [ADDRESS]", Short: "End a cluster for good, with all its workers",
-		Long: "End the scheduler and all its workers at once. Results are lost, and the futures of all programs\n" +
-			"fail. A scheduler that only restarts is ended by a signal, such as that of Ctrl-C or systemd: its\n" +
-			"workers then keep their results and wait for the next scheduler.",
+		Use: "stop [ADDRESS]", Short: "Shut down a cluster and all its workers",
+		Long: "Shut down the scheduler and all its workers immediately. Results are lost and all futures fail.\n" +
+			"To restart only the scheduler, stop it with a signal instead, for example with Ctrl-C or systemd.\n" +
+			"Its workers then keep their results and wait for the next scheduler.",
 		Example: "  gdask stop mycluster\n  gdask stop tcp://127.0.0.1:8786",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		s, err := a.Status(ctx)

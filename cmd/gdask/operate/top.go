@@ -31,9 +31,9 @@ const (
 func (p *Program) topCommand() *cobra.Command {
 	q := Query{endless: true}
 	return q.command(p, &cobra.Command{
-		Use: "top [ADDRESS]", Short: "Follow a cluster in the terminal, as its status page does",
-		Long: "Show each second why the work is not faster, the kinds of tasks, the workers with the slowest\n" +
-			"first, and what happened, until q or Ctrl-C. Into a file or pipe it prints this once.",
+		Use: "top [ADDRESS]", Short: "Monitor a cluster live in the terminal",
+		Long: "Show bottlenecks, task prefixes, workers (slowest first) and recent events, refreshing every second\n" +
+			"until you press q or Ctrl-C. If the output is a file or pipe, print a single snapshot.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		ask := func(ctx context.Context) (*status.Cluster, error) {
 			ctx, cancel := context.WithTimeout(ctx, q.timeout)
@@ -98,9 +98,9 @@ func awaitQuit(keys io.Reader, quit func()) {
 // topText renders a screen of the given size. A size of 0 means unlimited.
 func topText(s *status.Cluster, width, height int) string {
 	v := clusterView{Cluster: s}
-	head := fmt.Sprintf("%s  %s, %s, %.0f tasks a second, scheduler load %.0f%%\nTasks: %s\n",
+	head := fmt.Sprintf("%s  %s, %s, %.0f tasks/s, scheduler load %.0f%%\nTasks: %s\n",
 		s.Address, units.Count(len(s.Workers), "worker"), units.Count(s.Threads, "thread"), s.TasksPerSecond, 100*s.Saturation, v.tasks())
-	head += section("Why it is not faster", sentences(s.Reasons, status.Problem, status.Slow), width)
+	head += section("Bottlenecks", sentences(s.Reasons, status.Problem, status.Slow), width)
 	tables := [][][]string{kindRows(s.Prefixes), workerRows(s.Workers), eventRows(s.Events)}
 	if height > 0 {
 		shareLines(tables, height-strings.Count(head, "\n"))
@@ -153,7 +153,7 @@ func workerRows(workers []status.Worker) [][]string {
 	for _, w := range slices.SortedStableFunc(slices.Values(workers), func(a, b status.Worker) int { return cmp.Compare(slowness(b), slowness(a)) }) {
 		state, slowdown := w.Status, "-"
 		if w.Unresponsive {
-			state = "silent"
+			state = "unresponsive"
 		}
 		if w.Slowdown > 0 {
 			slowdown = fmt.Sprintf("%.1fx", w.Slowdown)

@@ -74,9 +74,10 @@ func (v workerVersions) mixed() (problems []string) {
 		}
 		where := "workers"
 		if c.pool != "" {
-			where = "workers of the pool " + c.pool
+			where = "workers in pool " + c.pool
 		}
-		problems = append(problems, fmt.Sprintf("%s run different versions of %s: %s; `gdask restart ADDRESS WORKER...` starts workers again with the installed one", where, c.class, strings.Join(parts, " and ")))
+		problems = append(problems, fmt.Sprintf("%s run different versions of %s: %s; run `gdask restart ADDRESS WORKER...` "+
+			"to restart them with the installed version", where, c.class, strings.Join(parts, " and ")))
 	}
 	slices.Sort(problems)
 	return problems

@@ -40,7 +40,7 @@ func problemsOf(s *status.Cluster) []string {
 	}
 	var problems []string // older schedulers do not report reasons
 	if n := s.Tasks["no-worker"]; n > 0 && len(s.Workers) > 0 {
-		problems = append(problems, fmt.Sprintf("%s cannot run on any worker that is there; `gdask explain KEY` says why", units.Count(n, "task")))
+		problems = append(problems, fmt.Sprintf("%s cannot run on any current worker; run `gdask explain KEY` for details", units.Count(n, "task")))
 	}
 	return append(problems, sentences(s.Problems(), status.Problem)...)
 }
@@ -63,13 +63,13 @@ func (v *clusterView) text(width int) string {
 	line("Workers", "%d with %s, using %s of memory", len(v.Workers), units.Count(v.Threads, "thread"), memoryOf(used, limit))
 	if v.Exits.Count > 0 && len(v.Exits.Latest) > 0 {
 		last := v.Exits.Latest[0]
-		line("Restarts", "%s ended unexpectedly; the last one was %s, %s ago: %s", units.Count(v.Exits.Count, "worker"), last.Worker, since(last.SecondsAgo), last.Cause)
+		line("Restarts", "%s exited unexpectedly; most recently %s, %s ago: %s", units.Count(v.Exits.Count, "worker"), last.Worker, since(last.SecondsAgo), last.Cause)
 	}
 	line("Tasks", "%s", v.tasks())
 	if len(v.Pools) > 0 {
 		b.WriteString("\n" + v.poolTable())
 	}
-	return cut(b.String(), width) + section("Problems", v.Problems, width) + section("Why it is not faster", sentences(v.Reasons, status.Slow, status.Note), width)
+	return cut(b.String(), width) + section("Problems", v.Problems, width) + section("Bottlenecks", sentences(v.Reasons, status.Slow, status.Note), width)
 }
 
 // tasks formats the non-zero task counts.
@@ -87,7 +87,7 @@ func (v *clusterView) tasks() string {
 }
 
 func (v *clusterView) poolTable() string {
-	rows := [][]string{{"POOL", "RUNNING", "DESIRED", "SCALING", "MANAGER", "CLASS", "MISSING"}}
+	rows := [][]string{{"POOL", "RUNNING", "DESIRED", "SCALING", "MANAGER", "CLASS", "REASON"}}
 	for _, p := range v.Pools {
 		rows = append(rows, []string{
 			cmp.Or(p.Name, "-"), fmt.Sprint(p.Running), fmt.Sprint(p.Desired), p.Scaling(), p.Manager, p.WorkerClass + v.versions.ofPool(p.Name), cmp.Or(p.Reason, "-"),
@@ -141,7 +141,7 @@ func workerTable(workers []workerView) string {
 	for _, w := range workers {
 		state := w.Status
 		if w.Unresponsive {
-			state += ", silent for " + since(w.Silent)
+			state += ", unresponsive for " + since(w.Silent)
 		}
 		if len(w.Reason) > maxReason {
 			long = append(long, w)
@@ -150,7 +150,7 @@ func workerTable(workers []workerView) string {
 		}
 		restarts := fmt.Sprint(w.Restarts)
 		if e := w.LastExit; e != nil {
-			restarts += fmt.Sprintf(", the last %s ago: %s", since(e.SecondsAgo), e.Cause)
+			restarts += fmt.Sprintf(", last %s ago: %s", since(e.SecondsAgo), e.Cause)
 		}
 		rows = append(rows, []string{
 			w.Name, cmp.Or(w.Pool, "-"), state, fmt.Sprint(w.Threads), fmt.Sprintf("%.0f%%", w.CPU), memoryOf(w.Memory, w.MemoryLimit),
@@ -183,7 +183,7 @@ func reasonText(workers []workerView) string {
 // decisionText formats a pool's latest scaling decisions.
 func decisionText(p *status.Pool) string {
 	var b strings.Builder
-	_, _ = fmt.Fprintf(&b, "%s: %d of %d workers run; scaling is %s\n", strings.TrimSpace("pool "+p.Name), p.Running, p.Desired, p.Scaling())
+	_, _ = fmt.Fprintf(&b, "%s: %d of %d workers running; scaling is %s\n", strings.TrimSpace("pool "+p.Name), p.Running, p.Desired, p.Scaling())
 	if p.Reason != "" {
 		_, _ = fmt.Fprintf(&b, "  now: %s\n", p.Reason)
 	}

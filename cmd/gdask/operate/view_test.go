@@ -49,15 +49,15 @@ func TestTheStatusOfAClusterAsText(t *testing.T) {
 Scheduler: tcp://10.0.0.1:8786, up for 3m20s, 1 client
 Dashboard: http://10.0.0.1:8787/status
 Workers:   3 with 3 threads, using 9.00 GiB of 12.00 GiB of memory
-Restarts:  2 workers ended unexpectedly; the last one was cpu-0, 1m15s ago: ended by signal killed
+Restarts:  2 workers exited unexpectedly; most recently cpu-0, 1m15s ago: ended by signal killed
 Tasks:     3 processing, 1 no-worker, 2 erred, 40 in memory (3.00 GiB)
 
-POOL  RUNNING  DESIRED  SCALING            MANAGER  CLASS       MISSING
+POOL  RUNNING  DESIRED  SCALING            MANAGER  CLASS       REASON
 cpu   1        1        by hand            local    subprocess  -
 gpu   2        4        automatic, 1 to 4  slurm    subprocess  1 queued (the partition is full), 1 starting
 
 Problems:
-  1 task cannot run on any worker that is there; ` + "`gdask explain KEY`" + ` says why
+  1 task cannot run on any current worker; run ` + "`gdask explain KEY`" + ` for details
   worker gpu-0 has sent nothing for 1m15s
   worker gpu-1 is paused, because it uses 4.00 GiB of 4.00 GiB of memory
   the scheduler itself is busy for 95 % of the time
@@ -97,8 +97,8 @@ func TestWorkersThatHaveNotJoinedAreListed(t *testing.T) {
 	const longReason = "the image registry.example/team/gdask:latest cannot be pulled: no such tag"
 	pools[1].Workers[3].Reason = longReason
 	want := `NAME   POOL  STATE                           THREADS  CPU   MEMORY                TASKS  RESULTS  ADDRESS           VERSION  RESTARTS
-cpu-0  cpu   running                         2        130%  1.00 GiB of 4.00 GiB  3      40       tcp://10.0.0.2:1  -        2, the last 1m15s ago: ended by signal killed
-gpu-0  gpu   paused, silent for 1m15s        1        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:1  -        0
+cpu-0  cpu   running                         2        130%  1.00 GiB of 4.00 GiB  3      40       tcp://10.0.0.2:1  -        2, last 1m15s ago: ended by signal killed
+gpu-0  gpu   paused, unresponsive for 1m15s  1        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:1  -        0
 gpu-1  gpu   paused                          0        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:2  -        0
 gpu-2  gpu   queued (the partition is full)  1        0%    0 B of 4.00 GiB       0      0        -                 -        0
 gpu-3  gpu   starting                        1        0%    0 B of 4.00 GiB       0      0        -                 -        0
@@ -119,7 +119,7 @@ gpu-3:
 func TestDecisionsHaveReasons(t *testing.T) {
 	_, pools := example()
 	v := status.NewPool(pools[1])
-	want := "pool gpu: 2 of 4 workers run; scaling is automatic, 1 to 4\n  now: 1 queued (the partition is full), 1 starting\n  03:04:05  2 to 4: 40 s of work\n"
+	want := "pool gpu: 2 of 4 workers running; scaling is automatic, 1 to 4\n  now: 1 queued (the partition is full), 1 starting\n  03:04:05  2 to 4: 40 s of work\n"
 	if got := decisionText(&v); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -142,7 +142,7 @@ func TestTargets(t *testing.T) {
 			t.Errorf("%q: %+v, %v", c.args, got, err)
 		}
 	}
-	for args, want := range map[string]string{"": "Give a number such as 10", "gpu": "such as gpu=10", "gpu=x": `"gpu=x" is not a valid number`, "cpu=-1": "not a valid number of workers", "-3": `"-3" is not a valid number of workers`} {
+	for args, want := range map[string]string{"": "specify a value such as 10", "gpu": "such as gpu=10", "gpu=x": `invalid number of workers "gpu=x"`, "cpu=-1": "invalid number of workers", "-3": `invalid number of workers "-3"`} {
 		_, err := parseTargets(strings.Fields(args), 0, "")
 		if e, ok := errors.AsType[*Error](err); !ok || e.Code != ExitUsage || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", args, err, want)
@@ -189,8 +189,8 @@ func TestTheOnlyClusterIsFound(t *testing.T) {
 		{running: []*schedulerfile.File{a}, want: a},
 		{running: []*schedulerfile.File{a, b}, name: "first", want: a},
 		{code: ExitNoCluster, says: "start a cluster with `gdask`"},
-		{running: []*schedulerfile.File{a, b}, code: ExitUsage, says: "one:\n  first tcp://a:1\n  tcp://b:1"},
-		{running: []*schedulerfile.File{a, b}, name: "third", code: ExitNoCluster, says: `no cluster "third"`},
+		{running: []*schedulerfile.File{a, b}, code: ExitUsage, says: "by name or address:\n  first tcp://a:1\n  tcp://b:1"},
+		{running: []*schedulerfile.File{a, b}, name: "third", code: ExitNoCluster, says: `cluster "third" is not running`},
 	} {
 		got, err := choose(c.running, c.name)
 		e, _ := errors.AsType[*Error](err)
@@ -233,7 +233,7 @@ func TestProgressOfScaling(t *testing.T) {
 		{5, 1, progress.Kind{Name: "gpu workers started", Total: 4}, false},
 		{5, 3, progress.Kind{Name: "gpu workers started", Total: 4, Done: 2}, false},
 		{5, 5, progress.Kind{Name: "gpu workers started", Total: 4, Done: 4}, true},
-		{0, 0, progress.Kind{Name: "gpu workers ended", Total: 1, Done: 1}, true},
+		{0, 0, progress.Kind{Name: "gpu workers stopped", Total: 1, Done: 1}, true},
 	} {
 		kinds, _, done := scaleProgress(pool(c.target, c.running), targets, started)
 		if len(kinds) != 1 || kinds[0] != c.want || done != c.done {
@@ -257,9 +257,9 @@ func TestAProfileAsText(t *testing.T) {
 	p := &gdask.Profile{Samples: 8, Functions: []gdask.ProfiledFunction{
 		{Name: "parse", File: "load.go", Own: 5, Total: 6}, {Name: "load", File: "load.go", Own: 1, Total: 8}, {Name: "Sum", File: "crc.go", Own: 1, Total: 1},
 	}}
-	want := `ITSELF  WITH CALLS  FUNCTION  FILE
-62.5 %  75.0 %      parse     load.go
-12.5 %  100.0 %     load      load.go
+	want := `SELF   TOTAL   FUNCTION  FILE
+62.5%  75.0%   parse     load.go
+12.5%  100.0%  load      load.go
 `
 	if got := profileText(p, 2); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -278,7 +278,7 @@ func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
 		t.Errorf("got\n%s", v.text(0))
 	}
 	s.Workers[2].ClassVersion = "1.10.0"
-	want := "workers of the pool gpu run different versions of mycustom: 1.10.0 (gpu-1) and 1.2.0 (gpu-0); `gdask restart"
+	want := "workers in pool gpu run different versions of mycustom: 1.10.0 (gpu-1) and 1.2.0 (gpu-0); run `gdask restart"
 	if v := newClusterView(s, pools); !strings.Contains(v.text(0), want) || !strings.Contains(v.text(0), "subprocess 1.10.0, 1.2.0") {
 		t.Errorf("got\n%s", v.text(0))
 	}

@@ -15,21 +15,21 @@ var commandOrder = strings.Fields(`run scheduler worker ssh
 	status workers explain logs profile report dump scale adapt retire restart programs env stop
 	plugin config version completion bench chaos`)
 
-const aboutCommands = `gdask without a command starts a cluster on this machine. Each command prints its part of this page with ` + "`--help`" + `.
+const aboutCommands = `Without a command, gdask starts a cluster on this machine. To see a command's section of this page, run it with ` + "`--help`" + `.
 
-All commands have ` + "`--config file`" + `, a configuration file in YAML or JSON; it may be repeated, and later files win. Many flags also have a
-[configuration key](configuration-keys.md) and a variable.`
+Every command accepts ` + "`--config file`" + `, a YAML or JSON configuration file. It may be repeated, and later files take precedence.
+Many flags also have a [configuration key](configuration-keys.md) and an environment variable.`
 
-const aboutCompletion = "Print a script that completes commands, flags and names in a shell: bash, zsh, fish or powershell. " +
-	"`gdask completion SHELL --help` says how the shell loads it."
+const aboutCompletion = "Print a shell completion script for commands, flags and names. SHELL is bash, zsh, fish or " +
+	"powershell. Run `gdask completion SHELL --help` for instructions on loading it."
 
 // Commands returns the command reference page.
 func Commands(root *cobra.Command, exitCodes string) string {
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
-		completion.Use, completion.Short, completion.Long = "completion SHELL", "Print a script that completes commands, flags and names in a shell", aboutCompletion
+		completion.Use, completion.Short, completion.Long = "completion SHELL", "Print a shell completion script", aboutCompletion
 	}
-	c := commandsPage{page: newPage("All commands and flags"), root: root, shared: sharedFlags(root)}
+	c := commandsPage{page: newPage("Command reference"), root: root, shared: sharedFlags(root)}
 	c.paragraph(aboutCommands)
 	commands := slices.DeleteFunc(root.Commands(), func(c *cobra.Command) bool { return !c.IsAvailableCommand() || c.Name() == "help" })
 	slices.SortFunc(commands, func(a, b *cobra.Command) int { return cmp.Compare(place(a), place(b)) })
@@ -69,7 +69,7 @@ type commandsPage struct {
 
 // table lists the commands with links to their sections.
 func (c commandsPage) table(commands []*cobra.Command, groups []*cobra.Group) {
-	c.WriteString("\n| command | what it does |\n| --- | --- |\n")
+	c.WriteString("\n| Command | Description |\n| --- | --- |\n")
 	row := func(command *cobra.Command, text string) {
 		c.WriteString("| [" + code(command.CommandPath()) + "](#" + anchor(command.CommandPath()) + ") | " + text + " |\n")
 	}
@@ -127,13 +127,13 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 	})
 	c.flags(own)
 	if command.Name() == "run" {
-		c.paragraph("It has all flags of [`gdask`](#gdask), too.")
+		c.paragraph("It also accepts all [`gdask`](#gdask) flags.")
 	} else if len(ofRoot) > 0 {
-		c.paragraph("These are as for [`gdask`](#gdask): " + names(ofRoot) + ".")
+		c.paragraph("These flags are the same as for [`gdask`](#gdask): " + names(ofRoot) + ".")
 	}
 	missing := slices.DeleteFunc(slices.Clone(c.shared), func(f *pflag.Flag) bool { return flags.Lookup(f.Name) != nil })
 	if operates && len(missing) > 0 {
-		c.paragraph("It does not have " + names(missing) + ".")
+		c.paragraph("It does not accept " + names(missing) + ".")
 	}
 }
 
@@ -181,7 +181,7 @@ func sameFlag(f, other *pflag.Flag) bool {
 	return other != nil && f.Name == other.Name && f.Usage == other.Usage
 }
 
-const aboutShared = "Which cluster"
+const aboutShared = "Select a cluster"
 
 // sharedFlags returns the flags common to most commands that operate a cluster.
 func sharedFlags(root *cobra.Command) (shared []*pflag.Flag) {
@@ -199,8 +199,8 @@ func sharedFlags(root *cobra.Command) (shared []*pflag.Flag) {
 
 func (c commandsPage) sharedFlags() {
 	c.heading(3, aboutShared)
-	c.paragraph("These commands find the cluster by themselves when there is only one on the machine. Otherwise give its address or its name as the first argument, " +
-		"or set `GDASK_SCHEDULER_ADDRESS`. They have these flags:")
+	c.paragraph("If only one cluster is running on the machine, these commands find it automatically. Otherwise, pass its " +
+		"address or name as the first argument, or set `GDASK_SCHEDULER_ADDRESS`. They share these flags:")
 	c.flags(c.shared)
 }
 

@@ -50,14 +50,14 @@ func ReadFeatures(text []byte) (f Features, err error) {
 	return f, err
 }
 
-const aboutFeatures = `gdask takes the place of Dask's scheduler, and speaks its protocol. [dask.md](dask.md) shows how to use it from Python. This page goes through what
-Dask's client, scheduler, workers and clusters do, in Dask's words.`
+const aboutFeatures = `gdask replaces the Dask scheduler and speaks its protocol. See [dask.md](dask.md) for how to use it from Python.
+This page compares gdask with Dask's client, scheduler, workers and clusters, using Dask's terminology.`
 
 // FeaturesPage returns the page that lists the differences from Dask.
 func FeaturesPage(f Features) string {
-	p := newPage("What differs from Dask, and what is missing")
+	p := newPage("Differences from Dask")
 	p.paragraph(aboutFeatures)
-	p.heading(2, fmt.Sprintf("What differs, in %d lines", len(f.Differences)))
+	p.heading(2, fmt.Sprintf("The %d main differences", len(f.Differences)))
 	p.WriteString("\n")
 	for _, d := range f.Differences {
 		p.item(d)
@@ -79,7 +79,7 @@ func (p *page) features(all []Feature) {
 		}
 	}
 	if len(same) > 0 {
-		p.paragraph("As in Dask: " + strings.Join(same, "; ") + ".")
+		p.paragraph("Same as Dask: " + strings.Join(same, "; ") + ".")
 	}
 	if len(same) < len(all) {
 		p.WriteString("\n")

@@ -21,53 +21,54 @@ type keyGroup struct {
 
 // keyGroups lists the sections, most commonly needed first.
 var keyGroups = []keyGroup{
-	{"Workers: how many, what kind, how large", "", `cluster.n-workers cluster.threads-per-worker cluster.memory-limit worker-class cluster.processes
+	{"Worker count, class and size", "", `cluster.n-workers cluster.threads-per-worker cluster.memory-limit worker-class cluster.processes
 		cluster.manager distributed.worker.resources cluster.name cluster.local-directory temporary-directory distributed.worker.lifetime`},
-	{"Automatic scaling", "See [clusters.md](clusters.md).", `cluster.adapt.minimum cluster.adapt.maximum cluster.adapt.minimum-cores cluster.adapt.maximum-cores
+	{"Adaptive scaling", "See [clusters.md](clusters.md).", `cluster.adapt.minimum cluster.adapt.maximum cluster.adapt.minimum-cores cluster.adapt.maximum-cores
 		cluster.adapt.minimum-memory cluster.adapt.maximum-memory cluster.adapt.target-duration cluster.adapt.interval cluster.adapt.wait-count cluster.adapt
 		distributed.adaptive`},
-	{"Pools of different workers", "NAME is a name that you choose. Below `pools.NAME.adapt` stand the same keys as below `cluster.adapt`.",
+	{"Worker pools", "NAME is a pool name of your choice. `pools.NAME.adapt` accepts the same keys as `cluster.adapt`.",
 		`pools.NAME.n-workers pools.NAME.threads-per-worker pools.NAME.memory-limit pools.NAME.worker-class pools.NAME.resources pools.NAME.adapt pools`},
-	{"Memory, and values on disk", "See [memory.md](memory.md).", `distributed.worker.memory.target distributed.worker.memory.spill distributed.worker.memory.pause
+	{"Memory and spilling", "See [memory.md](memory.md).", `distributed.worker.memory.target distributed.worker.memory.spill distributed.worker.memory.pause
 		distributed.worker.memory.terminate distributed.worker.memory.max-spill distributed.worker.memory.spill-compression distributed.worker.memory cluster.shared-memory
 		distributed.worker.transfer distributed.worker.connections`},
 	{"Addresses and protocols", "", `cluster.host cluster.interface cluster.scheduler-port protocol distributed.comm.default-scheme distributed.comm.timeouts
 		websocket-headers`},
-	{"Who may connect, and encryption", "See [security.md](security.md).", `token token-file allow-unauthenticated security distributed.comm.tls.ca-file distributed.comm.tls.scheduler
+	{"Authentication and encryption", "See [security.md](security.md).", `token token-file allow-unauthenticated security distributed.comm.tls.ca-file distributed.comm.tls.scheduler
 		distributed.comm.tls.worker distributed.comm.tls.client distributed.comm distributed.scheduler.blocked-handlers distributed.worker.blocked-handlers
 		distributed.nanny.blocked-handlers`},
 	{"Dashboard", "", `cluster.dashboard-address cluster.worker-dashboard-address distributed.scheduler.http distributed.dashboard cluster.dashboard-hosts
 		cluster.dashboard-allow-other-users distributed.scheduler.dashboard`},
 	{"Logs, traces and profiles", "See [operating.md](operating.md).", `log-level log-format log-file scheduler.otlp-endpoint plugins.hide-output distributed.admin distributed.diagnostics distributed.worker.profile
 		scheduler.dump-directory`},
-	{"Which worker runs a task", "", `distributed.scheduler.worker-saturation scheduler.unsatisfiable distributed.scheduler.no-workers-timeout distributed.scheduler.work-stealing
+	{"Task scheduling", "", `distributed.scheduler.worker-saturation scheduler.unsatisfiable distributed.scheduler.no-workers-timeout distributed.scheduler.work-stealing
 		distributed.scheduler.work-stealing-interval distributed.scheduler.default-task-durations distributed.scheduler.unknown-task-duration
 		distributed.scheduler.default-data-size distributed.scheduler.bandwidth distributed.scheduler.active-memory-manager`},
 	{"Failures, restarts and idle clusters", "See [failures.md](failures.md) and [restarts.md](restarts.md).", `distributed.scheduler.allowed-failures distributed.scheduler.worker-ttl
 		cluster.death-timeout scheduler.client-grace scheduler.state-directory distributed.scheduler.idle-timeout scheduler.watchdog distributed.scheduler.locks
 		distributed.scheduler.events-cleanup-delay distributed.scheduler.validate`},
-	{"Code and variables for scheduler and workers", "", `distributed.worker.preload distributed.worker.preload-argv distributed.scheduler.preload distributed.scheduler.preload-argv
+	{"Preloads and environment variables", "", `distributed.worker.preload distributed.worker.preload-argv distributed.scheduler.preload distributed.scheduler.preload-argv
 		distributed.nanny`},
-	{"Programs of clients", "Workers run the functions of your program in a copy of it.", "programs"},
-	{"Workers by SSH", "For `cluster.manager: ssh`. See [other-machines.md](other-machines.md).", "plugins.cluster.ssh.config.hosts plugins.cluster.ssh"},
-	{"Workers as jobs of Slurm", "For `cluster.manager: slurm`. See [other-machines.md](other-machines.md).", "plugins.cluster.slurm"},
-	{"Workers as pods of Kubernetes", "For `cluster.manager: kubernetes`. See [kubernetes.md](kubernetes.md).", "plugins.cluster.kubernetes.config.image plugins.cluster.kubernetes"},
-	{"Plugins", "KIND is `worker`, `comm` or `cluster`, and NAME the name of the plugin. See [plugins.md](plugins.md).", `plugins.dirs plugins.KIND.NAME.config
+	{"Client programs", "Workers run your program's functions in a copy of the program.", "programs"},
+	{"SSH", "For `cluster.manager: ssh`. See [other-machines.md](other-machines.md).", "plugins.cluster.ssh.config.hosts plugins.cluster.ssh"},
+	{"Slurm", "For `cluster.manager: slurm`. See [other-machines.md](other-machines.md).", "plugins.cluster.slurm"},
+	{"Kubernetes", "For `cluster.manager: kubernetes`. See [kubernetes.md](kubernetes.md).", "plugins.cluster.kubernetes.config.image plugins.cluster.kubernetes"},
+	{"Plugins", "KIND is `worker`, `comm` or `cluster`, and NAME is the plugin's name. See [plugins.md](plugins.md).", `plugins.dirs plugins.KIND.NAME.config
 		plugins.KIND.NAME.config-file plugins.KIND.NAME.version plugins.KIND.NAME.checksum plugins.KIND plugins`},
-	{"Deprecated keys", "They work, and a message says what to use.", "cluster"},
+	{"Deprecated keys", "These keys still work, but print a warning that names the replacement.", "cluster"},
 }
 
-const aboutKeys = `[configuration.md](configuration.md) says where keys can stand and how values are written. Each entry below has the key with its meaning,
-then the type of its values, its default, its flag, and the variable that sets it. ` + "`gdask config print`" + ` prints all keys with the values that they have on your machine,
-and ` + "`gdask config schema`" + ` a JSON Schema for editors.
+const aboutKeys = `See [configuration.md](configuration.md) for where to set keys and how to write values. Each entry below lists a key's
+description, type, default, flag and environment variable. ` + "`gdask config print`" + ` prints the current value of every key on your machine,
+and ` + "`gdask config schema`" + ` prints a JSON Schema for editors.
 
-Keys below ` + "`distributed`" + ` and ` + "`temporary-directory`" + ` are Dask's. They count, too, where they stand in Dask's own files, and in variables that begin with ` + "`DASK_`" + `
-in place of ` + "`GDASK_`" + `.`
+Keys under ` + "`distributed`" + ` and ` + "`temporary-directory`" + ` come from Dask. They are also read from Dask's configuration files,
+and from environment variables that start with ` + "`DASK_`" + `
+instead of ` + "`GDASK_`" + `.`
 
 // Keys returns the configuration key reference page. flags maps each flag to the keys
 // that it sets.
 func Keys(all []config.Description, flags map[string]string) (string, error) {
-	p, flagOf := newPage("All configuration keys"), flagsByKey(flags)
+	p, flagOf := newPage("Configuration reference"), flagsByKey(flags)
 	p.paragraph(aboutKeys)
 	var sections []string
 	for _, g := range keyGroups {
@@ -93,13 +94,13 @@ func Keys(all []config.Description, flags map[string]string) (string, error) {
 				}
 			}
 			if found == 0 {
-				return "", fmt.Errorf("there is no key %s for the section %q; remove it from keyGroups", prefix, g.title)
+				return "", fmt.Errorf("unknown key %s in section %q; remove it from keyGroups", prefix, g.title)
 			}
 			keys = slices.DeleteFunc(keys, func(k config.Description) bool { return k.Name == prefix || strings.HasPrefix(k.Name, prefix+".") })
 		}
 	}
 	if len(keys) > 0 {
-		return "", fmt.Errorf("the key %s has no section; add it to keyGroups", keys[0].Name)
+		return "", fmt.Errorf("key %s has no section; add it to keyGroups", keys[0].Name)
 	}
 	return p.String(), nil
 }
@@ -110,8 +111,8 @@ func (p *page) key(k config.Description, flag string, known map[string]bool) {
 	if k.Default != "" {
 		facts = append(facts, "default "+code(k.Default))
 	}
-	if other, ok := strings.CutPrefix(k.Default, "that of "); ok {
-		facts[1] = "default: that of " + code(other)
+	if other, ok := strings.CutPrefix(k.Default, "same as "); ok {
+		facts[1] = "default: same as " + code(other)
 	}
 	if flag != "" {
 		facts = append(facts, code("--"+flag))

@@ -39,7 +39,7 @@ func TestWhatPeopleTypeIsMarkedAsCode(t *testing.T) {
 
 // Every new key must be assigned to a section.
 func TestEveryKeyHasItsPlace(t *testing.T) {
-	if _, err := Keys([]config.Description{{Name: "cluster.host"}}, nil); err == nil || !strings.Contains(err.Error(), "there is no key cluster.n-workers") {
+	if _, err := Keys([]config.Description{{Name: "cluster.host"}}, nil); err == nil || !strings.Contains(err.Error(), "unknown key cluster.n-workers") {
 		t.Errorf("error %v", err)
 	}
 	var all []config.Description
@@ -67,7 +67,7 @@ sections:
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "## What differs, in 1 lines\n\n- one\n\n## Tasks\n\nAs in Dask: a; d.\n\n- **c** (differs): how\n- **b** (only in gdask)\n"
+	want := "## The 1 main differences\n\n- one\n\n## Tasks\n\nSame as Dask: a; d.\n\n- **c** (differs): how\n- **b** (only in gdask)\n"
 	if got := FeaturesPage(f); !strings.HasSuffix(got, want) {
 		t.Errorf("the page is\n%s", got)
 	}

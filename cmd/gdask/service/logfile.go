@@ -30,7 +30,7 @@ func (l *LogFile) Write(message []byte) (int, error) {
 		_, err = l.file.Write(message)
 	}
 	if err != nil && !l.failing {
-		_, _ = fmt.Fprintf(l.Other, "gdask: cannot write to the log file, so messages come here: %v\n", err)
+		_, _ = fmt.Fprintf(l.Other, "gdask: cannot write to the log file, logging here instead: %v\n", err)
 	}
 	if l.failing = err != nil; l.failing {
 		_, _ = l.Other.Write(message)

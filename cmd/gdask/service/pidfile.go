@@ -13,7 +13,7 @@ import (
 
 // AddPidFlag adds --pid-file.
 func AddPidFlag(f *pflag.FlagSet, file *string) {
-	f.StringVar(file, "pid-file", "", "write the process id to this `file`, and remove it at the end")
+	f.StringVar(file, "pid-file", "", "write the process ID to this `file` and remove it on exit")
 }
 
 // WithPidFile writes the process ID to file, calls run and removes the file. If file is

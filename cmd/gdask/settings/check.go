@@ -84,12 +84,13 @@ func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error
 	here := machine.LocalCapacity()
 	for _, key := range keys {
 		if limit, lowered, err := machine.MemoryLimit(limits[key], 1, here); err == nil && lowered {
-			notes = append(notes, field.Errorf("%s is %s, more than this machine has; its workers get %s", field.Name(key), limits[key], units.FormatBytes(limit)))
+			notes = append(notes, field.Errorf("%s is %s, which exceeds this machine's memory; workers are limited to %s", field.Name(key), limits[key], units.FormatBytes(limit)))
 		}
 	}
 	workers, available, err := o.MemoryLimits()
 	if err == nil && workers > available && available > 0 {
-		notes = append(notes, field.Errorf("%s: the limits of all workers together are %s, and this machine has %s; lower them or start fewer workers, or the system may end some",
+		notes = append(notes, field.Errorf("%s: worker memory limits total %s, but this machine has %s; lower them or start "+
+			"fewer workers, or the system may kill workers",
 			field.Name(s.firstGiven(keys...)), units.FormatBytes(workers), units.FormatBytes(available)))
 	}
 	return notes, err
@@ -102,11 +103,11 @@ func (s *Settings) portNotes(o cluster.LocalOptions) (notes []error, err error) 
 		return nil, err
 	}
 	if address := scheduler.Listen[0]; inUse(address) {
-		notes = append(notes, field.Errorf("%s: another process listens at %s now; stop it before the cluster starts, or choose another port",
+		notes = append(notes, field.Errorf("%s: %s is already in use; stop the other process before starting the cluster, or choose another port",
 			field.Name(s.firstGiven("cluster.scheduler-port", "cluster.host")), address))
 	}
 	if key := "cluster.dashboard-address"; s.loaded.Given(key) && inUse(scheduler.DashboardAddress) {
-		notes = append(notes, field.Errorf("%s: another process listens at %s now; the dashboard gets another port while that is so",
+		notes = append(notes, field.Errorf("%s: %s is already in use; the dashboard will fall back to another port",
 			field.Name(key), scheduler.DashboardAddress))
 	}
 	return notes, nil

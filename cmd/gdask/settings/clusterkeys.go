@@ -14,7 +14,7 @@ func (s *Settings) deprecatedKeys(k *config.Keys) {
 	o := &s.Options
 	k.Text("cluster.ip", "deprecated: use cluster.host", &o.IP).Default(nil)                                                        //nolint:staticcheck // set by this key
 	k.Int("cluster.diagnostics-port", "deprecated: use cluster.dashboard-address", &o.DiagnosticsPort).Default(nil).AtLeast(1)      //nolint:staticcheck // set by this key
-	config.Var(k, "cluster.start", "deprecated: it has no effect", optionalBool, &o.Start).Default(nil)                             //nolint:staticcheck // set by this key
+	config.Var(k, "cluster.start", "deprecated: has no effect", optionalBool, &o.Start).Default(nil)                                //nolint:staticcheck // set by this key
 	config.Var(k, "cluster.dashboard", "deprecated: use cluster.worker-dashboard-address", optionalBool, &o.Dashboard).Default(nil) //nolint:staticcheck // set by this key
 }
 
@@ -32,7 +32,7 @@ func knownOperations(role string) func(v any) string {
 // clusterInPlaceOfClass rejects a cluster type given where a worker class is expected.
 func clusterInPlaceOfClass(v any) string {
 	if manager := cluster.ManagerOf(v.(string)); manager != "" {
-		return fmt.Sprintf("that is a kind of cluster and not a worker class: use --cluster=%s, or cluster.manager in a file", manager)
+		return fmt.Sprintf("this is a cluster type, not a worker class; use --cluster=%s, or cluster.manager in a file", manager)
 	}
 	return ""
 }
@@ -40,14 +40,14 @@ func clusterInPlaceOfClass(v any) string {
 // dashboardKeys adds the keys that determine the dashboard's URL.
 func (s *Settings) dashboardKeys(k *config.Keys) {
 	o := &s.Options.Scheduler
-	config.Var(k, "distributed.scheduler.http.prefix", `path below which all pages of the dashboard are, such as /foo; "" for none`, func(v any) (string, error) {
+	config.Var(k, "distributed.scheduler.http.prefix", `URL path prefix for all dashboard pages, such as /foo; "" for none`, func(v any) (string, error) {
 		text, err := config.Text(v)
 		if err != nil {
 			return "", err
 		}
 		return dashboard.CompletePrefix(text)
 	}, &o.DashboardPrefix)
-	k.Text("distributed.dashboard.link", `address of the dashboard that users are told, where {scheme}, {host}, {port}, {prefix} and names of environment variables in braces are replaced; "" is {scheme}://{host}:{port}{prefix}/status`,
+	k.Text("distributed.dashboard.link", `dashboard URL shown to users; {scheme}, {host}, {port}, {prefix} and environment variable names in braces are expanded; "" means {scheme}://{host}:{port}{prefix}/status`,
 		&o.DashboardLink).Check(func(v any) string {
 		if _, err := (dashboard.DashboardServer{}).Link(v.(string)); err != nil {
 			return err.Error()

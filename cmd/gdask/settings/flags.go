@@ -61,39 +61,41 @@ func WorkerFlagKeys() map[string]string {
 
 // AddLogFlags adds the logging flags.
 func AddLogFlags(f *pflag.FlagSet) {
-	f.String("log-level", "", "log messages from this `level` on: trace, debug, info, warn, error or off (default warn)")
-	f.String("log-format", "", "`format` of log messages: text, or json for one object on each line (default text)")
-	f.String("log-file", "", "`file` for log messages, in place of standard error; it may be moved or removed at any time, as logrotate does")
+	f.String("log-level", "", "minimum log `level`: trace, debug, info, warn, error or off (default warn)")
+	f.String("log-format", "", "log `format`: text, or json for one object per line (default text)")
+	f.String("log-file", "", "write logs to this `file` instead of stderr; it can be moved or removed at any time, for example by logrotate")
 }
 
 // AddListenFlags adds the flags that set the listen address.
 func AddListenFlags(f *pflag.FlagSet) {
-	f.String("protocol", "", "`protocol` of connections: tcp, tls, ws, wss, unix, inproc or a comm plugin (default tcp, or tls with certificates)")
-	f.String("host", "", "`address` to listen on; with 0.0.0.0 other machines can connect, with certificates or the token that is printed then (default 127.0.0.1)")
+	f.String("protocol", "", "connection `protocol`: tcp, tls, ws, wss, unix, inproc or a comm plugin (default tcp, or tls with certificates)")
+	f.String("host", "", "`address` to listen on; 0.0.0.0 lets other machines connect using certificates or the token printed "+
+		"at startup (default 127.0.0.1)")
 }
 
 // AddInterfaceFlag adds --interface.
 func AddInterfaceFlag(f *pflag.FlagSet) {
-	f.String("interface", "", "network `interface` to listen on, such as eth0; in place of --host")
+	f.String("interface", "", "network `interface` to listen on, such as eth0; replaces --host")
 }
 
 // AddSchedulerFlags adds the scheduler and dashboard flags. port describes the default of
 // --port.
 func AddSchedulerFlags(f *pflag.FlagSet, port string) {
 	AddInterfaceFlag(f)
-	flagvalue.Int(f, "port", 0, "`port` of the scheduler (default "+port+")")
-	f.String("dashboard-address", "", "`address` of the dashboard: host:port, :port for this machine only, or none (default :8787)")
-	flagvalue.Bool(f, "dashboard-allow-other-users", false, "serve the pages of the dashboard to other users of this machine, such as a proxy with an account of its own")
-	f.String("dashboard-prefix", "", "`path` below which all pages of the dashboard are, such as /foo (default none)")
-	f.String("idle-timeout", "", "end when there was nothing to do for this `duration`, such as 10m (default never)")
-	f.String("worker-saturation", "", "`number` of tasks that a worker gets at a time, for each of its threads; inf for no limit (default 1.1)")
+	flagvalue.Int(f, "port", 0, "scheduler `port` (default "+port+")")
+	f.String("dashboard-address", "", "dashboard `address`: host:port, :port for this machine only, or none (default :8787)")
+	flagvalue.Bool(f, "dashboard-allow-other-users", false, "allow other users on this machine, such as a proxy's service "+
+		"account, to access the dashboard")
+	f.String("dashboard-prefix", "", "URL `path` prefix for all dashboard pages, such as /foo (default none)")
+	f.String("idle-timeout", "", "shut down after being idle for this `duration`, such as 10m (default never)")
+	f.String("worker-saturation", "", "`number` of tasks sent to a worker at a time, per thread; inf for no limit (default 1.1)")
 }
 
 // AddTLSFlags adds the certificate flags of a scheduler or worker.
 func AddTLSFlags(f *pflag.FlagSet) {
-	f.String("tls-ca-file", "", "PEM `file` with the certificates of the authorities that have signed those of the cluster")
-	f.String("tls-cert", "", "PEM `file` with the certificate for connections with TLS")
-	f.String("tls-key", "", "PEM `file` with the private key of the certificate (default the file of --tls-cert)")
+	f.String("tls-ca-file", "", "PEM `file` containing the CA certificates that signed the cluster's certificates")
+	f.String("tls-cert", "", "PEM `file` containing the TLS certificate")
+	f.String("tls-key", "", "PEM `file` containing the certificate's private key (default the --tls-cert file)")
 }
 
 // withTLSFlagKeys maps --tls-cert and --tls-key to the certificate keys of role.
@@ -105,23 +107,26 @@ func withTLSFlagKeys(keys map[string]string, role security.Role) map[string]stri
 
 // AddWorkerFlags adds the flags that configure each worker.
 func AddWorkerFlags(f *pflag.FlagSet) {
-	f.String("worker-class", "", "`name` of the worker class: subprocess, threadpool, python (for Dask's clients), dask (Dask's own workers) or a plugin (default subprocess)")
-	f.String("memory-limit", "", "memory `limit` of each worker: auto for an even share, 0 for none, a fraction of this machine such as 0.5, or an amount such as 2GiB (default auto)")
-	f.String("local-directory", "", "`directory` for the files of workers (default the system's for temporary files)")
-	f.String("worker-dashboard-address", "", "`address` of each worker's /health and /metrics, such as 127.0.0.1:0 (default none)")
-	f.String("resources", "", "`amounts` of resources that each worker has, such as \"GPU=2 MEM=10e9\"")
-	f.StringSlice("preload", nil, "`name` of a registered function, executable or Python module that runs when a worker starts and ends; may be repeated")
-	f.StringSlice("preload-nanny", nil, "`name` of a registered function, or executable, that runs when a nanny starts and ends; may be repeated")
-	f.StringSlice("preload-argv", nil, "`argument` for what --preload names; may be repeated")
-	f.String("lifetime", "", "`duration` after which a worker hands its data to others and ends (default never)")
-	f.String("lifetime-stagger", "", "make each lifetime longer or shorter at random, by up to this `duration`")
-	flagvalue.Bool(f, "lifetime-restart", false, "start another worker in place of one whose lifetime is over")
-	flagvalue.Bool(f, "no-lifetime-restart", false, "start no other worker in place of one whose lifetime is over")
+	f.String("worker-class", "", "worker class `name`: subprocess, threadpool, python (for Dask clients), dask (Dask's own "+
+		"workers) or a plugin (default subprocess)")
+	f.String("memory-limit", "", "memory `limit` per worker: auto for an equal share, 0 for no limit, a fraction of the "+
+		"machine's memory such as 0.5, or a size such as 2GiB (default auto)")
+	f.String("local-directory", "", "`directory` for worker files (default the system temporary directory)")
+	f.String("worker-dashboard-address", "", "`address` for each worker's /health and /metrics endpoints, such as 127.0.0.1:0 (default none)")
+	f.String("resources", "", "resource `amounts` per worker, such as \"GPU=2 MEM=10e9\"")
+	f.StringSlice("preload", nil, "`name` of a registered function, executable or Python module to run at worker startup and "+
+		"shutdown; may be repeated")
+	f.StringSlice("preload-nanny", nil, "`name` of a registered function or executable to run at nanny startup and shutdown; may be repeated")
+	f.StringSlice("preload-argv", nil, "`argument` to pass to preloads; may be repeated")
+	f.String("lifetime", "", "`duration` after which a worker hands its data to other workers and exits (default never)")
+	f.String("lifetime-stagger", "", "randomly lengthen or shorten each lifetime by up to this `duration`")
+	flagvalue.Bool(f, "lifetime-restart", false, "replace a worker when its lifetime expires")
+	flagvalue.Bool(f, "no-lifetime-restart", false, "do not replace a worker when its lifetime expires")
 }
 
 // AddPluginDirFlag adds --plugin-dir.
 func AddPluginDirFlag(f *pflag.FlagSet) {
-	f.StringSlice("plugin-dir", nil, "`directory` to search for plugins before the usual ones; may be repeated")
+	f.StringSlice("plugin-dir", nil, "`directory` to search for plugins before the default locations; may be repeated")
 }
 
 // AddDeprecatedFlags adds deprecated flags, which print their replacement when used.
@@ -131,8 +136,8 @@ func AddDeprecatedFlags(f *pflag.FlagSet) {
 	flagvalue.Bool(f, "start", true, "")
 	flagvalue.Bool(f, "dashboard", true, "")
 	for flag, advice := range map[string]string{
-		"ip": "use --host", "diagnostics-port": "use --dashboard-address", "start": "leave it out: a cluster always starts",
-		"dashboard": "use --worker-dashboard-address, or --dashboard-address for that of the scheduler",
+		"ip": "use --host", "diagnostics-port": "use --dashboard-address", "start": "a cluster always starts, so it can be removed",
+		"dashboard": "use --worker-dashboard-address, or --dashboard-address for the scheduler's dashboard",
 	} {
 		if err := f.MarkDeprecated(flag, advice); err != nil {
 			panic(err) // the flag was not added above

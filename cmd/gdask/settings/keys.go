@@ -36,16 +36,16 @@ func (s *Settings) keys() *config.Keys {
 const (
 	pluginNamePattern = `^[a-z][a-z0-9-]{0,62}$`
 	classPattern      = `^([a-z][a-z0-9-]{0,62}|([A-Za-z_.]+\.)?(Worker|Nanny))$`
-	classHint         = "use the name of a builtin class or plugin: lower case letters, digits and -"
+	classHint         = "must name a builtin class or a plugin, using lowercase letters, digits and dashes"
 	protocolPattern   = `^([a-z][a-z0-9-]{0,62})?$`
-	protocolHint      = "use tcp, tls, ws, wss, unix, inproc or the name of a comm plugin: lower case letters, digits and -"
+	protocolHint      = "must be tcp, tls, ws, wss, unix, inproc or a comm plugin name of lowercase letters, digits and dashes"
 )
 
 // noTilde rejects paths that need shell expansion, which would otherwise create a
 // directory named ~.
 func noTilde(v any) string {
 	if path := v.(string); strings.HasPrefix(path, "~") || strings.HasPrefix(path, "$") {
-		return "write the whole path; only shells know what its beginning stands for"
+		return "use the full path, because ~ and $ are not expanded"
 	}
 	return ""
 }
@@ -70,49 +70,52 @@ func logLevel(v any) (string, error) {
 
 func (s *Settings) clusterKeys(k *config.Keys) {
 	o := &s.Options
-	config.Var(k, "worker-class", `builtin worker class or plugin: subprocess, threadpool, python for the tasks of Dask's clients, dask for Dask's own workers, or a name of others; "" is subprocess, or threadpool when cluster.processes is false`, className, &o.WorkerClass).
+	config.Var(k, "worker-class", `worker class: subprocess, threadpool, python for tasks from Dask clients, dask for Dask's own workers, or a plugin name; "" means subprocess, or threadpool if cluster.processes is false`, className, &o.WorkerClass).
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
-	config.Var(k, "protocol", `protocol of connections: tcp, tls, ws, wss, unix, inproc or the name of a comm plugin; "" is tls when encryption is required, and else distributed.comm.default-scheme`, scheme, &o.Protocol).
+	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; "" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
 		Matches(protocolPattern, protocolHint)
-	config.Var(k, "log-level", "log messages from this level on: trace, debug, info, warn, error or off", logLevel, &s.LogLevel).OneOf(LogLevels()...).AcceptsAlso("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "warning", "critical")
-	k.Text("log-format", "form of log messages: text, or json for one object on each line", &s.LogFormat).OneOf("text", "json")
-	k.Text("log-file", `file for log messages, which may be moved or removed at any time, as logrotate does; "" is standard error`, &s.LogFile).Check(noTilde)
-	k.Text("token", "token by which clients and workers of other users or machines prove that they may connect; its environment variable is GDASK_TOKEN", &s.Security.Token).AnyText()
-	k.Text("token-file", `file with the token, which is made when there is none; "" is gdask/token in the user's configuration directory`, &s.Security.TokenFile).AbsolutePath()
-	k.Bool("allow-unauthenticated", "let everybody who can connect run code on the cluster, as Dask does", &s.Security.AllowUnauthenticated)
-	k.Text("temporary-directory", `directory for the files of workers, unless cluster.local-directory is set; "" is the system's for temporary files`, &s.temporaryDirectory).Check(noTilde)
+	config.Var(k, "log-level", "minimum log level: trace, debug, info, warn, error or off", logLevel, &s.LogLevel).OneOf(LogLevels()...).AcceptsAlso("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "warning", "critical")
+	k.Text("log-format", "log format: text, or json for one object per line", &s.LogFormat).OneOf("text", "json")
+	k.Text("log-file", `log file, which can be moved or removed at any time, for example by logrotate; "" means stderr`, &s.LogFile).Check(noTilde)
+	k.Text("token", "token that authenticates clients and workers from other users or machines; also set by GDASK_TOKEN", &s.Security.Token).AnyText()
+	k.Text("token-file", `file containing the token, created if missing; "" means gdask/token in the user's configuration directory`, &s.Security.TokenFile).AbsolutePath()
+	k.Bool("allow-unauthenticated", "allow anyone who can connect to run code on the cluster, as Dask does", &s.Security.AllowUnauthenticated)
+	k.Text("temporary-directory", `directory for worker files, unless cluster.local-directory is set; "" means the system temporary directory`, &s.temporaryDirectory).Check(noTilde)
 
-	k.Text("cluster.name", `name of the cluster; "" is a random name`, &o.Name).AnyText()
-	config.Var(k, "cluster.n-workers", "number of workers; not set: follows the number of cores", workerCount, &o.Workers).Default(nil).Accepts(countSchema())
-	k.Int("cluster.threads-per-worker", "number of tasks that each worker runs at a time; not set: follows the number of cores", &o.Threads).Default(nil).AtLeast(1)
-	config.Var(k, "cluster.processes", "run each worker in a process of its own; not set: true unless the worker class is threadpool", optionalBool, &o.Processes).Default(nil)
-	config.Var(k, "cluster.memory-limit", "memory limit of each worker: auto for an even share, 0 for none, a fraction of the machine up to 1, or an amount such as 2GiB; at least 64MiB",
+	k.Text("cluster.name", `cluster name; "" means a random name`, &o.Name).AnyText()
+	config.Var(k, "cluster.n-workers", "number of workers; if not set, based on the number of cores", workerCount, &o.Workers).Default(nil).Accepts(countSchema())
+	k.Int("cluster.threads-per-worker", "number of tasks each worker runs concurrently; if not set, based on the number of cores", &o.Threads).Default(nil).AtLeast(1)
+	config.Var(k, "cluster.processes", "run each worker in a separate process; if not set, true unless the worker class is threadpool", optionalBool, &o.Processes).Default(nil)
+	config.Var(k, "cluster.memory-limit", "memory limit per worker: auto for an equal share, 0 for no limit, a fraction of "+
+		"the machine's memory up to 1, or a size such as 2GiB; at least 64MiB",
 		memoryLimit, &o.MemoryLimit).Null("0")
-	k.Text("cluster.host", `address to listen on; "" is 127.0.0.1`, &o.Host)
-	k.Text("cluster.interface", "name of a network interface, such as eth0, whose address takes the place of cluster.host", &o.Interface)
-	k.Int("cluster.scheduler-port", "port of the scheduler; 0 is a free one, or 8786 for gdask scheduler", &o.SchedulerPort).Check(func(v any) string {
+	k.Text("cluster.host", `address to listen on; "" means 127.0.0.1`, &o.Host)
+	k.Text("cluster.interface", "network interface, such as eth0, whose address is used instead of cluster.host", &o.Interface)
+	k.Int("cluster.scheduler-port", "scheduler port; 0 means a free port, or 8786 for gdask scheduler", &o.SchedulerPort).Check(func(v any) string {
 		if port := v.(int); port < 0 || port > 65535 {
-			return "give 1 to 65535, or 0 for a free one"
+			return "must be between 1 and 65535, or 0 for a free port"
 		}
 		return ""
 	})
-	k.Text("cluster.dashboard-address", "address of the dashboard: host:port, :port for this machine only, or none", &o.Scheduler.DashboardAddress).Null("none").Check(func(v any) string {
+	k.Text("cluster.dashboard-address", "dashboard address: host:port, :port for this machine only, or none", &o.Scheduler.DashboardAddress).Null("none").Check(func(v any) string {
 		if _, err := dashboard.CompleteDashboardAddress(v.(string)); err != nil {
 			return err.Error()
 		}
 		return ""
 	})
-	k.Text("cluster.worker-dashboard-address", `address of each worker's /health and /metrics: host:port; "" for none`, &o.Worker.DashboardAddress).Null("").Check(func(v any) string {
+	k.Text("cluster.worker-dashboard-address", `host:port for each worker's /health and /metrics endpoints; "" disables them`, &o.Worker.DashboardAddress).Null("").Check(func(v any) string {
 		if _, err := worker.ReadDashboardAddress(v.(string)); err != nil {
-			return "write host:port, such as 127.0.0.1:0 for a free port"
+			return "must be host:port, such as 127.0.0.1:0 for a free port"
 		}
 		return ""
 	})
-	k.List("cluster.dashboard-hosts", "names by which proxies and name servers know the dashboards of the scheduler and workers, which refuse requests for others than their own",
+	k.List("cluster.dashboard-hosts", "additional host names, such as proxy or DNS names, that the scheduler and worker "+
+		"dashboards accept; requests for other hosts are rejected",
 		&o.Scheduler.DashboardHosts, &o.Worker.DashboardHosts)
-	k.Bool("cluster.dashboard-allow-other-users", "serve all pages of the scheduler's dashboard to other users of its machine, such as a proxy with an account of its own; they get /health, /ready and /metrics anyway",
+	k.Bool("cluster.dashboard-allow-other-users", "allow other users on the scheduler's machine, such as a proxy's service "+
+		"account, to access the whole dashboard; /health, /ready and /metrics are always accessible",
 		&o.Scheduler.DashboardAllowOtherUsers)
-	k.Text("cluster.local-directory", `directory for the files of workers; "" is temporary-directory`, &o.Worker.LocalDirectory).Check(noTilde)
+	k.Text("cluster.local-directory", `directory for worker files; "" means temporary-directory`, &o.Worker.LocalDirectory).Check(noTilde)
 }
 
 // The functions below parse keys whose options use a different representation.
@@ -158,7 +161,7 @@ func workerCount(v any) (int, error) {
 	case err != nil:
 		return 0, err
 	case n < 0:
-		return 0, config.Advice("give 0 or more")
+		return 0, config.Advice("must be at least 0")
 	case n == 0:
 		return cluster.NoWorkers, nil
 	}
@@ -187,7 +190,7 @@ func failFast(v any) (bool, error) {
 	text, err := config.Text(v)
 	words := []string{"fail", "wait"}
 	if err == nil && !slices.Contains(words, text) {
-		err = config.Advicef("use fail or wait%s", suggest.DidYouMean(text, words))
+		err = config.Advicef("must be fail or wait%s", suggest.DidYouMean(text, words))
 	}
 	return text == "fail", err
 }
@@ -203,7 +206,7 @@ func bandwidth(v any) (float64, error) {
 func positiveDuration(v any) (time.Duration, error) {
 	d, err := config.Duration(v)
 	if err == nil && d <= 0 {
-		err = config.Advice("give more than 0")
+		err = config.Advice("must be greater than 0")
 	}
 	return d, err
 }
@@ -211,7 +214,7 @@ func positiveDuration(v any) (time.Duration, error) {
 func resourceAmount(v any) (float64, error) {
 	f, err := config.Number(v)
 	if err == nil && f < 0 {
-		err = config.Advice("give 0 or more")
+		err = config.Advice("must be at least 0")
 	}
 	return f, err
 }
@@ -226,7 +229,7 @@ func compression(v any) (string, error) {
 	case "", "auto", "lz4", "snappy", "zlib", "zstd", "blosc":
 		return "auto", err
 	}
-	return "", config.Advice("use auto or none")
+	return "", config.Advice("must be auto or none")
 }
 
 // reduceReplicas is Dask's name for the only policy that the memory manager supports.
@@ -241,17 +244,17 @@ func reducesReplicas(v any) (bool, error) {
 			list = append(list, name)
 		}
 	} else if !ok {
-		return false, config.Advicef("give a list, such as [{class: %s}]", reduceReplicas)
+		return false, config.Advicef("must be a list, such as [{class: %s}]", reduceReplicas)
 	}
 	for _, item := range list {
 		if m, ok := item.(map[string]any); ok {
 			if len(m) != 1 {
-				return false, config.Advice("remove the keys of policies other than class")
+				return false, config.Advice("class is the only supported key in a policy")
 			}
 			item = m["class"]
 		}
 		if item != reduceReplicas {
-			return false, config.Advicef("the only policy is {class: %s}", reduceReplicas)
+			return false, config.Advicef("the only supported policy is {class: %s}", reduceReplicas)
 		}
 	}
 	return len(list) > 0, nil

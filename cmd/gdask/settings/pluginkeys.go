@@ -19,10 +19,10 @@ type classSettings struct {
 
 func (s *Settings) pluginKeys(k *config.Keys) {
 	p := &s.Options.Plugins
-	k.List("plugins.dirs", "directories that are searched for plugins before the usual ones", &p.Dirs).AbsolutePath()
-	k.Bool("plugins.hide-output", "log what functions and plugins print in their processes only for debugging, in place of showing it", &p.HideOutput)
-	k.Bool("plugins.strict", "refuse plugins whose checksum is not in this configuration", &p.Strict)
-	k.Text("plugins.graph.python.cmd", `absolute path of the Python that reads the graphs of Python clients; "" is that of GDASK_PYTHON or PATH`, &s.Python).AbsolutePath()
+	k.List("plugins.dirs", "directories to search for plugins before the default locations", &p.Dirs).AbsolutePath()
+	k.Bool("plugins.hide-output", "log the output of task and plugin processes at debug level instead of showing it", &p.HideOutput)
+	k.Bool("plugins.strict", "reject plugins that have no checksum in this configuration", &p.Strict)
+	k.Text("plugins.graph.python.cmd", `absolute path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`, &s.Python).AbsolutePath()
 	k.Named("plugins.worker", "worker plugins, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
 		s.classes[name] = c
@@ -32,42 +32,43 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		c := new(classSettings)
 		s.protocols[name] = c
 		c.keys(k)
-		k.Text("run", `where a builtin protocol runs: "" in the processes that use it, process in one of its own, as plugins always do`, &c.run).OneOf(plugins.RunProcess)
+		k.Text("run", `where a builtin protocol runs: "" for inside the processes that use it, or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
 	k.Named("plugins.cluster", "cluster managers, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
 		s.managers[name] = c
 		c.keys(k)
-		k.Text("run", `where a builtin manager runs: "" in the process of the cluster, process in one of its own, as plugins always do`, &c.run).OneOf(plugins.RunProcess)
+		k.Text("run", `where a builtin manager runs: "" for inside the cluster process, or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
 	n, l := &p.Nanny, &p.Lifetime
-	k.List("distributed.nanny.blocked-handlers", "names of requests that nannies refuse", &n.BlockedHandlers).Check(knownOperations("Nanny"))
-	k.List("distributed.nanny.preload", "registered functions and executables that run when a nanny starts and ends", &n.Preload.Names)
-	k.List("distributed.nanny.preload-argv", "arguments for the functions and executables of preload", &n.Preload.Args)
-	config.Map(k, "distributed.nanny.environ", "environment variables for worker processes, unless gdask has them itself", config.Text, &n.Environ).CaseSensitive()
-	config.Map(k, "distributed.nanny.pre-spawn-environ", "environment variables for worker processes that libraries read when a process starts", config.Text, &n.PreSpawn).CaseSensitive()
-	k.Duration("distributed.worker.lifetime.duration", "time after which a worker hands its data to others and ends; 0 for never", &l.Duration).AtLeast(0)
-	k.Duration("distributed.worker.lifetime.stagger", "most by which a lifetime is longer or shorter, at random", &l.Stagger).AtLeast(0)
-	k.Bool("distributed.worker.lifetime.restart", "start another worker in place of one whose lifetime is over", &l.Restart)
+	k.List("distributed.nanny.blocked-handlers", "names of the requests that nannies reject", &n.BlockedHandlers).Check(knownOperations("Nanny"))
+	k.List("distributed.nanny.preload", "registered functions and executables to run at nanny startup and shutdown", &n.Preload.Names)
+	k.List("distributed.nanny.preload-argv", "arguments to pass to preloads", &n.Preload.Args)
+	config.Map(k, "distributed.nanny.environ", "environment variables for worker processes, unless already set in gdask's environment", config.Text, &n.Environ).CaseSensitive()
+	config.Map(k, "distributed.nanny.pre-spawn-environ", "environment variables for worker processes that libraries read at "+
+		"process startup", config.Text, &n.PreSpawn).CaseSensitive()
+	k.Duration("distributed.worker.lifetime.duration", "time after which a worker hands its data to other workers and exits; 0 for never", &l.Duration).AtLeast(0)
+	k.Duration("distributed.worker.lifetime.stagger", "maximum random deviation from the lifetime, in either direction", &l.Stagger).AtLeast(0)
+	k.Bool("distributed.worker.lifetime.restart", "replace a worker when its lifetime expires", &l.Restart)
 }
 
 // keys adds the keys common to all plugin kinds.
 func (c *classSettings) keys(k *config.Keys) {
-	k.Text("cmd", `absolute path of the executable; "" searches for it by the plugin's name. For the worker class python, the Python of its workers, and of those of the class dask`, &c.Command).AbsolutePath()
-	k.List("args", "arguments of the executable", &c.Args)
-	k.Text("checksum", "checksum of the executable, as gdask plugin verify prints it: sha256: and 64 hexadecimal digits", &c.Checksum).
-		Matches(`^sha256:[0-9a-fA-F]{64}$`, "write sha256: and 64 hexadecimal digits, as `gdask plugin verify` prints them")
-	k.Text("version", "version that the plugin must have, such as 1.2.0, or 1.2 for all that begin so; it chooses among several files", &c.Version)
-	config.Map(k, "env", "environment variables that the plugin gets", config.Text, &c.Env).CaseSensitive()
-	k.List("env-passthrough", "names of variables that the plugin gets from the environment of gdask", &c.EnvPassthrough)
-	k.Text("mtls", "encrypt the control connection to the plugin: on, off, or auto, which leaves it to the plugin", &c.MTLS).OneOf("auto", "on", "off")
-	k.Duration("start-timeout", "how long the plugin may do nothing before it has started; 0 is 30s", &c.StartTimeout)
-	k.Text("restart.policy", "when to start the plugin again after its end: never, on-failure or always", &c.Restart.Mode).OneOf("never", "on-failure", "always")
-	k.Int("restart.max", "number of restarts within restart.window after which the plugin has failed", &c.Restart.MaxRestarts).AtLeast(0)
-	k.Duration("restart.window", "duration in which restarts count towards restart.max", &c.Restart.Window)
-	k.Bool("override", "let the plugin replace the builtin class of the same name", &c.Override)
-	config.Map(k, "config", "configuration of the plugin itself, which checks it", config.Any, &c.Config)
-	k.Text("config-file", "JSON or YAML file with the configuration of the plugin itself, in place of config", &c.configFile)
+	k.Text("cmd", `absolute path of the executable; "" looks it up by plugin name. For the python worker class, this is the Python interpreter for both python and dask workers`, &c.Command).AbsolutePath()
+	k.List("args", "arguments to pass to the executable", &c.Args)
+	k.Text("checksum", "checksum of the executable as printed by gdask plugin verify: sha256: followed by 64 hexadecimal digits", &c.Checksum).
+		Matches(`^sha256:[0-9a-fA-F]{64}$`, "must be sha256: followed by 64 hexadecimal digits, as printed by `gdask plugin verify`")
+	k.Text("version", "required plugin version, such as 1.2.0, or a prefix such as 1.2; also selects among multiple installed files", &c.Version)
+	config.Map(k, "env", "environment variables to set for the plugin", config.Text, &c.Env).CaseSensitive()
+	k.List("env-passthrough", "names of environment variables to pass from gdask to the plugin", &c.EnvPassthrough)
+	k.Text("mtls", "encrypt the plugin's control connection: on, off, or auto to let the plugin decide", &c.MTLS).OneOf("auto", "on", "off")
+	k.Duration("start-timeout", "how long the plugin may be inactive during startup; 0 means 30s", &c.StartTimeout)
+	k.Text("restart.policy", "when to restart the plugin after it exits: never, on-failure or always", &c.Restart.Mode).OneOf("never", "on-failure", "always")
+	k.Int("restart.max", "number of restarts within restart.window after which the plugin is considered failed", &c.Restart.MaxRestarts).AtLeast(0)
+	k.Duration("restart.window", "time window in which restarts count toward restart.max", &c.Restart.Window)
+	k.Bool("override", "allow the plugin to replace the builtin class of the same name", &c.Override)
+	config.Map(k, "config", "the plugin's own configuration, validated by the plugin", config.Any, &c.Config)
+	k.Text("config-file", "JSON or YAML file containing the plugin's own configuration, as an alternative to config", &c.configFile)
 }
 
 // setClasses sets the options for the plugins under plugins.worker, plugins.comm and
@@ -97,10 +98,11 @@ func (s *Settings) setClasses() error {
 func (s *Settings) completeClass(c *classSettings, key, name string) error {
 	var errs []error
 	if !pluginhandshake.ValidName(name) {
-		errs = append(errs, field.Errorf("%s is not a valid plugin name; use lower case letters, digits and -, and begin with a letter", field.Name(key)))
+		errs = append(errs, field.Errorf("%s is not a valid plugin name; it must start with a letter and contain only "+
+			"lowercase letters, digits and dashes", field.Name(key)))
 	}
 	if c.configFile != "" && c.Config != nil {
-		errs = append(errs, field.Errorf("%s and %s are both there; remove one of them", field.Name(key+".config-file"), field.Name(key+".config")))
+		errs = append(errs, field.Errorf("%s and %s are mutually exclusive; remove one of them", field.Name(key+".config-file"), field.Name(key+".config")))
 	} else if c.configFile != "" {
 		var err error
 		if c.Config, err = s.loaded.ReadMapping(c.configFile, key+".config"); err != nil {

@@ -32,7 +32,7 @@ func Describe() ([]config.Description, error) {
 // Schema returns the JSON Schema for configuration files. Under plugins.KIND.NAME.config
 // it includes the schemas of the builtin cluster managers and of the given plugins.
 func Schema(installed ...PluginSchema) ([]byte, error) {
-	text, err := newSettings().keys().Schema("Configuration of gdask")
+	text, err := newSettings().keys().Schema("gdask configuration")
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func Schema(installed ...PluginSchema) ([]byte, error) {
 func (p PluginSchema) addTo(kind map[string]any) error {
 	config, err := decodeSchema(p.Config)
 	if err != nil {
-		return fmt.Errorf("the schema of the %s plugin %s is not a JSON object: %w", p.Kind, p.Name, err)
+		return fmt.Errorf("schema of %s plugin %s is not a JSON object: %w", p.Kind, p.Name, err)
 	}
 	pointer := "#/properties/plugins/properties/" + p.Kind
 	relaxed := relaxer{root: config, pointer: pointer + "/properties/" + p.Name + "/allOf/1/properties/config"}.relax(config, "").(map[string]any)

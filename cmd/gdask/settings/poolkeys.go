@@ -34,17 +34,18 @@ const daskAdaptive = "distributed.adaptive"
 // poolKeys adds the keys for the cluster manager, scaling and worker pools.
 func (s *Settings) poolKeys(k *config.Keys) {
 	o := &s.Options
-	config.Var(k, "cluster.manager", `who starts the workers: local for this process, subprocess, ssh, slurm or kubernetes for other machines, or the name of a plugin; "" is local`, managerName, &o.Manager).
-		Matches(pluginNamePattern, "use local, subprocess, ssh, slurm, kubernetes or the name of a plugin: lower case letters, digits and -")
+	config.Var(k, "cluster.manager", `cluster manager that starts the workers: local for this process, subprocess, ssh, slurm or kubernetes for other machines, or a plugin name; "" means local`, managerName, &o.Manager).
+		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 	s.adapt.keys(k, "cluster.adapt", daskAdaptive)
 	a, d := &s.adaptiveDefaults, daskAdaptive+"."
-	k.Int(d+"minimum", "default of cluster.adapt.minimum", &a.Minimum).AtLeast(0)
-	config.Var(k, d+"maximum", "default of cluster.adapt.maximum", workerLimit, &a.Maximum).Default(math.Inf(1)).Accepts(config.AcceptsNumber())
-	k.Duration(d+"interval", "default of cluster.adapt.interval", &a.Interval).Positive("")
-	k.Duration(d+"target-duration", "default of cluster.adapt.target-duration", &a.TargetDuration).Positive("")
-	k.Int(d+"wait-count", "default of cluster.adapt.wait-count", &a.WaitCount).AtLeast(1)
+	k.Int(d+"minimum", "default for cluster.adapt.minimum", &a.Minimum).AtLeast(0)
+	config.Var(k, d+"maximum", "default for cluster.adapt.maximum", workerLimit, &a.Maximum).Default(math.Inf(1)).Accepts(config.AcceptsNumber())
+	k.Duration(d+"interval", "default for cluster.adapt.interval", &a.Interval).Positive("")
+	k.Duration(d+"target-duration", "default for cluster.adapt.target-duration", &a.TargetDuration).Positive("")
+	k.Int(d+"wait-count", "default for cluster.adapt.wait-count", &a.WaitCount).AtLeast(1)
 
-	k.Named("pools", "groups of workers that differ, by name; with them there are no other workers, and what a pool leaves out is as for the whole cluster", func(name string, k *config.Keys) {
+	k.Named("pools", "worker pools, by name; if any are defined, every worker belongs to a pool, and unset pool keys inherit "+
+		"the cluster's values", func(name string, k *config.Keys) {
 		p := new(poolSettings)
 		p.Name = name
 		s.pools[name] = p
@@ -70,14 +71,14 @@ func className(v any) (string, error) {
 }
 
 func (p *poolSettings) keys(k *config.Keys) {
-	config.Var(k, "manager", "who starts the pool's workers: local, subprocess, ssh, slurm, kubernetes or the name of a plugin", managerName, &p.Manager).OrElse("cluster.manager").
-		Matches(pluginNamePattern, "use local, subprocess, ssh, slurm, kubernetes or the name of a plugin: lower case letters, digits and -")
+	config.Var(k, "manager", "cluster manager that starts the pool's workers: local, subprocess, ssh, slurm, kubernetes or a plugin name", managerName, &p.Manager).OrElse("cluster.manager").
+		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 	config.Var(k, "worker-class", "builtin worker class or plugin", className, &p.WorkerClass).OrElse("worker-class").Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
-	config.Var(k, "n-workers", "number of workers at the start", workerCount, &p.Workers).Accepts(countSchema()).OrElse("cluster.n-workers")
-	k.Int("threads-per-worker", "number of tasks that each worker runs at a time", &p.Threads).OrElse("cluster.threads-per-worker").AtLeast(1)
-	config.Var(k, "memory-limit", "memory limit of each worker, written as for cluster.memory-limit", memoryLimit, &p.MemoryLimit).OrElse("cluster.memory-limit")
-	config.Map(k, "resources", "amounts of resources that each worker has, by name, such as GPU: 2", resourceAmount, &p.Resources).CaseSensitive().OrElse("distributed.worker.resources")
-	config.Var(k, "time-limit", "how long each worker may run before another one takes its place, such as 4h, or 04:00:00 as in Slurm; 0 for no limit", p.readTimeLimit, &p.TimeLimit).
+	config.Var(k, "n-workers", "initial number of workers", workerCount, &p.Workers).Accepts(countSchema()).OrElse("cluster.n-workers")
+	k.Int("threads-per-worker", "number of tasks each worker runs concurrently", &p.Threads).OrElse("cluster.threads-per-worker").AtLeast(1)
+	config.Var(k, "memory-limit", "memory limit per worker, in the same format as cluster.memory-limit", memoryLimit, &p.MemoryLimit).OrElse("cluster.memory-limit")
+	config.Map(k, "resources", "resource amounts per worker, by name, such as GPU: 2", resourceAmount, &p.Resources).CaseSensitive().OrElse("distributed.worker.resources")
+	config.Var(k, "time-limit", "how long each worker may run before it is replaced, such as 4h, or 04:00:00 as in Slurm; 0 for no limit", p.readTimeLimit, &p.TimeLimit).
 		Null(0).Accepts(acceptsTimeLimit()).AtLeast(0)
 	p.adapt.keys(k, "adapt", "cluster.adapt")
 }
@@ -86,17 +87,17 @@ func (p *poolSettings) keys(k *config.Keys) {
 func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 	o, key := &a.options, name+"."
 	inherited := []*config.Key{
-		k.Int(key+"minimum", "least number of workers", &o.Minimum).AtLeast(0),
-		config.Var(k, key+"maximum", "greatest number of workers; inf for no limit", workerLimit, &o.Maximum).Accepts(config.AcceptsNumber()),
-		k.Duration(key+"interval", "time between two decisions", &o.Interval).Positive(""),
-		k.Duration(key+"target-duration", "time within which the current work should be finished", &o.TargetDuration).Positive(""),
-		k.Int(key+"wait-count", "number of decisions in a row that must find a worker unnecessary before it ends", &o.WaitCount).AtLeast(1),
+		k.Int(key+"minimum", "minimum number of workers", &o.Minimum).AtLeast(0),
+		config.Var(k, key+"maximum", "maximum number of workers; inf for no limit", workerLimit, &o.Maximum).Accepts(config.AcceptsNumber()),
+		k.Duration(key+"interval", "time between scaling decisions", &o.Interval).Positive(""),
+		k.Duration(key+"target-duration", "target time for finishing the current work", &o.TargetDuration).Positive(""),
+		k.Int(key+"wait-count", "number of consecutive decisions that must find a worker unneeded before it is retired", &o.WaitCount).AtLeast(1),
 	}
 	amounts := []*config.Key{
-		k.Int(key+"minimum-cores", "least number of threads of all workers together", &o.MinimumCores).AtLeast(0),
-		k.Int(key+"maximum-cores", "greatest number of threads of all workers together", &o.MaximumCores).AtLeast(1),
-		k.Bytes(key+"minimum-memory", "least memory of all workers together", &o.MinimumMemory),
-		k.Bytes(key+"maximum-memory", "greatest memory of all workers together", &o.MaximumMemory).AtLeast(1),
+		k.Int(key+"minimum-cores", "minimum total number of threads across all workers", &o.MinimumCores).AtLeast(0),
+		k.Int(key+"maximum-cores", "maximum total number of threads across all workers", &o.MaximumCores).AtLeast(1),
+		k.Bytes(key+"minimum-memory", "minimum total memory across all workers", &o.MinimumMemory),
+		k.Bytes(key+"maximum-memory", "maximum total memory across all workers", &o.MaximumMemory).AtLeast(1),
 	}
 	if other == daskAdaptive { // Dask has no such keys
 		for _, a := range amounts {
@@ -108,8 +109,8 @@ func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 	for _, i := range inherited {
 		i.OrElseIn(other)
 	}
-	config.Var(k, key+"enabled", "whether the number of workers follows the work; not set: true when there is another key of adapt", optionalBool, &a.enabled).Default(nil)
-	k.Short(name, "automatic scaling; 1:10 is short for minimum: 1 and maximum: 10, and false switches it off", adaptRange)
+	config.Var(k, key+"enabled", "enable adaptive scaling; if not set, true when any other adapt key is set", optionalBool, &a.enabled).Default(nil)
+	k.Short(name, "adaptive scaling; 1:10 is short for minimum: 1 and maximum: 10, and false turns it off", adaptRange)
 }
 
 // workerLimit parses a maximum number of workers. It returns 0 for inf, meaning no limit.
@@ -119,7 +120,7 @@ func workerLimit(v any) (int, error) {
 	}
 	n, err := config.Int(v)
 	if err == nil && n < 1 {
-		err = config.Advice("give 1 or more, or inf for no limit")
+		err = config.Advice("must be at least 1, or inf for no limit")
 	}
 	return n, err
 }
@@ -136,7 +137,7 @@ func adaptRange(v any) (map[string]any, error) {
 	text, err := config.Text(v)
 	first, last, isRange := strings.Cut(text, ":")
 	if err != nil || !isRange {
-		return nil, config.Advice("write MINIMUM:MAXIMUM, such as 1:10, or 1: for no limit")
+		return nil, config.Advice("must be MINIMUM:MAXIMUM, such as 1:10, or 1: for no upper limit")
 	}
 	m := map[string]any{"enabled": true}
 	for name, number := range map[string]string{"minimum": first, "maximum": last} {
@@ -176,7 +177,7 @@ func (s *Settings) checkPoolFlags() error {
 		pools := slices.Sorted(maps.Keys(s.pools))
 		takesFlag := func(pool string) bool { return !s.loaded.Given("pools." + pool + "." + k.ofPool) }
 		if len(pools) > 0 && s.loaded.GivenByFlag(k.ofCluster) && !slices.ContainsFunc(pools, takesFlag) {
-			errs = append(errs, field.Errorf("%s is for pools that do not say it themselves, and there are none; leave it out, or change %s",
+			errs = append(errs, field.Errorf("%s has no effect because every pool overrides it; remove it or change %s",
 				field.Name(k.ofCluster), field.Name("pools."+pools[0]+"."+k.ofPool)))
 		}
 	}
@@ -201,16 +202,16 @@ func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.
 	}{{"", int64(o.Minimum), int64(o.Maximum)}, {"-cores", int64(o.MinimumCores), int64(o.MaximumCores)}, {"-memory", o.MinimumMemory, o.MaximumMemory}} {
 		if limit.high > 0 && limit.low > limit.high {
 			if minimum := key + ".minimum" + limit.name; l.GivenByFlag(minimum) && l.GivenByFlag(key+".maximum"+limit.name) {
-				return nil, field.Errorf("%s is %d:%d, but the minimum comes first; write %d:%d", field.Name(minimum), limit.low, limit.high, limit.high, limit.low)
+				return nil, field.Errorf("%s is %d:%d, but the minimum must come first; use %d:%d", field.Name(minimum), limit.low, limit.high, limit.high, limit.low)
 			}
-			return nil, field.Errorf("%s is %d, above %s, which is %d; lower it, or raise the other one",
+			return nil, field.Errorf("%s (%d) must not exceed %s (%d)",
 				givenLimit(l, key, ".minimum"+limit.name), limit.low, givenLimit(l, key, ".maximum"+limit.name), limit.high)
 		}
 	}
 	// A pool may inherit the cluster's worker count, which does not have to fit the
 	// pool's limits.
 	if n := strings.TrimSuffix(key, "adapt") + "n-workers"; l.Given(n) && o.Maximum > 0 && workers > o.Maximum {
-		return nil, field.Errorf("%s is %d, above %s, which is %d; lower it, or raise the other one",
+		return nil, field.Errorf("%s (%d) must not exceed %s (%d)",
 			field.Name(n), workers, givenLimit(l, key, ".maximum"), o.Maximum)
 	}
 	return &o, nil

@@ -10,26 +10,28 @@ import (
 
 func (s *Settings) securityKeys(k *config.Keys) {
 	o := &s.Security
-	config.Map(k, "websocket-headers", "headers of HTTP that are sent with each request for a connection by ws or wss, such as Authorization for a proxy", config.Text, &o.Headers).CaseSensitive()
-	config.Var(k, "security", "encrypt the connections of a cluster on this machine with certificates that are made when it starts, and are valid for 30 days; those of a scheduler alone are kept for the next one at its address", func(v any) (bool, error) {
+	config.Map(k, "websocket-headers", "HTTP headers to send when connecting over ws or wss, such as Authorization for a proxy", config.Text, &o.Headers).CaseSensitive()
+	config.Var(k, "security", "encrypt a local cluster's connections with certificates that are generated at startup and "+
+		"valid for 30 days; a standalone scheduler's certificates are reused by the next scheduler at the same address", func(v any) (bool, error) {
 		if _, isMapping := v.(map[string]any); isMapping {
-			return false, config.Advice("give true or false; certificates of your own are for distributed.comm.tls")
+			return false, config.Advice("must be true or false; configure your own certificates under distributed.comm.tls")
 		}
 		return config.Bool(v)
 	}, &s.temporaryCertificates)
 	const prefix = "distributed.comm."
-	config.Var(k, prefix+"require-encryption", "refuse protocols that send readable bytes over a network; not set: true when there are certificates below distributed.comm.tls",
+	config.Var(k, prefix+"require-encryption", "reject protocols that send unencrypted data over the network; if not set, "+
+		"true when distributed.comm.tls has certificates",
 		optionalBool, &s.requireEncryption).Default(nil)
-	k.Text(prefix+"tls.ca-file", "certificates of the authorities that have signed those of the cluster: path of a PEM file, or PEM text", &o.CAFile)
-	k.Text(prefix+"tls.ciphers", `ciphers for TLS 1.2: names of OpenSSL between colons; "" for all that are safe`, &o.Ciphers)
-	k.Text(prefix+"tls.min-version", `oldest version of TLS that is accepted: 1.2 or 1.3; "" is 1.2`, &o.MinVersion).OneOf("1.2", "1.3")
-	k.Text(prefix+"tls.max-version", `newest version of TLS that is accepted: 1.2 or 1.3; "" for no limit`, &o.MaxVersion).OneOf("1.2", "1.3")
+	k.Text(prefix+"tls.ca-file", "CA certificates that signed the cluster's certificates, as a PEM file path or PEM text", &o.CAFile)
+	k.Text(prefix+"tls.ciphers", `TLS 1.2 ciphers, as colon-separated OpenSSL names; "" allows all secure ciphers`, &o.Ciphers)
+	k.Text(prefix+"tls.min-version", `minimum TLS version: 1.2 or 1.3; "" means 1.2`, &o.MinVersion).OneOf("1.2", "1.3")
+	k.Text(prefix+"tls.max-version", `maximum TLS version: 1.2 or 1.3; "" for no limit`, &o.MaxVersion).OneOf("1.2", "1.3")
 	for _, role := range []struct {
 		name        string
 		certificate *security.Certificate
 	}{{"client", &o.Client}, {"scheduler", &o.Scheduler}, {"worker", &o.Worker}} {
-		k.Text(prefix+"tls."+role.name+".cert", "certificate of a "+role.name+": path of a PEM file, or PEM text", &role.certificate.Cert)
-		k.Text(prefix+"tls."+role.name+".key", "private key of a "+role.name+`'s certificate: path of a PEM file, or PEM text; "" when the cert has it, too`, &role.certificate.Key)
+		k.Text(prefix+"tls."+role.name+".cert", "TLS certificate of the "+role.name+", as a PEM file path or PEM text", &role.certificate.Cert)
+		k.Text(prefix+"tls."+role.name+".key", "private key of the "+role.name+` certificate, as a PEM file path or PEM text; "" if cert includes it`, &role.certificate.Key)
 	}
 }
 
@@ -39,7 +41,7 @@ func (s *Settings) setSecurity() error {
 	o := &s.Security
 	given := hasClusterCertificates(*o)
 	if s.temporaryCertificates && given {
-		return field.Errorf("%s makes certificates, but there are some in %s; remove one of them", field.Name("security"), field.Name("distributed.comm.tls"))
+		return field.Errorf("%s generates certificates, but %s already provides them; remove one of the two", field.Name("security"), field.Name("distributed.comm.tls"))
 	}
 	o.RequireEncryption = s.temporaryCertificates || given
 	if s.requireEncryption != nil {
@@ -71,8 +73,9 @@ func (s *Settings) RefuseTemporaryCertificates(command string) error {
 	if !s.temporaryCertificates {
 		return nil
 	}
-	return field.Errorf("%s needs a scheduler that has made certificates, and `%s` finds none of this user on this machine; start the scheduler with this key first, "+
-		"name its --scheduler-file, or give certificates by --tls-ca-file, --tls-cert and --tls-key, or by the keys below distributed.comm.tls", field.Name("security"), command)
+	return field.Errorf("%s requires a scheduler with generated certificates, but `%s` found none for this user on this "+
+		"machine; start the scheduler with this key first, pass its --scheduler-file, or provide certificates with "+
+		"--tls-ca-file, --tls-cert and --tls-key or under distributed.comm.tls", field.Name("security"), command)
 }
 
 // CheckCertificates validates the certificates of the given roles before anything starts.

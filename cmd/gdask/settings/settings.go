@@ -171,10 +171,10 @@ func (s *Settings) checkLogFile() error {
 		return nil
 	}
 	if info, err := os.Stat(s.LogFile); err == nil && info.IsDir() {
-		return field.Errorf("%s is %q, which is a directory; name a file", field.Name("log-file"), s.LogFile)
+		return field.Errorf("%s is %q, which is a directory; specify a file", field.Name("log-file"), s.LogFile)
 	}
 	if _, err := os.Stat(filepath.Dir(s.LogFile)); err != nil {
-		return field.Errorf("%s is %q, whose directory does not exist; make it, or name another file", field.Name("log-file"), s.LogFile)
+		return field.Errorf("%s is %q, but its directory does not exist; create it or choose another file", field.Name("log-file"), s.LogFile)
 	}
 	return nil
 }
@@ -182,7 +182,7 @@ func (s *Settings) checkLogFile() error {
 // checkLifetime rejects a stagger that could make a lifetime expire at startup.
 func (s *Settings) checkLifetime() error {
 	if l := s.Options.Plugins.Lifetime; l.Stagger > l.Duration {
-		return field.Errorf("%s is %v, above %s, which is %v; lower it, or raise the other one",
+		return field.Errorf("%s (%v) must not exceed %s (%v)",
 			field.Name("distributed.worker.lifetime.stagger"), l.Stagger, field.Name("distributed.worker.lifetime.duration"), l.Duration)
 	}
 	return nil
@@ -200,7 +200,7 @@ func (s *Settings) checkAddresses() error {
 	if port != dashboard || port == "" || port == "0" || scheme != "tcp" && scheme != "tls" {
 		return nil
 	}
-	return field.Errorf("%s has the port %s, as the scheduler does; give it another one, or set %s to ws, which can share a port",
+	return field.Errorf("%s uses port %s, the same as the scheduler; choose another port, or set %s to ws, which can share a port",
 		field.Name("cluster.dashboard-address"), port, field.Name("protocol"))
 }
 
@@ -228,7 +228,8 @@ func (s *Settings) withProtocol() cluster.LocalOptions {
 func (s *Settings) ClusterOptions() (cluster.LocalOptions, error) {
 	o := s.withProtocol()
 	if o.Protocol == "inproc" || strings.HasPrefix(o.Host, "inproc:") {
-		return o, field.Errorf("%s is inproc, which connects parts of one process, so no program could reach the cluster; use another one, such as tcp or unix",
+		return o, field.Errorf("%s is inproc, which only works within one process, so no program could reach the cluster; use "+
+			"another protocol, such as tcp or unix",
 			field.Name("Scheduler.Listen"))
 	}
 	if !s.temporaryCertificates {

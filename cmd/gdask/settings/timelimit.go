@@ -64,7 +64,7 @@ func (p *poolSettings) otherReading() string {
 		if m[2] != "00" {
 			hours += m[2] + "m"
 		}
-		return fmt.Sprintf("%s is read as minutes and seconds, as in Slurm; write %s if you mean hours, or %s", p.typedLimit, hours, withUnit(p.TimeLimit))
+		return fmt.Sprintf("%s is read as minutes and seconds, as in Slurm; write %s if you mean hours, or %s to keep this value", p.typedLimit, hours, withUnit(p.TimeLimit))
 	}
 	if p.TimeLimit == 0 || !bareNumber().MatchString(p.typedLimit) {
 		return ""

@@ -51,7 +51,7 @@ func (m *Module) Write() error {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		path := filepath.Join(m.Dir, name)
 		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("%s exists already; remove it or choose another --dir", path), err)
+			return errors.Join(fmt.Errorf("%s already exists; remove it or choose another --dir", path), err)
 		}
 	}
 	if err := os.MkdirAll(m.Dir, 0o755); err != nil {
@@ -101,9 +101,9 @@ func (m *Module) Commands() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "cd %s\n", Quoted(m.Dir))
 	if m.Replace == "" {
-		b.WriteString("go mod tidy                              # once: adds gdask to go.mod and go.sum\n")
+		b.WriteString("go mod tidy                              # once, to add gdask to go.mod and go.sum\n")
 	}
-	b.WriteString("gdask plugin install .                   # builds it; again after each change\n")
+	b.WriteString("gdask plugin install .                   # build and install; repeat after each change\n")
 	b.WriteString("gdask " + Flag(m.Kind, m.Name))
 	return b.String()
 }
@@ -123,7 +123,7 @@ func (m *Module) moduleFiles() (map[string]string, error) {
 	mod, err := os.ReadFile(filepath.Join(example, "go.mod"))
 	sum, sumErr := os.ReadFile(filepath.Join(example, "go.sum"))
 	if err = cmp.Or(err, sumErr); err != nil {
-		return nil, fmt.Errorf("--replace %s is not a checkout of gdask: %w", m.Replace, err)
+		return nil, fmt.Errorf("--replace %s is not a gdask checkout: %w", m.Replace, err)
 	}
 	lines := strings.Split(string(mod), "\n")
 	for i, line := range lines {

@@ -41,13 +41,13 @@ func DecodeInto(data []byte, cfg any) error {
 	var object json.RawMessage
 	d := json.NewDecoder(bytes.NewReader(data))
 	if err := d.Decode(&object); err != nil {
-		return fmt.Errorf("the configuration is not valid JSON: %w", err)
+		return fmt.Errorf("configuration is not valid JSON: %w", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("the configuration has text after the JSON object")
+		return errors.New("configuration has trailing data after the JSON object")
 	}
 	if kindOf(object) != mapping && kindOf(object) != null {
-		return errors.New("the configuration is not a mapping; write names with values, such as {NAME: VALUE}")
+		return errors.New("configuration must be a mapping, such as {NAME: VALUE}")
 	}
 	var r reader
 	r.read("", object, v.Elem())
@@ -59,7 +59,7 @@ type reader struct{ mistakes []error }
 
 func (r *reader) fail(path string, err error) {
 	if secrets.IsSecret(path) {
-		err = errors.New("the value is not valid here") // the original error may reveal the secret
+		err = errors.New("invalid value") // the original error may reveal the secret
 	}
 	if path != "" {
 		err = &field.Error{Field: path, Err: err}
@@ -90,7 +90,7 @@ func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
 		})
 		return
 	case *units.Bytes:
-		r.readText(path, data, "an amount such as 64MiB", func(text string) error { return own.UnmarshalText([]byte(text)) })
+		r.readText(path, data, "a size such as 64MiB", func(text string) error { return own.UnmarshalText([]byte(text)) })
 		return
 	case json.Unmarshaler:
 		if err := own.UnmarshalJSON(withNanoseconds(data, v.Type())); err != nil {
@@ -98,7 +98,7 @@ func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
 		}
 		return
 	case encoding.TextUnmarshaler:
-		r.readText(path, data, "a text", func(text string) error { return own.UnmarshalText([]byte(text)) })
+		r.readText(path, data, "a string", func(text string) error { return own.UnmarshalText([]byte(text)) })
 		return
 	}
 	switch v.Kind() {
@@ -126,8 +126,8 @@ func (r *reader) readText(path string, data json.RawMessage, what string, parse 
 		return
 	}
 	err := parse(text)
-	if err != nil && strings.HasPrefix(strings.TrimSpace(text), "-") && what != "a text" {
-		err = fmt.Errorf("%s is negative; give %s", shown(data), what)
+	if err != nil && strings.HasPrefix(strings.TrimSpace(text), "-") && what != "a string" {
+		err = fmt.Errorf("%s is negative; must be %s", shown(data), what)
 	}
 	if err != nil {
 		r.fail(path, err)
@@ -136,7 +136,7 @@ func (r *reader) readText(path string, data json.RawMessage, what string, parse 
 
 func (r *reader) readStruct(path string, data json.RawMessage, v reflect.Value) {
 	if kindOf(data) != mapping {
-		r.fail(path, fmt.Errorf("%s is not a mapping; write names with values, such as {NAME: VALUE}", shown(data)))
+		r.fail(path, fmt.Errorf("%s is not a mapping; use the form {NAME: VALUE}", shown(data)))
 		return
 	}
 	object, known := objectOf(data), fieldsOf(v.Type())
@@ -148,7 +148,7 @@ func (r *reader) readStruct(path string, data json.RawMessage, v reflect.Value) 
 			continue
 		}
 		if first, twice := given[f.name]; twice {
-			r.fail(join(path, written), fmt.Errorf("%s is there, too, and means the same; remove one of them", first))
+			r.fail(join(path, written), fmt.Errorf("duplicate of %s; remove one of them", first))
 			continue
 		}
 		given[f.name] = written
@@ -164,21 +164,21 @@ func (known fields) unknown(name string) error {
 	}
 	switch similar := suggest.DidYouMean(name, names); {
 	case len(names) == 0:
-		return errors.New("unknown key; nothing can be set here, so remove it")
+		return errors.New("unknown key; no keys are accepted here, so remove it")
 	case similar != "":
 		return errors.New("unknown key" + similar)
 	}
-	return fmt.Errorf("unknown key; known here: %s", strings.Join(names, ", "))
+	return fmt.Errorf("unknown key; valid keys: %s", strings.Join(names, ", "))
 }
 
 func (r *reader) readMap(path string, data json.RawMessage, v reflect.Value) {
 	if kindOf(data) != mapping {
-		r.fail(path, fmt.Errorf("%s is not a mapping; write names with values, such as {NAME: VALUE}", shown(data)))
+		r.fail(path, fmt.Errorf("%s is not a mapping; use the form {NAME: VALUE}", shown(data)))
 		return
 	}
 	names := reflect.New(reflect.MapOf(v.Type().Key(), reflect.TypeFor[json.RawMessage]())) // let encoding/json parse the keys
 	if err := json.Unmarshal(data, names.Interface()); err != nil {
-		r.fail(path, errors.New("the names there must be whole numbers"))
+		r.fail(path, errors.New("keys must be integers"))
 		return
 	}
 	if v.IsNil() {
@@ -203,7 +203,7 @@ func (r *reader) readList(path string, data json.RawMessage, v reflect.Value) {
 	if v.Kind() == reflect.Slice {
 		v.Set(reflect.MakeSlice(v.Type(), len(items), len(items)))
 	} else if len(items) > v.Len() {
-		r.fail(path, fmt.Errorf("%d elements are too many; give up to %d", len(items), v.Len()))
+		r.fail(path, fmt.Errorf("too many elements: got %d, limit is %d", len(items), v.Len()))
 		return
 	}
 	for i, item := range items {

@@ -89,7 +89,7 @@ func TestValuesAreReadAsPeopleWriteThem(t *testing.T) {
 		var got everything
 		err := DecodeInto([]byte(text), &got)
 		if strings.Contains(text, "small") { // the other field is still decoded
-			if err == nil || err.Error() != `small: "4k" is too large; give up to 255` {
+			if err == nil || err.Error() != `small: "4k" is too large; must be at most 255` {
 				t.Errorf("%s: %v", text, err)
 			}
 		} else if err != nil {
@@ -121,19 +121,19 @@ func TestAllMistakesAreReportedWithTheirFields(t *testing.T) {
 	want := map[string]string{
 		"bufer":          `unknown key; did you mean "buffer"?|`,
 		"buffer":         `"64 XB" has the unknown unit "XB"`,
-		"wait":           `"-5s" is negative; give a duration such as 1m30s|`,
+		"wait":           `"-5s" is negative; must be a duration such as 1m30s|`,
 		"cpus":           `"a" is not a whole number; write digits only, such as 4|"b" is not`,
-		"limits.x.files": `40000 is out of range; give -32768 to 32767|`,
+		"limits.x.files": `40000 is out of range; must be between -32768 and 32767|`,
 		"limits.x.fils":  `did you mean "files"?|`,
 		"list":           `element 1: wait: a list is not a duration such as 1m30s|`,
-		"by-port":        `4 is not a mapping; write names with values, such as {NAME: VALUE}|`,
-		"by_port":        `by-port is there, too, and means the same; remove one of them|`,
-		"on":             `"maybe" is not a truth value; give true or false|`,
-		"Name":           `3.10 is not a text; write it in quotation marks|`,
-		"small":          `-1 is negative; give 0 or more|`,
-		"token":          `the value is not valid here|`,
+		"by-port":        `4 is not a mapping; use the form {NAME: VALUE}|`,
+		"by_port":        `duplicate of by-port; remove one of them|`,
+		"on":             `"maybe" is not a boolean; must be true or false|`,
+		"Name":           `3.10 is not a string; put it in quotes|`,
+		"small":          `-1 is negative; must be at least 0|`,
+		"token":          `invalid value|`,
 		"address":        `ParseAddr("here")`,
-		"pair":           `3 elements are too many; give up to 2|`,
+		"pair":           `too many elements: got 3, limit is 2|`,
 		"huge":           `a mapping is not a number|`,
 	}
 	for name, text := range want {
@@ -149,14 +149,14 @@ func TestAllMistakesAreReportedWithTheirFields(t *testing.T) {
 
 func TestWhatIsNotAConfigurationIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
-		`{} {}`: "text after the JSON object", `[1]`: "not a mapping", `{"buffer": `: "unexpected EOF", `7`: "not a mapping",
+		`{} {}`: "trailing data after the JSON object", `[1]`: "must be a mapping", `{"buffer": `: "unexpected EOF", `7`: "must be a mapping",
 	} {
 		err := Decode([]byte(text), new(everything))
 		if _, isField := errors.AsType[*field.Error](err); isField || err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
-	if err := Decode([]byte(`{"a": 1}`), new(struct{})); err == nil || err.Error() != "a: unknown key; nothing can be set here, so remove it" {
+	if err := Decode([]byte(`{"a": 1}`), new(struct{})); err == nil || err.Error() != "a: unknown key; no keys are accepted here, so remove it" {
 		t.Error(err)
 	}
 }

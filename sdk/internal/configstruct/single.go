@@ -53,14 +53,14 @@ func readSingle(data json.RawMessage, v reflect.Value) error {
 	switch k := kindOf(data); {
 	case v.Kind() == reflect.String:
 		if k == number || k == truth {
-			return fmt.Errorf("%s is not a text; write it in quotation marks", data)
+			return fmt.Errorf("%s is not a string; put it in quotes", data)
 		}
 		if k != quoted {
-			return fmt.Errorf("%s is not a text", shown(data))
+			return fmt.Errorf("%s is not a string", shown(data))
 		}
 	case v.Kind() == reflect.Bool:
 		if k != truth {
-			return fmt.Errorf("%s is not a truth value; give true or false", shown(data))
+			return fmt.Errorf("%s is not a boolean; must be true or false", shown(data))
 		}
 	case v.CanInt(), v.CanUint(), v.CanFloat():
 		if k != number && k != quoted {
@@ -96,14 +96,14 @@ func readNumber(data json.RawMessage, v reflect.Value) error {
 	case err != nil:
 		return err
 	case v.CanUint() && n < 0:
-		return fmt.Errorf("%s is negative; give 0 or more", data)
+		return fmt.Errorf("%s is negative; must be at least 0", data)
 	case v.CanUint() && v.OverflowUint(uint64(n)):
-		return fmt.Errorf("%s is too large; give up to %d", data, uint64(math.MaxUint64)>>(64-v.Type().Bits()))
+		return fmt.Errorf("%s is too large; must be at most %d", data, uint64(math.MaxUint64)>>(64-v.Type().Bits()))
 	case v.CanUint():
 		v.SetUint(uint64(n))
 	case v.OverflowInt(n):
 		limit := int64(math.MaxInt64) >> (64 - v.Type().Bits())
-		return fmt.Errorf("%s is out of range; give %d to %d", data, -limit-1, limit)
+		return fmt.Errorf("%s is out of range; must be between %d and %d", data, -limit-1, limit)
 	default:
 		v.SetInt(n)
 	}

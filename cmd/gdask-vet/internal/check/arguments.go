@@ -24,10 +24,10 @@ func (a arguments) problem(e ast.Expr, want *typeInfo) string {
 		case reflect.Interface, reflect.Pointer, reflect.Slice, reflect.Map:
 			return ""
 		}
-		return "is nil, wants " + want.Short
+		return "is nil, want " + want.Short
 	case value.Value != nil && conversion.IsNumber(want.Kind()) && isNumeric(value.Value):
 		if !holds(want.Kind(), value.Value) {
-			return fmt.Sprintf("is %s, which %s cannot hold", value.Value, want.Short)
+			return fmt.Sprintf("is %s, which %s cannot represent", value.Value, want.Short)
 		}
 		return ""
 	}
@@ -72,7 +72,7 @@ func (a arguments) typeProblem(t types.Type, want *typeInfo) string {
 		case !a.futures && !isActor(t):
 			return "is a future; pass its result"
 		case result != nil && conversion.Between(infoOf(result), want) == conversion.None:
-			return fmt.Sprintf("is a future of %s, wants %s", shortText(result), want.Short)
+			return fmt.Sprintf("is a future of %s, want %s", shortText(result), want.Short)
 		}
 		return ""
 	}
@@ -80,12 +80,12 @@ func (a arguments) typeProblem(t types.Type, want *typeInfo) string {
 	if element := elementType(t); element != nil && want.Kind() != reflect.Interface && (have.Kind() == reflect.Map) == (want.Kind() == reflect.Map) &&
 		want.Element != nil && mayBeFuture(element) {
 		if problem := a.typeProblem(element, want.Elem()); problem != "" {
-			return "has elements of which each " + problem
+			return "has an element that " + problem
 		}
 		return ""
 	}
 	if conversion.Between(have, want) == conversion.None {
-		return fmt.Sprintf("has the type %s, wants %s", have.Short, want.Short)
+		return fmt.Sprintf("has type %s, want %s", have.Short, want.Short)
 	}
 	return ""
 }

@@ -89,7 +89,7 @@ func (a arguments) check(call *ast.CallExpr, args []ast.Expr) {
 
 func (a arguments) report(e ast.Expr, i int, problem string) {
 	if problem != "" {
-		a.c.reportf(e.Pos(), "argument %d of %s, %s, %s", i+1, a.function, a.signature.Type, problem)
+		a.c.reportf(e.Pos(), "argument %d of %s (%s) %s", i+1, a.function, a.signature.Type, problem)
 	}
 }
 
@@ -106,14 +106,14 @@ func (a arguments) checkCount(call *ast.CallExpr, args []ast.Expr) bool {
 	hint := ""
 	for _, e := range args {
 		if t := a.c.Info.TypeOf(e); t != nil && text(t) == "context.Context" {
-			hint = "; the function gets a context of its own"
+			hint = "; do not pass a context, the function receives its own"
 		}
 	}
 	noun := "arguments"
 	if want == 1 {
 		noun = "argument"
 	}
-	a.c.reportf(call.Rparen, "%s, %s, takes %s%d %s, got %d%s", a.function, a.signature.Type, least, want, noun, len(args), hint)
+	a.c.reportf(call.Rparen, "%s (%s) takes %s%d %s, got %d%s", a.function, a.signature.Type, least, want, noun, len(args), hint)
 	return false
 }
 
@@ -140,12 +140,12 @@ func (a arguments) checkMap(call *ast.CallExpr, args []ast.Expr) {
 				problem = a.typeProblem(column.Elem(), want)
 			}
 			if problem != "" {
-				a.report(e, i, "has elements for the calls, but one "+problem)
+				a.report(e, i, "has an element that "+problem)
 			}
 		}
 	}
 	if slices == 0 {
-		a.c.reportf(call.Rparen, "Map of %s got no slice; give one slice for each argument", a.function)
+		a.c.reportf(call.Rparen, "Map of %s has no slice argument; pass one slice per parameter", a.function)
 	}
 }
 
@@ -157,7 +157,7 @@ func (c *checker) checkActorCall(call *ast.CallExpr) {
 	}
 	method := types.NewMethodSet(object).Lookup(nil, name)
 	if method == nil {
-		c.reportf(call.Args[2].Pos(), "a %s has no exported method %s", shortText(object), name)
+		c.reportf(call.Args[2].Pos(), "%s has no exported method %s", shortText(object), name)
 		return
 	}
 	t, _ := method.Type().(*types.Signature)
@@ -177,7 +177,7 @@ func (c *checker) checkAttribute(call *ast.CallExpr) {
 	}
 	member, _, _ := types.LookupFieldOrMethod(object, true, c.Types, name)
 	if field, isField := member.(*types.Var); !isField || !field.Exported() {
-		c.reportf(call.Args[2].Pos(), "a %s has no exported field %s", shortText(object), name)
+		c.reportf(call.Args[2].Pos(), "%s has no exported field %s", shortText(object), name)
 	}
 }
 
@@ -214,10 +214,10 @@ func (c *checker) checkRegistration(call *ast.CallExpr) {
 	for i := range fn.Params().Len() {
 		p := fn.Params().At(i).Type()
 		if i > 0 && text(p) == "context.Context" {
-			c.reportf(call.Args[1].Pos(), "%s takes a context.Context as parameter %d; it must be the first", name, i+1)
+			c.reportf(call.Args[1].Pos(), "%s takes a context.Context as parameter %d; it must be the first parameter", name, i+1)
 		}
 		if cannotTravel(p) {
-			c.reportf(call.Args[1].Pos(), "parameter %d of %s has the type %s, which cannot be sent to a worker", i+1, name, shortText(p))
+			c.reportf(call.Args[1].Pos(), "parameter %d of %s has type %s, which cannot be sent to a worker", i+1, name, shortText(p))
 		}
 	}
 	if want := c.typeArgument(call, 0); want != nil {
@@ -242,13 +242,13 @@ func (c *checker) checkResult(call *ast.CallExpr, name string, fn *types.Signatu
 	}
 	switch {
 	case results > 1:
-		c.reportf(call.Args[len(call.Args)-1].Pos(), "%s returns %d values; return at most one value and an error, for instance a struct", name, results)
+		c.reportf(call.Args[len(call.Args)-1].Pos(), "%s returns %d values; return at most one value, such as a struct, and an error", name, results)
 	case results == 1:
 		have := fn.Results().At(0).Type()
 		if hasTypeParameter(have) || hasTypeParameter(want) || text(have) == text(want) || types.IsInterface(want) && infoOf(have).Implements(infoOf(want)) {
 			return
 		}
-		c.reportf(call.Pos(), "%s returns %s, but is called as %s[%s]; make the two the same", name, shortText(have), caller, shortText(want))
+		c.reportf(call.Pos(), "%s returns %s but is called as %s[%s]; the types must match", name, shortText(have), caller, shortText(want))
 	}
 }
 

@@ -33,7 +33,7 @@ func (c *checker) checkMain() {
 		}
 	}
 	if registers && client != nil {
-		c.reportf(client.Pos(), "NewClient starts worker processes, which are this program again, but main does not begin with cluster.Main")
+		c.reportf(client.Pos(), "NewClient starts workers by re-executing this program, but main does not start with cluster.Main")
 	}
 }
 
