@@ -54,7 +54,7 @@ func SplitHostPort(address string, defaultPort int) (host string, port int, err 
 	if text == "" {
 		if defaultPort == NoPort {
 			return "", 0, &AddressError{Address: address, Problem: "missing port number",
-				Fix: "write host:port, for example " + exampleFor(host)}
+				Fix: "use host:port, for example " + exampleFor(host)}
 		}
 		return host, defaultPort, nil
 	}
@@ -79,34 +79,34 @@ func splitHost(address, rest string) (host, port string, err error) {
 			return rest, "", nil
 		}
 		if strings.Contains(rest[:i], ":") {
-			return "", "", badBrackets(address, "more than one colon")
+			return "", "", badBrackets(address, "too many colons")
 		}
 		return rest[:i], rest[i+1:], nil
 	}
 	host, tail, ok := strings.Cut(rest[1:], "]")
 	switch {
 	case !ok:
-		return "", "", badBrackets(address, "no closing bracket")
+		return "", "", badBrackets(address, "missing closing bracket")
 	case strings.Contains(host, "["):
-		return "", "", badBrackets(address, "bracket inside of brackets")
+		return "", "", badBrackets(address, "nested brackets")
 	case tail == "":
 		return host, "", nil
 	case tail[0] != ':':
-		return "", "", badBrackets(address, "text after the closing bracket")
+		return "", "", badBrackets(address, "unexpected characters after closing bracket")
 	}
 	return host, tail[1:], nil
 }
 
 func badBrackets(address, problem string) error {
 	return &AddressError{Address: address, Problem: problem,
-		Fix: "an IPv6 address needs brackets, for example [::1]:8786"}
+		Fix: "enclose IPv6 addresses in brackets, for example [::1]:8786"}
 }
 
 func parsePort(address, text string) (int, error) {
 	port, err := strconv.ParseUint(text, 10, 16)
 	if err != nil || text[0] == '+' {
-		return 0, &AddressError{Address: address, Problem: "port " + strconv.Quote(text) + " is not a number from 0 to 65535",
-			Fix: "write host:port, for example 127.0.0.1:8786"}
+		return 0, &AddressError{Address: address, Problem: "port " + strconv.Quote(text) + " must be a number between 0 and 65535",
+			Fix: "use host:port, for example 127.0.0.1:8786"}
 	}
 	return int(port), nil
 }

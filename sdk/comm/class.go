@@ -41,11 +41,11 @@ func Version(v string) ClassOption { return func(c *Class) { c.core.SetVersion(v
 func New[C any](name string, build func(cfg *C) (Protocol, error), options ...ClassOption) *Class {
 	c := &Class{pluginclass.New("comm protocol", name, func(cfg *C) (Protocol, error) {
 		if build == nil {
-			return nil, errors.New("comm.New got no function that makes the protocol")
+			return nil, errors.New("comm.New called with a nil build function")
 		}
 		p, err := build(cfg)
 		if err == nil && p == nil {
-			err = errors.New("its function has returned neither a protocol nor an error")
+			err = errors.New("build function returned a nil protocol and no error")
 		}
 		return p, err
 	})}

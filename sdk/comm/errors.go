@@ -60,11 +60,11 @@ type DialError struct {
 
 // Error implements error.
 func (e *DialError) Error() string {
-	advice := "check that a process listens there and that no firewall is between"
+	advice := "check that a process is listening at that address and that no firewall is blocking it"
 	if isOutOfFiles(e.Err) {
-		advice = "close files that this process has opened, or raise its limit (ulimit -n)"
+		advice = "close some files or raise the open file limit (ulimit -n)"
 	}
-	problem := "comm: no connection to"
+	problem := "comm: failed to connect to"
 	if e.Timeout() {
 		problem = "Timed out trying to connect to" // same wording as Dask
 	}

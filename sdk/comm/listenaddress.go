@@ -28,8 +28,8 @@ func (a ListenArgs) Address() (string, error) {
 		protocol = "tls"
 	}
 	if protocol == "inproc" && (a.Host != "" || a.Interface != "") {
-		return "", &AddressError{Address: a.Host + a.Interface, Problem: "protocol inproc has no host or interface",
-			Fix: "leave them out or choose another protocol"}
+		return "", &AddressError{Address: a.Host + a.Interface, Problem: "the inproc protocol does not take a host or interface",
+			Fix: "omit them or use a different protocol"}
 	}
 	host, err := a.host()
 	if err != nil {
@@ -37,8 +37,8 @@ func (a ListenArgs) Address() (string, error) {
 	}
 	scheme, rest := Split(host, protocol)
 	if a.Protocol != "" && scheme != protocol {
-		return "", &AddressError{Address: host, Problem: fmt.Sprintf("scheme %q, but protocol %q", scheme, protocol),
-			Fix: "give one of them"}
+		return "", &AddressError{Address: host, Problem: fmt.Sprintf("scheme %q conflicts with protocol %q", scheme, protocol),
+			Fix: "specify only one"}
 	}
 	if isLocal(scheme) || host == "" && a.Port == "" {
 		return Join(scheme, rest), nil
@@ -51,13 +51,13 @@ func (a ListenArgs) host() (string, error) {
 	if a.Interface == "" {
 		host, err := ReadAddress(a.Host)
 		if isNumber(host) && host != "0" { // "0" is shorthand for 0.0.0.0
-			err = &AddressError{Address: a.Host, Problem: "that is a port without a host", Fix: "write host:port, for example " + exampleFor(host)}
+			err = &AddressError{Address: a.Host, Problem: "missing host before port", Fix: "use host:port, for example " + exampleFor(host)}
 		}
 		return host, err
 	}
 	if a.Host != "" {
-		return "", &AddressError{Address: a.Host, Problem: fmt.Sprintf("both host and interface %q are given", a.Interface),
-			Fix: "give one of them"}
+		return "", &AddressError{Address: a.Host, Problem: fmt.Sprintf("host conflicts with interface %q", a.Interface),
+			Fix: "specify only one"}
 	}
 	return InterfaceIP(a.Interface)
 }
@@ -67,8 +67,8 @@ func (a ListenArgs) withPort(given, rest string) (string, error) {
 	host, port, err := SplitHostPort(rest, NoPort)
 	if err == nil {
 		if a.Port != "" && port != 0 && a.Port != strconv.Itoa(port) {
-			return "", &AddressError{Address: given, Problem: "port number given twice, here and as " + a.Port,
-				Fix: "give one of them"}
+			return "", &AddressError{Address: given, Problem: "port in address conflicts with port " + a.Port,
+				Fix: "specify only one"}
 		}
 		return JoinHostPort(host, port), nil
 	}
@@ -106,8 +106,8 @@ func ListenAddresses(a ListenArgs) ([]string, error) {
 			case n:
 				*f = strings.TrimSpace(lists[i][k])
 			default:
-				return nil, &AddressError{Address: strings.Join(lists[i], ","), Problem: fmt.Sprintf("%d values where others have %d", len(lists[i]), n),
-					Fix: "give host, port, interface and protocol equally many values, or one"}
+				return nil, &AddressError{Address: strings.Join(lists[i], ","), Problem: fmt.Sprintf("got %d values, expected %d", len(lists[i]), n),
+					Fix: "host, port, interface and protocol must each have one value or the same number of values"}
 			}
 		}
 		address, err := a.Address()
@@ -130,16 +130,16 @@ func InterfaceIP(name string) (string, error) {
 			names[i] = all[i].Name
 		}
 		return "", &AddressError{Address: name, Problem: "no such network interface",
-			Fix: "there are: " + strings.Join(names, ", ")}
+			Fix: "available interfaces: " + strings.Join(names, ", ")}
 	}
 	addrs, err := ifi.Addrs()
 	if err != nil {
-		return "", &AddressError{Address: name, Problem: "cannot read its addresses", Err: err}
+		return "", &AddressError{Address: name, Problem: "failed to list interface addresses", Err: err}
 	}
 	if ip := preferIPv4(addrs, func(net.IP) bool { return true }); ip != nil {
 		return ip.String(), nil
 	}
-	return "", &AddressError{Address: name, Problem: "the interface has no IP address", Fix: "give a host instead"}
+	return "", &AddressError{Address: name, Problem: "interface has no IP address", Fix: "specify a host instead"}
 }
 
 // preferIPv4 returns the first IPv4 address accepted by ok, falling back to the first
@@ -175,7 +175,7 @@ func portRange(address, text string) (first, last int, err error) {
 	}
 	if last < first || first == 0 {
 		return 0, 0, &AddressError{Address: address, Problem: fmt.Sprintf("port range %s is empty", text),
-			Fix: "write the smaller port first, from 1 on"}
+			Fix: "put the lower port first, and make it at least 1"}
 	}
 	return first, last, nil
 }
@@ -185,7 +185,7 @@ func portRange(address, text string) (first, last int, err error) {
 func (s *Set) ListenAddressFor(address string) (string, error) {
 	t, _, err := s.Lookup(address)
 	if err != nil {
-		return "", fmt.Errorf("address to listen on beside %q: %w", address, err)
+		return "", fmt.Errorf("derive listen address from %q: %w", address, err)
 	}
 	switch {
 	case hasOwnAddresses(t):

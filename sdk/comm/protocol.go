@@ -120,7 +120,7 @@ func (t *protocolTransport) Scheme() string { return t.name }
 func (t *protocolTransport) Listen(ctx context.Context, address string) (net.Listener, error) {
 	ln, err := t.protocol.Listen(t.withCertificates(ctx), address)
 	if err == nil && ln == nil {
-		err = fmt.Errorf("comm: protocol %s: Listen(%q) has returned neither a listener nor an error", t.name, address)
+		err = fmt.Errorf("comm: protocol %s: Listen(%q) returned a nil listener and no error", t.name, address)
 	}
 	return ln, err
 }
@@ -132,7 +132,7 @@ func (t *protocolTransport) Dial(ctx context.Context, address string) (net.Conn,
 	}
 	conn, err := t.protocol.Dial(t.withCertificates(ctx), address)
 	if err == nil && conn == nil {
-		err = fmt.Errorf("comm: protocol %s: Dial(%q) has returned neither a connection nor an error", t.name, address)
+		err = fmt.Errorf("comm: protocol %s: Dial(%q) returned a nil connection and no error", t.name, address)
 	}
 	return conn, err
 }
@@ -152,7 +152,7 @@ func (t *protocolTransport) Contact(bound net.Addr) (string, error) {
 	}
 	host, port, err := SplitHostPort(bound.String(), NoPort)
 	if err != nil {
-		return "", fmt.Errorf("comm: protocol %s: the address of its listener is not host:port, so it needs a method Contact: %w", t.name, err)
+		return "", fmt.Errorf("comm: protocol %s: listener address is not host:port, so the protocol must implement Contact: %w", t.name, err)
 	}
 	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() {
 		host = RoutableIP()

@@ -58,10 +58,10 @@ func NewSet(ts ...Transport) (*Set, error) {
 	for _, t := range ts {
 		scheme := t.Scheme()
 		if scheme == "" || SchemeName(scheme) != scheme {
-			return nil, fmt.Errorf("comm: transport %T has the scheme %q; it must be a name without \"://\"", t, scheme)
+			return nil, fmt.Errorf("comm: transport %T has invalid scheme %q: must be a name without \"://\"", t, scheme)
 		}
 		if have, twice := s.byScheme[scheme]; twice {
-			return nil, fmt.Errorf("comm: two transports for scheme %q: %T and %T; leave one out", scheme, have, t)
+			return nil, fmt.Errorf("comm: duplicate transports for scheme %q: %T and %T; remove one", scheme, have, t)
 		}
 		if s.defaultScheme == "" {
 			s.defaultScheme = scheme
@@ -158,8 +158,8 @@ func (s *Set) Lookup(address string) (Transport, string, error) {
 	}
 	t, err := s.find(scheme)
 	if (err != nil || t == nil) && (scheme == "http" || scheme == "https") {
-		err = &AddressError{Address: address, Problem: "web pages have such addresses, and so has the dashboard",
-			Fix: "give the address of the scheduler, such as " + schedulerBeside(rest)}
+		err = &AddressError{Address: address, Problem: "this is the URL of a web page, such as the dashboard",
+			Fix: "use the scheduler's address, such as " + schedulerBeside(rest)}
 	} else if err == nil && t == nil {
 		err = unknownScheme(address, scheme, s.knownSchemes())
 	}
@@ -192,7 +192,8 @@ func (s *Set) checkEncryption(t Transport) error {
 	if !s.encryption || isLocal(t.Scheme()) || isEncrypted(t) {
 		return nil
 	}
-	return &FatalError{field.Errorf("comm: the protocol %s is not encrypted, but %s asks for that; use tls", t.Scheme(), field.Name("Security.RequireEncryption"))}
+	return &FatalError{field.Errorf("comm: protocol %s is not encrypted, but %s requires encryption; use tls",
+		t.Scheme(), field.Name("Security.RequireEncryption"))}
 }
 
 func isEncrypted(t Transport) bool {

@@ -69,8 +69,8 @@ func (t *tcp) Dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, err
 	}
 	if port == 0 {
-		return nil, &AddressError{Address: address, Problem: "port 0 cannot be dialled",
-			Fix: "use the port that the listener printed"}
+		return nil, &AddressError{Address: address, Problem: "cannot connect to port 0",
+			Fix: "use the port printed by the listener"}
 	}
 	d := net.Dialer{KeepAliveConfig: t.keepAlive(), Control: t.control}
 	return d.DialContext(ctx, "tcp", JoinHostPort(host, port))
@@ -130,7 +130,7 @@ func bindError(address string, first, last int, err error) error {
 	case !errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("comm: cannot listen on tcp address %q: %w", address, err)
 	case first != last:
-		return fmt.Errorf("comm: cannot listen on tcp address %q: all %d ports of the range are taken; give a wider range or port 0: %w", address, last-first+1, err)
+		return fmt.Errorf("comm: cannot listen on tcp address %q: all %d ports in the range are in use; use a wider range or port 0: %w", address, last-first+1, err)
 	}
 	return &portInUseError{address, err}
 }
@@ -142,7 +142,8 @@ type portInUseError struct {
 }
 
 func (e *portInUseError) Error() string {
-	return fmt.Sprintf("comm: cannot listen on tcp address %q: the port is in use by another process; stop it, or choose another port, or 0 for any", e.address)
+	return fmt.Sprintf("comm: cannot listen on tcp address %q: port is already in use; stop the other process, choose a "+
+		"different port, or use 0 for any free port", e.address)
 }
 
 func (e *portInUseError) Unwrap() error { return e.err }
@@ -161,8 +162,8 @@ func (*tcp) Resolve(ctx context.Context, address string) (string, error) {
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil || len(ips) == 0 {
-		return "", &AddressError{Address: address, Problem: "host name does not resolve", Err: err,
-			Fix: "check the spelling or give an IP address"}
+		return "", &AddressError{Address: address, Problem: "failed to resolve host name", Err: err,
+			Fix: "check the spelling or use an IP address"}
 	}
 	best := ips[0]
 	for _, ip := range ips {
@@ -179,7 +180,7 @@ func (*tcp) Resolve(ctx context.Context, address string) (string, error) {
 func (*tcp) Contact(bound net.Addr) (string, error) {
 	a, ok := bound.(*net.TCPAddr)
 	if !ok {
-		return "", fmt.Errorf("comm: %v (%T) is not the address of a TCP listener", bound, bound)
+		return "", fmt.Errorf("comm: %v (%T) is not a TCP listener address", bound, bound)
 	}
 	if a.IP.IsUnspecified() {
 		return JoinHostPort(RoutableIP(), a.Port), nil

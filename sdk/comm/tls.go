@@ -35,8 +35,9 @@ func (t *tlsTransport) WithTLS(certificates *security.TLS) Transport {
 // by Dial or by the first read.
 func (t *tlsTransport) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if t.certificates == nil {
-		return nil, &FatalError{field.Errorf("comm: cannot connect to %s: TLS needs certificates. Programs get those of this user's clusters on this machine "+
-			"by themselves, but none runs at this address; start it, or set %s and %s",
+		return nil, &FatalError{field.Errorf("comm: cannot connect to %s: TLS requires certificates, which are found "+
+			"automatically only for your own clusters on this machine, and none is running at this address; start the "+
+			"cluster, or set %s and %s",
 			Join("tls", address), field.Name("Security.CAFile"), field.Name("Security.Client.Cert"))}
 	}
 	if err := t.certificates.Check(); err != nil {
@@ -86,7 +87,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 // explainTLS wraps TLS errors that retrying cannot fix in a *FatalError.
 func explainTLS(nc net.Conn, err error) error {
 	if explained := security.ExplainTLS(err); explained != nil {
-		return &FatalError{fmt.Errorf("comm: TLS with %s: %w", nc.RemoteAddr(), explained)}
+		return &FatalError{fmt.Errorf("comm: TLS connection with %s: %w", nc.RemoteAddr(), explained)}
 	}
 	return err
 }

@@ -57,7 +57,11 @@ func (c *tlsConn) acceptHandshake() {
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok { // crypto/tls sends nothing to non-TLS peers
 		answer := "\x15\x03\x03\x00\x02\x02\x0a" // fatal unexpected_message alert, which gdask peers recognize
 		if string(plain.RecordHeader[:]) == "GET /" {
-			answer = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\nThis server uses TLS: write https:// or wss:// in its address.\n"
+			answer = "HTTP/1.1 400 Bad Request\r\n" +
+				"Connection: close\r\n" +
+				"Content-Type: text/plain\r\n" +
+				"\r\n" +
+				"This server requires TLS: use https:// or wss:// in the URL.\n"
 		}
 		_, _ = io.WriteString(c.below.Conn, answer)
 	}
@@ -208,7 +212,7 @@ func (c *recordConn) Write(record []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.unsent)+len(record) > maxUnsent {
-		return 0, fmt.Errorf("comm: %s does not read; %d bytes are waiting for it", c.RemoteAddr(), len(c.unsent))
+		return 0, fmt.Errorf("comm: peer %s is not reading; %d bytes are pending", c.RemoteAddr(), len(c.unsent))
 	}
 	if c.collecting || len(c.unsent) > 0 {
 		c.unsent = append(c.unsent, record...)

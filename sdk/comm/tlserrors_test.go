@@ -94,22 +94,23 @@ func TestRefusedConnectionsSayWhatToDo(t *testing.T) {
 		want           string         // empty if the connection should succeed
 	}{
 		{name: "right certificates", server: ours, client: ours},
-		{name: "server of another authority", server: others, client: ours, want: "not signed by the authorities that this side knows"},
+		{name: "server of another authority", server: others, client: ours, want: "peer certificate is not signed by a trusted CA"},
 		{name: "client of another authority", server: ours, client: with(ours, func(o *security.Options) { o.Client = others.Client }),
-			want: "does not know the authority that has signed the certificate of this side"},
-		{name: "expired server", server: old, client: old, want: "certificate of the other side has expired"},
+			want: "does not trust the CA that signed the local certificate"},
+		{name: "expired server", server: old, client: old, want: "peer certificate has expired"},
 		{name: "expired client", server: with(ours, func(o *security.Options) { o.CAFile += old.CAFile }),
-			client: with(ours, func(o *security.Options) { o.Client = old.Client }), want: "certificate of this side has expired"},
-		{name: "client as scheduler", server: with(ours, func(o *security.Options) { o.Scheduler = o.Client }), client: ours, want: "for another role"},
-		{name: "client without a certificate", server: ours, client: ours, transport: withoutCertificate{comm.TLS()}, want: "wants a certificate, and this side has none"},
+			client: with(ours, func(o *security.Options) { o.Client = old.Client }), want: "local certificate has expired"},
+		{name: "client as scheduler", server: with(ours, func(o *security.Options) { o.Scheduler = o.Client }), client: ours, want: "for a different role"},
+		{name: "client without a certificate", server: ours, client: ours, transport: withoutCertificate{comm.TLS()},
+			want: "peer requires a certificate, but none is configured"},
 		{name: "only other roles have certificates", server: ours, client: with(ours, func(o *security.Options) { o.Client = security.Certificate{} }),
 			want: "set Security.Client.Cert"},
-		{name: "no certificates", server: ours, want: "none runs at this address"},
+		{name: "no certificates", server: ours, want: "none is running at this address"},
 		{name: "no authority", server: ours, client: with(ours, func(o *security.Options) { o.CAFile = "" }), want: "set Security.CAFile"},
-		{name: "plain client", dial: "tcp", server: ours, client: ours, want: "write tls:// in place of tcp://"},
-		{name: "plain server", listen: "tcp", server: ours, client: ours, want: "does not speak TLS"},
+		{name: "plain client", dial: "tcp", server: ours, client: ours, want: "use tls:// instead of tcp://"},
+		{name: "plain server", listen: "tcp", server: ours, client: ours, want: "peer is not using TLS"},
 		{name: "no common version", server: with(ours, func(o *security.Options) { o.MinVersion = "1.3" }),
-			client: with(ours, func(o *security.Options) { o.MaxVersion = "1.2" }), want: "no version of TLS in common"},
+			client: with(ours, func(o *security.Options) { o.MaxVersion = "1.2" }), want: "no TLS version in common"},
 		{name: "no common cipher", server: with(ours, func(o *security.Options) { o.Ciphers = "ECDHE-ECDSA-AES128-GCM-SHA256" }),
 			client: with(ours, func(o *security.Options) { o.MaxVersion, o.Ciphers = "1.2", "ECDHE-ECDSA-AES256-GCM-SHA384" }), want: "no cipher in common"},
 	} {
@@ -160,7 +161,7 @@ func TestABrowserWithoutTLSIsToldSo(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = answer.Body.Close() }()
-	if text, err := io.ReadAll(answer.Body); err != nil || !strings.Contains(string(text), "write https://") {
+	if text, err := io.ReadAll(answer.Body); err != nil || !strings.Contains(string(text), "use https://") {
 		t.Errorf("the answer is %q, %v", text, err)
 	}
 }

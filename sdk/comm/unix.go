@@ -37,13 +37,13 @@ func maxSocketPath() int {
 func checkSocketPath(path string) error {
 	switch limit := maxSocketPath(); {
 	case path == "":
-		return &AddressError{Address: path, Problem: "no path", Fix: "write unix:///path/to/socket"}
+		return &AddressError{Address: path, Problem: "missing path", Fix: "use unix:///path/to/socket"}
 	case path[0] == '@' || path[0] == 0:
-		return &AddressError{Address: path, Problem: "abstract sockets are open to every user of the machine",
+		return &AddressError{Address: path, Problem: "abstract sockets are accessible to every user on the machine",
 			Fix: "use a path in a private directory"}
 	case len(path) > limit:
-		return &AddressError{Address: path, Problem: "path has " + strconv.Itoa(len(path)) + " bytes, sockets allow " + strconv.Itoa(limit),
-			Fix: "use a shorter directory, for example by TMPDIR=/tmp"}
+		return &AddressError{Address: path, Problem: "path is " + strconv.Itoa(len(path)) + " bytes long, but the socket path limit is " + strconv.Itoa(limit),
+			Fix: "use a shorter directory, for example by setting TMPDIR=/tmp"}
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func (unixTransport) Listen(ctx context.Context, address string) (net.Listener, 
 	if address == "" {
 		var err error
 		if dir, err = os.MkdirTemp("", "gdask-"); err != nil { // 0700
-			return nil, fmt.Errorf("comm: no directory for a unix socket: %w", err)
+			return nil, fmt.Errorf("comm: create directory for unix socket: %w", err)
 		}
 		address = filepath.Join(dir, "s")
 	}
@@ -125,7 +125,7 @@ func (unixTransport) Resolve(_ context.Context, address string) (string, error) 
 	}
 	path, err := filepath.Abs(address)
 	if err != nil {
-		return "", &AddressError{Address: address, Problem: "path has no absolute form", Err: err}
+		return "", &AddressError{Address: address, Problem: "failed to make path absolute", Err: err}
 	}
 	return path, checkSocketPath(path)
 }
@@ -133,7 +133,7 @@ func (unixTransport) Resolve(_ context.Context, address string) (string, error) 
 // Contact implements Transport.
 func (unixTransport) Contact(bound net.Addr) (string, error) {
 	if _, ok := bound.(*net.UnixAddr); !ok {
-		return "", fmt.Errorf("comm: %v (%T) is not the address of a unix listener", bound, bound)
+		return "", fmt.Errorf("comm: %v (%T) is not a unix listener address", bound, bound)
 	}
 	return bound.String(), nil
 }

@@ -29,7 +29,7 @@ func Plugin(ctx context.Context, named, key string, env []string, dir, module st
 	}
 	launcher := filepath.Join(dir, "src", "python.sh")
 	if err := os.WriteFile(launcher, []byte(launcherText(i)), 0o600); err != nil {
-		return "", nil, fmt.Errorf("no place for what starts Python: %w", err)
+		return "", nil, fmt.Errorf("write Python launcher script: %w", err)
 	}
 	return "/bin/sh", []string{launcher, script}, nil // the directory may be mounted noexec
 }
@@ -71,12 +71,12 @@ const callMain = "if __name__ == \"__main__\":\n    main()\n"
 func Install(dir, module string, packages map[string]fs.FS) (script string, err error) {
 	for name, source := range packages {
 		if err := installPackage(filepath.Join(dir, name), source); err != nil {
-			return "", fmt.Errorf("no place for the Python package %s: %w", name, err)
+			return "", fmt.Errorf("install Python package %s: %w", name, err)
 		}
 	}
 	script = filepath.Join(dir, "start_"+strings.ReplaceAll(module, ".", "_")+".py")
 	if err := os.WriteFile(script, []byte("from "+module+" import main\n\n"+callMain), 0o600); err != nil {
-		return "", fmt.Errorf("no place for the source of %s: %w", module, err)
+		return "", fmt.Errorf("write startup script for %s: %w", module, err)
 	}
 	return script, nil
 }

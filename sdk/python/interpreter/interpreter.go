@@ -37,11 +37,12 @@ type MissingError struct {
 
 // Error implements error.
 func (e *MissingError) Error() string {
-	remedy := "install them there"
+	remedy := "install the packages"
 	if e.Install != "" {
-		remedy = "install them: " + e.Install
+		remedy = "install the packages with: " + e.Install
 	}
-	return fmt.Sprintf("no Python with dask, distributed and grpcio (%s); %s, or set %s or %s to an interpreter that has what the clients have",
+	return fmt.Sprintf("no Python interpreter with dask, distributed and grpcio found (%s); %s, or set %s or %s to an "+
+		"interpreter with the same packages as the clients",
 		strings.Join(e.Reasons, "; "), remedy, e.Key, PythonEnv)
 }
 
@@ -108,7 +109,7 @@ type lackingError struct {
 
 // Error implements error.
 func (e *lackingError) Error() string {
-	return e.python + " lacks " + strings.Join(e.packages, ", ")
+	return e.python + " is missing " + strings.Join(e.packages, ", ")
 }
 
 // check returns the interpreter that the named command starts, or an error if it is too
@@ -126,7 +127,7 @@ func check(ctx context.Context, name string, env []string) (found, error) {
 	}
 	executable, version, lacks, release := lines[0], lines[1], lines[2], lines[3]
 	if isOlder(version) {
-		return found{}, fmt.Errorf("%s is Python %s, and Dask needs %s or newer here", executable, version, OldestPython)
+		return found{}, fmt.Errorf("%s is Python %s, but Dask requires %s or newer", executable, version, OldestPython)
 	}
 	if lacks != "" {
 		return found{}, &lackingError{executable, strings.Fields(lacks)}
@@ -171,7 +172,7 @@ func Output(ctx context.Context, python string, env []string, script string, arg
 	case err != nil:
 		return "", explainStart(python, err)
 	case !found:
-		return "", fmt.Errorf("it is not a Python interpreter: it printed %q in place of the output of a script", lastLine(before))
+		return "", fmt.Errorf("not a Python interpreter: it printed %q instead of the script's output", lastLine(before))
 	}
 	return answer, nil
 }
@@ -226,7 +227,7 @@ func explainStart(python string, err error) error {
 		return err
 	}
 	if target, link := os.Readlink(path); link == nil {
-		return fmt.Errorf("it is a link to %s, which is gone; make its virtual environment anew", target)
+		return fmt.Errorf("symlink target %s does not exist; recreate the virtual environment", target)
 	}
-	return fmt.Errorf("what its first line names is gone; make its environment anew")
+	return fmt.Errorf("the interpreter in its #! line does not exist; recreate its environment")
 }

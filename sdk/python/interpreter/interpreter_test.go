@@ -32,14 +32,15 @@ func TestMissingInterpretersAndPackagesAreNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for python, parts := range map[string][]string{
-		old:                {old, "distributed 2022.12.1", "2025.4.0 or newer"},
-		lacking:            {lacking, "/true/python lacks dask, grpcio)", "install them: /true/python -m pip install dask grpcio, or", "plugins.graph.python.cmd", "GDASK_PYTHON"},
+		old: {old, "distributed 2022.12.1", "2025.4.0 or newer"},
+		lacking: {lacking, "/true/python is missing dask, grpcio)",
+			"install the packages with: /true/python -m pip install dask grpcio, or", "plugins.graph.python.cmd", "GDASK_PYTHON"},
 		broken:             {broken, "exit status 1", "bad install"},
 		"no-such-python-9": {"no-such-python-9", "not found"},
 		ancient:            {"/usr/bin/python3 is Python 3.6.8", OldestPython + " or newer"},
 		shim:               {"pyenv: python3: command not found", "3.11.7"},
-		goneLink:           {"a link to /gone/python3.9, which is gone; make its virtual environment anew"},
-		goneWrapper:        {"what its first line names is gone"},
+		goneLink:           {"symlink target /gone/python3.9 does not exist; recreate the virtual environment"},
+		goneWrapper:        {"interpreter in its #! line does not exist"},
 	} {
 		_, err := Find(t.Context(), python, "plugins.graph.python.cmd", os.Environ())
 		var missing *MissingError
