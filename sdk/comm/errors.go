@@ -14,7 +14,7 @@ import (
 type AddressError struct {
 	Address string // address as given
 	Problem string // such as "missing port number"
-	Fix     string // such as "write host:port, for example 127.0.0.1:8786"
+	Fix     string // such as "use host:port, for example 127.0.0.1:8786"
 	Err     error  // underlying error, if any
 }
 

@@ -108,7 +108,7 @@ func (s *Server) prepare(conn net.Conn, out *answers) {
 		out.mu.Lock()
 		defer out.mu.Unlock()
 		if err := s.hand(out.conn, conn); err != nil && s.ctx.Err() == nil {
-			s.logger.Debug("an accepted connection was not handed over", "peer", conn.RemoteAddr(), "error", err)
+			s.logger.Debug("failed to hand off accepted connection", "peer", conn.RemoteAddr(), "error", err)
 		}
 	}
 	h, ok := conn.(interface {
@@ -124,7 +124,7 @@ func (s *Server) prepare(conn net.Conn, out *answers) {
 		ctx, cancel := context.WithTimeout(out.ctx, handshakeTimeout)
 		defer cancel()
 		if err := h.HandshakeContext(ctx); err != nil {
-			s.logger.Debug("the handshake of an accepted connection has failed", "peer", conn.RemoteAddr(), "error", err)
+			s.logger.Debug("handshake failed on accepted connection", "peer", conn.RemoteAddr(), "error", err)
 			_ = conn.Close()
 			return
 		}
@@ -149,7 +149,7 @@ func (s *Server) hand(to *net.UnixConn, conn net.Conn) error {
 	defer closeDescriptor(theirs)
 	r := &relay{peer: conn, user: ours}
 	if !s.add(r) {
-		return errors.Join(errors.New("the plugin is closing"), r.Close())
+		return errors.Join(errors.New("plugin is shutting down"), r.Close())
 	}
 	answer := &Answer{Connection: describe(conn)}
 	answer.Connection.Relayed = true

@@ -26,7 +26,7 @@ func parseRights(control []byte, flags int) (descriptors []int, err error) {
 		descriptors, err = append(descriptors, got...), errors.Join(err, rightsErr)
 	}
 	if flags&unix.MSG_CTRUNC != 0 {
-		err = errors.Join(err, errors.New("a file descriptor was lost: this process may have too many open files (ulimit -n)"))
+		err = errors.Join(err, errors.New("failed to receive file descriptor: this process may have too many open files (ulimit -n)"))
 	}
 	return descriptors, err
 }
@@ -67,7 +67,7 @@ func socketPair() (ours *net.UnixConn, theirs int, err error) {
 	}
 	syscall.ForkLock.RUnlock()
 	if err != nil {
-		return nil, -1, fmt.Errorf("sockets for a relayed connection: %w", err)
+		return nil, -1, fmt.Errorf("create socket pair for relayed connection: %w", err)
 	}
 	c, err := connectionOf(fds[0])
 	if err != nil {

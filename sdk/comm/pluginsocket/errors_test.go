@@ -60,7 +60,7 @@ func TestErrorsKeepTheirMeaning(t *testing.T) {
 			if err := call("panic"); err == nil || !strings.Contains(err.Error(), "no such model") {
 				t.Errorf("panic: %v", err)
 			}
-			if err := call("nothing"); err == nil || !strings.Contains(err.Error(), "neither") {
+			if err := call("nothing"); err == nil || !strings.Contains(err.Error(), "and no error") {
 				t.Errorf("neither a result nor an error: %v", err)
 			}
 		})

@@ -160,7 +160,7 @@ func send(c *net.UnixConn, message any, descriptor int) error {
 		return err
 	}
 	if len(text) > maxMessage {
-		return fmt.Errorf("a message of %d bytes is too long; the limit is %d", len(text), maxMessage)
+		return fmt.Errorf("message too large: %d bytes, the limit is %d", len(text), maxMessage)
 	}
 	data := append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...)
 	if descriptor >= 0 {
@@ -210,14 +210,14 @@ func (r *reader) receive(message any) (descriptor int, err error) {
 	}
 	n := binary.BigEndian.Uint32(length[:])
 	if n > maxMessage {
-		return -1, fmt.Errorf("a message of %d bytes is too long; the limit is %d", n, maxMessage)
+		return -1, fmt.Errorf("message too large: %d bytes, the limit is %d", n, maxMessage)
 	}
 	text := make([]byte, n)
 	if _, err := io.ReadFull(r, text); err != nil {
 		return -1, err
 	}
 	if err := json.Unmarshal(text, message); err != nil {
-		return -1, fmt.Errorf("a message that is not a JSON object: %w", err)
+		return -1, fmt.Errorf("invalid JSON message: %w", err)
 	}
 	if lost := r.lost; lost != nil {
 		r.lost = nil

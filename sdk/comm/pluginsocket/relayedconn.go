@@ -9,7 +9,7 @@ import (
 // connection returns the connection described by a, whose file descriptor is fd.
 func (a *Answer) connection(fd int) (net.Conn, error) {
 	if fd < 0 {
-		return nil, errors.New("comm: the plugin has sent no connection")
+		return nil, errors.New("comm: plugin did not send a connection")
 	}
 	c, err := connectionOf(fd)
 	if err != nil || a.Connection == nil || !a.Connection.Relayed {
@@ -17,7 +17,7 @@ func (a *Answer) connection(fd int) (net.Conn, error) {
 	}
 	pair, ok := c.(*net.UnixConn)
 	if !ok {
-		return nil, errors.Join(errors.New("comm: the plugin has sent a relayed connection that is not a unix socket"), c.Close())
+		return nil, errors.Join(errors.New("comm: plugin sent a relayed connection that is not a unix socket"), c.Close())
 	}
 	description := relayed{
 		local: parseAddress(a.Connection.Network, a.Connection.Local), remote: parseAddress(a.Connection.Network, a.Connection.Remote),

@@ -134,8 +134,8 @@ func (r *Running) connect(ctx context.Context, scheme string) (*net.UnixConn, er
 			return c, nil
 		}
 		if wait.Sleep(ctx, retryPause) != nil {
-			return nil, fmt.Errorf("comm: no process of the plugin %s runs on this machine: %w (%w); "+
-				"gdask, gdask scheduler and gdask worker start it, and programs that begin with cluster.Main", scheme, ctx.Err(), err)
+			return nil, fmt.Errorf("comm: plugin %s is not running on this machine: %w (%w); it is started by gdask, gdask "+
+				"scheduler, gdask worker, and programs that call cluster.Main", scheme, ctx.Err(), err)
 		}
 	}
 }

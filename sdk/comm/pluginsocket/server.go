@@ -29,8 +29,8 @@ const (
 
 // errUnsupported is returned on platforms where processes cannot pass file descriptors to
 // each other.
-var errUnsupported = errors.New("comm plugins do not work on this system, which cannot hand connections from one process to another; " +
-	"use a protocol that is part of the program, such as tcp or tls")
+var errUnsupported = errors.New("comm plugins are not supported on this platform, which cannot pass connections between " +
+	"processes; use a built-in protocol such as tcp or tls")
 
 // Server is the plugin side of the socket.
 type Server struct {
@@ -82,7 +82,7 @@ func (s *Server) accept() {
 			return
 		}
 		if err != nil { // probably out of file descriptors, so retry
-			s.logger.Warn("a process cannot connect to the plugin", "error", err)
+			s.logger.Warn("failed to accept connection on plugin socket", "error", err)
 			pause = s.pause(pause)
 			continue
 		}
@@ -95,7 +95,7 @@ func (s *Server) accept() {
 		s.wg.Go(func() {
 			defer s.remove(unix)
 			if err := s.handle(unix); err != nil && s.ctx.Err() == nil {
-				s.logger.Debug("a request has failed", "error", err)
+				s.logger.Debug("request failed", "error", err)
 			}
 		})
 	}
@@ -159,7 +159,7 @@ func (s *Server) Close(ctx context.Context) error {
 	select {
 	case <-wait.Done(&s.wg):
 	case <-ctx.Done():
-		return fmt.Errorf("comm protocol %s: its listeners and connections do not end: %w", s.info.Name, context.Cause(ctx))
+		return fmt.Errorf("comm protocol %s: listeners and connections did not close in time: %w", s.info.Name, context.Cause(ctx))
 	}
 	if p, ok := s.protocol.(io.Closer); ok {
 		return p.Close()
@@ -182,7 +182,7 @@ func (s *Server) handle(c *net.UnixConn) error {
 		if errors.Is(err, io.EOF) { // the client was only probing for the plugin
 			return nil
 		}
-		return fmt.Errorf("no request: %w", err)
+		return fmt.Errorf("read request: %w", err)
 	}
 	if err := c.SetReadDeadline(time.Time{}); err != nil {
 		return err
@@ -231,7 +231,7 @@ func (s *Server) answer(ctx context.Context, c *net.UnixConn, r *Request) (err e
 			return s.hand(c, conn)
 		}
 	default:
-		err = &comm.FatalError{Err: fmt.Errorf("the plugin %s knows no operation %q; build it with a newer SDK", s.info.Name, r.Operation)}
+		err = &comm.FatalError{Err: fmt.Errorf("plugin %s does not support operation %q; rebuild it with a newer SDK", s.info.Name, r.Operation)}
 	}
 	if err != nil {
 		a = Answer{Error: newError(err)}

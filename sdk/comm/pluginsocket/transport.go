@@ -105,7 +105,7 @@ func (t *Transport) Resolve(ctx context.Context, address string) (string, error)
 func (t *Transport) Contact(bound net.Addr) (string, error) {
 	a, ok := bound.(*listenerAddress)
 	if !ok {
-		return "", fmt.Errorf("comm: %v (%T) is not the address of a listener of the protocol %s", bound, bound, t.name)
+		return "", fmt.Errorf("comm: %v (%T) is not a listener address for protocol %s", bound, bound, t.name)
 	}
 	return a.contact, nil
 }
@@ -173,7 +173,7 @@ func (t *Transport) Info(ctx context.Context) (Info, error) {
 	}
 	_ = in.close()
 	if answer.Info == nil {
-		return Info{}, fmt.Errorf("comm: the plugin %s has not said what it is", t.name)
+		return Info{}, fmt.Errorf("comm: plugin %s sent an empty info response", t.name)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -201,9 +201,9 @@ func (t *Transport) ask(ctx context.Context, r *Request) (answer *Answer, in *re
 			_ = in.close()
 			return nil, nil, -1, answer.Error.received()
 		case ctx.Err() != nil:
-			return nil, nil, -1, fmt.Errorf("comm: the plugin %s has not answered: %w", t.name, ctx.Err())
+			return nil, nil, -1, fmt.Errorf("comm: plugin %s did not respond: %w", t.name, ctx.Err())
 		case !HasEnded(err) || deaths == maxDeaths:
-			return nil, nil, -1, fmt.Errorf("comm: the plugin %s ended while it was asked to %s %q: %w", t.name, r.Operation, r.Address, err)
+			return nil, nil, -1, fmt.Errorf("comm: plugin %s exited while handling %s %q: %w", t.name, r.Operation, r.Address, err)
 		}
 		if wait.Sleep(ctx, retryPause) != nil {
 			return nil, nil, -1, ctx.Err()

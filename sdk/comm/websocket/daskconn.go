@@ -85,11 +85,11 @@ func (c *daskConn) readFrames() ([][]byte, error) {
 		return nil, err
 	}
 	if len(count) != 8 {
-		return nil, fmt.Errorf("comm: websocket: a message begins with %d bytes and not with the number of its frames; the peer does not speak Dask's protocol", len(count))
+		return nil, fmt.Errorf("comm: websocket: expected a frame count, got a %d-byte message; the peer does not speak Dask's protocol", len(count))
 	}
 	n := binary.LittleEndian.Uint64(count)
 	if n == 0 || n > maxFrames {
-		return nil, fmt.Errorf("comm: websocket: a message has %d frames; 1 to %d are allowed", n, maxFrames)
+		return nil, fmt.Errorf("comm: websocket: invalid frame count %d: must be between 1 and %d", n, maxFrames)
 	}
 	head := append(make([]byte, 8), count...)
 	frames := [][]byte{nil}
@@ -114,7 +114,7 @@ func (c *daskConn) readBinary(limit int64) ([]byte, error) {
 	var b []byte
 	for {
 		if size := int64(len(b)) + c.in.left; size > limit {
-			return nil, fmt.Errorf("comm: websocket: a binary message has %d bytes or more; the limit is %d", size, limit)
+			return nil, fmt.Errorf("comm: websocket: binary message too large: at least %d bytes, the limit is %d", size, limit)
 		}
 		for c.in.left > 0 {
 			if len(b) == cap(b) {
@@ -195,7 +195,7 @@ type messageHead struct {
 	lengths []int // lengths of the frames not yet sent
 }
 
-var errHead = errors.New("comm: websocket: what is sent is not a message of Dask's protocol")
+var errHead = errors.New("comm: websocket: outgoing data is not a valid Dask message")
 
 // read consumes header bytes from p and returns the rest. It sets lengths once the header
 // is complete.
@@ -215,7 +215,7 @@ func (h *messageHead) read(p []byte) ([]byte, error) {
 	for b := h.bytes[16:]; len(b) > 0; b = b[8:] {
 		length := binary.LittleEndian.Uint64(b)
 		if length > maxMessage {
-			return p, fmt.Errorf("comm: websocket: a frame has %d bytes; Dask accepts %d at most", length, int64(maxMessage))
+			return p, fmt.Errorf("comm: websocket: frame too large: %d bytes, Dask's limit is %d", length, int64(maxMessage))
 		}
 		h.lengths = append(h.lengths, int(length))
 	}

@@ -105,8 +105,8 @@ func TestWhatIsNotDasksProtocolIsRefused(t *testing.T) {
 		want     string
 	}{
 		{[][]byte{[]byte("hello")}, "does not speak Dask's protocol"},
-		{[][]byte{make([]byte, 8)}, "0 frames"},
-		{[][]byte{bytes.Repeat([]byte{255}, 8)}, "1 to 1048576"},
+		{[][]byte{make([]byte, 8)}, "frame count 0:"},
+		{[][]byte{bytes.Repeat([]byte{255}, 8)}, "between 1 and 1048576"},
 		{[][]byte{{1, 0, 0, 0, 0, 0, 0, 0}, make([]byte, 100_000)}, "the limit is 65536"}, // limit before authentication
 	} {
 		dask, accepted := connectDask(t)

@@ -100,15 +100,16 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			(*pages).ServeHTTP(w, r)
 			return
 		}
-		http.Error(w, "This port is for programs that use the protocol ws. The scheduler prints the address of its pages as \"Dashboard at\".", http.StatusUpgradeRequired)
+		http.Error(w, "This port accepts only ws protocol connections. The scheduler prints the dashboard URL on the line "+
+			"\"Dashboard at\".", http.StatusUpgradeRequired)
 		return
 	}
 	if r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
-		http.Error(w, "Web pages cannot connect to a cluster, only programs.", http.StatusForbidden)
+		http.Error(w, "Web pages are not allowed to connect to a cluster.", http.StatusForbidden)
 		return
 	}
 	if l.encrypted && !hasCertificate(r) {
-		http.Error(w, "Only programs with a certificate of the cluster can connect.", http.StatusForbidden)
+		http.Error(w, "A cluster certificate is required to connect.", http.StatusForbidden)
 		return
 	}
 	upgrader := ws.HTTPUpgrader{Protocol: func(p string) bool { return p == subprotocol }}
@@ -155,4 +156,4 @@ type forwarded struct{ peer, proxy string }
 func (forwarded) Network() string { return "websocket" }
 
 // String implements net.Addr.
-func (f forwarded) String() string { return f.peer + " by the proxy " + f.proxy }
+func (f forwarded) String() string { return f.peer + " via proxy " + f.proxy }

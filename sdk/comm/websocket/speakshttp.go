@@ -72,6 +72,6 @@ func (l httpListener) Accept() (net.Conn, error) {
 			return nil
 		}
 		_, _ = nc.Write([]byte("HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"))
-		return errors.New("the peer does not speak HTTP")
+		return errors.New("peer does not speak HTTP")
 	}}, nil
 }

@@ -132,7 +132,7 @@ func (t *transport) dialError(address, refusal string, err error) error {
 	var status ws.StatusError
 	switch {
 	case errors.As(err, &status):
-		err = fmt.Errorf("comm: %s: the server refuses a websocket: %d %s", comm.Join(t.scheme, address), int(status), http.StatusText(int(status)))
+		err = fmt.Errorf("comm: %s: server rejected the WebSocket upgrade: %d %s", comm.Join(t.scheme, address), int(status), http.StatusText(int(status)))
 		if refusal != "" {
 			err = fmt.Errorf("%w: %s", err, refusal)
 		}
@@ -141,7 +141,8 @@ func (t *transport) dialError(address, refusal string, err error) error {
 		}
 		return &comm.FatalError{Err: err}
 	case errors.Is(err, ws.ErrMalformedResponse):
-		return &comm.FatalError{Err: fmt.Errorf("comm: %s: the server does not speak HTTP; use the protocol that the scheduler prints in its address", comm.Join(t.scheme, address))}
+		return &comm.FatalError{Err: fmt.Errorf("comm: %s: server does not speak HTTP; use the protocol shown in the address "+
+			"that the scheduler prints", comm.Join(t.scheme, address))}
 	}
 	return err
 }

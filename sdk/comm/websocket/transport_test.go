@@ -89,7 +89,7 @@ func TestPagesAndConnectionsShareAPortAndPassAProxy(t *testing.T) {
 	if _, err := io.ReadFull(far, got); err != nil || string(got) != "hello" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if a, isTCP := far.RemoteAddr().(*net.TCPAddr); isTCP || !strings.HasPrefix(far.RemoteAddr().String(), "127.0.0.1 by the proxy") {
+	if a, isTCP := far.RemoteAddr().(*net.TCPAddr); isTCP || !strings.HasPrefix(far.RemoteAddr().String(), "127.0.0.1 via proxy") {
 		t.Errorf("the peer has the address %v of the proxy", a)
 	}
 	if far.(interface{ PeerAuthenticated() bool }).PeerAuthenticated() {
@@ -102,7 +102,7 @@ func TestBrowsersCannotConnect(t *testing.T) {
 	browser := websocket.WS().(comm.HeaderTransport).WithHeaders(map[string]string{"Origin": "http://" + ln.Addr().String()})
 	_, err := browser.Dial(t.Context(), ln.Addr().String())
 	var fatal *comm.FatalError
-	if !errors.As(err, &fatal) || !strings.Contains(err.Error(), "Web pages cannot connect") {
+	if !errors.As(err, &fatal) || !strings.Contains(err.Error(), "Web pages are not allowed to connect") {
 		t.Errorf("%v; want a *FatalError with the server's reason", err)
 	}
 }

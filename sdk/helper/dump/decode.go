@@ -15,14 +15,14 @@ import (
 // maxDepth limits how deeply values may be nested.
 const maxDepth = 64
 
-var errTooDeep = errors.New("msgpack value nested deeper than 64 levels")
+var errTooDeep = errors.New("msgpack value is nested more than 64 levels deep")
 
 // Decode decodes one msgpack value for display. Map keys of any type are converted to
 // strings, bytes to base64, and infinities and NaN to strings.
 func Decode(raw []byte) (any, error) {
 	v, rest, err := decode(raw, 0)
 	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("%d bytes behind the msgpack value", len(rest))
+		err = fmt.Errorf("%d trailing bytes after msgpack value", len(rest))
 	}
 	return v, err
 }

@@ -33,7 +33,7 @@ func FileName(path, format string) (name, found string, err error) {
 	}
 	suffix, ok := suffixes[format]
 	if !ok {
-		return "", "", fmt.Errorf("a dump cannot have the format %q; give msgpack, yaml or json", format)
+		return "", "", fmt.Errorf("unsupported dump format %q: must be msgpack, yaml or json", format)
 	}
 	if !strings.HasSuffix(path, suffix) {
 		path += suffix

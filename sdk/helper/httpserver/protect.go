@@ -37,12 +37,12 @@ func Protect(next http.Handler, key string, hosts ...string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := normal(withoutPort(r.Host))
 		if _, err := netip.ParseAddr(name); err != nil && !slices.Contains(known, name) && !isBehindHTTPSProxy(r) {
-			http.Error(w, fmt.Sprintf("This server does not know the name %q. Use its IP address, localhost or the name of its machine. "+
-				"If a proxy or name server has this name for it, add it to %s in the configuration of gdask.", name, key), http.StatusForbidden)
+			http.Error(w, fmt.Sprintf("Host %q is not allowed. Use the server's IP address, its hostname or localhost. If you "+
+				"reach the server by this name through a proxy or DNS alias, add it to %s in the gdask configuration.", name, key), http.StatusForbidden)
 			return
 		}
 		if err := crossOrigin.Check(r); err != nil || isForeignRead(r) {
-			http.Error(w, "Pages of other sites cannot use this server. Open its address in the browser itself.", http.StatusForbidden)
+			http.Error(w, "Cross-origin requests are not allowed. Open the server's URL directly in your browser.", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -35,23 +35,27 @@ func TestForeignPagesAreRefused(t *testing.T) {
 
 		{why: "HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: same-origin; X-Forwarded-Proto: https"},
 		{why: "websocket through Jupyter's proxy", host: "jupyter.example", headers: "Origin: https://jupyter.example; X-Forwarded-Context: /proxy/8787"},
-		{why: "page that poses as a proxy", host: "evil.example:8787", headers: "Origin: http://evil.example:8787; X-Forwarded-Proto: https; X-Forwarded-Context: /", refusal: "the.key"},
+		{why: "page that poses as a proxy", host: "evil.example:8787",
+			headers: "Origin: http://evil.example:8787; X-Forwarded-Proto: https; X-Forwarded-Context: /", refusal: "the.key"},
 		{why: "no proxy", host: "evil.example:8787", headers: "Sec-Fetch-Site: same-origin", refusal: "the.key"},
-		{why: "other page through an HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: cross-site; X-Forwarded-Proto: https", refusal: "other sites"},
+		{why: "other page through an HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: cross-site; X-Forwarded-Proto: https", refusal: "Cross-origin"},
 
 		{why: "own page", host: "localhost", headers: "Sec-Fetch-Site: same-origin; Sec-Fetch-Mode: cors; Origin: http://localhost"},
 		{why: "address line of the browser", host: "localhost", headers: "Sec-Fetch-Site: none; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document"},
 		{why: "link on another page", host: "localhost", headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document"},
-		{why: "frame in another page", host: "localhost", headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: iframe", refusal: "other sites"},
-		{why: "script of another page", host: "localhost", headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: no-cors; Sec-Fetch-Dest: script", refusal: "other sites"},
-		{why: "page at another port", host: "localhost:8787", headers: "Sec-Fetch-Site: same-site; Sec-Fetch-Mode: cors", refusal: "other sites"},
-		{why: "other page, seen by Origin alone", host: "10.1.2.3:8787", headers: "Origin: http://10.1.2.3:80", refusal: "other sites"},
-		{why: "hidden origin", host: "10.1.2.3:8787", headers: "Origin: null", refusal: "other sites"},
+		{why: "frame in another page", host: "localhost",
+			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: iframe", refusal: "Cross-origin"},
+		{why: "script of another page", host: "localhost",
+			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: no-cors; Sec-Fetch-Dest: script", refusal: "Cross-origin"},
+		{why: "page at another port", host: "localhost:8787", headers: "Sec-Fetch-Site: same-site; Sec-Fetch-Mode: cors", refusal: "Cross-origin"},
+		{why: "other page, seen by Origin alone", host: "10.1.2.3:8787", headers: "Origin: http://10.1.2.3:80", refusal: "Cross-origin"},
+		{why: "hidden origin", host: "10.1.2.3:8787", headers: "Origin: null", refusal: "Cross-origin"},
 		{why: "own page, seen by Origin alone", host: "10.1.2.3:8787", headers: "Origin: http://10.1.2.3:8787"},
 
 		{why: "program", method: http.MethodPost, host: "localhost"},
-		{why: "form of another page", method: http.MethodPost, host: "localhost", headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document", refusal: "other sites"},
-		{why: "form, seen by Origin alone", method: http.MethodPost, host: "localhost", headers: "Origin: http://evil.example", refusal: "other sites"},
+		{why: "form of another page", method: http.MethodPost, host: "localhost",
+			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document", refusal: "Cross-origin"},
+		{why: "form, seen by Origin alone", method: http.MethodPost, host: "localhost", headers: "Origin: http://evil.example", refusal: "Cross-origin"},
 	} {
 		r := httptest.NewRequestWithContext(t.Context(), c.method, "/json/counts.json", nil)
 		r.Host = c.host

@@ -19,7 +19,7 @@ import (
 
 // ErrNotHandled indicates that the scheduler stopped before handling a request, so the
 // request can be retried with the next scheduler.
-var ErrNotHandled = errors.New("the scheduler ended before it handled the request")
+var ErrNotHandled = errors.New("scheduler stopped before handling the request")
 
 // maxData limits the encoded size of an error's fields. Above it, only the message is sent.
 const maxData = 64 << 10
@@ -56,7 +56,7 @@ func value(name string, err error) kind {
 // the same in every process.
 func Register(name string, err error) error {
 	if err == nil {
-		return fmt.Errorf("the error %q is nil", name)
+		return fmt.Errorf("cannot register nil error as %q", name)
 	}
 	return add(value(name, err))
 }
@@ -79,12 +79,12 @@ func RegisterType[E error](name string, encode func(E) ([]byte, error), decode f
 
 func add(k kind) error {
 	if k.name == "" {
-		return errors.New("an error needs a name")
+		return errors.New("error name must not be empty")
 	}
 	mu.Lock()
 	defer mu.Unlock()
 	if slices.ContainsFunc(kinds, func(other kind) bool { return other.name == k.name }) {
-		return fmt.Errorf("the error %q is registered twice; give each a name of its own", k.name)
+		return fmt.Errorf("error %q is already registered; use a unique name", k.name)
 	}
 	kinds = append(kinds, k)
 	return nil

@@ -66,7 +66,7 @@ func TestJoinKeepsTheErrorsOfBothSides(t *testing.T) {
 
 func TestWrongRegistrations(t *testing.T) {
 	for text, err := range map[string]error{
-		"needs a name": Register("", errors.New("x")), "is nil": Register("test.nil", nil), "registered twice": Register("io.EOF", errors.New("x")),
+		"must not be empty": Register("", errors.New("x")), "nil error": Register("test.nil", nil), "already registered": Register("io.EOF", errors.New("x")),
 	} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("got %v, want %s", err, text)

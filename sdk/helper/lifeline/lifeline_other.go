@@ -9,5 +9,5 @@ import (
 
 // open always fails, because lifelines exist only on Unix.
 func open(int) (*os.File, error) {
-	return nil, errors.New("lifeline: not available on this system")
+	return nil, errors.New("lifeline: not supported on this platform")
 }

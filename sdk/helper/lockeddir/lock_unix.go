@@ -81,9 +81,9 @@ func CheckPrivate(path string) error {
 	case !st.IsDir():
 		return fmt.Errorf("%s is not a directory (%s); remove it", path, st.Mode().Type())
 	case st.Mode().Perm()&0o077 != 0:
-		return fmt.Errorf("%s may be entered by others (mode %04o); run chmod 700 on it", path, st.Mode().Perm())
+		return fmt.Errorf("%s is accessible by other users (mode %04o); run chmod 700 on it", path, st.Mode().Perm())
 	case !ok || int(owner.Uid) != os.Getuid():
-		return fmt.Errorf("%s belongs to another user; remove it", path)
+		return fmt.Errorf("%s is owned by another user; remove it", path)
 	}
 	if err := unix.Access(path, unix.W_OK|unix.X_OK); err != nil {
 		return &fs.PathError{Op: "write to", Path: path, Err: err}

@@ -26,7 +26,7 @@ type Dir struct {
 }
 
 // errLocked is returned when another process holds the lock on a file.
-var errLocked = errors.New("the file is locked by a living process")
+var errLocked = errors.New("file is locked by a running process")
 
 // Make creates a directory in parent, named prefix followed by six random characters. Its
 // lock file has the same name plus lockSuffix. The lock file is created first and removed
@@ -47,7 +47,7 @@ func Make(parent, prefix, lockSuffix string) (*Dir, error) {
 		}
 		return d, nil
 	}
-	return nil, fmt.Errorf("%s: no free name for a directory", parent)
+	return nil, fmt.Errorf("failed to find an unused directory name in %s", parent)
 }
 
 // Path returns the directory's path.

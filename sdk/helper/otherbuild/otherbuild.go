@@ -13,11 +13,11 @@ import (
 func Copy(executable, path, change string) error {
 	content, err := os.ReadFile(executable)
 	if err != nil {
-		return fmt.Errorf("make another build: %w", err)
+		return fmt.Errorf("create executable variant: %w", err)
 	}
 	content = append(content, change...) // the loader ignores trailing bytes
 	if err := os.WriteFile(path, content, 0o700); err != nil {
-		return fmt.Errorf("make another build: %w", err)
+		return fmt.Errorf("create executable variant: %w", err)
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func IsRelative(c net.Conn) bool {
 func credentials(c net.Conn) (*unix.Ucred, error) {
 	uc, ok := c.(*net.UnixConn)
 	if !ok {
-		return nil, errors.New("it is not a unix socket")
+		return nil, errors.New("not a Unix socket")
 	}
 	raw, err := uc.SyscallConn()
 	if err != nil {

@@ -20,5 +20,5 @@ func OfTCP(c net.Conn) (int, error) {
 	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok && a.IP.IsLoopback() {
 		return -1, nil
 	}
-	return 0, errors.New("the other end is not on this machine")
+	return 0, errors.New("peer is not on this machine")
 }

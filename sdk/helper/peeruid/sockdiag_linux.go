@@ -12,7 +12,7 @@ import (
 
 // errNoAnswer indicates that the kernel does not support queries for individual sockets,
 // as in some containers.
-var errNoAnswer = errors.New("the kernel does not answer by sock_diag")
+var errNoAnswer = errors.New("kernel did not respond to sock_diag request")
 
 // askOwner uses sock_diag(7) to look up the owner of the open socket with the given addresses.
 func askOwner(own, peer netip.AddrPort) (int, error) {

@@ -7,7 +7,7 @@ import (
 )
 
 // errElsewhere is returned when no local process has the other end of the connection open.
-var errElsewhere = errors.New("the other end is not on this machine, or in another container")
+var errElsewhere = errors.New("peer is on another machine or in another container")
 
 // OfTCP returns the UID of the process at the other end of a TCP connection. It returns
 // an error if the peer is on another machine.
@@ -15,7 +15,7 @@ func OfTCP(c net.Conn) (int, error) {
 	local, ok1 := c.LocalAddr().(*net.TCPAddr)
 	remote, ok2 := c.RemoteAddr().(*net.TCPAddr)
 	if !ok1 || !ok2 {
-		return 0, errors.New("it is not a TCP connection")
+		return 0, errors.New("not a TCP connection")
 	}
 	own, peer := plain(remote.AddrPort()), plain(local.AddrPort())
 	uid, err := findOwner(own, peer)

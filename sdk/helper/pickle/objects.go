@@ -58,14 +58,14 @@ func knownClass(module, name any) (class, error) {
 // users know.
 var classesOf = map[class]class{
 	"pyarrow.lib._restore_array": "pyarrow.Array", "pyarrow.lib.chunked_array": "pyarrow.ChunkedArray",
-	"pyarrow.lib._reconstruct_table": "pyarrow.Table inside of a pickle", "pyarrow.lib._reconstruct_record_batch": "pyarrow.RecordBatch inside of a pickle",
+	"pyarrow.lib._reconstruct_table": "pyarrow.Table nested in a pickle", "pyarrow.lib._reconstruct_record_batch": "pyarrow.RecordBatch nested in a pickle",
 	"pandas.core.indexes.base._new_Index": "pandas.Index", "numpy.ma.core._mareconstruct": "numpy.ma.MaskedArray",
 }
 
 func unreadableObject(v any) error {
 	switch v := v.(type) {
 	case class:
-		return fmt.Errorf("it is or has a %s", cmp.Or(classesOf[v], v))
+		return fmt.Errorf("unsupported Python type %s", cmp.Or(classesOf[v], v))
 	case *dtype:
 		return unreadableObject(makeType)
 	case method:
@@ -121,7 +121,7 @@ func build(v, with any) (any, error) {
 		a.Data, _ = more[4].([]byte) // object arrays have a list here, but their dtype is rejected
 		return a, a.describe(more[2], more[1], more[3] == true, nil)
 	}
-	return nil, errors.New("it has an object with attributes")
+	return nil, errors.New("unsupported Python object with attributes")
 }
 
 // describe sets every field except Data. If axes is given, it maps each dimension of the
@@ -186,12 +186,12 @@ func (t *dtype) number(content any) (any, error) {
 			return float64(math.Float32frombits(uint32(n))), nil
 		}
 	}
-	return nil, fmt.Errorf("it is or has a number of NumPy's type %s", TypeName(t.order+t.kind))
+	return nil, fmt.Errorf("unsupported scalar with NumPy's type %s", TypeName(t.order+t.kind))
 }
 
 // TypeName returns a human-readable form of a NumPy type string such as <c16.
 func TypeName(typ string) string {
-	kinds := map[byte]string{'c': "complex", 'M': "datetime64", 'm': "timedelta64", 'O': "Python objects", 'U': "texts", 'S': "bytes", 'V': "records"}
+	kinds := map[byte]string{'c': "complex", 'M': "datetime64", 'm': "timedelta64", 'O': "Python objects", 'U': "strings", 'S': "bytes", 'V': "records"}
 	kind := strings.TrimLeft(typ, "<>|")
 	if kind == "f2" {
 		return typ + " (float16)"

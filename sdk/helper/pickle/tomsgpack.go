@@ -52,7 +52,7 @@ func load(pickled []byte, buffers [][]byte) (any, error) {
 	for {
 		op, arg, rest, ok := next(pickled)
 		if !ok {
-			return nil, errors.New("it is not a whole pickle")
+			return nil, errors.New("truncated or invalid pickle")
 		}
 		if op == '.' {
 			return l.pop()
@@ -102,7 +102,7 @@ func (l *loader) do(op byte, arg []byte) error {
 	return l.make(op)
 }
 
-var errDamaged = errors.New("the pickle is damaged")
+var errDamaged = errors.New("corrupt pickle")
 
 // constant returns the value pushed by an opcode that takes nothing from the stack.
 func constant(op byte, arg []byte) (v any, ok bool) {
@@ -236,14 +236,14 @@ func (l *loader) unreadable(op byte) error {
 		}
 	}
 	if op == 0x8f || op == 0x90 || op == 0x91 {
-		return errors.New("it has a set")
+		return errors.New("unsupported Python type set")
 	}
-	return fmt.Errorf("it has something unknown (instruction %#x of pickle)", op)
+	return fmt.Errorf("unsupported pickle opcode %#x", op)
 }
 
 func (other AppendFunc) appendValue(b []byte, v any, depth int) ([]byte, error) {
 	if depth == 0 || len(b) > maxMsgpack {
-		return b, errors.New("it is too large, or contains itself")
+		return b, errors.New("value is too large or contains a cycle")
 	}
 	var items []any
 	switch v := v.(type) {

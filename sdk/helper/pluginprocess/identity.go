@@ -28,7 +28,7 @@ func tlsProvider() (provider func() (*tls.Config, error), restore func(), err er
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
-		return nil, nil, fmt.Errorf("pipe for the handshake: %w", err)
+		return nil, nil, fmt.Errorf("create handshake pipe: %w", err)
 	}
 	stdout := os.Stdout
 	os.Stdout = w // go-plugin replaces it after printing the handshake

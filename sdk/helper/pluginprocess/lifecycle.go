@@ -140,12 +140,12 @@ func (l *lifecycle) watchLifeline(line *os.File) {
 		answered := l.answered
 		l.mu.Unlock()
 		if !answered {
-			l.logger.Warn("the parent is gone; ending")
+			l.logger.Warn("parent process exited, shutting down")
 			time.AfterFunc(orphanKillTimeout, func() {
 				process.KillOwnGroup()
 				killSelf()
 			})
-			l.stopWithin(orphanStopTimeout, "the parent is gone")
+			l.stopWithin(orphanStopTimeout, "parent process exited")
 			directories.remove()
 			process.KillOwnGroup()
 		}
@@ -157,7 +157,7 @@ func (l *lifecycle) watchLifeline(line *os.File) {
 // the lifeline closes.
 func (l *lifecycle) endWhenUnused(directories leftovers) {
 	l.service.AwaitUnused()
-	l.stopWithin(orphanStopTimeout, "nobody uses it")
+	l.stopWithin(orphanStopTimeout, "no longer in use")
 	if directories.orphaned(sharedOrphanTimeout) { // no parent is left to kill our children
 		directories.remove()
 		process.KillOwnGroup()
@@ -194,7 +194,7 @@ func (l *lifecycle) stopWithin(timeout time.Duration, reason string) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if err := l.stopWorkers(ctx, reason); err != nil {
-		l.logger.Warn("not everything ended in time", "error", err)
+		l.logger.Warn("graceful shutdown did not complete", "error", err)
 	}
 }
 
@@ -202,8 +202,8 @@ func (l *lifecycle) stopWithin(timeout time.Duration, reason string) {
 func (l *lifecycle) finish() error {
 	ctx, cancel := context.WithTimeout(context.Background(), orphanStopTimeout)
 	defer cancel()
-	if errors.Is(l.stopWorkers(ctx, "plugin is closing"), context.DeadlineExceeded) {
-		return errors.New("plugin did not end its work in time")
+	if errors.Is(l.stopWorkers(ctx, "plugin is shutting down"), context.DeadlineExceeded) {
+		return errors.New("timed out waiting for plugin to shut down")
 	}
 	return nil
 }

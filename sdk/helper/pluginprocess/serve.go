@@ -102,5 +102,5 @@ func (g *grpcPlugin) GRPCServer(_ *plugin.GRPCBroker, s *grpc.Server) error {
 
 // GRPCClient is never called, because the parent process creates its own clients.
 func (g *grpcPlugin) GRPCClient(context.Context, *plugin.GRPCBroker, *grpc.ClientConn) (any, error) {
-	return nil, errors.New("the plugin side has no client")
+	return nil, errors.New("GRPCClient is not supported in a plugin process")
 }

@@ -16,10 +16,10 @@ import (
 func claimStdout() (restore func(), err error) {
 	saved, err := unix.FcntlInt(1, unix.F_DUPFD_CLOEXEC, 10)
 	if err != nil {
-		return nil, fmt.Errorf("keep standard output for the handshake: %w", err)
+		return nil, fmt.Errorf("reserve stdout for handshake: %w", err)
 	}
 	if err := dup2(2, 1); err != nil {
-		return nil, errors.Join(fmt.Errorf("point standard output at standard error: %w", err), unix.Close(saved))
+		return nil, errors.Join(fmt.Errorf("redirect stdout to stderr: %w", err), unix.Close(saved))
 	}
 	before := os.Stdout
 	f := os.NewFile(uintptr(saved), "stdout")

@@ -54,11 +54,11 @@ func check(st os.FileInfo) error {
 	owner := process.OwnerUID(st)
 	switch {
 	case !st.Mode().IsRegular():
-		return fmt.Errorf("it is not a regular file (%s)", st.Mode().Type())
+		return fmt.Errorf("not a regular file (%s)", st.Mode().Type())
 	case owner >= 0 && owner != os.Getuid():
-		return fmt.Errorf("it belongs to the user with the id %d, and not to you", owner)
+		return fmt.Errorf("file is owned by another user (uid %d)", owner)
 	case owner >= 0 && st.Mode().Perm()&0o077 != 0:
-		return fmt.Errorf("others may read or change it (mode %04o, and not 0600)", st.Mode().Perm())
+		return fmt.Errorf("file is accessible by other users (mode %04o, expected 0600)", st.Mode().Perm())
 	}
 	return nil
 }

@@ -44,9 +44,9 @@ func TestAFileIsReplacedAsAWhole(t *testing.T) {
 
 func TestAFileThatOthersMayHaveChangedIsRefused(t *testing.T) {
 	for want, spoil := range map[string]func(path string) error{
-		"others may read or change it": func(path string) error { return os.Chmod(path, 0o640) },
-		"may be entered by others":     func(path string) error { return os.Chmod(filepath.Dir(path), 0o755) },
-		"not a regular file":           func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
+		"file is accessible by other users (mode 0640": func(path string) error { return os.Chmod(path, 0o640) },
+		"is accessible by other users (mode 0755)":     func(path string) error { return os.Chmod(filepath.Dir(path), 0o755) },
+		"not a regular file":                           func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
 	} {
 		path := filepath.Join(t.TempDir(), "private", "x.txt")
 		if err := Write(path, text("x")); err != nil {

@@ -40,10 +40,11 @@ func TestExecutablesThatOthersCanExchangeAreRefused(t *testing.T) {
 		want         string // expected error substring; empty if the file is accepted
 		withChecksum string // like want, but with a checksum on Linux
 	}{
-		"private":                 {false, func(string, string) error { return nil }, "", ""},
-		"file for everybody":      {false, func(_, path string) error { return os.Chmod(path, 0o777) }, "bin/x may be changed by every user (mode 0777); run chmod o-w", "every user"},
+		"private": {false, func(string, string) error { return nil }, "", ""},
+		"file for everybody": {false, func(_, path string) error { return os.Chmod(path, 0o777) },
+			"bin/x is world-writable (mode 0777); run chmod o-w", "world-writable"},
 		"not executable":          {false, func(_, path string) error { return os.Chmod(path, 0o600) }, "chmod +x", "chmod +x"},
-		"directory for everybody": {false, func(below, _ string) error { return os.Chmod(below, 0o777) }, "below may be changed by every user (mode 0777); run chmod o-w", ""},
+		"directory for everybody": {false, func(below, _ string) error { return os.Chmod(below, 0o777) }, "below is world-writable (mode 0777); run chmod o-w", ""},
 		"sticky directory":        {false, func(below, _ string) error { return os.Chmod(below, 0o777|os.ModeSticky) }, "", ""},
 		"pipe": {false, func(_, path string) error {
 			if err := os.Remove(path); err != nil {
@@ -59,15 +60,15 @@ func TestExecutablesThatOthersCanExchangeAreRefused(t *testing.T) {
 				return err
 			}
 			return os.Chmod(filepath.Dir(path), 0o777)
-		}, "bin may be changed by every user", ""},
-		"file of another user":      {true, func(_, path string) error { return os.Chown(path, other, -1) }, "bin/x belongs to user 12345", "user 12345"},
-		"directory of another user": {true, func(below, _ string) error { return os.Chown(below, other, -1) }, "below belongs to user 12345", ""},
+		}, "bin is world-writable", ""},
+		"file of another user":      {true, func(_, path string) error { return os.Chown(path, other, -1) }, "bin/x is owned by uid 12345", "uid 12345"},
+		"directory of another user": {true, func(below, _ string) error { return os.Chown(below, other, -1) }, "below is owned by uid 12345", ""},
 		"directory for a group": {true, func(below, _ string) error {
 			if err := os.Chown(below, -1, other); err != nil {
 				return err
 			}
 			return os.Chmod(below, 0o775)
-		}, "below may be changed by the group 12345", ""},
+		}, "below is writable by group 12345", ""},
 	} {
 		if tt.root && os.Getuid() != 0 {
 			continue

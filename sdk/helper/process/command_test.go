@@ -19,7 +19,8 @@ func TestTheOutputOfACommand(t *testing.T) {
 	if out, err := Output(t.Context(), cmd); err != nil || string(out) != "hello" {
 		t.Errorf("got %q, %v", out, err)
 	}
-	if out, err := Output(t.Context(), exec.Command("sh", "-c", "echo so far; echo no room >&2; exit 3")); out != nil || err == nil || err.Error() != "exit status 3: no room" {
+	if out, err := Output(t.Context(), exec.Command("sh", "-c", "echo so far; echo no room >&2; exit 3")); out != nil ||
+		err == nil || err.Error() != "exit status 3: no room" {
 		t.Errorf("got %q, %v", out, err)
 	}
 	if _, err := Output(t.Context(), exec.Command("/no/such/program")); !errors.Is(err, fs.ErrNotExist) {

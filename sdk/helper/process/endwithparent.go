@@ -10,7 +10,7 @@ import (
 )
 
 // ErrParentEnded is the cause of a context that was cancelled because the parent process exited.
-var ErrParentEnded = errors.New("the process that started this one has ended")
+var ErrParentEnded = errors.New("parent process exited")
 
 // orphanTimeout is how long an orphaned process has to exit. It exceeds the time a
 // worker's nanny waits for an unreachable scheduler, because a killed process leaves its

@@ -38,7 +38,7 @@ func openExecutable(c Command) (executable, error) {
 	}
 	f, err := open(c.Path)
 	if err != nil {
-		return executable{}, fmt.Errorf("open the executable: %w", err)
+		return executable{}, fmt.Errorf("open executable: %w", err)
 	}
 	if c.Checksum != "" {
 		if err := verify(f, c.Path, c.Checksum); err != nil {
@@ -66,7 +66,8 @@ func verify(f io.Reader, path, want string) error {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	if subtle.ConstantTimeCompare([]byte(got), []byte(strings.ToLower(want))) != 1 {
-		return fmt.Errorf("%w: %s is %s, pinned is %s; if the change is wanted, pin what gdask plugin verify prints", ErrChecksum, path, got, want)
+		return fmt.Errorf("%w for %s: got %s, expected %s; if the change is intended, pin the checksum printed by "+
+			`"gdask plugin verify"`, ErrChecksum, path, got, want)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func ownExecutable() (executable, error) {
 	self := "/proc/self/exe"
 	path, err := os.Executable()
 	if err != nil {
-		return executable{}, fmt.Errorf("find our own executable: %w", err)
+		return executable{}, fmt.Errorf("locate current executable: %w", err)
 	}
 	run, err1 := os.Stat(self)
 	now, err2 := os.Stat(path)

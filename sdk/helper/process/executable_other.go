@@ -21,7 +21,7 @@ func executableFromFile(_ *os.File, path string, closeFile func()) executable {
 func ownExecutable() (executable, error) {
 	path, err := os.Executable()
 	if err != nil {
-		return executable{}, fmt.Errorf("find our own executable: %w", err)
+		return executable{}, fmt.Errorf("locate current executable: %w", err)
 	}
 	return executable{path: path, name: os.Args[0], close: func() {}}, nil
 }

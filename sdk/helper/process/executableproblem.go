@@ -40,22 +40,22 @@ func ExecutableProblem(path string, environ []string) string {
 	case err != nil && n == 0 && !errors.Is(err, io.EOF):
 		return ""
 	case n == 0:
-		return "the file is empty; build it or copy it again"
+		return "file is empty; rebuild it or copy it again"
 	case bytes.HasPrefix(head, []byte("#!")):
 		return scriptProblem(string(head), environ)
 	case bytes.HasPrefix(head, append(utf8Mark, "#!"...)):
-		return "it begins with a byte order mark, which hides its #! line; save it as UTF-8 without BOM"
+		return "file has a byte order mark before the #! line; save it as UTF-8 without a BOM"
 	}
 	if system, machine, ok := builtFor(head); ok {
 		return binaryProblem(f, system, machine)
 	}
 	if isText(head) {
-		return "it is a script without an interpreter; let it begin with a line such as #!/usr/bin/env python3"
+		return "script has no #! line; start it with a line such as #!/usr/bin/env python3"
 	}
-	return fmt.Sprintf("it is not a program of %s/%s or any other system; build it or copy it again", runtime.GOOS, runtime.GOARCH)
+	return fmt.Sprintf("not a valid executable for %s/%s or any other platform; rebuild it or copy it again", runtime.GOOS, runtime.GOARCH)
 }
 
-// isText reports whether head looks like the start of a text file.
+// isText reports whether head looks like the start of a UTF-8 file.
 func isText(head []byte) bool {
 	for len(head) > 0 && !utf8.FullRune(head[max(0, len(head)-utf8.UTFMax+1):]) {
 		head = head[:len(head)-1] // head may end in the middle of a rune
@@ -68,16 +68,17 @@ func scriptProblem(head string, environ []string) string {
 	line, _, _ := strings.Cut(strings.TrimPrefix(head, "#!"), "\n")
 	words := strings.Fields(line)
 	if strings.HasSuffix(line, "\r") && len(words) > 0 {
-		return fmt.Sprintf("it has the line ends of Windows, so its interpreter is taken for %q; save it with those of Unix (sed -i 's/\\r$//' FILE)",
+		return fmt.Sprintf("script has Windows line endings, so its interpreter is read as %q; convert it to Unix line "+
+			"endings (sed -i 's/\\r$//' FILE)",
 			words[len(words)-1]+"\r")
 	}
 	if len(words) == 0 {
-		return "its #! line names no interpreter; let it begin with a line such as #!/usr/bin/env python3"
+		return "#! line does not specify an interpreter; use a line such as #!/usr/bin/env python3"
 	}
 	if st, err := os.Stat(words[0]); err != nil {
-		return fmt.Sprintf("its interpreter %s is missing; install it, or correct the first line", words[0])
+		return fmt.Sprintf("interpreter %s not found; install it or fix the #! line", words[0])
 	} else if !st.Mode().IsRegular() || st.Mode().Perm()&0o111 == 0 {
-		return fmt.Sprintf("its interpreter %s is not executable; correct the first line", words[0])
+		return fmt.Sprintf("interpreter %s is not executable; fix the #! line", words[0])
 	}
 	if filepath.Base(words[0]) != "env" {
 		return ""
@@ -86,7 +87,7 @@ func scriptProblem(head string, environ []string) string {
 	if program < 0 || onPath(words[1+program], environ) {
 		return ""
 	}
-	return fmt.Sprintf("its interpreter %s is not on its PATH; install it, or name its whole path in the first line", words[1+program])
+	return fmt.Sprintf("interpreter %s not found in PATH; install it or use its full path in the #! line", words[1+program])
 }
 
 // onPath reports whether name can be found in the PATH of environ.
@@ -109,7 +110,8 @@ func onPath(name string, environ []string) bool {
 // binaryProblem explains why a binary built for the given platform cannot run on this machine.
 func binaryProblem(f io.ReaderAt, system, machine string) string {
 	if system != runtime.GOOS || machine != runtime.GOARCH {
-		return fmt.Sprintf("it was built for %s/%s, and this machine is %s/%s; get it for this one (in Go: GOOS=%[3]s GOARCH=%[4]s go build)",
+		return fmt.Sprintf("binary was built for %s/%s, but this machine is %s/%s; use a build for this platform (in Go: "+
+			"GOOS=%[3]s GOARCH=%[4]s go build)",
 			system, machine, runtime.GOOS, runtime.GOARCH)
 	}
 	program, err := elf.NewFile(f)
@@ -123,7 +125,8 @@ func binaryProblem(f io.ReaderAt, system, machine string) string {
 		loader, _ := io.ReadAll(io.LimitReader(p.Open(), headLength))
 		name := string(bytes.TrimRight(loader, "\x00"))
 		if _, err := os.Stat(name); err != nil {
-			return fmt.Sprintf("it needs the C library whose loader is %s, which is missing here; build it on this system, or without a C library (in Go: CGO_ENABLED=0 go build)", name)
+			return fmt.Sprintf("dynamic loader %s not found; rebuild the binary on this system, or without the C library (in "+
+				"Go: CGO_ENABLED=0 go build)", name)
 		}
 	}
 	return ""
@@ -166,7 +169,10 @@ var (
 		uint16(elf.EM_X86_64): "amd64", uint16(elf.EM_AARCH64): "arm64", uint16(elf.EM_386): "386", uint16(elf.EM_ARM): "arm",
 		uint16(elf.EM_RISCV): "riscv64", uint16(elf.EM_S390): "s390x", uint16(elf.EM_LOONGARCH): "loong64", uint16(elf.EM_MIPS): "mips",
 	}
-	elfSystems    = map[byte]string{byte(elf.ELFOSABI_FREEBSD): "freebsd", byte(elf.ELFOSABI_NETBSD): "netbsd", byte(elf.ELFOSABI_OPENBSD): "openbsd", byte(elf.ELFOSABI_SOLARIS): "solaris"}
+	elfSystems = map[byte]string{
+		byte(elf.ELFOSABI_FREEBSD): "freebsd", byte(elf.ELFOSABI_NETBSD): "netbsd",
+		byte(elf.ELFOSABI_OPENBSD): "openbsd", byte(elf.ELFOSABI_SOLARIS): "solaris",
+	}
 	machoMachines = map[uint32]string{uint32(macho.CpuAmd64): "amd64", uint32(macho.CpuArm64): "arm64", uint32(macho.Cpu386): "386", uint32(macho.CpuArm): "arm"}
 	peMachines    = map[uint16]string{0x8664: "amd64", 0xaa64: "arm64", 0x14c: "386", 0x1c4: "arm"} // IMAGE_FILE_MACHINE_* in debug/pe
 )
@@ -177,7 +183,7 @@ func nameOf[N comparable](number N, names map[N]string) string {
 	if name, ok := names[number]; ok {
 		return name
 	}
-	return fmt.Sprintf("an unknown machine (number %v)", number)
+	return fmt.Sprintf("unknown (machine type %v)", number)
 }
 
 func elfTarget(head []byte) (system, machine string, ok bool) {
@@ -210,11 +216,11 @@ func elfTarget(head []byte) (system, machine string, ok bool) {
 func peMachine(head []byte) string {
 	const headerAt, machineAt = 0x3c, 4
 	if len(head) < headerAt+4 {
-		return "an unknown machine"
+		return "unknown"
 	}
 	at := int64(binary.LittleEndian.Uint32(head[headerAt:])) + machineAt
 	if at+2 > int64(len(head)) {
-		return "an unknown machine"
+		return "unknown"
 	}
 	return nameOf(binary.LittleEndian.Uint16(head[at:]), peMachines)
 }
@@ -238,10 +244,10 @@ func RefusedError(path string, environ []string, err error) error {
 		return fmt.Errorf("execute %s: %w", path, err)
 	}
 	if problem := ExecutableProblem(path, environ); problem != "" {
-		return &refusedError{fmt.Sprintf("the system cannot execute %s: %s", path, problem), err}
+		return &refusedError{fmt.Sprintf("cannot execute %s: %s", path, problem), err}
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("execute %s: %w; the file may be on a file system that is mounted with noexec", path, err)
+		return fmt.Errorf("execute %s: %w; check whether the file system is mounted with noexec", path, err)
 	}
 	return fmt.Errorf("execute %s: %w", path, err)
 }

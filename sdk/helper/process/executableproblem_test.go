@@ -38,17 +38,17 @@ func TestAFileThatTheSystemRefusesHasItsTrueCause(t *testing.T) {
 	dir := t.TempDir()
 	here := "this machine is " + runtime.GOOS + "/" + runtime.GOARCH
 	for name, c := range map[string]struct{ text, want string }{
-		"an empty file":               {"", "the file is empty"},
-		"Windows line ends":           {"#!/bin/sh\r\nexit\r\n", `line ends of Windows, so its interpreter is taken for "/bin/sh\r"`},
-		"no interpreter there":        {"#!/no/such/python -u\n", "its interpreter /no/such/python is missing"},
-		"a directory as interpreter":  {"#!/tmp\n", "its interpreter /tmp is not executable"},
-		"an empty first line":         {"#!\n", "names no interpreter"},
-		"a script without first line": {"import os\n# äöü\n", "script without an interpreter; let it begin with a line such as #!/usr/bin/env python3"},
+		"an empty file":               {"", "file is empty"},
+		"Windows line ends":           {"#!/bin/sh\r\nexit\r\n", `Windows line endings, so its interpreter is read as "/bin/sh\r"`},
+		"no interpreter there":        {"#!/no/such/python -u\n", "interpreter /no/such/python not found"},
+		"a directory as interpreter":  {"#!/tmp\n", "interpreter /tmp is not executable"},
+		"an empty first line":         {"#!\n", "does not specify an interpreter"},
+		"a script without first line": {"import os\n# äöü\n", "script has no #! line; start it with a line such as #!/usr/bin/env python3"},
 		"a byte order mark":           {"\ufeff#!/bin/sh\n", "byte order mark"},
-		"another processor":           {elfHeader(243, 0) + "rest", "built for linux/riscv64, and " + here},
-		"an unknown processor":        {elfHeader(12336, 0), "an unknown machine (number 12336), and " + here},
-		"Windows":                     {peHeader(0xaa64), "built for windows/arm64, and " + here},
-		"neither program nor text":    {"\x00\x01\x02", "not a program of " + runtime.GOOS},
+		"another processor":           {elfHeader(243, 0) + "rest", "built for linux/riscv64, but " + here},
+		"an unknown processor":        {elfHeader(12336, 0), "unknown (machine type 12336), but " + here},
+		"Windows":                     {peHeader(0xaa64), "built for windows/arm64, but " + here},
+		"neither program nor text":    {"\x00\x01\x02", "not a valid executable for " + runtime.GOOS},
 	} {
 		path := filepath.Join(dir, strings.ReplaceAll(name, " ", "-"))
 		if err := os.WriteFile(path, []byte(c.text), 0o700); err != nil {
@@ -86,7 +86,7 @@ func TestTheInterpreterMustBeOnThePathOfTheProcess(t *testing.T) {
 	if err := os.WriteFile(script, []byte("#!/usr/bin/env -S A=1 myinterpreter -u\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if got := ExecutableProblem(script, []string{"PATH=/bin:" + dir}); !strings.Contains(got, "interpreter myinterpreter is not on its PATH") {
+	if got := ExecutableProblem(script, []string{"PATH=/bin:" + dir}); !strings.Contains(got, "interpreter myinterpreter not found in PATH") {
 		t.Errorf("got %q", got)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "myinterpreter"), nil, 0o700); err != nil {

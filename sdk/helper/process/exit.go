@@ -110,5 +110,5 @@ func QuoteLines(lines []string) string {
 	if panics := slices.IndexFunc(lines, startsPanic); panics >= 0 {
 		first = min(first, max(0, panics-linesBeforePanic))
 	}
-	return "; its last lines:\n  " + strings.Join(lines[first:min(len(lines), first+maxQuotedLines)], "\n  ")
+	return "; last output:\n  " + strings.Join(lines[first:min(len(lines), first+maxQuotedLines)], "\n  ")
 }

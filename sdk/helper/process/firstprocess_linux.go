@@ -41,8 +41,8 @@ func LeaveFirstProcess() {
 	child, err := startAgain(files)
 	if err != nil {
 		signal.Reset()
-		_, _ = fmt.Fprintf(os.Stderr, "gdask: processes whose parents have ended will stay as zombies, since process 1 cannot start itself again to collect them: %v; "+
-			"start the container with an init, as docker run --init does\n", withLimit(err))
+		_, _ = fmt.Fprintf(os.Stderr, "gdask: failed to re-execute PID 1, so orphaned processes will remain as zombies: %v; "+
+			"run the container with an init process, such as docker run --init\n", withLimit(err))
 		return
 	}
 	for _, fd := range files[3:] { // so that peers see EOF when the child closes them

@@ -60,7 +60,7 @@ func (o *output) read(in io.Reader) {
 			}
 		}
 		if long && !printed {
-			o.logger.Debug("the rest of this line was too long to log", "limit", maxLine)
+			o.logger.Debug("truncated long output line", "limit", maxLine)
 		}
 		if next, _ := r.Peek(r.Buffered()); bytes.IndexByte(next, '\n') < 0 {
 			o.printLines() // flush, since the next read may block

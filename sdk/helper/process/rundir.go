@@ -55,7 +55,7 @@ func RunDirBases(runtimeDir string) (bases []string) {
 
 // belongsToOther reports whether dir is owned by another user, as the runtime directory
 // is after sudo -E. That user could replace anything we create there, and would be locked
-// out of their own gdask directory.
+// out of their gdask directory.
 func belongsToOther(dir string) bool {
 	st, err := os.Stat(dir)
 	return err == nil && OwnerUID(st) >= 0 && OwnerUID(st) != os.Getuid()
@@ -102,7 +102,7 @@ func UserDir(bases ...string) (string, error) {
 // noRunDir returns the error reported when no base is usable. errs holds the failure for
 // each base.
 func noRunDir(errs []error) error {
-	err := fmt.Errorf("no directory for sockets: set XDG_RUNTIME_DIR to one with a short path to which this user (id %d) can write", os.Getuid())
+	err := fmt.Errorf("no usable directory for sockets: set XDG_RUNTIME_DIR to a short path that the current user (uid %d) can write to", os.Getuid())
 	for _, cause := range errs {
 		err = fmt.Errorf("%w; %w", err, cause)
 	}
@@ -139,7 +139,7 @@ func newRunDir(base string) (*RunDir, error) {
 		return nil, err
 	}
 	if err := lockeddir.RemoveAbandoned(base, "", LockSuffix); err != nil {
-		return nil, fmt.Errorf("remove the run directories of ended processes: %w", err)
+		return nil, fmt.Errorf("remove abandoned run directories: %w", err)
 	}
 	dir, err := lockeddir.Make(base, "", LockSuffix)
 	if err != nil {
@@ -152,7 +152,7 @@ func newRunDir(base string) (*RunDir, error) {
 func (d *RunDir) MakeProcessDir() (string, error) {
 	path := filepath.Join(d.Path(), "p"+strconv.FormatInt(d.lastProcess.Add(1), 10))
 	if err := os.Mkdir(path, 0o700); err != nil {
-		return "", fmt.Errorf("directory of a child process: %w", err)
+		return "", fmt.Errorf("create child process directory: %w", err)
 	}
 	return path, nil
 }
@@ -168,7 +168,7 @@ func maxSocketPath() int {
 // checkSocketPath returns an error if socket paths in the run directory dir would be too long.
 func checkSocketPath(dir string) error {
 	if n, limit := len(dir)+SocketPathLength, maxSocketPath(); n > limit {
-		return fmt.Errorf("run directory %s: socket paths in it may have %d bytes, the limit is %d; choose one that is %d bytes shorter: %w",
+		return fmt.Errorf("run directory %s: socket paths could be %d bytes long, but the limit is %d; use a path that is %d bytes shorter: %w",
 			dir, n, limit, n-limit, fs.ErrInvalid)
 	}
 	return nil

@@ -103,11 +103,11 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 func withLimit(err error) error {
 	switch {
 	case errors.Is(err, unix.EAGAIN):
-		return fmt.Errorf("%w; there are too many processes and threads for this user (ulimit -u) or this container (pids.max)", err)
+		return fmt.Errorf("%w; reached the process and thread limit of this user (ulimit -u) or container (pids.max)", err)
 	case errors.Is(err, unix.ETXTBSY):
-		return fmt.Errorf("%w; a program is still writing the file: wait for it, and put new builds there by install or mv", err)
+		return fmt.Errorf("%w; another program is still writing the file: wait for it to finish, and deploy new builds with install or mv", err)
 	case errors.Is(err, unix.EMFILE):
-		return fmt.Errorf("%w; close files that this process has opened, or raise its limit (ulimit -n)", err)
+		return fmt.Errorf("%w; close some files or raise the open file limit (ulimit -n)", err)
 	}
 	return err
 }
@@ -142,7 +142,7 @@ func (p *pipeEnds) give(f *os.File) { p.child = append(p.child, f) }
 func (p *pipeEnds) pipe() (r, w *os.File, err error) {
 	r, w, err = os.Pipe()
 	if err != nil {
-		return nil, nil, fmt.Errorf("pipe to the process: %w", err)
+		return nil, nil, fmt.Errorf("create pipe: %w", err)
 	}
 	p.keep(r)
 	p.give(w)

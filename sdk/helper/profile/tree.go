@@ -18,7 +18,7 @@ import (
 // maxDepth limits the call depth of a decoded profile. Dask workers record 100 levels.
 const maxDepth = 1000
 
-var errTooDeep = errors.New("the profile has more than 1000 calls inside of each other")
+var errTooDeep = errors.New("call depth exceeds 1000")
 
 // Tree is a node in a profile: a function and its callees. The root represents the whole
 // program.

@@ -113,7 +113,7 @@ func newFile(dir string, size int64) (file int, err error) {
 		return -1, &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
 	if system.Type == unix.TMPFS_MAGIC || system.Type == unix.RAMFS_MAGIC {
-		return -1, fmt.Errorf("%s is in memory: choose a local directory on a disk", dir)
+		return -1, fmt.Errorf("%s is on an in-memory file system; choose a local directory on disk", dir)
 	}
 	path := filepath.Join(dir, fmt.Sprintf("received-%d-%d", os.Getpid(), files.Add(1)))
 	// Mode 0400 ensures that only this descriptor can write to the file while it is mapped.

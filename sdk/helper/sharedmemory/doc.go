@@ -69,8 +69,8 @@ type NoRoomError struct {
 
 // Error implements error.
 func (e *NoRoomError) Error() string {
-	return fmt.Sprintf("%s have no place beside other values in memory, of which this process should use at most %s, nor on disk: %v; "+
-		"raise the memory limit, free disk space, or divide the value", units.FormatBytes(e.Size), units.FormatBytes(e.Limit), e.Err)
+	return fmt.Sprintf("cannot allocate %s in memory (limit %s, shared with other values) or on disk: %v; raise the memory "+
+		"limit, free up disk space, or split the value", units.FormatBytes(e.Size), units.FormatBytes(e.Limit), e.Err)
 }
 
 // Unwrap returns the disk error.

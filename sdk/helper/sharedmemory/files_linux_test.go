@@ -79,7 +79,7 @@ func TestReadErrorsDoNotEndTheProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	read := func() error { return errors.New(string(bytes.ToUpper(mapped))) }
-	if err := CatchReadError(read); !errors.Is(err, io.ErrUnexpectedEOF) || !strings.Contains(err.Error(), "byte 524288 ") {
+	if err := CatchReadError(read); !errors.Is(err, io.ErrUnexpectedEOF) || !strings.Contains(err.Error(), "offset 524288:") {
 		t.Errorf("got %.100q", err)
 	}
 	if err := ReadError(addressOf(mapped)); err != nil {

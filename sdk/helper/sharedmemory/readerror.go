@@ -6,7 +6,7 @@ import (
 )
 
 // ErrUnreadable is wrapped by every error that [ReadError] returns.
-var ErrUnreadable = errors.New("a value on disk cannot be read")
+var ErrUnreadable = errors.New("failed to read value from disk")
 
 // CatchReadError calls f, which may read memory backed by a file on disk. If the read
 // faults, CatchReadError returns the result of [ReadError] instead of crashing the

@@ -32,7 +32,7 @@ func ReadError(address uintptr) error {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
-		return fmt.Errorf("%w at byte %d of its file: %w", ErrUnreadable, offset, err)
+		return fmt.Errorf("%w at offset %d: %w", ErrUnreadable, offset, err)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // CountedElsewhere returns the number of resident bytes that should not be charged to a
-// process: shared memory created by other processes, second mappings of its own segments,
+// process: shared memory created by other processes, duplicate mappings of its segments,
 // and file-backed pages such as values on disk, which belong to the page cache and are
 // evicted under memory pressure. It returns 0 if the process has exited.
 func CountedElsewhere(pid int) int64 {

@@ -72,7 +72,7 @@ func newSegment(size int, pages []byte, replaces bool) (_ *segment, err error) {
 		err = s.mapAll()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("shared memory of %d bytes: %w", size, err), s.close())
+		return nil, errors.Join(fmt.Errorf("allocate %d bytes of shared memory: %w", size, err), s.close())
 	}
 	return s, nil
 }
@@ -167,10 +167,10 @@ func checkFile(file int) (size int, err error) {
 	}
 	has, err := unix.FcntlInt(uintptr(file), unix.F_GET_SEALS, 0)
 	if (err != nil || has&unix.F_SEAL_SHRINK == 0) && !isReadOnly(&status) {
-		return 0, errors.New("shared memory: the file can become shorter")
+		return 0, errors.New("shared memory: file is not protected against truncation")
 	}
 	if status.Size < smallest || status.Size > maxSize() {
-		return 0, fmt.Errorf("shared memory: the file has %d bytes; sizes from %d to %d are possible", status.Size, smallest, maxSize())
+		return 0, fmt.Errorf("shared memory: invalid file size %d: must be between %d and %d bytes", status.Size, smallest, maxSize())
 	}
 	return int(status.Size), nil
 }

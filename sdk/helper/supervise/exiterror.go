@@ -28,11 +28,11 @@ func (e *ExitError) Error() string {
 	var b strings.Builder
 	b.WriteString(e.Name)
 	if e.Pid != 0 {
-		fmt.Fprintf(&b, " (process %d)", e.Pid)
+		fmt.Fprintf(&b, " (pid %d)", e.Pid)
 	}
-	b.WriteString(" ended unexpectedly: " + e.cause())
+	b.WriteString(" exited unexpectedly: " + e.cause())
 	if e.OOM && e.Reason != process.ReasonOOM {
-		b.WriteString(", probably for lack of memory")
+		b.WriteString(", probably out of memory")
 	}
 	if e.Err != nil {
 		b.WriteString(": " + e.Err.Error())
@@ -46,17 +46,17 @@ func (e *ExitError) Unwrap() error { return e.Err }
 func (e *ExitError) cause() string {
 	switch {
 	case e.Reason == process.ReasonOOM:
-		return "it exceeded its memory limit"
+		return "memory limit exceeded"
 	case e.Reason == process.ReasonFrozen:
-		return "it was frozen"
+		return "process was frozen"
 	case e.Reason == process.ReasonGaveUp:
-		return "it gave up"
+		return "process gave up"
 	case e.Signal != "":
 		return "signal: " + e.Signal
 	case e.Reason == process.ReasonPanic:
 		return "panic"
 	case e.Pid == 0:
-		return "it did not start"
+		return "failed to start"
 	}
 	return fmt.Sprintf("exit code %d", e.Code)
 }

@@ -17,21 +17,21 @@ func TestExitErrorText(t *testing.T) {
 	for i := range lines {
 		lines[i] = fmt.Sprint("line ", i)
 	}
-	const head = `plugin "p" (process 5) ended unexpectedly: `
+	const head = `plugin "p" (pid 5) exited unexpectedly: `
 	for _, tt := range []struct {
 		e    ExitError
 		want string
 	}{
 		{ExitError{Pid: 5, Code: 3, Reason: process.ReasonExit}, head + "exit code 3"},
 		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonSignal}, head + "signal: killed"},
-		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonSignal, OOM: true}, head + "signal: killed, probably for lack of memory"},
-		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonOOM, OOM: true}, head + "it exceeded its memory limit"},
-		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonFrozen}, head + "it was frozen"},
+		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonSignal, OOM: true}, head + "signal: killed, probably out of memory"},
+		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonOOM, OOM: true}, head + "memory limit exceeded"},
+		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonFrozen}, head + "process was frozen"},
 		{ExitError{Pid: 5, Code: 2, Reason: process.ReasonPanic}, head + "panic"},
-		{ExitError{Pid: 5, Code: -1, Reason: process.ReasonGaveUp, Err: errTest}, head + "it gave up: no such model"},
-		{ExitError{Code: -1, Reason: process.ReasonStart, Err: errTest}, `plugin "p" ended unexpectedly: it did not start: no such model`},
+		{ExitError{Pid: 5, Code: -1, Reason: process.ReasonGaveUp, Err: errTest}, head + "process gave up: no such model"},
+		{ExitError{Code: -1, Reason: process.ReasonStart, Err: errTest}, `plugin "p" exited unexpectedly: failed to start: no such model`},
 		{ExitError{Pid: 5, Code: 1, Reason: process.ReasonExit, Stderr: lines},
-			head + "exit code 1; its last lines:\n  " + strings.Join(lines[2:], "\n  ")},
+			head + "exit code 1; last output:\n  " + strings.Join(lines[2:], "\n  ")},
 	} {
 		tt.e.Name = `plugin "p"`
 		if got := tt.e.Error(); got != tt.want {

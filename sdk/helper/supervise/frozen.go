@@ -28,7 +28,7 @@ func WaitFrozen(ctx context.Context, p Process, after time.Duration) error {
 type silentError struct{ seen string }
 
 func stoppedError(pid int, after time.Duration) error {
-	return &silentError{fmt.Sprintf("the system has kept process %d stopped for %v, as after SIGSTOP", pid, after)}
+	return &silentError{fmt.Sprintf("process %d has been suspended for %v, possibly by SIGSTOP", pid, after)}
 }
 
 func (e *silentError) Error() string { return e.seen }

@@ -30,7 +30,7 @@ func TestAFrozenProcessIsReplaced(t *testing.T) {
 		if len(reports) != 1 || reports[0].Reason != process.ReasonFrozen || !reports[0].Restart {
 			t.Fatalf("reported %+v", reports)
 		}
-		if want := "the system has kept process 1 stopped for 30s"; !strings.Contains(reports[0].Error(), want) {
+		if want := "process 1 has been suspended for 30s"; !strings.Contains(reports[0].Error(), want) {
 			t.Errorf("%q does not contain %q", reports[0], want)
 		}
 		stop(t, s)

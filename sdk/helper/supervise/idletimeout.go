@@ -77,7 +77,7 @@ func (s system) describeIdle(pid int, timeout time.Duration) error {
 	if _, stopped := s.stopOf(pid); stopped {
 		return stoppedError(pid, timeout)
 	}
-	return &silentError{fmt.Sprintf("process %d has done nothing for %v: it seems to wait for something", pid, timeout)}
+	return &silentError{fmt.Sprintf("process %d has been idle for %v and appears to be blocked", pid, timeout)}
 }
 
 // waitIdle returns true after checksUntilIdle consecutive checks find the process idle,

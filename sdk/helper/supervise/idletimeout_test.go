@@ -48,7 +48,7 @@ func TestOnlyAProcessThatDoesNothingIsIdle(t *testing.T) {
 				if took := time.Since(start); took != c.ends || !errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("ended after %v, want %v: %v", took, c.ends, err)
 				}
-				if err == nil || !strings.Contains(err.Error(), "process 7 has done nothing for 20s") {
+				if err == nil || !strings.Contains(err.Error(), "process 7 has been idle for 20s") {
 					t.Errorf("the error is %v", err)
 				}
 			})
@@ -71,7 +71,7 @@ func TestTheErrorSaysThatTheProcessIsStopped(t *testing.T) {
 		ctx, cancel := s.withIdleTimeout(t.Context(), time.Minute, func() int { return 7 }, nil)
 		defer cancel()
 		<-ctx.Done()
-		if err := context.Cause(ctx); !strings.Contains(err.Error(), "the system has kept process 7 stopped for 1m0s") {
+		if err := context.Cause(ctx); !strings.Contains(err.Error(), "process 7 has been suspended for 1m0s") {
 			t.Errorf("the error is %v", err)
 		}
 	})

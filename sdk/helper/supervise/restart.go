@@ -16,7 +16,7 @@ type restartRequest struct {
 }
 
 // ErrEnded is returned for requests made after the supervisor's last process has exited.
-var ErrEnded = errors.New("it has ended for good")
+var ErrEnded = errors.New("process has exited and will not be restarted")
 
 // errStopped indicates that a start was aborted by Stop.
 var errStopped = errors.New("stopped")
@@ -31,7 +31,7 @@ func (s *Supervisor) Kill(ctx context.Context, reason string) error {
 	case <-s.done:
 		return fmt.Errorf("%s: kill: %w", s.settings.Name, ErrEnded)
 	case <-ctx.Done():
-		return fmt.Errorf("%s: kill: it is %s: %w", s.settings.Name, s.Snapshot().State, context.Cause(ctx))
+		return fmt.Errorf("%s: kill: process is in state %s: %w", s.settings.Name, s.Snapshot().State, context.Cause(ctx))
 	}
 	if !waitClosed(ctx, request.ended) {
 		return s.reapError(ctx)
@@ -59,7 +59,7 @@ func (s *Supervisor) AwaitReady(ctx context.Context) error {
 		case <-s.done:
 			return fmt.Errorf("%s: restart: %w", s.settings.Name, errors.Join(ErrEnded, s.err))
 		case <-ctx.Done():
-			return fmt.Errorf("%s: restart: it is %s: %w", s.settings.Name, now.State, context.Cause(ctx))
+			return fmt.Errorf("%s: restart: process is in state %s: %w", s.settings.Name, now.State, context.Cause(ctx))
 		}
 	}
 }
@@ -125,7 +125,7 @@ func (s *Supervisor) restartAfterExit(past *history, last pastExit, exit *ExitEr
 
 // reportExit logs an unexpected exit and calls OnExit.
 func (s *Supervisor) reportExit(exit *ExitError) {
-	s.settings.Logger.Warn("a process ended unexpectedly", "process", exit.Name, "address", exit.Address, "pid", exit.Pid,
+	s.settings.Logger.Warn("process exited unexpectedly", "process", exit.Name, "address", exit.Address, "pid", exit.Pid,
 		"reason", exit.Reason, "code", exit.Code, "signal", exit.Signal, "oom", exit.OOM, "restart", exit.Restart)
 	if s.settings.OnExit != nil {
 		s.settings.OnExit(exit)
@@ -146,9 +146,9 @@ func (s *Supervisor) giveUp(past *history, last pastExit, exit *ExitError, old I
 		s.err = permanent
 	case policy.Mode == Never:
 	case 2*past.failedStarts > policy.MaxRestarts:
-		s.err = fmt.Errorf("given up after %d starts in a row that failed: %w", past.failedStarts, exit)
+		s.err = fmt.Errorf("giving up after %d consecutive failed starts: %w", past.failedStarts, exit)
 	default:
-		s.err = fmt.Errorf("given up after more than %d ends within %v: %w", policy.MaxRestarts, policy.Window, exit)
+		s.err = fmt.Errorf("giving up after more than %d exits within %v: %w", policy.MaxRestarts, policy.Window, exit)
 	}
 	s.setState(Failed, old)
 }

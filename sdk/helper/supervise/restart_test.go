@@ -76,7 +76,7 @@ func TestGivesUpAfterTooManyExits(t *testing.T) {
 		if !errors.As(err, &exit) || exit.Code != 3 || exit.Pid != 3 || exit.Restart {
 			t.Errorf("the error holds %+v", exit)
 		}
-		for _, want := range []string{"given up after more than 2 ends within 1h0m0s", `plugin "mycustom" (process 3)`, "exit code 3"} {
+		for _, want := range []string{"giving up after more than 2 exits within 1h0m0s", `plugin "mycustom" (pid 3)`, "exit code 3"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("%q is missing in %q", want, err)
 			}
@@ -172,7 +172,7 @@ func TestWorkThatEndedCleanlyIsOnlyRestartedWithAlways(t *testing.T) {
 				f.endWork(nil)
 				advance(time.Second)
 				checkState(t, s, tt.state, 1+tt.restarts, tt.restarts)
-				if got := f.calls(); len(got) != 2 || !strings.Contains(got[0], "its work has ended") {
+				if got := f.calls(); len(got) != 2 || !strings.Contains(got[0], "work finished") {
 					t.Errorf("the process got the calls %q", got)
 				}
 				if got := len(n.unexpectedExits()); got != tt.restarts {
@@ -218,7 +218,7 @@ func TestPolicyNeverReportsTheExitAndEnds(t *testing.T) {
 		<-s.Done()
 		checkState(t, s, Failed, 1, 0)
 		var exit *ExitError
-		if !errors.As(s.Err(), &exit) || exit.Restart || strings.Contains(s.Err().Error(), "given up") {
+		if !errors.As(s.Err(), &exit) || exit.Restart || strings.Contains(s.Err().Error(), "giving up") {
 			t.Errorf("ended with %v", s.Err())
 		}
 		if len(n.unexpectedExits()) != 1 || len(n.startTimes()) != 1 {

@@ -105,7 +105,7 @@ func (s *Supervisor) endProcess(p Instance, why exitReason) (killed bool) {
 		s.endForMemory(p)
 	case why.clean:
 		s.announceExit(p.Address(), p.Pid())
-		s.settings.system.endProcess(context.Background(), p, "its work has ended")
+		s.settings.system.endProcess(context.Background(), p, "work finished")
 	default:
 		AwaitExit(context.Background(), p, failedExitTimeout) // its exit status may reveal the cause
 	}

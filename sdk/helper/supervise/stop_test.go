@@ -121,7 +121,7 @@ func TestStopReturnsWhenAKilledProcessDoesNotEnd(t *testing.T) {
 		if took := time.Since(start); took != time.Second+reapTimeout {
 			t.Errorf("took %v", took)
 		}
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "process 1 was killed and does not end") {
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "process 1 did not exit after being killed") {
 			t.Errorf("got %v", err)
 		}
 		close(u.release)

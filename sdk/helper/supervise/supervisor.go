@@ -184,7 +184,7 @@ func waitClosed(ctx context.Context, closed <-chan struct{}) bool {
 }
 
 func (s *Supervisor) reapError(ctx context.Context) error {
-	return fmt.Errorf("%s: its process %d was killed and does not end: %w", s.settings.Name, s.Snapshot().Pid, context.Cause(ctx))
+	return fmt.Errorf("%s: process %d did not exit after being killed: %w", s.settings.Name, s.Snapshot().Pid, context.Cause(ctx))
 }
 
 // Done returns a channel that is closed once the last process has exited and will not be

@@ -18,7 +18,7 @@ func ParseBytes(text string) (int64, error) {
 	number, unit := split(strings.ReplaceAll(typed.Clean(text), " ", ""))
 	n, err := exact(text, number)
 	if errors.Is(err, errNoNumber) {
-		return 0, fmt.Errorf("%q is not a valid number of bytes; write a number with a unit such as 1GiB", text)
+		return 0, fmt.Errorf("invalid size %q: must be a number with a unit, such as 1GiB", text)
 	}
 	if err != nil {
 		return 0, err
@@ -28,16 +28,16 @@ func ParseBytes(text string) (int64, error) {
 	case ok:
 		n.Mul(n, factor)
 	case strings.Contains(strings.ToLower(unit), "bit") || strings.HasSuffix(unit, "bps"):
-		return 0, fmt.Errorf("%q counts bits; write bytes, such as 1MB for 8Mbit", text)
+		return 0, fmt.Errorf("invalid size %q: must be in bytes, not bits; for example, use 1MB instead of 8Mbit", text)
 	default:
-		return 0, fmt.Errorf("%q has the unknown unit %q; use B, kB, MB, GB, TB, PB, EB, KiB, MiB, GiB, TiB, PiB or EiB", text, unit)
+		return 0, fmt.Errorf("invalid size %q: unknown unit %q; use B, kB, MB, GB, TB, PB, EB, KiB, MiB, GiB, TiB, PiB or EiB", text, unit)
 	}
 	if unit == "m" && n.Cmp(petabyte) >= 0 { // too large for megabytes, so these are Kubernetes millibytes
 		n.Quo(n, big.NewRat(1e9, 1))
 	}
 	whole := new(big.Int).Quo(n.Num(), n.Denom())
 	if n.Sign() < 0 || !whole.IsInt64() {
-		return 0, fmt.Errorf("%q is out of range; give 0 to 8 EiB", text)
+		return 0, fmt.Errorf("size %q is out of range: must be between 0 and 8 EiB", text)
 	}
 	return whole.Int64(), nil
 }

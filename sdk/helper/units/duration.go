@@ -42,7 +42,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	for rest := s; rest != "" || s == ""; rest = strings.TrimPrefix(rest, ",") {
 		m := numberWithUnit.FindStringSubmatch(rest)
 		if m[0] == "" || m[0] != s && (m[1] == "" || m[2] == "") {
-			return 0, fmt.Errorf("%q is not a valid duration; write a number with a unit such as 30s or 500ms, or several such as 1h30m", text)
+			return 0, fmt.Errorf("invalid duration %q: must be one or more numbers with units, such as 30s, 500ms or 1h30m", text)
 		}
 		d, err := multiple(text, m[1], m[2])
 		if err != nil {
@@ -65,13 +65,13 @@ func multiple(text, number, name string) (*big.Rat, error) {
 	case !ok && slices.Contains([]string{"month", "months", "year", "years", "y"}, strings.ToLower(name)):
 		return nil, noFixedLength(text)
 	case !ok:
-		return nil, fmt.Errorf("%q has the unknown unit %q; use ns, us, ms, s, m, h, d or w", text, name)
+		return nil, fmt.Errorf("invalid duration %q: unknown unit %q; use ns, us, ms, s, m, h, d or w", text, name)
 	case number == "":
 		number = "1"
 	}
 	n, err := exact(text, number)
 	if errors.Is(err, errNoNumber) {
-		return nil, fmt.Errorf("%q is not a valid duration; write a number with a unit such as 30s or 500ms", text)
+		return nil, fmt.Errorf("invalid duration %q: must be a number with a unit, such as 30s or 500ms", text)
 	}
 	if err == nil && n.Sign() < 0 {
 		err = outOfRange(text)
@@ -83,7 +83,7 @@ func multiple(text, number, name string) (*big.Rat, error) {
 }
 
 func outOfRange(text string) error {
-	return fmt.Errorf("%q is out of range; give 0 to 292 years", text)
+	return fmt.Errorf("duration %q is out of range: must be between 0 and 292 years", text)
 }
 
 var (
@@ -102,7 +102,7 @@ func withUnits(text, s string) (string, error) {
 	}
 	if m := clock.FindStringSubmatch(s); m != nil {
 		if m[1] == "" && m[4] == "" {
-			return "", fmt.Errorf("%q can mean %sh%sm or %sm%ss; write the one that you mean", text, m[2], m[3], m[2], m[3])
+			return "", fmt.Errorf("ambiguous duration %q: use either %sh%sm or %sm%ss", text, m[2], m[3], m[2], m[3])
 		}
 		return fmt.Sprintf("0%sd%sh%sm0%ss", m[1], m[2], m[3], m[4]), nil
 	}
@@ -119,7 +119,7 @@ func withUnits(text, s string) (string, error) {
 }
 
 func noFixedLength(text string) error {
-	return fmt.Errorf("%q has months or years, which differ in length; write days, such as 30 days", text)
+	return fmt.Errorf("invalid duration %q: months and years have no fixed length; use days, such as 30 days", text)
 }
 
 // DurationUnits returns the names of all duration units.

@@ -26,11 +26,11 @@ func ParseInt(text string) (int64, error) {
 	n, err := exact(text, s)
 	switch {
 	case errors.Is(err, errNoNumber) || err == nil && !n.IsInt():
-		return 0, fmt.Errorf("%q is not a whole number; write digits only, such as 4", text)
+		return 0, fmt.Errorf("invalid integer %q: use only digits, such as 4", text)
 	case err != nil:
 		return 0, err
 	case !n.Num().IsInt64():
-		return 0, fmt.Errorf("%q is out of range; give %d to %d", text, math.MinInt64, math.MaxInt64)
+		return 0, fmt.Errorf("integer %q is out of range: must be between %d and %d", text, math.MinInt64, math.MaxInt64)
 	}
 	return n.Num().Int64(), nil
 }
@@ -47,14 +47,14 @@ func ParseNumber(text string) (float64, error) {
 	}
 	digits, err := plain(text, s)
 	if errors.Is(err, errNoNumber) {
-		return 0, fmt.Errorf("%q is not a valid number; write digits, such as 1.5", text)
+		return 0, fmt.Errorf("invalid number %q: use digits, such as 1.5", text)
 	}
 	if err != nil {
 		return 0, err
 	}
 	f, err := strconv.ParseFloat(digits, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%q is out of range; give -1.7e308 to 1.7e308, or inf", text)
+		return 0, fmt.Errorf("number %q is out of range: must be between -1.7e308 and 1.7e308, or inf", text)
 	}
 	return f, nil
 }
@@ -68,7 +68,7 @@ func ParseFraction(text string) (float64, error) {
 	}
 	f, err := ParseNumber(number)
 	if err != nil {
-		return 0, fmt.Errorf("%q is not a valid percentage; write digits, such as 50%%", text)
+		return 0, fmt.Errorf("invalid percentage %q: use digits, such as 50%%", text)
 	}
 	return f / 100, nil
 }
@@ -133,7 +133,7 @@ func exact(text, s string) (*big.Rat, error) {
 // ambiguous returns the error for a number that matches threeDigits.
 func ambiguous(text string, m []string) error {
 	fraction := strings.TrimRight(m[1]+"."+m[3], "0")
-	return fmt.Errorf("%q can mean %s or %s; write the one that you mean", text, m[1]+m[3], strings.TrimSuffix(fraction, "."))
+	return fmt.Errorf("ambiguous number %q: use either %s or %s", text, m[1]+m[3], strings.TrimSuffix(fraction, "."))
 }
 
 // octal rejects numbers such as 010, which people read as 10 but many YAML parsers read as 8.
@@ -143,5 +143,5 @@ func octal(text, s string) error {
 		return nil
 	}
 	n, _ := new(big.Int).SetString(m[1], 8)
-	return fmt.Errorf("%q can mean %s or, as an octal number, %d; write it without the 0 in front", text, m[1], n)
+	return fmt.Errorf("ambiguous number %q: could be %s, or %d if read as octal; remove the leading 0", text, m[1], n)
 }

@@ -24,12 +24,12 @@ func TestParseBytes(t *testing.T) {
 		}
 	}
 	for text, why := range map[string]string{
-		"": "not a valid number", "abc": `unknown unit "abc"`, "1XiB": `unknown unit "XiB"`, "-1": "out of range", "1e300": "out of range",
-		"1..2": "not a valid number", "0x": "unknown unit", "9PB9": "not a valid number", "nan": "unknown unit",
-		"1,000 MB": "1000 or 1;", "2,500GB": "2500 or 2.5;", "100 Mbit": "counts bits", "100Mbps": "counts bits", "8EiB": "out of range",
-		"9223372036854775808": "out of range", "−1 GB": "out of range", "1 GB 5 MB": "not a valid number", "1,5,5 GB": "not a valid number",
+		"": "must be a number with a unit", "abc": `unknown unit "abc"`, "1XiB": `unknown unit "XiB"`, "-1": "out of range", "1e300": "out of range",
+		"1..2": "must be a number with a unit", "0x": "unknown unit", "9PB9": "must be a number with a unit", "nan": "unknown unit",
+		"1,000 MB": "either 1000 or 1\n", "2,500GB": "either 2500 or 2.5\n", "100 Mbit": "not bits", "100Mbps": "not bits", "8EiB": "out of range",
+		"9223372036854775808": "out of range", "−1 GB": "out of range", "1 GB 5 MB": "must be a number with a unit", "1,5,5 GB": "must be a number with a unit",
 	} {
-		if got, err := ParseBytes(text); err == nil || !strings.Contains(err.Error(), why) {
+		if got, err := ParseBytes(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
 			t.Errorf("%q: %d, %v; want %q", text, got, err, why)
 		}
 	}
@@ -64,13 +64,14 @@ func TestParseDuration(t *testing.T) {
 		}
 	}
 	for text, why := range map[string]string{
-		"": "not a valid duration", "fast": `unknown unit "fast"`, "1 fortnight": "unknown unit", "-3s": "out of range", "1e300w": "out of range",
-		"1..2s": "not a valid duration", "ss": "unknown unit", "5 mss": "unknown unit", "5 hs": "unknown unit",
-		"1:30": "1h30m or 1m30s;", "1:75:00": "not a valid duration", "1h30": "not a valid duration", "1h 5 fast": `unknown unit "fast"`, "1h-30m": "out of range",
-		"P1M": "months or years", "P1YT1H": "months or years", "1 month": "months or years", "2 years": "months or years", "P": "not a valid duration", "P1": "not a valid duration",
-		"PT": "unknown unit", "1,000 ms": "1000 or 1;", "3000000h": "out of range", "2562047h 48m": "out of range", "-1 day, 23:59:59": "out of range",
+		"": "such as 30s", "fast": `unknown unit "fast"`, "1 fortnight": "unknown unit", "-3s": "out of range", "1e300w": "out of range",
+		"1..2s": "such as 30s", "ss": "unknown unit", "5 mss": "unknown unit", "5 hs": "unknown unit",
+		"1:30": "either 1h30m or 1m30s\n", "1:75:00": "such as 30s", "1h30": "such as 30s", "1h 5 fast": `unknown unit "fast"`, "1h-30m": "out of range",
+		"P1M": "months and years", "P1YT1H": "months and years",
+		"1 month": "months and years", "2 years": "months and years", "P": "such as 30s", "P1": "such as 30s",
+		"PT": "unknown unit", "1,000 ms": "either 1000 or 1\n", "3000000h": "out of range", "2562047h 48m": "out of range", "-1 day, 23:59:59": "out of range",
 	} {
-		if got, err := ParseDuration(text); err == nil || !strings.Contains(err.Error(), why) {
+		if got, err := ParseDuration(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
 			t.Errorf("%q: %v, %v; want %q", text, got, err, why)
 		}
 	}
@@ -79,7 +80,8 @@ func TestParseDuration(t *testing.T) {
 func TestTimesOfSlurmAreReadAsSlurmDoes(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"30": 30 * time.Minute, "90:00": 90 * time.Minute, "1:30": 90 * time.Second, "04:00:00": 4 * time.Hour, "100:00:01": 100*time.Hour + time.Second,
-		"1-12": 36 * time.Hour, "1-12:30": 36*time.Hour + 30*time.Minute, "1-12:00:05": 36*time.Hour + 5*time.Second, "0-0:10": 10 * time.Minute, "UNLIMITED": 0, "infinite": 0,
+		"1-12": 36 * time.Hour, "1-12:30": 36*time.Hour + 30*time.Minute, "1-12:00:05": 36*time.Hour + 5*time.Second,
+		"0-0:10": 10 * time.Minute, "UNLIMITED": 0, "infinite": 0,
 	} {
 		if got, ok := ParseSlurmTime(text); !ok || got != want {
 			t.Errorf("%q: %v, %v; want %v", text, got, ok, want)
@@ -105,12 +107,13 @@ func TestParseInt(t *testing.T) {
 		}
 	}
 	for text, why := range map[string]string{
-		"1,000": "1000 or 1;", "1.000": "1000 or 1;", "-2.500": "2500 or 2.5;", "010": "10 or, as an octal number, 8;", "0017": "17 or, as an octal number, 15;",
-		"": "not a whole number", "2.5": "not a whole number", "four": "not a whole number", "1 2": "not a whole number", "1,2,3": "not a whole number",
-		"1__0": "not a whole number", "_1": "not a whole number", "0x": "not a whole number", "inf": "not a whole number", "1,000.000.000": "not a whole number",
-		"- 1,000": "not a whole number", "1/2": "not a whole number", "9223372036854775808": "out of range", "1e19": "out of range",
+		"1,000": "either 1000 or 1\n", "1.000": "either 1000 or 1\n", "-2.500": "either 2500 or 2.5\n",
+		"010": "10, or 8 if read as octal", "0017": "17, or 15 if read as octal",
+		"": "invalid integer", "2.5": "invalid integer", "four": "invalid integer", "1 2": "invalid integer", "1,2,3": "invalid integer",
+		"1__0": "invalid integer", "_1": "invalid integer", "0x": "invalid integer", "inf": "invalid integer", "1,000.000.000": "invalid integer",
+		"- 1,000": "invalid integer", "1/2": "invalid integer", "9223372036854775808": "out of range", "1e19": "out of range",
 	} {
-		if got, err := ParseInt(text); err == nil || !strings.Contains(err.Error(), why) {
+		if got, err := ParseInt(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
 			t.Errorf("%q: %d, %v; want %q", text, got, err, why)
 		}
 	}
@@ -127,10 +130,10 @@ func TestParseNumber(t *testing.T) {
 		}
 	}
 	for text, why := range map[string]string{
-		"": "not a valid number", "nan": "not a valid number", ".nan": "not a valid number", "50%": "not a valid number", ".": "not a valid number",
-		"1.2.3": "not a valid number", "1,000": "1000 or 1;", "010": "octal", "1e999": "out of range",
+		"": "invalid number", "nan": "invalid number", ".nan": "invalid number", "50%": "invalid number", ".": "invalid number",
+		"1.2.3": "invalid number", "1,000": "either 1000 or 1\n", "010": "octal", "1e999": "out of range",
 	} {
-		if got, err := ParseNumber(text); err == nil || !strings.Contains(err.Error(), why) {
+		if got, err := ParseNumber(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
 			t.Errorf("%q: %v, %v; want %q", text, got, err, why)
 		}
 	}
@@ -142,8 +145,8 @@ func TestParseFraction(t *testing.T) {
 			t.Errorf("%q: %v, %v; want %v", text, got, err, want)
 		}
 	}
-	for text, why := range map[string]string{"%": "not a valid percentage", "x%": "not a valid percentage", "x": "not a valid number"} {
-		if got, err := ParseFraction(text); err == nil || !strings.Contains(err.Error(), why) {
+	for text, why := range map[string]string{"%": "invalid percentage", "x%": "invalid percentage", "x": "invalid number"} {
+		if got, err := ParseFraction(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
 			t.Errorf("%q: %v, %v; want %q", text, got, err, why)
 		}
 	}

@@ -55,19 +55,19 @@ func CleanName(name string) string {
 // Check returns an error if the metric's name or labels are invalid.
 func (m *Metric) Check() error {
 	if !validName.MatchString(m.Name) {
-		return fmt.Errorf("%q is not a valid name of a metric; use letters, digits and _, such as in cache_hits_total", m.Name)
+		return fmt.Errorf("invalid metric name %q: use only letters, digits and _, such as cache_hits_total", m.Name)
 	}
 	for _, r := range reserved {
 		if strings.HasPrefix(m.Name, r) {
-			return fmt.Errorf("%s is not a valid name of a metric of your own, since gdask uses those that begin with %s", m.Name, r)
+			return fmt.Errorf("invalid metric name %q: the prefix %s is reserved by gdask", m.Name, r)
 		}
 	}
 	for name := range m.Labels {
 		if !validLabel.MatchString(name) || strings.HasPrefix(name, "__") {
-			return fmt.Errorf("metric %s: %q is not a valid name of a label; use letters, digits and _", m.Name, name)
+			return fmt.Errorf("metric %s: invalid label name %q: use only letters, digits and _", m.Name, name)
 		}
 		if name == workerLabel {
-			return fmt.Errorf("metric %s: choose another label than %s, which has the name of the worker", m.Name, name)
+			return fmt.Errorf("metric %s: label %q is reserved for the worker name; use a different label", m.Name, name)
 		}
 	}
 	return nil
@@ -89,7 +89,7 @@ func Select(all []Metric) (good []Metric, wrong []error) {
 	for _, m := range all {
 		err := m.Check()
 		if id := m.id(); err == nil && seen[id] {
-			err = fmt.Errorf("metric %s is there twice; tell them apart by labels", strings.TrimSuffix(id, "{}"))
+			err = fmt.Errorf("duplicate metric %s; use labels to distinguish the values", strings.TrimSuffix(id, "{}"))
 		} else {
 			seen[id] = true
 		}
@@ -100,7 +100,7 @@ func Select(all []Metric) (good []Metric, wrong []error) {
 		good = append(good, m)
 	}
 	if len(good) > maxMetrics {
-		wrong = append(wrong, fmt.Errorf("there are more than %d metrics; the others are left out, from %s on", maxMetrics, good[maxMetrics].id()))
+		wrong = append(wrong, fmt.Errorf("more than %d metrics; dropping %s and all later ones", maxMetrics, good[maxMetrics].id()))
 		good = good[:maxMetrics]
 	}
 	slices.SortStableFunc(good, func(a, b Metric) int { return cmp.Compare(a.Name, b.Name) })

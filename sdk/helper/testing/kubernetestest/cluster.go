@@ -61,7 +61,7 @@ type Cluster struct {
 func Start(t testing.TB, nodes int) *Cluster {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("takes long")
+		t.Skip("skipping in short mode")
 	}
 	if bin := os.Getenv("KUBERNETES_BIN"); bin != "" {
 		t.Setenv("PATH", bin+string(filepath.ListSeparator)+os.Getenv("PATH"))
@@ -70,7 +70,7 @@ func Start(t testing.TB, nodes int) *Cluster {
 		if _, err := exec.LookPath(name); err == nil {
 			continue
 		}
-		message := fmt.Sprintf("this test needs %s; install %s, and set KUBERNETES_BIN to their directory", name, strings.Join(programs, ", "))
+		message := fmt.Sprintf("test requires %s; install %s, and set KUBERNETES_BIN to their directory", name, strings.Join(programs, ", "))
 		if os.Getenv("CI") != "" && os.Getenv("KUBERNETES_BIN") != "" {
 			t.Fatal(message)
 		}
@@ -88,7 +88,7 @@ func Start(t testing.TB, nodes int) *Cluster {
 		}
 		errs = append(errs, err)
 	}
-	t.Fatalf("Kubernetes does not start: %v", errors.Join(errs...))
+	t.Fatalf("failed to start Kubernetes: %v", errors.Join(errs...))
 	return nil
 }
 
@@ -163,7 +163,7 @@ func (c *Cluster) awaitServer() error {
 			return nil
 		}
 		if time.Now().After(limit) || c.server.Signal(syscall.Signal(0)) != nil {
-			return fmt.Errorf("the API server is not ready: %w: %s", err, c.log("kube-apiserver"))
+			return fmt.Errorf("API server is not ready: %w: %s", err, c.log("kube-apiserver"))
 		}
 		<-time.After(50 * time.Millisecond)
 	}
@@ -257,7 +257,7 @@ func (c *Cluster) Kubectl(args ...string) string {
 func (c *Cluster) StartControllers() {
 	c.t.Helper()
 	if _, err := exec.LookPath(controllers); err != nil {
-		c.t.Fatalf("this test needs %s; install it where %s is", controllers, programs[0])
+		c.t.Fatalf("test requires %s; install it in the same directory as %s", controllers, programs[0])
 	}
 	_, err := c.startProgram(controllers, "--kubeconfig="+c.path("kubeconfig"), "--leader-elect=false", "--secure-port=0",
 		"--controllers=deployment-controller,replicaset-controller,statefulset-controller,persistentvolume-binder-controller")

@@ -115,9 +115,12 @@ func (p *Packed) MarshalBinary() ([]byte, error) { return []byte(p.text), nil }
 func (p *Packed) UnmarshalBinary(b []byte) error { p.text = string(b); return nil }
 
 var named = []reflect.Type{
-	reflect.TypeFor[time.Time](), reflect.TypeFor[time.Time](), reflect.TypeFor[time.Duration](), reflect.TypeFor[json.RawMessage](), reflect.TypeFor[json.Number](),
-	reflect.TypeFor[sql.NullString](), reflect.TypeFor[sql.Null[int16]](), reflect.TypeFor[sql.NullTime](), reflect.TypeFor[netip.Addr](), reflect.TypeFor[netip.Prefix](),
-	reflect.TypeFor[net.IP](), reflect.TypeFor[net.IPNet](), reflect.TypeFor[url.URL](), reflect.TypeFor[big.Int](), reflect.TypeFor[big.Float](), reflect.TypeFor[big.Rat](),
+	reflect.TypeFor[time.Time](), reflect.TypeFor[time.Time](), reflect.TypeFor[time.Duration](),
+	reflect.TypeFor[json.RawMessage](), reflect.TypeFor[json.Number](),
+	reflect.TypeFor[sql.NullString](), reflect.TypeFor[sql.Null[int16]](), reflect.TypeFor[sql.NullTime](),
+	reflect.TypeFor[netip.Addr](), reflect.TypeFor[netip.Prefix](),
+	reflect.TypeFor[net.IP](), reflect.TypeFor[net.IPNet](), reflect.TypeFor[url.URL](),
+	reflect.TypeFor[big.Int](), reflect.TypeFor[big.Float](), reflect.TypeFor[big.Rat](),
 	reflect.TypeFor[Level](), reflect.TypeFor[Code](), reflect.TypeFor[Packed](), reflect.TypeFor[Timed](), reflect.TypeFor[Order](), reflect.TypeFor[Tuple](),
 	reflect.TypeFor[Tree](), reflect.TypeFor[error](),
 }
@@ -170,7 +173,8 @@ func (g *Generator) newType(depth int) reflect.Type {
 
 func (g *Generator) newKey() reflect.Type {
 	return pick(g.types, []reflect.Type{
-		reflect.TypeFor[string](), reflect.TypeFor[int](), reflect.TypeFor[uint64](), reflect.TypeFor[bool](), reflect.TypeFor[float64](), reflect.TypeFor[time.Time](),
+		reflect.TypeFor[string](), reflect.TypeFor[int](), reflect.TypeFor[uint64](), reflect.TypeFor[bool](),
+		reflect.TypeFor[float64](), reflect.TypeFor[time.Time](),
 		reflect.TypeFor[Code](), reflect.TypeFor[Level](), reflect.TypeFor[netip.Addr](), reflect.TypeFor[Base](), reflect.TypeFor[[2]int8](), reflect.TypeFor[any](),
 	})
 }
@@ -199,7 +203,8 @@ func (g *Generator) fill(v reflect.Value, depth int) {
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		v.SetUint(r.Uint64() >> r.IntN(64) << (64 - v.Type().Bits()) >> (64 - v.Type().Bits()))
 	case reflect.Float32, reflect.Float64:
-		v.SetFloat(pick(r, []float64{math.NaN(), math.Inf(1), math.Inf(-1), math.Copysign(0, -1), 1, float64(float32(0.1)), math.SmallestNonzeroFloat32, math.MaxFloat32}))
+		v.SetFloat(pick(r, []float64{math.NaN(), math.Inf(1), math.Inf(-1), math.Copysign(0, -1), 1,
+			float64(float32(0.1)), math.SmallestNonzeroFloat32, math.MaxFloat32}))
 	case reflect.String:
 		v.SetString(pick(r, []string{"", "text", "\xff\xfe invalid", "nul\x00", "äöü", "__Go__type:int", strings.Repeat("long ", r.IntN(30_000))}))
 	case reflect.Slice:
@@ -286,7 +291,8 @@ func (g *Generator) special(t reflect.Type) any {
 		f := new(big.Float).SetPrec(uint(20 + r.IntN(200))).SetMode(big.RoundingMode(r.IntN(5)))
 		return *f.Quo(big.NewFloat(1), big.NewFloat(3))
 	case reflect.TypeFor[url.URL]():
-		u := pick(r, []url.URL{{}, {Scheme: "http", Host: "h", Path: "no-slash"}, {Scheme: "mailto", Opaque: "a@b"}, {Path: "a b", RawQuery: "q=1", User: url.UserPassword("u", "")}})
+		u := pick(r, []url.URL{{}, {Scheme: "http", Host: "h", Path: "no-slash"},
+			{Scheme: "mailto", Opaque: "a@b"}, {Path: "a b", RawQuery: "q=1", User: url.UserPassword("u", "")}})
 		return u
 	case reflect.TypeFor[net.IP]():
 		return pick(r, []net.IP{nil, {10, 0, 0, 1}, net.ParseIP("10.0.0.1"), net.ParseIP("::1")})

@@ -56,13 +56,13 @@ type Cluster struct {
 func Start(t testing.TB, nodes int, lines ...string) *Cluster {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("takes long")
+		t.Skip("skipping in short mode")
 	}
 	for _, name := range []string{"munged", "slurmctld", "slurmd", "sbatch"} {
 		if _, err := exec.LookPath(name); err == nil {
 			continue
 		}
-		message := fmt.Sprintf("this test needs %s; install Slurm and MUNGE, in Debian the packages slurm-wlm and munge", name)
+		message := fmt.Sprintf("test requires %s; install Slurm and MUNGE (Debian packages slurm-wlm and munge)", name)
 		if os.Getenv("CI") != "" {
 			t.Fatal(message)
 		}
@@ -77,7 +77,7 @@ func Start(t testing.TB, nodes int, lines ...string) *Cluster {
 		}
 		errs = append(errs, err)
 	}
-	t.Fatalf("Slurm does not start: %v", errors.Join(errs...))
+	t.Fatalf("failed to start Slurm: %v", errors.Join(errs...))
 	return nil
 }
 
@@ -128,7 +128,7 @@ func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 			t.Log(readLogs(dir))
 		}
 		if err := end(); err != nil {
-			t.Errorf("end of Slurm: %v", err)
+			t.Errorf("failed to stop Slurm: %v", err)
 		}
 	})
 	return c, nil
@@ -156,7 +156,7 @@ func writeConfig(dir string, nodes, lines []string) error {
 	}
 	addresses, err := new(net.Resolver).LookupNetIP(context.Background(), "ip4", values.Host) // resolve it the way the daemons do
 	if err != nil {
-		return fmt.Errorf("the daemons need an address for the name of this machine; add it to /etc/hosts: %w", err)
+		return fmt.Errorf("Slurm daemons need the hostname to resolve; add it to /etc/hosts: %w", err)
 	}
 	values.Address = addresses[0].String()
 	for i := range len(nodes) + 1 {

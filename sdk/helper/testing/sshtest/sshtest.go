@@ -53,9 +53,9 @@ func Start(t testing.TB, n int) *Hosts {
 	t.Helper()
 	missing := ""
 	if _, err := os.Stat(server); err != nil {
-		missing = "it needs " + server + "; install openssh-server"
+		missing = "test requires " + server + "; install openssh-server"
 	} else if _, err := os.Stat("/proc/self/environ"); err != nil {
-		missing = "it needs Linux"
+		missing = "test requires Linux"
 	}
 	if missing != "" && os.Getenv("CI") != "" {
 		t.Fatal(missing)
@@ -70,7 +70,8 @@ func Start(t testing.TB, n int) *Hosts {
 	h := &Hosts{t: t, directory: t.TempDir()}
 	h.makeKey("key")
 	h.Options = map[string]any{
-		"IdentityFile": h.path("key"), "IdentitiesOnly": "yes", "IdentityAgent": "none", "UserKnownHostsFile": h.path("known_hosts"), "GlobalKnownHostsFile": "/dev/null",
+		"IdentityFile": h.path("key"), "IdentitiesOnly": "yes", "IdentityAgent": "none",
+		"UserKnownHostsFile": h.path("known_hosts"), "GlobalKnownHostsFile": "/dev/null",
 	}
 	me, err := user.Current()
 	if err != nil {
@@ -182,14 +183,14 @@ func (h *Hosts) startServer(i int) error {
 		select {
 		case <-ended: // another program took the port and may have accepted our connection
 			h.servers[i] = nil
-			return fmt.Errorf("the server of host %d has ended: %s", i, &log)
+			return fmt.Errorf("server for host %d exited: %s", i, &log)
 		case <-time.After(10 * time.Millisecond):
 		}
 		if err == nil {
 			return c.Close()
 		}
 		if time.Now().After(limit) {
-			return fmt.Errorf("the server of host %d does not start: %w", i, err)
+			return fmt.Errorf("server for host %d failed to start: %w", i, err)
 		}
 	}
 }
@@ -215,7 +216,7 @@ func (h *Hosts) SwitchOff(i int) {
 		}
 		<-time.After(10 * time.Millisecond)
 		if time.Now().After(limit) {
-			h.t.Fatalf("processes of host %d do not end: %v", i, pids)
+			h.t.Fatalf("processes on host %d did not exit: %v", i, pids)
 		}
 	}
 }

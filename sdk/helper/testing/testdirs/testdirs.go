@@ -36,7 +36,7 @@ func Use() (remove func()) {
 		err = os.Setenv("XDG_CONFIG_HOME", filepath.Join(dir, "config"))
 	}
 	if err != nil {
-		panic(fmt.Sprint("no directories for tests: ", err)) //nolint:forbidigo // called only from TestMain, which cannot report errors
+		panic(fmt.Sprint("failed to create test directories: ", err)) //nolint:forbidigo // called only from TestMain, which cannot report errors
 	}
 	return func() { _ = os.RemoveAll(dir) }
 }

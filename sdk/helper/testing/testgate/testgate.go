@@ -83,7 +83,7 @@ func (g *Gate) Await(t *testing.T) {
 	select {
 	case <-g.reached:
 	case <-time.After(patience):
-		t.Fatal("no task has come to the gate")
+		t.Fatal("timed out waiting for a task to reach the gate")
 	}
 }
 
@@ -91,7 +91,7 @@ func (g *Gate) Await(t *testing.T) {
 func Wait(ctx context.Context, address string) error {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
-		return fmt.Errorf("no gate at %s: %w", address, err)
+		return fmt.Errorf("connect to gate at %s: %w", address, err)
 	}
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
@@ -101,5 +101,5 @@ func Wait(ctx context.Context, address string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return fmt.Errorf("the gate at %s: %w", address, err)
+	return fmt.Errorf("wait for gate at %s: %w", address, err)
 }
