@@ -1,5 +1,6 @@
-# Runs a cluster with Slurm in the present directory, which has its slurm.conf, until standard input ends. The arguments are the names of the nodes.
-# Prints "ready" when all nodes can take jobs, and removes the directory at the end.
+# Runs a Slurm cluster from the slurm.conf in the current directory until stdin is closed.
+# The arguments are the node names. Prints "ready" once all nodes can accept jobs, and
+# removes the directory on exit.
 set -u
 dir=$PWD
 export SLURM_CONF=$dir/slurm.conf
@@ -25,9 +26,9 @@ waiting=$!
 read -r _
 
 kill $waiting 2>/dev/null
-kill -CONT $daemons 2>/dev/null # a test may have stopped some
+kill -CONT $daemons 2>/dev/null # a test may have suspended some daemons
 scancel --user="$(id -u)" 2>/dev/null
-for _ in $(seq 100); do # the processes of jobs do not end with the daemons
+for _ in $(seq 100); do # wait for jobs, whose processes would outlive the daemons
 	[ -n "$(squeue --noheader --states=running,completing 2>/dev/null)" ] || break
 	sleep 0.1
 done

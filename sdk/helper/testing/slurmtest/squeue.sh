@@ -1,6 +1,8 @@
 #!/bin/sh
-# squeue as it is since Slurm 23.02, for a field list that has State, exit_code and Reason as its second, third and sixth: the exit code is CODE:SIGNAL in place of
-# the number of wait(2), and a signal is the reason. The variable REAL_SQUEUE has the installed squeue, whose newer releases change nothing here.
+# Emulates squeue from Slurm 23.02 and later, which prints the exit code as CODE:SIGNAL
+# instead of a wait(2) status, and reports a signal as the reason. The second, third and
+# sixth fields must be State, exit_code and Reason. REAL_SQUEUE is the path of the
+# installed squeue. Output from newer releases passes through unchanged.
 output=$("$REAL_SQUEUE" "$@") || exit
 [ -z "$output" ] || printf '%s\n' "$output" | awk -F'|' -v OFS='|' '
 	$3 ~ /^-?[0-9]+$/ {
