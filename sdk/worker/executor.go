@@ -164,7 +164,7 @@ func (v *HostedValue) Nbytes() int64 { return v.result.Nbytes }
 func (v *HostedValue) Decode(into any) error {
 	target := reflect.ValueOf(into)
 	if target.Kind() != reflect.Pointer || target.IsNil() {
-		return fmt.Errorf("worker: Decode wants a pointer to a variable, got a %T", into)
+		return fmt.Errorf("worker: Decode requires a non-nil pointer, got %T", into)
 	}
 	encoded, err := values.Encode(v.result.Data)
 	if err != nil {
@@ -173,7 +173,7 @@ func (v *HostedValue) Decode(into any) error {
 	t := target.Type().Elem()
 	value, err := task.DecodeValue(encoded, t)
 	if err != nil {
-		return fmt.Errorf("worker: the result is a %s, the variable a %s: %w", v.Type(), t, err)
+		return fmt.Errorf("worker: cannot decode result of type %s into %s: %w", v.Type(), t, err)
 	}
 	if value == nil {
 		target.Elem().SetZero()

@@ -94,7 +94,8 @@ func (c *Class) execute(ctx context.Context, ex Executor, run *exec.Run) (any, e
 		return hosted.result, err
 	}
 	if err == nil && r.Value == nil && run.Runtime() == exec.RuntimeGo && !run.ReturnedNothing() {
-		return nil, fmt.Errorf("worker class %s: Execute has returned an empty Result for task %s, a call of %q; it must return what Task.Run returns, or a Result with a Value",
+		return nil, fmt.Errorf("worker class %s: Execute returned an empty Result for task %s (function %q); return the "+
+			"result of Task.Run or set Result.Value",
 			c.Name(), run.Key(), Task{run}.Function())
 	}
 	return r.Value, err
@@ -146,7 +147,7 @@ func (r *Running) followStatus() {
 func (r *Running) notifyPause(p Pause, paused bool) {
 	defer func() {
 		if v := recover(); v != nil {
-			r.worker.Logger().Error("the executor's Pause panicked", "worker", r.Name(), "paused", paused, "error", task.NewPanicError(v))
+			r.worker.Logger().Error("executor panicked in Pause", "worker", r.Name(), "paused", paused, "error", task.NewPanicError(v))
 		}
 	}()
 	p.Pause(paused)
@@ -225,7 +226,7 @@ func (r *Running) wait(ctx context.Context) error {
 	case <-r.done:
 		return nil
 	default:
-		return fmt.Errorf("worker %s: not ended: %w", r.Name(), context.Cause(ctx))
+		return fmt.Errorf("worker %s is still running: %w", r.Name(), context.Cause(ctx))
 	}
 }
 

@@ -280,7 +280,8 @@ func TestAnEmptyResultIsAnError(t *testing.T) {
 	for key, f := range map[string]*task.Function{"forgotten": number, "not called": nothing} {
 		ss.Send(assignment(t, key, f))
 		m := fakescheduler.Receive[*wire.TaskErred](ss)
-		if want := "worker class everything: Execute has returned an empty Result for task " + key + ", a call of \"" + f.Name() + "\""; !strings.Contains(m.ExceptionText, want) {
+		want := "worker class everything: Execute returned an empty Result for task " + key + " (function \"" + f.Name() + "\""
+		if !strings.Contains(m.ExceptionText, want) {
 			t.Errorf("got %q, want %q", m.ExceptionText, want)
 		}
 	}

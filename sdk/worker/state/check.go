@@ -20,7 +20,7 @@ func (m *Machine) Check() error {
 	var held valueCounts
 	for t := range m.tasks.All() {
 		if m.tasks.Get(t.Key) != t {
-			report("task %q is stored under another key", t.Key)
+			report("task %q is stored under the wrong key", t.Key)
 		}
 		for _, d := range t.Deps {
 			users[d]++
@@ -55,7 +55,7 @@ func (m *Machine) Check() error {
 	}
 	for t := range m.tasks.All() {
 		if users[t] != int(t.dependents) {
-			report("task %q has %d users, counts %d", t.Key, users[t], t.dependents)
+			report("task %q has %d dependents, but its counter is %d", t.Key, users[t], t.dependents)
 		}
 	}
 	if slots != m.slots.executing || long != m.slots.longRunning || fetching != m.copies.fetching || missing != m.copies.missing {
@@ -92,7 +92,7 @@ func (m *Machine) checkResources(report func(format string, args ...any)) {
 	}
 	for name, n := range m.slots.freeResources {
 		if d := free[name] - n; d > 1e-9 || d < -1e-9 {
-			report("resource %s: %v free, but %v that no task has", name, n, free[name])
+			report("resource %s: %v recorded as free, but %v unused", name, n, free[name])
 		}
 		if n < 0 || n > m.config.Resources[name] {
 			report("resource %s: %v free of %v", name, n, m.config.Resources[name])
@@ -110,7 +110,7 @@ func (m *Machine) checkPeers() error {
 	}
 	for _, p := range m.copies.peerList {
 		if m.copies.peers[p.address] != p || values[p] != p.values {
-			return fmt.Errorf("peer %s has %d values, counts %d", p.address, values[p], p.values)
+			return fmt.Errorf("peer %s holds %d values, but its counter is %d", p.address, values[p], p.values)
 		}
 		if p.inFlight {
 			asked++
@@ -119,10 +119,10 @@ func (m *Machine) checkPeers() error {
 		delete(values, p)
 	}
 	if len(values) > 0 || len(m.copies.peers) != len(m.copies.peerList) {
-		return fmt.Errorf("%d peers have values and were forgotten, %d/%d are listed", len(values), len(m.copies.peerList), len(m.copies.peers))
+		return fmt.Errorf("%d forgotten peers still hold values; %d/%d peers are listed", len(values), len(m.copies.peerList), len(m.copies.peers))
 	}
 	if asked != m.copies.inFlight || inFlightBytes != m.copies.inFlightBytes {
-		return fmt.Errorf("%d/%d peers send %d/%d bytes", asked, m.copies.inFlight, inFlightBytes, m.copies.inFlightBytes)
+		return fmt.Errorf("in-flight peers %d/%d, bytes %d/%d", asked, m.copies.inFlight, inFlightBytes, m.copies.inFlightBytes)
 	}
 	return nil
 }
@@ -133,35 +133,35 @@ func (m *Machine) checkTask(t *Task) error {
 	switch t.State {
 	case Released:
 		if t.dependents == 0 {
-			problem = "released and needed by nobody"
+			problem = "released but has no dependents"
 		}
 	case Waiting:
 		if t.missingInputs <= 0 || t.Msg == nil || t.queue != nil {
-			problem = "misses no input, or has no order to run, or is queued"
+			problem = "has no missing inputs, has no compute message, or is queued"
 		} else if n := t.countMissingInputs(); n != int(t.missingInputs) {
-			problem = fmt.Sprintf("waits for %d inputs, %d are absent", t.missingInputs, n)
+			problem = fmt.Sprintf("waiting for %d inputs, but %d are missing", t.missingInputs, n)
 		} else if slices.ContainsFunc(t.Deps, func(d *Task) bool { return d.State == Released && t.waitsFor(d) }) {
-			problem = "waits for an input that nobody fetches"
+			problem = "waiting for an input that is not being fetched"
 		}
 	case Ready, Constrained:
 		if t.queue == nil || t.queue.tasks.Items()[t.index] != t || t.Msg == nil {
-			problem = "is in no queue"
+			problem = "not in any queue"
 		}
 	case Fetch:
 		if len(t.whoHas) == 0 || t.dependents == 0 && !t.replicaWanted {
-			problem = "has no source or no user"
+			problem = "has no holders or is not needed"
 		}
 	case Flight:
 		if t.source == nil || t.dependents == 0 && !t.replicaWanted {
-			problem = "is being copied, but nobody needs it"
+			problem = "in flight but not needed"
 		}
 	case Missing:
 		if t.dependents == 0 && !t.replicaWanted {
-			problem = "is looked for, but nobody needs it"
+			problem = "being located but not needed"
 		}
 	case Resumed:
 		if t.next == Fetch && t.dependents == 0 && !t.replicaWanted {
-			problem = "is to be copied after its run, but nobody needs it"
+			problem = "will be fetched after its run but is not needed"
 		}
 	case Executing:
 		if !t.hasSlot || t.Msg == nil {
@@ -169,22 +169,22 @@ func (m *Machine) checkTask(t *Task) error {
 		}
 	case Memory, Error:
 		if t.hasSlot || len(t.Deps) > 0 || t.queue != nil {
-			problem = "has a slot or inputs, although its run is over"
+			problem = "still has a slot or inputs after its run"
 		}
 	case Rescheduled, Forgotten:
-		problem = "is in a state in which no task stays"
+		problem = "left in a transient state"
 	}
 	if problem == "" && t.Hosted && (t.State != Memory || t.location == onDisk) {
-		problem = "has no value in a program host, but is marked so"
+		problem = "marked as hosted but has no value in a program host"
 	}
 	if problem == "" && t.Actor && t.location != noValue {
-		problem = "is an actor, but may go to disk"
+		problem = "actor is eligible for spilling"
 	}
 	if problem == "" && len(t.whoHas) > 0 && !t.mayBeCopied() {
-		problem = "has holders, although it is not to be copied"
+		problem = "has holders but is not being fetched"
 	}
 	if problem == "" && t.hasSlot && !t.Running() {
-		problem = "occupies a slot"
+		problem = "occupies a slot but is not running"
 	}
 	if problem == "" {
 		return nil
@@ -242,15 +242,16 @@ func (m *Machine) checkMemory(h valueCounts) error {
 	var newer *Task
 	for t := m.memory.head; t != nil; newer, t = t, t.older {
 		if n++; t.location != spillable || t.newer != newer || t.State != Memory {
-			return fmt.Errorf("value of %q, %s: is not listed as it should be", t.Key, t.State)
+			return fmt.Errorf("task %q, %s: invalid spill list entry", t.Key, t.State)
 		}
 	}
 	if m.memory.tail != newer || n != h.spillable {
-		return fmt.Errorf("%d values are listed, %d should be", n, h.spillable)
+		return fmt.Errorf("spill list has %d values, expected %d", n, h.spillable)
 	}
 	s := &m.stats
 	if h.writingBytes != m.memory.writingBytes || h.onDisk != s.OnDisk || h.spilledMemory != s.SpilledMemory || h.files != s.SpilledDisk {
-		return fmt.Errorf("being written %d/%d, on disk %d/%d, bytes %d/%d, of files %d/%d", h.writingBytes, m.memory.writingBytes, h.onDisk, s.OnDisk,
+		return fmt.Errorf("bytes being written %d/%d, values on disk %d/%d, spilled bytes %d/%d, file bytes %d/%d",
+			h.writingBytes, m.memory.writingBytes, h.onDisk, s.OnDisk,
 			h.spilledMemory, s.SpilledMemory, h.files, s.SpilledDisk)
 	}
 	return nil

@@ -3,7 +3,7 @@
 // performs no I/O, reads no clock and starts no goroutines, so tests can drive it without
 // a worker. A Machine is not safe for concurrent use.
 //
-// Task states match those of Dask workers, with these differences:
+// Task states are the same as in a Dask worker, with these differences:
 //
 //   - A task's inputs are dropped when it finishes rather than when it is forgotten.
 //   - A task waiting for one resource does not block tasks that need a different one.

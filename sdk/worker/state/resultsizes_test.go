@@ -70,7 +70,8 @@ func TestTasksDoNotWaitLongForACollection(t *testing.T) {
 func TestTasksWithSmallResultsDoNotWaitForTheDisk(t *testing.T) {
 	m, _ := machineWithResult(t)
 	small := wire.StrKey("small-1")
-	if o := apply(t, m, mebibytesAt(0, 66), Unpause{}, &wire.ComputeTask{Key: small, RunID: 1, Priority: wire.Priority{-1}}); len(o.Execute) != 1 || o.Execute[0].Key != small {
+	o := apply(t, m, mebibytesAt(0, 66), Unpause{}, &wire.ComputeTask{Key: small, RunID: 1, Priority: wire.Priority{-1}})
+	if len(o.Execute) != 1 || o.Execute[0].Key != small {
 		t.Errorf("%+v", o)
 	}
 }

@@ -47,7 +47,7 @@ func newHost(threads int, to io.Writer) (*host, error) {
 	return h, err
 }
 
-var errNoCluster = errors.New("workertest: there is no cluster; test this with one, such as that of gdask.ClientOptions.Cluster")
+var errNoCluster = errors.New("workertest: no cluster available; test this against a cluster, for example with gdask.ClientOptions.Cluster")
 
 func (h *host) close() error {
 	h.goroutines.Wait()
@@ -82,7 +82,7 @@ func (h *host) PublishEvent(msg wire.Opaque, topics ...string) error {
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf("event of %s: %v", strings.Join(topics, ", "), v)
+	text := fmt.Sprintf("event on %s: %v", strings.Join(topics, ", "), v)
 	if m, ok := v.(map[string]any); ok && topics[0] == "print" {
 		args, _ := m["args"].([]any)
 		text = strings.TrimSuffix(fmt.Sprintln(args...), "\n")

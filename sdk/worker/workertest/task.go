@@ -47,7 +47,7 @@ func (w *Worker) add(ctx context.Context, o Task) (*startedTask, error) {
 	if len(o.Annotations) > 0 {
 		var err error
 		if t.msg.Annotations, err = task.EncodeValue(o.Annotations); err != nil {
-			return nil, fmt.Errorf("annotations: %w", err)
+			return nil, fmt.Errorf("invalid annotations: %w", err)
 		}
 	}
 	if o.CalledLater && !w.instance.OneCallPerThread {
@@ -60,7 +60,7 @@ func (w *Worker) add(ctx context.Context, o Task) (*startedTask, error) {
 		o.Key = fmt.Sprint("task-", w.keys)
 	}
 	if w.tasks[o.Key] != nil {
-		return nil, fmt.Errorf("a task with the key %q runs already; give each a key of its own", o.Key)
+		return nil, fmt.Errorf("a task with key %q is already running; use a unique key for each task", o.Key)
 	}
 	w.tasks[o.Key], t.msg.Key = t, wire.StrKey(o.Key)
 	t.run = w.newRun(t)
@@ -93,14 +93,14 @@ func (r *result) TaskType() reflect.Type { return reflect.TypeOf(r.value) }
 func (t *startedTask) setWork(o Task, runtimes []string) (err error) {
 	if o.Runtime != "" && o.Runtime != exec.RuntimeGo {
 		if !slices.Contains(runtimes, o.Runtime) {
-			return fmt.Errorf("the class does not understand the runtime %q, only %s; see worker.Runtimes", o.Runtime, strings.Join(runtimes, ", "))
+			return fmt.Errorf("unsupported runtime %q: the class supports %s; see worker.Runtimes", o.Runtime, strings.Join(runtimes, ", "))
 		}
 		t.msg.Runtime = o.Runtime
 		t.msg.RunSpec, err = wire.OpaqueOf(o.Spec)
 		return err
 	}
 	if reflect.ValueOf(o.Function).Kind() != reflect.Func {
-		return fmt.Errorf("a task needs a function, not a %T", o.Function)
+		return fmt.Errorf("task requires a function, got %T", o.Function)
 	}
 	if o.Name == "" {
 		o.Name = nameOf(o.Function)
@@ -261,7 +261,7 @@ func (f *failure) Unwrap() []error {
 	return slices.DeleteFunc(slices.Clone(f.causes), func(err error) bool { return err == nil })
 }
 
-// remote calls task functions, but defers those of busyProgram.
+// remote calls task functions, but defers the calls for busyProgram.
 type remote struct {
 	*calls.Sender
 	worker *Worker
@@ -302,4 +302,4 @@ func (c *laterCall) Kill() bool { return false }
 // Finish implements exec.RemoteCall. It ignores the result of Execute.
 func (c *laterCall) Finish(float64, float64, any, error) { c.worker.post(&state.Revoked{Key: c.key}) }
 
-var errClosed = errors.New("workertest: the worker is closed")
+var errClosed = errors.New("workertest: worker is closed")

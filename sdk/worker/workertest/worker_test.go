@@ -92,7 +92,8 @@ func TestResultsOfAllKindsReachTheTest(t *testing.T) {
 	large := make([]float64, 1<<20)
 	large[7] = 7
 	for name, f := range map[string]any{
-		"[]float64": func() []float64 { return large }, "string": func() string { return "" }, "<nil>": func() error { return nil }, "int": func(ctx context.Context) int { return 1 },
+		"[]float64": func() []float64 { return large }, "string": func() string { return "" },
+		"<nil>": func() error { return nil }, "int": func(ctx context.Context) int { return 1 },
 	} {
 		if got, err := w.Call(t.Context(), f); fmt.Sprintf("%T", got) != name || err != nil {
 			t.Errorf("want a %s, got a %T, %v", name, got, err)
@@ -179,16 +180,16 @@ func TestErrorsAreThoseOfACluster(t *testing.T) {
 		text string
 	}{
 		{workertest.Task{Key: "refused", Function: nothing}, errOfClass, "no: refused by the class"},
-		{workertest.Task{Key: "empty", Function: nothing}, nil, "Execute has returned an empty Result"},
+		{workertest.Task{Key: "empty", Function: nothing}, nil, "Execute returned an empty Result"},
 		{workertest.Task{Key: "panic", Function: nothing}, nil, "ouch"},
 		{workertest.Task{Function: func() error { return own }}, nil, own.Error()},
 		{workertest.Task{Function: func() { panic("in a function") }}, nil, "in a function"},
 		{workertest.Task{Function: func() { runtime.Goexit() }}, nil, "runtime.Goexit"},
 		{workertest.Task{Function: func() error { return fs.ErrNotExist }}, fs.ErrNotExist, ""},
 		{workertest.Task{Function: func() error { return gdask.ErrReschedule }}, gdask.ErrReschedule, ""},
-		{workertest.Task{Function: 7}, nil, "a task needs a function, not a int"},
+		{workertest.Task{Function: 7}, nil, "task requires a function, got int"},
 		{workertest.Task{Function: double}, nil, "argument"},
-		{workertest.Task{Runtime: "shell", Spec: "ls"}, nil, `the class does not understand the runtime "shell", only go`},
+		{workertest.Task{Runtime: "shell", Spec: "ls"}, nil, `unsupported runtime "shell": the class supports go`},
 	} {
 		o := w.Run(t.Context(), c.task)[0]
 		if o.Err == nil || !strings.Contains(o.Err.Error(), c.text) || c.is != nil && !errors.Is(o.Err, c.is) || errors.Is(o.Err, own) {
@@ -337,7 +338,7 @@ func TestMetricsAreCheckedAsInACluster(t *testing.T) {
 		return &counting{metrics: []worker.Metric{good, {Name: "bad name"}}}, nil
 	})
 	got, err := start(t, class, workertest.Options{}).Metrics(t.Context())
-	if len(got) != 1 || !reflect.DeepEqual(got[0], good) || err == nil || !strings.Contains(err.Error(), `"bad name" is not a valid name`) {
+	if len(got) != 1 || !reflect.DeepEqual(got[0], good) || err == nil || !strings.Contains(err.Error(), `invalid metric name "bad name"`) {
 		t.Errorf("got %v, %v", got, err)
 	}
 	if got, err := start(t, classOf(&custom{}), workertest.Options{}).Metrics(t.Context()); got != nil || err != nil {

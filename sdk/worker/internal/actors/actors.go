@@ -22,7 +22,7 @@ import (
 // ErrStopping is returned for calls that cannot complete because the worker is shutting down.
 var ErrStopping = errors.New(actor.StoppingText)
 
-var errActorEnded = errors.New("worker: the actor has ended: nobody holds a future of it any more")
+var errActorEnded = errors.New("worker: actor was released: no future refers to it anymore")
 
 // Settings configures the actors of a worker.
 type Settings struct {
@@ -75,7 +75,7 @@ type call struct {
 // until it is passed to Add.
 func (as *Actors) Create(key wire.Key, object any) (any, error) {
 	if object == nil {
-		return nil, errors.New("worker: an actor's constructor returned nil; return the object, or an error")
+		return nil, errors.New("worker: actor constructor returned nil; return an object or an error")
 	}
 	return &Actor{actors: as, key: key, object: object}, nil
 }
@@ -143,7 +143,7 @@ func (a *Actor) As(t reflect.Type) (any, error) {
 	}
 	v, err := task.DecodeValue(a.ref().Opaque(), t)
 	if err != nil {
-		return nil, fmt.Errorf("worker: %s is an actor, a %T; a task gets a handle of it, no %s: %w", a.key, a.object, t, err)
+		return nil, fmt.Errorf("worker: %s is an actor of type %T; tasks receive a handle to it, which cannot be converted to %s: %w", a.key, a.object, t, err)
 	}
 	return v, nil
 }
@@ -273,11 +273,11 @@ func (a *Actor) closeObject() {
 	a.closeOnce.Do(func() {
 		defer func() {
 			if p := recover(); p != nil {
-				a.actors.settings.Logger.Warn("closing an actor failed", "actor", a.key, "panic", p)
+				a.actors.settings.Logger.Warn("failed to close actor", "actor", a.key, "panic", p)
 			}
 		}()
 		if err := closer.Close(); err != nil {
-			a.actors.settings.Logger.Warn("closing an actor failed", "actor", a.key, "error", err)
+			a.actors.settings.Logger.Warn("failed to close actor", "actor", a.key, "error", err)
 		}
 	})
 }

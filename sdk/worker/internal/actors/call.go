@@ -33,11 +33,11 @@ func (as *Actors) parse(op string, request wire.Opaque) (*Actor, *call, error) {
 	field, _ := request.Field("actor")
 	key, _, err := wire.ParseKey(field.Raw)
 	if err != nil {
-		return nil, nil, fmt.Errorf("worker: %s: field actor: %w", op, err)
+		return nil, nil, fmt.Errorf("worker: %s: invalid actor field: %w", op, err)
 	}
 	a := as.find(key)
 	if a == nil {
-		return nil, nil, fmt.Errorf("worker: %s: no actor %s lives on %s; it may have ended, or be another worker's", op, key, as.settings.Address)
+		return nil, nil, fmt.Errorf("worker: %s: actor %s not found on %s; it may have been released or be on another worker", op, key, as.settings.Address)
 	}
 	if op == OpAttribute {
 		name, _ := request.Field("attribute")
@@ -51,8 +51,8 @@ func (as *Actors) parse(op string, request wire.Opaque) (*Actor, *call, error) {
 		return nil, nil, err
 	}
 	if slices.Contains(c.chain, key) {
-		return nil, nil, fmt.Errorf("worker: actor %s would wait for itself: it is called by %v, which it waits for; "+
-			"call a method of the object itself, or do not call back", key, c.chain)
+		return nil, nil, fmt.Errorf("worker: actor %s would deadlock: it is waiting on its own callers %v; call the object's "+
+			"method directly or avoid the callback", key, c.chain)
 	}
 	c.do = func(ctx context.Context) any { return encodeReply(a.callMethod(ctx, c.name, request)) }
 	return a, c, nil
@@ -66,7 +66,7 @@ func parseChain(request wire.Opaque) ([]wire.Key, error) {
 	}
 	var keys wire.KeySet
 	if _, err := keys.UnmarshalMsg(field.Raw); err != nil {
-		return nil, fmt.Errorf("worker: actor_execute: field gdask_chain: %w", err)
+		return nil, fmt.Errorf("worker: actor_execute: invalid gdask_chain field: %w", err)
 	}
 	return keys, nil
 }
@@ -78,13 +78,13 @@ func (a *Actor) callMethod(ctx context.Context, name string, request wire.Opaque
 	}
 	if field, ok := request.Field("gdask_sig"); ok {
 		if sig, _, err := msgp.ReadUint64Bytes(field.Raw); err != nil || sig != method.Sig() {
-			return nil, fmt.Errorf("worker: method %s of a %T is a %s here, and has another signature at the caller; "+
-				"build client and workers from the same source", name, a.object, method.Signature())
+			return nil, fmt.Errorf("worker: signature mismatch for method %s of %T: the worker has %s; build the client and "+
+				"workers from the same source", name, a.object, method.Signature())
 		}
 	}
 	args, err := decodeArgs(method, request)
 	if err != nil {
-		return nil, fmt.Errorf("worker: method %s of a %T: %w", name, a.object, err)
+		return nil, fmt.Errorf("worker: method %s of %T: %w", name, a.object, err)
 	}
 	return method.Invoke(ctx, args)
 }
@@ -93,7 +93,7 @@ func (a *Actor) callMethod(ctx context.Context, name string, request wire.Opaque
 func decodeArgs(method *task.Function, request wire.Opaque) ([]any, error) {
 	if byName, ok := request.Field("kwargs"); ok {
 		if n, _, err := msgp.ReadMapHeaderBytes(byName.Raw); err == nil && n > 0 {
-			return nil, errors.New("arguments by name are for Python actors; give them in order")
+			return nil, errors.New("keyword arguments are supported only by Python actors; use positional arguments")
 		}
 	}
 	field, ok := request.Field("args")
@@ -133,12 +133,12 @@ func (a *Actor) readField(name string) (any, error) {
 		if f, ok := v.Type().FieldByName(name); ok && f.IsExported() {
 			field, err := v.FieldByIndexErr(f.Index)
 			if err != nil {
-				return nil, fmt.Errorf("worker: field %s of a %T: %w", name, a.object, err)
+				return nil, fmt.Errorf("worker: field %s of %T: %w", name, a.object, err)
 			}
 			return field.Interface(), nil
 		}
 	}
-	return nil, fmt.Errorf("worker: a %T has no exported field %s", a.object, name)
+	return nil, fmt.Errorf("worker: %T has no exported field %s", a.object, name)
 }
 
 // encodeReply encodes a result or error in Dask's format. It must run before the actor's

@@ -121,7 +121,7 @@ func TestFreedActorFailsItsCallsAndIsClosed(t *testing.T) {
 		if err := <-running; err == nil || !strings.Contains(err.Error(), context.Canceled.Error()) {
 			t.Errorf("the running call: %v", err)
 		}
-		if err := <-queued; err == nil || !strings.Contains(err.Error(), "has ended") {
+		if err := <-queued; err == nil || !strings.Contains(err.Error(), "actor was released") {
 			t.Errorf("the queued call: %v", err)
 		}
 		if _, err := callActor(t, w, "Write", "z"); err == nil {

@@ -26,7 +26,7 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", w.settings.DashboardAddress)
 	if err != nil {
-		return nil, fmt.Errorf("worker: dashboard on %s: %w", w.settings.DashboardAddress, err)
+		return nil, fmt.Errorf("worker: failed to start dashboard on %s: %w", w.settings.DashboardAddress, err)
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(rw http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(rw, "ok") })
@@ -44,7 +44,7 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	go func() {
 		defer close(d.done)
 		if err := d.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			w.logs.Error("the dashboard ended", "error", err)
+			w.logs.Error("dashboard server failed", "error", err)
 		}
 	}()
 	return d, nil

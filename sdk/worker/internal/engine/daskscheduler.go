@@ -15,8 +15,9 @@ import (
 
 // errDaskScheduler is returned when a Go-only worker connects to a Dask scheduler. Dask
 // has no notion of runtimes and would send it Python tasks, all of which would fail.
-var errDaskScheduler = &comm.FatalError{Err: errors.New("the scheduler is Dask's own, whose tasks are Python functions, and this worker runs Go functions; " +
-	"start workers for it with `gdask worker --worker-class=python` or `dask worker`, or start `gdask scheduler` in its place")}
+var errDaskScheduler = &comm.FatalError{Err: errors.New("this worker runs Go functions, but the scheduler is a Dask " +
+	"scheduler, which supports only Python tasks; start workers with `gdask worker --worker-class=python` or `dask " +
+	"worker`, or use `gdask scheduler` instead")}
 
 // checkScheduler returns an error if the worker cannot run any of the scheduler's tasks.
 func (w *Worker) checkScheduler(peer wire.Peer) error {

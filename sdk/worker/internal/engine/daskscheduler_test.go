@@ -86,11 +86,13 @@ func TestMessagesHaveWhatDasksSchedulerRequires(t *testing.T) {
 	k := wire.StrKey("x")
 	messages := []wire.Msg{
 		&wire.TaskFinished{Key: k}, &wire.TaskErred{Key: k, ExceptionText: "no luck"}, &wire.ReleaseWorkerData{Key: k}, &wire.AddKeys{Keys: []wire.Key{k}},
-		&wire.LongRunning{Key: k}, &wire.Reschedule{Key: k, Death: &wire.WorkerDeath{}}, &wire.RequestRefreshWhoHas{}, &wire.StealResponse{Key: k}, &wire.WorkerStatusChange{},
+		&wire.LongRunning{Key: k}, &wire.Reschedule{Key: k, Death: &wire.WorkerDeath{}},
+		&wire.RequestRefreshWhoHas{}, &wire.StealResponse{Key: k}, &wire.WorkerStatusChange{},
 	}
 	required := []string{
 		"key run_id metadata nbytes type typename startstops stimulus_id", "key run_id exception traceback exception_text traceback_text stimulus_id",
-		"key stimulus_id", "keys stimulus_id", "key run_id compute_duration stimulus_id", "key stimulus_id", "keys stimulus_id", "key state stimulus_id", "status stimulus_id",
+		"key stimulus_id", "keys stimulus_id", "key run_id compute_duration stimulus_id", "key stimulus_id",
+		"keys stimulus_id", "key state stimulus_id", "status stimulus_id",
 	}
 	adaptForDask(messages)
 	for i, m := range messages {

@@ -37,7 +37,7 @@ func keysField(request wire.Opaque, name string) ([]wire.Key, error) {
 	}
 	var set wire.KeySet
 	if _, err := set.UnmarshalMsg(field.Raw); err != nil {
-		return nil, fmt.Errorf("field %s: %w", name, err)
+		return nil, fmt.Errorf("invalid %s field: %w", name, err)
 	}
 	return set, nil
 }
@@ -83,7 +83,7 @@ func (w *Worker) callStacks(request wire.Opaque) (any, error) {
 	for _, a := range w.programs.RequestAll(ctx, programhost.OpCallStack, request) {
 		n, stacks, err := msgp.ReadMapHeaderBytes(a.Body.Raw)
 		if a.Err != nil || err != nil {
-			w.logs.Debug("a program host has not said where its tasks are", "program", a.Program, "error", a.Err)
+			w.logs.Debug("failed to get call stacks from program host", "program", a.Program, "error", a.Err)
 			continue
 		}
 		total += n

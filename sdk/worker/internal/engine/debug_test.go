@@ -75,7 +75,8 @@ func TestCallStackShowsTheTaskAndItsGoroutines(t *testing.T) {
 func TestDumpHasAllButExcludedFields(t *testing.T) {
 	fails := func(context.Context, *exec.Run) (any, error) { return nil, fmt.Errorf("it broke") }
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
-		StartOptions: options.StartOptions{Name: "bob", Options: options.Options{Resources: map[string]float64{"GPU": 2}}}, Execute: taskFuncs{"a": returns("x"), "bad": fails}.run,
+		StartOptions: options.StartOptions{Name: "bob", Options: options.Options{Resources: map[string]float64{"GPU": 2}}},
+		Execute:      taskFuncs{"a": returns("x"), "bad": fails}.run,
 	})
 	ss.Send(compute("a"), compute("bad"))
 	waitFinished(t, ss, "a")

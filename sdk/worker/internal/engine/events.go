@@ -63,7 +63,7 @@ func (w *Worker) handle(s *taskState, event any) {
 
 func (w *Worker) apply(s *taskState, event state.Event) {
 	if err := s.machine.Handle(event); err != nil {
-		w.logs.Error("event ignored", "error", err)
+		w.logs.Error("ignoring event", "error", err)
 	}
 }
 

@@ -44,14 +44,14 @@ func (w *Worker) sendHeartbeats() {
 		stats = w.restWhileIdle(stats)
 		now := time.Now()
 		if err := files.check(now); err != nil && w.settings.OwnProcess {
-			w.logs.Warn("this process ends", "error", err)
+			w.logs.Warn("shutting down worker process", "error", err)
 			w.startLeaving(err)
 			return
 		}
 		if w.sendHeartbeat(interval) || w.session.stream.Load() == nil {
 			lastAnswer = time.Now()
 		} else if time.Since(lastAnswer) > heartbeatTimeout {
-			w.logs.Warn("the scheduler does not answer heartbeats; connecting anew", "silent for", time.Since(lastAnswer).Round(time.Second))
+			w.logs.Warn("scheduler is not responding to heartbeats; reconnecting", "silent for", time.Since(lastAnswer).Round(time.Second))
 			w.closeSession()
 			lastAnswer = time.Now()
 		}
@@ -88,7 +88,7 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 	switch {
 	case reply.Status == "missing":
 		if !isLeaving(w.Status()) {
-			w.logs.Warn("the scheduler does not know this worker any more")
+			w.logs.Warn("worker is no longer registered with the scheduler")
 			w.closeSession()
 		}
 	case reply.HeartbeatInterval > 0:
@@ -104,7 +104,8 @@ func (w *Worker) heartbeatMetrics() wire.Metrics {
 	s, usage, t := w.stats.Load(), w.settings.Process.usage, &w.transfers
 	_, tick := w.memory.ticks.last()
 	m := wire.Metrics{
-		CPU: usage.cpu() + w.programsCPU.percent(w.programs.Usage().CPU, time.Now()), Memory: w.memoryInUse(), Managed: s.Managed, SpilledMem: s.SpilledMemory, SpilledDisk: s.SpilledDisk,
+		CPU:    usage.cpu() + w.programsCPU.percent(w.programs.Usage().CPU, time.Now()),
+		Memory: w.memoryInUse(), Managed: s.Managed, SpilledMem: s.SpilledMemory, SpilledDisk: s.SpilledDisk,
 		Executing: s.Executing, LongRunning: s.LongRunning, Ready: s.Ready, Fetching: s.Fetching, Missing: s.Missing, InMemory: s.InMemory,
 		Bandwidth: w.bandwidth(), Tick: tick.Seconds(), FDs: usage.files(), Time: state.UnixSeconds(time.Now()),
 		Transfer: wire.Transfer{

@@ -213,7 +213,7 @@ func TestActorInAProgramHost(t *testing.T) {
 	}
 	ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("c")}})
 	w.inbox.Do(func(*taskState) {})
-	if _, err := request(t, w, "actor_execute", add(1)); err == nil || !strings.Contains(err.Error(), "no actor c") {
+	if _, err := request(t, w, "actor_execute", add(1)); err == nil || !strings.Contains(err.Error(), "actor c not found") {
 		t.Errorf("a call after the end: %v", err)
 	}
 }

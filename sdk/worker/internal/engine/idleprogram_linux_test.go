@@ -12,7 +12,9 @@ import (
 )
 
 func TestAnIdleProgramEndsAfterTheConfiguredTime(t *testing.T) {
-	_, w, _ := startWithPrograms(t, Settings{StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{ProgramIdleTimeout: time.Nanosecond}}}})
+	_, w, _ := startWithPrograms(t, Settings{StartOptions: options.StartOptions{
+		Options: options.Options{Tuning: options.Tuning{ProgramIdleTimeout: time.Nanosecond}},
+	}})
 	pid, err := task.DecodeValue(callOther(t, w, "pid"), reflect.TypeFor[int]())
 	if err != nil {
 		t.Fatal(err)

@@ -230,11 +230,11 @@ func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
 	}
 	used, limit := units.FormatBytes(w.memory.used.Load()), units.FormatBytes(w.settings.MemoryLimit)
 	if o.Warn {
-		w.logs.Warn("unmanaged memory is high: no value is left that could go to disk; tasks may leak memory, or hold it while they run",
+		w.logs.Warn("unmanaged memory use is high and there is nothing left to spill; tasks may be leaking memory or holding it while they run",
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
 	}
 	if o.Slowdown {
-		w.logs.Info("tasks make large values faster than the disk takes them, and wait for it so that memory does not run out",
+		w.logs.Info("tasks are producing large values faster than they can be spilled; throttling tasks to avoid running out of memory",
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
 	}
 	if o.Restart {
@@ -244,19 +244,20 @@ func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
 	case o.Status == "":
 		return
 	case o.Status == "paused":
-		w.logs.Warn("paused: memory is short", "process", used, "limit", limit)
+		w.logs.Warn("pausing worker: memory is low", "process", used, "limit", limit)
 	case o.MemoryShort:
-		w.logs.Warn("runs again although memory is short: a longer pause would free none; look for what holds it, or raise the memory limit",
+		w.logs.Warn("resuming worker despite low memory: pausing longer would not free any; find what is holding the memory "+
+			"or raise the memory limit",
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
 	default:
-		w.logs.Warn("runs again: there is enough memory", "process", used, "limit", limit)
+		w.logs.Warn("resuming worker: enough memory is available", "process", used, "limit", limit)
 	}
 	w.setStatus(o.Status)
 }
 
 var (
-	errNoNanny       = errors.New("the worker has no nanny that could start one")
-	errNoOtherWorker = errors.New("scattered data would be lost: no other running worker could take it")
+	errNoNanny       = errors.New("worker has no nanny to restart it")
+	errNoOtherWorker = errors.New("scattered data would be lost: no other running worker can take it")
 )
 
 // restartProcess asks the nanny to replace this process. The nanny stops the worker
@@ -265,12 +266,12 @@ var (
 func (w *Worker) restartProcess() {
 	err := errNoNanny
 	if w.settings.Nanny != "" {
-		w.logs.Warn("asks the nanny for a new process: memory is short, and no garbage, task or value is left that could free some",
+		w.logs.Warn("asking nanny to restart the process: memory is low and there are no tasks, values or garbage left to free",
 			"process", units.FormatBytes(w.memory.used.Load()), "limit", units.FormatBytes(w.settings.MemoryLimit))
 		err = w.requestRestart()
 	}
 	if err != nil && !w.hasLeft() {
-		w.logs.Warn("there will be no new process; the worker goes on in this one", "error", err)
+		w.logs.Warn("failed to restart; continuing in the current process", "error", err)
 		w.post(state.ForceResume{})
 	}
 }

@@ -165,7 +165,9 @@ func TestWorkerPausesWhileMemoryIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 1 << 40
 		var process atomic.Int64
-		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{StartOptions: options.StartOptions{MemoryLimit: limit}, Execute: taskFuncs{}.run, Process: fakeProcess(&process)})
+		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
+			StartOptions: options.StartOptions{MemoryLimit: limit}, Execute: taskFuncs{}.run, Process: fakeProcess(&process),
+		})
 		occupies := process.Store
 		ss.WaitStatus("running")
 		occupies(limit * 81 / 100)

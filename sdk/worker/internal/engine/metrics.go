@@ -25,8 +25,8 @@ func (c *collector) collect(out *metricsPage) {
 	out.gauge("dask_worker_threads", "Number of worker threads", float64(w.settings.NThreads))
 	out.gauge("dask_worker_latency_seconds", "Latency of worker connection", w.session.latency.get().Seconds())
 	out.counter("dask_worker_gc_collection_seconds_total", "Total time spent on garbage collection", collectionSeconds())
-	out.counter("dask_worker_tasks_executed_total", "Number of runs that ended since the start.", float64(finished))
-	out.counter("dask_worker_tasks_failed_total", "Number of runs that failed since the start.", float64(failed))
+	out.counter("dask_worker_tasks_executed_total", "Total number of task runs completed since the worker was started", float64(finished))
+	out.counter("dask_worker_tasks_failed_total", "Total number of task runs that failed since the worker was started", float64(failed))
 }
 
 // collectTasks counts tasks by state. As in Dask, spilled values are reported as a

@@ -30,7 +30,7 @@ func (f *fileWatch) check(now time.Time) error {
 	case f.since.IsZero():
 		f.since = now
 	case now.Sub(f.since) >= maxTimeWithoutFiles:
-		return fmt.Errorf("worker: no other process could connect for %v: %w; close the files that functions open, or raise the limit (ulimit -n)",
+		return fmt.Errorf("worker: unable to accept connections for %v: %w; close the files that tasks open, or raise the limit (ulimit -n)",
 			now.Sub(f.since).Round(time.Second), err)
 	}
 	return nil

@@ -60,7 +60,8 @@ func (w *Worker) printHosted(program string, lines []string) {
 	switch {
 	case ok:
 	case first:
-		lines = []string{fmt.Sprintf("gdask: tasks on worker %s print more than %s in a second; the rest is only on the terminal where the worker runs", w.name, units.FormatBytes(maxOutput))}
+		lines = []string{fmt.Sprintf("gdask: task output on worker %s exceeds %s per second; the rest appears only on the "+
+			"worker's terminal", w.name, units.FormatBytes(maxOutput))}
 	default:
 		return
 	}

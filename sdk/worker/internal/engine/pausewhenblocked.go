@@ -10,9 +10,9 @@ import (
 // schedulers from sending it tasks.
 func (w *Worker) setBlocked(blocked bool) {
 	if blocked {
-		w.logs.Info("a task holds Python's interpreter lock; the tasks that have not begun go to other workers")
+		w.logs.Info("a task is holding the Python GIL; moving queued tasks to other workers")
 	} else {
-		w.logs.Info("Python's interpreter lock is free again")
+		w.logs.Info("Python GIL released")
 	}
 	w.inbox.Do(func(s *taskState) {
 		w.status.mu.Lock()

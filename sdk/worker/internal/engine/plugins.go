@@ -66,7 +66,7 @@ func (w *Worker) installPlugins() {
 	p.mu.Unlock()
 	names, packed, err := hook.DecodePlugins(assigned)
 	if err != nil {
-		w.logs.Warn("the scheduler's plugins are not installed", "error", err)
+		w.logs.Warn("failed to install scheduler-assigned plugins", "error", err)
 		return
 	}
 	installed := map[string]bool{}
@@ -76,7 +76,7 @@ func (w *Worker) installPlugins() {
 			continue
 		}
 		if err := w.installPlugin(w.ctx, name, packed[i], programs[name]); err != nil {
-			w.logs.Error("a plugin failed", "plugin", name, "error", err)
+			w.logs.Error("plugin failed", "plugin", name, "error", err)
 		}
 	}
 	w.installPythonPlugins()
@@ -106,7 +106,7 @@ func (w *Worker) closePlugins() {
 	ctx, cancel := context.WithTimeout(context.Background(), closePluginsTimeout)
 	defer cancel()
 	if err := w.plugins.installed.Close(ctx); err != nil {
-		w.logs.Warn("closing the plugins failed", "error", err)
+		w.logs.Warn("failed to close plugins", "error", err)
 	}
 	w.settings.Preload.Teardown("worker", w, w.settings.Registry)
 }
@@ -139,7 +139,7 @@ func (w *Worker) queueTransitions(s *taskState) {
 	default:
 		if !s.transitionsLost {
 			s.transitionsLost = true
-			w.logs.Warn("a plugin is slower than the worker; it misses transitions")
+			w.logs.Warn("plugin is falling behind; dropping transitions")
 		}
 	}
 }
@@ -177,6 +177,6 @@ func (w *Worker) notifyPlugin(ctx context.Context, name string, plugin hook.Work
 		return nil
 	})
 	if err != nil {
-		w.logs.Error("a plugin failed", "plugin", name, "error", err)
+		w.logs.Error("plugin failed", "plugin", name, "error", err)
 	}
 }

@@ -186,7 +186,7 @@ func TestPluginsOfOtherProgramsAreRefused(t *testing.T) {
 			t.Errorf("a plugin that this binary lacks: %s %q", status, text)
 		}
 		if _, err := request(t, w, "plugin-add", map[string]any{"name": "p", "plugin": []byte("pickle")}); err == nil ||
-			!strings.Contains(err.Error(), "one of Python's") {
+			!strings.Contains(err.Error(), "cannot install Python plugin") {
 			t.Errorf("a pickle: %v", err)
 		}
 	})

@@ -56,7 +56,7 @@ func (w *Worker) answerProfile(request wire.Opaque) *profile.Tree {
 			t, a.Err = profile.Decode(a.Body)
 		}
 		if a.Err != nil {
-			w.logs.Debug("a program host has no profile", "program", a.Program, "error", a.Err)
+			w.logs.Debug("failed to get profile from program host", "program", a.Program, "error", a.Err)
 			continue
 		}
 		sum.Add(t)

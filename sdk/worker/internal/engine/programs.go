@@ -88,7 +88,7 @@ func (w *Worker) otherProgram(request wire.Opaque) (id string, other bool) {
 func (w *Worker) ownProgram() string {
 	id, err := program.Self()
 	if err != nil && !w.programUnknown.Swap(true) { // log only once
-		w.logs.Warn("this worker does not know its own program, and runs all functions of programs in other processes", "error", err)
+		w.logs.Warn("failed to identify the worker's own program; running all program functions in separate processes", "error", err)
 	}
 	return id
 }
@@ -131,7 +131,7 @@ func (w *Worker) answerProgram(ctx context.Context, program string, r *programho
 			return wire.Opaque{}, w.changeForPython(r.Body)
 		}
 	}
-	return wire.Opaque{}, fmt.Errorf("worker: unknown request %q of a program host", r.Op)
+	return wire.Opaque{}, fmt.Errorf("worker: unknown request %q from program host", r.Op)
 }
 
 // callProgram forwards a request to one of the program's processes.

@@ -193,7 +193,10 @@ func TestGarbageIsCollectedBeforeAProgramIsEndedForMemory(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var own atomic.Int64
-			_, w, _ := startWithPrograms(t, Settings{StartOptions: options.StartOptions{MemoryLimit: tt.limit, Options: options.Options{Memory: &memory}}, Process: fakeProcess(&own)})
+			_, w, _ := startWithPrograms(t, Settings{
+				StartOptions: options.StartOptions{MemoryLimit: tt.limit, Options: options.Options{Memory: &memory}},
+				Process:      fakeProcess(&own),
+			})
 			callOther(t, w, "bytes", 1)
 			now, allowed := time.Now(), int64(memory.Terminate*float64(tt.limit))
 			w.endLargestProgramHost(allowed-1, now.Add(-time.Hour))
@@ -371,7 +374,7 @@ func TestAProgramThatTakesTooMuchMemoryIsEnded(t *testing.T) {
 	})
 	ss.Send(computeOther(t, "hog", "fill", "x", 600<<20))
 	m := fakescheduler.Receive[*wire.Reschedule](ss)
-	if d := m.Death; m.Key.String() != "hog" || d == nil || !d.OutOfMemory || !strings.Contains(d.Cause, "more than the 285.00 MiB") {
+	if d := m.Death; m.Key.String() != "hog" || d == nil || !d.OutOfMemory || !strings.Contains(d.Cause, "(limit 285.00 MiB)") {
 		t.Errorf("%s is sent back with %+v", m.Key, m.Death)
 	}
 	if w.Status() == "closing" {

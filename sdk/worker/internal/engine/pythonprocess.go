@@ -81,12 +81,12 @@ func (w *Worker) startPython(ctx context.Context) error {
 	}
 	path, args, err := w.settings.Python(ctx, filepath.Join(w.directory.Path(), pythonDirectory), os.Environ())
 	if err != nil {
-		return fmt.Errorf("worker: the process for Python tasks: %w", err)
+		return fmt.Errorf("worker: failed to prepare Python process: %w", err)
 	}
 	w.pythonTasks.executable = program.Executable{ID: pythonProgram, Name: "python", Path: path}
 	w.pythonTasks.args = args
 	if err := w.preparePython(ctx); err != nil {
-		return fmt.Errorf("worker: the process for Python tasks does not start: %w", err)
+		return fmt.Errorf("worker: failed to start Python process: %w", err)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func mapField(body wire.Opaque, name string) (map[string]any, error) {
 	}
 	m, _, err := msgp.ReadMapStrIntfBytes(field.Raw, nil)
 	if err != nil {
-		return nil, fmt.Errorf("field %s: %w", name, err)
+		return nil, fmt.Errorf("invalid %s field: %w", name, err)
 	}
 	return m, nil
 }
@@ -169,7 +169,7 @@ func (w *Worker) setResources(body wire.Opaque) error {
 	}
 	var amounts wire.Resources
 	if _, err := amounts.UnmarshalMsg(field.Raw); err != nil {
-		return fmt.Errorf("the resources of a worker are a dict from names to numbers: %w", err)
+		return fmt.Errorf("worker resources must be a dict mapping names to numbers: %w", err)
 	}
 	w.inbox.Do(func(s *taskState) { w.apply(s, state.SetResources(amounts)) })
 	return nil
@@ -218,12 +218,12 @@ func (w *Worker) endWithPython(exit *parent.ExitError) {
 		return
 	}
 	if !w.leaving.Load() {
-		w.logs.Warn("the worker ends with its Python process", "error", exit)
+		w.logs.Warn("Python process exited; shutting down worker", "error", exit)
 	}
 	stream := w.session.stream.Swap(nil) // make it look like a crash and suppress per-task errors
 	if stream != nil && w.schedulerIsGDask() && !w.leaving.Load() {
 		if err := w.reportPythonExit(exit); err != nil {
-			w.logs.Debug("the scheduler does not know how the Python process has ended", "error", err)
+			w.logs.Debug("failed to report Python process exit to scheduler", "error", err)
 		}
 	}
 	w.startLeaving(exit)

@@ -83,7 +83,7 @@ func (w *Worker) forward(ctx context.Context, m wire.Msg) (answer wire.Opaque, e
 		return answer, err
 	}
 	if len(answer.Frames) < 2 {
-		return answer, fmt.Errorf("worker: the Python process has not answered %s in frames", m.Op())
+		return answer, fmt.Errorf("worker: invalid response to %s from Python process: missing frames", m.Op())
 	}
 	return wire.DecodeFrames(answer.Frames[1:])
 }
@@ -94,7 +94,7 @@ func (w *Worker) forward(ctx context.Context, m wire.Msg) (answer wire.Opaque, e
 func (w *Worker) tellPython(m wire.Msg) {
 	body, err := framesOf(m)
 	if err != nil {
-		w.logs.Error("a message of the scheduler is not passed on to the Python process", "op", m.Op(), "error", err)
+		w.logs.Error("failed to forward scheduler message to Python process", "op", m.Op(), "error", err)
 		return
 	}
 	w.programs.Notify(pythonProgram, programhost.OpForward, body)
@@ -163,14 +163,14 @@ func (w *Worker) installPythonPlugins() {
 	w.pythonTasks.mu.Unlock()
 	names, pickled, err := hook.DecodePlugins(assigned)
 	if err != nil {
-		w.logs.Warn("the scheduler's plugins in Python are not installed", "error", err)
+		w.logs.Warn("failed to install scheduler-assigned Python plugins", "error", err)
 	}
 	for i, name := range names {
 		if name == shufflePlugin || w.programs.HasPlugin(pythonProgram, name) {
 			continue
 		}
 		if err := w.installPythonPlugin(name, pickled[i]); err != nil {
-			w.logs.Error("a plugin failed", "plugin", name, "error", err)
+			w.logs.Error("plugin failed", "plugin", name, "error", err)
 		}
 	}
 }

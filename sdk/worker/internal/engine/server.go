@@ -57,7 +57,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		return false
 	}
 	if _, err := c.Answer(reply); err != nil {
-		w.logs.Debug("answer not sent", "op", in.Msgs[0].Op(), "error", err)
+		w.logs.Debug("failed to send response", "op", in.Msgs[0].Op(), "error", err)
 		return true
 	}
 	return false
@@ -126,7 +126,7 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 	case wire.WorkerPage:
 		return hook.CallPage(hook.WithHost(w.ctx, w), w.settings.Page)
 	case "run_coroutine":
-		return nil, fmt.Errorf("worker: operation %q is for Python workers; this is a Go worker", op)
+		return nil, fmt.Errorf("worker: operation %q requires a Python worker, but this is a Go worker", op)
 	}
 	return nil, fmt.Errorf("worker: unknown operation %q", op)
 }

@@ -235,8 +235,8 @@ func TestOtherRequestsAreAnswered(t *testing.T) {
 			t.Errorf("versions: %q", o.Raw)
 		}
 		for op, text := range map[string]string{
-			"actor_execute": "field actor", "plugin-add": "no name", "nonsense": `unknown operation "nonsense"`,
-			"run": "registered functions only", "gather": "", "free_keys": "",
+			"actor_execute": "invalid actor field", "plugin-add": "missing plugin name", "nonsense": `unknown operation "nonsense"`,
+			"run": "can only run registered functions", "gather": "", "free_keys": "",
 		} {
 			fields := map[string]any{}
 			if text == "" {
@@ -276,7 +276,7 @@ func TestRunCallsARegisteredFunction(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		needs := &task.Call{Name: "add", Sig: add.Sig(), Args: []task.Arg{{Key: wire.StrKey("k")}, {Value: 1}}}
-		if _, err := runCall(t, w, needs); err == nil || !strings.Contains(err.Error(), "takes no futures") {
+		if _, err := runCall(t, w, needs); err == nil || !strings.Contains(err.Error(), "cannot take futures") {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -29,14 +29,14 @@ type session struct {
 
 func newSession() session { return session{heartbeatInterval: make(chan time.Duration, 1)} }
 
-var errNoScheduler = errors.New("worker: not connected to the scheduler just now; try again")
+var errNoScheduler = errors.New("worker: not currently connected to the scheduler; try again")
 
-var errSlowRegistration = fmt.Errorf("no answer to the registration within %v", registerTimeout)
+var errSlowRegistration = fmt.Errorf("registration timed out after %v", registerTimeout)
 
 // refusedError indicates that the scheduler rejected this worker. It is not retried.
 type refusedError struct{ reason string }
 
-func (e *refusedError) Error() string { return "the scheduler refused: " + e.reason }
+func (e *refusedError) Error() string { return "registration rejected: " + e.reason }
 
 // join registers with the scheduler and starts a session. It retries until it succeeds,
 // the scheduler rejects the worker, or ctx is done.
@@ -49,9 +49,9 @@ func (w *Worker) join(ctx context.Context) error {
 		}
 		_, refused := errors.AsType[*refusedError](err)
 		if refused || wire.IsFinal(err) || ctx.Err() != nil {
-			return fmt.Errorf("worker: join %s: %w", w.settings.Scheduler, errors.Join(err, context.Cause(ctx)))
+			return fmt.Errorf("worker: failed to join %s: %w", w.settings.Scheduler, errors.Join(err, context.Cause(ctx)))
 		}
-		w.logs.Warn("joining the scheduler failed, trying again", "scheduler", w.settings.Scheduler, "error", err)
+		w.logs.Warn("failed to join scheduler; retrying", "scheduler", w.settings.Scheduler, "error", err)
 		_ = wait.Sleep(ctx, pause/2+rand.N(pause))
 	}
 }
@@ -108,7 +108,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 		return nil, err
 	}
 	if reply.Warning != "" {
-		w.logs.Warn("the scheduler warns", "warning", reply.Warning)
+		w.logs.Warn("received warning from scheduler", "warning", reply.Warning)
 	}
 	return reply, nil
 }
@@ -120,7 +120,7 @@ func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 		return nil, &refusedError{f.ExceptionText}
 	}
 	if err := wire.DecodeBody(o, reply); err != nil {
-		return nil, &refusedError{"answer to the registration: " + err.Error()}
+		return nil, &refusedError{"invalid response: " + err.Error()}
 	}
 	if reply.Status == "OK" {
 		return reply, nil
@@ -239,7 +239,7 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 func (w *Worker) handleOrder(msg wire.Msg) {
 	switch msg := msg.(type) {
 	case *wire.CloseWorker:
-		w.logs.Info("the scheduler closes this worker", "reason", msg.Reason)
+		w.logs.Info("scheduler requested shutdown", "reason", msg.Reason)
 		w.startLeaving(nil)
 	case *wire.WorkerStatusChange:
 		if msg.Status == "closing_gracefully" || msg.Status == "running" || msg.Status == "paused" {
@@ -251,7 +251,7 @@ func (w *Worker) handleOrder(msg wire.Msg) {
 			w.tellPython(msg)
 			return
 		}
-		w.logs.Warn("unknown message of the scheduler ignored", "op", msg.Op())
+		w.logs.Warn("ignoring unknown scheduler message", "op", msg.Op())
 	}
 }
 
@@ -267,10 +267,10 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	}
 	scheduler, timeout := w.settings.Scheduler, w.settings.Rejoin
 	if timeout < 0 || c.Peer().GDask == 0 {
-		w.startLeaving(fmt.Errorf("worker: the connection to the scheduler %s ended: %w", scheduler, cause))
+		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler %s: %w", scheduler, cause))
 		return
 	}
-	w.logs.Warn("the connection to the scheduler ended; keeping all results until it comes back", "scheduler", scheduler, "error", cause, "timeout", timeout.String())
+	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting", "scheduler", scheduler, "error", cause, "timeout", timeout.String())
 	w.post(state.Reset{})
 	if w.settings.Python != nil {
 		w.tellPython(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
@@ -278,7 +278,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	ctx, cancel := context.WithTimeout(w.ctx, timeout)
 	defer cancel()
 	if err := w.join(ctx); err != nil {
-		w.startLeaving(fmt.Errorf("worker: the connection to the scheduler ended (%w) and "+options.GaveUp+" %v: %w", cause, timeout, err))
+		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler (%w); the connection "+options.GaveUp+" %v: %w", cause, timeout, err))
 		return
 	}
 	w.installPlugins()
@@ -300,7 +300,7 @@ func (w *Worker) LogEvent(topic string, msg any) error {
 		err = w.sendEvent(wire.StringOpaque(topic), o)
 	}
 	if err != nil {
-		return fmt.Errorf("worker %s: event of topic %q: %w", w.address, topic, err)
+		return fmt.Errorf("worker %s: failed to publish event to topic %q: %w", w.address, topic, err)
 	}
 	return nil
 }

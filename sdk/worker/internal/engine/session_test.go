@@ -91,7 +91,7 @@ func TestRefusedRegistrationIsNotRepeated(t *testing.T) {
 	}{
 		"by message": {&wire.RegisterWorkerReply{Status: "error", Message: "name taken, alice"}, "name taken, alice"},
 		"by failure": {wire.FailureOf(errors.New("no room here")), "no room here"},
-		"by no map":  {"go away", "answer to the registration"},
+		"by no map":  {"go away", "registration rejected: invalid response"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -155,7 +155,8 @@ func TestSchedulerOfAnotherVersionIsNotTriedAgain(t *testing.T) {
 	}()
 	defer func() { _ = ln.Close(); <-done }()
 	_, err = Start(t.Context(), Settings{StartOptions: startOptions("tcp://"+ln.Addr().String(), t.TempDir()), Transports: tcpTransport(t)})
-	if err == nil || !strings.Contains(err.Error(), "they cannot work together; update this program") || calls.Load() != 1 {
+	if err == nil || !strings.Contains(err.Error(), "incompatible gdask protocol versions") ||
+		!strings.Contains(err.Error(), "; upgrade this program") || calls.Load() != 1 {
 		t.Errorf("after %d calls: %v", calls.Load(), err)
 	}
 }
@@ -190,7 +191,10 @@ func TestDeathTimeoutLimitsJoining(t *testing.T) {
 				s := newScheduler(t, memoryTransport(t))
 				start := time.Now()
 				_, err := Start(context.Background(), Settings{
-					StartOptions: options.StartOptions{Scheduler: k(s), Options: options.Options{LocalDirectory: t.TempDir(), DeathTimeout: 70 * time.Second}}, Transports: s.set,
+					StartOptions: options.StartOptions{
+						Scheduler: k(s), Options: options.Options{LocalDirectory: t.TempDir(), DeathTimeout: 70 * time.Second},
+					},
+					Transports: s.set,
 				})
 				if err == nil || !strings.Contains(err.Error(), "death timeout of 1m10s") {
 					t.Errorf("got %v", err)
@@ -316,7 +320,7 @@ func TestWorkerEndsWhenItsSchedulerStaysAway(t *testing.T) {
 				if took := time.Since(start); took > k.within {
 					t.Errorf("gave up after %v, want %v at most", took, k.within)
 				}
-				if err := w.Err(); err == nil || !strings.Contains(err.Error(), "connection to the scheduler") {
+				if err := w.Err(); err == nil || !strings.Contains(err.Error(), "lost connection to scheduler") {
 					t.Errorf("got %v", err)
 				}
 			})

@@ -80,10 +80,10 @@ const (
 
 func (s Settings) withDefaults() (Settings, error) {
 	if s.Scheduler == "" {
-		return s, errors.New("worker: no scheduler address; give the contact address, such as tcp://127.0.0.1:8786")
+		return s, errors.New("worker: missing scheduler address; specify one such as tcp://127.0.0.1:8786")
 	}
 	if s.Transports == nil {
-		return s, errors.New("worker: no transports; give a comm.Set with the scheduler's scheme")
+		return s, errors.New("worker: missing transports; provide a comm.Set that supports the scheduler's scheme")
 	}
 	var err error
 	if s.StartOptions, err = s.WithReadAddresses(); err != nil {

@@ -16,12 +16,14 @@ func TestStartReportsWrongSettings(t *testing.T) {
 		set  Settings
 		want string
 	}{
-		"no scheduler":   {Settings{Transports: memoryTransport(t)}, "no scheduler address"},
-		"no transports":  {Settings{StartOptions: options.StartOptions{Scheduler: "mem://x"}}, "no transports"},
+		"no scheduler":   {Settings{Transports: memoryTransport(t)}, "missing scheduler address"},
+		"no transports":  {Settings{StartOptions: options.StartOptions{Scheduler: "mem://x"}}, "missing transports"},
 		"unknown scheme": {Settings{StartOptions: options.StartOptions{Scheduler: "men://x"}, Transports: memoryTransport(t)}, "mem"},
 		"listen": {Settings{StartOptions: options.StartOptions{Scheduler: "mem://x", ListenAddress: "nix://y"}, Transports: memoryTransport(t)},
 			"listen on nix://y"},
-		"dashboard": {Settings{StartOptions: options.StartOptions{Scheduler: "mem://x", Options: options.Options{DashboardAddress: "256.0.0.1:0"}}, Transports: memoryTransport(t)},
+		"dashboard": {Settings{StartOptions: options.StartOptions{
+			Scheduler: "mem://x", Options: options.Options{DashboardAddress: "256.0.0.1:0"},
+		}, Transports: memoryTransport(t)},
 			"dashboard on 256.0.0.1:0"},
 	} {
 		dir := t.TempDir()
@@ -39,9 +41,11 @@ func TestStartReportsWrongSettings(t *testing.T) {
 func TestStartReportsWrongMemorySettings(t *testing.T) {
 	s := newScheduler(t, memoryTransport(t))
 	for want, m := range map[string]options.Memory{
-		"Memory.Spill is 1.5": {Spill: 1.5}, "Memory.MaxSpill is -1": {MaxSpill: -1}, `"zip"`: {Compression: "zip"},
+		"invalid Memory.Spill 1.5": {Spill: 1.5}, "invalid Memory.MaxSpill -1": {MaxSpill: -1}, `"zip"`: {Compression: "zip"},
 	} {
-		_, err := Start(t.Context(), Settings{StartOptions: options.StartOptions{Scheduler: s.Address, Options: options.Options{Memory: &m, LocalDirectory: t.TempDir()}}, Transports: s.set})
+		_, err := Start(t.Context(), Settings{StartOptions: options.StartOptions{
+			Scheduler: s.Address, Options: options.Options{Memory: &m, LocalDirectory: t.TempDir()},
+		}, Transports: s.set})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not say %q", err, want)
 		}

@@ -178,7 +178,7 @@ func TestUnmanagedMemoryIsLoggedSometimes(t *testing.T) {
 		<-time.After(10 * time.Minute)
 		n := 0
 		for _, l := range w.logs.Newest(0) {
-			if strings.Contains(l.Text, "unmanaged memory is high") {
+			if strings.Contains(l.Text, "unmanaged memory use is high") {
 				n++
 			}
 		}
@@ -198,7 +198,7 @@ func TestValuesThatCannotBeEncodedStayInMemory(t *testing.T) {
 		}, new(atomic.Int64))
 		ss.Send(compute("big"))
 		e := waitFailed(t, ss, "big")
-		for _, part := range []string{"601 bytes", "more than the 600", "distributed.worker.memory.target", "no codec today"} {
+		for _, part := range []string{"601 bytes", "limit of 600 bytes", "distributed.worker.memory.target", "no codec today"} {
 			if !strings.Contains(e.ExceptionText, part) {
 				t.Errorf("%q does not say %q", e.ExceptionText, part)
 			}
@@ -210,7 +210,7 @@ func TestValuesThatCannotBeEncodedStayInMemory(t *testing.T) {
 		<-time.After(10 * time.Second)
 		said := 0
 		for _, l := range w.logs.Newest(0) {
-			if strings.Contains(l.Text, "cannot go to disk") && strings.Contains(l.Text, "badCodec") {
+			if strings.Contains(l.Text, "cannot spill values of this type") && strings.Contains(l.Text, "badCodec") {
 				said++
 			}
 		}

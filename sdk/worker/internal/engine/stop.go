@@ -25,7 +25,7 @@ func (w *Worker) Stop(ctx context.Context, reason string) error {
 	if w.stats.Load().Tasks > 0 && w.session.stream.Load() != nil {
 		half, cancel := withHalfTheTime(ctx)
 		if err := w.retire(half); err != nil {
-			w.logs.Warn("some data was not handed on to other workers", "error", err)
+			w.logs.Warn("failed to hand off some data to other workers", "error", err)
 		}
 		cancel()
 	}
@@ -57,7 +57,7 @@ func (w *Worker) retire(ctx context.Context) error {
 		close(s.retiring)
 	}
 	if !waitFor(ctx, s.retiring) {
-		return fmt.Errorf("worker %s: retire: %w", w.address, context.Cause(ctx))
+		return fmt.Errorf("worker %s: failed to retire: %w", w.address, context.Cause(ctx))
 	}
 	return s.retireErr
 }
@@ -88,7 +88,7 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 		err = w.pool.Call(ctx, w.settings.Scheduler, m, nil)
 	}
 	if err != nil && !w.hasLeft() {
-		return fmt.Errorf("worker %s: retire: %w", w.address, err)
+		return fmt.Errorf("worker %s: failed to retire: %w", w.address, err)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func retireRequest(ctx context.Context, address string, gdask bool) (wire.Msg, e
 func (w *Worker) leave(ctx context.Context, reason error) error {
 	w.startLeaving(reason)
 	if !waitFor(ctx, w.done) {
-		return fmt.Errorf("worker %s: stop: tasks that ignore their context still run: %w", w.address, context.Cause(ctx))
+		return fmt.Errorf("worker %s: failed to stop: tasks that ignore cancellation are still running: %w", w.address, context.Cause(ctx))
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (w *Worker) startLeaving(reason error) {
 		return
 	}
 	w.setStatus("closing") // first, or the disconnect would trigger a reconnect
-	w.logs.Info("leaving the scheduler", "reason", reason)
+	w.logs.Info("leaving cluster", "reason", reason)
 	go w.close(reason)
 }
 

@@ -163,7 +163,8 @@ func TestStopReportsTasksThatIgnoreTheirContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release, began := make(chan struct{}), make(chan struct{})
 		dir := t.TempDir()
-		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{StartOptions: options.StartOptions{Options: options.Options{LocalDirectory: dir}}, Execute: taskFuncs{
+		inDir := options.StartOptions{Options: options.Options{LocalDirectory: dir}}
+		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{StartOptions: inDir, Execute: taskFuncs{
 			"deaf": func(context.Context, *exec.Run) (any, error) { close(began); <-release; return 1, nil },
 		}.run})
 		ss.Send(compute("deaf"))
@@ -172,7 +173,7 @@ func TestStopReportsTasksThatIgnoreTheirContext(t *testing.T) {
 		defer cancel()
 		start := time.Now()
 		err := w.Stop(ctx, "test")
-		if err == nil || !strings.Contains(err.Error(), "tasks that ignore their context") || time.Since(start) != 5*time.Second {
+		if err == nil || !strings.Contains(err.Error(), "tasks that ignore cancellation") || time.Since(start) != 5*time.Second {
 			t.Errorf("after %v: %v", time.Since(start), err)
 		}
 		ss.WaitClosed() // even though the task is still running

@@ -62,7 +62,7 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	start := time.Now()
 	v, err := w.programs.Gather(ctx, g.Program, g.Peer, g.Keys[0])
 	if err != nil {
-		w.logs.Debug("a program host has not copied a value", "peer", g.Peer, "key", g.Keys[0].String(), "error", err)
+		w.logs.Debug("program host failed to fetch value", "peer", g.Peer, "key", g.Keys[0].String(), "error", err)
 		return nil
 	}
 	took := time.Since(start)
@@ -85,13 +85,13 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	case (refused || noRoom) && len(keys) > 1: // find out which key failed
 		return w.gatherOneByOne(ctx, result)
 	case refused || noRoom:
-		w.logs.Warn("a value cannot be copied from a peer", "peer", peer, "key", keys[0].String(), "error", err)
+		w.logs.Warn("failed to fetch value from peer", "peer", peer, "key", keys[0].String(), "error", err)
 		result.Items = []state.Item{{Key: keys[0], Err: err}}
 		return result
 	case err != nil:
 		result.Err = err
 		if w.ctx.Err() == nil {
-			w.logs.Warn("copying from a peer failed; it counts as gone", "peer", peer, "keys", len(keys), "error", err)
+			w.logs.Warn("failed to fetch from peer; treating it as lost", "peer", peer, "keys", len(keys), "error", err)
 		}
 		return result
 	case reply.Status == "busy":
@@ -203,7 +203,7 @@ func (w *Worker) updateData(data wire.DataMap) any {
 		reply.Nbytes[i] = wire.KeySize{Key: data[i].Key, Nbytes: items[i].Nbytes}
 	}
 	if !w.storeItems(items) {
-		return wire.FailureOf(fmt.Errorf("worker %s has no connection with its scheduler at the moment, so it takes no values; send them again", w.address))
+		return wire.FailureOf(fmt.Errorf("worker %s cannot accept values while disconnected from its scheduler; try again", w.address))
 	}
 	return reply
 }

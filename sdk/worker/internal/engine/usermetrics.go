@@ -94,7 +94,7 @@ func (m *userMetrics) startupInformation(ctx context.Context) map[string]any {
 		if err == nil {
 			results[strings.TrimPrefix(f.Name(), hook.StartupPrefix)] = v
 		} else if ctx.Err() == nil { // otherwise it was interrupted by shutdown
-			m.worker.Logger().Warn("a function for startup information failed", "error", err)
+			m.worker.Logger().Warn("startup information function failed", "error", err)
 		}
 	}
 	return results
@@ -141,7 +141,7 @@ func (m *userMetrics) collect(ctx context.Context, startGoroutine func(func())) 
 // call invokes s with a timeout. A function that times out remains marked as running
 // until it returns.
 func (m *userMetrics) call(ctx context.Context, s *metricSource) {
-	what := "the metrics of the worker class"
+	what := "worker class metrics"
 	if s.name != "" {
 		what = hook.MetricPrefix + s.name
 	}
@@ -169,7 +169,7 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 	}
 	m.mu.Unlock()
 	if err != nil && ctx.Err() == nil { // otherwise it was interrupted by shutdown
-		m.warn("a function for metrics failed", err)
+		m.warn("metric function failed", err)
 	}
 }
 
@@ -203,7 +203,7 @@ func (m *userMetrics) metrics() []usermetrics.Metric {
 	m.mu.Unlock()
 	good, wrong := usermetrics.Select(all)
 	for _, err := range wrong {
-		m.warn("a metric is not shown", err)
+		m.warn("skipping invalid metric", err)
 	}
 	return good
 }

@@ -123,7 +123,8 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 	})
 	text := get(t, fmt.Sprint("http://127.0.0.1:", w.dashboard.port, "/metrics"))
 	for _, want := range []string{
-		"\n# HELP queries_total Queries.\\nOf all threads.\n# TYPE queries_total counter\nqueries_total 7\n", "\n# TYPE busy gauge\n", `busy{gpu="\"0\\xff\""} 1`, `busy{gpu="1"} 0`,
+		"\n# HELP queries_total Queries.\\nOf all threads.\n# TYPE queries_total counter\nqueries_total 7\n",
+		"\n# TYPE busy gauge\n", `busy{gpu="\"0\\xff\""} 1`, `busy{gpu="1"} 0`,
 		"\ngpu_load 0.5\n", "\nmemory 1\n", "\ndask_worker_threads ",
 	} {
 		if !strings.Contains(text, want) {
@@ -137,7 +138,7 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 	if o := (wire.Opaque{Raw: m.Metrics.Raw}); field(t, o, "queries_total") != 7.0 || m.Metrics.Memory == 1 {
 		t.Errorf("metrics %+v", m.Metrics)
 	}
-	for _, want := range []string{"not valid", "begin with dask_", "another label than worker", "there twice", "ouch"} {
+	for _, want := range []string{"not valid", "prefix dask_ is reserved", "reserved for the worker name", "duplicate metric", "ouch"} {
 		if n := strings.Count(log.String(), want); n != 1 {
 			t.Errorf("%q is logged %d times in\n%s", want, n, log)
 		}

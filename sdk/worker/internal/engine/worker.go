@@ -90,7 +90,7 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 	if s.DeathTimeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.DeathTimeout,
-			fmt.Errorf("worker: not joined within the death timeout of %v", s.DeathTimeout))
+			fmt.Errorf("worker: failed to join within the death timeout of %v", s.DeathTimeout))
 		defer cancel()
 	}
 	w := newWorker(s)
@@ -170,7 +170,7 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	}
 	if took := time.Since(start); took > slowDirectory {
 		slowDirectoryWarning.Do(func() {
-			w.logs.Warn("making the local directory took long; values that go to disk will take long as well: use a local disk",
+			w.logs.Warn("creating the local directory was slow, so spilling will be too; use a local disk",
 				"path", w.directory.Path(), "took", took)
 		})
 	}
@@ -253,7 +253,7 @@ func (w *Worker) listenAddress() (string, error) {
 	}
 	address, err := w.settings.Transports.ListenAddressFor(w.settings.Scheduler)
 	if err != nil {
-		return "", fmt.Errorf("worker: scheduler address: %w", err)
+		return "", fmt.Errorf("worker: invalid scheduler address: %w", err)
 	}
 	return address, nil
 }

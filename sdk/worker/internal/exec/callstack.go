@@ -23,7 +23,7 @@ func AnswerCallStack(request wire.Opaque, executors ...*Executor) (wire.Opaque, 
 	if field, ok := request.Field("keys"); ok && !field.IsNil() {
 		var keys wire.KeySet
 		if _, err := keys.UnmarshalMsg(field.Raw); err != nil {
-			return wire.Opaque{}, fmt.Errorf("worker: call_stack: field keys: %w", err)
+			return wire.Opaque{}, fmt.Errorf("worker: call_stack: invalid keys field: %w", err)
 		}
 		selected = make(map[wire.Key]bool, len(keys))
 		for _, k := range keys {
@@ -47,7 +47,7 @@ func AnswerCallStack(request wire.Opaque, executors ...*Executor) (wire.Opaque, 
 
 // CallStacks returns the current stacks of the running tasks in keys, or of all running
 // tasks if keys is nil. Each entry holds the stack of the task's goroutine followed by
-// those of its descendants. Tasks in program hosts are omitted, since the program hosts
+// its descendants' stacks. Tasks in program hosts are omitted, since the program hosts
 // report them.
 func (e *Executor) CallStacks(keys map[wire.Key]bool) map[wire.Key][]string {
 	before := e.goroutines()

@@ -58,7 +58,7 @@ type Executor struct {
 	closed  bool
 	running map[*Run]uint64     // goroutine ID of each run's slot
 	actors  map[uint64]wire.Key // actors currently running methods, by goroutine ID
-	awaited int                 // live goroutines, excluding those of overdue functions
+	awaited int                 // live goroutines, excluding overdue functions
 	ended   chan struct{}       // closed once closed is set and awaited is 0
 
 	finished, failed atomic.Int64

@@ -13,7 +13,7 @@ import (
 // ErrCalledLater is returned to Execute when a function was not called because it was
 // queued behind slow ones. The result of Execute is then ignored, and Execute is called
 // again for the task.
-var ErrCalledLater = errors.New("worker: the program calls this function later; Execute is called again for the task")
+var ErrCalledLater = errors.New("worker: function call deferred by the program; Execute will be called again for this task")
 
 // A Remote calls functions in other programs. Workers have one (see package calls), but
 // program hosts do not.
@@ -118,7 +118,8 @@ func (r *Run) SetStart(at int64) { r.startedAt.Store(at) }
 func (r *Run) setRemoteResult(v *Result) {
 	d := &r.result
 	if v.Run != r {
-		d.Failure = failureOf(fmt.Errorf("worker: Execute has returned the result of the function of %s for %s; return that of the task's own call of Run", v.Run.key, r.key))
+		d.Failure = failureOf(fmt.Errorf("worker: Execute returned the result of task %s for task %s; return the result of "+
+			"the task's own Run call", v.Run.key, r.key))
 		return
 	}
 	d.Data, d.Type, d.Nbytes, d.Python = v.Data, v.Type, v.Nbytes, v.Python

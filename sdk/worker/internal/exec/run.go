@@ -20,7 +20,7 @@ import (
 const RuntimeGo = "go"
 
 // ErrGoexit is the error for a function that calls runtime.Goexit.
-var ErrGoexit = errors.New("worker: the task's function ended its goroutine with runtime.Goexit; return an error instead")
+var ErrGoexit = errors.New("worker: task function called runtime.Goexit; return an error instead")
 
 // A Run is a single run of a task or a single call to an actor method.
 type Run struct {
@@ -150,7 +150,7 @@ func (r *Run) Call() (*task.Call, error) {
 		if runtime == "" {
 			runtime = "python"
 		}
-		return nil, fmt.Errorf("worker: task %s needs the runtime %q; this worker calls Go functions", r.key, runtime)
+		return nil, fmt.Errorf("worker: task %s requires runtime %q, but this worker runs Go functions", r.key, runtime)
 	}
 	c, err := task.DecodeCall(r.msg.RunSpec)
 	r.call.Store(c)
@@ -306,11 +306,11 @@ func (r *Run) setResult(value any, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			panicked := task.NewPanicError(p)
-			owner := fmt.Sprintf("the result, a %T", value)
+			owner := fmt.Sprintf("result type %T", value)
 			if err != nil {
-				owner = fmt.Sprintf("the error, a %T", err)
+				owner = fmt.Sprintf("error type %T", err)
 			}
-			r.result.Failure = NewFailure(fmt.Sprintf("%s, in a method of %s", panicked.Error(), owner), panicked)
+			r.result.Failure = NewFailure(fmt.Sprintf("%s (in a method of %s)", panicked.Error(), owner), panicked)
 		}
 	}()
 	r.addUnreadableInputs(err)

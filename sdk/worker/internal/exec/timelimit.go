@@ -243,7 +243,7 @@ func (e *Executor) OverdueFunctions(now time.Time) string {
 	return strings.Join(texts, ", ")
 }
 
-var errStillRuns = errors.New("the function ignores that, and still runs")
+var errStillRuns = errors.New("the function ignored cancellation and is still running")
 
 // timeoutError is the error for a run that exceeded its timeout.
 type timeoutError struct {

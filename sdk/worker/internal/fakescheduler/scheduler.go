@@ -189,12 +189,12 @@ func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 		seen, ended, change := OpsOf(ss.queue), ss.closed, ss.changes.Next()
 		ss.mu.Unlock()
 		if ended {
-			ss.s.t.Fatalf("the worker's stream ended without %s; it said %v", what, seen)
+			ss.s.t.Fatalf("worker stream closed before %s; received %v", what, seen)
 		}
 		select {
 		case <-change:
 		case <-late:
-			ss.s.t.Fatalf("no %s from the worker; it said %v", what, seen)
+			ss.s.t.Fatalf("timed out waiting for %s; received %v", what, seen)
 		}
 	}
 }
@@ -213,7 +213,7 @@ func (ss *Session) WaitClosed() []wire.Msg {
 		select {
 		case <-change:
 		case <-late:
-			ss.s.t.Fatal("the worker's stream goes on")
+			ss.s.t.Fatal("timed out waiting for the worker stream to close")
 		}
 	}
 }
@@ -239,7 +239,7 @@ func Receive[T wire.Msg](ss *Session) (m T) {
 // WaitStatus waits until the worker reports the given status.
 func (ss *Session) WaitStatus(name string) {
 	ss.s.t.Helper()
-	ss.WaitFor("the status "+name, func(m wire.Msg) bool {
+	ss.WaitFor("status "+name, func(m wire.Msg) bool {
 		c, ok := m.(*wire.WorkerStatusChange)
 		return ok && c.Status == name
 	})

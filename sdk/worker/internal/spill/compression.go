@@ -66,7 +66,7 @@ func memoryFor(size int) ([]byte, error) {
 // decompressPart reverses compressPart. The size is the part's uncompressed size.
 func decompressPart(packed []byte, size uint64) ([]byte, error) {
 	if size > uint64(len(packed))*blockSize { // each block takes at least one byte
-		return nil, fmt.Errorf("%d compressed bytes cannot have %d", len(packed), size)
+		return nil, fmt.Errorf("%d compressed bytes cannot expand to %d", len(packed), size)
 	}
 	part, err := memoryFor(int(size))
 	if err != nil {
@@ -74,15 +74,15 @@ func decompressPart(packed []byte, size uint64) ([]byte, error) {
 	}
 	for rest := part; len(packed) > 0; {
 		if len(packed) < lengthSize {
-			return nil, errors.New("a compressed block has no length")
+			return nil, errors.New("compressed block is missing its length prefix")
 		}
 		n := uint64(binary.LittleEndian.Uint32(packed))
 		if packed = packed[lengthSize:]; n > uint64(len(packed)) {
-			return nil, fmt.Errorf("a compressed block has %d bytes, %d are left", n, len(packed))
+			return nil, fmt.Errorf("truncated compressed block: need %d bytes, have %d", n, len(packed))
 		}
 		length, err := s2.DecodedLen(packed[:n])
 		if err == nil && length > len(rest) {
-			err = fmt.Errorf("it has more than %d bytes when decompressed", size)
+			err = fmt.Errorf("decompressed block exceeds the remaining %d bytes", size)
 		}
 		if err == nil {
 			_, err = s2.Decode(rest[:length], packed[:n])
@@ -93,7 +93,7 @@ func decompressPart(packed []byte, size uint64) ([]byte, error) {
 		size, rest, packed = size-uint64(length), rest[length:], packed[n:]
 	}
 	if size > 0 {
-		return nil, fmt.Errorf("%d bytes are missing after decompression", size)
+		return nil, fmt.Errorf("decompressed data is %d bytes short", size)
 	}
 	return part, nil
 }

@@ -149,11 +149,11 @@ func checkContent(content []byte) error {
 func checkFile(r io.Reader, size int64) error {
 	var start [fixedSize]byte
 	if _, err := io.ReadFull(r, start[:]); err != nil || string(start[:8]) != magic {
-		return errors.Join(errors.New("this is not a file of a spilled value"), err)
+		return errors.Join(errors.New("not a spill file"), err)
 	}
 	n := int64(binary.LittleEndian.Uint32(start[8:]))
 	if n*entrySize > size-fixedSize {
-		return fmt.Errorf("the header announces %d parts in %d bytes", n, size)
+		return fmt.Errorf("invalid header: %d parts in %d bytes", n, size)
 	}
 	entries, sum := make([]byte, n*entrySize), crc32.New(checksumTable())
 	_, err := io.ReadFull(r, entries)
@@ -164,7 +164,7 @@ func checkFile(r io.Reader, size int64) error {
 		return err
 	}
 	if crc32.Update(sum.Sum32(), checksumTable(), entries) != binary.LittleEndian.Uint32(start[12:]) {
-		return errors.New("the checksum is wrong: the file was changed or damaged")
+		return errors.New("checksum mismatch: file was modified or corrupted")
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func checkFile(r io.Reader, size int64) error {
 func (s *store) unpack(content []byte) (data wire.Opaque, err error) {
 	n := binary.LittleEndian.Uint32(content[8:])
 	if n < 1 || n > maxParts || int64(n)*entrySize > int64(len(content)-fixedSize) {
-		return data, fmt.Errorf("the header announces %d parts in %d bytes", n, len(content))
+		return data, fmt.Errorf("invalid header: %d parts in %d bytes", n, len(content))
 	}
 	entries, rest := content[fixedSize:], content[fixedSize+int(n)*entrySize:]
 	parts := make([][]byte, n)
@@ -194,7 +194,7 @@ func (s *store) unpackPart(entry, content []byte) (part, rest []byte, err error)
 	codec, packedSize := binary.LittleEndian.Uint64(entry), binary.LittleEndian.Uint64(entry[8:])
 	size := binary.LittleEndian.Uint64(entry[16:])
 	if packedSize > math.MaxInt32*1024 || paddedSize(int(packedSize)) > len(content) {
-		return nil, nil, fmt.Errorf("it has %d bytes, %d are left", packedSize, len(content))
+		return nil, nil, fmt.Errorf("truncated: need %d bytes, have %d", packedSize, len(content))
 	}
 	rest, part = content[paddedSize(int(packedSize)):], content[:packedSize:packedSize]
 	if codec == codecNone {

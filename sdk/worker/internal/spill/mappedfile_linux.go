@@ -28,7 +28,7 @@ func (f *file) mapped() ([]byte, error) {
 	unchanged := isCached(number, f.size)
 	content, err := sharedmemory.Map(number)
 	if err == nil && int64(len(content)) != f.size {
-		err = fmt.Errorf("the file has %d bytes, wants %d", len(content), f.size)
+		err = fmt.Errorf("file size is %d bytes, expected %d", len(content), f.size)
 	}
 	if err == nil && !unchanged {
 		err = checkContent(content)

@@ -226,7 +226,7 @@ func TestReadErrorsOfMappedFilesAreErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	changeFile(t, f.path, func(file int) error { return unix.Ftruncate(file, 1<<17) })
-	if _, err := s.write(got); err == nil || !strings.Contains(err.Error(), "cannot be read at byte 131") {
+	if _, err := s.write(got); err == nil || !strings.Contains(err.Error(), "failed to read value from disk at offset 131") {
 		t.Errorf("writing it to another file: %v", err)
 	}
 	if _, err := f.read(); err == nil {

@@ -155,7 +155,7 @@ func (s *Spiller) spill(order *state.Spill) {
 	default:
 		text := err.Error()
 		s.problem.Store(&text)
-		s.settings.Logger.Error("a value could not be written to disk and stays in memory; trying again later",
+		s.settings.Logger.Error("failed to spill value; keeping it in memory and retrying later",
 			"key", order.Key.String(), "bytes", order.Nbytes, "error", err)
 		s.settings.Post(&state.SpillFailed{Spill: *order})
 	}
@@ -168,7 +168,7 @@ func (s *Spiller) logOnce(order *state.Spill, err error) {
 	s.logged[order.Type] = true
 	s.mu.Unlock()
 	if !logged {
-		s.settings.Logger.Warn("values of this type cannot go to disk and stay in memory", "type", order.Type, "key", order.Key.String(), "error", err)
+		s.settings.Logger.Warn("cannot spill values of this type; keeping them in memory", "type", order.Type, "key", order.Key.String(), "error", err)
 	}
 }
 
@@ -207,7 +207,7 @@ func (s *Spiller) encode(v any, t reflect.Type, typ string) (wire.Opaque, error)
 		return wire.Opaque{}, err
 	}
 	if s.isUndecodable(t) {
-		return wire.Opaque{}, &task.CodecError{Type: typ, Why: "another one could not be decoded"}
+		return wire.Opaque{}, &task.CodecError{Type: typ, Why: "an earlier value of this type failed to decode"}
 	}
 	start := time.Now()
 	data, err := values.Encode(v)
@@ -232,12 +232,12 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 		return nil
 	}
 	if _, impossible := errors.AsType[*task.CodecError](err); !impossible {
-		s.settings.Logger.Error("a large result could not be written to disk and stays in memory", "key", d.Key.String(), "bytes", d.Nbytes, "error", err)
+		s.settings.Logger.Error("failed to spill large result; keeping it in memory", "key", d.Key.String(), "bytes", d.Nbytes, "error", err)
 		return nil
 	}
 	if _, err := values.Encode(d.Data); err != nil {
-		return fmt.Errorf("worker: the result has %d bytes, more than the %d that values may take in memory (distributed.worker.memory.target), "+
-			"and cannot go to disk: %w; raise the memory limit, or return it in parts", d.Nbytes, limit, err)
+		return fmt.Errorf("worker: result of %d bytes exceeds the in-memory limit of %d bytes "+
+			"(distributed.worker.memory.target) and cannot be spilled: %w; raise the memory limit or split the result", d.Nbytes, limit, err)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-var errFull = errors.New("the files have reached their limit (distributed.worker.memory.max-spill)")
+var errFull = errors.New("spill limit reached (distributed.worker.memory.max-spill)")
 
 // store writes encoded values to disk, one file each. It is safe for concurrent use.
 type store struct {
@@ -75,7 +75,7 @@ func (s *store) reserve(before, size int64) error {
 	defer s.mu.Unlock()
 	s.freeUnmapped()
 	if limit := s.maxBytes; limit > 0 && s.bytes+size > limit {
-		return fmt.Errorf("a file of %d bytes besides %d of at most %d: %w", before+size, s.bytes-before, limit, errFull)
+		return fmt.Errorf("cannot write %d bytes with %d of %d bytes in use: %w", before+size, s.bytes-before, limit, errFull)
 	}
 	if !s.dirMade {
 		if err := os.MkdirAll(s.dir, 0o700); err != nil {

@@ -79,7 +79,7 @@ func TestFilesStayWithinTheirLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.write(wire.Opaque{Raw: noise(600)}); !errors.Is(err, errFull) || !strings.Contains(err.Error(), "at most 1000") {
+	if _, err := s.write(wire.Opaque{Raw: noise(600)}); !errors.Is(err, errFull) || !strings.Contains(err.Error(), "of 1000 bytes in use") {
 		t.Errorf("%v", err)
 	}
 	if err := f.remove(); err != nil {

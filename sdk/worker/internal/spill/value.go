@@ -72,7 +72,7 @@ func (v *Value) Drop() {
 
 func (v *Value) removeFile() {
 	if err := v.file.remove(); err != nil {
-		v.spiller.settings.Logger.Warn("the file of a value cannot be removed", "error", err)
+		v.spiller.settings.Logger.Warn("failed to remove spill file", "error", err)
 	}
 }
 
@@ -127,7 +127,7 @@ func (v *Value) decode(data wire.Opaque) (any, error) {
 	v.spiller.store.meter.add(deserialize, v.file.size, time.Since(start))
 	if err != nil {
 		v.spiller.keepInMemory(v.typ)
-		return nil, fmt.Errorf("worker: a value that was written to disk cannot be decoded again: %w", err)
+		return nil, fmt.Errorf("worker: failed to decode spilled value: %w", err)
 	}
 	slice := reflect.ValueOf(decoded)
 	v.mapped.Store(slice.Kind() == reflect.Slice && sharedmemory.Contains(slice.Pointer()))
@@ -156,6 +156,6 @@ func (v *Value) StaysOnDisk() bool { return v.mapped.Load() }
 // Lost logs that the file is unreadable and returns the event that makes the scheduler
 // recompute the value.
 func (v *Value) Lost(key wire.Key, err error) state.Lost {
-	v.spiller.settings.Logger.Error("a value on disk cannot be read and is given up", "key", key.String(), "error", err)
+	v.spiller.settings.Logger.Error("failed to read spilled value; discarding it", "key", key.String(), "error", err)
 	return state.Lost{Key: key, From: v}
 }

@@ -323,7 +323,10 @@ func TestCancelReachesTheProgramHost(t *testing.T) {
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 		close(started)
 		<-cancelled
-		report([]programhost.Result{{Run: runs[0].ID, Outcome: programhost.Failed, Failure: &programhost.Failure{Text: "no", Traceback: "here", Errors: []byte("known")}}})
+		report([]programhost.Result{{
+			Run: runs[0].ID, Outcome: programhost.Failed,
+			Failure: &programhost.Failure{Text: "no", Traceback: "here", Errors: []byte("known")},
+		}})
 		return nil
 	}
 	r := f.submit("k")

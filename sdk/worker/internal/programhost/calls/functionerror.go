@@ -15,7 +15,7 @@ type functionError struct {
 // Error implements error.
 func (e *functionError) Error() string {
 	if e.failure == nil || e.failure.Text == "" {
-		return "the program has not said why the function failed"
+		return "function failed without an error message"
 	}
 	return e.failure.Text
 }

@@ -48,7 +48,7 @@ func (s *Sender) Rejoin(ctx context.Context, id uint64) error {
 	c := s.seceded[id]
 	s.mu.Unlock()
 	if c == nil {
-		return fmt.Errorf("worker: run %d cannot rejoin: it has not seceded, or it has ended", id)
+		return fmt.Errorf("worker: run %d cannot rejoin: it has not seceded or has already finished", id)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -56,7 +56,7 @@ func (s *Sender) Rejoin(ctx context.Context, id uint64) error {
 	own := c.secession
 	if own.stopRejoin != nil {
 		c.mu.Unlock()
-		return fmt.Errorf("worker: task %s waits for a slot already", c.run.Key())
+		return fmt.Errorf("worker: task %s is already waiting for a slot", c.run.Key())
 	}
 	own.stopRejoin, own.gaveUp = cancel, false
 	c.mu.Unlock()

@@ -30,7 +30,8 @@ func (f *fixture) nextTimeout(t *testing.T) *state.Done {
 	if !ok || len(e) != 1 || d.Failure == nil {
 		t.Fatalf("%+v", e)
 	}
-	if errs := knownerrors.Decode(d.Failure.KnownErrors); !errors.Is(errors.Join(errs...), context.DeadlineExceeded) || !strings.HasPrefix(d.Failure.Text, "timeout of 1 s passed") {
+	if errs := knownerrors.Decode(d.Failure.KnownErrors); !errors.Is(errors.Join(errs...), context.DeadlineExceeded) ||
+		!strings.HasPrefix(d.Failure.Text, "timeout of 1 s passed") {
 		t.Errorf("%+v, %v", d.Failure, errs)
 	}
 	return d

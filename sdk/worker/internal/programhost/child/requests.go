@@ -109,7 +109,7 @@ func (h *programHost) queueMessage(r *programhost.Request) {
 	default:
 		if !h.messagesLost {
 			h.messagesLost = true
-			h.worker.logger.Warn("a plugin is slower than the worker; it misses transitions")
+			h.worker.logger.Warn("plugin is falling behind; dropping transitions")
 		}
 	}
 }
@@ -176,7 +176,7 @@ func (h *programHost) removePlugin(request wire.Opaque) (any, error) {
 func (h *programHost) notifyPlugins(changes wire.Opaque) (any, error) {
 	transitions, err := decodeTransitions(changes.Raw)
 	if err != nil {
-		return nil, fmt.Errorf("program host: transitions: %w", err)
+		return nil, fmt.Errorf("program host: invalid transitions: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(h.ctx, transitionsTimeout)
 	defer cancel()
@@ -192,7 +192,7 @@ func (h *programHost) notifyPlugins(changes wire.Opaque) (any, error) {
 			return nil
 		})
 		if err != nil {
-			h.worker.logger.Error("a plugin failed", "plugin", name, "error", err)
+			h.worker.logger.Error("plugin failed", "plugin", name, "error", err)
 		}
 	})
 }
@@ -208,7 +208,7 @@ func decodeTransitions(b []byte) (all []transition, err error) {
 		var t transition
 		var fields uint32
 		if fields, b, err = msgp.ReadArrayHeaderBytes(b); err == nil && fields != 3 {
-			return nil, fmt.Errorf("one has %d fields, wants the key and two states", fields)
+			return nil, fmt.Errorf("entry has %d fields, expected a key and two states", fields)
 		}
 		if err == nil {
 			t.key, b, err = wire.ParseKey(b)
@@ -246,7 +246,7 @@ func (h *programHost) gather(request wire.Opaque) (any, error) {
 		return nil, err
 	}
 	if len(reply.Data) != 1 || reply.Data[0].Key != r.Key {
-		return nil, fmt.Errorf("program host: worker %s has not sent %s; its status is %q", r.Peer, r.Key, reply.Status)
+		return nil, fmt.Errorf("program host: worker %s did not send %s (status %q)", r.Peer, r.Key, reply.Status)
 	}
 	item := values.NewItem(r.Key, reply.Data[0].Value)
 	h.values.add(r.Handle, item.Data)

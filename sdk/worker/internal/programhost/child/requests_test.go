@@ -60,7 +60,7 @@ func TestActorsLiveInTheProgramHost(t *testing.T) {
 	}
 	w.send(w.work, &programhost.ToHost{Release: []uint64{create.ID}})
 	<-closed
-	if answer, err = w.request(programhost.OpActorAttribute, read); err != nil || !strings.Contains(string(answer.Raw), " ended") {
+	if answer, err = w.request(programhost.OpActorAttribute, read); err != nil || !strings.Contains(string(answer.Raw), " released") {
 		t.Errorf("got %s and %v for an actor that was released", answer.Raw, err)
 	}
 }

@@ -48,7 +48,7 @@ const (
 	teardownTimeout = 5 * time.Second // for closing actors and plugins at shutdown
 )
 
-var errStopping = errors.New("worker: the process that runs the program's functions is ending")
+var errStopping = errors.New("worker: program host is shutting down")
 
 type programHost struct {
 	settings     Settings
@@ -123,7 +123,7 @@ func connect(ctx context.Context, s Settings, hello *programhost.Hello) (*wire.C
 	defer cancel()
 	nc, err := new(net.Dialer).DialContext(ctx, "unix", s.Socket)
 	if err != nil {
-		return nil, fmt.Errorf("program host: connect to the worker that has started this process: %w", err)
+		return nil, fmt.Errorf("program host: failed to connect to parent worker: %w", err)
 	}
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	c.ReadNotes() // the worker relays values
@@ -151,14 +151,15 @@ func receiveWelcome(c *wire.Conn) (*programhost.Welcome, error) {
 	defer timeout.Stop()
 	var m programhost.ToHost
 	if err := c.RecvValue(&m); err != nil {
-		return nil, fmt.Errorf("program host: the worker has not answered: %w", err)
+		return nil, fmt.Errorf("program host: no response from worker: %w", err)
 	}
 	w := m.Welcome
 	if w == nil {
-		return nil, errors.New("program host: the worker's first message has no welcome")
+		return nil, errors.New("program host: expected a welcome message from the worker")
 	}
 	if w.Version < programhost.OldestVersion || w.Version > programhost.Version {
-		return nil, fmt.Errorf("program host: the worker speaks version %d of the contract, this program %d to %d; build the program with the worker's version of gdask",
+		return nil, fmt.Errorf("program host: worker uses contract version %d, but this program supports %d to %d; rebuild "+
+			"the program with the worker's version of gdask",
 			w.Version, programhost.OldestVersion, programhost.Version)
 	}
 	return w, nil
@@ -169,14 +170,17 @@ func withSecurityOf(welcome *programhost.Welcome, transports *comm.Set) (*comm.S
 	var o security.Options
 	if len(welcome.Security) > 0 {
 		if err := json.Unmarshal(welcome.Security, &o); err != nil {
-			return nil, fmt.Errorf("program host: the worker's security options: %w", err)
+			return nil, fmt.Errorf("program host: invalid security options from worker: %w", err)
 		}
 	}
 	return transports.WithSecurity(o, security.Worker)
 }
 
 func newProgramHost(s Settings, control *wire.Conn, welcome *programhost.Welcome) *programHost {
-	h := &programHost{settings: s, control: control, spiller: spill.New(spill.Settings{}), work: map[*workConnection]struct{}{}, messages: make(chan *programhost.Request, maxQueuedMessages)}
+	h := &programHost{
+		settings: s, control: control, spiller: spill.New(spill.Settings{}),
+		work: map[*workConnection]struct{}{}, messages: make(chan *programhost.Request, maxQueuedMessages),
+	}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
 	h.worker = newWorker(h, welcome)
 	h.executor = exec.New(exec.Settings{Registry: s.Registry, Worker: h.worker})
@@ -277,12 +281,12 @@ func (h *programHost) close(patience time.Duration) error {
 		select {
 		case <-done:
 		case <-timeout.C:
-			return fmt.Errorf("program host: some functions have not returned within %v after their context had ended", patience)
+			return fmt.Errorf("program host: some functions did not return within %v of being cancelled", patience)
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), teardownTimeout)
 	defer cancel()
-	return hook.Guard(ctx, "program host: end", func(ctx context.Context) error {
+	return hook.Guard(ctx, "program host: shutdown", func(ctx context.Context) error {
 		h.actors.Close()
 		err := h.plugins.Close(ctx)
 		err = errors.Join(err, h.worker.pool.Close())

@@ -31,7 +31,7 @@ func (s *storedValues) get(handle uint64) (any, error) {
 	defer s.mu.RUnlock()
 	v, ok := s.byHandle[handle]
 	if !ok {
-		return nil, fmt.Errorf("program host: no value has the handle %d; the worker may have released it", handle)
+		return nil, fmt.Errorf("program host: unknown value handle %d; the worker may have released it", handle)
 	}
 	return v, nil
 }

@@ -87,7 +87,7 @@ func (w *workConnection) connect() (*wire.Conn, error) {
 			return c, err
 		}
 		if pause == 10*time.Millisecond {
-			w.programHost.worker.logger.Warn("a program cannot open another connection to its worker, and tries again", "error", err)
+			w.programHost.worker.logger.Warn("program failed to open another connection to its worker; retrying", "error", err)
 		}
 		_ = wait.Sleep(w.programHost.ctx, pause) // the next attempt detects cancellation
 	}
@@ -127,7 +127,8 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 
 // refuse asks the worker to resend runs.
 func (w *workConnection) refuse(runs []programhost.Run, why error) {
-	w.programHost.worker.logger.Warn("a program has too many open files: large inputs of its tasks are sent again, which takes longer; close files, or raise the limit (ulimit -n)")
+	w.programHost.worker.logger.Warn("program has too many open files, so large task inputs must be resent, which is slower; " +
+		"close files or raise the limit (ulimit -n)")
 	w.mu.Lock()
 	for i := range runs {
 		w.results = append(w.results, programhost.Result{Run: runs[i].ID, Outcome: programhost.NotReceived, Failure: &programhost.Failure{Text: why.Error()}})
@@ -139,7 +140,7 @@ func (w *workConnection) refuse(runs []programhost.Run, why error) {
 // end closes the connection and removes it from the program host.
 func (w *workConnection) end(err error) {
 	if err != nil && !errors.Is(err, io.EOF) && w.programHost.ctx.Err() == nil {
-		w.programHost.worker.logger.Warn("a connection with the worker is lost", "error", err)
+		w.programHost.worker.logger.Warn("lost connection to worker", "error", err)
 	}
 	w.close()
 	w.programHost.mu.Lock()

@@ -118,7 +118,7 @@ func (w *Worker) Keys() []wire.Key {
 		_, err = keys.UnmarshalMsg(answer.Raw)
 	}
 	if err != nil {
-		w.logger.Warn("the worker has not said which results it has", "error", err)
+		w.logger.Warn("failed to get keys from worker", "error", err)
 		return nil
 	}
 	return keys
@@ -138,7 +138,7 @@ func (w *Worker) LogEvent(topic string, msg any) error {
 		err = w.sendEvent(wire.StringOpaque(topic), o)
 	}
 	if err != nil {
-		return fmt.Errorf("worker %s: event of topic %q: %w", w.Address(), topic, err)
+		return fmt.Errorf("worker %s: failed to publish event to topic %q: %w", w.Address(), topic, err)
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ type Connection struct {
 
 // ErrNotBegun is returned for runs that were never delivered because the program host had
 // already exited.
-var ErrNotBegun = errors.New("worker: the program has ended before it got its tasks")
+var ErrNotBegun = errors.New("worker: program exited before receiving its tasks")
 
 // connection returns an idle connection, asking the program host to open one if necessary.
 func (h *programHost) connection(ctx context.Context) (*Connection, error) {
@@ -87,7 +87,8 @@ func (h *programHost) awaitConnection(ctx context.Context, found <-chan *Connect
 		case <-time.After(limit):
 		}
 		if !mayBeBlocked {
-			return nil, fmt.Errorf("program %q has opened no further connection to its worker within %v; if it has too many open files, close some, or raise the limit (ulimit -n)",
+			return nil, fmt.Errorf("program %q did not open another connection to its worker within %v; if it has too many "+
+				"open files, close some or raise the limit (ulimit -n)",
 				h.name, limit)
 		}
 		// A task can hold the GIL indefinitely. A response to the ping means that it has
@@ -104,7 +105,7 @@ func (h *programHost) addConnection(conn *wire.Conn, progressFile string) error 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if h.asked == 0 {
-		return errors.New("a program host has opened more connections than it was asked for")
+		return errors.New("program host opened more connections than requested")
 	}
 	if h.ctx.Err() != nil {
 		return h.ctx.Err()
@@ -157,7 +158,7 @@ func (c *Connection) Kill(why error) bool {
 	alone := h.program.maxRuns == 1
 	h.programs.mu.Unlock()
 	if alone {
-		h.logger.Warn("a program is killed; the next task starts it again", "program", h.name, "pid", h.process.Pid(), "cause", why)
+		h.logger.Warn("killing program; the next task will restart it", "program", h.name, "pid", h.process.Pid(), "cause", why)
 		h.kill(process.ReasonShutdown, why)
 	}
 	return alone
@@ -256,7 +257,7 @@ func (c *Connection) send(runs []programhost.Run) error {
 	for _, handle := range c.out.Release { // encoding failed, so nothing was sent
 		c.programHost.handles.release(handle)
 	}
-	return fmt.Errorf("worker: runs for program %s: %w", c.programHost.name, err)
+	return fmt.Errorf("worker: failed to send runs to program %s: %w", c.programHost.name, err)
 }
 
 // receive reads the next message, reusing the previous message's memory.
@@ -271,7 +272,7 @@ func (c *Connection) receive() error {
 func (c *Connection) finish(r *programhost.Result) error {
 	i := slices.Index(c.pending, r.Run)
 	if i < 0 {
-		return fmt.Errorf("it sent a result of the run %d, which it was not given", r.Run)
+		return fmt.Errorf("received result for unknown run %d", r.Run)
 	}
 	if r.Outcome != programhost.Seceded {
 		c.pending = slices.Delete(c.pending, i, i+1)

@@ -72,7 +72,7 @@ func (c *control) send(m *programhost.ToHost) {
 	c.mu.Unlock()
 	c.wakeWriter()
 	if unread > maxUnread && c.programHost.pid() != 0 {
-		c.programHost.kill(process.ReasonFrozen, fmt.Errorf("it has not read %d messages of the worker", unread))
+		c.programHost.kill(process.ReasonFrozen, fmt.Errorf("stopped reading from the worker (%d messages queued)", unread))
 	}
 }
 
@@ -163,7 +163,7 @@ func (c *control) serve(r *programhost.Request) {
 	h := c.programHost
 	if r.ID == 0 {
 		if _, err := h.programs.settings.Answer(h.ctx, h.program.id, r); err != nil {
-			h.logger.Debug("a message of a program host was not taken", "program", h.name, "op", r.Op, "error", err)
+			h.logger.Debug("failed to handle program host message", "program", h.name, "op", r.Op, "error", err)
 		}
 		return
 	}
@@ -175,7 +175,7 @@ func (c *control) serve(r *programhost.Request) {
 	c.mu.Unlock()
 	answer := &programhost.Answer{ID: r.ID}
 	if tooMany {
-		answer.Error = fmt.Sprintf("the worker already answers %d requests of this program; wait for some of them", maxRequests)
+		answer.Error = fmt.Sprintf("too many concurrent requests from this program (limit %d); wait for some to complete", maxRequests)
 		c.send(&programhost.ToHost{Answer: answer})
 		return
 	}

@@ -25,7 +25,7 @@ func (p *Programs) countBlocked(blocked bool) {
 	}
 }
 
-var errBlocked = fmt.Errorf("%w: it is blocked", ErrNotBegun)
+var errBlocked = fmt.Errorf("%w: process is blocked", ErrNotBegun)
 
 // connectionForRuns is like connection but does not wait for a blocked process to open a
 // new one. All idle connections may be in use serving results to peers.

@@ -27,9 +27,9 @@ type ExitError struct {
 
 // Error returns a one-line summary followed by the last lines of the process's output.
 func (e *ExitError) Error() string {
-	text := fmt.Sprintf("program %q (process %d) ended on this worker: %s", e.Name, e.Pid, e.cause())
+	text := fmt.Sprintf("program %q (process %d) exited on this worker: %s", e.Name, e.Pid, e.cause())
 	if e.OOM && e.Reason != process.ReasonOOM {
-		text += ", probably for lack of memory"
+		text += " (probably out of memory)"
 	}
 	return text + process.QuoteLines(e.Output)
 }
@@ -71,7 +71,7 @@ type StartError struct {
 
 // Error returns the cause followed by the last lines of the process's output.
 func (e *StartError) Error() string {
-	return fmt.Sprintf("program %q does not start on this worker: %v%s", e.Name, e.Err, process.QuoteLines(e.Output))
+	return fmt.Sprintf("program %q failed to start on this worker: %v%s", e.Name, e.Err, process.QuoteLines(e.Output))
 }
 
 // Unwrap returns the cause.
@@ -86,7 +86,7 @@ func (e *StartError) Death() *wire.WorkerDeath {
 	if !passing && !e.notProgram {
 		return nil
 	}
-	return &wire.WorkerDeath{ProgramName: e.Name, Reported: true, ExitCode: -1, LastLog: e.Output, Cause: "it did not start: " + e.Err.Error()}
+	return &wire.WorkerDeath{ProgramName: e.Name, Reported: true, ExitCode: -1, LastLog: e.Output, Cause: "failed to start: " + e.Err.Error()}
 }
 
 // mayPass reports whether startErr may be transient, such as a process limit. Tasks then
@@ -120,7 +120,7 @@ func (h *programHost) reportExit(e *ExitError) {
 	case h.isWorkers && h.programs.settings.Died != nil:
 		h.programs.settings.Died(e)
 	default:
-		h.logger.Warn("a program has ended unexpectedly; the next task starts it again", "program", h.name, "pid", e.Pid,
+		h.logger.Warn("program exited unexpectedly; the next task will restart it", "program", h.name, "pid", e.Pid,
 			"cause", e.cause(), "oom", e.OOM, "after", time.Since(h.started).Round(time.Millisecond).String())
 	}
 }

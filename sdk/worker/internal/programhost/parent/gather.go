@@ -13,7 +13,7 @@ import (
 )
 
 // ErrNoGather is returned by [Programs.Gather] when no program host is able to fetch results.
-var ErrNoGather = errors.New("worker: no program host copies results from other workers")
+var ErrNoGather = errors.New("worker: no program host can fetch results from other workers")
 
 // Gather asks one of the program's running hosts to fetch a result from another worker,
 // bypassing this process. It never starts a program host. The caller holds the only
@@ -83,7 +83,7 @@ func (h *programHost) gather(ctx context.Context, peer string, key wire.Key) (*V
 	nbytes, _, err := msgp.ReadInt64Bytes(answer.Raw)
 	if err != nil {
 		h.handles.release(handle)
-		return nil, fmt.Errorf("worker: answer of program %s to %s: %w", h.name, programhost.OpGather, err)
+		return nil, fmt.Errorf("worker: invalid response from program %s to %s: %w", h.name, programhost.OpGather, err)
 	}
 	return h.newValue(handle, "value", nbytes), nil
 }

@@ -43,7 +43,7 @@ func (h *programHost) endIfIdle(now time.Time) bool {
 	p.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		defer cancel()
-		h.end(ctx, "it was idle")
+		h.end(ctx, "idle timeout")
 	})
 	return true
 }

@@ -68,7 +68,7 @@ func TestAFrozenProgramHostIsKilled(t *testing.T) {
 	_ = syscall.Kill(s.programHost.process.Pid(), syscall.SIGSTOP)
 	err := run(s, []programhost.Run{waiting}, func(*programhost.Result) {})
 	exit, ok := errors.AsType[*ExitError](err)
-	if !ok || exit.Reason != process.ReasonFrozen || !strings.Contains(err.Error(), "the system has kept process") {
+	if !ok || exit.Reason != process.ReasonFrozen || !strings.Contains(err.Error(), "has been suspended for") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -314,7 +314,7 @@ func TestAProgramHostThatAsksAndDoesNotListenIsKilled(t *testing.T) {
 	s := borrow(t, p, "a")
 	defer s.Return()
 	err := run(s, []programhost.Run{prepare(t, s, "flood")}, func(*programhost.Result) {})
-	if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Reason != process.ReasonFrozen || !strings.Contains(err.Error(), "has not read") {
+	if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Reason != process.ReasonFrozen || !strings.Contains(err.Error(), "stopped reading") {
 		t.Errorf("got %v", err)
 	}
 }

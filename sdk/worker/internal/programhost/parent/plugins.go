@@ -102,7 +102,7 @@ func (h *programHost) addPlugins() {
 	})
 	for _, prog := range plugins {
 		if _, err := h.control.request(running, programhost.OpPluginAdd, 0, prog.add); err != nil {
-			h.logger.Error("a plugin failed", "plugin", prog.name, "program", h.name, "error", err)
+			h.logger.Error("plugin failed", "plugin", prog.name, "program", h.name, "error", err)
 		}
 	}
 }

@@ -121,7 +121,7 @@ func (h *programHost) run() {
 func (h *programHost) start(token string) (err error) {
 	exe, err := h.programs.settings.Open(h.ctx, h.program.id)
 	if err != nil {
-		return fmt.Errorf("worker: get program %s: %w", h.name, err)
+		return fmt.Errorf("worker: failed to get program %s: %w", h.name, err)
 	}
 	defer func() { err = errors.Join(err, exe.Close()) }()
 	if exe.Name != "" {
@@ -152,11 +152,11 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 			return nil
 		}
 	case <-h.process.Done():
-		err = fmt.Errorf("it ended before it had connected: %v", h.process.Exit())
+		err = fmt.Errorf("process exited before connecting: %v", h.process.Exit())
 		switch {
 		case p.socket.isGone():
 			notProgram = true
-			err = fmt.Errorf("%w, because the directory of this worker's socket was removed; the worker's nanny has probably ended", err)
+			err = fmt.Errorf("%w; the worker's socket directory was removed, probably because its nanny exited", err)
 		case h.process.Exit().Signal != "":
 			notProgram = true
 		case !h.process.Exit().Panicked: // a panic's output already explains the exit
@@ -164,7 +164,7 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 		}
 	case <-starting.Done():
 		if err = context.Cause(starting); h.ctx.Err() == nil {
-			err = fmt.Errorf("it has not connected: %w%s", err, mainHint(exe))
+			err = fmt.Errorf("process did not connect: %w%s", err, mainHint(exe))
 		}
 	}
 	return &StartError{Program: h.program.id, Name: h.name, Err: err, Output: h.process.LastLines(), notProgram: notProgram}
@@ -176,7 +176,7 @@ func mainHint(exe *program.Executable) string {
 	if exe.OS == "" {
 		return ""
 	}
-	return "; does its main begin with gdask.Main or cluster.Main?"
+	return "; does its main function start with gdask.Main or cluster.Main?"
 }
 
 // printTimeout is how long results are held back for their functions' output. It must
@@ -198,7 +198,8 @@ func (h *programHost) welcome(first hello) error {
 	version := min(m.Version, programhost.Version)
 	if version < oldest {
 		_ = first.conn.Close()
-		return fmt.Errorf("it speaks the versions %d to %d of the contract for program hosts, this worker %d to %d; build both with the same gdask",
+		return fmt.Errorf("program supports versions %d to %d of the program host contract, but this worker supports %d to "+
+			"%d; build both with the same version of gdask",
 			m.OldestVersion, m.Version, programhost.OldestVersion, programhost.Version)
 	}
 	h.gathers.Store(m.MaxRuns == 0 && slices.Contains(m.Operations, programhost.OpGather))
@@ -230,12 +231,12 @@ func (h *programHost) accept(c *wire.Conn, m *programhost.Hello) error {
 		return h.addConnection(c, m.ProgressFile)
 	case programhost.ControlConnection:
 		if h.connected.Swap(true) {
-			return errors.New("a program host has opened a second control connection")
+			return errors.New("program host opened a second control connection")
 		}
 		h.hellos <- hello{c, m}
 		return nil
 	}
-	return fmt.Errorf("a program host has opened a connection of the unknown kind %q", m.Connection)
+	return fmt.Errorf("program host opened a connection of unknown type %q", m.Connection)
 }
 
 // awaitReady waits until the program host can accept runs or has exited.
@@ -265,7 +266,7 @@ func (h *programHost) connectionLost(cause error) error {
 	select {
 	case <-h.gone:
 	case <-t.C:
-		h.kill(process.ReasonHandshake, fmt.Errorf("a connection with it has failed: %w", cause))
+		h.kill(process.ReasonHandshake, fmt.Errorf("connection to the program failed: %w", cause))
 		<-h.gone
 	}
 	return h.exit
@@ -290,7 +291,7 @@ func (h *programHost) end(ctx context.Context, reason string) {
 // killWhenFrozen kills the process if the OS keeps it stopped for too long.
 func (h *programHost) killWhenFrozen() {
 	if err := supervise.WaitFrozen(h.ctx, h, h.programs.settings.FrozenAfter); err != nil {
-		h.kill(process.ReasonFrozen, fmt.Errorf("it was frozen and has been killed: %w", err))
+		h.kill(process.ReasonFrozen, fmt.Errorf("killed because it was frozen: %w", err))
 	}
 }
 

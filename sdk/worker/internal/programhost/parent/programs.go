@@ -94,7 +94,7 @@ type startedProgram struct {
 const unknownMaxRuns = -1
 
 // ErrClosed is returned for requests made after Close.
-var ErrClosed = errors.New("worker: the program hosts are closed, because the worker ends")
+var ErrClosed = errors.New("worker: program hosts are closed because the worker is shutting down")
 
 // New returns a Programs with no running program hosts.
 func New(s Settings) *Programs {
@@ -224,7 +224,7 @@ func (p *Programs) newProgramHostLocked(prog *startedProgram) (*programHost, err
 	if p.socket == nil {
 		s, err := listen(p)
 		if err != nil {
-			return nil, &StartError{Program: prog.id, Name: shortID(prog.id), Err: fmt.Errorf("socket for program hosts: %w", err), notProgram: true}
+			return nil, &StartError{Program: prog.id, Name: shortID(prog.id), Err: fmt.Errorf("failed to create program host socket: %w", err), notProgram: true}
 		}
 		p.socket = s
 	}
@@ -272,7 +272,7 @@ func (p *Programs) Close(ctx context.Context) {
 	p.mu.Unlock()
 	var ends sync.WaitGroup
 	for _, h := range p.programHosts("") {
-		ends.Go(func() { h.end(ctx, "the worker ends") })
+		ends.Go(func() { h.end(ctx, "worker is shutting down") })
 	}
 	ends.Wait()
 	p.cancel(ErrClosed)

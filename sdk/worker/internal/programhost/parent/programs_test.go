@@ -335,11 +335,11 @@ func TestProgramsThatDoNotStart(t *testing.T) {
 		start string
 		want  []string
 	}{
-		{"exit", []string{`program "fake" does not start`, "exit code 127; does its main begin", "libx.so"}},
-		{"old", []string{`program "fake" does not start`, "speaks the versions 0 to 0 of the contract", "build both with the same gdask"}},
-		{"silent", []string{`program "fake" does not start`, "it has not connected: process", "has done nothing for 100ms"}},
-		{"killed", []string{`program "fake" does not start`, "before it had connected: signal: killed"}},
-		{"late", []string{`program "fake" does not start`, "socket was removed"}},
+		{"exit", []string{`program "fake" failed to start`, "exit code 127; does its main function start", "libx.so"}},
+		{"old", []string{`program "fake" failed to start`, "supports versions 0 to 0", "build both with the same version of gdask"}},
+		{"silent", []string{`program "fake" failed to start`, "did not connect: process", "has been idle for 100ms"}},
+		{"killed", []string{`program "fake" failed to start`, "exited before connecting: signal: killed"}},
+		{"late", []string{`program "fake" failed to start`, "socket directory was removed"}},
 	} {
 		t.Run(tt.start, func(t *testing.T) {
 			t.Setenv(startEnv, tt.start)

@@ -44,7 +44,7 @@ func readProgress(path string) (p progress, err error) {
 		return p, err
 	}
 	if len(data) < resultsAt || binary.NativeEndian.Uint64(data[resultsSizeAt:]) > uint64(len(data)-resultsAt) {
-		return p, fmt.Errorf("%s is not a whole progress file", path)
+		return p, fmt.Errorf("progress file %s is truncated", path)
 	}
 	results := data[resultsAt:][:binary.NativeEndian.Uint64(data[resultsSizeAt:])]
 	return progress{begun: binary.NativeEndian.Uint64(data[begunAt:]), key: data[keyAt:resultsAt], results: results}, nil
@@ -127,7 +127,7 @@ func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func
 func (c *Connection) takeBack(report func([]programhost.Result)) {
 	p, err := withdraw(c.progressFile, slices.Max(c.pending))
 	if err != nil {
-		c.programHost.logger.Warn("tasks wait for a thread that may be blocked", "program", c.programHost.name, "error", err)
+		c.programHost.logger.Warn("failed to withdraw tasks from a possibly blocked thread", "program", c.programHost.name, "error", err)
 		return
 	}
 	results := p.resultsOf(c.pending)

@@ -91,7 +91,7 @@ func (s *socket) accept() {
 			return
 		}
 		if err != nil { // probably out of file descriptors, which may be temporary
-			s.programs.settings.Logger.Error("a program host cannot connect", "error", err)
+			s.programs.settings.Logger.Error("failed to accept program host connection", "error", err)
 			if wait.Sleep(s.programs.ctx, 100*time.Millisecond) != nil {
 				return
 			}
@@ -113,7 +113,7 @@ func (s *socket) handle(nc net.Conn) {
 	if err != nil {
 		_ = nc.Close()
 		if s.programs.ctx.Err() == nil {
-			s.programs.settings.Logger.Warn("a connection to the socket for program hosts was refused", "error", err)
+			s.programs.settings.Logger.Warn("rejected connection on program host socket", "error", err)
 		}
 	}
 }
@@ -129,14 +129,14 @@ func (s *socket) receiveHello(nc net.Conn) error {
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	var m programhost.ToWorker
 	if err := c.RecvValue(&m); err != nil {
-		return fmt.Errorf("no hello within %v: %w", helloTimeout, err)
+		return fmt.Errorf("no hello received within %v: %w", helloTimeout, err)
 	}
 	if m.Hello == nil {
-		return errors.New("the first message is not a hello")
+		return errors.New("first message is not a hello")
 	}
 	h := s.find(m.Hello.Token)
 	if h == nil {
-		return errors.New("the hello has no valid token")
+		return errors.New("invalid token in hello")
 	}
 	if err := nc.SetReadDeadline(time.Time{}); err != nil {
 		return err
@@ -182,6 +182,6 @@ func (s *socket) close() {
 	}
 	s.mu.Unlock()
 	if err := s.remove(); err != nil {
-		s.programs.settings.Logger.Warn("the directory of the program hosts' socket was not removed", "path", s.dir, "error", err)
+		s.programs.settings.Logger.Warn("failed to remove program host socket directory", "path", s.dir, "error", err)
 	}
 }

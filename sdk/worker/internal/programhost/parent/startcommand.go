@@ -48,7 +48,7 @@ func change(c *process.Command, by func(*exec.Cmd) error) (err error) {
 		err = checkCommand(cmd)
 	}
 	if err != nil {
-		return fmt.Errorf("the worker class does not start it: %w", err)
+		return fmt.Errorf("worker class rejected the command: %w", err)
 	}
 	c.Env = cmd.Env
 	if len(cmd.Args) > 1 {
@@ -67,7 +67,7 @@ func checkCommand(cmd *exec.Cmd) error {
 	}
 	for field, value := range reflect.ValueOf(cmd).Elem().Fields() {
 		if known := field.Name == "Path" || field.Name == "Args" || field.Name == "Env"; !known && field.IsExported() && !value.IsZero() {
-			return fmt.Errorf("its ProgramCommand has set %s of the command; only Path, Args and Env can be changed", field.Name)
+			return fmt.Errorf("ProgramCommand set cmd.%s; only Path, Args and Env may be changed", field.Name)
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ func TestAWorkerClassChangesHowProgramsAreStarted(t *testing.T) {
 	for want, change := range map[string]func(*exec.Cmd) error{
 		"no device is free": func(*exec.Cmd) error { return errors.New("no device is free") },
 		"panic: oh":         func(*exec.Cmd) error { panic("oh") },
-		"has set Dir":       func(c *exec.Cmd) error { c.Dir = "/"; return nil },
+		"set cmd.Dir":       func(c *exec.Cmd) error { c.Dir = "/"; return nil },
 		"no-such-command":   func(c *exec.Cmd) error { *c = *exec.Command("no-such-command", c.Args...); return nil },
 	} {
 		p := newPrograms(t, Settings{Command: change})

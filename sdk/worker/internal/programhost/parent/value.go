@@ -183,7 +183,7 @@ func (h *programHost) fetch(vs []*Value, how programhost.ToHost) []Fetched {
 		case err != nil:
 			fetched[i].Err = err
 		case answers[i].Error != "":
-			fetched[i].Err = fmt.Errorf("worker: a %s of program %s cannot be sent: %s", v.Type, h.name, answers[i].Error)
+			fetched[i].Err = fmt.Errorf("worker: cannot send value of type %s from program %s: %s", v.Type, h.name, answers[i].Error)
 		default:
 			fetched[i].Value = answers[i].Value
 		}
@@ -217,7 +217,7 @@ func (h *programHost) get(vs []*Value, m *programhost.ToHost) ([]programhost.Val
 		return nil, err
 	}
 	if err == nil && len(c.in.Values) != len(vs) {
-		err = fmt.Errorf("it was asked for %d values and sent %d", len(vs), len(c.in.Values))
+		err = fmt.Errorf("requested %d values, received %d", len(vs), len(c.in.Values))
 	}
 	if err != nil {
 		return nil, h.connectionLost(err)
