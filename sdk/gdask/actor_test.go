@@ -168,14 +168,14 @@ func testActorErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	pending := inc.Submit(c, 5)
 	//lint:ignore gdask the mistakes are what is tested
 	for want, err := range map[string]error{
-		"no method Ad;":                  errorOf(gdask.Call[int](ctx, a, "Ad", 1).Result(ctx)),
-		"takes 1 argument, got 0":        errorOf(gdask.Call[int](ctx, a, "Add").Result(ctx)),
-		"has the type string, wants int": errorOf(gdask.Call[int](ctx, a, "Add", "one").Result(ctx)),
-		"returns int, not string":        errorOf(gdask.Call[string](ctx, a, "Add", 1).Result(ctx)),
-		"contains a future":              errorOf(gdask.Call[int](ctx, a, "Add", pending).Result(ctx)),
-		"no exported field busy":         errorOf(gdask.Attribute[int](ctx, a, "busy")),
-		"is not bound to a client":       errorOf(gdask.Call[int](ctx, gdask.Actor[*tally]{}, "Add", 1).Result(ctx)),
-		"argument 1 of \"addto\"":        errorOf(addTo.Submit(c, scatterAny(t, ctx, c, 5), 1).Result(ctx)),
+		"no method Ad;":                 errorOf(gdask.Call[int](ctx, a, "Ad", 1).Result(ctx)),
+		"takes 1 argument, got 0":       errorOf(gdask.Call[int](ctx, a, "Add").Result(ctx)),
+		"has type string, expected int": errorOf(gdask.Call[int](ctx, a, "Add", "one").Result(ctx)),
+		"returns int, not string":       errorOf(gdask.Call[string](ctx, a, "Add", 1).Result(ctx)),
+		"contains a future":             errorOf(gdask.Call[int](ctx, a, "Add", pending).Result(ctx)),
+		"no exported field busy":        errorOf(gdask.Attribute[int](ctx, a, "busy")),
+		"is not bound to a client":      errorOf(gdask.Call[int](ctx, gdask.Actor[*tally]{}, "Add", 1).Result(ctx)),
+		"argument 1 of \"addto\"":       errorOf(addTo.Submit(c, scatterAny(t, ctx, c, 5), 1).Result(ctx)),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v; want an error with %q", err, want)
@@ -246,7 +246,7 @@ func testActorsCallActors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if n, err := gdask.Call[int](ctx, made[0], "Relay", "Add").Result(ctx); err != nil || n != 102 {
 		t.Errorf("%d, %v", n, err)
 	}
-	if n, err := gdask.Call[int](ctx, made[0], "Relay", "Relay").Result(ctx); err == nil || !strings.Contains(err.Error(), "would wait for itself") {
+	if n, err := gdask.Call[int](ctx, made[0], "Relay", "Relay").Result(ctx); err == nil || !strings.Contains(err.Error(), "would deadlock") {
 		t.Errorf("an actor that waits for itself: %d, %v", n, err)
 	}
 }

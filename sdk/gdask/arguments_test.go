@@ -76,7 +76,7 @@ func TestFuturesOfOtherTypesAreRefusedWhenTheCallIsMade(t *testing.T) {
 			continue
 		}
 		if err := f.Exception(ctx); !strings.Contains(err.Error(), "is a future") &&
-			!strings.Contains(err.Error(), "is a nil future") && !strings.Contains(err.Error(), "stands for no task") {
+			!strings.Contains(err.Error(), "is a nil future") && !strings.Contains(err.Error(), "does not refer to a task") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -87,7 +87,7 @@ func TestFuturesThatMayNotFitAreWarnedOfOnce(t *testing.T) {
 	gdask.ForgetWarnings()
 	ctx := testContext(t, time.Minute)
 	c, log := logged(t, ctx)
-	for x, want := range map[float64]string{18: "", 5: "is 2.5, which int cannot hold"} {
+	for x, want := range map[float64]string{18: "", 5: "is 2.5, which does not fit in int"} {
 		for way, err := range map[string]error{
 			"Submit":  errorOf(twice.Submit(c, halfOf.Submit(c, x)).Result(ctx)),
 			"Map":     errorOf(gdask.Gather(ctx, twice.Map(c, halfOf.Map(c, []float64{x})))),
@@ -209,15 +209,15 @@ func TestCallChecksWhatAClusterWouldRefuse(t *testing.T) {
 	}
 	large := make([]byte, 1<<20)
 	for want, err := range map[string]error{
-		"has the type string, wants int":        errorOf(twice.Call(ctx, "nine")),
-		"which int cannot hold":                 errorOf(twice.Call(ctx, 2.5)),
+		"has type string, expected int":         errorOf(twice.Call(ctx, "nine")),
+		"which does not fit in int":             errorOf(twice.Call(ctx, 2.5)),
 		"takes 1 argument, got 2":               errorOf(twice.Call(ctx, 1, 2)),
 		"pass the value instead":                errorOf(twice.Call(ctx, gdask.KeyOf[int]("x"))),
 		"field age of gdask_test.secretive":     errorOf(takeSecret.Call(ctx, secretive{1})),
-		"the result of \"args.secret\"":         errorOf(secret.Call(ctx)),
+		"result of \"args.secret\"":             errorOf(secret.Call(ctx)),
 		"it broke":                              errorOf(fail.Call(ctx, "it broke")),
 		"panic: ":                               errorOf(explode.Call(ctx)),
-		"has written into an argument":          errorOf(spoil.Call(ctx, large)),
+		"modified an argument":                  errorOf(spoil.Call(ctx, large)),
 		"requires the context passed to a task": errorOf(explain.Call(ctx, pair{})),
 		"creates an actor":                      errorOf(newTally.Call(ctx, 1)),
 		"belongs to another program":            errorOf(gdask.FuncOf[int](gdask.WorkerProgram, "devices").Call(ctx)),

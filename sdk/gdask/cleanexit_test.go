@@ -58,7 +58,7 @@ func TestClosingAClusterLogsNoWarnings(t *testing.T) {
 				t.Error(err)
 			}
 			for line := range strings.Lines(logged) {
-				if !strings.Contains(line, "waiting for workers to end") { // logged if shutdown takes a second
+				if !strings.Contains(line, "waiting for workers to exit") { // logged if shutdown takes a second
 					t.Errorf("the log has %s", line)
 				}
 			}

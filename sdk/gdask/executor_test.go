@@ -77,7 +77,7 @@ func TestExecutorSeesTasksOfAnotherProgram(t *testing.T) {
 		t.Errorf("got %v, %v; want %s", got, err, want)
 	}
 	n, err := forgotten.Submit(client).Result(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "worker class inspecting: Execute has returned an empty Result") {
+	if err == nil || !strings.Contains(err.Error(), "worker class inspecting: Execute returned an empty Result") {
 		t.Errorf("got %d, %v, want an error about the empty result", n, err)
 	}
 	if _, err := nothing.Submit(client).Result(t.Context()); err != nil {

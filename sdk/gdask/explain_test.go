@@ -292,7 +292,7 @@ func TestTheFileOfAKilledSchedulerIsNamed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "scheduler.json")
 	must(t, os.WriteFile(path, []byte(`{"address": "tcp://127.0.0.1:1"}`), 0o600))
 	_, err := gdask.NewClient(t.Context(), gdask.ClientOptions{SchedulerFile: path, Timeout: 30 * time.Millisecond})
-	if err == nil || !strings.Contains(err.Error(), "scheduler file "+path+", which stays when its scheduler is killed") {
+	if err == nil || !strings.Contains(err.Error(), "scheduler file "+path+", which may have been left behind by a killed scheduler") {
 		t.Error(err)
 	}
 }

@@ -118,14 +118,14 @@ func testWrongGraphs(t *testing.T, ctx context.Context, c *gdask.Client) {
 	twice.Set("p", inc.Delay(1))
 	twice.Set("p", inc.Delay(2))
 	for want, err := range map[string]error{
-		"dependency cycle: p -> q -> p":                 errorOf(circle.Get(ctx, c, "p")),
-		"has no key r":                                  errorOf(circle.Get(ctx, c, "r")),
-		"duplicate key p in graph":                      errorOf(twice.Get(ctx, c, "p")),
-		"depends on nowhere":                            errorOf(inc.Delay(gdask.KeyOf[int]("nowhere")).Compute(ctx, c)),
-		"is a future of float64, wants gdask_test.pair": errorOf(tenfold.Delay(gdask.KeyOf[float64]("x")).Compute(ctx, c)),
-		"takes 1 argument":                              errorOf(add.Delay(inc.Delay(), 1).Compute(ctx, c)),
-		"invalid Retries -1":                            errorOf(inc.With(gdask.Options{Retries: -1}).Delay(1).Compute(ctx, c)),
-		"it broke":                                      errorOf(inc.Delay(fail.Delay("it broke")).Compute(ctx, c)),
+		"dependency cycle: p -> q -> p":                    errorOf(circle.Get(ctx, c, "p")),
+		"has no key r":                                     errorOf(circle.Get(ctx, c, "r")),
+		"duplicate key p in graph":                         errorOf(twice.Get(ctx, c, "p")),
+		"depends on nowhere":                               errorOf(inc.Delay(gdask.KeyOf[int]("nowhere")).Compute(ctx, c)),
+		"is a future of float64, expected gdask_test.pair": errorOf(tenfold.Delay(gdask.KeyOf[float64]("x")).Compute(ctx, c)),
+		"takes 1 argument":                                 errorOf(add.Delay(inc.Delay(), 1).Compute(ctx, c)),
+		"invalid Retries -1":                               errorOf(inc.With(gdask.Options{Retries: -1}).Delay(1).Compute(ctx, c)),
+		"it broke":                                         errorOf(inc.Delay(fail.Delay("it broke")).Compute(ctx, c)),
 	} {
 		if err == nil || !strings.Contains(strings.ReplaceAll(err.Error(), "gdask.pair", "pair"), want) {
 			t.Errorf("%v; want an error with %q", err, want)

@@ -119,7 +119,7 @@ func TestErrorsNameTheTaskThatFailed(t *testing.T) {
 	slow := waitForEnd.With(gdask.Options{Key: "slow", Timeout: time.Millisecond})
 	secret := keepSecret.With(gdask.Options{Key: "secret"})
 	for want, err := range map[string]error{
-		`task secret: the result of "keepsecret": a gdask_test.secretive would not reach another process as it is: field age`: errorOf(secret.Submit(c).Result(ctx)),
+		`task secret: result of "keepsecret": cannot send a gdask_test.secretive to another process: field age`: errorOf(secret.Submit(c).Result(ctx)),
 		"task culprit: no luck":                errorOf(inc.Submit(c, inc.Submit(c, culprit.Submit(c, "no luck"))).Result(ctx)),
 		"task nested culprit: bad luck":        errorOf(nestedFail.Submit(c, "bad luck").Result(ctx)),
 		"task slow: timeout of 0.001 s passed": errorOf(slow.Submit(c).Result(ctx)),
@@ -136,8 +136,8 @@ func (e secretError) Error() string { return e.text }
 
 func TestWrongRegistrationsOfErrors(t *testing.T) {
 	for text, register := range map[string]func(){
-		`error "test.empty": the error "test.empty" is registered twice`: func() { gdask.RegisterError("test.empty", errors.New("x")) },
-		"field text of gdask_test.secretError is not exported":           func() { gdask.RegisterErrorType[secretError]("test.secret") },
+		`error "test.empty": error "test.empty" is already registered`: func() { gdask.RegisterError("test.empty", errors.New("x")) },
+		"field text of gdask_test.secretError is not exported":         func() { gdask.RegisterErrorType[secretError]("test.secret") },
 	} {
 		if err := gdask.RegistrationError(register); err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("got %v, want %s", err, text)

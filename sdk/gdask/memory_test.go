@@ -41,7 +41,7 @@ func TestWorkerOverItsMemoryLimitIsReplaced(t *testing.T) {
 			if !errors.As(err, &ke) || strings.Count(err.Error(), "out of memory") != 2 {
 				t.Fatalf("%v", err)
 			}
-			if n := strings.Count(err.Error(), "ended by signal") + strings.Count(err.Error(), "exit code"); n != 2 {
+			if n := strings.Count(err.Error(), "terminated by signal") + strings.Count(err.Error(), "exit code"); n != 2 {
 				t.Errorf("the error says how %d processes ended, want 2: %v", n, err)
 			}
 			if got, err := inc.Submit(c, 1).Result(ctx); err != nil || got != 2 {

@@ -101,10 +101,10 @@ func TestPoolsDiffer(t *testing.T) {
 	if len(pools[0].Workers) != 1 || len(pools[1].Workers) != 2 || pools[0].MemoryLimit != pools[1].MemoryLimit {
 		t.Errorf("%+v", pools)
 	}
-	if err := lc.Scale(1); err == nil || !strings.Contains(err.Error(), "has the pools cpu, gpu; use ScaleTo") {
+	if err := lc.Scale(1); err == nil || !strings.Contains(err.Error(), "has multiple pools (cpu, gpu); use ScaleTo") {
 		t.Errorf("Scale: %v", err)
 	}
-	if err := lc.ScaleTo("tpu", scaling.Target{}); err == nil || !strings.Contains(err.Error(), `no pool "tpu", but cpu, gpu`) {
+	if err := lc.ScaleTo("tpu", scaling.Target{}); err == nil || !strings.Contains(err.Error(), `no pool "tpu"; available pools: cpu, gpu`) {
 		t.Errorf("ScaleTo: %v", err)
 	}
 }

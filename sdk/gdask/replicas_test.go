@@ -42,7 +42,7 @@ func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
 			if got, err := one.Result(ctx); err != nil || got != 41 {
 				t.Errorf("result %d, %v", got, err)
 			}
-			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{N: -1}, one); err == nil || !strings.Contains(err.Error(), "n is -1") {
+			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{N: -1}, one); err == nil || !strings.Contains(err.Error(), "invalid n -1") {
 				t.Errorf("less than no copies: %v", err)
 			}
 			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{Workers: []string{"nobody"}}, one); err == nil || !strings.Contains(err.Error(), "nobody") {

@@ -98,10 +98,10 @@ func TestClientsScaleThePoolsOfACluster(t *testing.T) {
 		t.Errorf("the cluster was told: %s", last)
 	}
 	for want, err := range map[string]error{
-		"several pools; name one of cpu, gpu":         admin.Scale(ctx, "", scaling.Target{Workers: 1}),
-		`no pool "gpus"; there are cpu, gpu; did you`: admin.Adapt(ctx, "gpus", nil),
-		"cannot scale to -1 workers":                  admin.Scale(ctx, "gpu", scaling.Target{Workers: -1}),
-		"no worker gpu-1":                             errorOf(admin.JobLogs(ctx, "gpu-1", 0)),
+		"multiple pools; specify one of cpu, gpu":            admin.Scale(ctx, "", scaling.Target{Workers: 1}),
+		`no pool "gpus"; available pools: cpu, gpu; did you`: admin.Adapt(ctx, "gpus", nil),
+		"cannot scale to -1 workers":                         admin.Scale(ctx, "gpu", scaling.Target{Workers: -1}),
+		"no worker gpu-1":                                    errorOf(admin.JobLogs(ctx, "gpu-1", 0)),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want %q", err, want)

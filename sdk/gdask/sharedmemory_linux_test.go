@@ -98,7 +98,7 @@ func TestAWriteIntoASharedArgumentIsAnErrorOfTheTask(t *testing.T) {
 			made := numbers.With(gdask.Options{Workers: []string{workers[0].Address}}).Submit(c, n)
 			there := gdask.Options{Workers: []string{workers[1].Address}, Key: "the-halves"}
 			_, err := halve.With(there).Submit(c, made).Result(ctx)
-			for _, want := range []string{"the-halves", "shares with others", "slices.Clone"} {
+			for _, want := range []string{"the-halves", "shared with other processes", "slices.Clone"} {
 				if err == nil || !strings.Contains(err.Error(), want) {
 					t.Errorf("%q is missing in the error %v", want, err)
 				}

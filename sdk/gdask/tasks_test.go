@@ -395,7 +395,7 @@ func testRecreate(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := data[0].Recreate(ctx); err == nil || !strings.Contains(err.Error(), "no task") {
+	if _, err := data[0].Recreate(ctx); err == nil || !strings.Contains(err.Error(), "unknown task") {
 		t.Errorf("recreate scattered data: %v", err)
 	}
 }

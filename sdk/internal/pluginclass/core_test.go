@@ -114,10 +114,10 @@ func TestWrongConfigurationsAreRefused(t *testing.T) {
 	for data, text := range map[string]string{
 		`{"pth": "x"}`:               `pth: unknown key; did you mean "path"?`,
 		`{"levl": 1}`:                `did you mean "level"?`,
-		`{"ratio": "much"}`:          `ratio: "much" is not a valid number`,
-		`{"limits": {"files": "x"}}`: `limits.files: "x" is not a whole number`,
-		`{"path": "x"} {}`:           "text after the JSON object",
-		`[1]`:                        "not a mapping",
+		`{"ratio": "much"}`:          `ratio: invalid number "much"`,
+		`{"limits": {"files": "x"}}`: `limits.files: invalid integer "x"`,
+		`{"path": "x"} {}`:           "trailing data after the JSON object",
+		`[1]`:                        "must be a mapping",
 		`{"Hidden": "x"}`:            "Hidden: unknown key",
 		`{"path": `:                  "unexpected EOF",
 	} {
@@ -192,7 +192,7 @@ func TestMistakesThatOnlyTheClassFindsAreReportedWithTheOthers(t *testing.T) {
 		return nil, fmt.Errorf("cannot work: %w", errors.Join(append(errs, errors.New("all is wrong"))...))
 	})
 	err := c.Validate([]byte(`{"path": "relative", "limits": {"mode": 1}, "Plian": 3, "ratio": []}`))
-	want := "Plian: unknown key; did you mean \"Plain\"?\nlimits.mode: 1 is not a text; write it in quotation marks\nratio: a list is not a number\npath: wrong"
+	want := "Plian: unknown key; did you mean \"Plain\"?\nlimits.mode: 1 is not a string; put it in quotes\nratio: a list is not a number\npath: wrong"
 	if err == nil || err.Error() != want {
 		t.Errorf("got  %v\nwant %s", err, want)
 	}
