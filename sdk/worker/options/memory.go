@@ -46,16 +46,16 @@ func (m Memory) Check() error {
 	var errs []error
 	for name, f := range map[string]float64{"Target": m.Target, "Spill": m.Spill, "Pause": m.Pause, "Terminate": m.Terminate, "Transfer": m.Transfer} {
 		if !(f >= 0 && f <= 1) {
-			errs = append(errs, field.Errorf("invalid %s %v: must be a fraction of the memory limit up to 1, or 0 to disable", field.Name("Memory."+name), f))
+			errs = append(errs, field.Errorf("%s is %v; must be a fraction of the memory limit up to 1, or 0 to disable", field.Name("Memory."+name), f))
 		}
 	}
 	if m.MaxSpill < 0 {
-		errs = append(errs, field.Errorf("invalid %s %d: must be a positive number of bytes, or 0 for no limit", field.Name("Memory.MaxSpill"), m.MaxSpill))
+		errs = append(errs, field.Errorf("%s is %d; must be a positive number of bytes, or 0 for no limit", field.Name("Memory.MaxSpill"), m.MaxSpill))
 	}
 	switch strings.ToLower(m.Compression) {
 	case "", "auto", "none":
 	default:
-		errs = append(errs, field.Errorf("invalid %s %q: must be auto or none", field.Name("Memory.Compression"), m.Compression))
+		errs = append(errs, field.Errorf("%s is %q; must be auto or none", field.Name("Memory.Compression"), m.Compression))
 	}
 	return errors.Join(errs...)
 }

@@ -41,7 +41,7 @@ func TestStartReportsWrongSettings(t *testing.T) {
 func TestStartReportsWrongMemorySettings(t *testing.T) {
 	s := newScheduler(t, memoryTransport(t))
 	for want, m := range map[string]options.Memory{
-		"invalid Memory.Spill 1.5": {Spill: 1.5}, "invalid Memory.MaxSpill -1": {MaxSpill: -1}, `"zip"`: {Compression: "zip"},
+		"Memory.Spill is 1.5": {Spill: 1.5}, "Memory.MaxSpill is -1": {MaxSpill: -1}, `"zip"`: {Compression: "zip"},
 	} {
 		_, err := Start(t.Context(), Settings{StartOptions: options.StartOptions{
 			Scheduler: s.Address, Options: options.Options{Memory: &m, LocalDirectory: t.TempDir()},
