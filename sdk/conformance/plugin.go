@@ -91,7 +91,7 @@ const buildTimeout = 5 * time.Minute
 func build(t *testing.T, dir, kind, name string) string {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), pluginhandshake.BinaryName(kind, name))
-	ctx, cancel := context.WithTimeoutCause(t.Context(), buildTimeout, fmt.Errorf("it has not ended within %v", buildTimeout))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), buildTimeout, fmt.Errorf("timed out after %v", buildTimeout))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "go", "build", "-o", out, ".")
 	cmd.Dir, cmd.WaitDelay = dir, time.Second

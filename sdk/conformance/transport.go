@@ -20,7 +20,7 @@ func Transport(t *testing.T, newTransport func(t *testing.T) (comm.Transport, st
 			transport, address := newTransport(t)
 			rule.Check(t, transport, address)
 			if t.Failed() {
-				t.Logf("the rule: %s", rule.Why)
+				t.Logf("rule: %s", rule.Why)
 			}
 		})
 	}

@@ -31,7 +31,8 @@ func ParseLine(text string) (Line, error) {
 		return Line{Core: f[0], Version: f[1]}, nil
 	}
 	if len(f) < 5 || len(f) > 7 {
-		return Line{}, fmt.Errorf("the first line on standard output is %q; it must be core|app|network|address|protocol[|certificate[|multiplex]], such as 1|1|unix|/run/x/plugin1|grpc", shorten(text))
+		return Line{}, fmt.Errorf("invalid handshake line %q on stdout: expected "+
+			"core|app|network|address|protocol[|certificate[|multiplex]], such as 1|1|unix|/run/x/plugin1|grpc", shorten(text))
 	}
 	l := Line{Core: f[0], Version: f[1], Network: f[2], Address: f[3], Protocol: f[4]}
 	if len(f) > 5 {

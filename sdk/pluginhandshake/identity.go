@@ -57,7 +57,7 @@ func NewIdentity() (*Identity, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate: %w", err)
+		return nil, fmt.Errorf("generate certificate: %w", err)
 	}
 	return &Identity{tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}}, nil
 }
@@ -85,7 +85,7 @@ func (i *Identity) ClientTLS(plugin *x509.Certificate) *tls.Config {
 func (i *Identity) ServerTLS(parent string) (*tls.Config, error) {
 	clients := x509.NewCertPool()
 	if !clients.AppendCertsFromPEM([]byte(parent)) {
-		return nil, errors.New(ClientCertEnv + " has no valid certificate")
+		return nil, errors.New(ClientCertEnv + " does not contain a valid certificate")
 	}
 	return &tls.Config{
 		Certificates: []tls.Certificate{i.certificate}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients, MinVersion: tls.VersionTLS12,

@@ -102,7 +102,7 @@ func TestHandshakeLines(t *testing.T) {
 	if l, err := ParseLine("2|7|what|ever"); err != nil || l.Core != "2" || l.Version != "7" {
 		t.Errorf("a later version: %+v, %v", l, err)
 	}
-	for text, want := range map[string]string{"hello": `"hello"; it must be core|app`, "1|1|unix|/s|grpc|!": "field 6", "": "core|app"} {
+	for text, want := range map[string]string{"hello": `"hello" on stdout: expected core|app`, "1|1|unix|/s|grpc|!": "field 6", "": "core|app"} {
 		if _, err := ParseLine(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}

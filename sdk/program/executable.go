@@ -55,7 +55,7 @@ func Platform(file io.ReaderAt) (system, arch string, err error) {
 	}
 	f, err := macho.NewFile(file)
 	if err != nil {
-		return "", "", errors.New("this is not an executable: it is neither a binary of Linux, macOS or Windows nor a script with #! at its beginning")
+		return "", "", errors.New("not an executable: expected a Linux, macOS or Windows binary, or a script that starts with #!")
 	}
 	return "darwin", machoArchs[f.Cpu], nil
 }

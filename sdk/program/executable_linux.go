@@ -29,7 +29,7 @@ func awaitExecutable(ctx context.Context, path string) error {
 			return nil // also if leases are unsupported; Close releases the lease
 		}
 		if err := wait.Sleep(ctx, lockPause); err != nil {
-			return fmt.Errorf("%s cannot be executed, because another process still writes it: %w", path, err)
+			return fmt.Errorf("cannot execute %s: another process is still writing it: %w", path, err)
 		}
 	}
 }

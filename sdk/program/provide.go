@@ -127,12 +127,12 @@ func Sources(program string) ([]*Source, error) {
 func selfSource(id string) (*Source, error) {
 	f, err := openSelf()
 	if err != nil {
-		return nil, fmt.Errorf("open this program: %w", err)
+		return nil, fmt.Errorf("open own executable: %w", err)
 	}
 	defer func() { _ = f.Close() }()
 	st, err := f.Stat()
 	if err != nil {
-		return nil, fmt.Errorf("open this program: %w", err)
+		return nil, fmt.Errorf("open own executable: %w", err)
 	}
 	return &Source{ID: id, Name: filepath.Base(os.Args[0]), OS: runtime.GOOS, Arch: runtime.GOARCH, Size: st.Size(),
 		open: func() (io.ReadSeekCloser, error) { return openSelf() }}, nil

@@ -23,12 +23,12 @@ func Self() (string, error) {
 	self.once.Do(func() {
 		f, err := openSelf()
 		if err != nil {
-			self.err = fmt.Errorf("identify this program: %w", err)
+			self.err = fmt.Errorf("hash own executable: %w", err)
 			return
 		}
 		defer func() { _ = f.Close() }()
 		if self.id, self.err = cachedHash(f); self.err != nil {
-			self.err = fmt.Errorf("identify this program: %w", self.err)
+			self.err = fmt.Errorf("hash own executable: %w", self.err)
 		}
 		self.known.Store(self.err == nil)
 	})

@@ -36,7 +36,7 @@ const DefaultStoreSize = 4 << 30
 const DirectoryEnv = "GDASK_PROGRAMS__DIRECTORY"
 
 // ErrNotStored is returned for a program that is not in the store.
-var ErrNotStored = errors.New("the store does not have this program")
+var ErrNotStored = errors.New("program not found in the store")
 
 // defaultDirectories returns the candidate locations of this user's store, in order of
 // preference: gdask/programs in the user's cache directory, and then the system's
@@ -77,7 +77,7 @@ func OpenStore(o StoreOptions) (*Store, error) {
 		}
 		errs = append(errs, err)
 	}
-	return nil, fmt.Errorf("open the store of programs: %w; set programs.directory", errors.Join(errs...))
+	return nil, fmt.Errorf("open program store: %w; set programs.directory", errors.Join(errs...))
 }
 
 // openDirectory creates a store's directory if necessary and returns the store's ID.
@@ -86,7 +86,7 @@ func openDirectory(dir string) (id string, err error) {
 		return "", err
 	}
 	if forbidsPrograms(dir) {
-		return "", fmt.Errorf("nothing can be executed in %s, whose file system is mounted with noexec", dir)
+		return "", fmt.Errorf("cannot execute programs in %s: the file system is mounted with noexec", dir)
 	}
 	return secrets.ReadOrCreateFile(filepath.Join(dir, "id"))
 }
@@ -117,7 +117,7 @@ const openTimeout = time.Second
 // is not in the store.
 func (s *Store) Open(ctx context.Context, id string) (*Executable, error) {
 	if !ValidID(id) {
-		return nil, fmt.Errorf("%q is no ID of a program: %w", id, ErrNotStored)
+		return nil, fmt.Errorf("invalid program ID %q: %w", id, ErrNotStored)
 	}
 	f, err := s.openLocked(ctx, id)
 	if err != nil {
@@ -126,7 +126,7 @@ func (s *Store) Open(ctx context.Context, id string) (*Executable, error) {
 	e := &Executable{ID: id, Name: id[:12], Path: f.Name(), File: f}
 	found, err := Hash(f)
 	if err == nil && found != id {
-		err = fmt.Errorf("%s has changed, its hash is %s now; it is removed: %w", f.Name(), found, ErrNotStored)
+		err = fmt.Errorf("removing %s, whose hash has changed to %s: %w", f.Name(), found, ErrNotStored)
 		err = errors.Join(err, os.Remove(f.Name()))
 	}
 	if err == nil {
@@ -168,7 +168,7 @@ func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 		}
 		_ = f.Close()
 		if err := wait.Sleep(ctx, lockPause); err != nil {
-			return nil, fmt.Errorf("another process has locked %s; end that process or remove the file: %w", s.path(id), err)
+			return nil, fmt.Errorf("%s is locked by another process; stop that process or remove the file: %w", s.path(id), err)
 		}
 	}
 }
@@ -214,12 +214,12 @@ func (s *Store) files() ([]storedFile, error) {
 }
 
 // ErrInUse is returned when removing a program that is in use.
-var ErrInUse = errors.New("the program is in use")
+var ErrInUse = errors.New("program is in use")
 
 // Remove removes a program. It returns ErrInUse if any process is using it.
 func (s *Store) Remove(id string) error {
 	if !ValidID(id) {
-		return fmt.Errorf("%q is no ID of a program: %w", id, ErrNotStored)
+		return fmt.Errorf("invalid program ID %q: %w", id, ErrNotStored)
 	}
 	return s.remove(id)
 }
@@ -271,11 +271,11 @@ func (s *Store) makeRoom(added int64) error {
 // fullError returns the error for a program of the given size that does not fit alongside
 // inUse bytes of programs in use.
 func (s *Store) fullError(size, inUse int64) error {
-	text := fmt.Sprintf("the program has %s, and the store of programs %s is limited to %s", units.FormatBytes(size), s.dir, units.FormatBytes(s.limit))
+	text := fmt.Sprintf("program size is %s, but the program store %s is limited to %s", units.FormatBytes(size), s.dir, units.FormatBytes(s.limit))
 	if inUse > 0 {
-		text += fmt.Sprintf(", of which programs that are in use take %s", units.FormatBytes(inUse))
+		text += fmt.Sprintf(", of which %s is taken by programs in use", units.FormatBytes(inUse))
 	}
-	return errors.New(text + "; raise programs.store-size")
+	return errors.New(text + "; increase programs.store-size")
 }
 
 // ReadAt returns up to size bytes of a program's file, starting at offset. The caller

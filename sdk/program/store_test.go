@@ -164,11 +164,11 @@ func TestWrongContentIsNotStored(t *testing.T) {
 		size        int
 		problem     string
 	}{
-		{id, other, 100, "with the hash " + otherID},
+		{id, other, 100, "with hash " + otherID},
 		{id, content[:99], 100, "99 of 100 bytes"},
-		{id, content + "x", 100, "more than the 100 bytes"},
+		{id, content + "x", 100, "more than the expected 100 bytes"},
 		{textID, text, len(text), "not an executable"},
-		{"../" + id[3:], content, 100, "no ID"},
+		{"../" + id[3:], content, 100, "invalid program ID"},
 		{id, content, -1, "-1"},
 		{id, content, 1 << 50, "1.00 PiB"},
 	} {
@@ -240,7 +240,7 @@ func TestFullStore(t *testing.T) {
 	}
 	defer e.Close()
 	content, id := script(t, 2)
-	if err := write(s, id, content, len(content)); err == nil || !strings.Contains(err.Error(), "has 100 B, and the store of programs "+s.dir+" is limited to 150 B, of which programs that are in use take 100 B") {
+	if err := write(s, id, content, len(content)); err == nil || !strings.Contains(err.Error(), "size is 100 B, but the program store "+s.dir+" is limited to 150 B, of which 100 B is taken by programs in use") {
 		t.Errorf("the error is %v", err)
 	}
 	if files, err := s.files(); err != nil || len(files) != 1 {

@@ -39,7 +39,7 @@ type Writer struct {
 // It returns a nil Writer if the program is then already in the store.
 func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, error) {
 	if !ValidID(id) {
-		return nil, fmt.Errorf("%q is no ID of a program", id)
+		return nil, fmt.Errorf("invalid program ID %q", id)
 	}
 	if size <= 0 || size > s.limit {
 		return nil, s.fullError(size, 0)
@@ -66,7 +66,7 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 		path := s.path(id) + "." + strconv.Itoa(n) + partSuffix
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o700)
 		if err != nil {
-			return nil, fmt.Errorf("write a program: %w", err)
+			return nil, fmt.Errorf("write program: %w", err)
 		}
 		if lockExclusive(f) && isAt(f, path) {
 			if !s.Has(id) { // another writer may have finished before we got the lock
@@ -81,7 +81,7 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 			continue
 		}
 		if err := wait.Sleep(ctx, lockPause); err != nil {
-			return nil, fmt.Errorf("wait for another process that writes %s: %w", path, err)
+			return nil, fmt.Errorf("wait for another process to finish writing %s: %w", path, err)
 		}
 	}
 	return nil, nil
@@ -93,7 +93,7 @@ func (w *Writer) Written() int64 { return w.written }
 // Write implements io.Writer. It returns an error if the data exceeds the program's size.
 func (w *Writer) Write(b []byte) (int, error) {
 	if int64(len(b)) > w.size-w.written {
-		return 0, fmt.Errorf("more than the %d bytes of program %s arrived", w.size, w.id)
+		return 0, fmt.Errorf("received more than the expected %d bytes for program %s", w.size, w.id)
 	}
 	n, err := w.file.Write(b)
 	w.written += int64(n)
@@ -105,7 +105,7 @@ func (w *Writer) Write(b []byte) (int, error) {
 // On error, the partial file is removed.
 func (w *Writer) Commit(ctx context.Context) error {
 	if found := hex.EncodeToString(w.hash.Sum(nil)); w.written != w.size || found != w.id {
-		err := fmt.Errorf("program %s did not arrive as it was sent: %d of %d bytes, with the hash %s", w.id, w.written, w.size, found)
+		err := fmt.Errorf("program %s was corrupted in transit: received %d of %d bytes, with hash %s", w.id, w.written, w.size, found)
 		return errors.Join(err, w.Close())
 	}
 	return w.commit(ctx)
@@ -145,7 +145,7 @@ func (s *Store) Add(ctx context.Context, from *Source) error {
 	}
 	content, err := from.Open()
 	if err != nil {
-		return fmt.Errorf("copy a program to %s: %w", s.dir, err)
+		return fmt.Errorf("copy program to %s: %w", s.dir, err)
 	}
 	defer func() { _ = content.Close() }()
 	w, err := s.Create(ctx, from.ID, from.Size)
@@ -156,10 +156,10 @@ func (s *Store) Add(ctx context.Context, from *Source) error {
 	// verifies the hash.
 	n, err := io.Copy(w.file, io.LimitReader(content, from.Size))
 	if err == nil && n != from.Size {
-		err = fmt.Errorf("%s has only %d of %d bytes", from.Name, n, from.Size)
+		err = fmt.Errorf("%s is truncated: got %d of %d bytes", from.Name, n, from.Size)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("copy a program to %s: %w", s.dir, err), w.Close())
+		return errors.Join(fmt.Errorf("copy program to %s: %w", s.dir, err), w.Close())
 	}
 	return w.commit(ctx)
 }

@@ -15,13 +15,13 @@ const maxDimensions = 64
 func readShape(b []byte) ([]int, []byte, error) {
 	n, b, err := msgp.ReadArrayHeaderBytes(b)
 	if err == nil && n > maxDimensions {
-		err = fmt.Errorf("an array of %d dimensions, at most %d are possible", n, maxDimensions)
+		err = fmt.Errorf("array has %d dimensions, the maximum is %d", n, maxDimensions)
 	}
 	shape := []int{}
 	for i := uint32(0); i < n && err == nil; i++ {
 		var length int
 		if length, b, err = msgp.ReadIntBytes(b); err == nil && length < 0 {
-			err = fmt.Errorf("a dimension has the length %d", length)
+			err = fmt.Errorf("invalid dimension length %d", length)
 		}
 		shape = append(shape, length)
 	}
@@ -43,7 +43,7 @@ func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
 		have = reflect.TypeFor[[]uint8]()
 	}
 	if have == nil {
-		return nil, fmt.Errorf("task: value has the unknown frame type %q; the peer is newer than this process", h.typ)
+		return nil, fmt.Errorf("task: unknown frame type %q; the peer runs a newer release than this process", h.typ)
 	}
 	want := t
 	for want.Kind() == reflect.Slice && want.Elem().Kind() == reflect.Slice {
@@ -102,7 +102,7 @@ func convertNumbers(from reflect.Value, t reflect.Type) (reflect.Value, error) {
 	for i := range from.Len() {
 		n := from.Index(i).Convert(t.Elem())
 		if !sameNumber(from.Index(i), n) {
-			return out, fmt.Errorf("task: the value has %v, which %s cannot hold", from.Index(i), t.Elem())
+			return out, fmt.Errorf("task: value contains %v, which does not fit in %s", from.Index(i), t.Elem())
 		}
 		out.Index(i).Set(n)
 	}
@@ -120,7 +120,7 @@ func splitRows(numbers reflect.Value, shape []int) (reflect.Value, error) {
 		left /= max(length, 1)
 	}
 	if numbers.Len() > 0 && left != 1 {
-		return numbers, fmt.Errorf("task: an array of the shape %v cannot have %d numbers", shape, numbers.Len())
+		return numbers, fmt.Errorf("task: array shape %v does not match its %d elements", shape, numbers.Len())
 	}
 	for i := len(shape) - 1; i > 0; i-- {
 		rows := 0 // an empty array has no rows, regardless of its shape

@@ -58,12 +58,12 @@ func TestArraysOfNumPyAreSlices(t *testing.T) {
 		as    any
 		want  string
 	}{
-		{[]int{2, 3}, [][]int(nil), "the shape [2 3] cannot have 4 numbers"},
-		{[]int{0, 4}, [][]int(nil), "the shape [0 4] cannot have 4 numbers"},
-		{[]int{1 << 62, 4}, [][]int(nil), "cannot have 4 numbers"},
-		{[]int{-1, 4}, [][]int(nil), "a dimension has the length -1"},
-		{[]int{4}, []int8(nil), "has 300, which int8 cannot hold"},
-		{[]int{4}, "", "wants string"},
+		{[]int{2, 3}, [][]int(nil), "array shape [2 3] does not match its 4 elements"},
+		{[]int{0, 4}, [][]int(nil), "array shape [0 4] does not match its 4 elements"},
+		{[]int{1 << 62, 4}, [][]int(nil), "does not match its 4 elements"},
+		{[]int{-1, 4}, [][]int(nil), "invalid dimension length -1"},
+		{[]int{4}, []int8(nil), "contains 300, which does not fit in int8"},
+		{[]int{4}, "", "expected string"},
 	} {
 		_, err := DecodeValue(wire.Opaque{Raw: top, Frames: numpyArray("[]int64", c.shape, bytes(1, 2, 300, 4))}, reflect.TypeOf(c.as))
 		if err == nil || !strings.Contains(err.Error(), c.want) {

@@ -94,7 +94,7 @@ func bindNest(n *Nest, t reflect.Type, from source) (any, error) {
 	case n.Kind == NestStruct && t == anyType:
 		return bindFields(n, from)
 	}
-	return nil, fmt.Errorf("is a container of %d items, wants %s", len(n.Items), t)
+	return nil, fmt.Errorf("is a container of %d items, expected %s", len(n.Items), t)
 }
 
 func bindElems(items []Arg, into reflect.Value, from source) error {
@@ -140,7 +140,7 @@ func bindMap(n *Nest, t reflect.Type, from source) (any, error) {
 		}
 		kv := reflect.ValueOf(k)
 		if k == nil || !kv.Comparable() {
-			return nil, fmt.Errorf("key %v of type %T cannot be a key", k, k)
+			return nil, fmt.Errorf("%v of type %T is not a valid map key", k, k)
 		}
 		vv := reflect.Zero(t.Elem())
 		if v != nil {
@@ -192,7 +192,7 @@ func bindFields(n *Nest, from source) (any, error) {
 	}
 	fields, ok := base.(map[string]any)
 	if !ok {
-		return nil, fmt.Errorf("is a struct that is encoded as a %T, and not by the names of its fields", base)
+		return nil, fmt.Errorf("is a struct encoded as %T instead of a map of field names", base)
 	}
 	for i := range n.Items {
 		if fields[n.Names[i]], err = bindArg(&n.Items[i], anyType, from); err != nil {

@@ -159,7 +159,7 @@ func (c *Call) Pack() ([]byte, error) {
 func Unpack(b []byte) (*Call, error) {
 	n, b, err := msgp.ReadArrayHeaderBytes(b)
 	if err != nil || n == 0 {
-		return nil, fmt.Errorf("task: packed call: no array of a run spec and its frames: %w", err)
+		return nil, fmt.Errorf("task: packed call: expected an array of a run spec and its frames: %w", err)
 	}
 	var o wire.Opaque
 	for i := range n {
@@ -183,7 +183,7 @@ func (r *Registry) Call(ctx context.Context, c *Call) (any, error) {
 		return nil, err
 	}
 	args, err := f.Bind(c, func(k wire.Key, _ reflect.Type) (any, error) {
-		return nil, fmt.Errorf("the call needs %s; it is made outside of tasks and takes no futures", k)
+		return nil, fmt.Errorf("call depends on %s, but calls made outside a task cannot take futures", k)
 	})
 	if err != nil {
 		return nil, err

@@ -106,9 +106,9 @@ func (c *codec) buildByKind() {
 		l := layoutOf(t)
 		c.encode, c.decode = l.encode, l.decode
 	default:
-		c.encode = func(*encoder, reflect.Value) error { return fmt.Errorf("%s cannot leave its process", withArticle(t)) }
+		c.encode = func(*encoder, reflect.Value) error { return fmt.Errorf("%s cannot be serialized", withArticle(t)) }
 		c.decode = func(*decoder, reflect.Value) error {
-			return fmt.Errorf("%s cannot come from another process", withArticle(t))
+			return fmt.Errorf("%s cannot be deserialized", withArticle(t))
 		}
 	}
 }

@@ -202,7 +202,7 @@ func TestValuesThatCannotBeEncoded(t *testing.T) {
 		v    any
 		text string
 	}{
-		{make(chan int), "a chan int cannot leave its process"}, {func() {}, "a func() cannot leave its process"},
+		{make(chan int), "a chan int cannot be serialized"}, {func() {}, "a func() cannot be serialized"},
 		{packed{[]byte("refuse")}, "MarshalBinary of task.packed: not this one"}, {(*byPointer)(nil), ""},
 		{&wire.Opaque{}, "decode it first"}, {struct{ C chan int }{}, "chan int"}, {complex(1, 2), "complex128"},
 		{tooMuch{}, "exactly one msgpack value"},
@@ -238,23 +238,23 @@ func TestValuesThatCannotBeDecoded(t *testing.T) {
 		t    reflect.Type
 		text string
 	}{
-		"text as number":    {o("x"), reflect.TypeFor[int](), "has the type string, wants int"},
+		"text as number":    {o("x"), reflect.TypeFor[int](), "has type string, expected int"},
 		"list as struct":    {o([]any{"x"}), reflect.TypeFor[point](), "task.point"},
-		"number as error":   {o(3), reflect.TypeFor[error](), "the value has the type int, wants error"},
-		"left over":         {wire.Opaque{Raw: []byte{1, 2}}, reflect.TypeFor[int8](), "left over"},
-		"left over, any":    {wire.Opaque{Raw: []byte{1, 2}}, nil, "left over"},
+		"number as error":   {o(3), reflect.TypeFor[error](), "value has type int, expected error"},
+		"left over":         {wire.Opaque{Raw: []byte{1, 2}}, reflect.TypeFor[int8](), "1 trailing bytes"},
+		"left over, any":    {wire.Opaque{Raw: []byte{1, 2}}, nil, "1 trailing bytes"},
 		"cut off":           {wire.Opaque{Raw: []byte{0x92, 1}}, reflect.TypeFor[[]int8](), "value: "},
 		"too deep":          {wire.Opaque{Raw: append(bytes.Repeat([]byte{0x91}, 600), 0xc0)}, nil, "deeper than 512"},
 		"unmarshal refuses": {frameValue("binary", []byte("bad")), reflect.TypeFor[packed](), "UnmarshalBinary of task.packed: bad bytes"},
-		"no unmarshaler":    {frameValue("binary", []byte("bad")), reflect.TypeFor[point](), "has the type []uint8, wants task.point"},
-		"unknown frame":     {frameValue("matrix", []byte("x")), nil, `unknown frame type "matrix"; the peer is newer`},
-		"half a number":     {frameValue("[]int64", []byte("123")), nil, "3 bytes holds no whole number of int64"},
-		"other numbers":     {frameValue("[]int64", make([]byte, 8)), reflect.TypeFor[[]string](), "has the type []int64, wants []string"},
-		"no frame":          {wire.Opaque{Raw: cut.Raw}, nil, "points to frame 0 of 0"},
-		"no sub-frame":      {cut, nil, "has 1 sub-frames and 0 are there"},
+		"no unmarshaler":    {frameValue("binary", []byte("bad")), reflect.TypeFor[point](), "has type []uint8, expected task.point"},
+		"unknown frame":     {frameValue("matrix", []byte("x")), nil, `unknown frame type "matrix"; the peer runs a newer release`},
+		"half a number":     {frameValue("[]int64", []byte("123")), nil, "frame size 3 is not a multiple of the size of int64"},
+		"other numbers":     {frameValue("[]int64", make([]byte, 8)), reflect.TypeFor[[]string](), "has type []int64, expected []string"},
+		"no frame":          {wire.Opaque{Raw: cut.Raw}, nil, "refers to frame 0 of 0"},
+		"no sub-frame":      {cut, nil, "declares 1 sub-frames and 0 are present"},
 		"odd header":        {wire.Opaque{Raw: cut.Raw, Frames: [][]byte{{0xc3}, nil}}, nil, "header frame"},
-		"map with list key": {wire.Opaque{Raw: []byte{0x81, 0x91, 1, 2}}, nil, "a []interface {} is a key"},
-		"by reference":      {wire.Opaque{Ref: "x"}, reflect.TypeFor[int](), "has the type string, wants int"},
+		"map with list key": {wire.Opaque{Raw: []byte{0x81, 0x91, 1, 2}}, nil, "a []interface {} is not a valid map key"},
+		"by reference":      {wire.Opaque{Ref: "x"}, reflect.TypeFor[int](), "has type string, expected int"},
 	} {
 		if v, err := DecodeValue(k.o, k.t); err == nil || !strings.Contains(err.Error(), k.text) {
 			t.Errorf("%s: %v, %v; want %q", name, v, err, k.text)

@@ -38,7 +38,7 @@ func decodeBytes(d *decoder, v reflect.Value) error {
 		return nil
 	}
 	if len(b) > v.Len() {
-		return fmt.Errorf("%d bytes are not a valid %s", len(b), v.Type())
+		return fmt.Errorf("%d bytes do not fit in %s", len(b), v.Type())
 	}
 	copy(v.Bytes(), b)
 	return nil
@@ -84,7 +84,7 @@ func (l *list) decode(d *decoder, v reflect.Value) error {
 	}
 	if v.Kind() == reflect.Array {
 		if n > v.Len() {
-			return fmt.Errorf("%d elements are not a valid %s", n, l.typ)
+			return fmt.Errorf("%d elements do not fit in %s", n, l.typ)
 		}
 	} else {
 		v.Set(reflect.MakeSlice(l.typ, 0, min(n, maxAllocated)))
@@ -133,7 +133,7 @@ func (m *mapping) encode(e *encoder, v reflect.Value) error {
 func (m *mapping) encodeSorted(e *encoder, v reflect.Value) error {
 	keys := v.MapKeys()
 	if len(keys) == 1 && wire.IsReserved(keys[0].String()) {
-		return &LostDataError{m.typ.String(), fmt.Sprintf("its only key is %q, which means something else in messages; add another key", keys[0])}
+		return &LostDataError{m.typ.String(), fmt.Sprintf("its only key, %q, is reserved by the message format; add another key", keys[0])}
 	}
 	slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
 	for _, k := range keys {
@@ -149,7 +149,7 @@ func (m *mapping) encodeEntry(e *encoder, k, v reflect.Value) error {
 		return inPart(fmt.Sprintf("key %v", k), err)
 	}
 	if err := m.elem.write(e, v); err != nil {
-		return inPart(fmt.Sprintf("the value of key %v", k), err)
+		return inPart(fmt.Sprintf("value of key %v", k), err)
 	}
 	return nil
 }
@@ -163,13 +163,13 @@ func (m *mapping) decode(d *decoder, v reflect.Value) error {
 	for range n {
 		k, elem := reflect.New(m.key.typ).Elem(), reflect.New(m.elem.typ).Elem()
 		if err := m.key.read(d, k); err != nil {
-			return inPart("a key", err)
+			return inPart("map key", err)
 		}
 		if !k.Comparable() {
-			return fmt.Errorf("%s is a key of a map", withArticle(k.Elem().Type()))
+			return fmt.Errorf("%s is not a valid map key", withArticle(k.Elem().Type()))
 		}
 		if err := m.elem.read(d, elem); err != nil {
-			return inPart(fmt.Sprintf("the value of key %v", k), err)
+			return inPart(fmt.Sprintf("value of key %v", k), err)
 		}
 		out.SetMapIndex(k, elem)
 	}

@@ -41,7 +41,7 @@ func TestCallsByNameOnly(t *testing.T) {
 		{"join", []any{[]string{"a", "b"}, "-"}, "a-b"},
 		{"longest", []any{[][]*ref{{two}, {two, two}}}, 2},
 		{"half", []any{4.0}, 2}, // float64 for an int parameter
-		{"half", []any{4.5}, "4.5, which int cannot hold"},
+		{"half", []any{4.5}, "4.5, which does not fit in int"},
 		{"join", []any{1, "-"}, "argument 1"},
 		{"join", []any{[]string{"a"}}, "takes 2 arguments, got 1"},
 		{"none", nil, "none"},

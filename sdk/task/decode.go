@@ -82,7 +82,7 @@ func asType(v any, t reflect.Type) (any, error) {
 	}
 	out, err := convert(reflect.ValueOf(v), t)
 	if err != nil {
-		return nil, fmt.Errorf("task: the value %w", err)
+		return nil, fmt.Errorf("task: value %w", err)
 	}
 	return out, nil
 }
@@ -128,7 +128,7 @@ func decodeMsgpack(o wire.Opaque, t reflect.Type, plain bool) (v any, err error)
 		return nil, fmt.Errorf("task: decoding %d bytes as %s: %w", o.Nbytes(), t, err)
 	}
 	if len(d.b) > 0 {
-		return nil, fmt.Errorf("task: decoding %d bytes as %s: %d bytes are left over", o.Nbytes(), t, len(d.b))
+		return nil, fmt.Errorf("task: decoding %d bytes as %s: %d trailing bytes", o.Nbytes(), t, len(d.b))
 	}
 	return into.Interface(), nil
 }
@@ -169,7 +169,7 @@ func checkDepth(b []byte, inFrame func(b []byte, frame int)) error {
 			return fmt.Errorf("task: value: %w", err)
 		}
 		if len(open) > maxDepth {
-			return fmt.Errorf("task: value nests deeper than %d levels", maxDepth)
+			return fmt.Errorf("task: value is nested deeper than %d levels", maxDepth)
 		}
 	}
 	return nil
@@ -259,7 +259,7 @@ func (c *codec) setCopy(h header, data []byte, v reflect.Value) error {
 		return err
 	}
 	if err := c.decode(&decoder{b: e.b}, v); err != nil {
-		return fmt.Errorf("the value has the type %T, wants %s", content, c.typ)
+		return fmt.Errorf("value has type %T, expected %s", content, c.typ)
 	}
 	return nil
 }
@@ -289,17 +289,17 @@ func decodeFrames(frames [][]byte, i int, t reflect.Type) (any, error) {
 // fieldInFrame returns the header and data of the field whose header is frames[i].
 func fieldInFrame(frames [][]byte, i int) (h header, data []byte, err error) {
 	if i >= len(frames) {
-		return h, nil, fmt.Errorf("task: value points to frame %d of %d", i, len(frames))
+		return h, nil, fmt.Errorf("task: value refers to frame %d of %d", i, len(frames))
 	}
 	if h, err = readHeader(frames[i]); err != nil {
 		return h, nil, err
 	}
 	if h.serializer != serializer {
-		return h, nil, fmt.Errorf("task: the value is a Python object (serializer %q) that Go cannot read; "+
-			"return plain numbers, strings, bytes, lists or dicts from the Python task", h.serializer)
+		return h, nil, fmt.Errorf("task: value is a Python object (serializer %q) that Go cannot read; return plain numbers, "+
+			"strings, bytes, lists or dicts from the Python task", h.serializer)
 	}
 	if h.frames != 1 || i+1 >= len(frames) {
-		return h, nil, fmt.Errorf("task: value in frame %d has %d sub-frames and %d are there, wants 1", i, h.frames, len(frames)-i-1)
+		return h, nil, fmt.Errorf("task: value in frame %d declares %d sub-frames and %d are present, expected 1", i, h.frames, len(frames)-i-1)
 	}
 	return h, frames[i+1], nil
 }

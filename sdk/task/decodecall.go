@@ -16,7 +16,7 @@ func DecodeCall(o wire.Opaque) (*Call, error) {
 		return c, nil
 	}
 	if len(o.Raw) == 0 {
-		return nil, fmt.Errorf("task: the run spec is empty (%T), wants a Go call", o.Ref)
+		return nil, fmt.Errorf("task: empty run spec (%T), expected a Go call", o.Ref)
 	}
 	d := callDecoder{b: o.Raw, frames: o.Frames}
 	c, err := d.call()
@@ -37,7 +37,7 @@ func (d *callDecoder) call() (*Call, error) {
 		return nil, err
 	}
 	if n < 2 {
-		return nil, fmt.Errorf("an array of %d, wants name, signature and arguments", n)
+		return nil, fmt.Errorf("got an array of length %d, expected name, signature and arguments", n)
 	}
 	c := &Call{}
 	if c.Name, d.b, err = msgp.ReadStringBytes(d.b); err != nil {
@@ -55,7 +55,7 @@ func (d *callDecoder) call() (*Call, error) {
 		}
 	}
 	if len(d.b) > 0 {
-		return nil, fmt.Errorf("%d bytes are left over", len(d.b))
+		return nil, fmt.Errorf("%d trailing bytes", len(d.b))
 	}
 	return c, nil
 }
@@ -68,7 +68,7 @@ func (d *callDecoder) array() (int, error) {
 		return 0, err
 	}
 	if int(n) > len(b) {
-		return 0, fmt.Errorf("an array of %d in %d bytes", n, len(b))
+		return 0, fmt.Errorf("array length %d exceeds the remaining %d bytes", n, len(b))
 	}
 	d.b = b
 	return int(n), nil
@@ -76,7 +76,7 @@ func (d *callDecoder) array() (int, error) {
 
 func (d *callDecoder) arg(depth int) (Arg, error) {
 	if depth > maxDepth {
-		return Arg{}, fmt.Errorf("nests deeper than %d levels", maxDepth)
+		return Arg{}, fmt.Errorf("nested deeper than %d levels", maxDepth)
 	}
 	if len(d.b) == 0 {
 		return Arg{}, msgp.ErrShortBytes
@@ -89,7 +89,7 @@ func (d *callDecoder) arg(depth int) (Arg, error) {
 		return Arg{}, err
 	}
 	if n == 0 {
-		return Arg{}, fmt.Errorf("an empty array, wants a tag")
+		return Arg{}, fmt.Errorf("got an empty array, expected a tag")
 	}
 	tag, b, err := msgp.ReadIntBytes(d.b)
 	if err != nil {
@@ -109,7 +109,7 @@ func (d *callDecoder) arg(depth int) (Arg, error) {
 	case tag == int(NestStruct) && n >= 2 && n%2 == 0:
 		return d.nest(NestStruct, n-2, depth)
 	}
-	return Arg{}, fmt.Errorf("unknown tag %d with %d fields; the client is newer than this worker", tag, n-1)
+	return Arg{}, fmt.Errorf("unknown tag %d with %d fields; the client runs a newer release than this worker", tag, n-1)
 }
 
 func (d *callDecoder) nest(kind NestKind, items, depth int) (Arg, error) {

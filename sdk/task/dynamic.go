@@ -59,7 +59,7 @@ func needsTypeNote(v reflect.Value) bool {
 func (e *encoder) error(v error) (err error) {
 	defer func() { // user code may panic
 		if r := recover(); r != nil {
-			err = fmt.Errorf("the error, %s: panic: %v", withArticle(reflect.TypeOf(v)), r)
+			err = fmt.Errorf("error value (%s): panic: %v", withArticle(reflect.TypeOf(v)), r)
 		}
 	}()
 	text := v.Error()
@@ -88,7 +88,7 @@ func decodeInterface(d *decoder, v reflect.Value) error {
 		return err
 	}
 	if !reflect.TypeOf(x).AssignableTo(v.Type()) {
-		return fmt.Errorf("the value has the type %T, wants %s", x, v.Type())
+		return fmt.Errorf("value has type %T, expected %s", x, v.Type())
 	}
 	v.Set(reflect.ValueOf(x))
 	return nil
@@ -99,7 +99,7 @@ func (d *decoder) error(v reflect.Value) error {
 	if msgp.NextType(value) != msgp.StrType {
 		x, err := d.any()
 		if err == nil {
-			err = fmt.Errorf("the value has the type %T, wants error", x)
+			err = fmt.Errorf("value has type %T, expected error", x)
 		}
 		return err
 	}
@@ -147,7 +147,7 @@ func decodeDynamic(b []byte, frames [][]byte) (any, error) {
 		return nil, fmt.Errorf("task: decoding %d bytes: %w", len(b), err)
 	}
 	if len(d.b) > 0 {
-		return nil, fmt.Errorf("task: decoding %d bytes: %d bytes are left over", len(b), len(d.b))
+		return nil, fmt.Errorf("task: decoding %d bytes: %d trailing bytes", len(b), len(d.b))
 	}
 	return v, nil
 }
@@ -267,7 +267,7 @@ func (d *decoder) anyMap() (any, error) {
 			continue
 		}
 		if k != nil && !reflect.ValueOf(k).Comparable() {
-			return nil, fmt.Errorf("%s is a key of a map", withArticle(reflect.TypeOf(k)))
+			return nil, fmt.Errorf("%s is not a valid map key", withArticle(reflect.TypeOf(k)))
 		}
 		if mixed == nil {
 			mixed = make(map[any]any, len(texts)+1)

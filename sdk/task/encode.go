@@ -154,7 +154,7 @@ func (e *encoder) valueAs(v any, t reflect.Type) error {
 	case literal:
 		return e.splice(v.o)
 	case *wire.Opaque, wire.Opaque:
-		return fmt.Errorf("task: an encoded value cannot be part of another one; decode it first")
+		return fmt.Errorf("task: cannot nest an encoded value in another value; decode it first")
 	default:
 		rv := reflect.ValueOf(v)
 		var err error
@@ -188,7 +188,7 @@ func (e *encoder) text(s string) error {
 // checkLength rejects lengths that msgpack cannot represent.
 func checkLength(n int) error {
 	if n > math.MaxUint32 {
-		return fmt.Errorf("a text or slice of %s has no place inside of another value, at most 4 GiB have; divide it into smaller ones",
+		return fmt.Errorf("nested string or slice of %s exceeds the limit of 4 GiB; split it into smaller pieces",
 			units.FormatBytes(int64(n)))
 	}
 	return nil

@@ -30,11 +30,11 @@ type PanicError struct {
 // Error implements error.
 func (e *PanicError) Error() string {
 	if e.ReadError != nil {
-		return "an argument of the function cannot be read any more: " + e.ReadError.Error()
+		return "failed to read a function argument: " + e.ReadError.Error()
 	}
 	if e.SharedMemory {
-		return "the function has written into an argument, or into another value that this process shares with others; " +
-			"copy the value first, for instance with slices.Clone, and change the copy"
+		return "function modified an argument or another value that is shared with other processes; copy the value first, for " +
+			"example with slices.Clone, and modify the copy"
 	}
 	return "panic: " + e.Value
 }
@@ -55,15 +55,14 @@ type UnknownFunctionError struct {
 // Error returns a message that identifies the program and suggests a fix.
 func (e *UnknownFunctionError) Error() string {
 	if e.Have != nil {
-		return fmt.Sprintf("task: function %q is %s in the program %s, and has other parameters or another result at the caller; "+
-			"build both from the same source", e.Name, e.Have.Signature(), executable())
+		return fmt.Sprintf("task: function %q is %s in program %s, but the caller uses a different signature; build both from "+
+			"the same source", e.Name, e.Have.Signature(), executable())
 	}
 	if similar := suggest.DidYouMean(e.Name, e.Known); similar != "" {
-		return fmt.Sprintf("task: the program %s has no function %q%s", executable(), e.Name, similar)
+		return fmt.Sprintf("task: program %s has no function %q%s", executable(), e.Name, similar)
 	}
-	return fmt.Sprintf("task: the program %s, which should run function %q, has no function of that name; "+
-		"register it in the declaration of a package variable, and begin main with cluster.Main or gdask.Main: "+
-		"then workers of every kind run the functions of your program", executable(), e.Name)
+	return fmt.Sprintf("task: program %s has no function %q; register it in a package-level variable declaration, and call "+
+		"cluster.Main or gdask.Main at the start of main so that any worker can run your program's functions", executable(), e.Name)
 }
 
 // executable returns this program's path and build version.

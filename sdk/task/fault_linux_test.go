@@ -86,7 +86,7 @@ func TestAReadErrorIsAnError(t *testing.T) {
 	}
 	var p *PanicError
 	err = call(t, func(b []byte) int { return bytes.Count(b, []byte{0}) }, mapped)
-	if !errors.As(err, &p) || p.ReadError == nil || p.SharedMemory || !strings.Contains(err.Error(), "cannot be read") {
+	if !errors.As(err, &p) || p.ReadError == nil || p.SharedMemory || !strings.Contains(err.Error(), "failed to read a function argument") {
 		t.Error(err)
 	}
 }

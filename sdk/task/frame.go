@@ -147,7 +147,7 @@ func sliceBytes(v reflect.Value) []byte {
 func sliceFrom(data []byte, t reflect.Type) (reflect.Value, error) {
 	size := int(t.Elem().Size())
 	if len(data)%size != 0 {
-		return reflect.Value{}, fmt.Errorf("task: a frame of %d bytes holds no whole number of %s", len(data), t.Elem())
+		return reflect.Value{}, fmt.Errorf("task: frame size %d is not a multiple of the size of %s", len(data), t.Elem())
 	}
 	n := len(data) / size
 	if n == 0 {

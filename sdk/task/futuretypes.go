@@ -12,10 +12,10 @@ import (
 // checkFuture returns an error if the future's result can never be converted to type t.
 func checkFuture(r Reference, t reflect.Type) error {
 	if v := reflect.ValueOf(r); v.Kind() == reflect.Pointer && v.IsNil() {
-		return errors.New("is a future that is nil")
+		return errors.New("is a nil future")
 	}
 	if r.TaskKey() == "" {
-		return fmt.Errorf("is the zero value of %T, which stands for no task", r)
+		return fmt.Errorf("is a zero %T, which does not refer to a task", r)
 	}
 	return checkFutureType(r.TaskType(), t)
 }
@@ -25,7 +25,7 @@ func checkFutureType(result, t reflect.Type) error {
 	if result == nil || result == t || conversion.Between(result, t) != conversion.None {
 		return nil
 	}
-	return fmt.Errorf("is a future of %s, wants %s", result, t)
+	return fmt.Errorf("is a future of %s, expected %s", result, t)
 }
 
 // checkIfEmpty applies checkFuture to the element type of an empty container, so that a

@@ -79,7 +79,7 @@ func TestFuturesAreRefusedIfNoResultWouldArrive(t *testing.T) {
 			if here == nil && elsewhere != nil {
 				t.Errorf("%s %v becomes %s in its own process, but not in another one: %v", p.have, v, p.want, elsewhere)
 			}
-			if here != nil && elsewhere == nil && strings.Contains(here.Error(), "cannot hold") {
+			if here != nil && elsewhere == nil && strings.Contains(here.Error(), "does not fit in") {
 				t.Errorf("%s %v becomes another %s in another process: %v", p.have, v, p.want, here)
 			}
 			if here == nil {
@@ -145,19 +145,19 @@ func TestFuturesInsideOfArgumentsAreChecked(t *testing.T) {
 		want string // "" if the call is valid
 	}{
 		{func(...int) {}, []any{1, text}, "argument 2 of \"f\", func(...int): is a future of string"},
-		{func(...int) {}, []any{refTo[[]int]("l")}, "is a future of []int, wants int"},
-		{func([]int) {}, []any{refTo[place]("p")}, "is a future of task.place, wants []int"},
+		{func(...int) {}, []any{refTo[[]int]("l")}, "is a future of []int, expected int"},
+		{func([]int) {}, []any{refTo[place]("p")}, "is a future of task.place, expected []int"},
 		{func([]int) {}, []any{refTo[[]any]("l")}, ""},
 		{func(map[string]int) {}, []any{map[string]*ref{"x": text}}, "value of key x is a future of string"},
 		{func(map[string][]int) {}, []any{map[string][]*ref{"x": {number, text}}}, "element 1 is a future of string"},
 		{func([1]int) {}, []any{[1]*ref{text}}, "element 0 is a future of string"},
 		{func(any) {}, []any{[]any{text, number}}, ""},
 		{func(int) {}, []any{none}, "nil"},
-		{func([]int) {}, []any{[]*ref{none}}, "element 0 is a future that is nil"},
+		{func([]int) {}, []any{[]*ref{none}}, "element 0 is a nil future"},
 		{func([]int) {}, []any{[]typed[int]{}}, ""},
 		{func(map[string]int) {}, []any{map[string]typed[int]{}}, ""},
-		{func([]int) {}, []any{[]typed[string]{}}, "is a future of string, wants int"},
-		{func(map[string]int) {}, []any{map[string]typed[string]{}}, "is a future of string, wants int"},
+		{func([]int) {}, []any{[]typed[string]{}}, "is a future of string, expected int"},
+		{func(map[string]int) {}, []any{map[string]typed[string]{}}, "is a future of string, expected int"},
 	} {
 		_, err := mustAdd(t, "f", c.fn).NewCall(c.args...)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
@@ -231,7 +231,7 @@ func TestNumbersOfOtherProcessesAreNotCutOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := DecodeValue(o, c.typ)
-		if got != c.want || (err == nil) != (c.want != nil) || err != nil && !strings.Contains(err.Error(), "cannot hold") {
+		if got != c.want || (err == nil) != (c.want != nil) || err != nil && !strings.Contains(err.Error(), "does not fit in") {
 			t.Errorf("%T %v as %s = %v, %v, want %v", c.v, c.v, c.typ, got, err, c.want)
 		}
 	}
@@ -240,7 +240,7 @@ func TestNumbersOfOtherProcessesAreNotCutOff(t *testing.T) {
 func TestDeepListsAreRefusedForAllTypes(t *testing.T) {
 	deep := []byte(strings.Repeat("\x91", 10_000_000) + "\xc0")
 	for _, typ := range []reflect.Type{reflect.TypeFor[int](), reflect.TypeFor[[]int](), reflect.TypeFor[[]any](), reflect.TypeFor[any]()} {
-		if _, err := DecodeValue(wire.Opaque{Raw: deep}, typ); err == nil || !strings.Contains(err.Error(), "nests deeper") {
+		if _, err := DecodeValue(wire.Opaque{Raw: deep}, typ); err == nil || !strings.Contains(err.Error(), "nested deeper") {
 			t.Errorf("as %s: %v", typ, err)
 		}
 	}

@@ -198,7 +198,7 @@ func (h *hasher) value(v any) error {
 
 func (h *hasher) reflectValue(v reflect.Value, depth int) error {
 	if depth == 0 {
-		return fmt.Errorf("task: a %s nests deeper than %d levels or in a cycle and has no hash; give the task a key", v.Type(), maxDepth)
+		return fmt.Errorf("task: cannot hash %s: it is cyclic or nested deeper than %d levels; give the task an explicit key", v.Type(), maxDepth)
 	}
 	if v.CanInterface() {
 		if t, ok := reflect.TypeAssert[time.Time](v); ok {
@@ -297,7 +297,7 @@ func (h *hasher) composite(v reflect.Value, depth int) error {
 			return h.reflectValue(v.MapIndex(keys[i]), depth-1)
 		})
 	}
-	return fmt.Errorf("task: a %s has no hash; give the task a key", v.Type())
+	return fmt.Errorf("task: cannot hash %s; give the task an explicit key", v.Type())
 }
 
 // length hashes the length of a list or map, distinguishing empty from nil.

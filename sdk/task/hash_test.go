@@ -116,11 +116,11 @@ func TestArgumentsWithoutAHash(t *testing.T) {
 	cycle.Next = cycle
 	f := mustAdd(t, "f", func(any) {})
 	for text, v := range map[string]any{
-		"in a cycle":                   cycle,
-		"a func() has no hash":         struct{ F func() }{},
-		"a chan int has no hash":       []any{make(chan int)},
+		"it is cyclic":                 cycle,
+		"cannot hash func()":           struct{ F func() }{},
+		"cannot hash chan int":         []any{make(chan int)},
 		"MarshalBinary of task.packed": packed{[]byte("refuse")},
-		"a uintptr has no hash":        uintptr(3),
+		"cannot hash uintptr":          uintptr(3),
 	} {
 		c, err := f.newCall([]any{v})
 		if err != nil {

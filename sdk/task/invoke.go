@@ -38,7 +38,7 @@ func (f *Function) CheckResult(v any) error {
 		return nil
 	}
 	if err := CheckValueAs(v, f.result); err != nil {
-		return fmt.Errorf("task: the result of %q: %w", f.name, err)
+		return fmt.Errorf("task: result of %q: %w", f.name, err)
 	}
 	return nil
 }

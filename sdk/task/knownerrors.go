@@ -26,7 +26,7 @@ func RegisterErrorFields[E error, F any](name string, fields func(E) F, build fu
 	return knownerrors.RegisterType(name, func(e E) ([]byte, error) {
 		o, err := EncodeValue(fields(e))
 		if err == nil && len(o.Frames) > 0 {
-			err = errors.New("the error is too large")
+			err = errors.New("error is too large")
 		}
 		return o.Raw, err
 	}, func(data []byte) (E, error) {

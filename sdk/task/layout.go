@@ -94,7 +94,7 @@ func (l *layout) add(types []reflect.Type) {
 
 func (l *layout) addField(f structField) {
 	if other, ok := l.byName[f.name]; ok && l.clash == "" {
-		l.clash = fmt.Sprintf("its fields %s and %s have the same name %q in messages; give one of them another name in a tag `msgpack:\"...\"`",
+		l.clash = fmt.Sprintf("fields %s and %s have the same encoded name %q; rename one with a `msgpack:\"...\"` tag",
 			l.typ.FieldByIndex(l.fields[other].index).Name, l.typ.FieldByIndex(f.index).Name, f.name)
 	}
 	f.head = msgp.AppendString(nil, f.name)
@@ -190,7 +190,7 @@ func (l *layout) decode(d *decoder, v reflect.Value) error {
 	for range n {
 		name, err := d.content()
 		if err != nil {
-			return inPart("the name of a field", err)
+			return inPart("field name", err)
 		}
 		i, ok := next, next < len(l.fields) && l.fields[next].name == string(name)
 		if !ok {
@@ -216,7 +216,7 @@ func (l *layout) decodeArray(d *decoder, v reflect.Value) error {
 		return err
 	}
 	if n != len(l.fields) {
-		return fmt.Errorf("%d elements are not a valid %s, which has %d fields", n, l.typ, len(l.fields))
+		return fmt.Errorf("cannot decode %d elements into %s, which has %d fields", n, l.typ, len(l.fields))
 	}
 	for i := range n {
 		if err := l.decodeField(d, i, v); err != nil {

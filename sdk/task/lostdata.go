@@ -18,7 +18,7 @@ type LostDataError struct {
 
 // Error implements error.
 func (e *LostDataError) Error() string {
-	return fmt.Sprintf("%s%s would not reach another process as it is: %s", articleFor(e.Type), e.Type, e.Why)
+	return fmt.Sprintf("cannot send %s%s to another process: %s", articleFor(e.Type), e.Type, e.Why)
 }
 
 // CheckValue returns a *LostDataError if v would lose data when sent to another process.
@@ -61,7 +61,7 @@ func checkValue(v any, t reflect.Type, types bool) error {
 func CheckType(t reflect.Type) error {
 	why := lossesOf(t).why
 	if t.Kind() == reflect.Interface && t.NumMethod() > 0 && t != errType && !t.Implements(refType) {
-		why = "it is an interface, and the receiver cannot know which type to make; use the type itself, or any for plain values"
+		why = "it is an interface, so the receiver cannot determine the concrete type; use the concrete type, or any for plain values"
 	}
 	if why != "" {
 		return &LostDataError{Type: t.String(), Why: why}
@@ -113,7 +113,8 @@ func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
 	case reflect.Map:
 		key, elem := findLosses(t.Key(), open), findLosses(t.Elem(), open)
 		if key.why == "" && holdsPointer(t.Key()) {
-			key.why = fmt.Sprintf("the keys of %s have pointers, which are others in another process; use the values themselves as keys", withArticle(t))
+			key.why = fmt.Sprintf("the keys of %s contain pointers, which lose their identity in another process; use the "+
+				"values themselves as keys", withArticle(t))
 		}
 		if key.why != "" {
 			return key
@@ -123,7 +124,7 @@ func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
 		return findLostFields(t, open)
 	}
 	if hasNoEncoding(t.Kind()) {
-		return losses{why: withArticle(t) + " cannot leave its process"}
+		return losses{why: withArticle(t) + " cannot be serialized"}
 	}
 	return losses{}
 }
@@ -144,12 +145,12 @@ func findLostFields(t reflect.Type, open map[reflect.Type]bool) losses {
 			continue
 		}
 		if !f.IsExported() && !(f.Anonymous && f.Type.Kind() == reflect.Struct) {
-			return losses{why: fmt.Sprintf("field %s of %s is not exported; export it, or tag it `msgpack:\"-\"` if it may get lost, "+
-				"or give %s MarshalBinary and UnmarshalBinary", f.Name, t, t)}
+			return losses{why: fmt.Sprintf("field %s of %s is not exported; export it, tag it `msgpack:\"-\"` to omit it, or "+
+				"implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, t)}
 		}
 		if hasNoEncoding(f.Type.Kind()) {
-			return losses{why: fmt.Sprintf("field %s of %s is %s, which cannot leave its process; tag it `msgpack:\"-\"` to leave it out, "+
-				"or give %s MarshalBinary and UnmarshalBinary", f.Name, t, withArticle(f.Type), t)}
+			return losses{why: fmt.Sprintf("field %s of %s is %s, which cannot be serialized; tag it `msgpack:\"-\"` to omit "+
+				"it, or implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, withArticle(f.Type), t)}
 		}
 		l := findLosses(f.Type, open)
 		if l.why != "" {
@@ -217,8 +218,7 @@ func leftOutByEmbedded(t reflect.Type) string {
 	if from == "" || other == "" {
 		return ""
 	}
-	return fmt.Sprintf("%s has the %s of its embedded %s, which leaves out the field %s; give the field %s a name instead of embedding it, "+
-		"or give %s a %s of its own", t, m.encoderName, from, other, from, t, m.encoderName)
+	return fmt.Sprintf("%s inherits %s from its embedded %s, which omits field %s; make %s a named field, or give %s its own %s", t, m.encoderName, from, other, from, t, m.encoderName)
 }
 
 // declares reports whether t declares the method itself. Promoted methods are generated
@@ -251,7 +251,7 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 		return known.why
 	}
 	if depth == 0 {
-		return fmt.Sprintf("it nests deeper than %d levels, or contains itself; use keys or indexes in place of pointers", maxDepth)
+		return fmt.Sprintf("it is cyclic or nested deeper than %d levels; use keys or indexes instead of pointers", maxDepth)
 	}
 	switch {
 	case v.Type() == tableType:
@@ -275,7 +275,7 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 	case reflect.Map:
 		for it := v.MapRange(); it.Next(); {
 			if k := it.Key(); k.Kind() == reflect.Interface && !k.IsNil() && holdsPointer(k.Elem().Type()) {
-				return fmt.Sprintf("a key of %s has a pointer, which is another one in another process", withArticle(v.Type()))
+				return fmt.Sprintf("a key of %s contains a pointer, which loses its identity in another process", withArticle(v.Type()))
 			}
 			if why := l.inValue(it.Key(), depth-1) + l.inValue(it.Value(), depth-1); why != "" {
 				return why
@@ -305,8 +305,8 @@ func (l *lossFinder) inInterface(v reflect.Value, depth int) string {
 	}
 	t := v.Elem().Type()
 	if v.NumMethod() > 0 && !t.Implements(refType) {
-		return fmt.Sprintf("it holds %s as the interface %s, and the receiver cannot know which type to make; "+
-			"use the type itself in place of the interface", withArticle(t), v.Type())
+		return fmt.Sprintf("it holds %s in the interface %s, so the receiver cannot determine the concrete type; use the "+
+			"concrete type instead of the interface", withArticle(t), v.Type())
 	}
 	if why := l.inValue(v.Elem(), depth-1); why != "" || !l.types {
 		return why
@@ -319,6 +319,6 @@ func unknownType(t reflect.Type) string {
 	if _, ok := nameForReceiver(t); ok || t.Implements(refType) {
 		return ""
 	}
-	return fmt.Sprintf("it holds %s as an any, and the receiver cannot find that type by its name; "+
-		"declare it outside of functions, with a name of its own", withArticle(t))
+	return fmt.Sprintf("it holds %s in an any, and the receiver cannot look up that type by name; declare it at package level "+
+		"with a unique name", withArticle(t))
 }

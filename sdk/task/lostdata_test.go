@@ -97,8 +97,8 @@ func TestValuesThatArriveWhole(t *testing.T) {
 func TestValuesThatWouldLoseDataAreRefused(t *testing.T) {
 	cycle := &ring{N: 1}
 	cycle.Next = cycle
-	hidden := "field age of task.secretive is not exported; export it, or tag it `msgpack:\"-\"` if it may get lost, " +
-		"or give task.secretive MarshalBinary and UnmarshalBinary"
+	hidden := "field age of task.secretive is not exported; export it, tag it `msgpack:\"-\"` to omit it, " +
+		"or implement MarshalBinary and UnmarshalBinary for task.secretive"
 	for _, k := range []struct {
 		v    any
 		text string
@@ -108,12 +108,12 @@ func TestValuesThatWouldLoseDataAreRefused(t *testing.T) {
 		{map[string]any{"k": &secretive{}}, hidden}, {struct{ V any }{[]any{secretive{}}}, hidden},
 		{errors.New("x"), "field s of errors.errorString is not exported"},
 		{regexp.Regexp{}, ""}, // has MarshalText
-		{stamped{time.Now(), "l"}, "task.stamped has the MarshalBinary of its embedded Time, which leaves out the field Label"},
-		{scene{[]shape{circle{1}}}, "it holds a task.circle as the interface task.shape"},
-		{cycle, "contains itself"}, {callback{}, "field F of task.callback is a func(), which cannot leave its process"},
-		{complex(1, 2), "complex128"}, {map[*int]string{}, "the keys of a map[*int]string have pointers"},
-		{map[any]int{new(int): 1}, "a key of a map[interface {}]int has a pointer"}, {randomvalues.Clash{}, `its fields A and B have the same name "x"`},
-		{struct{ V any }{make(chan int)}, "field V of struct { V interface {} }: a chan int cannot leave its process"},
+		{stamped{time.Now(), "l"}, "task.stamped inherits MarshalBinary from its embedded Time, which omits field Label"},
+		{scene{[]shape{circle{1}}}, "it holds a task.circle in the interface task.shape"},
+		{cycle, "it is cyclic"}, {callback{}, "field F of task.callback is a func(), which cannot be serialized"},
+		{complex(1, 2), "complex128"}, {map[*int]string{}, "the keys of a map[*int]string contain pointers"},
+		{map[any]int{new(int): 1}, "a key of a map[interface {}]int contains a pointer"}, {randomvalues.Clash{}, `fields A and B have the same encoded name "x"`},
+		{struct{ V any }{make(chan int)}, "field V of struct { V interface {} }: a chan int cannot be serialized"},
 	} {
 		err := CheckValue(k.v)
 		if k.text == "" {
@@ -134,14 +134,14 @@ func TestArgumentsAndResultsThatWouldLoseDataAreRefused(t *testing.T) {
 	f := mustAdd(t, "f", func(int, secretive, ...any) any { return nil })
 	for _, args := range [][]any{{1, secretive{}}, {1, refTo[secretive]("a"), 1, secretive{}}, {1, refTo[secretive]("a"), []any{refTo[int]("b"), secretive{}}}} {
 		_, err := f.NewCall(args...)
-		if _, ok := errors.AsType[*LostDataError](err); !ok || !strings.Contains(err.Error(), `of "f": a task.secretive would not`) {
+		if _, ok := errors.AsType[*LostDataError](err); !ok || !strings.Contains(err.Error(), `of "f": cannot send a task.secretive`) {
 			t.Errorf("%v: %v", args, err)
 		}
 	}
 	if _, err := f.NewCall(1, refTo[secretive]("a"), 2, []any{refTo[int]("b"), "x"}); err != nil {
 		t.Error(err)
 	}
-	if err := f.CheckResult(secretive{}); err == nil || !strings.Contains(err.Error(), `the result of "f"`) {
+	if err := f.CheckResult(secretive{}); err == nil || !strings.Contains(err.Error(), `result of "f"`) {
 		t.Error(err)
 	}
 	if err := f.CheckResult([]any{1}); err != nil {

@@ -164,7 +164,7 @@ func (e *encoder) msgpack(v any) error {
 	}
 	// Anything but exactly one value would corrupt the enclosing message.
 	if rest, err := msgp.Skip(out.Bytes()); err != nil || len(rest) > 0 {
-		return fmt.Errorf("its encoder must write exactly one msgpack value")
+		return fmt.Errorf("encoder must write exactly one msgpack value")
 	}
 	e.b = append(e.b, out.Bytes()...)
 	return nil

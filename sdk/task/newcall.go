@@ -115,7 +115,7 @@ func buildArg(v any, t reflect.Type) (Arg, error) {
 	case reflect.Struct:
 		return buildStruct(rv, t)
 	}
-	return Arg{}, fmt.Errorf("a %s has futures behind a pointer; pass the value itself", rv.Type())
+	return Arg{}, fmt.Errorf("%s has futures behind a pointer; pass the value itself", rv.Type())
 }
 
 func buildKey(r Reference, t reflect.Type) (Arg, error) {
@@ -130,7 +130,7 @@ func buildNil(t reflect.Type) (Arg, error) {
 	case reflect.Interface, reflect.Pointer, reflect.Slice, reflect.Map:
 		return Arg{}, nil
 	}
-	return Arg{}, fmt.Errorf("is nil, wants %s", t)
+	return Arg{}, fmt.Errorf("is nil, expected %s", t)
 }
 
 func buildList(rv reflect.Value, t reflect.Type) (Arg, error) {
@@ -141,11 +141,11 @@ func buildList(rv reflect.Value, t reflect.Type) (Arg, error) {
 	case reflect.Array:
 		elem = t.Elem()
 		if t.Len() != rv.Len() {
-			return Arg{}, fmt.Errorf("has %d elements, wants %s", rv.Len(), t)
+			return Arg{}, fmt.Errorf("has %d elements, expected %s", rv.Len(), t)
 		}
 	case reflect.Interface:
 	default:
-		return Arg{}, fmt.Errorf("has the type %s, wants %s", rv.Type(), t)
+		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)
 	}
 	if err := checkIfEmpty(rv, elem); err != nil {
 		return Arg{}, err
@@ -168,7 +168,7 @@ func buildMap(rv reflect.Value, t reflect.Type) (Arg, error) {
 		key, elem = t.Key(), t.Elem()
 	case reflect.Interface:
 	default:
-		return Arg{}, fmt.Errorf("has the type %s, wants %s", rv.Type(), t)
+		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)
 	}
 	if err := checkIfEmpty(rv, elem); err != nil {
 		return Arg{}, err
@@ -192,10 +192,10 @@ func buildMap(rv reflect.Value, t reflect.Type) (Arg, error) {
 // are zeroed, and those fields by name.
 func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 	if t.Kind() != reflect.Interface && rv.Type() != t {
-		return Arg{}, fmt.Errorf("has the type %s, wants %s", rv.Type(), t)
+		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)
 	}
 	if t.Kind() == reflect.Interface {
-		return Arg{}, fmt.Errorf("is a %s with futures inside; declare the parameter as %s instead of %s", rv.Type(), rv.Type(), t)
+		return Arg{}, fmt.Errorf("is a %s that contains futures; declare the parameter as %s instead of %s", rv.Type(), rv.Type(), t)
 	}
 	base := reflect.New(t).Elem()
 	base.Set(rv)
@@ -206,7 +206,7 @@ func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 			continue
 		}
 		if !f.IsExported() {
-			return Arg{}, fmt.Errorf("has a future in the unexported field %s", f.Name)
+			return Arg{}, fmt.Errorf("has a future in unexported field %s", f.Name)
 		}
 		a, err := buildArg(rv.Field(i).Interface(), f.Type)
 		if err != nil {

@@ -65,7 +65,7 @@ func (e *encoder) fromNumPy(header any, data []byte) error {
 	h, _ := header.(map[string]any)
 	dtype := asList(h["dtype"])
 	if len(dtype) != 2 {
-		return errors.New("it is or has an array with NumPy's type |O (Python objects)")
+		return errors.New("it is or contains an array with NumPy's type |O (Python objects)")
 	}
 	name, isName := dtype[1].(string)
 	if !isName {
@@ -101,7 +101,7 @@ func numPyType(name string) (typ string, size int) {
 func (e *encoder) numbers(name string, shape, steps []int, data []byte) error {
 	typ, size := numPyType(name)
 	if size == 0 {
-		return fmt.Errorf("it is or has an array with NumPy's type %s", pickle.TypeName(name))
+		return fmt.Errorf("it is or contains an array with NumPy's type %s", pickle.TypeName(name))
 	}
 	if len(shape) != len(steps) || len(shape) > maxDimensions {
 		return errPythonHeader
@@ -137,7 +137,7 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 		case length < 0 || steps[i] < 0 || steps[i] > len(data)/(length-1):
 			return nil, errPythonHeader
 		case total > max(maxRepeated, len(data))/length:
-			return nil, fmt.Errorf("it is or has an array of the shape %v that repeats its numbers to more than 4 GiB", shape)
+			return nil, fmt.Errorf("it is or contains a broadcast array of shape %v that expands to more than 4 GiB", shape)
 		}
 		inOrder = inOrder && steps[i] == total
 		total, last = total*length, last+(length-1)*steps[i]

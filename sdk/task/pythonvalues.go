@@ -36,7 +36,7 @@ func fromPython(frames [][]byte, i int) (o wire.Opaque, ok bool, err error) {
 		err = e.fromPython(h, parts, maxDepth)
 	}
 	if err != nil {
-		return o, true, fmt.Errorf("task: the value is a Python object that Go cannot read: %w; %s", err, adviceFor(err))
+		return o, true, fmt.Errorf("task: value is a Python object that Go cannot read: %w; %s", err, adviceFor(err))
 	}
 	return wire.Opaque{Raw: e.b, Frames: e.frames}, true, nil
 }
@@ -45,30 +45,30 @@ func fromPython(frames [][]byte, i int) (o wire.Opaque, ok bool, err error) {
 func adviceFor(err error) string {
 	switch text := err.Error(); {
 	case strings.Contains(text, " pandas."):
-		return "return pyarrow.Table.from_pandas(df) from the Python task, or to_numpy() of a Series"
+		return "return pyarrow.Table.from_pandas(df) from the Python task, or call to_numpy() on a Series"
 	case strings.Contains(text, " pyarrow."):
-		return `return a pyarrow.Table by itself from the Python task, such as pyarrow.table({"values": array})`
+		return `return a top-level pyarrow.Table from the Python task, such as pyarrow.table({"values": array})`
 	case strings.Contains(text, "NumPy's type"):
-		return "convert it in the Python task to bool, integers, float32 or float64 by astype, or return a pyarrow.Table, " +
-			"which can have times and texts"
+		return "use astype in the Python task to convert it to bool, an integer type, float32 or float64, or return a " +
+			"pyarrow.Table, which supports times and strings"
 	case strings.Contains(text, "compressed"):
-		return "set distributed.comm.compression to false where the value is made"
+		return "set distributed.comm.compression to false in the process that creates the value"
 	}
-	return "return plain numbers, strings, bytes, lists, dicts, arrays of numbers or a pyarrow.Table from the Python task"
+	return "return plain numbers, strings, bytes, lists, dicts, numeric arrays or a pyarrow.Table from the Python task"
 }
 
-var errPythonHeader = errors.New("it does not say how the value is encoded")
+var errPythonHeader = errors.New("its serialization header is invalid")
 
 // joinParts returns the parts of a value, rejoining the large parts that Dask splits.
 func joinParts(h map[string]any, frames [][]byte) (parts [][]byte, err error) {
 	n, ok := integer(h["num-sub-frames"])
 	if !ok || n < 0 || n > len(frames) {
-		return nil, fmt.Errorf("it has %v parts, and %d are there", h["num-sub-frames"], len(frames))
+		return nil, fmt.Errorf("it declares %v parts, but %d are present", h["num-sub-frames"], len(frames))
 	}
 	frames = frames[:n]
 	for _, c := range asList(h["compression"]) {
 		if c != nil {
-			return nil, fmt.Errorf("it is compressed by %v", c)
+			return nil, fmt.Errorf("it is compressed with %v", c)
 		}
 	}
 	splits := asList(h["split-num-sub-frames"])
@@ -93,7 +93,7 @@ func joinParts(h map[string]any, frames [][]byte) (parts [][]byte, err error) {
 // fromPython re-encodes a value or a list element.
 func (e *encoder) fromPython(h map[string]any, parts [][]byte, depth int) (err error) {
 	if depth == 0 {
-		return errors.New("it nests too deeply")
+		return errors.New("it is nested too deeply")
 	}
 	if h["is-collection"] == true {
 		return e.fromCollection(h, parts, depth)
@@ -115,9 +115,9 @@ func (e *encoder) fromPython(h map[string]any, parts [][]byte, depth int) (err e
 		e.pythonFrame(tableFrame, nil, parts[0])
 		return nil
 	case name != "":
-		return fmt.Errorf("it is or has a %s", name)
+		return fmt.Errorf("it is or contains a %s", name)
 	default:
-		return fmt.Errorf("its serializer is %q", s)
+		return fmt.Errorf("it uses the unsupported serializer %q", s)
 	}
 }
 
@@ -146,7 +146,7 @@ func (e *encoder) fromCollection(h map[string]any, parts [][]byte, depth int) er
 	case "dict":
 		e.b = msgp.AppendMapHeader(e.b, uint32(len(headers)))
 	default:
-		return fmt.Errorf("it is or has a %v", kind)
+		return fmt.Errorf("it is or contains a %v", kind)
 	}
 	for i := range headers {
 		element, _ := headers[i].(map[string]any)
@@ -157,7 +157,7 @@ func (e *encoder) fromCollection(h map[string]any, parts [][]byte, depth int) er
 		if kind == "dict" {
 			var err error
 			if e.b, err = msgp.AppendIntf(e.b, element["key"]); err != nil {
-				return fmt.Errorf("the key %v: %w", element["key"], err)
+				return fmt.Errorf("key %v: %w", element["key"], err)
 			}
 		}
 		if err := e.fromPython(element, parts[:n], depth-1); err != nil {

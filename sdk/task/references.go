@@ -134,12 +134,12 @@ func convert(v reflect.Value, t reflect.Type) (any, error) {
 		if out := v.Convert(t); sameNumber(v, out) {
 			return out.Interface(), nil
 		}
-		return nil, fmt.Errorf("is %v, which %s cannot hold", v, t)
+		return nil, fmt.Errorf("is %v, which does not fit in %s", v, t)
 	}
 	if v.Kind() == reflect.Slice && t.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Interface {
 		return convertSlice(v, t)
 	}
-	return nil, fmt.Errorf("has the type %s, wants %s", v.Type(), t)
+	return nil, fmt.Errorf("has type %s, expected %s", v.Type(), t)
 }
 
 func convertSlice(v reflect.Value, t reflect.Type) (any, error) {

@@ -41,7 +41,7 @@ func (r *Registry) Add(name string, fn any) (*Function, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if old := r.funcs[name]; old != nil {
-		return nil, fmt.Errorf("task: function %q is registered twice (as %s and as %s); give each function a name of its own",
+		return nil, fmt.Errorf("task: function %q is registered twice (as %s and as %s); give each function a unique name",
 			name, old.Signature(), f.Signature())
 	}
 	r.funcs[name] = f
@@ -149,14 +149,14 @@ var (
 
 func newFunction(name string, fn any) (*Function, error) {
 	if name == "" {
-		return nil, fmt.Errorf("task: a function needs a name; register it as Register(\"name\", fn)")
+		return nil, fmt.Errorf("task: function name is empty; use Register(\"name\", fn)")
 	}
 	v := reflect.ValueOf(fn)
 	if fn == nil || v.Kind() != reflect.Func {
-		return nil, fmt.Errorf("task: %q is registered with a %T; pass a function", name, fn)
+		return nil, fmt.Errorf("task: cannot register %q: got %T, expected a function", name, fn)
 	}
 	if v.IsNil() {
-		return nil, fmt.Errorf("task: %q is registered with a nil %T; pass a function", name, fn)
+		return nil, fmt.Errorf("task: cannot register %q: got a nil %T, expected a function", name, fn)
 	}
 	t := v.Type()
 	f := &Function{name: name, fn: v, sig: signature(t), variadic: t.IsVariadic()}
@@ -164,13 +164,13 @@ func newFunction(name string, fn any) (*Function, error) {
 		in := t.In(i)
 		if in == ctxType {
 			if i > 0 {
-				return nil, fmt.Errorf("task: %q takes a context.Context as parameter %d; it must be the first", name, i+1)
+				return nil, fmt.Errorf("task: %q takes a context.Context as parameter %d; it must be the first parameter", name, i+1)
 			}
 			f.hasCtx = true
 			continue
 		}
 		if why := unusableReason(in); why != "" {
-			return nil, fmt.Errorf("task: parameter %d of %q is a %s, and %s cannot be sent to a worker", i+1, name, in, why)
+			return nil, fmt.Errorf("task: parameter %d of %q has type %s, but %s cannot be sent to a worker", i+1, name, in, why)
 		}
 		f.params = append(f.params, param{typ: in, mayHoldReference: mayHoldReference(in, nil), mayLoseData: mayLoseData(in)})
 	}
@@ -188,12 +188,12 @@ func (f *Function) setResults(t reflect.Type) error {
 		n--
 	}
 	if n > 1 {
-		return fmt.Errorf("task: %q returns %d values (%s); return at most one value and an error, for instance a struct",
+		return fmt.Errorf("task: %q returns %d values (%s); return at most one value, such as a struct, and an error",
 			f.name, n, signatureText(t))
 	}
 	if n == 1 {
 		if why := unusableReason(t.Out(0)); why != "" {
-			return fmt.Errorf("task: the result of %q is a %s, and %s cannot leave a worker", f.name, t.Out(0), why)
+			return fmt.Errorf("task: result of %q has type %s, but %s cannot be returned from a worker", f.name, t.Out(0), why)
 		}
 		f.result = t.Out(0)
 		f.resultMayLoseData = mayLoseData(f.result)
@@ -209,7 +209,7 @@ func unusableReason(t reflect.Type) string {
 	case reflect.Func:
 		return "a function"
 	case reflect.UnsafePointer, reflect.Uintptr:
-		return "an address"
+		return "a memory address"
 	}
 	return ""
 }
@@ -249,5 +249,5 @@ func noMethod(t reflect.Type, name string) error {
 	for m := range t.Methods() {
 		names = append(names, m.Name)
 	}
-	return fmt.Errorf("task: a %s has no method %s%s", t, name, suggest.DidYouMean(name, names))
+	return fmt.Errorf("task: %s has no method %s%s", t, name, suggest.DidYouMean(name, names))
 }

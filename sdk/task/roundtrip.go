@@ -16,7 +16,7 @@ type CodecError struct {
 
 // Error implements error.
 func (e *CodecError) Error() string {
-	return fmt.Sprintf("task: %s%s cannot be written and read back: %s; export its fields, or give it MarshalBinary and UnmarshalBinary",
+	return fmt.Sprintf("task: %s%s cannot be encoded and decoded without loss: %s; export its fields, or implement MarshalBinary and UnmarshalBinary",
 		articleFor(e.Type), e.Type, e.Why)
 }
 
@@ -52,7 +52,7 @@ func RoundTripType(v any) reflect.Type {
 // dynamicProblem describes why v would have a different type after decoding, or returns "".
 func dynamicProblem(v any, depth int) string {
 	if depth >= maxDepth {
-		return "it nests too deep"
+		return "it is nested too deeply"
 	}
 	switch v := v.(type) {
 	case nil, bool, int, float64, string, []byte:
@@ -72,7 +72,7 @@ func dynamicProblem(v any, depth int) string {
 		}
 		return ""
 	}
-	return fmt.Sprintf("it holds %s where its type says any", withArticle(reflect.TypeOf(v)))
+	return fmt.Sprintf("it holds %s in an any", withArticle(reflect.TypeOf(v)))
 }
 
 // roundTripProblem describes the part of t that cannot be encoded, or returns "". open
@@ -82,7 +82,7 @@ func roundTripProblem(t reflect.Type, open []reflect.Type) string {
 		return ""
 	}
 	if slices.Contains(open, t) {
-		return fmt.Sprintf("%s contains itself, so that its values may have no end", t)
+		return fmt.Sprintf("%s is recursive, so its values may be cyclic", t)
 	}
 	open = append(open, t)
 	switch t.Kind() {
@@ -108,7 +108,7 @@ func roundTripProblem(t reflect.Type, open []reflect.Type) string {
 func pointerProblem(t reflect.Type, open []reflect.Type) string {
 	switch t.Elem().Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
-		return fmt.Sprintf("it holds %s, whose nil is not told from one to nil", withArticle(t))
+		return fmt.Sprintf("it holds %s, for which nil and a pointer to nil are indistinguishable", withArticle(t))
 	}
 	return roundTripProblem(t.Elem(), open)
 }
@@ -119,7 +119,7 @@ func fieldProblem(t reflect.Type, open []reflect.Type) string {
 		case !f.IsExported():
 			return fmt.Sprintf("field %s of %s is not exported", f.Name, t)
 		case f.Tag.Get("msgpack") == "-":
-			return fmt.Sprintf("field %s of %s is left out by its tag", f.Name, t)
+			return fmt.Sprintf("field %s of %s is omitted by its tag", f.Name, t)
 		}
 		if why := roundTripProblem(f.Type, open); why != "" {
 			return why

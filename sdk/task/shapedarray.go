@@ -38,7 +38,7 @@ func partsOfArray(v reflect.Value) (shape []int, data reflect.Value) {
 // shapeProblem describes why shape does not match data, or returns "".
 func shapeProblem(shape []int, data reflect.Value) string {
 	if len(shape) > maxDimensions {
-		return fmt.Sprintf("the array has %d dimensions, and NumPy allows %d; join some of them", len(shape), maxDimensions)
+		return fmt.Sprintf("array has %d dimensions, but NumPy allows at most %d; merge some of them", len(shape), maxDimensions)
 	}
 	count := 1
 	for _, length := range shape {
@@ -51,7 +51,7 @@ func shapeProblem(shape []int, data reflect.Value) string {
 	if count == data.Len() || shape == nil && data.IsNil() {
 		return ""
 	}
-	return fmt.Sprintf("an array of the shape %v cannot have %d numbers; give it a Shape whose product is the length of Data", shape, data.Len())
+	return fmt.Sprintf("array shape %v does not match its %d elements; the product of Shape must equal the length of Data", shape, data.Len())
 }
 
 func encodeArray(e *encoder, v reflect.Value) error {
@@ -81,7 +81,7 @@ func decodeSmallArray(d *decoder, v reflect.Value) error {
 		return err
 	}
 	if shape, data := partsOfArray(v); v.IsZero() || shapeProblem(shape, data) != "" {
-		return fmt.Errorf("the value is a map without a Shape and Data that fit, wants %s", v.Type())
+		return fmt.Errorf("value is a map without a matching Shape and Data, expected %s", v.Type())
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func decodeSmallArray(d *decoder, v reflect.Value) error {
 // setArray sets an Array from a frame, aliasing its memory if the element types match.
 func setArray(h header, data []byte, v reflect.Value) error {
 	if !strings.HasPrefix(h.typ, "[]") && h.typ != "bytes" {
-		return fmt.Errorf("the value has the type %s, wants %s", h.typ, v.Type())
+		return fmt.Errorf("value has type %s, expected %s", h.typ, v.Type())
 	}
 	t := v.Field(1).Type()
 	if h.typ == "[]bool" && t.Elem().Kind() == reflect.Bool { // the element may be a named bool type

@@ -35,10 +35,10 @@ func (t Table) Messages() ([]TableMessage, error) {
 	var messages []TableMessage
 	for b := []byte(t); ; {
 		if len(b) == 0 { // valid in Arrow, but rows may be missing
-			return nil, fmt.Errorf("the Arrow IPC stream of %d bytes has no mark at its end", len(t))
+			return nil, fmt.Errorf("the Arrow IPC stream of %d bytes has no end-of-stream marker", len(t))
 		}
 		if len(b) < 8 || binary.LittleEndian.Uint32(b) != continuation {
-			return nil, fmt.Errorf("no message of an Arrow IPC stream begins at byte %d of %d", len(t)-len(b), len(t))
+			return nil, fmt.Errorf("the Arrow IPC stream has no message marker at byte %d of %d", len(t)-len(b), len(t))
 		}
 		size, rest := uint64(binary.LittleEndian.Uint32(b[4:])), b[8:]
 		if size == 0 && len(rest) == 0 {
@@ -46,7 +46,7 @@ func (t Table) Messages() ([]TableMessage, error) {
 		}
 		body, ok := bodyLength(rest[:min(size, uint64(len(rest)))])
 		if !ok || size > uint64(len(rest)) || body > uint64(len(rest))-size {
-			return nil, fmt.Errorf("the message of the Arrow IPC stream at byte %d of %d is damaged or cut off", len(t)-len(b), len(t))
+			return nil, fmt.Errorf("the Arrow IPC message at byte %d of %d is corrupt or truncated", len(t)-len(b), len(t))
 		}
 		messages = append(messages, TableMessage{rest[:size:size], rest[size:][:body:body]})
 		b = rest[size+body:]
@@ -87,7 +87,7 @@ func tableProblem(t Table) string {
 		return ""
 	}
 	if _, err := t.Messages(); err != nil {
-		return err.Error() + "; write it with a writer for streams, such as ipc.NewWriter of arrow-go, and close that"
+		return err.Error() + "; write it with a stream writer, such as arrow-go's ipc.NewWriter, and close the writer"
 	}
 	return ""
 }
@@ -119,7 +119,8 @@ func decodeTable(d *decoder, v reflect.Value) error {
 func setTable(h header, data []byte, v reflect.Value) error {
 	switch {
 	case !tableType.AssignableTo(v.Type()):
-		return fmt.Errorf("the value is a table of Arrow, wants %s; take it as a gdask.Table, or return to_pylist() or to_numpy() from the Python task", v.Type())
+		return fmt.Errorf("value is an Arrow table, expected %s; receive it as a gdask.Table, or return to_pylist() or "+
+			"to_numpy() from the Python task", v.Type())
 	case h.typ != tableFrame && h.typ != "bytes":
 		return errNoTable(h.typ)
 	}
@@ -131,5 +132,6 @@ func setTable(h header, data []byte, v reflect.Value) error {
 }
 
 func errNoTable(typ string) error {
-	return fmt.Errorf("the value has the type %s, wants a table of Arrow; return a pyarrow.Table from the Python task, or take the value as another type", typ)
+	return fmt.Errorf("value has type %s, expected an Arrow table; return a pyarrow.Table from the Python task, or receive "+
+		"the value as another type", typ)
 }

@@ -82,14 +82,14 @@ func TestNumbersOfAnArrayAreNotCopied(t *testing.T) {
 func TestTablesAndArraysThatPythonCouldNotOpenAreRefused(t *testing.T) {
 	table := tableOfPython(t)
 	for want, v := range map[string]any{
-		"begins at byte 0 of 8":           Table("ARROW1\x00\x00"),
-		"has no schema":                   table[len(table)-8:],
-		"has no mark at its end":          table[:len(table)-8],
-		"damaged or cut off":              []Table{table[:len(table)-9]},
-		"[2 2] cannot have 3 numbers":     Array[int]{[]int{2, 2}, []int{1, 2, 3}},
-		"[] cannot have 2 numbers":        map[string]any{"a": Array[int]{Data: []int{1, 2}}},
-		"[-1 -1] cannot have 1 numbers":   Array[int]{[]int{-1, -1}, []int{1}},
-		"65 dimensions, and NumPy allows": Array[int]{make([]int, 65), nil},
+		"no message marker at byte 0 of 8":      Table("ARROW1\x00\x00"),
+		"has no schema":                         table[len(table)-8:],
+		"has no end-of-stream marker":           table[:len(table)-8],
+		"corrupt or truncated":                  []Table{table[:len(table)-9]},
+		"[2 2] does not match its 3 elements":   Array[int]{[]int{2, 2}, []int{1, 2, 3}},
+		"[] does not match its 2 elements":      map[string]any{"a": Array[int]{Data: []int{1, 2}}},
+		"[-1 -1] does not match its 1 elements": Array[int]{[]int{-1, -1}, []int{1}},
+		"65 dimensions, but NumPy allows":       Array[int]{make([]int, 65), nil},
 	} {
 		err := CheckValue(v)
 		if _, lost := errors.AsType[*LostDataError](err); !lost || !strings.Contains(err.Error(), want) {

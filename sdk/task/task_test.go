@@ -51,14 +51,14 @@ func TestRegisterRefusesWhatCannotRun(t *testing.T) {
 		fn   any
 		want string
 	}{
-		{"", func() {}, "needs a name"},
-		{"f", 3, "pass a function"},
-		{"f", nil, "pass a function"},
+		{"", func() {}, "name is empty"},
+		{"f", 3, "expected a function"},
+		{"f", nil, "expected a function"},
 		{"f", nilFunc, "nil func()"},
 		{"f", func(int, context.Context) {}, "must be the first"},
 		{"f", func(chan int) {}, "a channel"},
 		{"f", func() (int, int) { return 0, 0 }, "at most one value"},
-		{"f", func() func() { return nil }, "a function cannot leave"},
+		{"f", func() func() { return nil }, "a function cannot be returned"},
 	} {
 		err := r.Register(c.name, c.fn)
 		if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -157,10 +157,10 @@ func TestWrongArgumentsAreRefusedAtOnce(t *testing.T) {
 		want string
 	}{
 		{func(int) {}, nil, "takes 1 argument, got 0"},
-		{func(int) {}, []any{"x"}, "has the type string, wants int"},
-		{func(int8) {}, []any{300}, "which int8 cannot hold"},
-		{func(int) {}, []any{2.5}, "cannot hold"},
-		{func(uint) {}, []any{-1}, "cannot hold"},
+		{func(int) {}, []any{"x"}, "has type string, expected int"},
+		{func(int8) {}, []any{300}, "which does not fit in int8"},
+		{func(int) {}, []any{2.5}, "does not fit in"},
+		{func(uint) {}, []any{-1}, "does not fit in"},
 		{func(int) {}, []any{refTo[string]("a")}, "future of string"},
 		{func([]int) {}, []any{[]any{1, refTo[string]("a")}}, "element 1 is a future of string"},
 		{func(*holder) {}, []any{&holder{A: refTo[int]("a")}}, "behind a pointer"},
@@ -197,7 +197,7 @@ func TestResolveNamesBothSides(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := worker.Resolve(c); err == nil || !strings.Contains(err.Error(), `"f"`) || !strings.Contains(err.Error(), "begin main with cluster.Main") {
+	if _, err := worker.Resolve(c); err == nil || !strings.Contains(err.Error(), `"f"`) || !strings.Contains(err.Error(), "call cluster.Main or gdask.Main at the start of main") {
 		t.Errorf("unknown: %v", err)
 	}
 	if err := worker.Register("count-words", func(int) int { return 0 }); err != nil {

@@ -89,7 +89,7 @@ func readTimestamp(b []byte) (time.Time, []byte, error) {
 // describe names the msgpack type of the next value, for error messages.
 func describe(b []byte) string {
 	if len(b) == 0 || msgp.NextType(b) == msgp.InvalidType {
-		return "what is there"
+		return "the input"
 	}
 	return "a " + strings.ToLower(msgp.NextType(b).String())
 }

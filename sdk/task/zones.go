@@ -188,11 +188,11 @@ func makeLocation(text string) (*time.Location, error) {
 	}
 	l, err := time.LoadLocation(first)
 	if err != nil {
-		return nil, fmt.Errorf("the zone of a time is not known here: %w; install the zone data of the system (tzdata)", err)
+		return nil, fmt.Errorf("unknown time zone: %w; install the system's zone data (tzdata)", err)
 	}
 	if rest != "" && rest != fmt.Sprintf("%08x", hashRules(l)) { // Python programs do not send a hash
-		return nil, fmt.Errorf("the zone of a time, %s, has other rules here than where the time comes from; "+
-			"install the same release of the zone data (tzdata) on both machines, or send the time in UTC", first)
+		return nil, fmt.Errorf("time zone %s has different rules on this host than on the sender; install the same version of "+
+			"the zone data (tzdata) on both, or send the time in UTC", first)
 	}
 	if l == time.UTC { // the local zone of a process without zone data
 		return time.FixedZone(first, 0), nil

@@ -56,7 +56,7 @@ func TestTimesHaveTheSameRulesAfterATrip(t *testing.T) {
 func TestTimesWhoseZoneIsNotTheSameHereAreRefused(t *testing.T) {
 	type order struct{ At time.Time }
 	for zone, want := range map[string]string{
-		"Europe/Berlin 00000000": "Europe/Berlin, has other rules here", "Mars/Base 00000000": "not known here", "=x 0 no data": "malformed time zone",
+		"Europe/Berlin 00000000": "Europe/Berlin has different rules", "Mars/Base 00000000": "unknown time zone: ", "=x 0 no data": "malformed time zone",
 	} {
 		b := wire.AppendNote([]byte("\x81\xa2At"), timeNote+zone)
 		_, err := DecodeValue(wire.Opaque{Raw: append(b, "\xd6\xff\x00\x00\x00\x05"...)}, reflect.TypeFor[order]())

@@ -70,9 +70,9 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 	if err == nil {
 		confirmation = access.Confirm(challenge, proof)
 	} else {
-		verdict = "the server cannot check tokens; its log says why"
+		verdict = "the server cannot verify tokens; see its log for details"
 		if errors.Is(err, security.ErrOtherToken) {
-			verdict = "this program has another token"
+			verdict = "this program uses a different token"
 		}
 		err = &UnauthenticatedError{Reason: err}
 	}
@@ -108,7 +108,7 @@ func (c *Conn) prove(access *security.Access, challenge []byte) (confirmed bool,
 	defer c.reader.release()
 	verdict, _, err := msgp.ReadStringBytes(fieldOf(b, verdictField))
 	if err != nil {
-		return false, fmt.Errorf("wire: the answer to the proof of the token cannot be read: %w", err)
+		return false, fmt.Errorf("wire: invalid response to token proof: %w", err)
 	}
 	if verdict != "" {
 		return false, &security.TokenError{Server: c.nc.RemoteAddr().String(), Problem: verdict}
@@ -133,7 +133,7 @@ type UnauthenticatedError struct{ Reason error }
 
 // Error implements error.
 func (e *UnauthenticatedError) Error() string {
-	return fmt.Sprintf("the peer is not a process of this user on this machine, has no certificate of the cluster, and has not proved that it knows the token: %v", e.Reason) +
+	return fmt.Sprintf("peer is not a local process of the same user, has no cluster certificate, and did not present a valid token: %v", e.Reason) +
 		security.WhyOwnUserIsUnknown()
 }
 
@@ -142,8 +142,9 @@ func (e *UnauthenticatedError) Unwrap() error { return e.Reason }
 
 // daskRefusal returns the message shown to users of rejected Dask clients and workers.
 func daskRefusal() string {
-	return "this cluster of gdask accepts only its own user on its machine, certificates, and programs that know its token: set GDASK_TOKEN to the token that the " +
-		"cluster has printed, and install the Python package gdask, without which Dask cannot show it (in Python: import gdask; for nannies: --preload-nanny gdask_token)" +
+	return "this gdask cluster only accepts local processes of the same user and clients with a certificate or its token; set " +
+		"GDASK_TOKEN to the token that the cluster printed, and install the gdask Python package, which Dask needs to " +
+		"send it (in Python: import gdask; for nannies: --preload-nanny gdask_token)" +
 		security.WhyOwnUserIsUnknown()
 }
 
@@ -153,7 +154,7 @@ type refusalError struct{}
 func (refusalError) Error() string  { return daskRefusal() }
 func (refusalError) Pickle() []byte { return pickle.Error("PermissionError", daskRefusal()) }
 
-var errNoProof = errors.New("it has sent a request in place of a proof, as Dask's clients and workers do")
+var errNoProof = errors.New("it sent a request instead of a token proof, as Dask clients and workers do")
 
 // refuseRequest rejects an unauthenticated peer's first request in a form that Dask
 // displays to the user.
@@ -215,7 +216,7 @@ func (c *Conn) endWaiting() {
 func LogRefusal(l hclog.Logger, access *security.Access, peer net.Addr, err error) {
 	var refused *UnauthenticatedError
 	if errors.As(err, &refused) && access != nil && access.ShouldReport() {
-		l.Warn("a connection was refused; others within a minute are not reported", "peer", peer, "reason", refused)
+		l.Warn("connection rejected; suppressing further warnings for one minute", "peer", peer, "reason", refused)
 		return
 	}
 	l.Debug("handshake failed", "peer", peer, "error", err)

@@ -96,13 +96,13 @@ func TestWhoMayConnect(t *testing.T) {
 	}{
 		"same user on this machine":            {near, token, none, ""},
 		"far with the token":                   {far, token, token, ""},
-		"far with another token":               {far, token, other, "this program has another token; set GDASK_TOKEN"},
+		"far with another token":               {far, token, other, "this program uses a different token; set GDASK_TOKEN"},
 		"far without a token":                  {far, token, none, "/no/such/file: no such file or directory; set GDASK_TOKEN"},
 		"far, and everybody may connect":       {far, security.Options{AllowUnauthenticated: true}, none, ""},
 		"certificate":                          {func(c net.Conn) net.Conn { return certifiedConn{c, true} }, token, none, ""},
 		"proxy of this user without the token": {func(c net.Conn) net.Conn { return certifiedConn{c, false} }, token, none, "set GDASK_TOKEN"},
 		"proxy of this user with the token":    {func(c net.Conn) net.Conn { return certifiedConn{c, false} }, token, token, ""},
-		"server without a token":               {far, security.Options{TokenFile: "/dev/null/token"}, token, "the server cannot check tokens"},
+		"server without a token":               {far, security.Options{TokenFile: "/dev/null/token"}, token, "the server cannot verify tokens"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			client, server := connectTCP(t)

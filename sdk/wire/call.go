@@ -45,7 +45,7 @@ func (c *Conn) CallRaw(req Msg) (Opaque, error) {
 func (c *Conn) Answer(v any) (tooLarge bool, err error) {
 	err = c.SendValue(v)
 	if _, tooLarge = errors.AsType[*TooLargeError](err); tooLarge {
-		err = c.SendValue(FailureOf(fmt.Errorf("the answer has no place in a message: %w", err)))
+		err = c.SendValue(FailureOf(fmt.Errorf("response is too large: %w", err)))
 	}
 	return tooLarge, err
 }
@@ -56,7 +56,7 @@ func call(c *Conn, address string, req Msg, into Body) error {
 		return err
 	}
 	if err := DecodeBody(got, into); err != nil {
-		return fmt.Errorf("wire: answer to %q from %s: %w", req.Op(), address, err)
+		return fmt.Errorf("wire: response to %q from %s: %w", req.Op(), address, err)
 	}
 	return nil
 }
@@ -71,7 +71,7 @@ func DecodeBody(o Opaque, into Body) error {
 	d.startValue(o)
 	rest, err := d.decode(o.Raw, into)
 	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("wire: %d bytes behind the value", len(rest))
+		err = fmt.Errorf("wire: %d trailing bytes after value", len(rest))
 	}
 	return err
 }
@@ -85,7 +85,7 @@ func assign(into Body, got any) error {
 	}
 	body, ok := got.(Body)
 	if !ok {
-		return fmt.Errorf("wire: a %T came where a %T is due", got, into)
+		return fmt.Errorf("wire: got %T, expected %T", got, into)
 	}
 	o, err := BodyOpaque(body)
 	if err != nil {
@@ -108,7 +108,7 @@ func callRaw(c *Conn, address string, req Msg) (Opaque, error) {
 		}
 		r, ok := v.(reply)
 		if !ok {
-			return Opaque{}, fmt.Errorf("wire: %T instead of an answer to %q from %s", v, req.Op(), address)
+			return Opaque{}, fmt.Errorf("wire: got %T instead of a response to %q from %s", v, req.Op(), address)
 		}
 		if f, ok := r.value.(*Failure); ok {
 			return Opaque{}, f.remote(req.Op(), address)
@@ -117,7 +117,7 @@ func callRaw(c *Conn, address string, req Msg) (Opaque, error) {
 	}
 	b, err := c.next()
 	if err != nil {
-		return Opaque{}, fmt.Errorf("wire: answer to %q from %s: %w", req.Op(), address, err)
+		return Opaque{}, fmt.Errorf("wire: response to %q from %s: %w", req.Op(), address, err)
 	}
 	defer c.reader.release()
 	if isFailure(b) {
@@ -136,7 +136,7 @@ func isFailure(b []byte) bool {
 func (d *decoder) failure(b []byte, op, address string) error {
 	var f Failure
 	if _, err := d.decode(b, &f); err != nil {
-		return &RemoteError{Op: op, Address: address, ExceptionText: "a failure that cannot be read: " + err.Error()}
+		return &RemoteError{Op: op, Address: address, ExceptionText: "malformed error response: " + err.Error()}
 	}
 	return f.remote(op, address)
 }

@@ -20,8 +20,8 @@ type DaskReleaseError struct {
 
 // Error returns a message with both versions and upgrade instructions.
 func (e *DaskReleaseError) Error() string {
-	return fmt.Sprintf("this %s has distributed %s, but this gdask cluster needs %s or newer: "+
-		"install a newer release there, such as with `pip install --upgrade dask distributed`", e.Who, e.Release, OldestDask)
+	return fmt.Sprintf("this %s has distributed %s, but this gdask cluster requires %s or newer; upgrade it, for example with "+
+		"`pip install --upgrade dask distributed`", e.Who, e.Release, OldestDask)
 }
 
 // CheckDaskRelease returns a *DaskReleaseError if the given release of distributed is too

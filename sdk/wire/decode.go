@@ -119,7 +119,7 @@ func (d *decoder) framesOfPlaceholder(i int) ([][]byte, error) {
 	// Each frame must belong to a single placeholder. Otherwise a small message could
 	// grow without bound when it is forwarded.
 	if d.framesUsed += len(group); d.framesUsed > len(d.frames) {
-		return nil, fmt.Errorf("wire: placeholders use %d of %d frames", d.framesUsed, len(d.frames))
+		return nil, fmt.Errorf("wire: placeholders refer to %d frames, but the message has %d", d.framesUsed, len(d.frames))
 	}
 	return group, nil
 }
@@ -161,7 +161,7 @@ func placeholderFrames(frames [][]byte, i int) ([][]byte, error) {
 		}
 	}
 	if !(n >= 0 && n <= float64(len(frames)-i-1)) {
-		return nil, fmt.Errorf("wire: out-of-band frame %d announces %v sub-frames, %d follow", i, n, len(frames)-i-1)
+		return nil, fmt.Errorf("wire: out-of-band frame %d declares %v sub-frames, but %d follow", i, n, len(frames)-i-1)
 	}
 	return frames[i : i+1+int(n)], nil
 }

@@ -104,7 +104,7 @@ func (s *fileSocket) keep(control []byte, incomplete bool) error {
 		lastLostFiles.Store(time.Now().UnixNano())
 	}
 	if len(s.received) > maxWaitingFiles {
-		s.failed = errors.New("wire: the peer sends files that belong to no message")
+		s.failed = errors.New("wire: peer sent file descriptors that do not belong to any message")
 	}
 	if s.failed != nil || s.closed {
 		s.closeFilesLocked()
@@ -126,7 +126,7 @@ func (s *fileSocket) take(n int) ([]int, error) {
 		return nil, ErrFilesLost
 	}
 	if len(s.received) < n {
-		return nil, errors.New("wire: a message names shared memory, but came without its files")
+		return nil, errors.New("wire: message refers to shared memory, but its file descriptors are missing")
 	}
 	files := append([]int(nil), s.received[:n]...)
 	s.received = append(s.received[:0], s.received[n:]...)

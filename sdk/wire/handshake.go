@@ -173,11 +173,11 @@ type VersionError struct {
 
 // Error implements error.
 func (e *VersionError) Error() string {
-	which := "update the program at the other end"
+	which := "upgrade the peer"
 	if e.TheirOldest > e.Ours {
-		which = "update this program"
+		which = "upgrade this program"
 	}
-	return fmt.Sprintf("wire: the peer speaks versions %d to %d of gdask's protocol, this program %d to %d: they cannot work together; %s",
+	return fmt.Sprintf("wire: incompatible gdask protocol versions: the peer supports %d to %d, this program supports %d to %d; %s",
 		e.TheirOldest, e.Theirs, e.OurOldest, e.Ours, which)
 }
 
@@ -193,7 +193,7 @@ func negotiateVersion(theirs, theirOldest, ours, ourOldest int) (int, error) {
 // parseHandshake decodes the peer's handshake.
 func parseHandshake(b []byte) (Peer, error) {
 	if msgp.NextType(b) != msgp.MapType {
-		return Peer{}, fmt.Errorf("wire: handshake is not a map; the peer does not speak Dask's protocol")
+		return Peer{}, fmt.Errorf("wire: handshake is not a map; the peer does not speak the Dask protocol")
 	}
 	if _, err := skip(b); err != nil {
 		return Peer{}, fmt.Errorf("wire: handshake: %w", err)

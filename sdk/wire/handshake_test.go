@@ -49,7 +49,7 @@ func TestPeersOfOtherVersionsAreRefusedInASentence(t *testing.T) {
 	for _, c := range []struct {
 		version, oldest int
 		want            string
-	}{{9, 7, "versions 7 to 9 of gdask's protocol, this program 1 to 1: they cannot work together; update this program"}, {9, 1, ""}} {
+	}{{9, 7, "the peer supports 7 to 9, this program supports 1 to 1; upgrade this program"}, {9, 1, ""}} {
 		conn, err := handshakeWith(t, c.version, c.oldest)
 		if c.want == "" {
 			if err != nil || conn.Peer().GDask != protocolVersion {

@@ -52,7 +52,7 @@ type KeyError struct{ Problem string }
 
 // Error implements error.
 func (e *KeyError) Error() string {
-	return "wire: not a task key: " + e.Problem + "; keys are str, bytes, int, float or nested tuples of these"
+	return "wire: invalid task key: " + e.Problem + "; a key must be a str, bytes, int, float or a nested tuple of these"
 }
 
 // ParseKey parses the first msgpack value in raw and returns its canonical key and the

@@ -133,7 +133,7 @@ func isFramed(group [][]byte) bool {
 // value's own frames.
 func (d *decoder) attachFramed(o *Opaque, group [][]byte) error {
 	if d.inFrame {
-		return errors.New("wire: the msgpack in a frame is once more in a frame")
+		return errors.New("wire: msgpack frame is nested in another msgpack frame")
 	}
 	if err := checkValue(group[1], defaultMaxDepth); err != nil {
 		return err
@@ -196,7 +196,7 @@ func (o Opaque) Plain() (Opaque, error) {
 func (o Opaque) Msgpack() ([]byte, error) {
 	plain, err := o.plain(readsMsgpack, true, math.MaxInt64)
 	if err == nil && len(plain.Frames) > 0 {
-		err = errors.New("wire: a part of the value is in a frame of another program, which is not msgpack")
+		err = errors.New("wire: cannot convert value to msgpack: it contains a frame from another serializer")
 	}
 	return plain.Raw, err
 }
@@ -215,7 +215,7 @@ func (o Opaque) plain(peer reader, notes bool, limit int64) (Opaque, error) {
 	p := plainWriter{peer: peer, notes: notes, out: make([]byte, 0, size+64)}
 	rest, err := p.value(o.Raw, o.Frames, 0)
 	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("wire: %d bytes behind an opaque value", len(rest))
+		err = fmt.Errorf("wire: %d trailing bytes after opaque value", len(rest))
 	}
 	return Opaque{Raw: p.out, Frames: p.frames}, err
 }
@@ -274,7 +274,7 @@ func (p *plainWriter) placeholder(mark []byte, i int, frames [][]byte, depth int
 	}
 	data := group[1]
 	if len(data) > math.MaxUint32 {
-		return &TooLargeError{What: "a text or a slice of bytes", Size: int64(len(data)), Limit: math.MaxUint32, Old: true}
+		return &TooLargeError{What: "a string or byte slice", Size: int64(len(data)), Limit: math.MaxUint32, Old: true}
 	}
 	switch kind {
 	case "msgpack":
@@ -345,13 +345,13 @@ type TooLargeError struct {
 // Error implements error.
 func (e *TooLargeError) Error() string {
 	if e.What == whatFrames {
-		return fmt.Sprintf("a message with %d large parts cannot be sent, the limit is %d; divide it into smaller ones", e.Size/2, e.Limit/2)
+		return fmt.Sprintf("cannot send a message with %d large parts: the limit is %d; split it into smaller pieces", e.Size/2, e.Limit/2)
 	}
-	advice := "divide it into smaller ones"
+	advice := "split it into smaller pieces"
 	if e.Old {
-		advice = "update the program at the other end, which is older, or " + advice
+		advice = "upgrade the peer, which runs an older release, or " + advice
 	}
-	return fmt.Sprintf("%s of %s cannot be sent, the limit is %s; %s", e.What, units.FormatBytes(e.Size), units.FormatBytes(e.Limit), advice)
+	return fmt.Sprintf("cannot send %s of %s: the limit is %s; %s", e.What, units.FormatBytes(e.Size), units.FormatBytes(e.Limit), advice)
 }
 
 const whatFrames = "frames"

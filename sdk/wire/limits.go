@@ -44,5 +44,5 @@ type LimitError struct {
 
 // Error implements error.
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("wire: a message has %d %s, the limit is %d; raise Limits if the peer is trusted", e.Value, e.What, e.Limit)
+	return fmt.Sprintf("wire: message has %d %s, exceeding the limit of %d; raise Limits if the peer is trusted", e.Value, e.What, e.Limit)
 }

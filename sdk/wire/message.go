@@ -167,7 +167,7 @@ func NewRequest(op string, fields ...any) (*UnknownMsg, error) {
 	for pair := range slices.Chunk(fields, 2) {
 		name, ok := pair[0].(string)
 		if !ok || len(pair) < 2 {
-			return nil, fmt.Errorf("wire: request %s: field %v has no name or no value", op, pair[0])
+			return nil, fmt.Errorf("wire: request %s: field %v is missing a name or value", op, pair[0])
 		}
 		if o, ok := pair[1].(Opaque); ok && len(o.Frames) > 0 {
 			m.Map.Frames = o.Frames

@@ -88,7 +88,7 @@ func readInt64(b []byte) (int64, []byte, error) {
 	}
 	f, rest, err := readNumber(b)
 	if err == nil && (math.Trunc(f) != f || math.Abs(f) > 1<<63-1025) {
-		err = fmt.Errorf("wire: %v where a whole number of 64 bits is due", f)
+		err = fmt.Errorf("wire: got %v, expected a 64-bit integer", f)
 	}
 	return int64(f), rest, err
 }
@@ -117,7 +117,7 @@ func readListHeader(b []byte) (uint32, []byte, error) {
 	case msgp.MapType:
 		const set = "\x82\xa7__Set__\xc3\xa7as-list"
 		if len(b) < len(set) || string(b[:len(set)]) != set {
-			return 0, b, errors.New("wire: a map where a list is due; only {\"__Set__\": true, \"as-list\": [...]} may stand there")
+			return 0, b, errors.New("wire: got a map, expected a list or {\"__Set__\": true, \"as-list\": [...]}")
 		}
 		b = b[len(set):]
 	}
@@ -215,7 +215,7 @@ func appendNumber(b []byte, f float64) []byte {
 }
 
 // errTruncated is returned for an incomplete value.
-var errTruncated = errors.New("wire: msgpack value is cut off")
+var errTruncated = errors.New("wire: truncated msgpack value")
 
 // skip returns the bytes after the first msgpack value in b.
 func skip(b []byte) ([]byte, error) { return skipDepth(b, defaultMaxDepth) }
@@ -285,7 +285,7 @@ func valueHead(b []byte) (size int, items uint64, err error) {
 func longHead(b []byte, c byte) (size int, items uint64, err error) {
 	fixed, width := form(c)
 	if fixed == 0 {
-		return 0, 0, fmt.Errorf("wire: byte %#x starts no msgpack value", c)
+		return 0, 0, fmt.Errorf("wire: invalid msgpack type byte %#x", c)
 	}
 	if len(b) < fixed {
 		return 0, 0, errTruncated
@@ -355,10 +355,10 @@ func checkValue(b []byte, depth int) error {
 		return &LimitError{What: "or more levels of nesting", Value: uint64(depth) + 1, Limit: uint64(depth)}
 	}
 	if err != nil {
-		return fmt.Errorf("wire: frame 0 is not msgpack: %w", err)
+		return fmt.Errorf("wire: frame 0 is not valid msgpack: %w", err)
 	}
 	if len(rest) > 0 {
-		return fmt.Errorf("wire: %d bytes behind the value in frame 0", len(rest))
+		return fmt.Errorf("wire: %d trailing bytes after value in frame 0", len(rest))
 	}
 	return nil
 }

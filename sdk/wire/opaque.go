@@ -35,7 +35,7 @@ const (
 )
 
 // errByReference is returned when a Go reference is sent on a connection to another process.
-var errByReference = errors.New("wire: a Go value by reference cannot leave the process; encode it first")
+var errByReference = errors.New("wire: cannot send a Go value by reference to another process; encode it first")
 
 // MarshalMsg implements msgp.Marshaler. It appends Raw with its placeholders rebased to
 // the message being written.
@@ -60,7 +60,7 @@ func (o Opaque) MarshalMsg(b []byte) ([]byte, error) {
 	}
 	b, rest, err := rebase(b, o.Raw, func(i int) (int, error) { return o.base + i, nil }, 0)
 	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("wire: %d bytes behind an opaque value", len(rest))
+		err = fmt.Errorf("wire: %d trailing bytes after opaque value", len(rest))
 	}
 	return b, err
 }
@@ -277,7 +277,7 @@ func AppendValue(b []byte, v any) ([]byte, error) {
 	}
 	b, err := msgp.AppendIntf(b, v)
 	if err != nil {
-		return b, fmt.Errorf("wire: a message cannot hold a %T: %w", v, err)
+		return b, fmt.Errorf("wire: cannot encode %T in a message: %w", v, err)
 	}
 	return b, nil
 }

@@ -228,7 +228,7 @@ func TestPoolGivesSlotsBackAfterFailures(t *testing.T) {
 				t.Errorf("got %v", err)
 			}
 			var r HeartbeatReply
-			if err := p.Call(t.Context(), "a", &UnknownMsg{Name: "ping"}, &r); err == nil || !strings.Contains(err.Error(), `answer to "ping" from a`) {
+			if err := p.Call(t.Context(), "a", &UnknownMsg{Name: "ping"}, &r); err == nil || !strings.Contains(err.Error(), `response to "ping" from a`) {
 				t.Errorf("an answer of another shape: %v", err)
 			}
 		}
@@ -356,7 +356,7 @@ func TestStreamOfAPeerThatDoesNotReadIsGivenUp(t *testing.T) {
 		s := NewStream(NewPlainConn(near, Settings{}))
 		s.Send(make([]Msg, maxQueued+1)...)
 		<-s.Done()
-		if err := s.Err(); err == nil || !strings.Contains(err.Error(), "a peer that does not read; the limit is") {
+		if err := s.Err(); err == nil || !strings.Contains(err.Error(), "messages are queued, the limit is") {
 			t.Errorf("got %v", err)
 		}
 		if _, err := far.Read(make([]byte, 1)); err == nil {

@@ -92,15 +92,15 @@ func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 	return fr.frames, reused, asUnexpectedEOF(err)
 }
 
-var errSpeaksHTTP = errors.New("wire: the peer speaks HTTP; the address of a scheduler is the one that it prints as " +
-	`"Scheduler at", not that of its dashboard`)
+var errSpeaksHTTP = errors.New("wire: the peer speaks HTTP; use the address that the scheduler prints as " +
+	`"Scheduler at", not the dashboard address`)
 
 // speaksHTTP reports whether b looks like the start of an HTTP request or response.
 func speaksHTTP(b []byte) bool {
 	return bytes.HasPrefix(b, []byte("HTTP/1.")) || bytes.HasPrefix(b, []byte("GET /"))
 }
 
-var errSpeaksTLS = &comm.FatalError{Err: errors.New("wire: the other side speaks TLS; write tls:// in place of tcp:// in its address")}
+var errSpeaksTLS = &comm.FatalError{Err: errors.New("wire: the peer speaks TLS; use tls:// instead of tcp:// in its address")}
 
 // speaksTLS reports whether b looks like the start of a TLS 1.0 to 1.3 alert or handshake.
 func speaksTLS(b []byte) bool {
@@ -119,7 +119,7 @@ func (fr *frameReader) release() {
 // readLengths reads the lengths of n frames, allocating only as they arrive.
 func (fr *frameReader) readLengths(n uint64) error {
 	if n == 0 {
-		return errors.New("wire: message without frames")
+		return errors.New("wire: message has no frames")
 	}
 	if n > uint64(fr.limits.MaxFrames) {
 		return &LimitError{What: "frames", Value: n, Limit: uint64(fr.limits.MaxFrames)}
@@ -296,8 +296,8 @@ func checkRegion(total uint64, lengths []uint64) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("wire: leading region of %d bytes does not end at the end of a frame; "+
-		"the peer does not speak Dask's protocol, or uses another one on this port", total)
+	return fmt.Errorf("wire: leading region of %d bytes does not end on a frame boundary; the peer does not speak the Dask "+
+		"protocol on this port", total)
 }
 
 // asUnexpectedEOF converts io.EOF to io.ErrUnexpectedEOF, for use in the middle of a message.

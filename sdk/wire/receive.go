@@ -167,7 +167,7 @@ func (c *Conn) RecvValue(v Body) error {
 	}
 	defer c.reader.release()
 	if _, err := c.decoder.decode(b, v); err != nil {
-		return fmt.Errorf("wire: decode a %T: %w", v, err)
+		return fmt.Errorf("wire: decode %T: %w", v, err)
 	}
 	return missing
 }
@@ -200,7 +200,7 @@ func DecodeAnswer(frames [][]byte, op, address string) (Opaque, error) {
 
 func decoderOf(frames [][]byte) (*decoder, error) {
 	if len(frames) == 0 {
-		return nil, errors.New("wire: a message without frames")
+		return nil, errors.New("wire: message has no frames")
 	}
 	if err := checkValue(frames[0], defaultMaxDepth); err != nil {
 		return nil, err

@@ -33,7 +33,8 @@ const (
 // A connection that uses Dask's handshake is closed after this error, and the next
 // connection sends large values without shared memory. A plain connection remains usable;
 // call [Conn.PauseSharing] before resending the values.
-var ErrFilesLost = errors.New("a large value did not arrive, because this process has too many open files; close files, or raise the limit (ulimit -n)")
+var ErrFilesLost = errors.New("failed to receive a large value: this process has too many open files; close some files or " +
+	"raise the limit (ulimit -n)")
 
 // lastLostFiles is the time when descriptors from a peer were last lost, in Unix nanoseconds.
 var lastLostFiles atomic.Int64
@@ -86,7 +87,7 @@ type sharedReader struct {
 	frames []int       // indexes of the shared frames
 }
 
-var errPlace = errors.New("wire: a message names a place outside of the shared memory that it came with")
+var errPlace = errors.New("wire: message refers to a range outside its shared memory")
 
 // replacePlaces replaces each location with the frame it refers to. If the error is
 // ErrFilesLost, those frames are nil.

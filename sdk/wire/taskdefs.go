@@ -39,7 +39,7 @@ func (z *TaskDefs) UnmarshalMsg(b []byte) ([]byte, error) {
 			return b, msgp.WrapError(err, i)
 		}
 		if t.Key == "" {
-			return b, fmt.Errorf("wire: task %d of %d in a graph has no key", i, n)
+			return b, fmt.Errorf("wire: task %d of %d in the graph has no key", i, n)
 		}
 	}
 	return rest, nil

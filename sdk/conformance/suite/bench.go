@@ -23,7 +23,7 @@ func benchStart(ctx context.Context, e *env) error {
 	if err := p.health(ctx); err != nil {
 		return err
 	}
-	e.logf("from its start to its first answer: %v", time.Since(began).Round(100*time.Microsecond))
+	e.logf("time from start to first response: %v", time.Since(began).Round(100*time.Microsecond))
 	return nil
 }
 
@@ -35,7 +35,7 @@ func benchControl(ctx context.Context, e *env, p *plugin) error {
 			return err
 		}
 	}
-	e.logf("one call and its answer on the control connection: %v", (time.Since(began) / calls).Round(time.Microsecond))
+	e.logf("round trip on the control connection: %v", (time.Since(began) / calls).Round(time.Microsecond))
 	return nil
 }
 
@@ -60,7 +60,7 @@ func benchTasks(ctx context.Context, e *env) error {
 	if !s.canRun {
 		verb = "refused"
 	}
-	e.logf("tasks %s by one slot: %.0f a second", verb, tasks/time.Since(began).Seconds())
+	e.logf("tasks %s with one slot: %.0f per second", verb, tasks/time.Since(began).Seconds())
 	return nil
 }
 
@@ -70,7 +70,7 @@ func benchData(ctx context.Context, e *env) error {
 		return err
 	}
 	if !s.canRun || len(s.Large.Raw) == 0 {
-		return fmt.Errorf("the class makes no large results that the suite could ask for")
+		return fmt.Errorf("the worker class has no task that produces a large result")
 	}
 	if err := p.produce(ctx, "large", s.Runtime, s.Large); err != nil {
 		return err
@@ -80,6 +80,6 @@ func benchData(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
-	e.logf("from the worker to a peer: %.0f MiB a second", float64(v.Nbytes())/(1<<20)/time.Since(began).Seconds())
+	e.logf("transfer rate from worker to peer: %.0f MiB/s", float64(v.Nbytes())/(1<<20)/time.Since(began).Seconds())
 	return nil
 }

@@ -14,19 +14,20 @@ import (
 // configRules check how the plugin handles its configuration.
 var configRules = []rule{
 	{name: "config/defaults", check: with((*env).startPlugin, checkDefaults),
-		why:    "no configuration and the empty object are valid: they mean the defaults; only a plugin that the suite has a configuration for may need one",
-		remedy: "give every field a default; or give the suite a configuration, if something necessary has none: " + howToConfigure},
+		why: "an empty configuration and the empty object must be valid and select the defaults, unless the suite was " +
+			"given a configuration for the plugin",
+		remedy: "give every field a default, or pass the suite a configuration if a required field has none: " + howToConfigure},
 	{name: "config/unknown-key", check: with((*env).startPlugin, checkUnknownKey),
-		why:    "a key that the plugin does not know is refused by Validate and by Configure with an error that names it: a typing error must not be silently ignored",
-		remedy: "decode with sdk.DecodeConfig, or refuse unknown fields in another way"},
+		why:    "Validate and Configure must reject an unknown key with an error that names it, so that typos are not silently ignored",
+		remedy: "decode with sdk.DecodeConfig, or reject unknown fields yourself"},
 	{name: "config/no-object", check: with((*env).startPlugin, checkNoObject),
-		why:    "a configuration that is not a JSON object is refused",
-		remedy: "check what you decode"},
+		why:    "a configuration that is not a JSON object must be rejected",
+		remedy: "check for errors when decoding the configuration"},
 	{name: "config/validate-is-pure", check: with((*env).startConfigured, checkValidateChangesNothing),
-		why:    "Validate changes nothing: after it refused a configuration the plugin works with the one that it had",
-		remedy: "decode into a fresh value in Validate"},
+		why:    "Validate must have no side effects: after it rejects a configuration, the plugin keeps working with its current one",
+		remedy: "decode into a new value in Validate"},
 	{name: "config/configure-twice", check: with((*env).startConfigured, checkConfigureTwice),
-		why:    "Configure may be called again, also at the same time, and the last one counts",
+		why:    "Configure may be called repeatedly and concurrently, and the last call wins",
 		remedy: "guard the configuration with a lock"},
 }
 
@@ -37,11 +38,11 @@ func checkDefaults(ctx context.Context, e *env, p *plugin) error {
 			return err
 		}
 		if len(wrong) > 0 && len(e.program.Config) > 0 {
-			e.logf("it needs a configuration: %s", wrong[0].Message)
+			e.logf("the plugin requires a configuration: %s", wrong[0].Message)
 			continue
 		}
 		if len(wrong) > 0 {
-			return fmt.Errorf("Validate(%q) says: %s", config, wrong[0].Message)
+			return fmt.Errorf("Validate(%q) reported an error: %s", config, wrong[0].Message)
 		}
 		if err := p.configure(ctx, []byte(config)); err != nil {
 			return err
@@ -60,17 +61,17 @@ func checkUnknownKey(ctx context.Context, _ *env, p *plugin) error {
 		return err
 	}
 	if len(wrong) == 0 {
-		return fmt.Errorf("Validate accepts the key %q", unknownKey)
+		return fmt.Errorf("Validate accepted the unknown key %q", unknownKey)
 	}
 	if text := fmt.Sprint(wrong); !strings.Contains(text, unknownKey) {
-		return fmt.Errorf("Validate refuses the key %q without naming it: %s", unknownKey, shorten(text))
+		return fmt.Errorf("Validate rejected the key %q without naming it: %s", unknownKey, shorten(text))
 	}
 	err = p.configure(ctx, config)
 	if err == nil {
-		return fmt.Errorf("Configure accepts the key %q", unknownKey)
+		return fmt.Errorf("Configure accepted the unknown key %q", unknownKey)
 	}
 	if text := errors.Unwrap(err).Error(); !strings.Contains(text, unknownKey) {
-		return fmt.Errorf("Configure refuses the key %q without naming it: %s", unknownKey, shorten(text))
+		return fmt.Errorf("Configure rejected the key %q without naming it: %s", unknownKey, shorten(text))
 	}
 	return nil
 }
@@ -82,7 +83,7 @@ func checkNoObject(ctx context.Context, _ *env, p *plugin) error {
 			return err
 		}
 		if len(wrong) == 0 {
-			return fmt.Errorf("Validate accepts %q", config)
+			return fmt.Errorf("Validate accepted %q", config)
 		}
 	}
 	return p.health(ctx)
@@ -103,7 +104,7 @@ func checkValidateChangesNothing(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 	if !reflect.DeepEqual(before, after) {
-		return fmt.Errorf("the description was %+v, after Validate it is %+v", before, after)
+		return fmt.Errorf("Validate changed the description from %+v to %+v", before, after)
 	}
 	if e.program.Kind == pluginhandshake.KindWorker {
 		if err := p.noWorkers(ctx, "Validate"); err != nil {
@@ -115,7 +116,7 @@ func checkValidateChangesNothing(ctx context.Context, e *env, p *plugin) error {
 
 func checkConfigureTwice(ctx context.Context, e *env, p *plugin) error {
 	if err := p.configure(ctx, e.program.Config); err != nil {
-		return fmt.Errorf("the second time: %w", err)
+		return fmt.Errorf("second call: %w", err)
 	}
 	errs := make([]error, 8)
 	var wg sync.WaitGroup
@@ -124,7 +125,7 @@ func checkConfigureTwice(ctx context.Context, e *env, p *plugin) error {
 	}
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("%d at once: %w", len(errs), err)
+		return fmt.Errorf("%d concurrent calls: %w", len(errs), err)
 	}
 	return p.work(ctx, e)
 }

@@ -17,15 +17,15 @@ import (
 func checkLine(l pluginhandshake.Line, sockets string) error {
 	switch {
 	case l.Core != "1":
-		return fmt.Errorf("the core version is %q, want 1", l.Core)
+		return fmt.Errorf("core version is %q, want 1", l.Core)
 	case l.Version != fmt.Sprint(pluginhandshake.Bootstrap):
-		return fmt.Errorf("the version is %q, the host offered %d only", l.Version, pluginhandshake.Bootstrap)
+		return fmt.Errorf("version is %q, but the host only offered %d", l.Version, pluginhandshake.Bootstrap)
 	case l.Network != "unix":
-		return fmt.Errorf("the network is %q, want unix: hosts check who listens, which TCP does not tell", l.Network)
+		return fmt.Errorf("network is %q, want unix: hosts verify the listener's user, which is not possible over TCP", l.Network)
 	case l.Protocol != "grpc":
-		return fmt.Errorf("the protocol is %q, want grpc", l.Protocol)
+		return fmt.Errorf("protocol is %q, want grpc", l.Protocol)
 	case !strings.HasPrefix(filepath.Clean(l.Address), sockets+"/"):
-		return fmt.Errorf("the socket is %s; the host asked in PLUGIN_UNIX_SOCKET_DIR for one below %s", l.Address, sockets)
+		return fmt.Errorf("socket is %s, but PLUGIN_UNIX_SOCKET_DIR requested one under %s", l.Address, sockets)
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ func dial(l pluginhandshake.Line, identity *pluginhandshake.Identity) (*grpc.Cli
 // awaitReady waits until the client is connected. Earlier calls would either fail
 // immediately or block, depending on their options.
 func awaitReady(ctx context.Context, c *grpc.ClientConn) error {
-	ctx, cancel := withTimeout(ctx, "a connection to the socket that the plugin named")
+	ctx, cancel := withTimeout(ctx, "a connection to the plugin's socket")
 	defer cancel()
 	c.Connect()
 	for s := c.GetState(); s.String() != "READY"; s = c.GetState() {

@@ -22,14 +22,14 @@ import (
 func connectionRules() []rule {
 	all := []rule{
 		{name: "connections/socket", check: with((*env).startConfigured, checkPrivateSocket),
-			why:    "the socket by which processes get connections is open to the plugin's user alone (mode 0600)",
-			remedy: "set the mode before the first connection is accepted (sdk.Serve does)"},
+			why:    "the socket that hands out connections must only be accessible to the plugin's user (mode 0600)",
+			remedy: "set the mode before accepting the first connection (sdk.Serve does this)"},
 		{name: "connections/used-by-others", check: with((*env).startConfigured, checkUsedByOthers),
-			why:    "processes of one machine share the plugin: when its host has ended, it goes on until nobody uses it, and then ends by itself",
-			remedy: "count the connections to the socket and the relayed ones; end when there are none and the lifeline is closed"},
+			why:    "processes on one machine share the plugin, so after its host exits it must keep running while it is in use, and then exit",
+			remedy: "count the socket's connections and the relayed connections; exit once there are none and the lifeline is closed"},
 	}
 	for _, r := range transportRules {
-		all = append(all, rule{name: "connections/" + r.Name, why: r.Why, remedy: "mend Listen, Dial or the connections that they return",
+		all = append(all, rule{name: "connections/" + r.Name, why: r.Why, remedy: "fix Listen, Dial or the connections that they return",
 			check: with((*env).startConfigured, func(ctx context.Context, e *env, p *plugin) error {
 				if err := p.serve(ctx, e); err != nil {
 					return err
@@ -62,7 +62,7 @@ func (p *plugin) serve(ctx context.Context, e *env) error {
 	defer cancel()
 	socket := filepath.Join(e.sockets(), "comm")
 	if _, err := commv1.NewCommClient(p.conn).Serve(call, &commv1.ServeRequest{Socket: socket}); err != nil {
-		return fmt.Errorf("the Serve call: %w", err)
+		return fmt.Errorf("calling Serve: %w", err)
 	}
 	p.transport = pluginsocket.NewTransport(d.Name, func(ctx context.Context) (*net.UnixConn, error) { return pluginsocket.DialSocket(ctx, socket) })
 	return nil
@@ -92,7 +92,7 @@ func checkPrivateSocket(ctx context.Context, e *env, p *plugin) error {
 	}
 	st, err := os.Stat(filepath.Join(e.sockets(), "comm"))
 	if err == nil && st.Mode().Perm()&0o077 != 0 {
-		err = fmt.Errorf("the socket has the mode %04o", st.Mode().Perm())
+		err = fmt.Errorf("socket has mode %04o", st.Mode().Perm())
 	}
 	return err
 }
@@ -110,7 +110,7 @@ func checkUsedByOthers(ctx context.Context, e *env, p *plugin) error {
 		s := newTransportTest(t, p.transport, "")
 		near, far := s.connect(ln) // the process must still serve its listener
 		closeAll(near, far, ln)
-		if err := p.waitForExit(ctx, "end of the process when nobody uses it"); err != nil {
+		if err := p.waitForExit(ctx, "the process to exit once it is unused"); err != nil {
 			t.Errorf("%v", err)
 		}
 	})
@@ -178,7 +178,7 @@ func benchConnect(ctx context.Context, e *env, p *plugin) error {
 		for range connections {
 			closeAll(s.connect(ln))
 		}
-		e.logf("one connection: %v", (time.Since(began) / connections).Round(time.Microsecond))
+		e.logf("time per connection: %v", (time.Since(began) / connections).Round(time.Microsecond))
 	})
 }
 
@@ -202,8 +202,8 @@ func benchBytes(ctx context.Context, e *env, p *plugin) error {
 		}()
 		n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{far}, make([]byte, 1<<20))
 		if err != nil || n != size {
-			t.Fatalf("%d bytes of %d came: %v", n, size, err)
+			t.Fatalf("received %d of %d bytes: %v", n, size, err)
 		}
-		e.logf("bytes from one process to itself: %.0f MB/s", size/1e6/time.Since(began).Seconds())
+		e.logf("loopback throughput: %.0f MB/s", size/1e6/time.Since(began).Seconds())
 	})
 }

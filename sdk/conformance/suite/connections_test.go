@@ -64,9 +64,9 @@ func TestACommPluginPasses(t *testing.T) {
 
 func TestBrokenCommPluginsFail(t *testing.T) {
 	for _, f := range []fault{
-		{mode: "good", rule: "static/describe", says: `the kind is "worker", want "comm"`},
-		{mode: "comm-loses-bytes", rule: "connections/bytes", says: "came back different", slow: true},
-		{mode: "comm-leaves-files", rule: "lifecycle/cycles", says: "files are left", slow: true},
+		{mode: "good", rule: "static/describe", says: `kind is "worker", want "comm"`},
+		{mode: "comm-loses-bytes", rule: "connections/bytes", says: "did not arrive intact", slow: true},
+		{mode: "comm-leaves-files", rule: "lifecycle/cycles", says: "files left behind", slow: true},
 	} {
 		t.Run(f.mode, func(t *testing.T) {
 			p := programOfKind(t, pluginhandshake.KindComm, f.mode)

@@ -11,11 +11,12 @@ import (
 // endRules check how a plugin of any kind shuts down.
 var endRules = []rule{
 	{name: "lifecycle/shutdown", check: checkShutdown,
-		why:    "Shutdown ends the work of the plugin within its grace, is answered, and then the process ends by itself with exit status 0, with work and without, also when called twice",
-		remedy: "end the work, answer, stop the server, return from main"},
+		why: "Shutdown must stop the plugin's work within the grace period and respond, and the process must then exit " +
+			"with status 0, whether idle or busy, even if Shutdown is called twice",
+		remedy: "stop the work, respond, stop the server, and return from main"},
 	{name: "lifecycle/cycles", check: checkCycles,
-		why:    "nothing is left over from a plugin that was started and shut down: no process, no socket, no file",
-		remedy: "remove sockets and directories before the process ends"},
+		why:    "a plugin must not leave any processes, sockets or files behind after it shuts down",
+		remedy: "remove sockets and directories before exiting"},
 }
 
 func checkShutdown(ctx context.Context, e *env) error {
@@ -24,7 +25,7 @@ func checkShutdown(ctx context.Context, e *env) error {
 		return err
 	}
 	if err := idle.shutdown(ctx); err != nil {
-		return fmt.Errorf("without work: %w", err)
+		return fmt.Errorf("while idle: %w", err)
 	}
 	p, err := e.startWorking(ctx)
 	if err != nil {
@@ -39,7 +40,7 @@ func checkShutdown(ctx context.Context, e *env) error {
 	}()
 	err = p.shutdown(ctx)
 	if serr := <-second; err == nil && call.Err() != nil {
-		err = fmt.Errorf("a second Shutdown at the same time: %w", serr)
+		err = fmt.Errorf("concurrent second Shutdown: %w", serr)
 	}
 	return err
 }
@@ -60,7 +61,7 @@ func checkCycles(ctx context.Context, e *env) error {
 	return eventually(ctx, func() error {
 		left, err := e.files()
 		if err != nil || len(left) > 0 {
-			return errors.Join(err, fmt.Errorf("after %d cycles these files are left: %s", cycles, shorten(fmt.Sprint(left))))
+			return errors.Join(err, fmt.Errorf("files left behind after %d cycles: %s", cycles, shorten(fmt.Sprint(left))))
 		}
 		return nil
 	})

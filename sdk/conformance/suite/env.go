@@ -24,7 +24,7 @@ type env struct {
 func newEnv(p Program, logf func(string, ...any)) (*env, error) {
 	e := &env{program: p, logf: logf}
 	if !filepath.IsAbs(p.Path) {
-		return e, fmt.Errorf("the plugin's path %q is not absolute", p.Path)
+		return e, fmt.Errorf("plugin path %q is not absolute", p.Path)
 	}
 	var err error
 	if e.directory, err = os.MkdirTemp(shortTemp(), "gdask-c"); err != nil {
@@ -93,7 +93,7 @@ func (e *env) stderrText() string {
 	if len(lines) == 0 {
 		return ""
 	}
-	return "\nits last lines:\n  " + strings.Join(lines[max(0, len(lines)-16):], "\n  ")
+	return "\nlast lines of stderr:\n  " + strings.Join(lines[max(0, len(lines)-16):], "\n  ")
 }
 
 // files returns the files that the plugin left in the case's directories. Directories
@@ -122,5 +122,5 @@ func (e *env) files() ([]string, error) {
 // the timeout error.
 func withTimeout(ctx context.Context, what string) (context.Context, context.CancelFunc) {
 	d := waitTimeout(ctx)
-	return context.WithTimeoutCause(ctx, d, fmt.Errorf("%s: nothing within %v", what, d))
+	return context.WithTimeoutCause(ctx, d, fmt.Errorf("timed out after %v waiting for %s", d, what))
 }

@@ -10,33 +10,35 @@ import (
 // failureRules check how a plugin handles the death of its host and excessive output.
 var failureRules = []rule{
 	{name: "failure/host-gone", check: with((*env).startWithWorker, checkHostGone),
-		why:    "when the host dies, which closes the lifeline (file descriptor GDASK_LIFELINE) and breaks the pipes of its output, the plugin and all that it started end soon, with their workers",
-		remedy: "read the lifeline in the background; at end of file stop the workers, end the process group, exit; handle SIGPIPE, or a log line then ends the process too early"},
+		why: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE) and the output pipes, the plugin, " +
+			"its subprocesses and their workers must exit promptly",
+		remedy: "read the lifeline in the background; on EOF, stop the workers, terminate the process group and exit; handle " +
+			"SIGPIPE, or a log line will kill the process too early"},
 	{name: "failure/host-gone-early", check: checkHostGoneEarly,
-		why:    "a plugin also ends when its host dies before the first call",
-		remedy: "begin to read the lifeline before the handshake"},
+		why:    "a plugin must also exit if its host dies before the first call",
+		remedy: "start reading the lifeline before the handshake"},
 	{name: "failure/sigterm", check: with((*env).startWithWorker, checkSIGTERM),
-		why:    "SIGTERM ends the plugin by itself, its workers first: it is what service managers and supervisors send before they kill",
-		remedy: "handle SIGTERM: stop the workers, stop the server, return from main"},
+		why:    "on SIGTERM, which service managers and supervisors send before killing a process, the plugin must stop its workers and exit",
+		remedy: "handle SIGTERM: stop the workers, stop the server, and return from main"},
 	{name: "failure/long-line", check: with((*env).startWithWorker, checkLongLine),
-		why:    "70 KiB in one line of a log or of a task's output do not block the plugin, and do not get to standard output",
-		remedy: "write logs to standard error; let go-plugin, or a goroutine of your own, take what tasks print"},
+		why:    "a 70 KiB line in a log or in a task's output must not block the plugin or reach stdout",
+		remedy: "write logs to stderr; let go-plugin or your own goroutine consume task output"},
 }
 
 func checkHostGone(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	p.hangUp()
-	if err := p.waitForExit(ctx, "end of the process after its host was gone"); err != nil {
+	if err := p.waitForExit(ctx, "the process to exit after its host died"); err != nil {
 		return err
 	}
 	if s := p.signalled(); s == "broken pipe" {
-		return errors.New("a write to the host's pipes ended the process (SIGPIPE) before it could end what it runs")
+		return errors.New("writing to the host's pipes killed the process (SIGPIPE) before it could stop its workers")
 	}
 	if err := p.session.waitForEnd(ctx); err != nil {
 		return err
 	}
 	return eventually(ctx, func() error {
 		if p.groupAlive() {
-			return fmt.Errorf("processes of the plugin's process group outlive its host")
+			return fmt.Errorf("processes in the plugin's process group outlived its host")
 		}
 		return nil
 	})
@@ -51,16 +53,16 @@ func checkHostGoneEarly(ctx context.Context, e *env) error {
 		return err
 	}
 	p.hangUp()
-	return p.waitForExit(ctx, "end of the process after its host was gone")
+	return p.waitForExit(ctx, "the process to exit after its host died")
 }
 
 func checkSIGTERM(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	p.terminate()
-	if err := p.waitForExit(ctx, "end of the process after SIGTERM"); err != nil {
+	if err := p.waitForExit(ctx, "the process to exit after SIGTERM"); err != nil {
 		return err
 	}
 	if s := p.signalled(); s != "" {
-		return fmt.Errorf("SIGTERM ended the process by the signal %q instead of being handled", s)
+		return fmt.Errorf("the process was killed by signal %q instead of handling SIGTERM", s)
 	}
 	return p.session.waitForEnd(ctx)
 }

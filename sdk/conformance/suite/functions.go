@@ -99,4 +99,4 @@ func goSpecs() (*Specs, error) {
 }
 
 // failText is the error message of the failing task.
-const failText = "the conformance suite wanted this error"
+const failText = "deliberate error from the conformance suite"

@@ -19,33 +19,37 @@ import (
 // handshakeRules check the plugin's startup, up to its first calls.
 var handshakeRules = []rule{
 	{name: "handshake/line", check: checkHandshakeLine,
-		why:    "the first line on standard output is the handshake: core version 1, version 1, a unix socket in the directory of PLUGIN_UNIX_SOCKET_DIR, grpc",
-		remedy: "print nothing before that line (sdk.Serve keeps standard output clean for it)"},
+		why:    "the first line on stdout must be the handshake: core version 1, version 1, a unix socket in PLUGIN_UNIX_SOCKET_DIR, and grpc",
+		remedy: "do not print anything before the handshake line (sdk.Serve keeps stdout clean)"},
 	{name: "handshake/version-offer", check: checkVersionOffer,
-		why:    "if the host offers only versions that the plugin does not have, the handshake has one of the plugin's: the host can then name both in its error",
-		remedy: "choose from your own versions; do not repeat those of PLUGIN_PROTOCOL_VERSIONS"},
+		why: "if the host only offers unsupported versions, the handshake must name a version that the plugin supports, so " +
+			"that the host can report both",
+		remedy: "choose from the plugin's own versions instead of echoing PLUGIN_PROTOCOL_VERSIONS"},
 	{name: "handshake/mtls", check: checkMTLS,
-		why:    "a plugin that serves with TLS has its certificate in field 6 of the handshake line, and accepts only the client whose certificate is in PLUGIN_CLIENT_CERT",
-		remedy: "make a certificate for the name localhost, on the curve P-256, and let the gRPC server demand that of PLUGIN_CLIENT_CERT (sdk.Serve does); or serve without TLS"},
+		why: "a plugin that serves TLS must put its certificate in field 6 of the handshake line, and only accept the " +
+			"client whose certificate is in PLUGIN_CLIENT_CERT",
+		remedy: "generate a P-256 certificate for localhost and make the gRPC server require the certificate in " +
+			"PLUGIN_CLIENT_CERT (sdk.Serve does this), or serve without TLS"},
 	{name: "handshake/health", check: with((*env).startPlugin, checkHealth),
-		why:    "the standard health service says SERVING for the service \"plugin\"; hosts ask every few seconds and replace a plugin that does not answer",
-		remedy: "register grpc.health.v1.Health and set the service \"plugin\" to SERVING before the first line"},
+		why: "the standard health service must report SERVING for the service \"plugin\"; hosts poll it every few seconds " +
+			"and replace an unresponsive plugin",
+		remedy: "register grpc.health.v1.Health and set the service \"plugin\" to SERVING before printing the handshake line"},
 	{name: "handshake/describe", check: with((*env).startPlugin, checkDescribeCall),
-		why:    "the Describe call returns what the describe command prints",
-		remedy: "make both from one description"},
+		why:    "the Describe call must return the same description as the describe command",
+		remedy: "generate both from a single description"},
 }
 
 // configuredRules check a plugin after it has been configured.
 var configuredRules = []rule{
 	{name: "handshake/stdout-clean", check: with((*env).startConfigured, checkStdoutClean),
-		why:    "nothing follows the first line on standard output: hosts do not read it, and some are disturbed by it",
-		remedy: "log to standard error"},
+		why:    "nothing may follow the handshake line on stdout: hosts do not read it, and it can disrupt some of them",
+		remedy: "log to stderr"},
 	{name: "handshake/services", check: with((*env).startConfigured, checkServices),
-		why:    "every service that the description lists is served",
-		remedy: "register what you list, list what you register"},
+		why:    "every service listed in the description must be served",
+		remedy: "list exactly the services that you register"},
 	{name: "handshake/unknown-call", check: with((*env).startConfigured, checkUnknownCall),
-		why:    "a call that the plugin does not know is answered with Unimplemented and changes nothing: newer hosts may try such calls",
-		remedy: "leave unknown calls to the gRPC library"},
+		why:    "an unknown call must return Unimplemented and have no effect, since newer hosts may try such calls",
+		remedy: "let the gRPC library handle unknown calls"},
 }
 
 func checkHandshakeLine(ctx context.Context, e *env) error {
@@ -67,7 +71,7 @@ func checkStdoutClean(ctx context.Context, e *env, p *plugin) error {
 func (p *process) checkStdoutEmpty() error {
 	_, rest, _ := strings.Cut(p.stdout.text(), "\n")
 	if rest != "" {
-		return fmt.Errorf("behind the first line standard output has %d bytes more: %q", len(rest), shorten(rest))
+		return fmt.Errorf("stdout has %d extra bytes after the handshake line: %q", len(rest), shorten(rest))
 	}
 	return nil
 }
@@ -83,7 +87,7 @@ func checkVersionOffer(ctx context.Context, e *env) error {
 	}
 	h, err := pluginhandshake.ParseLine(line)
 	if err == nil && h.Version == "99" {
-		err = errors.New("the host offered version 99 and the plugin claims to have it")
+		err = errors.New("the host offered version 99, and the plugin claimed to support it")
 	}
 	return err
 }
@@ -106,7 +110,7 @@ func checkMTLS(ctx context.Context, e *env) error {
 		return err
 	}
 	if len(h.Certificate) == 0 && !e.program.RequireTLS {
-		e.logf("it serves without TLS, which hosts accept unless mtls is on")
+		e.logf("the plugin serves without TLS, which hosts accept unless mtls is on")
 		return nil
 	}
 	conn, err := dial(h, identity)
@@ -135,7 +139,7 @@ func (e *env) checkRefusesOthers(ctx context.Context, h pluginhandshake.Line) er
 	}
 	e.atEnd(conn.Close)
 	if (&plugin{conn: conn}).health(ctx) == nil {
-		return errors.New("a client with another certificate than that of PLUGIN_CLIENT_CERT is served")
+		return errors.New("the plugin accepted a client whose certificate does not match PLUGIN_CLIENT_CERT")
 	}
 	return nil
 }
@@ -154,7 +158,7 @@ func checkDescribeCall(ctx context.Context, e *env, p *plugin) error {
 	}
 	if e.program.Class != "" {
 		if got.Name != e.program.Class {
-			return fmt.Errorf("the name is %q, want %q", got.Name, e.program.Class)
+			return fmt.Errorf("name is %q, want %q", got.Name, e.program.Class)
 		}
 		return nil
 	}
@@ -169,14 +173,14 @@ func checkDescribeCall(ctx context.Context, e *env, p *plugin) error {
 // not its contents.
 func sameDescription(call, command sdk.Description) error {
 	if (len(call.ConfigSchema) > 0) != (len(command.ConfigSchema) > 0) {
-		return errors.New("only one of the Describe call and the describe command has a configuration schema")
+		return errors.New("only one of the Describe call and the describe command includes a configuration schema")
 	}
 	call.ConfigSchema, command.ConfigSchema = nil, nil
 	for _, d := range []*sdk.Description{&call, &command} { // nil and empty are the same on the wire
 		d.Capabilities, d.Runtimes, d.Services = append([]string{}, d.Capabilities...), append([]string{}, d.Runtimes...), append([]string{}, d.Services...)
 	}
 	if !reflect.DeepEqual(call, command) {
-		return fmt.Errorf("the Describe call says %+v, the describe command %+v", call, command)
+		return fmt.Errorf("the Describe call returned %+v, but the describe command printed %+v", call, command)
 	}
 	return nil
 }
@@ -195,21 +199,21 @@ func checkServices(ctx context.Context, e *env, p *plugin) error {
 		case pluginhandshake.CommV1, pluginhandshake.ClusterV1:
 			err = p.work(ctx, e)
 		default:
-			e.logf("service %s is not known to the suite and was not called", s)
+			e.logf("skipped service %s, which the suite does not know", s)
 		}
 		if err != nil {
-			return fmt.Errorf("service %s is listed, but: %w", s, err)
+			return fmt.Errorf("service %s is listed but does not work: %w", s, err)
 		}
 	}
 	return nil
 }
 
 func checkUnknownCall(ctx context.Context, _ *env, p *plugin) error {
-	call, cancel := withTimeout(ctx, "the answer to an unknown call")
+	call, cancel := withTimeout(ctx, "the response to an unknown call")
 	defer cancel()
 	err := p.conn.Invoke(call, "/gdask.plugin.v1.Plugin/NoSuchCall", &emptypb.Empty{}, &emptypb.Empty{}, grpc.WaitForReady(true))
 	if status.Code(err) != codes.Unimplemented {
-		return fmt.Errorf("an unknown call was answered with %s (%w), want Unimplemented", status.Code(err), err)
+		return fmt.Errorf("an unknown call returned %s (%w), want Unimplemented", status.Code(err), err)
 	}
 	return p.health(ctx)
 }

@@ -18,35 +18,37 @@ import (
 // jobRules check a cluster manager's jobs.
 var jobRules = []rule{
 	{name: "jobs/submit", check: with((*env).startConfigured, checkSubmit),
-		why:    "Submit starts each job with the command and the variables of its pool and its own, and List shows it",
-		remedy: "join Pool.Env and Job.Env; keep the ID with the job, in its name for example, so that List finds it again"},
+		why: "Submit must start each job with the pool's command and the environment variables of both the pool and the " +
+			"job, and List must show it",
+		remedy: "merge Pool.Env and Job.Env; store the ID with the job, for example in its name, so that List can find it"},
 	{name: "jobs/submit-twice", check: with((*env).startConfigured, checkSubmitTwice),
-		why:    "a job that is submitted again is not started again, also when it has ended: gdask repeats a call whose answer was lost",
-		remedy: "look for a job with the ID before you start one, with a lock against other calls; remember those that have ended for some minutes"},
+		why:    "a job that is submitted again must not start again, even if it has finished, because gdask retries calls whose response was lost",
+		remedy: "check for an existing job with the ID before starting one, while holding a lock; remember finished jobs for a few minutes"},
 	{name: "jobs/pools", check: with((*env).startConfigured, checkPools),
-		why:    "jobs of different pools can have the same ID, and List and Cancel concern one pool",
-		remedy: "identify a job by the IDs of its pool and its own"},
+		why:    "jobs in different pools may have the same ID, and List and Cancel must only affect one pool",
+		remedy: "identify a job by its pool ID and job ID together"},
 	{name: "jobs/cancel", check: with((*env).startConfigured, checkCancelJob),
-		why:    "Cancel sends SIGTERM, or what the system has for it, and gives the job time: workers hand their results to others then",
-		remedy: "end the job by force only after the grace period"},
+		why:    "Cancel must send SIGTERM (or the system's equivalent) and give the job time to exit, so that workers can transfer their results",
+		remedy: "only kill the job after the grace period"},
 	{name: "jobs/cancel-by-force", check: with((*env).startConfigured, checkCancelByForce),
-		why:    "a job that does not end within the grace period is ended by force",
-		remedy: "send SIGKILL to the job's processes after the grace period, or have the system do so"},
+		why:    "a job that does not exit within the grace period must be killed",
+		remedy: "send SIGKILL to the job's processes after the grace period, or let the system do so"},
 	{name: "jobs/cancel-unknown", check: with((*env).startConfigured, checkCancelUnknown),
-		why:    "Cancel of jobs that have ended, or that nobody knows, succeeds: gdask may be late",
-		remedy: "treat jobs that are not there as ended"},
+		why:    "Cancel must succeed for finished and unknown jobs, since gdask may cancel them late",
+		remedy: "treat missing jobs as finished"},
 	{name: "jobs/exit", check: with((*env).startConfigured, checkExit),
-		why:    "a job that ends by itself is no longer listed, or listed as ended; if a cause is given, it is the right one, with the exit code",
-		remedy: "leave the cause empty when the system does not tell it"},
+		why:    "a job that exits must be unlisted or listed as ended; if a cause is reported, the cause and exit code must be correct",
+		remedy: "leave the cause empty if the system does not report it"},
 	{name: "jobs/capabilities", check: with((*env).startConfigured, checkCapabilities),
-		why:    "the optional calls Check, Render, Logs and Watch work if the description lists them, and are answered with UNIMPLEMENTED otherwise",
-		remedy: "list the optional calls that you serve in capabilities: check, render, logs, watch (in Go: give clustermanager.New a function that returns your own type, and not an interface)"},
+		why: "the optional calls Check, Render, Logs and Watch must work if the description lists them, and return UNIMPLEMENTED otherwise",
+		remedy: "list the optional calls that you implement in capabilities: check, render, logs, watch (in Go, pass " +
+			"clustermanager.New a function that returns your concrete type, not an interface)"},
 	{name: "jobs/sigterm", check: with((*env).startConfigured, checkManagerSIGTERM),
-		why:    "SIGTERM ends the plugin by itself: it is what service managers and supervisors send before they kill",
-		remedy: "handle SIGTERM: stop the server, return from main"},
+		why:    "the plugin must exit on SIGTERM, which service managers and supervisors send before killing a process",
+		remedy: "handle SIGTERM: stop the server and return from main"},
 	{name: "jobs/host-gone", check: with((*env).startConfigured, checkManagerHostGone),
-		why:    "when the host dies, which closes the lifeline (file descriptor GDASK_LIFELINE), the plugin ends soon",
-		remedy: "read the lifeline in the background; at end of file end the process group and exit"},
+		why:    "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE), the plugin must exit promptly",
+		remedy: "read the lifeline in the background; on EOF, terminate the process group and exit"},
 }
 
 func checkSubmit(ctx context.Context, e *env, p *plugin) error {
@@ -58,9 +60,9 @@ func checkSubmit(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 	for _, id := range []string{"1", "2"} {
-		// the jobs run until the case finishes
+		// The jobs run until the case finishes.
 		if s, err := j.status(ctx, id); err != nil || s == nil || s.State == string(clustermanager.Ended) {
-			return errors.Join(err, fmt.Errorf("after Submit, List says of the job %q: %v", id, s))
+			return errors.Join(err, fmt.Errorf("after Submit, List reports job %q as %v", id, s))
 		}
 		if err := j.await(ctx, id+" started pool"); err != nil {
 			return err
@@ -69,7 +71,7 @@ func checkSubmit(ctx context.Context, e *env, p *plugin) error {
 	return eventually(ctx, func() error {
 		s, err := j.status(ctx, "1")
 		if err == nil && (s == nil || s.State != string(clustermanager.Running)) {
-			err = fmt.Errorf("a job runs, but List says of it: %v", s)
+			err = fmt.Errorf("a job is running, but List reports it as %v", s)
 		}
 		return err
 	})
@@ -107,7 +109,7 @@ func checkSubmitTwice(ctx context.Context, e *env, p *plugin) error {
 	}
 	lines, err := j.happened()
 	if n := len(slices.DeleteFunc(lines, func(line string) bool { return line != "1 started pool" })); n != 1 {
-		return fmt.Errorf("one job was submitted again and again, and was started %d times", n)
+		return fmt.Errorf("a job that was submitted repeatedly was started %d times", n)
 	}
 	return err
 }
@@ -125,7 +127,7 @@ func checkPools(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 	if s, err := one.status(ctx, "2"); err != nil || s != nil {
-		return errors.Join(err, fmt.Errorf("List of one pool has a job of another one: %v", s))
+		return errors.Join(err, fmt.Errorf("List returned a job from another pool: %v", s))
 	}
 	if err := one.cancel(ctx, waitTimeout(ctx), "1", "2"); err != nil {
 		return err
@@ -135,7 +137,7 @@ func checkPools(ctx context.Context, e *env, p *plugin) error {
 	}
 	for _, id := range []string{"1", "2"} {
 		if s, err := two.status(ctx, id); err != nil || s == nil || s.State != string(clustermanager.Running) {
-			return errors.Join(err, fmt.Errorf("Cancel in one pool has changed a job of another one: %v", s))
+			return errors.Join(err, fmt.Errorf("Cancel affected a job in another pool: %v", s))
 		}
 	}
 	return nil
@@ -158,10 +160,10 @@ func checkCancelJob(ctx context.Context, e *env, p *plugin) error {
 	}
 	// A system that only relays the signal sees the job exit normally, with code 0.
 	if !slices.Contains([]string{"", string(clustermanager.Cancelled), string(clustermanager.Succeeded)}, s.GetCause()) {
-		return fmt.Errorf("List says that a cancelled job, which ended with exit code 0, has the cause %q; want cancelled, succeeded, or none", s.Cause)
+		return fmt.Errorf("List reports cause %q for a cancelled job that exited with code 0, want cancelled, succeeded or none", s.Cause)
 	}
 	if err := j.await(ctx, "1 terminated"); err != nil {
-		return fmt.Errorf("the job got no SIGTERM: %w", err)
+		return fmt.Errorf("the job did not receive SIGTERM: %w", err)
 	}
 	return nil
 }
@@ -178,7 +180,7 @@ func checkCancelByForce(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 	if err := j.await(ctx, "1 terminated"); err != nil {
-		return fmt.Errorf("the job got no SIGTERM: %w", err)
+		return fmt.Errorf("the job did not receive SIGTERM: %w", err)
 	}
 	_, err = j.awaitEnd(ctx)
 	return err
@@ -193,7 +195,7 @@ func checkCancelUnknown(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 	if s, err := j.status(ctx, "nobody"); err != nil || s != nil {
-		return errors.Join(err, fmt.Errorf("List has a job that was never submitted: %v", s))
+		return errors.Join(err, fmt.Errorf("List returned a job that was never submitted: %v", s))
 	}
 	if err := j.start(ctx, "1"); err != nil {
 		return err
@@ -218,7 +220,7 @@ func checkExit(ctx context.Context, e *env, p *plugin) error {
 			return err
 		}
 		if s.GetCause() != "" && (s.GetCause() != string(want) || fmt.Sprint(s.GetExitCode()) != code) {
-			return fmt.Errorf("List says that a job with exit code %s has ended with the cause %q and the exit code %d; want %s, or no cause", code, s.Cause, s.ExitCode, want)
+			return fmt.Errorf("for a job that exited with code %s, List reports cause %q and exit code %d, want %s or no cause", code, s.Cause, s.ExitCode, want)
 		}
 	}
 	return nil
@@ -241,11 +243,11 @@ func checkCapabilities(ctx context.Context, e *env, p *plugin) error {
 		has := status.Code(errors.Unwrap(err)) != codes.Unimplemented
 		switch listed := slices.Contains(d.Capabilities, name); {
 		case listed != has:
-			says := "works"
+			says := "succeeded"
 			if err != nil {
-				says = "says: " + err.Error()
+				says = "failed: " + err.Error()
 			}
-			errs = append(errs, fmt.Errorf("the capabilities are %q, but the call for %s %s", d.Capabilities, name, says))
+			errs = append(errs, fmt.Errorf("capabilities are %q, but the %s call %s", d.Capabilities, name, says))
 		case has && err != nil:
 			errs = append(errs, err)
 		}
@@ -255,7 +257,7 @@ func checkCapabilities(ctx context.Context, e *env, p *plugin) error {
 
 func checkAccepts(ctx context.Context, j *jobs) error {
 	if _, err := j.client.Check(ctx, &clusterv1.CheckRequest{Pool: j.pool}); err != nil {
-		return fmt.Errorf("the Check call for jobs that can run: %w", err)
+		return fmt.Errorf("calling Check with a valid pool: %w", err)
 	}
 	return nil
 }
@@ -263,10 +265,10 @@ func checkAccepts(ctx context.Context, j *jobs) error {
 func checkRender(ctx context.Context, j *jobs) error {
 	r, err := j.client.Render(ctx, &clusterv1.RenderRequest{Pool: j.pool, Job: newSuiteJob("render")})
 	if err != nil {
-		return fmt.Errorf("the Render call: %w", err)
+		return fmt.Errorf("calling Render: %w", err)
 	}
 	if r.Text == "" || strings.Contains(r.Text, "hush-hush") {
-		return fmt.Errorf("the answer to Render is nothing, or the value of a variable, which may be a secret: %q", shorten(r.Text))
+		return fmt.Errorf("the Render response is empty or contains the value of an environment variable, which may be secret: %q", shorten(r.Text))
 	}
 	return nil
 }
@@ -274,7 +276,7 @@ func checkRender(ctx context.Context, j *jobs) error {
 func checkNews(ctx context.Context, j *jobs) error {
 	stream, err := j.client.Watch(ctx, &clusterv1.WatchRequest{})
 	if err != nil {
-		return fmt.Errorf("the Watch call: %w", err)
+		return fmt.Errorf("calling Watch: %w", err)
 	}
 	news := make(chan error, 1)
 	go func() {
@@ -288,7 +290,7 @@ func checkNews(ctx context.Context, j *jobs) error {
 		select {
 		case err := <-news:
 			if err != nil {
-				return fmt.Errorf("the Watch call, waiting for the news of a job: %w", err)
+				return fmt.Errorf("calling Watch, waiting for a job event: %w", err)
 			}
 			return nil
 		case <-time.After(time.Second):
@@ -308,12 +310,12 @@ func checkJobLogs(ctx context.Context, j *jobs) error {
 			return nil
 		}
 		if err == nil && (len(r.Lines) != 1 || !strings.Contains(r.Lines[0], "hello from logs")) {
-			err = fmt.Errorf("the last line of a job is %q, want hello from logs", r.Lines)
+			err = fmt.Errorf("last log line of the job is %q, want \"hello from logs\"", r.Lines)
 		}
 		return err
 	})
 	if err == nil && last != nil {
-		err = fmt.Errorf("the Logs call: %w", last)
+		err = fmt.Errorf("calling Logs: %w", last)
 	}
 	return err
 }
@@ -323,11 +325,11 @@ func checkManagerSIGTERM(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 	p.terminate()
-	if err := p.waitForExit(ctx, "end of the process after SIGTERM"); err != nil {
+	if err := p.waitForExit(ctx, "the process to exit after SIGTERM"); err != nil {
 		return err
 	}
 	if s := p.signalled(); s != "" {
-		return fmt.Errorf("SIGTERM ended the process by the signal %q instead of being handled", s)
+		return fmt.Errorf("the process was killed by signal %q instead of handling SIGTERM", s)
 	}
 	return p.checkNothingLeft(ctx)
 }
@@ -337,12 +339,12 @@ func checkManagerHostGone(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 	p.hangUp()
-	if err := p.waitForExit(ctx, "end of the process after its host was gone"); err != nil {
+	if err := p.waitForExit(ctx, "the process to exit after its host died"); err != nil {
 		return err
 	}
 	return eventually(ctx, func() error {
 		if p.groupAlive() {
-			return errors.New("processes of the plugin's process group outlive its host")
+			return errors.New("processes in the plugin's process group outlived its host")
 		}
 		return nil
 	})

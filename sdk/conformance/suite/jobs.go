@@ -60,7 +60,7 @@ func (j *jobs) submit(ctx context.Context, ids ...string) error {
 		r.Jobs = append(r.Jobs, newSuiteJob(id))
 	}
 	if _, err := j.client.Submit(ctx, r); err != nil {
-		return fmt.Errorf("Submit of %q: %w", ids, err)
+		return fmt.Errorf("Submit(%q): %w", ids, err)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func (j *jobs) cancel(ctx context.Context, grace time.Duration, ids ...string) e
 	ctx, cancel := withTimeout(ctx, "Cancel")
 	defer cancel()
 	if _, err := j.client.Cancel(ctx, &clusterv1.CancelRequest{Pool: j.pool.Id, Jobs: ids, GraceMs: grace.Milliseconds()}); err != nil {
-		return fmt.Errorf("Cancel of %q: %w", ids, err)
+		return fmt.Errorf("Cancel(%q): %w", ids, err)
 	}
 	return nil
 }
@@ -85,10 +85,10 @@ func (j *jobs) status(ctx context.Context, id string) (*clusterv1.JobStatus, err
 	var found *clusterv1.JobStatus
 	for _, s := range r.Jobs {
 		if !slices.Contains([]string{string(clustermanager.Queued), string(clustermanager.Starting), string(clustermanager.Running), string(clustermanager.Ended)}, s.State) {
-			return nil, fmt.Errorf("List says that the job %q is %q; want queued, starting, running or ended", s.Id, s.State)
+			return nil, fmt.Errorf("List reports job %q as %q, want queued, starting, running or ended", s.Id, s.State)
 		}
 		if s.Id == id && found != nil {
-			return nil, fmt.Errorf("List has the job %q twice", id)
+			return nil, fmt.Errorf("List returned job %q twice", id)
 		}
 		if s.Id == id {
 			found = s
@@ -110,7 +110,7 @@ func (j *jobs) await(ctx context.Context, line string) error {
 		if err != nil || slices.Contains(lines, line) {
 			return err
 		}
-		return fmt.Errorf("the jobs did not write %q, only %q; jobs of the suite must run on this machine", line, lines)
+		return fmt.Errorf("the jobs did not log %q, only %q; the suite's jobs must run on this machine", line, lines)
 	})
 }
 
@@ -127,7 +127,7 @@ func (j *jobs) awaitEnd(ctx context.Context) (last *clusterv1.JobStatus, err err
 	err = eventually(ctx, func() error {
 		s, err := j.status(ctx, "1")
 		if err == nil && s != nil && s.State != string(clustermanager.Ended) {
-			err = fmt.Errorf("List says that the job %q is %s; it must have ended", s.Id, s.State)
+			err = fmt.Errorf("List reports job %q as %s, want ended", s.Id, s.State)
 		}
 		last = s
 		return err

@@ -116,12 +116,12 @@ func TestBrokenClusterManagersFail(t *testing.T) {
 		t.Skip("takes long")
 	}
 	for _, f := range []fault{
-		{mode: "cluster-no-env", rule: "jobs/submit", says: "join Pool.Env"},
+		{mode: "cluster-no-env", rule: "jobs/submit", says: "merge Pool.Env"},
 		{mode: "cluster-starts-twice", rule: "jobs/submit-twice", says: "was started"},
-		{mode: "cluster-one-pool", rule: "jobs/pools", says: "did not write", slow: true},
-		{mode: "cluster-kills", rule: "jobs/cancel", says: "no SIGTERM", slow: true},
-		{mode: "cluster-patient", rule: "jobs/cancel-by-force", says: "must have ended", slow: true},
-		{mode: "cluster-knows-all", rule: "jobs/cancel-unknown", says: "Cancel of"},
+		{mode: "cluster-one-pool", rule: "jobs/pools", says: "did not log", slow: true},
+		{mode: "cluster-kills", rule: "jobs/cancel", says: "did not receive SIGTERM", slow: true},
+		{mode: "cluster-patient", rule: "jobs/cancel-by-force", says: "want ended", slow: true},
+		{mode: "cluster-knows-all", rule: "jobs/cancel-unknown", says: `Cancel(["`},
 		{mode: "cluster-all-succeed", rule: "jobs/exit", says: "want failed"},
 	} {
 		t.Run(f.mode, func(t *testing.T) {

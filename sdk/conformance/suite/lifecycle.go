@@ -16,20 +16,23 @@ import (
 // lifecycleRules check how workers start and stop.
 var lifecycleRules = []rule{
 	{name: "lifecycle/start", check: with((*env).startConfigured, checkStart),
-		why:    "Start answers when the worker has joined: its scheduler knows it by the name and the address of the answer, and List shows it running",
-		remedy: "answer Start only after the scheduler said OK to register-worker"},
+		why: "Start must return once the worker has registered with the scheduler under the name and address in the " +
+			"response, and List must show it as running",
+		remedy: "only respond to Start after the scheduler has replied OK to register-worker"},
 	{name: "lifecycle/watch", check: with((*env).startWithWorker, checkWatch),
-		why:    "Watch sends the present workers, then one event with snapshot_end, then every change; a worker that was stopped ends as exited, without an error",
-		remedy: "send the snapshot first, and the state EXITED when the worker has ended"},
+		why: "Watch must send the existing workers, one event with snapshot_end, and then every change; a stopped worker " +
+			"must be reported as exited, without an error",
+		remedy: "send the snapshot first, and the EXITED state when a worker exits"},
 	{name: "lifecycle/order", check: with((*env).startConfigured, checkOrder),
-		why:    "calls in an unexpected order do no harm: Stop of an unknown worker and a second Stop succeed, Drain of an unknown worker is NotFound, Start without a scheduler is refused",
-		remedy: "look workers up by id and treat those that are not there as ended"},
+		why: "calls in an unexpected order must be harmless: Stop succeeds for an unknown or already stopped worker, Drain " +
+			"returns NotFound for an unknown worker, and Start fails without a scheduler",
+		remedy: "look up workers by id, and treat missing ones as exited"},
 	{name: "lifecycle/drain", check: with((*env).startWithWorker, checkDrain),
-		why:    "Drain retires the worker and answers when it has ended",
-		remedy: "tell the scheduler that the worker leaves, finish what runs, leave"},
+		why:    "Drain must retire the worker and return once it has exited",
+		remedy: "notify the scheduler that the worker is leaving, finish the running tasks, and stop the worker"},
 	{name: "lifecycle/unreachable", check: with((*env).startConfigured, checkUnreachable),
-		why:    "Start of a worker whose scheduler cannot be reached fails within its deadline, leaves no worker behind and does no harm to the next Start",
-		remedy: "stop trying to join after death_timeout_ms, and at the call's deadline"},
+		why:    "if the scheduler is unreachable, Start must fail within its deadline, leave no worker behind, and not affect the next Start",
+		remedy: "stop trying to register after death_timeout_ms or at the call's deadline"},
 }
 
 // pluginWithWorker is a plugin with one worker that has registered with the suite's scheduler.
@@ -72,21 +75,21 @@ func checkStart(ctx context.Context, e *env, p *plugin) error {
 	}
 	w := s.registered("suite-worker")
 	if w == nil {
-		return errors.New("the answer to Start came before the worker had registered with its scheduler")
+		return errors.New("the Start call returned before the worker had registered with the scheduler")
 	}
 	var errs []error
 	if r.Id == "" {
-		errs = append(errs, errors.New("the answer to Start has no id"))
+		errs = append(errs, errors.New("the Start response has no id"))
 	}
 	if r.Address != w.reg.Address {
-		errs = append(errs, fmt.Errorf("the answer to Start says address %q, the registration %q", r.Address, w.reg.Address))
+		errs = append(errs, fmt.Errorf("the Start response has address %q, but the worker registered as %q", r.Address, w.reg.Address))
 	}
 	infos, err := p.listWorkers(ctx)
 	if err != nil {
 		return err
 	}
 	if len(infos) != 1 || infos[0].Id != r.Id || infos[0].State != workerv1.WorkerState_WORKER_STATE_RUNNING {
-		errs = append(errs, fmt.Errorf("the List call says %v, want the one worker %q, running", infos, r.Id))
+		errs = append(errs, fmt.Errorf("the List call returned %v, want only worker %q, running", infos, r.Id))
 	}
 	return errors.Join(errs...)
 }
@@ -97,12 +100,12 @@ func (p *plugin) watchUntil(ctx context.Context, what string, match func(*worker
 	defer cancel()
 	stream, err := p.workerClient.Watch(ctx, &workerv1.WatchRequest{})
 	if err != nil {
-		return fmt.Errorf("the Watch call: %w", err)
+		return fmt.Errorf("calling Watch: %w", err)
 	}
 	for {
 		r, err := stream.Recv()
 		if err != nil {
-			return fmt.Errorf("the Watch call, waiting for %s: %w", what, err)
+			return fmt.Errorf("calling Watch, waiting for %s: %w", what, err)
 		}
 		if match(r) {
 			return nil
@@ -113,11 +116,11 @@ func (p *plugin) watchUntil(ctx context.Context, what string, match func(*worker
 func checkWatch(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	var present, ended []*workerv1.WorkerInfo
 	snapshot, stopErr := false, make(chan error, 1)
-	err := p.watchUntil(ctx, "the event of the worker's end", func(r *workerv1.WatchResponse) bool {
+	err := p.watchUntil(ctx, "the worker's exit event", func(r *workerv1.WatchResponse) bool {
 		switch {
 		case r.SnapshotEnd:
 			snapshot = true
-			go func() { stopErr <- p.stopWorker(ctx, p.workerID, "the suite stops it") }()
+			go func() { stopErr <- p.stopWorker(ctx, p.workerID, "stopped by the conformance suite") }()
 		case !snapshot:
 			present = append(present, r.Worker)
 		case r.Worker.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED:
@@ -133,10 +136,10 @@ func checkWatch(ctx context.Context, _ *env, p *pluginWithWorker) error {
 		return err
 	}
 	if len(present) != 1 || present[0].Id != p.workerID {
-		return fmt.Errorf("before snapshot_end came %v, want the one worker %q", present, p.workerID)
+		return fmt.Errorf("snapshot contains %v, want only worker %q", present, p.workerID)
 	}
 	if ended[0].Id != p.workerID || ended[0].Error != "" {
-		return fmt.Errorf("the worker's end came as %v, want the id %q and no error", ended[0], p.workerID)
+		return fmt.Errorf("exit event is %v, want id %q and no error", ended[0], p.workerID)
 	}
 	return nil
 }
@@ -148,10 +151,10 @@ func checkOrder(ctx context.Context, e *env, p *plugin) error {
 	call, cancel := withTimeout(ctx, "Drain and Start")
 	defer cancel()
 	if _, err := p.workerClient.Drain(call, &workerv1.DrainRequest{Id: "nobody"}); status.Code(err) != codes.NotFound {
-		return fmt.Errorf("Drain of an unknown worker was answered with %s, want NotFound", status.Code(err))
+		return fmt.Errorf("Drain of an unknown worker returned %s, want NotFound", status.Code(err))
 	}
 	if _, err := p.workerClient.Start(call, &workerv1.StartRequest{Nthreads: 1}); err == nil {
-		return errors.New("a Start without a scheduler's address succeeded")
+		return errors.New("a Start call without a scheduler address succeeded")
 	}
 	s, err := e.newScheduler(ctx)
 	if err != nil {
@@ -163,7 +166,7 @@ func checkOrder(ctx context.Context, e *env, p *plugin) error {
 	}
 	for _, turn := range []string{"first", "second"} {
 		if err := p.stopWorker(ctx, r.Id, turn); err != nil {
-			return fmt.Errorf("the %s time: %w", turn, err)
+			return fmt.Errorf("%s call: %w", turn, err)
 		}
 	}
 	if err := p.noWorkers(ctx, "Stop"); err != nil {
@@ -177,7 +180,7 @@ func checkOrder(ctx context.Context, e *env, p *plugin) error {
 func (p *plugin) noWorkers(ctx context.Context, after string) error {
 	infos, err := p.listWorkers(ctx)
 	if err == nil && len(infos) > 0 {
-		err = fmt.Errorf("after %s the plugin lists %v, want no workers", after, infos)
+		err = fmt.Errorf("after %s, the plugin lists %v, want no workers", after, infos)
 	}
 	return err
 }
@@ -186,7 +189,7 @@ func checkDrain(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	call, cancel := withTimeout(ctx, "Drain")
 	defer cancel()
 	if _, err := p.workerClient.Drain(call, &workerv1.DrainRequest{Id: p.workerID, TimeoutMs: (waitTimeout(ctx) / 2).Milliseconds()}); err != nil {
-		return fmt.Errorf("the Drain call: %w", err)
+		return fmt.Errorf("calling Drain: %w", err)
 	}
 	if err := p.noWorkers(ctx, "Drain"); err != nil {
 		return err
@@ -215,12 +218,12 @@ func checkUnreachable(ctx context.Context, e *env, p *plugin) error {
 		Scheduler: nowhere, Nthreads: 1, LocalDirectory: e.local(), DeathTimeoutMs: time.Second.Milliseconds(),
 	})
 	if err == nil {
-		return fmt.Errorf("the Start call succeeded, though nobody listens on %s", nowhere)
+		return fmt.Errorf("the Start call succeeded, but nothing is listening on %s", nowhere)
 	}
 	if call.Err() != nil {
-		return fmt.Errorf("a Start with a death timeout of 1 s had not failed after %v", waitTimeout(ctx))
+		return fmt.Errorf("a Start call with a 1s death timeout had not failed after %v", waitTimeout(ctx))
 	}
-	if err := p.noWorkers(ctx, "the Start that failed"); err != nil {
+	if err := p.noWorkers(ctx, "the failed Start"); err != nil {
 		return err
 	}
 	s, err := e.newScheduler(ctx)

@@ -99,13 +99,13 @@ func (e *env) startConfigured(ctx context.Context) (*plugin, error) {
 	}
 	err = p.configure(ctx, e.program.Config)
 	if err != nil && len(e.program.Config) == 0 && !e.progress.configured {
-		err = fmt.Errorf("%w\nif it cannot do without a configuration, give it one: %s", err, howToConfigure)
+		err = fmt.Errorf("%w\nif the plugin requires a configuration, provide one: %s", err, howToConfigure)
 	}
 	return p, needed(&e.progress.configured, err)
 }
 
 // howToConfigure explains how to pass a plugin configuration to the suite.
-const howToConfigure = "`gdask --config FILE plugin test NAME` takes that of the file, and a Go test has Program.Config"
+const howToConfigure = "use `gdask --config FILE plugin test NAME`, or set Program.Config in a Go test"
 
 func (p *plugin) configure(ctx context.Context, config []byte) error {
 	ctx, cancel := withTimeout(ctx, "Configure")
@@ -132,10 +132,10 @@ func (p *plugin) health(ctx context.Context) error {
 	defer cancel()
 	r, err := healthv1.NewHealthClient(p.conn).Check(ctx, &healthv1.HealthCheckRequest{Service: "plugin"})
 	if err != nil {
-		return fmt.Errorf("grpc.health.v1.Health/Check of service %q: %w", "plugin", err)
+		return fmt.Errorf("grpc.health.v1.Health/Check for service %q: %w", "plugin", err)
 	}
 	if r.Status != healthv1.HealthCheckResponse_SERVING {
-		return fmt.Errorf("grpc.health.v1.Health/Check of service %q says %s, want SERVING", "plugin", r.Status)
+		return fmt.Errorf("grpc.health.v1.Health/Check for service %q returned %s, want SERVING", "plugin", r.Status)
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func (p *plugin) description(ctx context.Context) (sdk.Description, error) {
 	defer cancel()
 	r, err := p.pluginClient.Describe(ctx, &pluginv1.DescribeRequest{})
 	if err != nil {
-		return sdk.Description{}, fmt.Errorf("the Describe call: %w", err)
+		return sdk.Description{}, fmt.Errorf("calling Describe: %w", err)
 	}
 	d := sdk.Description{
 		Kind: r.Kind, Name: r.Name, Version: r.Version, SDKVersion: r.SdkVersion, Services: r.Services,
@@ -166,7 +166,7 @@ func (p *plugin) startWorker(ctx context.Context, e *env, s *scheduler, name str
 		Scheduler: s.address(), Name: name, Nthreads: 1, LocalDirectory: e.local(), DeathTimeoutMs: waitTimeout(ctx).Milliseconds(),
 	})
 	if err != nil {
-		return nil, fmt.Errorf("the Start call: %w", err)
+		return nil, fmt.Errorf("calling Start: %w", err)
 	}
 	return r, nil
 }
@@ -186,7 +186,7 @@ func (p *plugin) listWorkers(ctx context.Context) ([]*workerv1.WorkerInfo, error
 	defer cancel()
 	r, err := p.workerClient.List(ctx, &workerv1.ListRequest{})
 	if err != nil {
-		return nil, fmt.Errorf("the List call: %w", err)
+		return nil, fmt.Errorf("calling List: %w", err)
 	}
 	return r.Workers, nil
 }
@@ -220,17 +220,17 @@ func (e *env) startWorking(ctx context.Context) (*plugin, error) {
 // shutdown calls Shutdown and checks that the process exits with code 0 and leaves
 // nothing behind.
 func (p *plugin) shutdown(ctx context.Context) error {
-	call, cancel := withTimeout(ctx, "the answer to Shutdown")
+	call, cancel := withTimeout(ctx, "the response to Shutdown")
 	defer cancel()
-	_, err := p.pluginClient.Shutdown(call, &pluginv1.ShutdownRequest{GraceMs: (waitTimeout(ctx) / 3).Milliseconds(), Reason: "the suite is done"})
+	_, err := p.pluginClient.Shutdown(call, &pluginv1.ShutdownRequest{GraceMs: (waitTimeout(ctx) / 3).Milliseconds(), Reason: "conformance test finished"})
 	if err != nil {
-		return fmt.Errorf("the Shutdown call: %w", err)
+		return fmt.Errorf("calling Shutdown: %w", err)
 	}
-	if err := p.waitForExit(ctx, "end of the process after Shutdown was answered"); err != nil {
+	if err := p.waitForExit(ctx, "the process to exit after Shutdown"); err != nil {
 		return err
 	}
 	if code := p.cmd.ProcessState.ExitCode(); code != 0 {
-		return fmt.Errorf("after Shutdown the process ended with %s, want exit status 0", p.cmd.ProcessState)
+		return fmt.Errorf("after Shutdown, the process exited with %s, want exit status 0", p.cmd.ProcessState)
 	}
 	return p.checkNothingLeft(ctx)
 }
@@ -239,7 +239,7 @@ func (p *plugin) shutdown(ctx context.Context) error {
 func (p *plugin) checkNothingLeft(ctx context.Context) error {
 	err := eventually(ctx, func() error {
 		if p.groupAlive() {
-			return errors.New("processes of the plugin's process group live on after it")
+			return errors.New("processes in the plugin's process group outlived the plugin")
 		}
 		return nil
 	})
@@ -247,7 +247,7 @@ func (p *plugin) checkNothingLeft(ctx context.Context) error {
 		return err
 	}
 	if _, err := os.Lstat(p.line.Address); err == nil {
-		return fmt.Errorf("the socket %s is still there after the process ended", filepath.Base(p.line.Address))
+		return fmt.Errorf("socket %s still exists after the process exited", filepath.Base(p.line.Address))
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func (e *env) run(ctx context.Context, args []string, more ...string) (*process,
 	if err != nil {
 		return nil, err
 	}
-	return p, p.waitForExit(ctx, "end of the program")
+	return p, p.waitForExit(ctx, "the program to exit")
 }
 
 // waitForExit waits for the process to exit.
@@ -139,7 +139,7 @@ func (p *process) exited() bool {
 
 // readHandshake waits for the handshake line.
 func (p *process) readHandshake(ctx context.Context) (string, error) {
-	ctx, cancel := withTimeout(ctx, "the line on standard output with which a plugin introduces itself")
+	ctx, cancel := withTimeout(ctx, "the plugin's handshake line on stdout")
 	defer cancel()
 	select {
 	case <-p.stdout.line:
@@ -149,7 +149,7 @@ func (p *process) readHandshake(ctx context.Context) (string, error) {
 	}
 	line, ok := p.stdout.firstLine()
 	if !ok {
-		return "", errors.New("the process ended (" + p.cmd.ProcessState.String() + ") before it introduced itself on standard output")
+		return "", errors.New("the process exited (" + p.cmd.ProcessState.String() + ") before printing its handshake line on stdout")
 	}
 	return line, nil
 }

@@ -5,7 +5,7 @@ package suite
 import "errors"
 
 func (p *process) spawn(bool) error {
-	return errors.New("the suite needs process groups and unix sockets; run it on a unix system")
+	return errors.New("the suite requires process groups and Unix sockets; run it on a Unix system")
 }
 
 func (p *process) terminate()        {}

@@ -32,7 +32,7 @@ func TestAProgramHostInGoPasses(t *testing.T) {
 func TestAProgramWithoutTheFunctionsOfTheSuitePasses(t *testing.T) {
 	r := &report{ctx: t.Context(), only: "host/error"}
 	p := hostProgram(t, "without-functions")
-	if ProgramHost(r, p); r.name != "" || !strings.Contains(r.notes, "left out") {
+	if ProgramHost(r, p); r.name != "" || !strings.Contains(r.notes, "skipped most cases") {
 		t.Errorf("the case %q was run; notes are %q", r.name, r.notes)
 	}
 	ProgramHost(t, p)
@@ -44,23 +44,23 @@ var programFaults = []fault{
 	{mode: "handmade", rule: "host/hello", says: "versions 7 to 7"},
 	{mode: "handmade", rule: "host/hello", says: "no language"},
 	{mode: "handmade", rule: "host/more-connections", says: "work connection", slow: true},
-	{mode: "handmade", rule: "host/unknown-function", says: `the outcome ""`},
-	{mode: "handmade", rule: "host/unknown-fields", says: "answer to a request", slow: true},
-	{mode: "handmade", rule: "host/unknown-request", says: "answer to a request", slow: true},
-	{mode: "handmade", rule: "host/stop", says: "end of the process", slow: true},
-	{mode: "handmade", rule: "host/worker-gone", says: "end of the process", slow: true},
-	{mode: "handmade", rule: "host/runs", says: "has the type"},
+	{mode: "handmade", rule: "host/unknown-function", says: `has outcome ""`},
+	{mode: "handmade", rule: "host/unknown-fields", says: "response to a request", slow: true},
+	{mode: "handmade", rule: "host/unknown-request", says: "response to a request", slow: true},
+	{mode: "handmade", rule: "host/stop", says: "waiting for the process to exit", slow: true},
+	{mode: "handmade", rule: "host/worker-gone", says: "waiting for the process to exit", slow: true},
+	{mode: "handmade", rule: "host/runs", says: "result has type"},
 	{mode: "handmade", rule: "host/inputs", says: "want 42"},
-	{mode: "handmade", rule: "host/stop-while-running", says: "end of the process", slow: true},
-	{mode: "handmade", rule: "host/worker-gone-while-running", says: "end of the process", slow: true},
+	{mode: "handmade", rule: "host/stop-while-running", says: "waiting for the process to exit", slow: true},
+	{mode: "handmade", rule: "host/worker-gone-while-running", says: "waiting for the process to exit", slow: true},
 	{mode: "keeps-environment", rule: "host/environment", says: "/some/socket"},
 	{mode: "swallows-errors", rule: "host/error", says: "want \"failed\""},
 	{mode: "deaf", rule: "host/cancel", says: "the result of run", slow: true},
 	{mode: "deaf", rule: "host/timeout", says: "the result of run", slow: true},
-	{mode: "handmade", rule: "host/long-run", says: "behind a long one"},
-	{mode: "wrong-results", rule: "host/runs", says: "returns"},
-	{mode: "wrong-results", rule: "host/large", says: "want 16777216 bytes"},
-	{mode: "wrong-copies", rule: "host/shared-memory", says: "not the 16777215 that it got"},
+	{mode: "handmade", rule: "host/long-run", says: "behind a long run"},
+	{mode: "wrong-results", rule: "host/runs", says: "returned"},
+	{mode: "wrong-results", rule: "host/large", says: "want a kept result of 16777216 bytes"},
+	{mode: "wrong-copies", rule: "host/shared-memory", says: "differ from the 16777215 bytes it was given"},
 }
 
 func TestBrokenProgramHostsFail(t *testing.T) {

@@ -29,7 +29,7 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 		}
 		done += n
 	}
-	e.logf("functions called, %d in a message: %.0f a second", size, float64(done)/time.Since(began).Seconds())
+	e.logf("calls in batches of %d: %.0f per second", size, float64(done)/time.Since(began).Seconds())
 	began = time.Now()
 	const single = 200
 	for range single {
@@ -37,7 +37,7 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 			return err
 		}
 	}
-	e.logf("one call and its result: %v", (time.Since(began) / single).Round(time.Microsecond))
+	e.logf("round trip of a single call: %v", (time.Since(began) / single).Round(time.Microsecond))
 	r, err := p.call(ctx, largeName, largeSize)
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 	if _, err := p.valueOf(ctx, r); err != nil {
 		return err
 	}
-	e.logf("a large value to the worker: %.0f MiB a second", float64(largeSize)/(1<<20)/time.Since(began).Seconds())
+	e.logf("transfer rate of a large value to the worker: %.0f MiB/s", float64(largeSize)/(1<<20)/time.Since(began).Seconds())
 	return nil
 }
 
@@ -54,7 +54,7 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 // returns how many of them succeeded.
 func (p *startedProgram) countResults(ctx context.Context, seen, runs int) (done int, err error) {
 	position := 0
-	_, err = p.work.received.find(ctx, "the results of a message", func(m *programhost.ToWorker) bool {
+	_, err = p.work.received.find(ctx, "the results of a batch", func(m *programhost.ToWorker) bool {
 		if position++; position <= seen {
 			return false
 		}

@@ -24,9 +24,9 @@ func checkLongRun(ctx context.Context, _ *env, p *startedProgram) error {
 	case err != nil:
 		return err
 	case first.Outcome != "":
-		return fmt.Errorf("the first run has the outcome %q, want a value", first.Outcome)
+		return fmt.Errorf("the first run has outcome %q, want a value", first.Outcome)
 	case last.Outcome != programhost.NotBegun:
-		return fmt.Errorf("the run behind a long one has the outcome %q, want %q", last.Outcome, programhost.NotBegun)
+		return fmt.Errorf("the run queued behind a long run has outcome %q, want %q", last.Outcome, programhost.NotBegun)
 	}
 	_, err = p.cancel(ctx, long)
 	return err
@@ -39,7 +39,7 @@ func (p *startedProgram) cancel(ctx context.Context, run programhost.Run) (progr
 	}
 	r, err := p.result(ctx, run)
 	if err == nil && r.Outcome == "" {
-		err = errors.New("the cancelled run has returned a value")
+		err = errors.New("the cancelled run returned a value")
 	}
 	return r, err
 }
@@ -116,7 +116,7 @@ func checkStopWhileRunning(ctx context.Context, _ *env, p *startedProgram) error
 	if err != nil {
 		return err
 	}
-	return p.process.waitForExit(ctx, "end of the process after stop, while a function runs")
+	return p.process.waitForExit(ctx, "the process to exit after stop, with a function running")
 }
 
 func checkWorkerGoneWhileRunning(ctx context.Context, e *env, p *startedProgram) error {

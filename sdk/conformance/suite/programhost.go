@@ -138,34 +138,34 @@ func (c *hostConnection) read(shares bool) {
 
 func (c *hostConnection) send(m *programhost.ToHost) error {
 	if err := c.conn.SendValue(m); err != nil {
-		return fmt.Errorf("the program does not read what the worker sends: %w", err)
+		return fmt.Errorf("failed to send a message to the program: %w", err)
 	}
 	return nil
 }
 
 // nextConnection waits for the program's next connection and its hello.
 func (p *startedProgram) nextConnection(ctx context.Context, kind string) (*hostConnection, error) {
-	what := "the program's " + kind + " connection to the socket of " + programhost.SocketEnv
+	what := "the program's " + kind + " connection to the socket in " + programhost.SocketEnv
 	limited, cancel := withTimeout(ctx, what)
 	defer cancel()
 	var c *hostConnection
 	select {
 	case c = <-p.accept:
 	case <-p.process.done:
-		return nil, fmt.Errorf("the process ended (%s) before %s", p.process.cmd.ProcessState, what)
+		return nil, fmt.Errorf("the process exited (%s) while the suite was waiting for %s", p.process.cmd.ProcessState, what)
 	case <-limited.Done():
 		return nil, context.Cause(limited)
 	}
-	m, err := c.received.find(ctx, "a first message on a connection", func(*programhost.ToWorker) bool { return true })
+	m, err := c.received.find(ctx, "the first message on a connection", func(*programhost.ToWorker) bool { return true })
 	switch {
 	case err != nil:
 		return nil, err
 	case m.Hello == nil:
-		return nil, errors.New("the first message on a connection has no hello")
+		return nil, errors.New("the first message on a connection is not a hello")
 	case m.Hello.Token != programToken:
-		return nil, fmt.Errorf("hello has the token %q, want that of %s", m.Hello.Token, programhost.TokenEnv)
+		return nil, fmt.Errorf("hello has token %q, want the value of %s", m.Hello.Token, programhost.TokenEnv)
 	case m.Hello.Connection != kind:
-		return nil, fmt.Errorf("hello says that the connection is %q, want %q", m.Hello.Connection, kind)
+		return nil, fmt.Errorf("hello has connection type %q, want %q", m.Hello.Connection, kind)
 	}
 	return c, nil
 }
@@ -230,7 +230,7 @@ func (p *startedProgram) get(ctx context.Context, handles ...uint64) ([]programh
 	if err := p.work.send(&programhost.ToHost{Get: handles}); err != nil {
 		return nil, err
 	}
-	m, err := p.work.received.find(ctx, "the answer to get", func(m *programhost.ToWorker) bool {
+	m, err := p.work.received.find(ctx, "the response to get", func(m *programhost.ToWorker) bool {
 		if len(m.Values) > 0 {
 			answers--
 		}
@@ -240,7 +240,7 @@ func (p *startedProgram) get(ctx context.Context, handles ...uint64) ([]programh
 		return nil, err
 	}
 	if len(m.Values) != len(handles) {
-		return nil, fmt.Errorf("get asked for %d values and got %d", len(handles), len(m.Values))
+		return nil, fmt.Errorf("get requested %d values but received %d", len(handles), len(m.Values))
 	}
 	return m.Values, nil
 }
@@ -248,7 +248,7 @@ func (p *startedProgram) get(ctx context.Context, handles ...uint64) ([]programh
 // valueOf returns a result's value, fetching it if the program kept it.
 func (p *startedProgram) valueOf(ctx context.Context, r programhost.Result) (wire.Opaque, error) {
 	if r.Outcome != "" {
-		return wire.Opaque{}, fmt.Errorf("run %d has the outcome %q%s, want a value", r.Run, r.Outcome, textOfFailure(r))
+		return wire.Opaque{}, fmt.Errorf("run %d has outcome %q%s, want a value", r.Run, r.Outcome, textOfFailure(r))
 	}
 	if !r.Kept {
 		return r.Value, nil
@@ -258,7 +258,7 @@ func (p *startedProgram) valueOf(ctx context.Context, r programhost.Result) (wir
 		return wire.Opaque{}, err
 	}
 	if values[0].Error != "" {
-		return wire.Opaque{}, fmt.Errorf("the value of run %d was kept, and get says: %s", r.Run, values[0].Error)
+		return wire.Opaque{}, fmt.Errorf("the value of run %d was kept, but get failed: %s", r.Run, values[0].Error)
 	}
 	return values[0].Value, nil
 }

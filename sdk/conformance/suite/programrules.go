@@ -26,7 +26,8 @@ func ProgramHost[S T[S]](t S, p Program) {
 	complete := hasFunctions(t, p)
 	runRules(t, p, slices.DeleteFunc(slices.Clone(programRules), func(r rule) bool { return r.functions && !complete }))
 	if !complete {
-		t.Logf("the program does not have the functions whose names begin with %q: most cases were left out; see ProgramHost in package sdk/conformance", strings.TrimSuffix(echoName, "echo"))
+		t.Logf("skipped most cases: the program does not define the functions with the prefix %q; see ProgramHost in package "+
+			"sdk/conformance", strings.TrimSuffix(echoName, "echo"))
 	}
 }
 
@@ -60,59 +61,60 @@ func (quiet) Logf(string, ...any)   {}
 // programRules check a program in the role of a program host.
 var programRules = []rule{
 	{name: "host/hello", check: with((*env).startProgram, checkHello),
-		why:    "the program connects to the worker's socket and says which contract it speaks, its language and its functions",
-		remedy: "begin main with gdask.Main or cluster.Main; in other languages see package programhost"},
+		why:    "the program must connect to the worker's socket and report its contract version, language and functions",
+		remedy: "call gdask.Main or cluster.Main at the start of main; for other languages, see package programhost"},
 	{name: "host/more-connections", check: with((*env).startProgram, checkMoreConnections),
-		why:    "the program opens further work connections when the worker asks for them",
-		remedy: "open as many as the field connect says, each with a hello of its own"},
+		why:    "the program must open additional work connections when the worker requests them",
+		remedy: "open the number of connections in the connect field, and send a hello on each"},
 	{name: "host/unknown-function", check: with((*env).startProgram, checkUnknownFunction),
-		why:    "a call of a function that the program does not have fails with an error that names it, and the program lives on",
-		remedy: "answer with the outcome failed"},
+		why:    "a call to an unknown function must fail with an error that names it, and the program must keep running",
+		remedy: "respond with the outcome failed"},
 	{name: "host/unknown-fields", check: with((*env).startProgram, checkUnknownFields),
-		why:    "fields that the program does not know are ignored, because newer workers send them",
-		remedy: "skip unknown fields of messages"},
+		why:    "unknown fields must be ignored, because newer workers may send them",
+		remedy: "skip unknown fields when decoding messages"},
 	{name: "host/unknown-request", check: with((*env).startProgram, checkUnknownRequest),
-		why:    "a request for an unknown operation is answered with an error",
-		remedy: "answer each request that has an id"},
+		why:    "a request for an unknown operation must get an error response",
+		remedy: "respond to every request that has an id"},
 	{name: "host/stop", check: with((*env).startProgram, checkStop),
-		why:    "the program ends with exit code 0 when the worker stops it",
-		remedy: "end the process when stop comes"},
+		why:    "the program must exit with code 0 when the worker stops it",
+		remedy: "exit when stop arrives"},
 	{name: "host/worker-gone", check: with((*env).startProgram, checkWorkerGone),
-		why:    "the program ends when its worker is gone: nobody else would end it",
-		remedy: "end the process when the control connection ends"},
+		why:    "the program must exit when its worker is gone, since nothing else will stop it",
+		remedy: "exit when the control connection closes"},
 	{name: "host/environment", functions: true, check: with((*env).startProgram, checkEnvironment),
-		why:    "functions do not see the variables that mark a program host, else the programs that they start would be hosts, too",
-		remedy: "remove " + programhost.SocketEnv + " and " + programhost.TokenEnv + " from the environment before functions run"},
+		why:    "functions must not see the environment variables that mark a program host, or their subprocesses would act as hosts too",
+		remedy: "remove " + programhost.SocketEnv + " and " + programhost.TokenEnv + " from the environment before running functions"},
 	{name: "host/runs", functions: true, check: with((*env).startProgram, checkRuns),
-		why:    "each run of a message is answered once, with its value, type, size and times",
+		why:    "each run in a message must get exactly one result, with its value, type, size and times",
 		remedy: "send a result for each run"},
 	{name: "host/error", functions: true, check: with((*env).startProgram, checkErrors),
-		why:    "a function that fails has the outcome failed with the text of its error; the program lives on",
-		remedy: "catch what functions throw"},
+		why:    "a failing function must produce the outcome failed with its error message, and the program must keep running",
+		remedy: "catch errors raised by functions"},
 	{name: "host/long-run", functions: true, check: with((*env).startProgram, checkLongRun),
-		why:    "when a run takes long, the results before it are sent, and the runs behind it are given back, so that other slots can do them",
-		remedy: "a short time after the first run has begun, send the results that are ready, and not-begun for the rest"},
+		why:    "if a run takes a long time, earlier results must be sent and later runs returned, so that other slots can execute them",
+		remedy: "shortly after the first run starts, send the results that are ready, and not-begun for the remaining runs"},
 	{name: "host/cancel", functions: true, check: with((*env).startProgram, checkCancelledRun),
-		why:    "a cancelled run ends soon, also when the message with the run comes later; the next run works",
-		remedy: "tell the function that it is cancelled, and remember cancelled runs that have not arrived"},
+		why:    "a cancelled run must stop promptly, even if the cancellation arrives before the run, and the next run must work",
+		remedy: "signal cancellation to the function, and remember cancellations of runs that have not arrived yet"},
 	{name: "host/timeout", functions: true, check: with((*env).startProgram, checkTimeout),
-		why:    "a run with a timeout is cancelled when that has passed",
-		remedy: "start a timer with the function"},
+		why:    "a run must be cancelled when its timeout expires",
+		remedy: "start a timer when the function starts"},
 	{name: "host/inputs", functions: true, check: with((*env).startProgram, checkInputs),
-		why:    "an input that came with a handle is kept, and later runs name the handle alone",
-		remedy: "keep such values until their handles are released"},
+		why:    "an input sent with a handle must be kept, since later runs refer to it by handle only",
+		remedy: "keep these values until their handles are released"},
 	{name: "host/large", functions: true, check: with((*env).startProgram, checkLargeValue),
-		why:    "a large result stays in the program under the id of its run: later runs and get find it there, until it is released",
-		remedy: "set kept, keep the value, and encode it when get asks for it"},
+		why:    "a large result must stay in the program under its run id, available to later runs and to get, until it is released",
+		remedy: "set kept, keep the value, and encode it when get requests it"},
 	{name: "host/shared-memory", functions: true, check: with((*env).startSharingProgram, checkSharedMemory),
-		why:    "a program whose hello has shared_memory finds large inputs in the files that come with messages, and its results arrive, sent or in files",
-		remedy: "receive files with recvmsg, and map them; or leave shared_memory out of hello"},
+		why: "a program that sets shared_memory in its hello must read large inputs from the files attached to messages, " +
+			"and return results either inline or in files",
+		remedy: "receive file descriptors with recvmsg and map them, or omit shared_memory from hello"},
 	{name: "host/stop-while-running", functions: true, check: with((*env).startProgram, checkStopWhileRunning),
-		why:    "the program ends although a function runs",
-		remedy: "cancel what runs when stop comes, and end the process when the patience of stop has passed"},
+		why:    "the program must exit on stop even if a function is running",
+		remedy: "cancel running functions when stop arrives, and exit once its patience has elapsed"},
 	{name: "host/worker-gone-while-running", functions: true, check: with((*env).startProgram, checkWorkerGoneWhileRunning),
-		why:    "the program ends when its worker is gone, although a function runs",
-		remedy: "cancel what runs when the control connection ends, and end the process a few seconds later"},
+		why:    "the program must exit when its worker is gone, even if a function is running",
+		remedy: "cancel running functions when the control connection closes, and exit a few seconds later"},
 	{name: "host/bench", functions: true, measures: true, check: with((*env).startProgram, benchProgram)},
 }
 
@@ -120,7 +122,7 @@ func checkHello(_ context.Context, _ *env, p *startedProgram) error {
 	h := p.hello
 	var errs []error
 	if h.Version < programhost.OldestVersion || h.OldestVersion > programhost.Version || h.OldestVersion < 1 {
-		errs = append(errs, fmt.Errorf("it speaks versions %d to %d of the contract, the suite %d to %d", h.OldestVersion, h.Version, programhost.OldestVersion, programhost.Version))
+		errs = append(errs, fmt.Errorf("the program supports contract versions %d to %d, but the suite supports %d to %d", h.OldestVersion, h.Version, programhost.OldestVersion, programhost.Version))
 	}
 	if h.Language == "" {
 		errs = append(errs, errors.New("hello has no language"))
@@ -147,7 +149,7 @@ func checkMoreConnections(ctx context.Context, _ *env, p *startedProgram) error 
 		}
 		p.work = c
 		if err := checkUnknownFunction(ctx, nil, p); err != nil {
-			return fmt.Errorf("on a further connection: %w", err)
+			return fmt.Errorf("on an additional connection: %w", err)
 		}
 	}
 	return nil
@@ -180,11 +182,11 @@ func checkUnknownFunction(ctx context.Context, _ *env, p *startedProgram) error 
 func wantFailure(r programhost.Result, text string) error {
 	switch {
 	case r.Outcome != programhost.Failed:
-		return fmt.Errorf("the run has the outcome %q, want %q", r.Outcome, programhost.Failed)
+		return fmt.Errorf("run has outcome %q, want %q", r.Outcome, programhost.Failed)
 	case r.Failure == nil:
-		return errors.New("the result has no failure")
+		return errors.New("result has no failure field")
 	case !strings.Contains(r.Failure.Text, text):
-		return fmt.Errorf("the error is %q, which does not say %q", shorten(r.Failure.Text), text)
+		return fmt.Errorf("error is %q, want it to contain %q", shorten(r.Failure.Text), text)
 	}
 	return nil
 }
@@ -212,13 +214,13 @@ func checkUnknownRequest(ctx context.Context, _ *env, p *startedProgram) error {
 	}
 	a, err := p.answer(ctx, 8)
 	if err == nil && a.Error == "" {
-		err = errors.New("the answer has no error")
+		err = errors.New("response has no error")
 	}
 	return err
 }
 
 func (p *startedProgram) answer(ctx context.Context, id uint64) (*programhost.Answer, error) {
-	m, err := p.control.received.find(ctx, "the answer to a request", func(m *programhost.ToWorker) bool { return m.Answer != nil && m.Answer.ID == id })
+	m, err := p.control.received.find(ctx, "the response to a request", func(m *programhost.ToWorker) bool { return m.Answer != nil && m.Answer.ID == id })
 	if err != nil {
 		return nil, err
 	}
@@ -229,11 +231,11 @@ func checkStop(ctx context.Context, _ *env, p *startedProgram) error {
 	if err := p.control.send(&programhost.ToHost{Stop: &programhost.Stop{Patience: 1}}); err != nil {
 		return err
 	}
-	if err := p.process.waitForExit(ctx, "end of the process after stop"); err != nil {
+	if err := p.process.waitForExit(ctx, "the process to exit after stop"); err != nil {
 		return err
 	}
 	if !p.process.cmd.ProcessState.Success() {
-		return fmt.Errorf("the process ended with %s", p.process.cmd.ProcessState)
+		return fmt.Errorf("the process exited with %s", p.process.cmd.ProcessState)
 	}
 	return nil
 }
@@ -241,7 +243,7 @@ func checkStop(ctx context.Context, _ *env, p *startedProgram) error {
 func checkWorkerGone(ctx context.Context, _ *env, p *startedProgram) error {
 	_ = p.control.conn.Close()
 	_ = p.work.conn.Close()
-	return p.process.waitForExit(ctx, "end of the process after its worker was gone")
+	return p.process.waitForExit(ctx, "the process to exit after its worker disconnected")
 }
 
 func checkEnvironment(ctx context.Context, _ *env, p *startedProgram) error {
@@ -251,7 +253,7 @@ func checkEnvironment(ctx context.Context, _ *env, p *startedProgram) error {
 			return err
 		}
 		if got != "" {
-			return fmt.Errorf("a function sees %s=%s", name, got)
+			return fmt.Errorf("a function can see %s=%s", name, got)
 		}
 	}
 	return nil
@@ -312,7 +314,7 @@ func checkRuns(ctx context.Context, _ *env, p *startedProgram) error {
 			}
 		}
 		if len(again) == len(left) {
-			return fmt.Errorf("the program gives back all %d runs, also the first", len(left))
+			return fmt.Errorf("the program returned all %d runs unstarted, including the first", len(left))
 		}
 		left = again
 	}
@@ -325,11 +327,11 @@ func checkEcho(ctx context.Context, p *startedProgram, r programhost.Result, run
 	case err != nil:
 		return err
 	case wire.StrKey(fmt.Sprint("suite-", got+1)) != run.Key:
-		return fmt.Errorf("the run %s returns %d", run.Key, got)
+		return fmt.Errorf("run %s returned %d", run.Key, got)
 	case r.Type == "" || r.Nbytes <= 0:
-		return fmt.Errorf("the result has the type %q and %d bytes; it needs both", r.Type, r.Nbytes)
+		return fmt.Errorf("result has type %q and size %d; both must be set", r.Type, r.Nbytes)
 	case r.Start < began.Add(-time.Hour).UnixNano() || r.Stop < r.Start:
-		return fmt.Errorf("the run lasted from %d to %d; these are nanoseconds since 1970", r.Start, r.Stop)
+		return fmt.Errorf("run has start %d and stop %d, want Unix times in nanoseconds", r.Start, r.Stop)
 	}
 	return nil
 }

@@ -24,14 +24,14 @@ func checkInputs(ctx context.Context, _ *env, p *startedProgram) error {
 			return fmt.Errorf("input %d: %w", i+1, err)
 		}
 		if got != 42 {
-			return fmt.Errorf("input %d arrives as %d, want 42", i+1, got)
+			return fmt.Errorf("input %d arrived as %d, want 42", i+1, got)
 		}
 	}
 	if err := p.work.send(&programhost.ToHost{Release: []uint64{handle}}); err != nil {
 		return err
 	}
 	if got, err := p.echoInput(ctx, programhost.Input{Key: key, Handle: handle}); err == nil {
-		return fmt.Errorf("a run gets the input %d, whose handle was released", got)
+		return fmt.Errorf("a run received the input %d after its handle was released", got)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 		return err
 	}
 	if r.Outcome != "" || !r.Kept || r.Nbytes < largeSize {
-		return fmt.Errorf("the result has kept=%v, %d bytes and the outcome %q%s; want %d bytes that are kept", r.Kept, r.Nbytes, r.Outcome, textOfFailure(r), largeSize)
+		return fmt.Errorf("result has kept=%v, %d bytes and outcome %q%s, want a kept result of %d bytes", r.Kept, r.Nbytes, r.Outcome, textOfFailure(r), largeSize)
 	}
 	for range 2 {
 		v, err := decodeResult[[]byte](ctx, p, r)
@@ -67,7 +67,7 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 			return err
 		}
 		if len(v) != largeSize || string(v[:5]) != "gdask" {
-			return fmt.Errorf("get returns %d bytes, want %d", len(v), largeSize)
+			return fmt.Errorf("get returned %d bytes, want %d", len(v), largeSize)
 		}
 	}
 	if err := p.work.send(&programhost.ToHost{Release: []uint64{r.Run}}); err != nil {
@@ -75,7 +75,7 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 	}
 	values, err := p.get(ctx, r.Run)
 	if err == nil && values[0].Error == "" {
-		err = errors.New("get returns a value that was released")
+		err = errors.New("get returned a value that was already released")
 	}
 	return err
 }
@@ -84,7 +84,7 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 // since shared memory is reused.
 func checkSharedMemory(ctx context.Context, e *env, p *startedProgram) error {
 	if !p.hello.SharedMemory {
-		e.logf("the program does not read shared memory, which is optional: large values are sent")
+		e.logf("the program does not support shared memory, which is optional; large values are sent through the socket")
 		return nil
 	}
 	if err := checkLargeValue(ctx, e, p); err != nil || !p.has(copyName) {
@@ -122,7 +122,7 @@ func (p *startedProgram) checkCopy(ctx context.Context, want []byte) error {
 		return err
 	}
 	if !bytes.Equal(got, want) {
-		return fmt.Errorf("%s returns %d bytes that are not the %d that it got", copyName, len(got), len(want))
+		return fmt.Errorf("%s returned %d bytes that differ from the %d bytes it was given", copyName, len(got), len(want))
 	}
 	return p.work.send(&programhost.ToHost{Release: []uint64{r.Run}})
 }

@@ -49,7 +49,7 @@ func runRules[S T[S]](t S, p Program, rules []rule) {
 
 func notRun(n int) string {
 	if n == 1 {
-		return "the last case was left out, since it needs what has failed here"
+		return "skipped the last case, which depends on the step that failed"
 	}
-	return fmt.Sprintf("the other %d cases were left out, since they need what has failed here", n)
+	return fmt.Sprintf("skipped the remaining %d cases, which depend on the step that failed", n)
 }

@@ -49,7 +49,7 @@ func (r *record[E]) find(ctx context.Context, what string, match func(E) bool) (
 		}
 		var none E
 		if over {
-			return none, fmt.Errorf("%s: it did not come before the connection ended", what)
+			return none, fmt.Errorf("connection closed while waiting for %s", what)
 		}
 		select {
 		case <-changed:

@@ -95,7 +95,7 @@ func (s *scheduler) answer(m wire.Msg) any {
 	if m.Op() == "retire_workers" { // no other worker can take the data
 		return encodeMap(map[string]any{})
 	}
-	return wire.FailureOf(fmt.Errorf("the scheduler of the suite has no operation %q", m.Op()))
+	return wire.FailureOf(fmt.Errorf("the conformance suite's scheduler does not support operation %q", m.Op()))
 }
 
 // addData stores a value for workers to fetch.

@@ -56,7 +56,7 @@ func (s *scheduler) register(c *wire.Conn, m *wire.RegisterWorker) {
 // only later registrations count.
 func (s *scheduler) waitForWorker(ctx context.Context, name string, after *session) (*session, error) {
 	passed := after == nil
-	return s.sessions.find(ctx, "registration of a worker named "+name, func(w *session) bool {
+	return s.sessions.find(ctx, "the registration of worker "+name, func(w *session) bool {
 		if w == after {
 			passed = true
 			return false
@@ -68,7 +68,7 @@ func (s *scheduler) waitForWorker(ctx context.Context, name string, after *sessi
 // send sends messages to the worker.
 func (w *session) send(ms ...wire.Msg) error {
 	if err := w.conn.SendBatch(ms); err != nil {
-		return fmt.Errorf("the worker's stream: %w", err)
+		return fmt.Errorf("send to worker stream: %w", err)
 	}
 	return nil
 }
@@ -90,7 +90,7 @@ func (w *session) compute(key, runtime string, spec wire.Opaque, dependencies ..
 // *wire.TaskFinished or *wire.TaskErred message.
 func (w *session) waitForResult(ctx context.Context, key string) (wire.Msg, error) {
 	k := wire.StrKey(key)
-	return w.messages.find(ctx, "task-finished or task-erred of "+key, func(m wire.Msg) bool {
+	return w.messages.find(ctx, "task-finished or task-erred for "+key, func(m wire.Msg) bool {
 		switch m := m.(type) {
 		case *wire.TaskFinished:
 			return m.Key == k
@@ -121,7 +121,7 @@ func (w *session) waitFailed(ctx context.Context, key string) (string, error) {
 	}
 	erred, ok := m.(*wire.TaskErred)
 	if !ok {
-		return "", fmt.Errorf("task %s finished; it must fail", key)
+		return "", fmt.Errorf("task %s succeeded, want a failure", key)
 	}
 	return failureText(erred), nil
 }
@@ -135,21 +135,21 @@ func failureText(m *wire.TaskErred) string {
 
 // value fetches a result from the worker, as a peer would.
 func (w *session) value(ctx context.Context, key string) (wire.Opaque, error) {
-	ctx, cancel := withTimeout(ctx, "get_data of "+key)
+	ctx, cancel := withTimeout(ctx, "the response to get_data for "+key)
 	defer cancel()
 	r, err := w.s.pool.GetData(ctx, w.reg.Address, &wire.GetData{Keys: wire.KeySet{wire.StrKey(key)}, Who: w.s.address()})
 	if err != nil {
 		return wire.Opaque{}, err
 	}
 	if r.Status != "OK" || len(r.Data) != 1 {
-		return wire.Opaque{}, fmt.Errorf("get_data of %s: status %q with %d values, want OK with 1", key, r.Status, len(r.Data))
+		return wire.Opaque{}, fmt.Errorf("get_data for %s returned status %q with %d values, want OK with 1", key, r.Status, len(r.Data))
 	}
 	return r.Data[0].Value, nil
 }
 
 // waitRunning waits for a heartbeat that lists the task as executing.
 func (w *session) waitRunning(ctx context.Context, key string) error {
-	_, err := w.heartbeats.find(ctx, fmt.Sprintf("heartbeat with %s under executing", key), func(b *wire.HeartbeatWorker) bool {
+	_, err := w.heartbeats.find(ctx, fmt.Sprintf("a heartbeat that lists %s as executing", key), func(b *wire.HeartbeatWorker) bool {
 		_, ok := b.Executing.Field(key)
 		return ok
 	})
@@ -170,7 +170,7 @@ func (s *scheduler) registered(name string) *session {
 
 // waitForEnd waits for the worker's connection to close.
 func (w *session) waitForEnd(ctx context.Context) error {
-	ctx, cancel := withTimeout(ctx, "end of the worker's stream to the scheduler")
+	ctx, cancel := withTimeout(ctx, "the worker to close its scheduler stream")
 	defer cancel()
 	select {
 	case <-w.ended:

@@ -21,20 +21,22 @@ import (
 // started by a host.
 var staticRules = []rule{
 	{name: "static/file", file: true, check: checkFile,
-		why:    "a plugin is found by its file name, gdask-plugin-<kind>-<name>, and started only when nobody else can have changed it",
-		remedy: "build it with go build -o with that name; the name is a lower-case letter and up to 62 letters, digits and dashes; chmod 755"},
+		why: "hosts find a plugin by its file name, gdask-plugin-<kind>-<name>, and only start it if no other user can modify it",
+		remedy: "build it with go build -o and that file name, where <name> is a lowercase letter followed by up to 62 " +
+			"letters, digits and dashes; then chmod 755"},
 	{name: "static/describe", file: true, check: checkDescribe,
-		why:    "`describe` prints one JSON object that says what the plugin is, and exits with 0, without being started as a plugin; hosts refuse a plugin whose name is not that of its file",
-		remedy: "print kind, name, version and services (sdk.Serve does) and nothing else on standard output"},
+		why: "`describe` must print a single JSON object describing the plugin and exit with code 0, without a host; hosts " +
+			"reject a plugin whose name does not match its file name",
+		remedy: "print kind, name, version and services to stdout, and nothing else (sdk.Serve does this)"},
 	{name: "static/semver", file: true, check: checkSemver,
-		why:    "the version in `describe` is a semantic version, such as 1.4.0: users see it in lists and crash reports",
-		remedy: "give it with the option Version of worker.New, comm.New or clustermanager.New"},
+		why:    "the version in `describe` must be a semantic version such as 1.4.0, since users see it in listings and crash reports",
+		remedy: "set it with the Version option of worker.New, comm.New or clustermanager.New"},
 	{name: "static/no-host", file: true, check: checkNoHost,
-		why:    "started by hand, without GDASK_PLUGIN, a plugin explains itself on standard error and exits with a code other than 0",
-		remedy: "check GDASK_PLUGIN before anything else (sdk.Serve does)"},
+		why:    "when run directly, without GDASK_PLUGIN, a plugin must print an explanation to stderr and exit with a nonzero code",
+		remedy: "check GDASK_PLUGIN first (sdk.Serve does this)"},
 	{name: "static/wrong-kind", check: checkWrongKind,
-		why:    "started as another kind of plugin it says so on standard error and exits with a code other than 0, instead of failing later",
-		remedy: "compare GDASK_PLUGIN with your kind (sdk.Serve does)"},
+		why:    "when started as the wrong kind of plugin, it must print an error to stderr and exit with a nonzero code instead of failing later",
+		remedy: "compare GDASK_PLUGIN with the plugin's kind (sdk.Serve does this)"},
 }
 
 func checkFile(_ context.Context, e *env) error {
@@ -42,7 +44,7 @@ func checkFile(_ context.Context, e *env) error {
 	prefix := pluginhandshake.BinaryPrefix(e.program.Kind)
 	own, ok := strings.CutPrefix(name, prefix)
 	if !ok || !pluginhandshake.ValidName(own) {
-		return fmt.Errorf("the file is called %q, want %s<name>", name, prefix)
+		return fmt.Errorf("file name is %q, want %s<name>", name, prefix)
 	}
 	st, err := os.Stat(e.program.Path)
 	switch {
@@ -53,7 +55,7 @@ func checkFile(_ context.Context, e *env) error {
 	case runtime.GOOS != "windows" && st.Mode().Perm()&0o111 == 0:
 		return fmt.Errorf("%s is not executable", e.program.Path)
 	case runtime.GOOS != "windows" && st.Mode().Perm()&0o002 != 0:
-		return fmt.Errorf("%s may be changed by every user", e.program.Path)
+		return fmt.Errorf("%s is world-writable", e.program.Path)
 	}
 	return nil
 }
@@ -81,7 +83,7 @@ func checkDescribe(ctx context.Context, e *env) error {
 	}
 	name := strings.TrimSuffix(filepath.Base(e.program.Path), ".exe")
 	if want := strings.TrimPrefix(name, pluginhandshake.BinaryPrefix(e.program.Kind)); d.Name != want {
-		err = fmt.Errorf("the name is %q, but the file's name says %q", d.Name, want)
+		err = fmt.Errorf("name is %q, but the file name implies %q", d.Name, want)
 	}
 	return errors.Join(err, checkComplete(d, e.program.Kind))
 }
@@ -90,24 +92,24 @@ func checkDescribe(ctx context.Context, e *env) error {
 func checkComplete(d sdk.Description, kind string) error {
 	var errs []error
 	if d.Kind != kind {
-		errs = append(errs, fmt.Errorf("the kind is %q, want %q", d.Kind, kind))
+		errs = append(errs, fmt.Errorf("kind is %q, want %q", d.Kind, kind))
 	}
 	if !pluginhandshake.ValidName(d.Name) {
-		errs = append(errs, fmt.Errorf("the name is %q; want a lower-case letter and up to 62 letters, digits and dashes", d.Name))
+		errs = append(errs, fmt.Errorf("name is %q, want a lowercase letter followed by up to 62 letters, digits and dashes", d.Name))
 	}
 	if d.Version == "" {
-		errs = append(errs, errors.New("the version is missing"))
+		errs = append(errs, errors.New("version is missing"))
 	}
 	service := map[string]string{
 		pluginhandshake.KindWorker: pluginhandshake.WorkerV1, pluginhandshake.KindComm: pluginhandshake.CommV1, pluginhandshake.KindCluster: pluginhandshake.ClusterV1,
 	}
 	for _, s := range []string{pluginhandshake.PluginV1, service[kind]} {
 		if !slices.Contains(d.Services, s) {
-			errs = append(errs, fmt.Errorf("services %q lack %s", d.Services, s))
+			errs = append(errs, fmt.Errorf("services %q do not include %s", d.Services, s))
 		}
 	}
 	if len(d.Runtimes) == 0 && kind == pluginhandshake.KindWorker {
-		errs = append(errs, errors.New("runtimes are missing: which run specs do its workers understand? (\"go\", ...)"))
+		errs = append(errs, errors.New("runtimes is missing; list the runtimes that the plugin's workers support, such as \"go\""))
 	}
 	if len(d.ConfigSchema) > 0 && !json.Valid(d.ConfigSchema) {
 		errs = append(errs, errors.New("config_schema is not valid JSON"))
@@ -126,7 +128,7 @@ func checkSemver(ctx context.Context, e *env) error {
 		return err
 	}
 	if !semver().MatchString(d.Version) {
-		return fmt.Errorf("the version is %q", d.Version)
+		return fmt.Errorf("version %q is not a semantic version", d.Version)
 	}
 	return nil
 }
@@ -156,10 +158,10 @@ func checkWrongKind(ctx context.Context, e *env) error {
 func checkExplains(p *process) error {
 	var errs []error
 	if p.cmd.ProcessState.ExitCode() <= 0 {
-		errs = append(errs, fmt.Errorf("it ended with %s, want an exit code above 0", p.cmd.ProcessState))
+		errs = append(errs, fmt.Errorf("the process exited with %s, want a nonzero exit code", p.cmd.ProcessState))
 	}
 	if strings.TrimSpace(p.stderr.text()) == "" {
-		errs = append(errs, errors.New("it said nothing on standard error"))
+		errs = append(errs, errors.New("the process printed nothing to stderr"))
 	}
 	return errors.Join(errs...)
 }

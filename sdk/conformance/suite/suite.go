@@ -170,7 +170,7 @@ type reporter interface {
 
 // run runs the case and returns its failure, if any.
 func (r *rule) run(t reporter, p Program, far *progress) error {
-	ctx, cancel := context.WithTimeoutCause(t.Context(), caseTimeout, fmt.Errorf("the case took longer than %v", caseTimeout))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), caseTimeout, fmt.Errorf("case timed out after %v", caseTimeout))
 	defer cancel()
 	ctx = context.WithValue(ctx, timeoutKey{}, p.Timeout)
 	e, err := newEnv(p, t.Logf)
@@ -188,7 +188,7 @@ func (r *rule) run(t reporter, p Program, far *progress) error {
 	case r.measures:
 		t.Logf("not measured: %v", err)
 	default:
-		t.Errorf("%v\nthe rule: %s\nwhat to do: %s%s", err, r.why, r.remedy, e.stderrText())
+		t.Errorf("%v\nrule: %s\nto fix: %s%s", err, r.why, r.remedy, e.stderrText())
 		return err
 	}
 	return nil

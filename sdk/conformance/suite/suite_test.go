@@ -32,13 +32,13 @@ type fault struct {
 
 var faults = []fault{
 	{mode: "bad-describe", rule: "static/describe", says: "not a JSON object"},
-	{mode: "no-runtimes", rule: "static/describe", says: "runtimes are missing"},
+	{mode: "no-runtimes", rule: "static/describe", says: "runtimes is missing"},
 	{mode: "bad-version", rule: "static/semver", says: `"one"`},
-	{mode: "silent-by-hand", rule: "static/no-host", says: "want an exit code above 0"},
-	{mode: "silent-by-hand", rule: "static/no-host", says: "said nothing"},
+	{mode: "silent-by-hand", rule: "static/no-host", says: "want a nonzero exit code"},
+	{mode: "silent-by-hand", rule: "static/no-host", says: "printed nothing"},
 	{mode: "talks-first", rule: "handshake/line", says: "hello from an init"},
 	{mode: "noisy-stdout", rule: "handshake/stdout-clean", says: "worker starts"},
-	{mode: "handmade", rule: "static/wrong-kind", says: "end of the program", slow: true},
+	{mode: "handmade", rule: "static/wrong-kind", says: "waiting for the program to exit", slow: true},
 	{mode: "handmade", rule: "handshake/version-offer", says: "version 99"},
 	{mode: "handmade", rule: "handshake/mtls", says: "not a valid certificate"},
 	{mode: "handmade", rule: "handshake/health", says: "Health/Check"},
@@ -46,31 +46,31 @@ var faults = []fault{
 	{mode: "handmade", rule: "handshake/unknown-call", says: "Health/Check"},
 	{mode: "other-runtimes", rule: "worker/registers", says: "cobol"},
 	{mode: "no-defaults", rule: "config/defaults", says: "model is required"},
-	{mode: "any-config", rule: "config/unknown-key", says: "Validate accepts the key"},
-	{mode: "any-config", rule: "config/no-object", says: "Validate accepts"},
+	{mode: "any-config", rule: "config/unknown-key", says: "Validate accepted the unknown key"},
+	{mode: "any-config", rule: "config/no-object", says: "Validate accepted"},
 	{mode: "vague-config", rule: "config/unknown-key", says: "without naming it"},
 	{mode: "keeps-validated", rule: "config/validate-is-pure", says: "that Validate refused"},
 	{mode: "configured-once", rule: "config/configure-twice", says: "configured already"},
 	{mode: "never-joins", rule: "lifecycle/start", says: "before the worker had registered"},
-	{mode: "stops-never", rule: "lifecycle/watch", says: "the worker's end", slow: true},
-	{mode: "stops-never", rule: "lifecycle/order", says: "the first time: Stop", slow: true},
+	{mode: "stops-never", rule: "lifecycle/watch", says: "the worker's exit event", slow: true},
+	{mode: "stops-never", rule: "lifecycle/order", says: "first call: Stop", slow: true},
 	{mode: "stops-never", rule: "lifecycle/drain", says: "Drain", slow: true},
 	{mode: "stops-never", rule: "lifecycle/shutdown", says: "Shutdown", slow: true},
 	{mode: "waits-for-ever", rule: "lifecycle/unreachable", says: "had not failed", slow: true},
-	{mode: "leaves-files", rule: "lifecycle/cycles", says: "files are left", slow: true},
-	{mode: "leaves-children", rule: "lifecycle/shutdown", says: "live on after it", slow: true},
-	{mode: "no-lifeline", rule: "failure/host-gone", says: "after its host was gone", slow: true},
+	{mode: "leaves-files", rule: "lifecycle/cycles", says: "files left behind", slow: true},
+	{mode: "leaves-children", rule: "lifecycle/shutdown", says: "outlived the plugin", slow: true},
+	{mode: "no-lifeline", rule: "failure/host-gone", says: "after its host died", slow: true},
 	{mode: "dies-of-pipes", rule: "failure/host-gone", says: "SIGPIPE"},
-	{mode: "no-lifeline", rule: "failure/host-gone-early", says: "after its host was gone", slow: true},
+	{mode: "no-lifeline", rule: "failure/host-gone-early", says: "after its host died", slow: true},
 	{mode: "stops-never", rule: "failure/sigterm", says: "after SIGTERM", slow: true},
 	{mode: "printing-tasks", rule: "failure/long-line", says: "task says hello"},
 	{mode: "two-slots", rule: "worker/registers", says: "2 slots"},
-	{mode: "never-joins", rule: "worker/heartbeats", says: "registration of a worker", slow: true},
-	{mode: "never-joins", rule: "worker/tasks", says: "registration of a worker", slow: true},
+	{mode: "never-joins", rule: "worker/heartbeats", says: "registration of worker", slow: true},
+	{mode: "never-joins", rule: "worker/tasks", says: "registration of worker", slow: true},
 	{mode: "swallows-errors", rule: "worker/error", says: "empty Result"},
 	{mode: "hides-errors", rule: "worker/error", says: "something went wrong"},
-	{mode: "deaf-tasks", rule: "worker/cancel", says: "task-finished or task-erred of next", slow: true},
-	{mode: "wrong-results", rule: "worker/dependency", says: "not what the peer holds"},
+	{mode: "deaf-tasks", rule: "worker/cancel", says: "task-finished or task-erred for next", slow: true},
+	{mode: "wrong-results", rule: "worker/dependency", says: "differs from the peer's"},
 	{mode: "wrong-results", rule: "worker/large", says: "want at least"},
 }
 
@@ -103,7 +103,7 @@ func (f fault) checkReport(t *testing.T, run func(*report)) {
 	if !slices.Contains(r.failed, f.rule) || !strings.Contains(r.text, f.says) {
 		t.Fatalf("failed are %q, want %s with %q in:\n%s", r.failed, f.rule, f.says, r.text)
 	}
-	for _, part := range []string{"the rule: ", "what to do: "} {
+	for _, part := range []string{"\nrule: ", "\nto fix: "} {
 		if !strings.Contains(r.text, part) {
 			t.Errorf("the report lacks %q:\n%s", part, r.text)
 		}

@@ -34,10 +34,10 @@ func checkResult(ctx context.Context, e *env) error {
 		return err
 	}
 	if !equalValues(first, second) {
-		return errors.New("two requests for one result got different bytes")
+		return errors.New("two requests for the same result returned different bytes")
 	}
 	if !s.canRun && !equalValues(first, s.Value) {
-		return errors.New("a value that the worker was given with update_data came back different")
+		return errors.New("a value sent to the worker with update_data came back modified")
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (p *pluginWithWorker) scatter(ctx context.Context, key string, value wire.O
 		return err
 	}
 	if r.Status != "OK" {
-		return fmt.Errorf("update_data was answered with status %q, want OK", r.Status)
+		return fmt.Errorf("update_data returned status %q, want OK", r.Status)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func checkDependency(ctx context.Context, e *env) error {
 		return err
 	}
 	if s.Use == nil {
-		e.logf("no run spec with a dependency is given; fetching was not checked")
+		e.logf("fetching was not checked: no run spec with a dependency was provided")
 		return nil
 	}
 	dep := wire.StrKey("elsewhere")
@@ -100,14 +100,14 @@ func checkDependency(ctx context.Context, e *env) error {
 		return err
 	}
 	if p.scheduler.requestCount(dep) == 0 {
-		return fmt.Errorf("the task ended, but nobody asked the peer %s for its dependency", p.scheduler.address())
+		return fmt.Errorf("the task completed, but the worker never requested its dependency from peer %s", p.scheduler.address())
 	}
 	if !s.canRun || s.Runtime != "go" {
 		return nil
 	}
 	got, err := p.session.value(ctx, "uses")
 	if err == nil && !equalValues(got, s.Value) {
-		err = errors.New("the task returned its dependency, but what came is not what the peer holds")
+		err = errors.New("the task returned its dependency, but the value differs from the peer's")
 	}
 	return err
 }
@@ -126,7 +126,7 @@ func checkLarge(ctx context.Context, e *env) error {
 			err = p.scatter(ctx, "large", v)
 		}
 	default:
-		e.logf("no run spec with a large result is given; its transfer was not checked")
+		e.logf("large transfers were not checked: no run spec with a large result was provided")
 		return nil
 	}
 	if err != nil {
@@ -134,13 +134,13 @@ func checkLarge(ctx context.Context, e *env) error {
 	}
 	got, err := p.session.value(ctx, "large")
 	if err == nil && got.Nbytes() < largeSize {
-		err = fmt.Errorf("the result came with %d bytes, want at least %d", got.Nbytes(), largeSize)
+		err = fmt.Errorf("result has %d bytes, want at least %d", got.Nbytes(), largeSize)
 	}
 	return err
 }
 
 func checkClose(ctx context.Context, _ *env, p *pluginWithWorker) error {
-	if err := p.session.send(&wire.CloseWorker{Reason: "the suite closes it"}); err != nil {
+	if err := p.session.send(&wire.CloseWorker{Reason: "closed by the conformance suite"}); err != nil {
 		return err
 	}
 	if err := p.session.waitForEnd(ctx); err != nil {
@@ -150,7 +150,7 @@ func checkClose(ctx context.Context, _ *env, p *pluginWithWorker) error {
 		return err
 	}
 	if p.exited() {
-		return fmt.Errorf("the worker's end ended the process (%s); its host decides about that", p.cmd.ProcessState)
+		return fmt.Errorf("the process exited (%s) along with its worker; only the host may stop the process", p.cmd.ProcessState)
 	}
 	return p.health(ctx)
 }
@@ -158,7 +158,7 @@ func checkClose(ctx context.Context, _ *env, p *pluginWithWorker) error {
 // waitForWorkerExit waits until the plugin reports that the worker has exited.
 func (p *pluginWithWorker) waitForWorkerExit(ctx context.Context) error {
 	present := false
-	return p.watchUntil(ctx, "the event of the worker's end", func(r *workerv1.WatchResponse) bool {
+	return p.watchUntil(ctx, "the worker's exit event", func(r *workerv1.WatchResponse) bool {
 		if r.GetWorker().GetId() == p.workerID {
 			present = true
 			return r.Worker.State == workerv1.WorkerState_WORKER_STATE_EXITED

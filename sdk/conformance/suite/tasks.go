@@ -13,35 +13,36 @@ import (
 // taskRules check the worker and how it runs tasks.
 var taskRules = []rule{
 	{name: "worker/registers", check: with((*env).startWithWorker, checkRegisters),
-		why:    "the worker registers with the name and slots that it was started with, the runtimes that the class describes, and an address at which it answers",
+		why: "the worker must register with the name and slot count it was started with, the runtimes in the class's " +
+			"description, and a reachable address",
 		remedy: "send register-worker with name, nthreads, address and runtimes"},
 	{name: "worker/heartbeats", check: with((*env).startWithWorker, checkHeartbeats),
-		why:    "the worker sends heartbeats; without them its scheduler takes it for dead",
-		remedy: "call heartbeat_worker at the interval that the scheduler's answers name"},
+		why:    "the worker must send heartbeats, or the scheduler considers it dead",
+		remedy: "call heartbeat_worker at the interval given in the scheduler's responses"},
 	{name: "worker/tasks", check: checkTasks,
-		why:    "each of many tasks ends exactly as asked: finished, or erred with an error that names the function that the worker does not have",
-		remedy: "answer every compute-task with task-finished or task-erred, with its key and run_id"},
+		why:    "each of many tasks must either finish, or fail with an error that names the function that the worker does not have",
+		remedy: "respond to every compute-task with task-finished or task-erred, including its key and run_id"},
 	{name: "worker/error", check: checkError,
-		why:    "a failing task comes back as task-erred with its text, a panic too; the worker lives on",
-		remedy: "catch what tasks throw and send it as task-erred with exception and exception_text"},
+		why:    "a task that fails or panics must be reported as task-erred with its message, and the worker must keep running",
+		remedy: "catch errors raised by tasks and send task-erred with exception and exception_text"},
 	{name: "worker/cancel", check: checkCancel,
-		why:    "free-keys ends a running task and frees its slot for the next one",
-		remedy: "cancel the task's context, or end what runs it, when free-keys names it"},
+		why:    "free-keys must stop a running task and free its slot for the next one",
+		remedy: "on free-keys, cancel the task's context or stop whatever is running it"},
 	{name: "worker/result", check: checkResult,
-		why:    "a result is kept and given to a peer that asks with get_data, unchanged, as often as it asks",
-		remedy: "keep results until free-keys names them; answer get_data"},
+		why:    "a result must be kept and returned unchanged for every get_data request from a peer",
+		remedy: "keep results until free-keys releases them, and handle get_data"},
 	{name: "worker/dependency", check: checkDependency,
-		why:    "the worker fetches what a task depends on from the peer that the scheduler names in who_has, before it runs the task",
-		remedy: "ask with get_data at the first address of who_has, then at the others"},
+		why:    "before running a task, the worker must fetch its dependencies from the peers that the scheduler lists in who_has",
+		remedy: "send get_data to the first address in who_has, and then try the others"},
 	{name: "worker/large", check: checkLarge,
-		why:    "a result of 16 MiB goes to a peer like a small one",
-		remedy: "send data in frames of the comm protocol, not over the control connection"},
+		why:    "a 16 MiB result must transfer to a peer just like a small one",
+		remedy: "send data in comm protocol frames, not over the control connection"},
 	{name: "worker/close", check: with((*env).startWithWorker, checkClose),
-		why:    "the scheduler's close ends the worker: its stream ends, and the plugin lists it no more",
-		remedy: "leave when \"close\" comes; the process stays, its host decides about that"},
+		why:    "the scheduler's close message must stop the worker: its stream closes, and the plugin no longer lists it",
+		remedy: "stop the worker when \"close\" arrives, but keep the process running until the host stops it"},
 	{name: "worker/comes-back", check: with((*env).startWithWorker, checkComesBack),
-		why:    "a worker whose connection broke joins again with the same name, or ends",
-		remedy: "register again with what is held, or end the worker and report it as exited"},
+		why:    "a worker that loses its connection must either register again under the same name or exit",
+		remedy: "register again and report the held results, or stop the worker and report it as exited"},
 }
 
 // knownSpecs holds the tasks for a class, and whether its workers can run them. Workers
@@ -73,11 +74,13 @@ func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, e
 		return knownSpecs{}, err
 	}
 	if len(d.Runtimes) > 0 && !slices.Contains(d.Runtimes, "go") {
-		return knownSpecs{}, fmt.Errorf("%w: its workers run tasks of the runtime %s, and the suite has only those of go; a Go test can give others in Program.Specs",
+		return knownSpecs{}, fmt.Errorf("%w: the plugin's workers support the runtime %s, but the suite only has tasks for "+
+			"go; a Go test can provide others in Program.Specs",
 			errNoSpecs, strings.Join(d.Runtimes, ", "))
 	}
 	if !slices.Contains(p.session.reg.Runtimes, "go") {
-		return knownSpecs{}, fmt.Errorf("the worker's runtimes are %q; the suite has run specs for \"go\" only, give Program.Specs for others", p.session.reg.Runtimes)
+		return knownSpecs{}, fmt.Errorf("the worker's runtimes are %q, but the suite only has run specs for \"go\"; set "+
+			"Program.Specs for other runtimes", p.session.reg.Runtimes)
 	}
 	if err := p.session.compute("probe", "go", s.Quick); err != nil {
 		return knownSpecs{}, err
@@ -91,9 +94,9 @@ func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, e
 		return knownSpecs{s, true}, nil
 	}
 	if text := failureText(erred); !strings.Contains(text, echoName) {
-		return knownSpecs{}, fmt.Errorf("a call of the function %q, which the worker does not have, fails with %q, which does not name it", echoName, shorten(text))
+		return knownSpecs{}, fmt.Errorf("calling the unknown function %q failed with %q, which does not name the function", echoName, shorten(text))
 	}
-	e.logf("the class does not have the functions of the suite (suite.RegisterFunctions): tasks are checked by how they are refused")
+	e.logf("the class does not register the suite's functions (suite.RegisterFunctions), so the suite only checks that tasks are rejected")
 	return knownSpecs{s, false}, nil
 }
 
@@ -118,22 +121,22 @@ func checkRegisters(ctx context.Context, _ *env, p *pluginWithWorker) error {
 		got = []string{"python"}
 	}
 	if want := slices.Sorted(slices.Values(d.Runtimes)); !slices.Equal(got, want) {
-		errs = append(errs, fmt.Errorf("it registers with the runtimes %q, the description says %q", got, want))
+		errs = append(errs, fmt.Errorf("the worker registered with runtimes %q, but the description lists %q", got, want))
 	}
 	if p.session.reg.NThreads != 1 {
-		errs = append(errs, fmt.Errorf("it registers with %d slots, started with 1", p.session.reg.NThreads))
+		errs = append(errs, fmt.Errorf("the worker registered with %d slots, want 1", p.session.reg.NThreads))
 	}
-	call, cancel := withTimeout(ctx, "the answer of the worker at its address")
+	call, cancel := withTimeout(ctx, "the worker to respond at its address")
 	defer cancel()
 	if err := p.scheduler.pool.Call(call, p.session.reg.Address, &wire.UnknownMsg{Name: "identity"}, nil); err != nil {
-		errs = append(errs, fmt.Errorf("it registers with the address %q, at which it does not answer: %w", p.session.reg.Address, err))
+		errs = append(errs, fmt.Errorf("the worker registered with address %q but does not respond there: %w", p.session.reg.Address, err))
 	}
 	return errors.Join(errs...)
 }
 
 func checkHeartbeats(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	n := 0
-	_, err := p.session.heartbeats.find(ctx, "third heartbeat", func(*wire.HeartbeatWorker) bool {
+	_, err := p.session.heartbeats.find(ctx, "the third heartbeat", func(*wire.HeartbeatWorker) bool {
 		n++
 		return n == 3
 	})
@@ -193,20 +196,20 @@ func checkError(ctx context.Context, e *env) error {
 		want = failName // the error must name the missing function
 	}
 	if s.Runtime == "go" && !strings.Contains(text, want) {
-		return fmt.Errorf("the error came back as %q, want %q in it", shorten(text), want)
+		return fmt.Errorf("error is %q, want it to contain %q", shorten(text), want)
 	}
 	if text == "" {
-		return errors.New("task-erred has neither an exception nor its text")
+		return errors.New("task-erred has neither exception nor exception_text")
 	}
 	if s.Runtime == "go" && s.canRun {
-		spec, err := encodeCall(panicName, "wanted panic")
+		spec, err := encodeCall(panicName, "deliberate panic")
 		if err != nil {
 			return err
 		}
 		if err := p.session.compute("panics", s.Runtime, spec); err != nil {
 			return err
 		}
-		if err := p.session.waitForRefusal(ctx, "panics", "wanted panic"); err != nil {
+		if err := p.session.waitForRefusal(ctx, "panics", "deliberate panic"); err != nil {
 			return err
 		}
 	}
@@ -219,7 +222,7 @@ func checkCancel(ctx context.Context, e *env) error {
 		return err
 	}
 	if !s.canRun || len(s.Wait.Raw) == 0 {
-		e.logf("no run spec that waits is given; cancelling was not checked")
+		e.logf("cancellation was not checked: no blocking run spec was provided")
 		return nil
 	}
 	if err := p.session.compute("waits", s.Runtime, s.Wait); err != nil {

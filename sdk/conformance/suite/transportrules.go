@@ -16,19 +16,21 @@ import (
 
 // transportRules are the rules for a comm.Transport, in addition to those for any net.Conn.
 var transportRules = []TransportRule{
-	{"scheme", "Scheme is a bare lower-case name: addresses are made as scheme + \"://\" + address", checkScheme},
-	{"bind", "Listen works many times at once with the given address, and each listener has an address of its own", checkBind},
-	{"contact", "what Contact returns for a listener's address can be dialled, and is not a wildcard", checkContact},
-	{"resolve", "Resolve returns the canonical form of a contact address: it can be dialled, and resolving it again changes nothing", checkResolve},
-	{"host", "Host returns the same for two listeners of one machine, and is not empty: the scheduler finds workers on the same machine by it", checkHost},
-	{"bytes", "bytes arrive unchanged and in order in both directions at once, 4 MiB as well as one", checkBytes},
-	{"close-unblocks-accept", "Close of a listener ends a blocked Accept with net.ErrClosed; otherwise its server cannot stop", checkCloseUnblocks},
-	{"closed-refuses", "after Close the address can no longer be dialled", checkClosedRefuses},
-	{"dial-cancelled", "Dial returns soon after its context ends, and does not connect if the context has ended before", checkDialCancelled},
-	{"close-is-eof", "after the peer closed, what it wrote before is read first and then io.EOF", checkCloseIsEOF},
-	{"half-close", "a connection with CloseWrite lets the peer read to io.EOF and still answer", checkHalfClose},
-	{"deadlines", "a deadline that passed ends a blocked Read with os.ErrDeadlineExceeded, and a later one makes the connection usable again", checkDeadlines},
-	{"many", "200 connections live at once, each with its own bytes", checkMany},
+	{"scheme", "Scheme must return a bare lowercase name, since addresses are built as scheme + \"://\" + address", checkScheme},
+	{"bind", "Listen must support several concurrent listeners on the given address, each with a distinct address", checkBind},
+	{"contact", "Contact must return a dialable, non-wildcard address for a listener", checkContact},
+	{"resolve", "Resolve must return a canonical contact address that is dialable and resolves to itself", checkResolve},
+	{"host", "Host must return the same non-empty value for two listeners on one machine, since the scheduler uses it to find " +
+		"co-located workers", checkHost},
+	{"bytes", "bytes must arrive unchanged and in order in both directions concurrently, for both 1 byte and 4 MiB", checkBytes},
+	{"close-unblocks-accept", "closing a listener must unblock Accept with net.ErrClosed, or its server cannot stop", checkCloseUnblocks},
+	{"closed-refuses", "a listener's address must no longer be dialable after Close", checkClosedRefuses},
+	{"dial-cancelled", "Dial must return promptly when its context is done, and must not connect if it is already done", checkDialCancelled},
+	{"close-is-eof", "after the peer closes, Read must return the remaining data and then io.EOF", checkCloseIsEOF},
+	{"half-close", "after CloseWrite, if it is supported, the peer must read io.EOF and still be able to respond", checkHalfClose},
+	{"deadlines", "an expired deadline must unblock Read with os.ErrDeadlineExceeded, and extending it must make the " +
+		"connection usable again", checkDeadlines},
+	{"many", "200 concurrent connections must each carry their own data", checkMany},
 }
 
 func checkScheme(s *transportTest) {
@@ -37,14 +39,14 @@ func checkScheme(s *transportTest) {
 		s.Errorf("Scheme() = %q", scheme)
 	}
 	if _, err := comm.NewSet(s.transport); err != nil {
-		s.Errorf("a set refuses it: %v", err)
+		s.Errorf("comm.NewSet rejected the transport: %v", err)
 	}
 }
 
 func checkBind(s *transportTest) {
 	a, b := s.listen(), s.listen()
 	if s.contact(a) == s.contact(b) {
-		s.Errorf("two listeners have the one address %q", s.contact(a))
+		s.Errorf("two listeners have the same address %q", s.contact(a))
 	}
 }
 
@@ -57,7 +59,7 @@ func checkContact(s *transportTest) {
 		}
 	}
 	if strings.Contains(address, "://") {
-		s.Errorf("Contact(%v) = %q has a scheme; the set adds it", ln.Addr(), address)
+		s.Errorf("Contact(%v) = %q includes a scheme, which comm.Set adds itself", ln.Addr(), address)
 	}
 	s.connect(ln)
 }
@@ -70,7 +72,7 @@ func checkResolve(s *transportTest) {
 	}
 	twice, err := s.transport.Resolve(s.ctx, once)
 	if err != nil || twice != once {
-		s.Errorf("Resolve(%q) = %q, %v; want the same again", once, twice, err)
+		s.Errorf("Resolve(%q) = %q, %v; want the same address", once, twice, err)
 	}
 	got := acceptOne(ln)
 	conn, err := s.transport.Dial(s.ctx, once)
@@ -86,7 +88,7 @@ func checkResolve(s *transportTest) {
 func checkHost(s *transportTest) {
 	a, b := s.transport.Host(s.contact(s.listen())), s.transport.Host(s.contact(s.listen()))
 	if a == "" || a != b {
-		s.Errorf("hosts %q and %q", a, b)
+		s.Errorf("Host returned %q and %q, want the same non-empty value", a, b)
 	}
 }
 
@@ -104,7 +106,7 @@ func checkBytes(s *transportTest) {
 			wg.Go(func() {
 				got := make([]byte, n)
 				if _, err := io.ReadFull(c.to, got); err != nil || !bytes.Equal(got, data) {
-					s.Errorf("%d bytes came back different, error %v", n, err)
+					s.Errorf("%d bytes did not arrive intact (error: %v)", n, err)
 				}
 			})
 		}
@@ -135,7 +137,7 @@ func checkClosedRefuses(s *transportTest) {
 	conn, err := s.transport.Dial(s.ctx, address)
 	if err == nil {
 		closeAll(conn)
-		s.Errorf("Dial(%q) still connects", address)
+		s.Errorf("Dial(%q) succeeded after Close", address)
 	}
 }
 
@@ -147,10 +149,10 @@ func checkDialCancelled(s *transportTest) {
 	conn, err := s.transport.Dial(ctx, s.contact(ln))
 	if err == nil {
 		closeAll(conn)
-		s.Errorf("Dial with an ended context connects")
+		s.Errorf("Dial succeeded with a cancelled context")
 	}
 	if d := time.Since(start); d > s.timeout/2 {
-		s.Errorf("Dial with an ended context took %v", d)
+		s.Errorf("Dial with a cancelled context took %v", d)
 	}
 }
 
@@ -169,7 +171,7 @@ func checkHalfClose(s *transportTest) {
 	near, far := s.connect(s.listen())
 	half, ok := near.(interface{ CloseWrite() error })
 	if !ok {
-		s.Logf("%T has no CloseWrite, which is allowed", near)
+		s.Logf("%T does not implement CloseWrite, which is optional", near)
 		return
 	}
 	if err := half.CloseWrite(); err != nil {
@@ -179,7 +181,7 @@ func checkHalfClose(s *transportTest) {
 		s.Errorf("ReadAll after the peer's CloseWrite: %q, %v", got, err)
 	}
 	if _, err := far.Write([]byte("answer")); err != nil {
-		s.Errorf("Write towards the end that closed its own writing: %v", err)
+		s.Errorf("Write after the peer's CloseWrite: %v", err)
 	}
 	closeAll(far)
 	if got, err := io.ReadAll(near); err != nil || string(got) != "answer" {
@@ -229,7 +231,7 @@ func checkMany(s *transportTest) {
 	for i := range n {
 		c, err := s.transport.Dial(s.ctx, s.contact(ln))
 		if err != nil {
-			s.Errorf("Dial number %d: %v", i, err)
+			s.Errorf("Dial %d: %v", i, err)
 			break
 		}
 		conns = append(conns, c)
@@ -241,7 +243,7 @@ func checkMany(s *transportTest) {
 			s.Errorf("connection %d: Write: %v", i, err)
 		}
 		if _, err := io.ReadFull(c, got); err != nil || !bytes.Equal(got, want) {
-			s.Errorf("connection %d: %v came back as %v, %v", i, want, got, err)
+			s.Errorf("connection %d: sent %v, received %v (error: %v)", i, want, got, err)
 		}
 	}
 	for _, c := range conns {

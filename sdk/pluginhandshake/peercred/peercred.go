@@ -60,15 +60,15 @@ func isOwn(c net.Conn) func(uid int) bool {
 func check(c net.Conn, peer func(net.Conn) (int, error), isOwn func(uid int) bool) (net.Conn, credentials.AuthInfo, error) {
 	uid, err := peer(c)
 	if err != nil {
-		return nil, nil, fmt.Errorf("peer of the plugin socket: %w", err)
+		return nil, nil, fmt.Errorf("identify plugin socket peer: %w", err)
 	}
 	switch {
 	case isOwn(uid):
 	case uid == os.Getuid():
-		return nil, nil, fmt.Errorf("peer of the plugin socket has user id %d, which stands for many users in this user namespace; "+
-			"give your user an id there, or set mtls: on for the plugin", uid)
+		return nil, nil, fmt.Errorf("plugin socket peer has user id %d, which represents all unmapped users in this user "+
+			"namespace; map your user to an id in the namespace, or set mtls: on for the plugin", uid)
 	default:
-		return nil, nil, fmt.Errorf("peer of the plugin socket has user id %d, wanted %d", uid, os.Getuid())
+		return nil, nil, fmt.Errorf("plugin socket peer has user id %d, expected %d", uid, os.Getuid())
 	}
 	level := credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}
 	return c, Info{CommonAuthInfo: level, UID: uid}, nil

@@ -35,7 +35,7 @@ func (c Call) untilAnswered(ctx context.Context, request wire.Msg, reply wire.Bo
 			return nil
 		}
 		if ctx.Err() != nil || errors.Is(err, wire.ErrPoolClosed) || wire.IsFinal(err) || time.Since(start) > lostTimeout {
-			return fmt.Errorf("ask the scheduler: %w", err)
+			return fmt.Errorf("request to scheduler failed: %w", err)
 		}
 		_ = wait.Sleep(ctx, lostPause) // the next attempt reports cancellation
 	}

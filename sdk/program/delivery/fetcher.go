@@ -22,7 +22,7 @@ type Fetcher struct {
 
 // ErrElsewhere is returned for a program that was built for other workers' platforms but
 // not this one's. Its tasks should be rescheduled.
-var ErrElsewhere = errors.New("the program was not built for this worker's operating system and architecture, but for those of other workers")
+var ErrElsewhere = errors.New("program was built for the platforms of other workers, but not for this worker's operating system and architecture")
 
 // Open returns a program's executable, with the hash of the open file verified. It
 // contacts the scheduler even if the program is already in the store, because only the
@@ -40,9 +40,9 @@ func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, err
 			return e, nil
 		}
 		if try == maxTries || ctx.Err() != nil {
-			return nil, fmt.Errorf("get program %s: %w", found.Name, err)
+			return nil, fmt.Errorf("fetch program %s: %w", found.Name, err)
 		}
-		f.Logger.Warn("a program could not be opened; getting it again", "program", found.Name, "id", found.ID, "error", err)
+		f.Logger.Warn("failed to open program, fetching it again", "program", found.Name, "id", found.ID, "error", err)
 	}
 }
 
@@ -95,22 +95,22 @@ func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executab
 	for w.Written() < e.Size {
 		reply := new(ReadReply)
 		if err := f.Call.untilAnswered(ctx, &Read{ID: e.ID, Offset: w.Written()}, reply); err != nil {
-			return fmt.Errorf("copy it from the scheduler: %w", err)
+			return fmt.Errorf("download from scheduler: %w", err)
 		}
 		piece, err := Decompress(reply.Data)
 		if err == nil && len(piece) == 0 {
-			err = fmt.Errorf("the scheduler has only %d of its %d bytes", w.Written(), e.Size)
+			err = fmt.Errorf("the scheduler has only %d of %d bytes", w.Written(), e.Size)
 		}
 		if err == nil {
 			_, err = w.Write(piece)
 		}
 		if err != nil {
-			return fmt.Errorf("copy it from the scheduler: %w", err)
+			return fmt.Errorf("download from scheduler: %w", err)
 		}
 	}
 	if err := w.Commit(ctx); err != nil {
 		return err
 	}
-	f.Logger.Info("program copied from the scheduler", "program", e.Name, "id", e.ID, "bytes", e.Size, "took", time.Since(start))
+	f.Logger.Info("downloaded program from scheduler", "program", e.Name, "id", e.ID, "bytes", e.Size, "took", time.Since(start))
 	return nil
 }

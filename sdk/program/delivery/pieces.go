@@ -16,11 +16,11 @@ func Compress(piece []byte) []byte { return s2.Encode(nil, piece) }
 // Decompress decompresses a received chunk. It rejects data that would expand beyond PieceSize.
 func Decompress(data []byte) ([]byte, error) {
 	if n, err := s2.DecodedLen(data); err == nil && n > PieceSize {
-		return nil, fmt.Errorf("a piece of a program has %d bytes, the limit is %d", n, PieceSize)
+		return nil, fmt.Errorf("program chunk of %d bytes exceeds the limit of %d", n, PieceSize)
 	}
 	piece, err := s2.Decode(nil, data)
 	if err != nil {
-		return nil, fmt.Errorf("a piece of a program cannot be decompressed: %w", err)
+		return nil, fmt.Errorf("decompress program chunk: %w", err)
 	}
 	return piece, nil
 }

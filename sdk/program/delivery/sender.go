@@ -96,7 +96,7 @@ func (s *Sender) offer(ctx context.Context, id string, leaving bool) error {
 	for _, missing := range reply.Missing {
 		if x := find(sources, missing); x != nil {
 			if err := s.upload(ctx, x, reply.Ticket); err != nil {
-				return fmt.Errorf("send program %s to the scheduler: %w", x.Name, err)
+				return fmt.Errorf("upload program %s to scheduler: %w", x.Name, err)
 			}
 		}
 	}
@@ -156,18 +156,18 @@ func (s *Sender) upload(ctx context.Context, x *program.Source, ticket string) e
 			return nil
 		}
 		if offset = reply.Next; offset < 0 || offset >= x.Size {
-			return fmt.Errorf("the scheduler asks for byte %d of %d", offset, x.Size)
+			return fmt.Errorf("scheduler requested invalid offset %d of %d bytes", offset, x.Size)
 		}
 		if time.Since(reported) > reportAfter {
 			reported = time.Now()
-			s.Report(fmt.Sprintf("sending program %s to the scheduler: %s of %s", x.Name, units.FormatBytes(offset), units.FormatBytes(x.Size)))
+			s.Report(fmt.Sprintf("uploading program %s to the scheduler: %s of %s", x.Name, units.FormatBytes(offset), units.FormatBytes(x.Size)))
 		}
 		if _, err = content.Seek(offset, io.SeekStart); err != nil {
 			return err
 		}
 		n, err := io.ReadFull(content, piece)
 		if n == 0 || err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
-			return fmt.Errorf("read it: %w", err)
+			return fmt.Errorf("read executable: %w", err)
 		}
 		data = Compress(piece[:n])
 	}

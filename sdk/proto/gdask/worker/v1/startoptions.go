@@ -15,7 +15,7 @@ func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
 	others.Resources, others.LocalDirectory, others.DashboardAddress, others.DeathTimeout, others.Memory = nil, "", "", 0, nil
 	options, err := json.Marshal(others)
 	if err != nil {
-		return nil, fmt.Errorf("options of worker %s: %w", o.Name, err)
+		return nil, fmt.Errorf("encode options for worker %s: %w", o.Name, err)
 	}
 	return &StartRequest{
 		Scheduler: o.Scheduler, Name: o.Name, Nthreads: int32(o.NThreads), MemoryLimit: o.MemoryLimit,
@@ -39,7 +39,7 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 		return o, nil
 	}
 	if err := json.Unmarshal(x.OptionsJson, &o.Options); err != nil {
-		return o, fmt.Errorf("options_json of worker %s: %w", o.Name, err)
+		return o, fmt.Errorf("decode options_json for worker %s: %w", o.Name, err)
 	}
 	return o, nil
 }
