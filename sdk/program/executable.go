@@ -30,8 +30,8 @@ func (e *Executable) Close() error {
 }
 
 // Platform returns an executable's target operating system and architecture, as GOOS and
-// GOARCH values. Both are empty for a script that starts with "#!". Executables for Unix
-// systems other than macOS are treated as Linux executables.
+// GOARCH values. Both are empty for a script that starts with "#!". ELF
+// executables that do not identify a BSD system are treated as Linux executables.
 func Platform(file io.ReaderAt) (system, arch string, err error) {
 	start := make([]byte, 4)
 	if _, err := file.ReadAt(start, 0); err != nil && !errors.Is(err, io.EOF) {

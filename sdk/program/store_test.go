@@ -240,7 +240,9 @@ func TestFullStore(t *testing.T) {
 	}
 	defer e.Close()
 	content, id := script(t, 2)
-	if err := write(s, id, content, len(content)); err == nil || !strings.Contains(err.Error(), "size is 100 B, but the program store "+s.dir+" is limited to 150 B, of which 100 B is taken by programs in use") {
+	if err := write(s, id, content, len(content)); err == nil ||
+		!strings.Contains(err.Error(), "size is 100 B, but the program store "+s.dir+
+			" is limited to 150 B, of which 100 B is taken by programs in use") {
 		t.Errorf("the error is %v", err)
 	}
 	if files, err := s.files(); err != nil || len(files) != 1 {

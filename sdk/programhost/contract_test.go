@@ -142,7 +142,10 @@ func TestContractNamesAllFields(t *testing.T) {
 	words := []string{
 		SocketEnv, TokenEnv, ControlConnection, WorkConnection, Failed, Reschedule, NotBegun, Seceded,
 	}
-	for _, m := range []any{ToHost{}, ToWorker{}, Hello{}, Function{}, Welcome{}, Run{}, Input{}, Result{}, Failure{}, Value{}, Cancel{}, Request{}, Answer{}, Stop{}, Gather{}} {
+	for _, m := range []any{
+		ToHost{}, ToWorker{}, Hello{}, Function{}, Welcome{}, Run{}, Input{}, Result{},
+		Failure{}, Value{}, Cancel{}, Request{}, Answer{}, Stop{}, Gather{},
+	} {
 		for f := range reflect.TypeOf(m).Fields() {
 			name, _, _ := strings.Cut(f.Tag.Get("msg"), ",")
 			words = append(words, name)

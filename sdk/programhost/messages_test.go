@@ -49,7 +49,10 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for i, o := range []wire.Opaque{gotHost.Runs[0].Call, gotHost.Runs[0].Inputs[0].Value, gotHost.Request.Body, gotWorker.Results[0].Value, gotWorker.Results[1].Failure.Exception, gotWorker.Values[0].Value} {
+	for i, o := range []wire.Opaque{
+		gotHost.Runs[0].Call, gotHost.Runs[0].Inputs[0].Value, gotHost.Request.Body,
+		gotWorker.Results[0].Value, gotWorker.Results[1].Failure.Exception, gotWorker.Values[0].Value,
+	} {
 		v, err := task.DecodeValue(o, reflect.TypeFor[[]byte]())
 		if want := 100_000 + []int{0, 1, 2, 0, 1, 2}[i]; err != nil || len(v.([]byte)) != want {
 			t.Errorf("value %d has %T and %v, want %d bytes", i, v, err, want)

@@ -51,7 +51,7 @@ const (
 	// is in the body.
 	OpTasks = "tasks"
 	// OpScatter asks the worker to register a value that the program host for Dask tasks
-	// holds under a handle of its own choosing.
+	// holds under a handle that it chose.
 	OpScatter = "scatter"
 	// OpChangeWorker lets code in the program host for Dask tasks set the worker's
 	// status, resources and metrics, and add plugins that observe tasks.

@@ -17,7 +17,7 @@ import (
 // type, as it does for nil, bool, int, float64, string, []byte, []any and map[string]any.
 
 const (
-	typeNote  = "type:"  // followed by the type name; see typeText
+	typeNote  = "type:"  // followed by the type name; see nameOf
 	errorNote = "error:" // followed by the output of knownerrors.Encode
 )
 

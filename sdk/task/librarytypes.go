@@ -51,7 +51,9 @@ func specialCodec(t reflect.Type) (encode func(*encoder, reflect.Value) error, d
 
 // withExact returns a codec that uses T's methods and adds a note with the result of
 // exact, unless that is empty. restore rebuilds the value from the note.
-func withExact[T any](exact func(*T) ([]byte, error), restore func(*T, []byte) error) (encode func(*encoder, reflect.Value) error, decode func(*decoder, reflect.Value) error) {
+func withExact[T any](
+	exact func(*T) ([]byte, error), restore func(*T, []byte) error,
+) (encode func(*encoder, reflect.Value) error, decode func(*decoder, reflect.Value) error) {
 	m := methodsOf(reflect.TypeFor[T]())
 	encode = func(e *encoder, v reflect.Value) error {
 		if !v.CanAddr() {

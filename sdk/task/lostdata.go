@@ -218,7 +218,8 @@ func leftOutByEmbedded(t reflect.Type) string {
 	if from == "" || other == "" {
 		return ""
 	}
-	return fmt.Sprintf("%s inherits %s from its embedded %s, which omits field %s; make %s a named field, or give %s its own %s", t, m.encoderName, from, other, from, t, m.encoderName)
+	return fmt.Sprintf("%s inherits %s from its embedded %s, which omits field %s; make %s a named field, or give %s its own %s",
+		t, m.encoderName, from, other, from, t, m.encoderName)
 }
 
 // declares reports whether t declares the method itself. Promoted methods are generated

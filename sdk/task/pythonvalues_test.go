@@ -51,7 +51,10 @@ func TestValuesThatPythonHasPickledAreRead(t *testing.T) {
 			t.Errorf("%s: %#v, %v", name, got, err)
 		}
 	}
-	for name, want := range map[string]any{"None": nil, "int": 7, "list": []any{1.0, 2.5}, "dict": map[string]any{"a": 1, "b": []any{2, 3}}, "array": []float64{0, 1, 2, 3}} {
+	for name, want := range map[string]any{
+		"None": nil, "int": 7, "list": []any{1.0, 2.5}, "dict": map[string]any{"a": 1, "b": []any{2, 3}},
+		"array": []float64{0, 1, 2, 3},
+	} {
 		if got, err := DecodeValue(values[name], nil); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s without a type: %#v, %v", name, got, err)
 		}
@@ -64,7 +67,8 @@ func TestValuesThatPythonHasPickledAreRead(t *testing.T) {
 func TestErrorsNameThePythonObjectThatGoCannotRead(t *testing.T) {
 	values := readPythonValues(t)
 	for name, want := range map[string]string{
-		"set": "set", "date": "datetime.date", "complex array": "<c16", "texts of numpy": "<U1", "object": "collections.OrderedDict", "objects in an array": "Python objects",
+		"set": "set", "date": "datetime.date", "complex array": "<c16", "texts of numpy": "<U1",
+		"object": "collections.OrderedDict", "objects in an array": "Python objects",
 	} {
 		_, err := DecodeValue(values[name], nil)
 		if err == nil || !strings.Contains(err.Error(), "Python object that Go cannot read") || !strings.Contains(err.Error(), want) {

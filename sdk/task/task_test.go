@@ -197,7 +197,8 @@ func TestResolveNamesBothSides(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := worker.Resolve(c); err == nil || !strings.Contains(err.Error(), `"f"`) || !strings.Contains(err.Error(), "call cluster.Main or gdask.Main at the start of main") {
+	if _, err := worker.Resolve(c); err == nil || !strings.Contains(err.Error(), `"f"`) ||
+		!strings.Contains(err.Error(), "call cluster.Main or gdask.Main at the start of main") {
 		t.Errorf("unknown: %v", err)
 	}
 	if err := worker.Register("count-words", func(int) int { return 0 }); err != nil {

@@ -68,7 +68,10 @@ func TestTimesWhoseZoneIsNotTheSameHereAreRefused(t *testing.T) {
 
 // Older releases and Python programs do not send a zone.
 func TestTimesWithoutAZoneAreLocal(t *testing.T) {
-	for _, raw := range []string{"\xd6\xff\x00\x00\x00\x05", "\xd7\xff\x00\x00\x00\x00\x00\x00\x00\x05", "\xc7\x0c\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x05"} {
+	for _, raw := range []string{
+		"\xd6\xff\x00\x00\x00\x05", "\xd7\xff\x00\x00\x00\x00\x00\x00\x00\x05",
+		"\xc7\x0c\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x05",
+	} {
 		for _, typ := range []reflect.Type{timeType, anyType} {
 			if got, err := DecodeValue(wire.Opaque{Raw: []byte(raw)}, typ); err != nil || got != time.Unix(5, 0) {
 				t.Errorf("%q: got %v, %v", raw, got, err)

@@ -57,7 +57,10 @@ func sameKeys(n int) []Key {
 }
 
 func TestNamesOfBrokenKeysAreFound(t *testing.T) {
-	for _, raw := range []string{"\xa5ab", "\xd9", "\xd9\xff", "\xda\xff", "\xda\x00", "\x91", "\x91\xa5a", "\x92\xd9\x40a", "\x91\xda\x01\x00a", "\xdc", "\xdc\x00\x01", "\xc4", "\xc4\x05a", "\xff"} {
+	for _, raw := range []string{
+		"\xa5ab", "\xd9", "\xd9\xff", "\xda\xff", "\xda\x00", "\x91", "\x91\xa5a", "\x92\xd9\x40a",
+		"\x91\xda\x01\x00a", "\xdc", "\xdc\x00\x01", "\xc4", "\xc4\x05a", "\xff",
+	} {
 		if name := Key(raw).Prefix(); name == "" {
 			t.Errorf("%q has no name", raw)
 		}

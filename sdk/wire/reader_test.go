@@ -76,7 +76,10 @@ func BenchmarkFrameMemory(b *testing.B) {
 	for _, size := range []int{1e6 + 1<<16, 10e6, 100e6} {
 		from := make([]byte, size)
 		for _, kept := range []int{1, 8} {
-			for name, get := range map[string]func(int) []byte{"recycled": func(n int) []byte { return memoryFor(b, n) }, "make": func(n int) []byte { return make([]byte, n) }} {
+			for name, get := range map[string]func(int) []byte{
+				"recycled": func(n int) []byte { return memoryFor(b, n) },
+				"make":     func(n int) []byte { return make([]byte, n) },
+			} {
 				b.Run(fmt.Sprintf("%dMB/%dkept/%s", size/1e6, kept, name), func(b *testing.B) {
 					b.SetBytes(int64(size))
 					frames := make([][]byte, kept)

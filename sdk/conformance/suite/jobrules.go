@@ -236,7 +236,9 @@ func checkCapabilities(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 	var errs []error
-	for name, check := range map[string]func(context.Context, *jobs) error{"check": checkAccepts, "render": checkRender, "watch": checkNews, "logs": checkJobLogs} {
+	for name, check := range map[string]func(context.Context, *jobs) error{
+		"check": checkAccepts, "render": checkRender, "watch": checkNews, "logs": checkJobLogs,
+	} {
 		call, cancel := withTimeout(ctx, name)
 		err := check(call, j)
 		cancel()

@@ -84,7 +84,10 @@ func (j *jobs) status(ctx context.Context, id string) (*clusterv1.JobStatus, err
 	}
 	var found *clusterv1.JobStatus
 	for _, s := range r.Jobs {
-		if !slices.Contains([]string{string(clustermanager.Queued), string(clustermanager.Starting), string(clustermanager.Running), string(clustermanager.Ended)}, s.State) {
+		if !slices.Contains([]string{
+			string(clustermanager.Queued), string(clustermanager.Starting),
+			string(clustermanager.Running), string(clustermanager.Ended),
+		}, s.State) {
 			return nil, fmt.Errorf("List reports job %q as %q, want queued, starting, running or ended", s.Id, s.State)
 		}
 		if s.Id == id && found != nil {

@@ -122,7 +122,8 @@ func checkHello(_ context.Context, _ *env, p *startedProgram) error {
 	h := p.hello
 	var errs []error
 	if h.Version < programhost.OldestVersion || h.OldestVersion > programhost.Version || h.OldestVersion < 1 {
-		errs = append(errs, fmt.Errorf("the program supports contract versions %d to %d, but the suite supports %d to %d", h.OldestVersion, h.Version, programhost.OldestVersion, programhost.Version))
+		errs = append(errs, fmt.Errorf("the program supports contract versions %d to %d, but the suite supports %d to %d",
+			h.OldestVersion, h.Version, programhost.OldestVersion, programhost.Version))
 	}
 	if h.Language == "" {
 		errs = append(errs, errors.New("hello has no language"))

@@ -42,7 +42,8 @@ func TestTheSuiteEndsWhenAllOtherCasesWouldFailForTheSameReason(t *testing.T) {
 	} {
 		w := &whole{report: &report{ctx: t.Context()}}
 		Worker(w, c.p)
-		if last := w.names[len(w.names)-1]; last != c.last || !strings.Contains(w.text, c.says) || !strings.Contains(w.notes, "cases, which depend on the step that failed") {
+		if last := w.names[len(w.names)-1]; last != c.last || !strings.Contains(w.text, c.says) ||
+			!strings.Contains(w.notes, "cases, which depend on the step that failed") {
 			t.Errorf("%s: the cases are %q, want %s as the last one; notes %q\n%s", name, w.names, c.last, w.notes, w.text)
 		}
 	}

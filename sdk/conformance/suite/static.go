@@ -101,7 +101,9 @@ func checkComplete(d sdk.Description, kind string) error {
 		errs = append(errs, errors.New("version is missing"))
 	}
 	service := map[string]string{
-		pluginhandshake.KindWorker: pluginhandshake.WorkerV1, pluginhandshake.KindComm: pluginhandshake.CommV1, pluginhandshake.KindCluster: pluginhandshake.ClusterV1,
+		pluginhandshake.KindWorker:  pluginhandshake.WorkerV1,
+		pluginhandshake.KindComm:    pluginhandshake.CommV1,
+		pluginhandshake.KindCluster: pluginhandshake.ClusterV1,
 	}
 	for _, s := range []string{pluginhandshake.PluginV1, service[kind]} {
 		if !slices.Contains(d.Services, s) {
