@@ -21,7 +21,7 @@ type Counts struct {
 // other is chosen to use all cores.
 func WorkersFor(cores, workers, threads int, processes bool) (Counts, error) {
 	if workers < 0 || threads < 0 {
-		return Counts{}, field.Errorf("%s is %d and %s is %d; give 1 or more, or 0 to follow the number of cores",
+		return Counts{}, field.Errorf("%s (%d) and %s (%d) must not be negative; use 0 to derive them from the number of cores",
 			field.Name("Workers"), workers, field.Name("Threads"), threads)
 	}
 	cores = max(cores, 1)

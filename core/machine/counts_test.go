@@ -67,11 +67,11 @@ func TestMemoryLimit(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"1.5":     `"1.5" is 1 B, and a worker needs at least 64.00 MiB; did you mean "1.5GiB"?`,
+		"1.5":     `"1.5" is only 1 B, but a worker needs at least 64.00 MiB; did you mean "1.5GiB"?`,
 		"512":     `did you mean "512MiB"?`,
 		"2000000": `did you mean "2000000KiB"?`,
-		"63MiB":   `"63MiB" is 63.00 MiB, and a worker needs at least 64.00 MiB`,
-		"0.001":   `"0.001" is 8.19 MiB, and`,
+		"63MiB":   `"63MiB" is only 63.00 MiB, but a worker needs at least 64.00 MiB`,
+		"0.001":   `"0.001" is only 8.19 MiB, but`,
 	} {
 		if got, _, err := MemoryLimit(text, 1, m); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %d, %v; want an error with %q", text, got, err, want)

@@ -51,7 +51,7 @@ func memoryLimit(text string, share int64, m Capacity) (limit int64, lowered boo
 		limit = int64(x * float64(m.Memory))
 		return limit, false, checkMinimum(text, limit)
 	case strings.HasSuffix(text, "%"):
-		return 0, false, fmt.Errorf("%q is not a part of the machine's memory; give 0%% to 100%%", text)
+		return 0, false, fmt.Errorf("invalid percentage %q: must be between 0%% and 100%%", text)
 	}
 	limit, err = units.ParseBytes(text)
 	if err != nil {
@@ -78,18 +78,18 @@ func checkMinimum(text string, limit int64) error {
 			}
 		}
 	}
-	return fmt.Errorf("%q is %s, and a worker needs at least %s%s", text, units.FormatBytes(limit), units.FormatBytes(MinMemoryLimit), hint)
+	return fmt.Errorf("%q is only %s, but a worker needs at least %s%s", text, units.FormatBytes(limit), units.FormatBytes(MinMemoryLimit), hint)
 }
 
 // WarnOfLowered logs that a worker's memory limit is lower than the user requested.
 func WarnOfLowered(l hclog.Logger, asked string, limit int64) {
-	l.Warn("memory limit lowered to what the machine has", "asked", asked, "limit", units.FormatBytes(limit))
+	l.Warn("memory limit capped at the machine's memory", "asked", asked, "limit", units.FormatBytes(limit))
 }
 
 // WarnOfTotal logs a warning if the workers' combined memory limits exceed the machine's memory.
 func (m Capacity) WarnOfTotal(l hclog.Logger, total int64) {
 	if m.Memory > 0 && total > m.Memory {
-		l.Warn("the memory limits of all workers together are more than the machine has; lower them or start fewer workers, or the system may end some",
+		l.Warn("combined worker memory limits exceed the machine's memory; lower them or start fewer workers to avoid OOM kills",
 			"limits", units.FormatBytes(total), "machine", units.FormatBytes(m.Memory))
 	}
 }

@@ -80,12 +80,12 @@ func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
 			}
 		}
 		if asked {
-			m.warn("worker process still exceeds its memory limit and is killed", p, used)
+			m.warn("worker process still exceeds its memory limit, killing it", p, used)
 			end(true)
 			return
 		}
 		asked = true
-		m.warn("worker process exceeded its memory limit and is ended", p, used)
+		m.warn("worker process exceeded its memory limit, terminating it", p, used)
 		end(false)
 	}
 }
@@ -135,7 +135,7 @@ func resident(ctx context.Context, pid int) (int64, error) {
 	p := process.Process{Pid: int32(pid)}
 	info, err := p.MemoryInfoWithContext(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("memory of process %d: %w", pid, err)
+		return 0, fmt.Errorf("read memory usage of process %d: %w", pid, err)
 	}
 	return int64(info.RSS) - sharedmemory.CountedElsewhere(pid), nil
 }

@@ -76,7 +76,7 @@ func (s *Scheduler) waitForGoroutines(ctx context.Context) error {
 	case <-wait.Done(&s.wg):
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("scheduler: close: connections did not end in time: %w", context.Cause(ctx))
+		return fmt.Errorf("scheduler: timed out waiting for connections to close: %w", context.Cause(ctx))
 	}
 }
 

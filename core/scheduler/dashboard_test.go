@@ -49,7 +49,7 @@ func TestEveryPageShowsItsSubject(t *testing.T) {
 		"/info/main/workers.html": "tcp://127.0.0.1:1001", "/info": "<h1>Workers",
 		"/tasks": "<h1>Task stream", "/profile": "<h1>Profile",
 		// Paths from Dask's dashboard.
-		"/workers": "<h1>Workers", "/system": `data-view="status"`, "/groups": `data-view="graph"`, "/events": "<h1>What happened",
+		"/workers": "<h1>Workers", "/system": `data-view="status"`, "/groups": `data-view="graph"`, "/events": "<h1>Events",
 		"/individual-task-stream": "<h1>Task stream", "/favicon.ico": "<svg",
 	} {
 		if code, body := get(t, s, path); code != http.StatusOK || !strings.Contains(body, want) {

@@ -156,7 +156,7 @@ func TestNoDataMovesWhenAllWorkersClose(t *testing.T) {
 	if out, _ := mustRequest(t, s, "retire_workers", leaves...).(map[string]any); len(out) != 0 {
 		t.Errorf("retired %v", out)
 	}
-	if log := fmt.Sprint(s.log.Newest(0)); strings.Contains(log, "could not retire") {
+	if log := fmt.Sprint(s.log.Newest(0)); strings.Contains(log, "failed to retire") {
 		t.Errorf("log %s", log)
 	}
 }
@@ -181,7 +181,7 @@ func TestTheLastWorkerWithDataDoesNotRetire(t *testing.T) {
 		t.Errorf("answer %v", out)
 	}
 	log := fmt.Sprint(s.log.Newest(0))
-	if !strings.Contains(log, "worker could not retire") || !strings.Contains(log, address) {
+	if !strings.Contains(log, "failed to retire worker") || !strings.Contains(log, address) {
 		t.Errorf("log %s", log)
 	}
 	events := fmt.Sprint(mustRequest(t, s, "events", "topic", address), mustRequest(t, s, "events", "topic", "all"))

@@ -81,8 +81,8 @@ func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
 	}
 	for path, wants := range map[string][]string{
 		"/info/main/exceptions.html":     {"bad-1", "(&#39;read-1a2b&#39;, 0)", "submitted by prog, which has left", "bad input 0", "line 7", address},
-		info("task", "bad-1"):            {"its program has ended", "line 7"},
-		info("task", "('read-1a2b', 0)"): {"its program has ended", "line 7"},
+		info("task", "bad-1"):            {"its program exited", "line 7"},
+		info("task", "('read-1a2b', 0)"): {"its program exited", "line 7"},
 	} {
 		code, body := get(t, s, path)
 		for _, want := range wants {
@@ -93,7 +93,7 @@ func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
 	}
 	for _, key := range []string{"bad-1", "('read-1a2b', 0)"} {
 		why := fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{key}))
-		if !strings.Contains(why, key+" failed at ") || !strings.Contains(why, "with: bad input") || !strings.Contains(why, "its program has ended (client prog)") {
+		if !strings.Contains(why, key+" failed at ") || !strings.Contains(why, "with: bad input") || !strings.Contains(why, "its program exited (client prog)") {
 			t.Error(why)
 		}
 	}
@@ -108,14 +108,14 @@ func TestManyEqualFailuresMakeFewLinesAndAreAllCounted(t *testing.T) {
 		keys[i] = wire.StrKey(fmt.Sprint("load-", i))
 	}
 	failAll(w, c, keys, func(i int) string { return fmt.Sprintf("no file %d\nsecond line", i) })
-	if text := log.String(); !strings.Contains(text, "a task has failed: key=load-") || !strings.Contains(text, "client=prog worker=tcp://127.0.0.1:1001 error=\"no file") {
+	if text := log.String(); !strings.Contains(text, "task failed: key=load-") || !strings.Contains(text, "client=prog worker=tcp://127.0.0.1:1001 error=\"no file") {
 		t.Errorf("the first failure is not logged at once: %s", text)
 	}
 	if err := s.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
 	count := 1
-	for _, m := range regexp.MustCompile(`more tasks have failed: count=(\d+)`).FindAllStringSubmatch(log.String(), -1) {
+	for _, m := range regexp.MustCompile(`more tasks failed: count=(\d+)`).FindAllStringSubmatch(log.String(), -1) {
 		n, _ := strconv.Atoi(m[1])
 		count += n
 	}

@@ -59,7 +59,7 @@ func TestWhoComesLateSeesWhatHappened(t *testing.T) {
 	for path, wants := range map[string][]string{
 		"/status":                    {`<li>tasks of <a href="info/kind/load.html">load</a> take the most time`},
 		info("kind", "sum"):          {"1 failure", "no luck", "info/kind/load.html", "By minute"},
-		info("task", "sum-1"):        {"is forgotten", "1, tried again", "succeeded"},
+		info("task", "sum-1"):        {"was forgotten", "1, tried again", "succeeded"},
 		info("worker", firstWorker):  {"info/kind/load.html", "joined with 1 thread"},
 		"/info/main/events.html":     {"joined with 1 thread"},
 		"/info/main/exceptions.html": {"1 tried again", "which has left"},
@@ -84,7 +84,7 @@ func TestSearchFindsTasksKindsWorkersAndPrograms(t *testing.T) {
 	eventually(t, s, "the task is known", func() bool { _, known := s.loop.Machine.State(part); return known })
 	for text, want := range map[string]string{
 		// Exact matches.
-		"('read-1a2b', 0)": "is processing on", "load-1": "<h1>Task load-1", "SUM": "<h1>Tasks of sum", firstWorker: "<h1>Worker ",
+		"('read-1a2b', 0)": "is processing on", "load-1": "<h1>Task load-1", "SUM": "<h1>Task prefix sum", firstWorker: "<h1>Worker ",
 		"1a2b": "(&#39;read-1a2b&#39;, 0)</a>", "oa": "info/kind/load.html", ":1001": "<h2>Workers", "nightly": "<h2>Programs", "nowhere": "Nothing was found",
 	} {
 		if code, body := get(t, s, "/info/main/search.html?q="+url.QueryEscape(text)); code != http.StatusOK || !strings.Contains(body, want) {

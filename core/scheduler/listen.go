@@ -50,17 +50,17 @@ func (s *Scheduler) warnOfStrangers() {
 		_, err := o.ReadOrCreateToken()
 		path, pathErr := o.TokenPath()
 		if err = errors.Join(err, pathErr); err != nil {
-			s.log.Error("programs on other machines cannot connect", "error", err)
+			s.log.Error("failed to set up cluster token; remote hosts cannot connect", "error", err)
 		} else {
-			s.log.Warn("programs on other machines, and those of other users, need the token of this cluster: set "+security.TokenEnv+" there to the content of the file", "file", path)
+			s.log.Warn("other hosts and users need the cluster token to connect; set "+security.TokenEnv+" in their environment to the contents of the token file", "file", path)
 		}
 	}
 	if !slices.ContainsFunc(s.Addresses(), protocols.IsReadable) {
 		return
 	}
-	s.log.Warn("connections are not encrypted: whoever can read the network sees data and programs, and could change them; use a private network, or TLS")
+	s.log.Warn("connections are not encrypted: data and programs can be read or modified in transit; use a private network or TLS")
 	if s.options.Security.AllowUnauthenticated {
-		s.log.Warn("everybody who can connect may run code as this user, since unauthenticated connections are allowed")
+		s.log.Warn("unauthenticated connections are allowed: anyone who can connect can run code as this user")
 	}
 }
 
@@ -75,7 +75,7 @@ func (s *Scheduler) listen(ctx context.Context) error {
 	}
 	l, err := s.listenOn(ctx, "inproc://")
 	if err != nil {
-		return fmt.Errorf("scheduler: listen for clients in this process: %w", err)
+		return fmt.Errorf("scheduler: listen for in-process clients: %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

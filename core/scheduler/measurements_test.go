@@ -59,7 +59,7 @@ func TestProfilesAreShownOnAPage(t *testing.T) {
 	one, _ := serveData(t, s, nil)
 	serveData(t, s, nil)
 	for query, want := range map[string][]string{
-		"": {"<p class=\"dim\">2 samples", "start=0 stop=0 key= server=false", "100.0 %"},
+		"": {"<p class=\"dim\">2 samples", "start=0 stop=0 key= server=false", "100.0%"},
 		"?key=inc&worker=" + one.l.ContactAddress(): {"<p class=\"dim\">1 samples", "key=inc", "selected>worker"},
 		"?last=10s":         {"<p class=\"dim\">2 samples", "start=1", "selected>last 10 seconds"},
 		"?worker=scheduler": {"selected>scheduler"},
@@ -139,9 +139,9 @@ func TestMemorySamplersKnowAllMeasures(t *testing.T) {
 		}
 	}
 	for want, fields := range map[string][]any{
-		"no measure":       {"client", "c", "measure", "__class__", "interval", 1},
-		"above 0":          {"client", "c", "measure", "process", "interval", 0},
-		`no client "gone"`: {"client", "gone", "measure", "process", "interval", 1},
+		"unknown measure":       {"client", "c", "measure", "__class__", "interval", 1},
+		"positive number":       {"client", "c", "measure", "process", "interval", 0},
+		`unknown client "gone"`: {"client", "gone", "measure", "process", "interval", 1},
 	} {
 		if _, err := request(t, s, "memory_sampler_start", fields...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)

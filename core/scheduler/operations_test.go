@@ -68,7 +68,7 @@ func TestCallStackNamesAFrozenWorker(t *testing.T) {
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
 	next[*wire.ComputeTask](w)
 	got := mustRequest(t, s, "call_stack", "keys", keysOf("x"))
-	if text := fmt.Sprint(at(t, got, address, "x")); !strings.Contains(text, "did not answer") {
+	if text := fmt.Sprint(at(t, got, address, "x")); !strings.Contains(text, "did not respond") {
 		t.Error(text)
 	}
 }
@@ -101,7 +101,7 @@ func TestClusterStateHasDasksFormat(t *testing.T) {
 	if v := at(t, got, "workers", address, "config"); fmt.Sprint(v) != "map[plain:5 tls-token:<redacted>]" {
 		t.Errorf("config %v", v)
 	}
-	if v, ok := at(t, got, "workers", silent).(string); !ok || !strings.Contains(v, "no answer to dump_state") {
+	if v, ok := at(t, got, "workers", silent).(string); !ok || !strings.Contains(v, "no response to dump_state") {
 		t.Errorf("the silent worker: %v", v)
 	}
 	for _, path := range []string{"clients", "task_groups", "events", "extensions", "logs", "transition_counter", "address", "id", "type"} {
@@ -121,7 +121,7 @@ func TestDumpIsWrittenOnlyWhereAllowed(t *testing.T) {
 	dir := t.TempDir()
 	s, _, _, _ := startRunning(t, func(set *Options) { set.DumpDirectory = dir })
 	for url, want := range map[string]string{
-		"../out": "write below", "s3://bucket/x": "only files below", "/etc/x": "write below",
+		"../out": "write to", "s3://bucket/x": "only files under", "/etc/x": "write to",
 	} {
 		if _, err := request(t, s, "dump_cluster_state_to_url", "url", url, "format", "msgpack"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", url, err)
@@ -282,7 +282,7 @@ func TestStuckAndSlowTasksAreReported(t *testing.T) {
 	}
 	found := false
 	for _, line := range s.log.Newest(0) {
-		found = found || line.Level == "WARNING" && strings.Contains(line.Text, "a task makes no progress key=x")
+		found = found || line.Level == "WARNING" && strings.Contains(line.Text, "task is not making progress key=x")
 	}
 	if !found {
 		t.Error("nothing in the log")
@@ -316,7 +316,7 @@ func TestFailedTasksAreShownAndExplained(t *testing.T) {
 	if spec := mustRequest(t, s, "get_runspec", "key", keysOf("x")[0]); spec == nil {
 		t.Error("no run spec")
 	}
-	if _, err := request(t, s, "get_runspec", "key", keysOf("nobody")[0]); err == nil || !strings.Contains(err.Error(), "no task nobody") {
+	if _, err := request(t, s, "get_runspec", "key", keysOf("nobody")[0]); err == nil || !strings.Contains(err.Error(), "unknown task nobody") {
 		t.Errorf("run spec of nobody: %v", err)
 	}
 }
@@ -363,7 +363,7 @@ func TestClientsCanAskWhyATaskDoesNotRun(t *testing.T) {
 	for i := range many {
 		many[i] = fmt.Sprint("k-", i)
 	}
-	if _, err := request(t, s, "explain", "keys", keysOf(many...)); err == nil || !strings.Contains(err.Error(), "at most 100") {
+	if _, err := request(t, s, "explain", "keys", keysOf(many...)); err == nil || !strings.Contains(err.Error(), "the limit is 100") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -401,11 +401,11 @@ func TestClientsCanChangeRestrictions(t *testing.T) {
 		op     string
 		fields []any
 	}{
-		"know the key unknown": {"set_restrictions", []any{"worker", message.OrderedMap{{"unknown", nil}}}},
-		"field worker":         {"set_restrictions", []any{"worker", 3}},
-		`no worker "nobody"`:   {"set_resources", []any{"worker", "nobody", "resources", message.OrderedMap{}}},
-		"field resources":      {"set_resources", []any{"worker", two, "resources", 3}},
-		"0 or more":            {"set_resources", []any{"worker", two, "resources", message.OrderedMap{{"GPU", -1}}}},
+		"unknown key unknown": {"set_restrictions", []any{"worker", message.OrderedMap{{"unknown", nil}}}},
+		"field worker":        {"set_restrictions", []any{"worker", 3}},
+		`no worker "nobody"`:  {"set_resources", []any{"worker", "nobody", "resources", message.OrderedMap{}}},
+		"field resources":     {"set_resources", []any{"worker", two, "resources", 3}},
+		"non-negative":        {"set_resources", []any{"worker", two, "resources", message.OrderedMap{{"GPU", -1}}}},
 	} {
 		if _, err := request(t, s, bad.op, bad.fields...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want %q", err, want)

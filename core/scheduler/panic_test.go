@@ -42,7 +42,7 @@ func TestAPanicWhileTheStateChangesClosesTheScheduler(t *testing.T) {
 			<-s.Done()
 			w.waitEnd()
 			c.waitEnd()
-			if err := s.Close(t.Context()); err == nil || !strings.Contains(err.Error(), "panicked") {
+			if err := s.Close(t.Context()); err == nil || !strings.Contains(err.Error(), "after a panic") {
 				t.Errorf("Close returns %v", err)
 			}
 			logged := false

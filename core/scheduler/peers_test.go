@@ -146,7 +146,7 @@ func TestMalformedRequestsGetAnError(t *testing.T) {
 		want   string
 	}{
 		{"broadcast", []any{"msg", 5}, "field msg"},
-		{"broadcast", []any{"msg", message.OrderedMap{{"no", "op"}}}, "names no operation"},
+		{"broadcast", []any{"msg", message.OrderedMap{{"no", "op"}}}, "missing the op field"},
 		{"broadcast", []any{"msg", message.OrderedMap{{"op", "x"}}, "workers", message.OrderedMap{}}, "workers"},
 		{"broadcast", []any{"msg", message.OrderedMap{{"op", "x"}}, "hosts", message.OrderedMap{}}, "hosts"},
 		{"proxy", []any{"msg", "x"}, "field msg"},
@@ -182,7 +182,7 @@ func TestUnknownMessagesInStreamsAreIgnored(t *testing.T) {
 	w.send(odd, &wire.KeepAlive{})
 	c.send(odd, broken)
 	compute(w, c, "x-1")
-	for _, want := range []string{"unknown message of a worker ignored", "unknown message of a client ignored", "message of a client not understood"} {
+	for _, want := range []string{"ignoring unknown message from worker", "ignoring unknown message from client", "invalid message from client"} {
 		found := false
 		for _, line := range s.log.Newest(0) {
 			found = found || line.Level == "WARNING" && strings.Contains(line.Text, want)
@@ -262,7 +262,7 @@ func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
 		}
 	}
 	eventually(t, s, "the error is logged", func() bool { return len(s.loop.Workers) == 0 })
-	if logged := fmt.Sprint(mustRequest(t, s, "get_logs")); !strings.Contains(logged, "1 worker died while they were processing task a") {
+	if logged := fmt.Sprint(mustRequest(t, s, "get_logs")); !strings.Contains(logged, "1 worker died while processing task a") {
 		t.Errorf("the log does not tell operators which task killed the worker: %s", logged)
 	}
 }
@@ -307,7 +307,7 @@ func TestRunSpecsOfThisProcessAreEncodedForOtherProcesses(t *testing.T) {
 		}
 		want := map[string]string{"bad": "deadline exceeded", "odd": "run spec of type int"}[key]
 		if m := next[*wire.TaskErred](c); m.Key.String() != key || !strings.Contains(m.ExceptionText, want) ||
-			!strings.Contains(m.ExceptionText, "task "+key+" cannot be sent to worker tcp://127.0.0.1:1001") {
+			!strings.Contains(m.ExceptionText, "cannot send task "+key+" to worker tcp://127.0.0.1:1001") {
 			t.Errorf("%s: %q", key, m.ExceptionText)
 		}
 	}
@@ -375,7 +375,7 @@ func TestRetiringAGivenNumberOfWorkers(t *testing.T) {
 func TestMetadataPathsHaveAMaximumLength(t *testing.T) {
 	s := start(t, nil)
 	path := make([]string, 65)
-	if _, err := request(t, s, "set_metadata", "keys", path, "value", 1); err == nil || !strings.Contains(err.Error(), "at most 64") {
+	if _, err := request(t, s, "set_metadata", "keys", path, "value", 1); err == nil || !strings.Contains(err.Error(), "between 1 and 64") {
 		t.Errorf("got %v", err)
 	}
 	mustRequest(t, s, "set_metadata", "keys", path[1:], "value", 1)

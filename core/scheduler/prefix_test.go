@@ -77,7 +77,7 @@ func TestAllPagesAreBelowThePrefix(t *testing.T) {
 			t.Errorf("%s: %d %s", path, code, body)
 		}
 	}
-	if code, body := requestPage(t, http.MethodGet, root+"/status", nil); code != http.StatusNotFound || !strings.Contains(body, "open /foo/bar/status") {
+	if code, body := requestPage(t, http.MethodGet, root+"/status", nil); code != http.StatusNotFound || !strings.Contains(body, "Open /foo/bar/status") {
 		t.Errorf("a page without the prefix answers %d %s", code, body)
 	}
 	if code, _ := requestPage(t, http.MethodGet, root+"/foo/bar/models/", map[string]string{"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}); code != http.StatusForbidden {
@@ -117,12 +117,12 @@ func TestTheLinkToTheDashboardFollowsItsTemplate(t *testing.T) {
 func TestAWrongDashboardKeepsTheSchedulerFromStarting(t *testing.T) {
 	page := map[string]http.Handler{"/status": http.NotFoundHandler()}
 	for want, change := range map[string]func(*Options){
-		"no environment variable NOBODY_HAS_THIS": func(o *Options) { o.DashboardLink = "http://{NOBODY_HAS_THIS}/" },
-		"} is missing":                      func(o *Options) { o.DashboardLink = "http://{host/" },
-		`prefix of the dashboard is "/a b"`: func(o *Options) { o.DashboardPrefix = "a b" },
-		"has a page at /status already":     func(o *Options) { o.DashboardHandlers = page },
-		`did you mean "run_function"?`:      func(o *Options) { o.BlockedHandlers = []string{"run_functoin"} },
-		`path "models"`:                     func(o *Options) { o.DashboardHandlers = map[string]http.Handler{"models": http.NotFoundHandler()} },
+		"environment variable NOBODY_HAS_THIS is not set": func(o *Options) { o.DashboardLink = "http://{NOBODY_HAS_THIS}/" },
+		"missing }":                       func(o *Options) { o.DashboardLink = "http://{host/" },
+		`invalid dashboard prefix "/a b"`: func(o *Options) { o.DashboardPrefix = "a b" },
+		"page /status already exists":     func(o *Options) { o.DashboardHandlers = page },
+		`did you mean "run_function"?`:    func(o *Options) { o.BlockedHandlers = []string{"run_functoin"} },
+		`entry "models"`:                  func(o *Options) { o.DashboardHandlers = map[string]http.Handler{"models": http.NotFoundHandler()} },
 	} {
 		o := testOptions(t)
 		withDashboard(&o)

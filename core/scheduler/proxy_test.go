@@ -37,7 +37,7 @@ func TestDashboardsOfWorkersAreReachedThroughTheScheduler(t *testing.T) {
 	if code, body := get(t, s, link+"?x=1"); code != http.StatusOK || body != host+":"+port+"/status?x=1" {
 		t.Errorf("the worker answered %d %s", code, body)
 	}
-	if code, body := get(t, s, "/proxy/1/"+host+"/status"); code != http.StatusNotFound || !strings.Contains(body, "no worker has a dashboard at 127.0.0.1:1") {
+	if code, body := get(t, s, "/proxy/1/"+host+"/status"); code != http.StatusNotFound || !strings.Contains(body, "no worker dashboard at 127.0.0.1:1") {
 		t.Errorf("a port that is no worker's: %d %s", code, body)
 	}
 }

@@ -20,14 +20,14 @@ func TestInvalidReplicateAndRebalanceRequestsAreRefused(t *testing.T) {
 		fields []any
 		want   string
 	}{
-		{"replicate", []any{"keys", keysOf("a"), "n", 0}, "n is 0; it cannot delete data"},
-		{"replicate", []any{"keys", keysOf("a"), "branching_factor", 0}, "branching_factor is 0"},
-		{"replicate", []any{"keys", keysOf("a"), "workers", []string{"nobody"}}, `called ["nobody"]`},
+		{"replicate", []any{"keys", keysOf("a"), "n", 0}, "invalid n 0: must be at least 1"},
+		{"replicate", []any{"keys", keysOf("a"), "branching_factor", 0}, "invalid branching_factor 0"},
+		{"replicate", []any{"keys", keysOf("a"), "workers", []string{"nobody"}}, `matches ["nobody"]`},
 		{"rebalance", []any{"workers", []string{"nobody"}}, `no worker "nobody"`},
-		{"amm_handler", []any{"method", "dance"}, `no method "dance"; ask for start, stop, run_once or running`},
+		{"amm_handler", []any{"method", "dance"}, `unknown method "dance": must be start, stop, run_once or running`},
 		{"retire_workers", []any{"names", []string{"a"}, "workers", []string{"b"}}, "workers and names are mutually exclusive"},
-		{"workers_to_close", []any{"attribute", "colour"}, `attribute is "colour"`},
-		{"workers_to_close", []any{"key", "colour"}, `key is "colour"; give "host"`},
+		{"workers_to_close", []any{"attribute", "colour"}, `invalid attribute "colour"`},
+		{"workers_to_close", []any{"key", "colour"}, `invalid key "colour": must be "host"`},
 	} {
 		if _, err := request(t, s, q.op, q.fields...); err == nil || !strings.Contains(err.Error(), q.want) {
 			t.Errorf("%s %v: %v, want %q", q.op, q.fields, err, q.want)

@@ -35,7 +35,7 @@ func (s *Scheduler) suspend(ctx context.Context, waiting time.Duration) error {
 	place := s.restartAddress()
 	connected, _, err := s.Workers(ctx)
 	if err != nil {
-		s.log.Debug("the workers are not known", "error", err)
+		s.log.Debug("failed to list workers", "error", err)
 	}
 	if started := s.enterClosing(); !started {
 		return nil
@@ -46,8 +46,8 @@ func (s *Scheduler) suspend(ctx context.Context, waiting time.Duration) error {
 	s.preloads.End(ctx, s.info)
 	saved, suspendErr := s.loop.Suspend(ctx)
 	if n := max(len(connected), len(saved.Tasks.Workers)); n > 0 { // some may not have reconnected since the last restart
-		s.log.Warn("the scheduler stops; its workers keep their results and wait for the next one at its address. "+
-			"To end them as well, use `gdask stop` while a scheduler runs, or end `gdask worker`",
+		s.log.Warn("scheduler stopping; workers will keep their results and wait for a new scheduler at the same address. To "+
+			"stop them too, run `gdask stop` while a scheduler is running, or stop `gdask worker`",
 			"address", address, "workers", n, "waiting for up to", waiting.String())
 	}
 	s.cancel(loop.ErrClosed)
@@ -86,7 +86,7 @@ func (s *Scheduler) leaveState(state *statefile.State) {
 		err = statefile.Write(directory, state)
 	}
 	if err != nil {
-		s.log.Error("the next scheduler will not know the tasks, queues and datasets of this one", "error", err)
+		s.log.Error("failed to write state file; tasks, queues and datasets will not be restored", "error", err)
 	}
 }
 
@@ -106,10 +106,10 @@ func (s *Scheduler) restore(ctx context.Context) {
 		if err = s.loop.Restore(ctx, state.Loop); err == nil {
 			err = s.requests.Restore(ctx, state.Other)
 		}
-		s.log.Info("going on with the session of the scheduler before", "stopped", time.Since(state.Saved).Round(time.Millisecond).String(),
+		s.log.Info("restored state from the previous scheduler", "stopped", time.Since(state.Saved).Round(time.Millisecond).String(),
 			"tasks", len(state.Loop.Tasks.Tasks), "clients", len(state.Loop.Clients), "workers", len(state.Loop.Tasks.Workers))
 	}
 	if err != nil {
-		s.log.Error("starting without the tasks of the scheduler before", "error", err)
+		s.log.Error("failed to restore state from the previous scheduler", "error", err)
 	}
 }

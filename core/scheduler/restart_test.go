@@ -124,7 +124,7 @@ func TestRestartReturnsTheErrorOfTheNanny(t *testing.T) {
 	s := start(t, nil)
 	nanny := serveNanny(t, s, func(*dataServer) any { return wire.FailureOf(context.DeadlineExceeded) })
 	register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny)})
-	if _, err := request(t, s, "restart"); err == nil || !strings.Contains(err.Error(), "tcp://127.0.0.1:1001 is not restarted: kill on "+nanny) {
+	if _, err := request(t, s, "restart"); err == nil || !strings.Contains(err.Error(), "failed to restart worker tcp://127.0.0.1:1001: kill on "+nanny) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -115,7 +115,7 @@ func New(o Options) (*Scheduler, error) {
 func (s *Scheduler) newExporter() *tracing.Exporter {
 	o, err := tracing.NewOptions(s.options.OTLPEndpoint, os.Getenv)
 	if err != nil {
-		s.log.Warn("no traces are sent", "error", err)
+		s.log.Warn("tracing disabled", "error", err)
 	}
 	if o.URL == "" {
 		return nil
@@ -133,7 +133,7 @@ func (s *Scheduler) Start(ctx context.Context) error {
 	s.mu.Lock()
 	if s.state != fresh {
 		s.mu.Unlock()
-		return errors.New("scheduler: started already: make a new one with New")
+		return errors.New("scheduler: already started; create a new scheduler with New")
 	}
 	s.state = running
 	s.mu.Unlock()

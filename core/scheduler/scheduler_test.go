@@ -258,7 +258,7 @@ func TestOnlyLossesOfClientsThatMayComeBackAreWarnings(t *testing.T) {
 	w.stop()
 	eventually(t, s, "the worker has left", func() bool { return s.loop.Workers[address] == nil })
 	lose("of-a-worker-that-has-left")
-	if text := log.String(); strings.Count(text, "client lost its connection") != 1 || !strings.Contains(text, "client=of-a-running-worker") {
+	if text := log.String(); strings.Count(text, "client connection lost") != 1 || !strings.Contains(text, "client=of-a-running-worker") {
 		t.Error(text)
 	}
 }

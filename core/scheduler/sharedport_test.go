@@ -61,7 +61,7 @@ func TestPagesShareThePortOfTheScheduler(t *testing.T) {
 		}
 		nc, err := websocket.WS().Dial(t.Context(), strings.TrimPrefix(proxy.URL, "http://"))
 		if scheme == "wss" {
-			if err == nil || !strings.Contains(err.Error(), "Only programs with a certificate of the cluster") {
+			if err == nil || !strings.Contains(err.Error(), "A cluster certificate is required") {
 				t.Errorf("a proxy without a certificate has connected: %v", err)
 			}
 			continue

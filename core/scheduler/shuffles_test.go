@@ -95,7 +95,7 @@ func TestWorkersShareTheRunOfAShuffle(t *testing.T) {
 	if len(f.planner.plans) != 1 || f.planner.plans[0].RunID != 1 || len(f.planner.plans[0].Workers) != 2 {
 		t.Errorf("plans: %+v", f.planner.plans)
 	}
-	if status, text := f.ask(t, "shuffle_get", "id", "s", "worker", "tcp://127.0.0.1:1"); status != "error" || !strings.Contains(text, "does not know the worker") {
+	if status, text := f.ask(t, "shuffle_get", "id", "s", "worker", "tcp://127.0.0.1:1"); status != "error" || !strings.Contains(text, "unknown worker") {
 		t.Errorf("a stranger: %s %s", status, text)
 	}
 	if status, _ := f.ask(t, "shuffle_restrict_task", "id", "s", "run_id", 1, "key", "out", "worker", f.address(1)); status != "OK" {
@@ -127,7 +127,7 @@ func TestTheBarrierWaitsForAllWorkers(t *testing.T) {
 	if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true); err == nil || !strings.Contains(err.Error(), "broken data") {
 		t.Errorf("got %v", err)
 	}
-	if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 2, "consistent", true); err == nil || !strings.Contains(err.Error(), "has ended") {
+	if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 2, "consistent", true); err == nil || !strings.Contains(err.Error(), "no longer active") {
 		t.Errorf("another run: %v", err)
 	}
 	mustRequest(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", false)
@@ -156,7 +156,7 @@ func TestTheBarrierEndsWithItsShuffle(t *testing.T) {
 	}()
 	<-frozen
 	f.client.send(&wire.ClientReleasesKeys{Keys: keysOf("out")})
-	if err := <-done; err == nil || !strings.Contains(err.Error(), "has ended") {
+	if err := <-done; err == nil || !strings.Contains(err.Error(), "no longer active") {
 		t.Errorf("got %v", err)
 	}
 }

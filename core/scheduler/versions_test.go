@@ -66,7 +66,7 @@ func TestOldClientsAndWorkersAreRefused(t *testing.T) {
 	}
 	refusals := 0
 	for _, line := range s.log.Newest(0) {
-		if strings.Contains(line.Text, "refused") && strings.Contains(line.Text, "2024.12.1") {
+		if strings.Contains(line.Text, "rejected") && strings.Contains(line.Text, "2024.12.1") {
 			refusals++
 		}
 	}
@@ -90,17 +90,17 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 	if !strings.Contains(got.Warning, "| distributed | 2026.1.0 | 2026.1.0  | 2031.5.0 |") || strings.Contains(got.Warning, "lz4") || strings.Contains(got.Warning, "python ") {
 		t.Errorf("another version on a worker: %s", got.Warning)
 	}
-	if !strings.HasPrefix(got.Warning, "Mismatched versions found: this client has distributed 2026.1.0, and the workers 2031.5.0: an older release") {
+	if !strings.HasPrefix(got.Warning, "Mismatched versions found: this client has distributed 2026.1.0, but the workers have 2031.5.0; older Dask versions") {
 		t.Errorf("the warning does not begin with what the difference does: %s", got.Warning)
 	}
 	if !slices.EqualFunc(reader.asked, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
 		t.Errorf("the reader was asked for %v", reader.asked)
 	}
 	newer := greet(t, s, "newer", packages(t, "2026.1.0", "3.13")).Warning
-	if !strings.Contains(newer, "this client has Python 3.13, and the workers 3.12: functions") {
+	if !strings.Contains(newer, "this client has Python 3.13, but the workers have 3.12; functions") {
 		t.Errorf("another Python: %s", newer)
 	}
-	if other := greet(t, s, "old", packages(t, "2031.5.0", "3.12")).Warning; !strings.Contains(other, "2031.5.0, and the scheduler's Python, which reads graphs, 2026.1.0: an older") {
+	if other := greet(t, s, "old", packages(t, "2031.5.0", "3.12")).Warning; !strings.Contains(other, "2031.5.0, but the scheduler's graph reader has 2026.1.0; older") {
 		t.Errorf("another version at the scheduler: %s", other)
 	}
 }

@@ -63,7 +63,7 @@ func (s *Scheduler) WorkerExited(e state.WorkerExit) { s.loop.Push(e) }
 func (s *Scheduler) RemoveWorker(address string) {
 	s.loop.Post(func() {
 		if w := s.loop.Workers[address]; w != nil {
-			s.loop.RemoveWorker(w, "its machine is lost")
+			s.loop.RemoveWorker(w, "machine lost")
 		}
 	})
 }

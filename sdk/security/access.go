@@ -101,8 +101,8 @@ func WhyOwnUserIsUnknown() string {
 	if peeruid.IsOwn(os.Getuid()) {
 		return ""
 	}
-	return fmt.Sprintf("; its own user is not recognized here, because the id %d stands for many users in this user namespace: "+
-		"run the cluster as a user who has an id there, as docker run --user 1000 does", os.Getuid())
+	return fmt.Sprintf("; the current user cannot be identified because UID %d is shared by all unmapped users in this user "+
+		"namespace: run the cluster as a mapped user, for example with docker run --user 1000", os.Getuid())
 }
 
 func peerUser(c net.Conn) (int, error) {
@@ -118,7 +118,7 @@ func peerUser(c net.Conn) (int, error) {
 
 // errPair is returned for one end of a socket pair. Comm plugins use socket pairs to
 // relay traffic from other peers.
-var errPair = errors.New("the socket is one of a pair that a process has made, which says nothing about who uses it")
+var errPair = errors.New("cannot identify the peer of a socket pair")
 
 // hasName reports whether a Unix socket is bound to a path, as a server's socket is.
 func hasName(a net.Addr) bool { return a != nil && a.String() != "" && a.String() != "@" }

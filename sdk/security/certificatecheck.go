@@ -24,14 +24,16 @@ func (o Options) CheckCertificate(role Role) error {
 	}
 	leaf, name, source := own.Leaf, fieldOf(role)+".Cert", describe(o.certificateOf(role).Cert)
 	if now := time.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
-		return field.Errorf("%s (%s) is valid from %s to %s, and not now; renew it, or correct the clock of this machine",
+		return field.Errorf("%s (%s) is only valid from %s to %s; renew it, or check this machine's clock",
 			name, source, leaf.NotBefore.Format(time.DateOnly), leaf.NotAfter.Format(time.DateOnly))
 	}
 	switch {
 	case role != Client && !isFor(leaf, x509.ExtKeyUsageServerAuth):
-		return field.Errorf("%s (%s) is for clients alone; a %s also accepts connections, so its certificate needs the extended key usage serverAuth, or none", name, source, role)
+		return field.Errorf("%s (%s) is a client-only certificate; a %s also accepts connections, so it needs the serverAuth "+
+			"extended key usage or no usage restrictions", name, source, role)
 	case !isFor(leaf, x509.ExtKeyUsageClientAuth):
-		return field.Errorf("%s (%s) is for servers alone; a %s also opens connections, so its certificate needs the extended key usage clientAuth, or none", name, source, role)
+		return field.Errorf("%s (%s) is a server-only certificate; a %s also opens connections, so it needs the clientAuth "+
+			"extended key usage or no usage restrictions", name, source, role)
 	}
 	return nil
 }
@@ -58,7 +60,7 @@ func (o Options) CheckAuthority(role Role) error {
 	if _, foreign := errors.AsType[x509.UnknownAuthorityError](err); !foreign {
 		return nil
 	}
-	return field.Errorf("%s (%s) is not signed by an authority in %s (%s); add the certificate of the authority that has signed it to that file",
+	return field.Errorf("%s (%s) is not signed by a CA in %s (%s); add the issuing CA's certificate to that file",
 		fieldOf(role)+".Cert", describe(o.certificateOf(role).Cert), authoritiesField, describe(o.CAFile))
 }
 

@@ -55,7 +55,7 @@ func (c *certificates) latest() loadedCertificates {
 	c.files = files
 	loaded, err := c.read()
 	if err != nil {
-		hclog.L().Error("the new certificates cannot be used; new connections still use the old ones", "role", c.role, "error", err)
+		hclog.L().Error("failed to reload certificates, continuing to use the old ones", "role", c.role, "error", err)
 		return c.loaded
 	}
 	c.loaded = loaded
@@ -109,9 +109,9 @@ func (c Certificate) read(name field.Name) (tls.Certificate, error) {
 	pair, err := tls.X509KeyPair(cert, key)
 	switch {
 	case err != nil && c.Key == "":
-		return pair, field.Errorf("%s (%s) must have the private key, too, or %s must name it: %w", name+".Cert", describe(c.Cert), name+".Key", err)
+		return pair, field.Errorf("%s (%s) must include the private key unless %s is set: %w", name+".Cert", describe(c.Cert), name+".Key", err)
 	case err != nil:
-		return pair, field.Errorf("%s (%s) and %s (%s) do not go together: %w; give the private key that the certificate was made with",
+		return pair, field.Errorf("%s (%s) and %s (%s) are not a valid key pair: %w; use the private key that matches the certificate",
 			name+".Cert", describe(c.Cert), name+".Key", describe(c.Key), err)
 	}
 	return pair, nil
@@ -125,7 +125,7 @@ func readAuthorities(name field.Name, source string) (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, field.Errorf("%s (%s) has no certificate in the PEM format", name, describe(source))
+		return nil, field.Errorf("%s (%s) contains no PEM certificates", name, describe(source))
 	}
 	return pool, nil
 }
@@ -182,7 +182,7 @@ func readPEM(name field.Name, source string) ([]byte, error) {
 	b, err := os.ReadFile(source)
 	if errors.Is(err, fs.ErrNotExist) && !filepath.IsAbs(source) {
 		dir, _ := os.Getwd() // best effort, for the message only
-		return nil, field.Errorf("%s is %q, and there is no such file in the working directory %s; give the whole path", name, source, dir)
+		return nil, field.Errorf("%s: file %q not found in working directory %s; use an absolute path", name, source, dir)
 	}
 	if err != nil {
 		return nil, field.Errorf("%s: %w", name, err)

@@ -38,7 +38,7 @@ func parseCiphers(text string) ([]uint16, error) {
 		id, ok := known[strings.ToUpper(name)]
 		if !ok {
 			names := slices.Sorted(maps.Keys(known))
-			return nil, field.Errorf("%s has the unknown cipher %q%s; known are %s",
+			return nil, field.Errorf("%s: unknown cipher %q%s; supported ciphers are %s",
 				field.Name("Security.Ciphers"), name, suggest.DidYouMean(name, names), strings.Join(names, ", "))
 		}
 		ids = append(ids, id)

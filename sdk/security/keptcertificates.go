@@ -42,10 +42,10 @@ func KeptTemporary(path string) (o Options, renewed, err error) {
 		return o, nil, err
 	}
 	if err = writeKept(path, o); err != nil {
-		return o, nil, fmt.Errorf("keep the certificates: %w", err)
+		return o, nil, fmt.Errorf("save certificates: %w", err)
 	}
 	if !errors.Is(unusable, fs.ErrNotExist) {
-		renewed = fmt.Errorf("new certificates in place of those in %s: %w", path, unusable)
+		renewed = fmt.Errorf("regenerated the certificates in %s: %w", path, unusable)
 	}
 	return o, renewed, nil
 }
@@ -58,10 +58,10 @@ func readKept(path string) (Options, error) {
 	defer func() { _ = f.Close() }()
 	var k kept
 	if err := json.NewDecoder(f).Decode(&k); err != nil {
-		return Options{}, fmt.Errorf("the file is damaged: %w", err)
+		return Options{}, fmt.Errorf("file is corrupt: %w", err)
 	}
 	if k.Version != keptVersion {
-		return Options{}, fmt.Errorf("the file has the format version %d, and this release reads %d", k.Version, keptVersion)
+		return Options{}, fmt.Errorf("unsupported format version %d: this release reads version %d", k.Version, keptVersion)
 	}
 	return k.Security, k.Security.checkKept(time.Now())
 }
@@ -71,14 +71,14 @@ func (o Options) checkKept(now time.Time) error {
 	for role, c := range map[Role]Certificate{Scheduler: o.Scheduler, Worker: o.Worker, Client: o.Client} {
 		block, _ := pem.Decode([]byte(c.Cert))
 		if block == nil || c.Key == "" || o.CAFile == "" {
-			return fmt.Errorf("the file is damaged: it has no certificate of the %s", role)
+			return fmt.Errorf("file is corrupt: missing %s certificate", role)
 		}
 		x, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return fmt.Errorf("the file is damaged: certificate of the %s: %w", role, err)
+			return fmt.Errorf("file is corrupt: %s certificate: %w", role, err)
 		}
 		if x.NotAfter.Sub(now) < renewBefore {
-			return fmt.Errorf("they end at %s; start workers and programs again", x.NotAfter.Format(time.RFC3339))
+			return fmt.Errorf("the old ones expire at %s; restart workers and programs", x.NotAfter.Format(time.RFC3339))
 		}
 	}
 	return nil

@@ -38,7 +38,7 @@ func TestTemporaryCertificatesSurviveARestart(t *testing.T) {
 			t.Errorf("%s: the new file: %v, %v", want, st, err)
 		}
 	}
-	if err := first.checkKept(time.Now().Add(temporaryLifetime - renewBefore + time.Minute)); err == nil || !strings.Contains(err.Error(), "they end at") {
+	if err := first.checkKept(time.Now().Add(temporaryLifetime - renewBefore + time.Minute)); err == nil || !strings.Contains(err.Error(), "expire at") {
 		t.Errorf("certificates that are about to end: %v", err)
 	}
 }

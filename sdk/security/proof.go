@@ -83,7 +83,7 @@ func (a *Access) Prove(server net.Conn, challenge []byte) (Proof, error) {
 		return Proof{}, refused
 	}
 	if len(challenge) != randomSize {
-		refused.Problem = fmt.Sprintf("its challenge has %d bytes, not %d; it does not speak gdask's protocol", len(challenge), randomSize)
+		refused.Problem = fmt.Sprintf("challenge is %d bytes, expected %d; the server does not speak the gdask protocol", len(challenge), randomSize)
 		return Proof{}, refused
 	}
 	return prove(token, challenge, NewChallenge()), nil
@@ -101,14 +101,14 @@ func checkOwnToken(server net.Conn, token string) error {
 	if own, err := (Options{}).ReadToken(); err != nil || own != token {
 		return nil //nolint:nilerr // not the user's personal token
 	}
-	return fmt.Errorf("it belongs to the user with the id %d, for whom the token of this user is not meant", uid)
+	return fmt.Errorf("refusing to use your personal token with a server owned by UID %d", uid)
 }
 
 // CheckProof returns an error if the peer does not know this server's token.
 func (a *Access) CheckProof(challenge []byte, p Proof) error {
 	token, err := a.options.ReadOrCreateToken()
 	if err != nil {
-		return fmt.Errorf("the server has no token to compare with: %w", err)
+		return fmt.Errorf("failed to load the server's token: %w", err)
 	}
 	if len(p.Random) != randomSize || !hmac.Equal(p.MAC, prove(token, challenge, p.Random).MAC) {
 		return ErrOtherToken
@@ -118,7 +118,7 @@ func (a *Access) CheckProof(challenge []byte, p Proof) error {
 
 // ErrOtherToken is returned when a peer's proof was made with a different token than the
 // server's.
-var ErrOtherToken = errors.New("it has another token")
+var ErrOtherToken = errors.New("token mismatch")
 
 // TokenError is returned when a client, worker or nanny cannot authenticate to a server.
 // Retrying does not help.
@@ -129,7 +129,7 @@ type TokenError struct {
 
 // Error implements error.
 func (e *TokenError) Error() string {
-	return fmt.Sprintf("the server accepts only those who know the cluster's token: %s; set %s to the token that the cluster has printed, "+
-		"or %s to the path of a copy of ~/.config/gdask/token of the scheduler's user, or configure allow-unauthenticated: true for the cluster "+
-		"if everybody who can connect may run code", e.Problem, TokenEnv, TokenFileEnv)
+	return fmt.Sprintf("the server requires the cluster token: %s; set %s to the token that the cluster printed, set %s to a "+
+		"copy of the scheduler user's ~/.config/gdask/token, or configure the cluster with allow-unauthenticated: true "+
+		"to let anyone who can connect run code", e.Problem, TokenEnv, TokenFileEnv)
 }

@@ -52,9 +52,9 @@ type OtherUserError struct {
 func (e *OtherUserError) Error() string {
 	user := "an unknown user"
 	if e.UID >= 0 {
-		user = fmt.Sprintf("the user with the id %d", e.UID)
+		user = fmt.Sprintf("UID %d", e.UID)
 	}
-	return fmt.Sprintf("the server %s belongs to %s of this machine and has not shown that it knows your token; perhaps your cluster has ended and "+
-		"somebody else has its port. If you trust that user, set %s to the token of the cluster, or allow-unauthenticated: true "+
-		"(in Go: Security.AllowUnauthenticated) if it accepts everybody", e.Server, user, TokenEnv)
+	return fmt.Sprintf("server %s is run by %s on this machine and did not prove that it knows your token; your cluster may "+
+		"have stopped and another user may have taken its port. If you trust that user, set %s to the cluster's token, "+
+		"or set allow-unauthenticated: true (in Go: Security.AllowUnauthenticated) if the cluster requires no authentication", e.Server, user, TokenEnv)
 }

@@ -50,13 +50,13 @@ type authority struct {
 func newAuthority() (*authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("security: new key: %w", err)
+		return nil, fmt.Errorf("security: generate key: %w", err)
 	}
 	t := newTemplate("gdask temporary authority")
 	t.IsCA, t.BasicConstraintsValid, t.KeyUsage = true, true, x509.KeyUsageCertSign
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("security: new authority: %w", err)
+		return nil, fmt.Errorf("security: create CA certificate: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	return &authority{cert, key}, err
@@ -66,14 +66,14 @@ func newAuthority() (*authority, error) {
 func (a *authority) sign(role Role, usages []x509.ExtKeyUsage) (Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return Certificate{}, fmt.Errorf("security: new key: %w", err)
+		return Certificate{}, fmt.Errorf("security: generate key: %w", err)
 	}
 	t := newTemplate("gdask " + string(role))
 	t.DNSNames = []string{"gdask-" + string(role)}
 	t.KeyUsage, t.ExtKeyUsage = x509.KeyUsageDigitalSignature, usages
 	der, err := x509.CreateCertificate(rand.Reader, t, a.cert, key.Public(), a.key)
 	if err != nil {
-		return Certificate{}, fmt.Errorf("security: new certificate: %w", err)
+		return Certificate{}, fmt.Errorf("security: create certificate: %w", err)
 	}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	return Certificate{Cert: encodePEM("CERTIFICATE", der), Key: encodePEM("PRIVATE KEY", private)}, err

@@ -28,8 +28,8 @@ type TLS struct {
 // explains what to set. It may be called on a nil *TLS.
 func (t *TLS) Check() error {
 	if t == nil {
-		return field.Errorf("TLS needs certificates, and there are none; give those of the cluster in %s and its neighbours, or have them made for a cluster on this machine: "+
-			"by --security, by security: true in a file, or by security.Temporary in Go", authoritiesField)
+		return field.Errorf("TLS requires certificates, but none are configured; set %s and the related options, or generate "+
+			"certificates for a local cluster with --security, security: true in a config file, or security.Temporary in Go", authoritiesField)
 	}
 	return t.missing
 }
@@ -67,10 +67,10 @@ func (o Options) TLS(role Role) (*TLS, error) {
 	own := o.certificateOf(role)
 	switch {
 	case o.CAFile == "":
-		return &TLS{missing: field.Errorf("%s needs the certificates of the authorities that have signed those of the cluster; set %s",
+		return &TLS{missing: field.Errorf("%s requires the cluster's CA certificates; set %s",
 			fieldOf(role)+".Cert", authoritiesField)}, nil
 	case own.Cert == "":
-		return &TLS{missing: field.Errorf("%s is there, but TLS also needs a certificate for the role %s; set %s", authoritiesField, role, fieldOf(role)+".Cert")}, nil
+		return &TLS{missing: field.Errorf("%s is set, but TLS also requires a %s certificate; set %s", authoritiesField, role, fieldOf(role)+".Cert")}, nil
 	}
 	c := &certificates{role: role, authorities: o.CAFile, own: own, base: base}
 	if err := c.load(); err != nil {
@@ -101,7 +101,7 @@ func (o Options) baseConfig() (*tls.Config, error) {
 			return nil, err
 		}
 		if c.MaxVersion < c.MinVersion {
-			return nil, field.Errorf("%s is %s, less than %s, which is %s; raise it or remove it",
+			return nil, field.Errorf("%s (%s) is lower than %s (%s); raise or unset it",
 				field.Name("Security.MaxVersion"), o.MaxVersion, field.Name("Security.MinVersion"), o.MinVersion)
 		}
 	}
@@ -115,7 +115,7 @@ func parseVersion(name field.Name, text string) (uint16, error) {
 	case "1.3":
 		return tls.VersionTLS13, nil
 	}
-	return 0, field.Errorf("%s is %q; use 1.2 or 1.3", name, text)
+	return 0, field.Errorf("invalid %s %q: must be 1.2 or 1.3", name, text)
 }
 
 func (c *certificates) clientConfig() *tls.Config {

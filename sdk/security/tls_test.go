@@ -25,11 +25,11 @@ func TestWrongOptionsAreExplained(t *testing.T) {
 		want   []string
 	}{
 		{func(o *Options) { o.MinVersion = "1.1" }, []string{"Security.MinVersion", `"1.1"`, "1.2 or 1.3", "Security.MinVersion"}},
-		{func(o *Options) { o.MinVersion, o.MaxVersion = "1.3", "1.2" }, []string{"Security.MaxVersion is 1.2, less than Security.MinVersion"}},
-		{func(o *Options) { o.Ciphers = "ECDHE-RSA-AES128-GCM-SHA256:RC4" }, []string{`"RC4"`, "known are ECDHE-ECDSA-AES128-GCM-SHA256, "}},
+		{func(o *Options) { o.MinVersion, o.MaxVersion = "1.3", "1.2" }, []string{"Security.MaxVersion (1.2) is lower than Security.MinVersion"}},
+		{func(o *Options) { o.Ciphers = "ECDHE-RSA-AES128-GCM-SHA256:RC4" }, []string{`"RC4"`, "supported ciphers are ECDHE-ECDSA-AES128-GCM-SHA256, "}},
 		{func(o *Options) { o.CAFile = "/no/such/file" }, []string{"Security.CAFile", "/no/such/file"}},
-		{func(o *Options) { o.CAFile = o.Worker.Key }, []string{"Security.CAFile (PEM text) has no certificate"}},
-		{func(o *Options) { o.Worker.Key = "" }, []string{"Security.Worker.Cert (PEM text) must have the private key, too, or Security.Worker.Key must name it"}},
+		{func(o *Options) { o.CAFile = o.Worker.Key }, []string{"Security.CAFile (PEM text) contains no PEM certificates"}},
+		{func(o *Options) { o.Worker.Key = "" }, []string{"Security.Worker.Cert (PEM text) must include the private key unless Security.Worker.Key is set"}},
 		{func(o *Options) { o.Worker.Key = o.Client.Key }, []string{"Security.Worker.Cert", "does not match"}},
 		{func(o *Options) { o.Worker.Key = strings.ReplaceAll(o.Worker.Key, "\n", " ") }, []string{"Security.Worker.Cert"}},
 	} {
@@ -62,7 +62,7 @@ func TestCertificatesThatOthersWouldRefuseAreFoundAtTheStart(t *testing.T) {
 			t.Errorf("the certificate of a client for a scheduler: %v", err)
 		}
 	})
-	if err := old.CheckCertificate(Worker); err == nil || !strings.Contains(err.Error(), "to 2000-01-31, and not now; renew it") {
+	if err := old.CheckCertificate(Worker); err == nil || !strings.Contains(err.Error(), "to 2000-01-31; renew it") {
 		t.Errorf("an expired certificate: %v", err)
 	}
 	if err := new(Options).CheckCertificate(Worker); err != nil {
@@ -83,7 +83,7 @@ func TestCertificatesOfOtherAuthoritiesAreFound(t *testing.T) {
 		t.Error(err)
 	}
 	o.CAFile = other.CAFile
-	if err := o.CheckAuthority(Worker); err == nil || !strings.Contains(err.Error(), "Security.Worker.Cert (PEM text) is not signed by an authority in Security.CAFile") {
+	if err := o.CheckAuthority(Worker); err == nil || !strings.Contains(err.Error(), "Security.Worker.Cert (PEM text) is not signed by a CA in Security.CAFile") {
 		t.Error(err)
 	}
 }

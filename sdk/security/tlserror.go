@@ -24,16 +24,16 @@ func ExplainTLS(err error) error {
 	var problem error
 	switch {
 	case errors.As(err, &plain):
-		problem = errors.New("the other side does not speak TLS; write tls:// at both sides, or tcp:// at both")
+		problem = errors.New("peer is not using TLS; use tls:// on both sides, or tcp:// on both sides")
 	case errors.As(err, &authority):
-		problem = field.Errorf("the certificate of the other side is not signed by the authorities that this side knows; give both sides the same %s", authoritiesField)
+		problem = field.Errorf("peer certificate is not signed by a trusted CA; use the same %s on both sides", authoritiesField)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		problem = errors.New("the certificate of the other side has expired or is not valid yet; renew it there, or correct the clock of this machine")
+		problem = errors.New("peer certificate has expired or is not yet valid; renew it, or check this machine's clock")
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
-		problem = errors.New("the certificate of the other side is for another role; schedulers and workers need one for servers and clients " +
-			"(extended key usages serverAuth and clientAuth)")
+		problem = errors.New("peer certificate is for a different role; schedulers and workers need both the serverAuth and " +
+			"clientAuth extended key usages")
 	case errors.As(err, &invalid):
-		problem = errors.New("the certificate of the other side is not valid; replace it")
+		problem = errors.New("peer certificate is invalid; replace it")
 	default:
 		if problem = explainAlert(err); problem == nil {
 			return nil
@@ -50,17 +50,17 @@ func explainAlert(err error) error {
 	}
 	switch strings.TrimPrefix(remote.Err.Error(), "tls: ") {
 	case "certificate required":
-		return field.Errorf("the other side wants a certificate, and this side has none; set %s and the certificate of its role", authoritiesField)
+		return field.Errorf("peer requires a certificate, but none is configured; set %s and the certificate for this role", authoritiesField)
 	case "unknown certificate authority":
-		return field.Errorf("the other side does not know the authority that has signed the certificate of this side; give both sides the same %s", authoritiesField)
+		return field.Errorf("peer does not trust the CA that signed the local certificate; use the same %s on both sides", authoritiesField)
 	case "expired certificate":
-		return errors.New("the certificate of this side has expired or is not valid yet; renew it, or correct the clock of the other machine")
+		return errors.New("local certificate has expired or is not yet valid; renew it, or check the peer's clock")
 	case "bad certificate", "unsupported certificate", "unknown certificate", "revoked certificate":
-		return errors.New("the other side refuses the certificate of this side; check that it is for this role, and signed by the authority of the other side")
+		return errors.New("peer rejected the local certificate; check that it is for this role and is signed by a CA that the peer trusts")
 	case "protocol version not supported":
-		return field.Errorf("the two sides have no version of TLS in common; compare %s and %s", field.Name("Security.MinVersion"), field.Name("Security.MaxVersion"))
+		return field.Errorf("no TLS version in common with the peer; compare %s and %s on both sides", field.Name("Security.MinVersion"), field.Name("Security.MaxVersion"))
 	case "handshake failure", "insufficient security level":
-		return field.Errorf("the two sides have no cipher in common; compare %s", field.Name("Security.Ciphers"))
+		return field.Errorf("no cipher in common with the peer; compare %s on both sides", field.Name("Security.Ciphers"))
 	}
 	return nil
 }

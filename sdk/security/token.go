@@ -54,7 +54,7 @@ func (o Options) WithClientCertificate(getenv func(name string) string) Options 
 // Check returns an error if the token is short enough to be guessed.
 func (o Options) Check() error {
 	if n := len(o.Token); n > 0 && n < minToken {
-		return field.Errorf("%s has %d characters; give it %d random ones or more, as `openssl rand -hex 16` prints them", field.Name("Security.Token"), n, minToken)
+		return field.Errorf("%s is too short: got %d characters, need at least %d; generate one with `openssl rand -hex 16`", field.Name("Security.Token"), n, minToken)
 	}
 	return nil
 }
@@ -87,12 +87,12 @@ func (o Options) ReadOrCreateToken() (string, error) {
 		_, err = secrets.ReadOrCreateFile(path)
 	}
 	if err != nil {
-		return "", fmt.Errorf("make the token file: %w; set %s or the configuration key token", err, TokenEnv)
+		return "", fmt.Errorf("create token file: %w; set %s or the token configuration key", err, TokenEnv)
 	}
 	text, owner, err := readTokenFile(path)
 	if err == nil && owner > 0 && owner != os.Getuid() { // the owner chose the token and could run code as this user
-		return "", fmt.Errorf("the token file %s belongs to the user with the id %d, who could run code as this one, whose id is %d; "+
-			"run chown on it, or name another file by %s or the configuration key token-file", path, owner, os.Getuid(), TokenFileEnv)
+		return "", fmt.Errorf("token file %s is owned by UID %d, which would let that user run code as UID %d; chown the "+
+			"file, or choose another with %s or the token-file configuration key", path, owner, os.Getuid(), TokenFileEnv)
 	}
 	return text, err
 }
@@ -105,7 +105,7 @@ func (o Options) TokenPath() (string, error) {
 	}
 	dir, err := os.UserConfigDir()
 	if err != nil {
-		return "", fmt.Errorf("find the token file: %w; set %s or the configuration key token", err, TokenEnv)
+		return "", fmt.Errorf("locate token file: %w; set %s or the token configuration key", err, TokenEnv)
 	}
 	return filepath.Join(dir, "gdask", "token"), nil
 }
@@ -115,22 +115,22 @@ func (o Options) TokenPath() (string, error) {
 func readTokenFile(path string) (text string, owner int, err error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return "", -1, fmt.Errorf("read the token file: %w", err)
+		return "", -1, fmt.Errorf("read token file: %w", err)
 	}
 	defer func() { _ = f.Close() }()
 	st, err := f.Stat()
 	if err != nil {
-		return "", -1, fmt.Errorf("read the token file: %w", err)
+		return "", -1, fmt.Errorf("read token file: %w", err)
 	}
 	if st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" {
-		return "", -1, fmt.Errorf("the token file %s may be read by others (mode %04o); run chmod 600 on it", path, st.Mode().Perm())
+		return "", -1, fmt.Errorf("token file %s is accessible by other users (mode %04o); run chmod 600 on it", path, st.Mode().Perm())
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
 	if err != nil {
-		return "", -1, fmt.Errorf("read the token file: %w", err)
+		return "", -1, fmt.Errorf("read token file: %w", err)
 	}
 	if text = strings.TrimSpace(string(b)); len(text) < minToken {
-		return "", -1, fmt.Errorf("the token file %s has %d characters; give it %d random ones or more, or remove it to have a new one made",
+		return "", -1, fmt.Errorf("token in %s is too short: got %d characters, need at least %d; remove the file to generate a new token",
 			path, len(text), minToken)
 	}
 	return text, process.OwnerUID(st), nil

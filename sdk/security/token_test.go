@@ -36,7 +36,7 @@ func TestTheTokenFileIsMadeOnceAndIsPrivate(t *testing.T) {
 		if err := os.Chown(o.TokenFile, 1234, 1234); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := o.ReadOrCreateToken(); err == nil || !strings.Contains(err.Error(), "belongs to the user with the id 1234") {
+		if _, err := o.ReadOrCreateToken(); err == nil || !strings.Contains(err.Error(), "is owned by UID 1234") {
 			t.Errorf("the file of another user: %v", err)
 		}
 	}

@@ -108,9 +108,9 @@ func gap(workers []scaling.Worker) string {
 func (p *Pool) Scaling() string {
 	switch {
 	case p.Adaptive == nil:
-		return "by hand"
+		return "manual"
 	case p.Adaptive.Maximum == 0:
-		return fmt.Sprintf("automatic, at least %d", p.Adaptive.Minimum)
+		return fmt.Sprintf("adaptive, at least %d", p.Adaptive.Minimum)
 	}
-	return fmt.Sprintf("automatic, %d to %d", p.Adaptive.Minimum, p.Adaptive.Maximum)
+	return fmt.Sprintf("adaptive, %d to %d", p.Adaptive.Minimum, p.Adaptive.Maximum)
 }

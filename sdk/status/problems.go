@@ -17,15 +17,15 @@ func WorkerPart(name, address string) Part {
 // unless the scheduler predates that field.
 func (s *Cluster) Problems() (problems []Reason) {
 	if n := s.Tasks.Unfinished(); len(s.Workers) == 0 && n > 0 {
-		problems = append(problems, NewReason("no-workers", Problem, "%v cannot run, because there are no workers", units.Count(n, "task")).
-			WithAdvice("Start some, such as by `gdask scale 2`."))
+		problems = append(problems, NewReason("no-workers", Problem, "%v cannot run because there are no workers", units.Count(n, "task")).
+			WithAdvice("Start workers, for example with `gdask scale 2`."))
 	}
 	for i := range s.Workers {
 		problems = append(problems, s.Workers[i].problems()...)
 	}
 	if s.Saturation > 0.9 {
-		problems = append(problems, NewReason("busy-scheduler", Problem, "%v is busy for %v % of the time",
-			Part{"the scheduler itself", "profile?worker=scheduler"}, fmt.Sprintf("%.0f", 100*s.Saturation)).WithAdvice("Make fewer and longer tasks."))
+		problems = append(problems, NewReason("busy-scheduler", Problem, "%v is busy %v% of the time",
+			Part{"the scheduler itself", "profile?worker=scheduler"}, fmt.Sprintf("%.0f", 100*s.Saturation)).WithAdvice("Use fewer, longer tasks."))
 	}
 	return problems
 }
@@ -34,25 +34,25 @@ func (w *Worker) problems() (problems []Reason) {
 	add := func(code, advice, format string, value any) {
 		problems = append(problems, NewReason(code, Problem, "worker %v "+format, WorkerPart(w.Name, w.Address), value).WithAdvice(advice))
 	}
-	const freeDisk = "Free the disk, or set another `--local-directory`."
+	const freeDisk = "Free up disk space, or set a different `--local-directory`."
 	switch paused := w.Status == "paused"; {
 	case w.Unresponsive:
-		add("silent-worker", "Wait: it is busy, or it counts as lost after `worker-ttl`.", "has sent nothing for %v", units.FormatDuration(time.Duration(w.Silent*float64(time.Second))))
+		add("silent-worker", "It may just be busy; if not, it is removed after `worker-ttl`.", "has been unresponsive for %v", units.FormatDuration(time.Duration(w.Silent*float64(time.Second))))
 	case w.DiskProblem != "" && paused:
-		add("disk-problem", freeDisk, "is paused, because it cannot write results to disk to free memory: %v", w.DiskProblem)
+		add("disk-problem", freeDisk, "is paused because it cannot spill results to disk: %v", w.DiskProblem)
 	case w.DiskProblem != "":
-		add("disk-problem", freeDisk, "cannot write results to disk: %v", w.DiskProblem)
+		add("disk-problem", freeDisk, "cannot spill results to disk: %v", w.DiskProblem)
 	case w.SilentPython != "" && paused:
-		add("paused-worker", "Use more workers with one thread each.", "is paused, because a task has held Python's interpreter lock for %v", w.SilentPython)
+		add("paused-worker", "Use more workers with one thread each.", "is paused because a task has held the GIL for %v", w.SilentPython)
 	case paused:
 		memory := units.FormatBytes(w.Memory)
 		if w.MemoryLimit > 0 {
 			memory += " of " + units.FormatBytes(w.MemoryLimit)
 		}
-		add("paused-worker", "Give workers more memory, or hold fewer results.", "is paused, because it uses %v of memory", memory)
+		add("paused-worker", "Give workers more memory, or keep fewer results.", "is paused because it is using %v of memory", memory)
 	}
 	if w.OverdueFunctions != "" {
-		add("overdue-functions", "Have the functions look at their context.", "still runs functions whose timeout has passed: %v", w.OverdueFunctions)
+		add("overdue-functions", "Make the functions return when their context is cancelled.", "is still running functions that timed out: %v", w.OverdueFunctions)
 	}
 	return problems
 }

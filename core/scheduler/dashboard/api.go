@@ -43,8 +43,8 @@ func (d *Dashboard) authenticated(next http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		writeJSON(w, http.StatusUnauthorized, message.OrderedMap{{"Error", "send the cluster's token in the header \"Authorization: Bearer TOKEN\"; " +
-			"only processes of the scheduler's user on its machine need none"}})
+		writeJSON(w, http.StatusUnauthorized, message.OrderedMap{{"Error", "authentication required: send the cluster token " +
+			"in an \"Authorization: Bearer TOKEN\" header; only local processes of the scheduler's user are exempt"}})
 	}
 }
 
@@ -72,7 +72,7 @@ func (d *Dashboard) retireWorkers(w http.ResponseWriter, r *http.Request) {
 	}
 	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAPIBody)).Decode(&body)
 	if err == nil && (body.N < 0 || body.N == 0 && body.Workers == nil) {
-		err = errors.New(`give {"n": how many} or {"workers": [address, ...]}`)
+		err = errors.New(`expected {"n": count} or {"workers": [address, ...]}`)
 	}
 	if err != nil {
 		writeJSON(w, http.StatusBadRequest, message.OrderedMap{{"Error", err.Error()}})

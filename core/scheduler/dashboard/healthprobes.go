@@ -22,7 +22,7 @@ func (d *Dashboard) serveReady(w http.ResponseWriter, r *http.Request) {
 	if text := r.URL.Query().Get("workers"); text != "" {
 		var err error
 		if wanted, err = strconv.Atoi(text); err != nil || wanted < 0 {
-			http.Error(w, fmt.Sprintf("workers is %q; give 0 or more", text), http.StatusBadRequest)
+			http.Error(w, fmt.Sprintf("invalid workers parameter %q: must be a non-negative integer", text), http.StatusBadRequest)
 			return
 		}
 	}
@@ -40,7 +40,7 @@ func (d *Dashboard) serveReady(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		writeUnavailable(w, err)
 	case running < wanted:
-		http.Error(w, fmt.Sprintf("not ready: %s running, of %d that are needed", units.Count(running, "worker"), wanted), http.StatusServiceUnavailable)
+		http.Error(w, fmt.Sprintf("not ready: %s running, %d required", units.Count(running, "worker"), wanted), http.StatusServiceUnavailable)
 	default:
 		write(w, http.StatusOK, plainText, []byte("ok"))
 	}

@@ -70,7 +70,7 @@ func sinceLast[T any](read func(context.Context, time.Duration) (T, error)) json
 		}
 		last, err := units.ParseDuration(text)
 		if err != nil || last < 0 {
-			return nil, &badRequestError{"last is " + text + "; give a time such as 10m, or leave it out for all since the start"}
+			return nil, &badRequestError{"invalid last parameter " + text + ": use a duration such as 10m, or omit it for the full history"}
 		}
 		return read(ctx, last)
 	}
@@ -79,12 +79,12 @@ func sinceLast[T any](read func(context.Context, time.Duration) (T, error)) json
 func (d *Dashboard) eventsPage(ctx context.Context, r pageRequest) (page, error) {
 	var events []status.Event
 	err := d.loop.Read(ctx, func() { events = d.loop.Machine.History().Events(time.Time{}) })
-	title := "What happened"
+	title := "Events"
 	switch r.query.Get("type") {
 	case "deaths":
-		title, events = "What died", slices.DeleteFunc(events, func(e status.Event) bool { return !e.Type.IsDeath() })
+		title, events = "Crashes", slices.DeleteFunc(events, func(e status.Event) bool { return !e.Type.IsDeath() })
 	case "changes":
-		title, events = "Who changed what", slices.DeleteFunc(events, func(e status.Event) bool { return e.By == "" })
+		title, events = "Cluster changes", slices.DeleteFunc(events, func(e status.Event) bool { return e.By == "" })
 	}
 	slices.Reverse(events)
 	return page{"events", title, redactEvents(events)}, err

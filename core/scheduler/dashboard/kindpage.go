@@ -42,9 +42,9 @@ func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
 	var data *kindPage
 	err := d.loop.Read(ctx, func() { data = d.readKind(r.name) })
 	if err == nil && data == nil {
-		err = &notFoundError{"no kind of task " + r.name}
+		err = &notFoundError{"no task prefix " + r.name}
 	}
-	return page{"kind", "Tasks of " + r.name, data}, err
+	return page{"kind", "Task prefix " + r.name, data}, err
 }
 
 // readKind returns the page data for a task prefix, or nil if it is unknown.

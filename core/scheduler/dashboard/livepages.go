@@ -143,7 +143,7 @@ func (l *live) page(view, title string) pageMaker {
 // serve pushes snapshots to a page until either the page or the dashboard closes.
 func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	if !l.addPage() {
-		http.Error(w, "too many pages are open, or the scheduler closes; ask for json/snapshot.json", http.StatusServiceUnavailable)
+		http.Error(w, "too many open pages, or the scheduler is shutting down; poll json/snapshot.json instead", http.StatusServiceUnavailable)
 		return
 	}
 	defer l.removePage()

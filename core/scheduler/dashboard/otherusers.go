@@ -8,14 +8,12 @@ import (
 )
 
 // refusal is the response sent to other users on this machine.
-const refusal = `These pages are for the user who runs this cluster, and for root, since they show what tasks log and what their errors say.
-
-Are you that user? Then something with an account of its own has asked for you, such as a proxy, or gdask runs in a user
-namespace that does not know you. Open the pages for other users of this machine: start gdask with --dashboard-allow-other-users,
+const refusal = `Access denied. The dashboard shows task logs and errors, so it is restricted to root and the user who runs this cluster.
+If you are that user, the request may have come through a proxy that runs under another account, or gdask may be running in a
+user namespace where your user is not mapped. To allow other local users, start gdask with --dashboard-allow-other-users
 or set cluster.dashboard-allow-other-users: true in its configuration.
-Programs can send the token of the cluster instead, in the header "Authorization: Bearer TOKEN".
-
-/health, /ready and /metrics are for everybody.
+Programs can instead send the cluster token in an "Authorization: Bearer TOKEN" header.
+/health, /ready and /metrics are available to all users.
 `
 
 // withoutOtherUsers rejects requests from other local users, except those for the

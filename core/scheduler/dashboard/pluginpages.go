@@ -75,7 +75,7 @@ func (d *Dashboard) chooseWorker(ctx context.Context, data *pluginPage, wanted s
 		}
 	})
 	if err == nil && address == "" {
-		err = &notFoundError{"no plugin " + data.Name + " with a page"}
+		err = &notFoundError{"no plugin " + data.Name + " that provides a page"}
 	}
 	return address, err
 }

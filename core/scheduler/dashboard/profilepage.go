@@ -42,7 +42,7 @@ type profiledCall struct {
 // functionRow is a row in the profile's function table.
 type functionRow struct{ Name, Place, OwnShare, TotalShare string }
 
-func share(n, all int64) string { return fmt.Sprintf("%.1f %%", 100*float64(n)/float64(max(all, 1))) }
+func share(n, all int64) string { return fmt.Sprintf("%.1f%%", 100*float64(n)/float64(max(all, 1))) }
 
 // choice is a drop-down list in a form.
 type choice struct {
@@ -72,7 +72,7 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 	if period, err := time.ParseDuration(last); err == nil {
 		q.Start = time.Now().Add(-period)
 	}
-	workers, keys, periods := choice{Name: "worker", Label: "Where"}, choice{Name: "key", Label: "Tasks"}, choice{Name: "last", Label: "When"}
+	workers, keys, periods := choice{Name: "worker", Label: "Source"}, choice{Name: "key", Label: "Tasks"}, choice{Name: "last", Label: "Period"}
 	workers.add("", "all workers", worker)
 	keys.add("", "all tasks", key)
 	err := d.loop.Read(ctx, func() {
@@ -87,7 +87,7 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 		return page{}, err
 	}
 	workers.add(schedulerChoice, "scheduler", worker)
-	periods.add("", "all that is recorded", last)
+	periods.add("", "all recorded", last)
 	periods.add("1m", "last minute", last)
 	periods.add("10s", "last 10 seconds", last)
 	tree, err := d.requests.Profile(ctx, q)
@@ -102,8 +102,8 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 }
 
 const (
-	noTaskSamples      = "No such task has run for long in the last minutes."
-	noSchedulerSamples = "The scheduler had nothing to do since somebody asked for its profile."
+	noTaskSamples      = "No samples: no matching task ran long enough in the last few minutes."
+	noSchedulerSamples = "No samples: the scheduler has been idle since profiling started."
 )
 
 func newProfileParts(t *profile.Tree, empty string) profileParts {

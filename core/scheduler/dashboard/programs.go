@@ -43,7 +43,7 @@ func (d *Dashboard) removeProgram(w http.ResponseWriter, r *http.Request) {
 		Program string `json:"program"`
 	}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAPIBody)).Decode(&body); err != nil {
-		writeJSON(w, http.StatusBadRequest, message.OrderedMap{{"Error", `give {"program": ID or name}: ` + err.Error()}})
+		writeJSON(w, http.StatusBadRequest, message.OrderedMap{{"Error", `expected {"program": ID or name}: ` + err.Error()}})
 		return
 	}
 	removed, err := d.requests.RemoveProgram(body.Program)

@@ -65,7 +65,7 @@ func (d *Dashboard) serveWorkerDashboard(w http.ResponseWriter, r *http.Request)
 		writeUnavailable(w, err)
 		return
 	case !known:
-		http.Error(w, fmt.Sprintf("no worker has a dashboard at %s", target), http.StatusNotFound)
+		http.Error(w, fmt.Sprintf("no worker dashboard at %s", target), http.StatusNotFound)
 		return
 	}
 	w.Header().Del("Content-Security-Policy") // worker pages load different scripts

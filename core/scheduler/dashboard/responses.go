@@ -63,7 +63,7 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 
 // writeUnavailable responds with 503 when the scheduler did not provide the data in time.
 func writeUnavailable(w http.ResponseWriter, err error) {
-	http.Error(w, "the scheduler is busy or closing: "+err.Error(), http.StatusServiceUnavailable)
+	http.Error(w, "scheduler is busy or shutting down: "+err.Error(), http.StatusServiceUnavailable)
 }
 
 // jsonMaker is an HTTP handler that serves its result as JSON.

@@ -163,16 +163,17 @@ var morePagesOfDask = map[string]string{
 // stripped from its requests.
 func (m *pageMux) addHandler(path string, h http.Handler) (err error) {
 	if h == nil || !strings.HasPrefix(path, "/") || strings.Contains(path, " ") {
-		return fmt.Errorf("scheduler: Handlers has the path %q; give a handler, and a path such as /models/, which stands for all paths below it, too", path)
+		return fmt.Errorf("scheduler: invalid Handlers entry %q: need a non-nil handler and a path such as /models/, which "+
+			"also matches all paths below it", path)
 	}
 	defer func() {
 		if r := recover(); r != nil { // http.ServeMux panics on invalid patterns
-			err = fmt.Errorf("scheduler: the dashboard cannot have a page at %s: %v", path, r)
+			err = fmt.Errorf("scheduler: cannot register dashboard handler for %s: %v", path, r)
 		}
 	}()
 	m.mux.Handle(m.prefix+path, http.StripPrefix(m.prefix, h))
 	if m.patternOf(path) != m.prefix+path {
-		return fmt.Errorf("scheduler: the dashboard has a page at %s already; choose another path for that of Handlers", path)
+		return fmt.Errorf("scheduler: dashboard page %s already exists; use a different path in Handlers", path)
 	}
 	return nil
 }
@@ -181,7 +182,7 @@ func (m *pageMux) addHandler(path string, h http.Handler) (err error) {
 func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path, below := strings.CutPrefix(r.URL.Path, m.prefix)
 	if !below && r.URL.Path != "/" {
-		http.Error(w, fmt.Sprintf("The pages of this dashboard are below %s: open %s/status.", m.prefix, m.prefix), http.StatusNotFound)
+		http.Error(w, fmt.Sprintf("This dashboard is served under %s. Open %s/status.", m.prefix, m.prefix), http.StatusNotFound)
 		return
 	}
 	// Some proxies, such as Jupyter's, unescape the slashes in worker addresses and keys.

@@ -55,7 +55,7 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	if text == "" {
 		return page{"search", "Search", nil}, nil
 	}
-	kinds, workers, programs, tasks := &searchResults{Title: "Kinds of tasks"}, &searchResults{Title: "Workers"}, &searchResults{Title: "Programs"}, &searchResults{Title: "Tasks"}
+	kinds, workers, programs, tasks := &searchResults{Title: "Task prefixes"}, &searchResults{Title: "Workers"}, &searchResults{Title: "Programs"}, &searchResults{Title: "Tasks"}
 	s := &search{text: strings.ToLower(text), sorts: []*searchResults{kinds, workers, programs, tasks}, seen: map[string]bool{}}
 	var keys []wire.Key
 	err := d.loop.Read(ctx, func() {
@@ -78,7 +78,7 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	if len(s.exact) == 1 {
 		return page{}, &redirectError{s.exact[0]}
 	}
-	return page{"search", fmt.Sprintf("Search for “%s”", text), slices.DeleteFunc(s.sorts, func(r *searchResults) bool { return len(r.Links) == 0 })}, err
+	return page{"search", fmt.Sprintf("Search results for “%s”", text), slices.DeleteFunc(s.sorts, func(r *searchResults) bool { return len(r.Links) == 0 })}, err
 }
 
 func (d *Dashboard) searchNames(s *search, kinds, workers, programs *searchResults) {
@@ -93,7 +93,7 @@ func (d *Dashboard) searchNames(s *search, kinds, workers, programs *searchResul
 	}
 	for _, e := range m.History().Events(time.Time{}) {
 		if e.Worker != "" && !present[e.Worker] {
-			s.offer(workers, status.WorkerPart(e.Worker+" (has left)", e.Address), e.Worker, e.Address)
+			s.offer(workers, status.WorkerPart(e.Worker+" (disconnected)", e.Address), e.Worker, e.Address)
 		}
 	}
 	for _, c := range d.clients() {

@@ -125,7 +125,7 @@ func (d *Dashboard) Start(ctx context.Context, address string, scheduler ...http
 	}
 	d.serving.Go(func() {
 		if err := d.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			d.loop.Log.Warn("the dashboard's server ended", "error", err)
+			d.loop.Log.Warn("dashboard server failed", "error", err)
 		}
 	})
 	return nil
@@ -142,11 +142,11 @@ func hasPort(address string, listener net.Addr) bool {
 func (d *Dashboard) share(l httpserver.PageListener, address string, pages http.Handler) error {
 	tcp, ok := l.Addr().(*net.TCPAddr)
 	if !ok {
-		return fmt.Errorf("scheduler: dashboard address %s is that of a listener without a TCP address", address)
+		return fmt.Errorf("scheduler: dashboard address %s belongs to a non-TCP listener", address)
 	}
 	if d.options.TLS.Cert != "" {
-		return fmt.Errorf("scheduler: the dashboard address %s has the port of the scheduler, where pages have the scheduler's certificate or none; "+
-			"leave out distributed.scheduler.dashboard.tls, or choose another port", address)
+		return fmt.Errorf("scheduler: dashboard address %s shares the scheduler's port, so it cannot have its own "+
+			"certificate; unset distributed.scheduler.dashboard.tls or use a different port", address)
 	}
 	d.setAddress(tcp, l.Encrypted())
 	l.ServePages(pages)
@@ -187,7 +187,7 @@ func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, e
 	if err != nil {
 		return nil, fmt.Errorf("scheduler: dashboard address %s: %w", address, inUse)
 	}
-	d.loop.Log.Warn("dashboard address is taken, using another port", "wanted", address, "used", listener.Addr().String())
+	d.loop.Log.Warn("dashboard address already in use, using another port", "wanted", address, "used", listener.Addr().String())
 	return listener, nil
 }
 
@@ -238,7 +238,7 @@ func (d *Dashboard) Link(host string) string {
 	}
 	link, err := s.Link(d.options.Link)
 	if err != nil { // an environment variable was unset after startup
-		d.loop.Log.Warn("there is no link to the dashboard", "error", err)
+		d.loop.Log.Warn("failed to build dashboard link", "error", err)
 	}
 	return link
 }

@@ -38,7 +38,7 @@ func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, erro
 		if len(keys) > 0 && data.Rows[0].Bytes < 0 {
 			data.Explain = d.loop.Machine.Explain(keys[0])
 		}
-		for _, part := range [][2]string{{"of", data.Filter.Prefix}, {"in the state", data.Filter.State}, {"on worker", d.workerPart(data.Filter.Worker).Text}} {
+		for _, part := range [][2]string{{"with prefix", data.Filter.Prefix}, {"in state", data.Filter.State}, {"on worker", d.workerPart(data.Filter.Worker).Text}} {
 			if part[1] != "" {
 				title = append(title, part[:]...)
 			}

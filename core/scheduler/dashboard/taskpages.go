@@ -100,7 +100,7 @@ func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup)
 		}
 	}
 	if p.Explain == nil {
-		p.Explain = []string{p.Key + " has ended and is forgotten: no client has a future of it any more"}
+		p.Explain = []string{p.Key + " completed and was forgotten: no client holds a future for it"}
 	}
 }
 
@@ -126,12 +126,12 @@ func (p *taskPage) setTask(t *state.TaskInfo) {
 		{"Group", t.Group},
 		{"Runtime", t.Runtime},
 		{"Program", t.Program},
-		{"Type of the result", t.Typename},
-		{"Size of the result", size},
-		{"Priority, lowest first", formatPriority(t.Priority)},
-		{"Number of the last run", fmt.Sprint(t.RunID)},
+		{"Result type", t.Typename},
+		{"Result size", size},
+		{"Priority (lower runs first)", formatPriority(t.Priority)},
+		{"Last run ID", fmt.Sprint(t.RunID)},
 		{"Retries left", fmt.Sprint(t.Retries)},
-		{"Workers that died while they ran it", fmt.Sprint(t.Suspicious)},
+		{"Worker deaths while running", fmt.Sprint(t.Suspicious)},
 		{"Wanted by", strings.Join(t.WhoWants, ", ")},
 		{"Allowed workers", allowed},
 	}

@@ -41,7 +41,7 @@ func (d *Dashboard) workerLogPage(ctx context.Context, r pageRequest) (page, err
 	if !known && err == nil {
 		err = noWorker(r.name)
 	}
-	return page{"logs", "Log of " + r.name, lines}, err
+	return page{"logs", "Log for " + r.name, lines}, err
 }
 
 func noWorker(address string) error { return &notFoundError{"no worker " + address} }
@@ -128,10 +128,10 @@ func workerFacts(w *loop.Worker, info *state.WorkerInfo) []fact {
 		{"Local directory", info.LocalDirectory},
 		{"Joined", timeElement(w.Joined)},
 		{"Resources", strings.Join(resources, ", ")},
-		{"Size of results", units.FormatBytes(info.Nbytes)},
+		{"Total result size", units.FormatBytes(info.Nbytes)},
 		{"Managed memory", units.FormatBytes(info.Memory.Managed)},
 		{"Unmanaged memory", units.FormatBytes(info.Memory.Unmanaged())},
-		{"Results on disk", units.FormatBytes(info.OnDisk)},
+		{"Spilled to disk", units.FormatBytes(info.OnDisk)},
 		{"Occupancy", formatSeconds(info.Occupancy) + " of expected work"},
 		{"Long-running tasks", fmt.Sprint(info.Seceded)},
 	}

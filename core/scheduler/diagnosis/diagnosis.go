@@ -59,7 +59,7 @@ func Latest(m *state.Machine, now time.Time) Diagnosis {
 	}
 	d := f.diagnose()
 	if !f.goesOn && len(f.steps) > 0 {
-		d.Reasons = append(d.Reasons, status.NewReason("ended", status.Note, "the cluster has nothing to do; times are those of the work that ended %v ago",
+		d.Reasons = append(d.Reasons, status.NewReason("ended", status.Note, "the cluster is idle; timings refer to work that finished %v ago",
 			units.FormatDuration(now.Sub(last).Truncate(time.Second))))
 	}
 	return d
@@ -124,10 +124,11 @@ const maxOfOneSort = 3
 func (f *facts) unrunnable() (reasons []status.Reason) {
 	for _, h := range f.m.HeldBack() {
 		if h.Missing != "" && len(f.workers) > 0 && len(reasons) < maxOfOneSort {
-			reasons = append(reasons, status.NewReason("no-worker-fits", status.Problem, "%v cannot run on any worker that is there: tasks such as %v need %v, and %v",
+			reasons = append(reasons, status.NewReason("no-worker-fits", status.Problem, "%v cannot run on any connected worker: "+
+				"tasks such as %v need %v, and %v",
 				status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "no-worker"})},
 				status.Part{Text: h.Prefix, Page: TaskPage(h.Example.String())}, h.Needs, h.Missing).
-				WithAdvice("Start a worker that fits, or submit the tasks without this restriction."))
+				WithAdvice("Start a matching worker, or submit the tasks without this restriction."))
 		}
 	}
 	return reasons
@@ -140,7 +141,7 @@ func (f *facts) deaths() []status.Reason {
 	}
 	last := deaths[len(deaths)-1]
 	all := status.Part{Text: units.Count(len(deaths), "process"), Page: "info/main/events.html?type=deaths"}
-	return []status.Reason{status.NewReason("deaths", status.Problem, "%v died%v; %v ago %v", all, f.lately,
+	return []status.Reason{status.NewReason("deaths", status.Problem, "%v died%v; most recently, %v ago: %v", all, f.lately,
 		units.FormatDuration(max(f.now.Sub(last.Time), 0).Truncate(time.Second)), secrets.RedactText(last.Text))}
 }
 
@@ -151,7 +152,7 @@ func (f *facts) failures() []status.Reason {
 	}
 	g := slices.MaxFunc(groups, func(a, b status.ErrorGroup) int { return cmp.Compare(a.Count, b.Count) })
 	const page = "info/main/exceptions.html"
-	r := status.NewReason("failures", status.Slow, "tasks of %v have failed %v, the last with: %v", kindPart(g.Kind),
+	r := status.NewReason("failures", status.Slow, "%v tasks failed %v, most recently with: %v", kindPart(g.Kind),
 		status.Part{Text: units.Count(int(g.Count), "time"), Page: page}, secrets.RedactText(g.Latest[0].Message))
 	if len(groups) > 1 {
 		r = r.And(" (and %v)", status.Part{Text: units.Count(len(groups)-1, "other error"), Page: page})
@@ -178,7 +179,7 @@ func TasksPage(f state.TaskFilter) string {
 
 func kindPart(name string) status.Part { return status.Part{Text: name, Page: KindPage(name)} }
 
-func percent(part, whole float64) string { return fmt.Sprintf("%.0f %%", 100*min(part/whole, 1)) }
+func percent(part, whole float64) string { return fmt.Sprintf("%.0f%%", 100*min(part/whole, 1)) }
 
 // largest returns the name with the largest amount, breaking ties alphabetically.
 func largest[N int64 | float64](amounts map[string]N) (name string, amount N) {

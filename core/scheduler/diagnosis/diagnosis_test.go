@@ -30,15 +30,15 @@ func TestAHealthyClusterHasOnlyNotes(t *testing.T) {
 	c.submit("train", 400, work{seconds: 0.9, bytes: 1 << 10})
 	c.wait(30)
 	c.saysOnly()
-	c.says("most-time", "tasks of train take the most time: 83 %", "of 900ms on average")
-	c.says("most-memory", "results of load take the most memory: 400.00 MiB, 100 %")
-	c.says("all-busy", "tasks waiting for a free one")
+	c.says("most-time", "train tasks take the most time: 83%", "averaging 900ms")
+	c.says("most-memory", "load results use the most memory: 400.00 MiB, or 100%")
+	c.says("all-busy", "tasks waiting for a free thread")
 	c.saysNot("ended")
 	c.wait(600)
 	c.saysOnly()
 	c.saysNot("all-busy")
-	c.says("most-time", "train take the most time: 90 %", "400 runs")
-	c.says("ended", "the work that ended 9m")
+	c.says("most-time", "train tasks take the most time: 90%", "400 runs")
+	c.says("ended", "work that finished 9m")
 }
 
 func TestSmallResultsAreNotTold(t *testing.T) {
@@ -55,17 +55,17 @@ func TestASlowWorkerIsNamedWithItsCause(t *testing.T) {
 		others float64 // cores per task on the other workers
 		why    string
 	}{
-		"shared machine":  {func(w *worker) { w.cores = 0.2 }, 1, "its tasks get 20 % of a core each"},
-		"slow processor":  {func(*worker) {}, 1, "its processor is slower"},
-		"slow network":    {func(w *worker) { w.cores = 0.01 }, 0.05, "so they wait for something"},
-		"short of memory": {func(w *worker) { w.metrics.Memory = 900 << 20 }, 1, "it is short of memory"},
+		"shared machine":  {func(w *worker) { w.cores = 0.2 }, 1, "its tasks get 20% of a CPU core each"},
+		"slow processor":  {func(*worker) {}, 1, "its CPU is slower"},
+		"slow network":    {func(w *worker) { w.cores = 0.01 }, 0.05, "so they are mostly waiting"},
+		"short of memory": {func(w *worker) { w.metrics.Memory = 900 << 20 }, 1, "it is low on memory"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 4, func(_ int, w *worker) { w.cores = test.others }, lastWorker(func(w *worker) { w.slowdown = 5 }), lastWorker(test.change))
 			c.submit("load", 100, work{seconds: 0.05})
 			c.submit("features", 2000, work{seconds: 0.2})
 			c.wait(40)
-			r := c.says("slow-worker", "worker w3 takes 5.0 times as long as the others for the same tasks (features: 1s in place of 200ms)", test.why)
+			r := c.says("slow-worker", "worker w3 takes 5.0 times as long as the others for the same tasks (features: 1s instead of 200ms)", test.why)
 			if r.Level != status.Problem || !slices.Contains(r.Parts, status.Part{Text: "w3", Page: "info/worker/tcp:%2F%2Fw3.html"}) {
 				t.Errorf("%+v", r)
 			}
@@ -82,7 +82,7 @@ func TestAWorkerWithLargerTasksIsNotBlamed(t *testing.T) {
 	c.submit("sort", 20, work{seconds: 0.2, bytes: 1 << 20, on: "w0"})
 	c.submit("sort", 20, work{seconds: 1, bytes: 5 << 20, on: "w1"})
 	c.wait(15)
-	c.says("slow-worker", "worker w1", "its tasks are larger, with results of 5.0 times the size")
+	c.says("slow-worker", "worker w1", "its tasks are larger, producing results 5.0 times the size")
 }
 
 func TestAWorkerWithLongerKindsOfTasksIsNotSlow(t *testing.T) {
@@ -125,7 +125,7 @@ func TestOneTaskRunsAlone(t *testing.T) {
 	c.wait(19)
 	c.saysOnly()
 	c.wait(13)
-	c.says("few-tasks", "32 % of the threads' time in the last 32s is idle, because one task of train runs alone; train-160 has run for 12s on worker w")
+	c.says("few-tasks", "32% of thread time in the last 32s is idle because a single train task is running alone; train-160 has been running for 12s on worker w")
 	c.saysOnly("few-tasks")
 }
 
@@ -133,14 +133,14 @@ func TestTheLastTaskOfLongWorkIsToldSoon(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("merge", 1, work{seconds: 600}, c.submit("load", 1600, work{seconds: 1})...)
 	c.wait(215)
-	c.says("few-tasks", "in the last 15s is idle, because one task of merge runs alone")
+	c.says("few-tasks", "in the last 15s is idle because a single merge task is running alone")
 }
 
 func TestFewTasksRunAtATime(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("fit", 3, work{seconds: 20})
 	c.wait(100)
-	c.says("few-tasks", "only 3 tasks run at a time, most of them fit")
+	c.says("few-tasks", "only 3 tasks run at a time, mostly fit")
 }
 
 func TestLongTasksOnAllThreadsAreNoIdleTime(t *testing.T) {
@@ -148,7 +148,7 @@ func TestLongTasksOnAllThreadsAreNoIdleTime(t *testing.T) {
 	c.submit("fit", 8, work{seconds: 3600})
 	c.wait(100)
 	c.saysOnly()
-	c.says("most-time", "tasks of fit take the most time: 100 %")
+	c.says("most-time", "fit tasks take the most time: 100%")
 }
 
 func TestResultsGoToDisk(t *testing.T) {
@@ -164,8 +164,8 @@ func TestResultsGoToDisk(t *testing.T) {
 			c.saysOnly()
 			continue
 		}
-		c.says("spilling", "350.00 MiB of results went to disk for lack of memory, on 2 workers; that takes 4")
-		c.says("most-memory", "results of snapshot")
+		c.says("spilling", "350.00 MiB of results spilled to disk on 2 workers due to memory pressure; disk I/O takes 4")
+		c.says("most-memory", "snapshot results")
 	}
 }
 
@@ -177,7 +177,7 @@ func TestUnmanagedMemory(t *testing.T) {
 	c.wait(10)
 	c.saysOnly() // a task may need it briefly
 	c.wait(60)
-	c.says("unmanaged-memory", "worker w3 has 768.00 MiB of unmanaged memory, 75 % of its limit")
+	c.says("unmanaged-memory", "worker w3 has 768.00 MiB of unmanaged memory (75% of its limit)")
 }
 
 func TestTransfersOfOneKindTakeTheTime(t *testing.T) {
@@ -196,7 +196,7 @@ func TestTransfersOfOneKindTakeTheTime(t *testing.T) {
 			c.saysOnly()
 			continue
 		}
-		c.says("transfers", "% of the threads' time goes to waiting for transfers between workers, 95 % of that for results of rotate (100.00 MiB each)")
+		c.says("transfers", "% of thread time is spent waiting for transfers between workers, 95% of it for rotate results (100.00 MiB each)")
 		if r, _ := c.reason("transfers"); r.Text < "45" || r.Text > "52" {
 			t.Errorf("half of the time is transfers: %s", r.Text)
 		}
@@ -209,7 +209,7 @@ func TestTasksWaitForAResourceThatNoWorkerHas(t *testing.T) {
 	c := newCluster(t, 2)
 	c.submit("render", 3, gpu)
 	c.wait(10)
-	c.says("no-worker-fits", "3 tasks cannot run on any worker that is there: tasks such as render need the resource GPU >= 1, and no worker has that")
+	c.says("no-worker-fits", "3 tasks cannot run on any connected worker: tasks such as render need the resource GPU >= 1, and no worker has the required resources")
 	c.saysOnly("no-worker-fits")
 
 	c = newCluster(t, 2, func(_ int, w *worker) { w.Resources = wire.Resources{"GPU": 2} })
@@ -231,9 +231,9 @@ func TestTheClientIsSlowToSubmit(t *testing.T) {
 		every, seconds float64
 		says           string
 	}{
-		"between short tasks":    {0.5, 0.05, "2 tasks come in a second"},
-		"waits for each result":  {1.01, 1, "come in a second"},
-		"pauses between graphs":  {10, 1, "come in a second"},
+		"between short tasks":    {0.5, 0.05, "at 2 tasks per second"},
+		"waits for each result":  {1.01, 1, "tasks per second"},
+		"pauses between graphs":  {10, 1, "tasks per second"},
 		"as fast as the workers": {0.1, 0.8, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -244,7 +244,7 @@ func TestTheClientIsSlowToSubmit(t *testing.T) {
 				c.saysOnly()
 				return
 			}
-			c.says("slow-client", "is idle, because the client is slow to submit", test.says)
+			c.says("slow-client", "is idle because the client is submitting slowly", test.says)
 			c.saysOnly("slow-client")
 		})
 	}
@@ -257,7 +257,7 @@ func TestAPauseBetweenJobsIsNoSlowClient(t *testing.T) {
 		c.wait(70)
 	}
 	c.saysOnly()
-	c.says("most-time", "tasks of fourth take the most time: 100 %")
+	c.says("most-time", "fourth tasks take the most time: 100%")
 }
 
 func TestTasksAreTooShort(t *testing.T) {
@@ -270,7 +270,7 @@ func TestTasksAreTooShort(t *testing.T) {
 			c.saysOnly()
 			continue
 		}
-		c.says("short-tasks", "goes to scheduling, because tasks of inc take only 3ms on average")
+		c.says("short-tasks", "is scheduling overhead because inc tasks take only 3ms on average")
 	}
 }
 
@@ -279,7 +279,7 @@ func TestTasksBeginLate(t *testing.T) {
 	c.latency = 0.5
 	c.submit("score", 5000, work{seconds: 0.2})
 	c.wait(60)
-	c.says("slow-starts", "passes between tasks: 2", "ms for each")
+	c.says("slow-starts", "is lost between tasks: each takes 2", "ms to start")
 	c.saysOnly("slow-starts")
 }
 
@@ -293,7 +293,7 @@ func TestDeathsAreToldForTenMinutes(t *testing.T) {
 	c.apply(state.RemoveWorker{Address: "tcp://w3", Reason: "connection closed"})
 	c.apply(state.WorkerExit{Address: "tcp://w3", Signal: "killed", OOM: true})
 	c.wait(120)
-	c.says("deaths", "1 process died in the last 10 minutes; 2m0s ago worker w3 died with tasks of load: ended by signal killed, out of memory")
+	c.says("deaths", "1 process died in the last 10 minutes; most recently, 2m0s ago: worker w3 died with tasks of load: terminated by signal killed, out of memory")
 	c.wait(500)
 	c.saysNot("deaths")
 }
@@ -303,7 +303,7 @@ func TestFailuresAreToldWithoutTheirSecrets(t *testing.T) {
 	c.submit("fetch", 4, work{seconds: 0.1, error: "no answer from redis://me:swordfish@store", retries: 2})
 	c.submit("parse", 1, work{seconds: 0.1, error: "empty"})
 	c.wait(5)
-	c.says("failures", "tasks of fetch have failed 12 times, the last with: no answer from redis://me:<redacted>@store (and 1 other error)")
+	c.says("failures", "fetch tasks failed 12 times, most recently with: no answer from redis://me:<redacted>@store (and 1 other error)")
 	c.wait(700)
 	c.saysNot("failures")
 }
@@ -318,7 +318,7 @@ func TestAReportIsAboutItsOwnTime(t *testing.T) {
 	c.submit("measured", 80, work{seconds: 0.5})
 	c.wait(10)
 	reasons := Since(c.m, since, c.now).Reasons
-	if len(reasons) != 1 || reasons[0].Text != "tasks of measured take the most time: 100 % of all computing, in 80 runs of 500ms on average" {
+	if len(reasons) != 1 || reasons[0].Text != "measured tasks take the most time: 100% of all compute time, over 80 runs averaging 500ms" {
 		t.Errorf("%+v", reasons)
 	}
 }

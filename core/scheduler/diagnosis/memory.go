@@ -27,7 +27,7 @@ func (f *facts) memory() []status.Reason {
 	}
 	reasons := append(f.spilling(), f.unmanaged()...)
 	if kind, size := largest(sizes); all >= minResults {
-		reasons = append(reasons, status.NewReason("most-memory", status.Note, "results of %v take the most memory: %v, %v of all results", kindPart(kind),
+		reasons = append(reasons, status.NewReason("most-memory", status.Note, "%v results use the most memory: %v, or %v of all results", kindPart(kind),
 			status.Part{Text: units.FormatBytes(size), Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"})}, percent(float64(size), float64(all))))
 	}
 	return reasons
@@ -45,15 +45,15 @@ func (f *facts) spilling() []status.Reason {
 	var r status.Reason
 	switch {
 	case spilled > 0:
-		r = status.NewReason("spilling", status.Slow, "%v of results went to disk for lack of memory, on %v", units.FormatBytes(spilled),
+		r = status.NewReason("spilling", status.Slow, "%v of results spilled to disk on %v due to memory pressure", units.FormatBytes(spilled),
 			status.Part{Text: units.Count(workers, "worker"), Page: "info/main/workers.html"})
 	case slowed:
-		r = status.NewReason("spilling", status.Slow, "results went to disk for lack of memory")
+		r = status.NewReason("spilling", status.Slow, "results were spilled to disk due to memory pressure")
 	default:
 		return nil
 	}
 	if slowed {
-		r = r.And("; that takes %v of the threads' time", percent(t.disk, t.all))
+		r = r.And("; disk I/O takes %v of thread time", percent(t.disk, t.all))
 	}
 	return []status.Reason{r.WithAdvice("Release results that are no longer needed, or give workers more memory.")}
 }
@@ -70,7 +70,8 @@ func (f *facts) unmanaged() []status.Reason {
 	if worst == nil {
 		return nil
 	}
-	return []status.Reason{status.NewReason("unmanaged-memory", status.Slow, "worker %v has %v of unmanaged memory, %v of its limit: it is not results, so it cannot go to disk",
+	return []status.Reason{status.NewReason("unmanaged-memory", status.Slow, "worker %v has %v of unmanaged memory (%v of its "+
+		"limit), which cannot be spilled to disk",
 		status.WorkerPart(worst.Name, worst.Address), units.FormatBytes(worst.Memory.UnmanagedOld), percent(float64(worst.Memory.UnmanagedOld), float64(worst.MemoryLimit))).
-		WithAdvice("Look for caches, leaks and large variables of running tasks.")}
+		WithAdvice("Check for caches, memory leaks and large variables in running tasks.")}
 }

@@ -118,10 +118,11 @@ func (f *facts) slowWorkers(speeds map[string]Speed) (reasons []status.Reason) {
 	for i := range slow[:min(len(slow), maxOfOneSort)] {
 		w, s := &slow[i], speeds[slow[i].Name]
 		why, advice := f.whySlow(w, s)
-		r := status.NewReason("slow-worker", f.problemWhileWorking(), "worker %v takes %v times as long as the others for the same tasks (%v: %v in place of %v)%v",
+		r := status.NewReason("slow-worker", f.problemWhileWorking(), "worker %v takes %v times as long as the others for the "+
+			"same tasks (%v: %v instead of %v)%v",
 			status.WorkerPart(w.Name, w.Address), fmt.Sprintf("%.1f", s.Slowdown), kindPart(s.kind), units.FormatSeconds(s.own), units.FormatSeconds(s.others), why).WithAdvice(advice)
 		if more := len(slow) - maxOfOneSort; i == maxOfOneSort-1 && more > 0 {
-			r = r.And("; it is the same with %v", status.Part{Text: units.Count(more, "more worker"), Page: "info/main/workers.html"})
+			r = r.And("; the same applies to %v", status.Part{Text: units.Count(more, "more worker"), Page: "info/main/workers.html"})
 		}
 		reasons = append(reasons, r)
 	}
@@ -134,23 +135,23 @@ const busyCores = 0.3
 // whySlow returns the likely cause of a worker's slowness, as a sentence suffix, and
 // advice for fixing it.
 func (f *facts) whySlow(w *state.WorkerInfo, s Speed) (why, advice string) {
-	retire := "`gdask retire " + w.Name + "` gives its work to the others."
+	retire := "Run `gdask retire " + w.Name + "` to move its work to the other workers."
 	own, others, known := f.coresPerTask(w.Name)
 	switch {
 	case s.bytes > minSlowdown && s.bytes > s.Slowdown/2:
-		return fmt.Sprintf(": its tasks are larger, with results of %.1f times the size", s.bytes), "Divide the data more evenly."
+		return fmt.Sprintf(": its tasks are larger, producing results %.1f times the size", s.bytes), "Partition the data more evenly."
 	case w.Status == "paused" || w.MemoryLimit > 0 && float64(w.Memory.Process) > highMemory*float64(w.MemoryLimit):
-		return fmt.Sprintf(": it is short of memory, with %s of %s", units.FormatBytes(w.Memory.Process), units.FormatBytes(w.MemoryLimit)), "Give it more memory."
+		return fmt.Sprintf(": it is low on memory, using %s of %s", units.FormatBytes(w.Memory.Process), units.FormatBytes(w.MemoryLimit)), "Give it more memory."
 	case !known:
-		return "", "Compare its profile with that of another worker. " + retire
+		return "", "Compare its profile with another worker's. " + retire
 	case others >= busyCores && own < others/minSlowdown:
-		return fmt.Sprintf(": its tasks get %s of a core each, and those of the others %s", percent(own, 1), percent(others, 1)),
-			"Look for what else uses its machine, or what its tasks wait for. " + retire
+		return fmt.Sprintf(": its tasks get %s of a CPU core each, compared with %s on other workers", percent(own, 1), percent(others, 1)),
+			"Check whether other processes are using its machine or its tasks are blocked. " + retire
 	case own >= busyCores:
-		return fmt.Sprintf(": its tasks compute with %s of a core each, so its processor is slower or its tasks have more to do", percent(own, 1)), retire
+		return fmt.Sprintf(": its tasks use %s of a CPU core each, so either its CPU is slower or its tasks do more work", percent(own, 1)), retire
 	}
-	return fmt.Sprintf(": its tasks use only %s of a core each, so they wait for something", percent(own, 1)),
-		"Look at the disk and the network of its machine; its profile shows where they wait. " + retire
+	return fmt.Sprintf(": its tasks use only %s of a CPU core each, so they are mostly waiting", percent(own, 1)),
+		"Check its machine's disk and network; its profile shows where tasks are blocked. " + retire
 }
 
 // coresPerTask returns the CPU time per second of run time, for the given worker and for

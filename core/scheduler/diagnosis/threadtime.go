@@ -110,7 +110,7 @@ func (f *facts) threadTime() (reasons []status.Reason) {
 
 // share starts a sentence about a fraction of thread time.
 func (f *facts) share(code string, t *threadTime, part float64) status.Reason {
-	r := status.NewReason(code, status.Slow, "%v of the threads' time", percent(part, t.all))
+	r := status.NewReason(code, status.Slow, "%v of thread time", percent(part, t.all))
 	if f.goesOn {
 		r = r.And(" in the last %v", units.FormatSeconds(t.length))
 	}
@@ -124,34 +124,34 @@ func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
 	kind, _ := largest(t.idleBeside)
 	r := f.share("few-tasks", t, t.fewTasks)
 	if n := math.Round(t.aloneCompute[kind] / t.aloneFor[kind]); n <= 1 {
-		r = r.And(" is idle, because one task of %v runs alone", kindPart(kind))
+		r = r.And(" is idle because a single %v task is running alone", kindPart(kind))
 	} else {
-		r = r.And(" is idle, because only %v tasks run at a time, most of them %v", n, kindPart(kind))
+		r = r.And(" is idle because only %v tasks run at a time, mostly %v", n, kindPart(kind))
 	}
 	if running := f.m.Running(f.now); f.goesOn && len(running) > 0 && running[0].Kind == kind && running[0].Seconds >= minSeconds {
 		longest := running[0]
-		r = r.And("; %v has run for %v on worker %v", status.Part{Text: longest.Key.String(), Page: TaskPage(longest.Key.String())},
+		r = r.And("; %v has been running for %v on worker %v", status.Part{Text: longest.Key.String(), Page: TaskPage(longest.Key.String())},
 			units.FormatSeconds(longest.Seconds), status.WorkerPart(longest.Worker, longest.Address))
 	}
-	return []status.Reason{r.WithAdvice("Divide this work into more tasks, or use fewer workers.")}
+	return []status.Reason{r.WithAdvice("Split this work into more tasks, or use fewer workers.")}
 }
 
 func (f *facts) transfers(t *threadTime, least float64) []status.Reason {
 	if t.transfer < least*minTransfer/minIdle*t.all {
 		return nil
 	}
-	r := f.share("transfers", t, t.transfer).And(" goes to waiting for transfers between workers")
+	r := f.share("transfers", t, t.transfer).And(" is spent waiting for transfers between workers")
 	if kind, seconds := largest(t.transferOf); kind != history.Others {
 		all := 0.0
 		for _, s := range t.transferOf {
 			all += s
 		}
-		r = r.And(", %v of that for results of %v", percent(seconds, all), kindPart(kind))
+		r = r.And(", %v of it for %v results", percent(seconds, all), kindPart(kind))
 		if runs := f.m.History().Totals()[kind]; runs.Count > runs.Failed {
 			r = r.And(" (%v each)", units.FormatBytes(runs.Bytes/(runs.Count-runs.Failed)))
 		}
 	}
-	return []status.Reason{r.WithAdvice("Make these results smaller, join the tasks with those that need them, or use fewer workers with more threads.")}
+	return []status.Reason{r.WithAdvice("Make these results smaller, merge the tasks with their dependents, or use fewer workers with more threads.")}
 }
 
 func (f *facts) slowClient(t *threadTime, least float64) []status.Reason {
@@ -163,8 +163,8 @@ func (f *facts) slowClient(t *threadTime, least float64) []status.Reason {
 	if t.submitted < int64(10*t.length) {
 		rate = fmt.Sprintf("%.2g", float64(t.submitted)/t.length)
 	}
-	return []status.Reason{f.share("slow-client", t, t.client).And(" is idle, because the client is slow to submit: %v come in a second", status.Part{Text: rate + " tasks", Page: "tasks"}).
-		WithAdvice("Submit many tasks before waiting for a result, as a map does, and let tasks load the data.")}
+	return []status.Reason{f.share("slow-client", t, t.client).And(" is idle because the client is submitting slowly, at %v per second", status.Part{Text: rate + " tasks", Page: "tasks"}).
+		WithAdvice("Submit many tasks before waiting for a result, for example with map, and load data inside tasks.")}
 }
 
 // restricted reports threads that are idle because restrictions keep them from running
@@ -176,9 +176,9 @@ func (f *facts) restricted(t *threadTime, least float64) []status.Reason {
 		return nil
 	}
 	h := held[i]
-	return []status.Reason{f.share("restricted-tasks", t, t.notForAll).And(" is idle, while %v such as %v wait for %v, which other tasks are using",
+	return []status.Reason{f.share("restricted-tasks", t, t.notForAll).And(" is idle while %v such as %v wait for %v, which other tasks are using",
 		status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "queued"})}, kindPart(h.Prefix), h.Needs).
-		WithAdvice("Add workers that fit these tasks.")}
+		WithAdvice("Add workers that can run these tasks.")}
 }
 
 // betweenTasks reports threads that have a task assigned but are not running it.
@@ -194,11 +194,13 @@ func (f *facts) betweenTasks(t *threadTime, least float64) []status.Reason {
 	}
 	kind, _ := largest(counts)
 	if runs := f.runsOf(kind); runs.MeanSeconds() < shortTask && t.compute < shortTask*float64(t.runs) {
-		return []status.Reason{f.share("short-tasks", t, t.overhead).And(" goes to scheduling, because tasks of %v take only %v on average",
-			kindPart(kind), units.FormatSeconds(runs.MeanSeconds())).WithAdvice("Make fewer and longer tasks.")}
+		return []status.Reason{f.share("short-tasks", t, t.overhead).And(" is scheduling overhead because %v tasks take only %v on average",
+			kindPart(kind), units.FormatSeconds(runs.MeanSeconds())).WithAdvice("Use fewer, longer tasks.")}
 	}
-	return []status.Reason{f.share("slow-starts", t, t.overhead).And(" passes between tasks: %v for each, although the threads have been given one",
-		units.FormatSeconds(t.overhead/float64(t.runs))).WithAdvice("Look for large arguments, overloaded machines, and a slow network to the scheduler.")}
+	return []status.Reason{f.share("slow-starts", t, t.overhead).And(" is lost between tasks: each takes %v to start after "+
+		"being assigned to a thread",
+		units.FormatSeconds(t.overhead/float64(t.runs))).WithAdvice("Check for large arguments, overloaded machines or a slow " +
+		"connection to the scheduler.")}
 }
 
 func (f *facts) runsOf(kind string) (runs status.Runs) {
@@ -215,9 +217,9 @@ func (f *facts) mostTime(t *threadTime) []status.Reason {
 	if seconds <= 0 {
 		return nil
 	}
-	r := status.NewReason("most-time", status.Note, "tasks of %v take the most time: %v of all computing", kindPart(kind), percent(seconds, t.compute))
+	r := status.NewReason("most-time", status.Note, "%v tasks take the most time: %v of all compute time", kindPart(kind), percent(seconds, t.compute))
 	if runs := f.runsOf(kind); runs.Count > 0 {
-		r = r.And(", in %v of %v on average", units.Count(int(runs.Count), "run"), units.FormatSeconds(runs.MeanSeconds()))
+		r = r.And(", over %v averaging %v", units.Count(int(runs.Count), "run"), units.FormatSeconds(runs.MeanSeconds()))
 	}
 	return []status.Reason{r}
 }
@@ -227,6 +229,6 @@ func (f *facts) allBusy(t *threadTime) []status.Reason {
 	if queued == 0 || t.length < minSeconds || t.compute < (1-maxIdle)*t.all {
 		return nil
 	}
-	return []status.Reason{status.NewReason("all-busy", status.Note, "the threads compute for %v of the time, with %v for a free one", percent(t.compute, t.all),
-		status.Part{Text: units.Count(queued, "task") + " waiting", Page: TasksPage(state.TaskFilter{State: "queued"})}).WithAdvice("More workers would make it faster.")}
+	return []status.Reason{status.NewReason("all-busy", status.Note, "threads are computing %v of the time, with %v for a free thread", percent(t.compute, t.all),
+		status.Part{Text: units.Count(queued, "task") + " waiting", Page: TasksPage(state.TaskFilter{State: "queued"})}).WithAdvice("Add workers to finish sooner.")}
 }

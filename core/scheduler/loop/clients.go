@@ -109,7 +109,7 @@ func (l *Loop) clientDisconnected(id string, c *wire.Conn, closed bool) {
 	if l.endsWithWorker(client) {
 		level = hclog.Debug
 	}
-	l.Log.Log(level, "client lost its connection", "client", id, "kept for", l.options.ClientGrace)
+	l.Log.Log(level, "client connection lost", "client", id, "kept for", l.options.ClientGrace)
 }
 
 // endsWithWorker reports whether the client was created inside a task whose worker is
@@ -142,7 +142,7 @@ func (l *Loop) removeClient(client *Client, reason string) {
 func (l *Loop) removeTaskClients(worker string) {
 	for _, client := range l.Clients {
 		if client.taskWorker == worker {
-			l.removeClient(client, "its worker is gone")
+			l.removeClient(client, "worker removed")
 		}
 	}
 }

@@ -19,9 +19,9 @@ import (
 // ServeClient registers a client and reads its stream until the stream closes.
 func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	if refusal := l.refuseRelease("client", m.Versions); refusal != "" {
-		l.Log.Warn("client refused", "client", m.Client, "address", c.NetConn().RemoteAddr(), "reason", refusal)
+		l.Log.Warn("client rejected", "client", m.Client, "address", c.NetConn().RemoteAddr(), "reason", refusal)
 		if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Error: refusal}}); err != nil {
-			l.Log.Debug("client left during its registration", "client", m.Client, "error", err)
+			l.Log.Debug("client disconnected during registration", "client", m.Client, "error", err)
 		}
 		return
 	}
@@ -45,7 +45,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	}
 	// Dask requires the first batch to contain exactly one message, so bypass the stream.
 	if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Warning: l.warnOfVersions(m.Versions, onWorkers)}}); err != nil {
-		l.Log.Debug("client left during its registration", "client", m.Client, "error", err)
+		l.Log.Debug("client disconnected during registration", "client", m.Client, "error", err)
 		l.Post(func() { l.clientDisconnected(m.Client, c, false) })
 		return
 	}
@@ -160,7 +160,7 @@ func (r *clientReader) handleUntyped(m wire.Msg) {
 		err = r.handleFields(req)
 	}
 	if err != nil {
-		r.l.Log.Warn("message of a client not understood", "client", r.id, "op", m.Op(), "error", err)
+		r.l.Log.Warn("invalid message from client", "client", r.id, "op", m.Op(), "error", err)
 	}
 }
 
@@ -185,7 +185,7 @@ func (r *clientReader) handleFields(req *message.Fields) error {
 	case "queue-future-release", "queue_release", "variable-future-received-confirm", "variable_delete":
 		return r.coordinate(req)
 	default:
-		l.Log.Warn("unknown message of a client ignored", "client", r.id, "op", req.Operation)
+		l.Log.Warn("ignoring unknown message from client", "client", r.id, "op", req.Operation)
 	}
 	return nil
 }
@@ -215,9 +215,8 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	})
 }
 
-var errNoGraphReader = errors.New("this scheduler cannot read graphs of Python clients: it has no graph reader; " +
-	"install Python 3 with the packages dask and distributed beside it and set `graph: python`, " +
-	"or submit from a gdask client")
+var errNoGraphReader = errors.New("cannot read graphs from Python clients: the scheduler has no graph reader; install Python " +
+	"3 with dask and distributed on the scheduler's host and set `graph: python`, or submit from a gdask client")
 
 func (r *clientReader) readGraph(m *wire.UpdateGraph) ([]wire.TaskDef, error) {
 	if r.l.options.GraphReader == nil {
@@ -228,7 +227,7 @@ func (r *clientReader) readGraph(m *wire.UpdateGraph) ([]wire.TaskDef, error) {
 
 // failGraph reports err for every requested key of a graph that could not be read.
 func (r *clientReader) failGraph(keys wire.KeySet, err error) {
-	r.l.Log.Warn("graph not read", "client", r.id, "keys", len(keys), "error", err)
+	r.l.Log.Warn("failed to read graph", "client", r.id, "keys", len(keys), "error", err)
 	failure := wire.TaskErred{
 		Exception: wire.BytesOpaque(pickle.Error("RuntimeError", err.Error())), ExceptionText: err.Error(),
 	}

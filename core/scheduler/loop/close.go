@@ -26,7 +26,7 @@ func (l *Loop) FlushAndClose(ctx context.Context) {
 			changed = l.WorkersChanged.Next()
 		})
 		if err != nil {
-			l.Log.Warn("could not tell workers and clients that the scheduler closes", "error", err)
+			l.Log.Warn("failed to notify workers and clients of shutdown", "error", err)
 			return
 		}
 		for _, st := range streams {

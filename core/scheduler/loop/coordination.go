@@ -12,7 +12,7 @@ import (
 )
 
 // ErrCallerLeft is returned for a request whose caller has disconnected.
-var ErrCallerLeft = errors.New("the caller left")
+var ErrCallerLeft = errors.New("caller disconnected")
 
 // coordination holds the state of locks, queues, variables and events, and the requests
 // waiting on them. It is owned by the loop.
@@ -61,7 +61,7 @@ func (l *Loop) coordinate(e coord.Event) {
 		l.coordination.answer(a)
 	}
 	for _, n := range o.Log {
-		l.Log.Warn("a lock, queue or the like has a problem", "problem", n)
+		l.Log.Warn("coordination problem", "problem", n)
 	}
 }
 

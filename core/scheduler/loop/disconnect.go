@@ -10,7 +10,7 @@ import (
 // LogDisconnect logs why a connection was lost, unless the peer closed it normally.
 func (l *Loop) LogDisconnect(nc net.Conn, err error) {
 	if l.ctx.Err() == nil && !isNormalDisconnect(err) {
-		l.Log.Debug("connection ended", "peer", nc.RemoteAddr(), "error", err)
+		l.Log.Debug("connection lost", "peer", nc.RemoteAddr(), "error", err)
 	}
 }
 
@@ -22,7 +22,7 @@ func isNormalDisconnect(err error) bool {
 // disconnectReason describes why a worker's connection was lost.
 func disconnectReason(err error) string {
 	if isNormalDisconnect(err) {
-		return "its connection ended"
+		return "connection closed"
 	}
-	return fmt.Sprintf("its connection failed: %v", err)
+	return fmt.Sprintf("connection failed: %v", err)
 }

@@ -23,7 +23,7 @@ func (l *Loop) RecordEvent(topic string, msg wire.Opaque) {
 	}
 	if !l.Topics.add(topic, e) && !l.Topics.fullLogged {
 		l.Topics.fullLogged = true // log only once
-		l.Log.Warn("too many topics: events of new ones are sent to subscribers, but not recorded", "limit", maxTopics, "topic", topic)
+		l.Log.Warn("too many topics; events for new topics are sent to subscribers but not recorded", "limit", maxTopics, "topic", topic)
 	}
 	if len(l.pluginRunners) > 0 && topic != pluginsTopic { // plugin error events could otherwise loop forever
 		NotifyPlugins(l, "log_event", func(p hook.EventLogger) { p.LogEvent(topic, msg) })
@@ -48,7 +48,7 @@ const maxQueuedEvents = 10_000
 func (l *Loop) keepsUp(c *Client) bool {
 	behind := c.out.waiting() >= maxQueuedEvents
 	if behind && !c.missesEvents { // log once per episode
-		l.Log.Warn("a client reads too slowly and misses events", "client", c.id, "waiting", maxQueuedEvents)
+		l.Log.Warn("client is reading too slowly, dropping events", "client", c.id, "waiting", maxQueuedEvents)
 	}
 	c.missesEvents = behind
 	return !behind
@@ -81,7 +81,7 @@ func (e Event) Encode() wire.Opaque {
 func (l *Loop) RecordFields(topic string, fields message.OrderedMap) {
 	msg, err := wire.OpaqueOf(fields)
 	if err != nil {
-		l.Log.Warn("an event cannot be encoded", "topic", topic, "error", err)
+		l.Log.Warn("failed to encode event", "topic", topic, "error", err)
 		return
 	}
 	l.RecordEvent(topic, msg)
@@ -139,7 +139,8 @@ func (t *Topics) CheckRecorded(topic string) error {
 	if topic == "" || wire.IsOutputTopic(topic) || t.events[topic] != nil || len(t.events) < maxTopics || len(t.departures) > 0 {
 		return nil
 	}
-	return fmt.Errorf("events of the topic %q are not recorded, since there are %d topics already; use fewer, or subscribe to it before events are logged", topic, maxTopics)
+	return fmt.Errorf("events for topic %q are not recorded: limit of %d topics reached; use fewer topics, or subscribe "+
+		"before events are logged", topic, maxTopics)
 }
 
 func (t *Topics) subscribe(topic, client string) {

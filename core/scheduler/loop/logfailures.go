@@ -23,12 +23,12 @@ func (l *Loop) logFailure(m *failure.Message) {
 	client := cmp.Or(m.Task.Client, "unknown")
 	workers := cmp.Or(strings.Join(m.Task.Workers(), ", "), "none")
 	if m.Count == 1 && m.Since == 0 {
-		l.Log.Log(level, "a task has failed", "key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())
+		l.Log.Log(level, "task failed", "key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())
 		return
 	}
-	message, fields := "more tasks have failed", []any{"count", m.Count, "within", m.Since.Round(time.Millisecond)}
+	message, fields := "more tasks failed", []any{"count", m.Count, "within", m.Since.Round(time.Millisecond)}
 	if m.Others {
-		message = "more tasks have failed, of several functions"
+		message = "more tasks failed in multiple functions"
 	} else {
 		fields = append(fields, "function", m.Task.Key.Prefix())
 	}

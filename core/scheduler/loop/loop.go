@@ -230,7 +230,7 @@ func (l *Loop) Wait(ctx context.Context) error {
 	case <-l.done:
 		return l.panicked
 	case <-ctx.Done():
-		return fmt.Errorf("scheduler: close: the loop did not end in time: %w", context.Cause(ctx))
+		return fmt.Errorf("scheduler: timed out waiting for the event loop to stop: %w", context.Cause(ctx))
 	}
 }
 
@@ -274,8 +274,8 @@ func (l *Loop) Read(ctx context.Context, fn func()) error {
 	err := l.Do(ctx, func() {
 		defer func() {
 			if r := recover(); r != nil {
-				l.Log.Error(MachineDefect, "problem", "a panic while reading it", "panic", r, "stack", string(debug.Stack()))
-				failed = fmt.Errorf("internal failure of the scheduler: %v; its log has the stack", r)
+				l.Log.Error(MachineDefect, "problem", "panic while reading state", "panic", r, "stack", string(debug.Stack()))
+				failed = fmt.Errorf("internal scheduler error: %v; see the scheduler log for the stack trace", r)
 			}
 		}()
 		fn()
@@ -293,8 +293,8 @@ func (l *Loop) closeAfterPanic() {
 	if r == nil {
 		return
 	}
-	l.Log.Error("the scheduler closes: changing its state panicked", "panic", r, "stack", string(debug.Stack()))
-	l.panicked = fmt.Errorf("scheduler: closed because changing its state panicked: %v; its log has the stack", r)
+	l.Log.Error("panic while updating state, shutting down scheduler", "panic", r, "stack", string(debug.Stack()))
+	l.panicked = fmt.Errorf("scheduler: shut down after a panic while updating state: %v; see the scheduler log for the stack trace", r)
 	l.inbox.close()
 	go l.closeScheduler()
 }

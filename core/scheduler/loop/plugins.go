@@ -180,7 +180,7 @@ func (r *PluginRunner) callAndWait(ctx context.Context, method string, f func(co
 	select {
 	case <-done:
 	case <-ctx.Done():
-		r.l.LogPluginError(r.name, method, errors.New("it did not end in time"))
+		r.l.LogPluginError(r.name, method, errors.New("timed out"))
 	}
 }
 
@@ -234,7 +234,7 @@ func (s *SchedulerPlugins) each(ctx context.Context, f func(context.Context, *Pl
 
 // LogPluginError logs a plugin error and records it as an event.
 func (l *Loop) LogPluginError(plugin, method string, err error) {
-	l.Log.Warn("a scheduler plugin failed", "plugin", plugin, "hook", method, "error", err)
+	l.Log.Warn("scheduler plugin failed", "plugin", plugin, "hook", method, "error", err)
 	l.Post(func() {
 		l.RecordFields(pluginsTopic, message.OrderedMap{
 			{"action", "scheduler-plugin-error"}, {"plugin", plugin}, {"hook", method}, {"error", err.Error()},
@@ -285,7 +285,7 @@ func (l *Loop) WaitForPlugin(ctx context.Context, name string) error {
 	case <-r.done:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("scheduler plugin %s has not handled all events: %w", name, context.Cause(ctx))
+		return fmt.Errorf("waiting for scheduler plugin %s to handle pending events: %w", name, context.Cause(ctx))
 	}
 }
 
@@ -296,7 +296,7 @@ func (r *PluginRunner) enqueue(c pluginCall) {
 	default:
 		if !r.missesCalls { // log once per episode
 			r.missesCalls = true
-			r.l.LogPluginError(r.name, c.method, fmt.Errorf("it is too slow: %d calls wait, and further ones are dropped", maxPluginCalls))
+			r.l.LogPluginError(r.name, c.method, fmt.Errorf("plugin is too slow: %d calls are queued, dropping new ones", maxPluginCalls))
 		}
 	}
 }
@@ -399,7 +399,7 @@ func (l *Loop) ApproveScaleDown(ctx context.Context, addresses []string) []strin
 		}
 		ctx, cancel := context.WithTimeout(ctx, pluginAnswerTimeout)
 		var valid []string
-		err := hook.Guard(ctx, "its answer", func(context.Context) error {
+		err := hook.Guard(ctx, "the hook", func(context.Context) error {
 			valid = h.ValidWorkersDownscaling(addresses)
 			return nil
 		})

@@ -17,10 +17,10 @@ func (l *Loop) reportAlarm(a *state.Alarm) {
 	action := "slow-task"
 	if a.Stuck {
 		action = "stuck-task"
-		l.Log.Warn("a task makes no progress", "key", key, "state", a.Task.State, "worker", on,
+		l.Log.Warn("task is not making progress", "key", key, "state", a.Task.State, "worker", on,
 			"since", a.Since.UTC().Format("15:04:05"), "reason", a.Reason, "story", storyText(a.Story))
 	} else {
-		l.Log.Info("a task runs unusually long", "key", key, "worker", on, "reason", a.Reason)
+		l.Log.Info("task is running unusually long", "key", key, "worker", on, "reason", a.Reason)
 	}
 	l.RecordFields(watchdogTopic, message.OrderedMap{
 		{"action", action}, {"key", key}, {"state", a.Task.State.String()}, {"worker", on},

@@ -43,7 +43,7 @@ func (l *Loop) deliver(out *state.Output) {
 		l.reportDefect(&e)
 	}
 	for _, w := range out.Warnings {
-		l.Log.Warn("a submitted graph has a problem", "problem", w)
+		l.Log.Warn("problem in submitted graph", "problem", w)
 	}
 	for _, t := range out.FailedTasks {
 		l.logFailure(l.failures.Add(t))
@@ -90,7 +90,7 @@ func (l *Loop) encodeRunSpec(w *Worker, m wire.Msg) bool {
 		return true
 	}
 	spec, ok := ct.RunSpec.Ref.(interface{ Encode() (wire.Opaque, error) })
-	err := fmt.Errorf("a run spec of type %T cannot leave the process of its client", ct.RunSpec.Ref)
+	err := fmt.Errorf("run spec of type %T cannot be serialized", ct.RunSpec.Ref)
 	if ok {
 		if ct.RunSpec, err = spec.Encode(); err == nil {
 			return true
@@ -102,7 +102,7 @@ func (l *Loop) encodeRunSpec(w *Worker, m wire.Msg) bool {
 
 // failUnsent fails a task that cannot be sent to its worker.
 func (l *Loop) failUnsent(w *Worker, ct *wire.ComputeTask, err error) {
-	text := fmt.Sprintf("task %s cannot be sent to worker %s: %v", ct.Key, w.Address, err)
+	text := fmt.Sprintf("cannot send task %s to worker %s: %v", ct.Key, w.Address, err)
 	l.inbox.push(item{from: w, ev: state.TaskErred{Worker: w.Address, TaskErred: &wire.TaskErred{
 		Key: ct.Key, RunID: ct.RunID, Status: "error", Exception: wire.StringOpaque(text), ExceptionText: text,
 	}}})
@@ -114,7 +114,7 @@ func (l *Loop) tooLarge(w *Worker, m wire.Msg, err error) {
 		l.failUnsent(w, ct, err)
 		return
 	}
-	l.Log.Error("a message is too large for a worker and was not sent", "worker", w.Address, "op", m.Op(), "error", err)
+	l.Log.Error("dropping message that is too large for worker", "worker", w.Address, "op", m.Op(), "error", err)
 }
 
 // toClient queues a message for a client.

@@ -15,7 +15,7 @@ type runContext struct {
 }
 
 // ErrShuffleEnded is returned for requests that refer to a shuffle run that is no longer active.
-var ErrShuffleEnded = errors.New("this run of the shuffle has ended; if its results are still needed, its tasks start again")
+var ErrShuffleEnded = errors.New("shuffle run is no longer active; its tasks will be restarted if their results are still needed")
 
 // ShuffleContext returns a context that is cancelled when the shuffle run is over. The
 // run must be active.
@@ -38,7 +38,7 @@ func (l *Loop) shufflesChanged(out *state.Output) {
 		}
 	}
 	for _, f := range out.FailedShuffles {
-		l.Log.Warn("a task of a shuffle has failed", "shuffle", f.ID, "stimulus", f.Stimulus)
+		l.Log.Warn("shuffle task failed", "shuffle", f.ID, "stimulus", f.Stimulus)
 		l.RecordFields("p2p", message.OrderedMap{{"action", "p2p-failed"}, {"shuffle", f.ID}, {"stimulus", f.Stimulus}})
 	}
 }

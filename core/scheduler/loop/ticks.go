@@ -53,7 +53,7 @@ func (l *Loop) checkWorkers(gap time.Duration) {
 		silent := l.now.Sub(time.Unix(0, w.LastSeen.Load()))
 		w.awaitReader(silent)
 		if ttl > 0 && silent > ttl {
-			w.givenUp = fmt.Sprintf("it has sent nothing for %v, longer than worker-ttl allows (%v)", silent.Round(time.Second), ttl)
+			w.givenUp = fmt.Sprintf("no messages received for %v, exceeding worker-ttl (%v)", silent.Round(time.Second), ttl)
 			l.RemoveWorker(w, w.givenUp)
 			l.Requests.ReplaceWorker(w)
 		}
@@ -159,10 +159,10 @@ func (l *Loop) checkClients(gap time.Duration) {
 		silent := l.now.Sub(time.Unix(0, client.lastSeen.Load()))
 		switch {
 		case client.Conn != nil && client.GDask && ttl > 0 && silent > ttl:
-			l.Log.Warn("closing the connection of a silent client", "client", client.id, "silent for", silent)
+			l.Log.Warn("closing connection to unresponsive client", "client", client.id, "silent for", silent)
 			_ = client.Conn.Close() // the reader goroutine reports the disconnect
 		case client.Conn == nil && l.now.Sub(client.disconnectedAt) > l.clientGrace(client):
-			l.removeClient(client, "did not come back in time")
+			l.removeClient(client, "did not reconnect in time")
 		case client.Conn == nil:
 			client.out.batch = nil // discard undeliverable messages
 		}
@@ -221,7 +221,7 @@ func (l *Loop) checkIdle() {
 	if !l.idleTimer.expired(l.now, l.Machine.Transitions(), l.countBusy()) {
 		return
 	}
-	l.Log.Info("the scheduler closes: it was idle for too long", "idle-timeout", l.idleTimer.limit)
+	l.Log.Info("idle timeout reached, shutting down scheduler", "idle-timeout", l.idleTimer.limit)
 	l.idleTimer.limit = 0
 	go l.closeScheduler()
 }

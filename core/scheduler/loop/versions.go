@@ -46,7 +46,7 @@ func (l *Loop) findPackageVersions(of wire.Opaque) {
 			defer cancel()
 			versions, err := reader.PackageVersions(ctx, names)
 			if err != nil {
-				l.Log.Debug("versions of the graph reader's packages are not known", "error", err)
+				l.Log.Debug("failed to get graph reader package versions", "error", err)
 			}
 			l.packages.versions = versions
 		})
@@ -65,7 +65,7 @@ func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []strin
 	if len(more) > 0 {
 		versions, err := reader.PackageVersions(ctx, append(slices.Sorted(maps.Keys(names)), more...))
 		if err != nil {
-			l.Log.Debug("versions of the graph reader's packages are not known", "error", err)
+			l.Log.Debug("failed to get graph reader package versions", "error", err)
 		}
 		return versions
 	}
@@ -104,13 +104,14 @@ func (l *Loop) warnOfMissingPython(client string) {
 		}
 	}
 	c.pythonWarned = true
-	text := fmt.Sprintf("The tasks of this client wait, since none of the %d workers runs Python: they are of gdask and run functions of Go programs. "+
-		"Start the cluster with --worker-class=python, or give it such workers: gdask worker --worker-class=python ADDRESS, "+
-		"where ADDRESS is client.scheduler.address", len(l.Workers))
-	l.Log.Warn("tasks of a Python client wait, since no worker runs Python; start the cluster with --worker-class=python, or add some with `gdask worker --worker-class=python`", "client", client)
+	text := fmt.Sprintf("This client's tasks are waiting because none of the %d workers runs Python: they only run Go "+
+		"functions. Start the cluster with --worker-class=python, or add Python workers with: gdask worker "+
+		"--worker-class=python ADDRESS, where ADDRESS is client.scheduler.address", len(l.Workers))
+	l.Log.Warn("Python tasks are waiting because no worker runs Python; start the cluster with --worker-class=python, or add "+
+		"workers with `gdask worker --worker-class=python`", "client", client)
 	msg, err := wire.OpaqueOf(text)
 	if err != nil {
-		l.Log.Warn("an event cannot be encoded", "topic", "warn", "error", err)
+		l.Log.Warn("failed to encode event", "topic", "warn", "error", err)
 		return
 	}
 	l.toClient(client, &wire.Event{Topic: "warn", Event: Event{l.now, msg}.Encode()}) // Dask clients show this as a Python warning
@@ -161,16 +162,16 @@ func release(versions map[string]string, name string) string {
 // scheduler and the workers. It returns "" if no mismatch is known to be harmful.
 func explainVersions(client, scheduler map[string]string, workers []wire.Opaque) string {
 	for _, p := range []struct{ name, title, harm string }{
-		{"python", "Python", "functions that one release of Python has compiled can fail in another, or end its process"},
-		{"distributed", "distributed", "an older release of Dask cannot read all graphs of a newer one"},
-		{"dask", "dask", "an older release of Dask cannot read all graphs of a newer one"},
+		{"python", "Python", "functions compiled by one Python version can fail or crash the process in another"},
+		{"distributed", "distributed", "older Dask versions cannot read all graphs created by newer ones"},
+		{"dask", "dask", "older Dask versions cannot read all graphs created by newer ones"},
 	} {
-		here, there, where := release(client, p.name), releases(workers, p.name), "the workers"
+		here, there, where := release(client, p.name), releases(workers, p.name), "the workers have"
 		if len(there) == 0 || len(there) == 1 && there[0] == here {
-			there, where = []string{release(scheduler, p.name)}, "the scheduler's Python, which reads graphs,"
+			there, where = []string{release(scheduler, p.name)}, "the scheduler's graph reader has"
 		}
 		if here != "" && there[0] != "" && !slices.Equal(there, []string{here}) {
-			return fmt.Sprintf("this client has %s %s, and %s %s: %s, so install the same release everywhere.", p.title, here, where, strings.Join(there, " and "), p.harm)
+			return fmt.Sprintf("this client has %s %s, but %s %s; %s, so install the same version everywhere.", p.title, here, where, strings.Join(there, " and "), p.harm)
 		}
 	}
 	return ""
@@ -204,7 +205,9 @@ func (l *Loop) warnOfVersions(client wire.Opaque, workers []wire.Opaque) string 
 		explanation = ": " + explanation
 	}
 	return "Mismatched versions found" + explanation + "\n\n" + table(rows) +
-		"\nThe scheduler reads graphs with its own Python, which GDASK_PYTHON can name. Install the same versions there, on the workers and here."
+		"\n" +
+		"The scheduler reads graphs with its own Python interpreter, which you can select with GDASK_PYTHON. Install " +
+		"the same versions there, on the workers and on this client."
 }
 
 // versionsOn returns the distinct versions of a package across workers, sorted.

@@ -78,7 +78,7 @@ func (w *Worker) SetLastSeen(t time.Time) { w.LastSeen.Store(t.UnixNano()) }
 // addWorker registers a worker. If the worker is rejected, it returns the reason.
 func (l *Loop) addWorker(w *Worker) (refusal string) {
 	if w.Address == "" {
-		return "a worker must give its address"
+		return "missing worker address"
 	}
 	if old := l.Workers[w.Address]; old != nil {
 		if refusal = old.refuseReplacement(w); refusal != "" {
@@ -113,12 +113,12 @@ func (w *Worker) refuseReplacement(by *Worker) string {
 	case same && (!ofDask || w.Registration.ServerID != ""):
 		return ""
 	case ofDask:
-		return "a worker with the address " + w.Address + " is connected already"
+		return "a worker with address " + w.Address + " is already connected"
 	case w.closing || w.ExpectedExit:
 		return ""
 	}
-	return fmt.Sprintf("the address %s belongs to the worker %s (process %d), which is connected: "+
-		"give this worker another port or contact address, or end the other one", w.Address, w.Name, w.Registration.Pid)
+	return fmt.Sprintf("address %s is already in use by worker %s (pid %d); use a different port or contact address, or stop "+
+		"the other worker", w.Address, w.Name, w.Registration.Pid)
 }
 
 func addWorkerEvent(w *Worker) state.AddWorker {
@@ -161,7 +161,7 @@ func (l *Loop) forgetWorker(w *Worker, reason string) {
 	w.Removed = true
 	w.out.drop()
 	delete(l.Workers, w.Address)
-	w.cancel(errors.New("worker " + w.Address + " is gone: " + reason))
+	w.cancel(errors.New("worker " + w.Address + " was removed: " + reason))
 	l.Totals.WorkersRemoved++
 	l.Apply(state.RemoveWorker{Address: w.Address, Expected: expected, Cause: w.givenUp, Reason: reason})
 	l.removeTaskClients(w.Address)

@@ -65,12 +65,12 @@ func (l *Loop) answerRegistration(w *Worker, refusal string, interval float64) b
 	reply := &wire.RegisterWorkerReply{Status: "OK", Time: message.UnixNow(), HeartbeatInterval: interval}
 	if refusal != "" {
 		reply.Status, reply.Message = "error", refusal
-		l.Log.Warn("worker refused", "address", w.Address, "name", w.Name, "reason", refusal)
+		l.Log.Warn("worker rejected", "address", w.Address, "name", w.Name, "reason", refusal)
 	}
 	l.Requests.AssignPlugins(w, reply)
 	if err := w.conn.SendValue(reply); err != nil {
 		if refusal == "" {
-			l.Post(func() { l.RemoveWorker(w, "left during its registration") })
+			l.Post(func() { l.RemoveWorker(w, "disconnected during registration") })
 		}
 		return false
 	}
@@ -99,7 +99,7 @@ func (l *Loop) readWorker(w *Worker) (end string) {
 		clear(items)
 		items = items[:0]
 		if closed {
-			return "closed its stream"
+			return "stream closed"
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (l *Loop) workerItem(w *Worker, m wire.Msg) item {
 		it.fn = func() { l.RecordEventIn(m.Topic, msg) }
 	case *wire.KeepAlive:
 	default:
-		l.Log.Warn("unknown message of a worker ignored", "worker", w.Address, "op", m.Op())
+		l.Log.Warn("ignoring unknown message from worker", "worker", w.Address, "op", m.Op())
 	}
 	return it
 }

@@ -85,10 +85,10 @@ func (c *extractor) mapping(b []byte, depth int) ([]byte, error) {
 func (c *extractor) placeholder(b []byte) ([]byte, error) {
 	i, rest, err := msgp.ReadInt64Bytes(b)
 	if err != nil {
-		return b, fmt.Errorf("placeholder without a frame number: %w", err)
+		return b, fmt.Errorf("missing frame index in placeholder: %w", err)
 	}
 	if i < 0 || i >= int64(len(c.from)) {
-		return b, fmt.Errorf("placeholder points to frame %d of %d", i, len(c.from))
+		return b, fmt.Errorf("placeholder frame index %d out of range: message has %d frames", i, len(c.from))
 	}
 	header, err := SplitMap(wire.Opaque{Raw: c.from[i]})
 	if err != nil {
@@ -99,7 +99,7 @@ func (c *extractor) placeholder(b []byte) ([]byte, error) {
 		return b, fmt.Errorf("header frame %d: num-sub-frames: %w", i, err)
 	}
 	if subs < 0 || i+1+subs > int64(len(c.from)) {
-		return b, fmt.Errorf("header frame %d announces %d frames, %d are left", i, subs, int64(len(c.from))-i-1)
+		return b, fmt.Errorf("header frame %d declares %d frames, but only %d remain", i, subs, int64(len(c.from))-i-1)
 	}
 	c.out = msgp.AppendInt(c.out, len(c.frames))
 	c.frames = append(c.frames, c.from[i:i+1+subs]...)

@@ -43,7 +43,7 @@ type Response struct{ v any }
 // NewResponse returns a response with the value v.
 func NewResponse(v any) *Response { return &Response{v} }
 
-var errWriteOnly = errors.New("a message.Response can only be written; read the answer into a wire.Opaque")
+var errWriteOnly = errors.New("message.Response is write-only; decode responses into a wire.Opaque")
 
 // MarshalMsg implements msgp.Marshaler.
 func (r *Response) MarshalMsg(b []byte) ([]byte, error) { return wire.AppendValue(b, r.v) }

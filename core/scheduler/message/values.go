@@ -73,10 +73,10 @@ func Elements(o wire.Opaque) ([]wire.Opaque, error) {
 		}
 		list, ok := fields["as-list"]
 		if !ok {
-			return nil, fmt.Errorf("a list or set was expected, not a map")
+			return nil, fmt.Errorf("expected a list or set, got a map")
 		}
 		if msgp.NextType(list.Raw) != msgp.ArrayType {
-			return nil, fmt.Errorf("a set was expected to have its elements in a list")
+			return nil, fmt.Errorf("invalid set: elements are not a list")
 		}
 		return Elements(list)
 	default:

@@ -26,7 +26,7 @@ func CompletePrefix(text string) (string, error) {
 		return "", nil
 	}
 	if text = "/" + text; !prefixPattern.MatchString(text) {
-		return "", fmt.Errorf("the prefix of the dashboard is %q; use letters, digits, -, ., _ and ~, with / between parts, such as /foo", text)
+		return "", fmt.Errorf("invalid dashboard prefix %q: must be a path such as /foo, containing only letters, digits, -, ., _ and ~", text)
 	}
 	return text, nil
 }
@@ -48,10 +48,10 @@ func CompleteDashboardAddress(text string) (string, error) {
 	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return "", errors.New("write host:port, :port or none")
+		return "", errors.New("expected host:port, :port or none")
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
-		return "", fmt.Errorf("the port is %s; give 1 to 65535, or 0 for a free one", port)
+		return "", fmt.Errorf("invalid port %s: must be between 1 and 65535, or 0 to pick a free port", port)
 	}
 	return net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port), nil
 }
@@ -71,14 +71,15 @@ func (s DashboardServer) Link(template string) (string, error) {
 	for found {
 		name, after, closed := strings.Cut(rest, "}")
 		if !closed {
-			return "", fmt.Errorf("the link of the dashboard is %q, where } is missing", template)
+			return "", fmt.Errorf("invalid dashboard link %q: missing }", template)
 		}
 		value, known := fields[name]
 		if !known {
 			value, known = os.LookupEnv(name)
 		}
 		if !known {
-			return "", fmt.Errorf("the link of the dashboard is %q, but there is no environment variable %s; set it, or use {scheme}, {host}, {port} and {prefix}", template, name)
+			return "", fmt.Errorf("invalid dashboard link %q: environment variable %s is not set; set it, or use only "+
+				"{scheme}, {host}, {port} and {prefix}", template, name)
 		}
 		text, rest, found = strings.Cut(after, "{")
 		link.WriteString(value + text)

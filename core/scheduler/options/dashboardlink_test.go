@@ -14,7 +14,7 @@ func TestDashboardAddressesAreCompleted(t *testing.T) {
 			t.Errorf("%q: %q %v, want %q", in, got, err, want)
 		}
 	}
-	for in, want := range map[string]string{"nonsense": "write host:port", ":http": "1 to 65535", ":99999": "1 to 65535", "-1": "1 to 65535",
+	for in, want := range map[string]string{"nonsense": "expected host:port", ":http": "1 and 65535", ":99999": "1 and 65535", "-1": "1 and 65535",
 		"https://h:8787/status": "certificate", "::1:8787": "[::1]:8787"} {
 		if _, err := CompleteDashboardAddress(in); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want an error with %q", in, err, want)

@@ -159,7 +159,7 @@ func DefaultOptions() Options {
 // WithDefaults validates the options and replaces zero values with their defaults.
 func (o Options) WithDefaults() (_ Options, err error) {
 	if o.Transports == nil {
-		return o, errors.New("scheduler: no protocols given; set Options.Transports")
+		return o, errors.New("scheduler: no protocols configured; set Options.Transports")
 	}
 	if o.Transports, err = o.Transports.WithSecurity(o.Security, security.Scheduler); err != nil {
 		return o, fmt.Errorf("scheduler: %w", err)
@@ -202,11 +202,11 @@ func (o Options) WithDefaults() (_ Options, err error) {
 	}
 	if e := o.OTLPEndpoint; e != "" && e != tracing.Off {
 		if err := tracing.CheckEndpoint(e); err != nil {
-			return o, field.Errorf("scheduler: %s is %q; %w", field.Name("OTLPEndpoint"), e, err)
+			return o, field.Errorf("scheduler: invalid %s %q: %w", field.Name("OTLPEndpoint"), e, err)
 		}
 	}
 	if o.LogLength < 0 || o.TaskStreamLength < 0 {
-		return o, field.Errorf("scheduler: %s is %d, and %s is %d; give 1 or more, or 0 for the default",
+		return o, field.Errorf("scheduler: %s (%d) and %s (%d) must not be negative; use 0 for the default",
 			field.Name("LogLength"), o.LogLength, field.Name("TaskStreamLength"), o.TaskStreamLength)
 	}
 	if o.Functions == nil {

@@ -32,7 +32,7 @@ func (p Programs) withDefaults(d Programs) (Programs, error) {
 	setDefault(&p.MaxSize, d.MaxSize)
 	setDefault(&p.Store.Size, d.Store.Size)
 	if who := SendersOfPrograms(); !slices.Contains(who, p.Senders) {
-		return p, field.Errorf("scheduler: %s is %q; use %s", field.Name("Programs.Senders"), p.Senders, strings.Join(who, ", "))
+		return p, field.Errorf("scheduler: invalid %s %q: must be one of %s", field.Name("Programs.Senders"), p.Senders, strings.Join(who, ", "))
 	}
 	return p, nil
 }

@@ -60,7 +60,8 @@ func (p *Programs) nextQuestion(id, executable string) (*question, error) {
 	defer p.mu.Unlock()
 	e := p.entries[id]
 	if e == nil {
-		return nil, fmt.Errorf("the program %.12s was removed from the scheduler while a worker waited for it; submit its tasks again to have it accepted again", id)
+		return nil, fmt.Errorf("program %.12s was removed from the scheduler while a worker was waiting for it; resubmit its "+
+			"tasks to upload it again", id)
 	}
 	if u := p.uploads[executable]; u != nil && time.Since(u.lastPiece) < answerTimeout { // an upload is in progress
 		return nil, nil
@@ -117,5 +118,6 @@ func (q *question) failure(id string) error {
 	if q.refusal != nil {
 		return q.refusal
 	}
-	return fmt.Errorf("no connected client has the program %s; the client that has submitted the task must stay connected until the workers have its program", id[:12])
+	return fmt.Errorf("no connected client has program %s; the client that submitted the task must stay connected until the "+
+		"workers have received its program", id[:12])
 }

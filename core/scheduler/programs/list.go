@@ -53,9 +53,9 @@ func (p *Programs) Remove(name string) (delivery.Info, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return delivery.Info{}, fmt.Errorf("the scheduler has no program %q; `gdask programs` lists those that it has", name)
+		return delivery.Info{}, fmt.Errorf("program %q not found; run `gdask programs` to list programs", name)
 	case len(found) > 1:
-		return delivery.Info{}, fmt.Errorf("the scheduler has %d programs %q; give the ID of one, such as %.12s", len(found), name, found[0].ID)
+		return delivery.Info{}, fmt.Errorf("%d programs match %q; specify an ID, such as %.12s", len(found), name, found[0].ID)
 	}
 	store, err := p.openStore()
 	if err != nil {

@@ -35,7 +35,7 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 		reply, err = p.accept(m, needed)
 	}
 	if err != nil {
-		p.log.Warn("a program of a client is refused", "client", m.Client, "host", host, "program", m.Program, "reason", err)
+		p.log.Warn("client program rejected", "client", m.Client, "host", host, "program", m.Program, "reason", err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,24 +70,26 @@ func (p *Programs) neededLater(ctx context.Context, m *delivery.Offer) ([]string
 // are disabled.
 func (p *Programs) checkExecutables(m *delivery.Offer) error {
 	if p.options.Senders == options.Nobody {
-		return fmt.Errorf("the scheduler %s accepts no programs, since its configuration has programs.senders: %s; its workers run only functions that they have themselves",
+		return fmt.Errorf("scheduler %s does not accept programs (programs.senders: %s); its workers run only their built-in functions",
 			p.cluster.Address(), options.Nobody)
 	}
 	if !program.ValidID(m.Program) {
-		return fmt.Errorf("%q is no ID of a program", m.Program)
+		return fmt.Errorf("invalid program ID %q", m.Program)
 	}
 	if len(m.Executables) > maxExecutables {
-		return fmt.Errorf("the program %.12s has %d executables, and the scheduler accepts up to %d; name fewer in ClientOptions.Executables",
+		return fmt.Errorf("program %.12s has %d executables, exceeding the limit of %d; list fewer in ClientOptions.Executables",
 			m.Program, len(m.Executables), maxExecutables)
 	}
 	for _, x := range m.Executables {
 		switch {
 		case !program.ValidID(x.ID) || x.Size <= 0 || !isLabel(x.OS) || !isLabel(x.Arch):
-			return fmt.Errorf("the program %.12s has an executable with the ID %q, %d bytes and the platform %q; no executable is so", m.Program, x.ID, x.Size, x.OS+"/"+x.Arch)
+			return fmt.Errorf("program %.12s has an invalid executable: ID %q, size %d, platform %q", m.Program, x.ID, x.Size, x.OS+"/"+x.Arch)
 		case !isLabel(x.Name):
-			return fmt.Errorf("the file of a program has the name %.50q; rename it, so that it has at most %d bytes and only characters that can be printed", x.Name, maxLabel)
+			return fmt.Errorf("invalid program file name %.50q: must be at most %d bytes and contain only printable "+
+				"characters; rename the file", x.Name, maxLabel)
 		case x.Size > p.options.MaxSize:
-			return fmt.Errorf("the program %s has %s, and the scheduler accepts up to %s; raise its configuration programs.max-size, or build the program with -ldflags='-s -w'",
+			return fmt.Errorf("program %s is %s, exceeding the limit of %s; increase programs.max-size on the scheduler, or "+
+				"build with -ldflags='-s -w'",
 				x.Name, units.FormatBytes(x.Size), units.FormatBytes(p.options.MaxSize))
 		}
 	}

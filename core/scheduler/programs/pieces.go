@@ -11,7 +11,7 @@ import (
 // Read returns a chunk of an executable to a worker.
 func (p *Programs) Read(m *delivery.Read) (*delivery.ReadReply, error) {
 	if !p.mayRead(m.ID) {
-		return nil, fmt.Errorf("the scheduler has not accepted program %.12s", m.ID)
+		return nil, fmt.Errorf("program %.12s has not been accepted by the scheduler", m.ID)
 	}
 	store, err := p.openStore()
 	if err != nil {

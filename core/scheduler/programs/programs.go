@@ -91,7 +91,7 @@ func New(o options.Programs, cluster Cluster, log hclog.Logger) *Programs {
 func (p *Programs) openStore() (*program.Store, error) {
 	s, err := program.OpenStore(p.options.Store)
 	if err != nil {
-		return nil, fmt.Errorf("the scheduler has no place for programs: %w", err)
+		return nil, fmt.Errorf("failed to open the scheduler's program store: %w", err)
 	}
 	return s, nil
 }
@@ -100,7 +100,7 @@ func (p *Programs) openStore() (*program.Store, error) {
 // program is requested from the clients.
 func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindReply, error) {
 	if !program.ValidID(m.Program) {
-		return nil, fmt.Errorf("%q is no ID of a program", m.Program)
+		return nil, fmt.Errorf("invalid program ID %q", m.Program)
 	}
 	store, err := p.openStore()
 	if err != nil {
@@ -221,7 +221,8 @@ func (e *PlatformError) Error() string {
 	for _, x := range e.Program {
 		have = append(have, x.OS+"/"+x.Arch)
 	}
-	return fmt.Sprintf("worker %s is %s, and the program %s was built for %s; build it for %[2]s too and name that file in the client's ClientOptions.Executables",
+	return fmt.Sprintf("worker %s runs on %s, but program %s was built for %s; also build it for %[2]s and add the file to "+
+		"the client's ClientOptions.Executables",
 		e.Worker, e.Platform, e.Program[0].Name, strings.Join(have, ", "))
 }
 

@@ -134,7 +134,7 @@ func TestProgramThatNobodyHas(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		id := strings.Repeat("ab", 32)
 		start := time.Now()
-		if _, err := c.open("worker", id); err == nil || !strings.Contains(err.Error(), "no connected client has the program abababababab") || time.Since(start) > 0 {
+		if _, err := c.open("worker", id); err == nil || !strings.Contains(err.Error(), "no connected client has program abababababab") || time.Since(start) > 0 {
 			t.Errorf("without clients, after %v: %v", time.Since(start), err)
 		}
 		c.addClient("a")
@@ -233,10 +233,10 @@ func TestHostileUploads(t *testing.T) {
 		x    delivery.Executable
 		want string
 	}{
-		{delivery.Executable{ID: id, Size: -1}, "-1 bytes"},
+		{delivery.Executable{ID: id, Size: -1}, "size -1"},
 		{delivery.Executable{ID: id, Size: 1 << 60}, "programs.max-size"},
-		{delivery.Executable{ID: "../../x", Size: 100}, `the ID "../../x"`},
-		{delivery.Executable{ID: id, Name: "\x1b[2J", Size: 100}, `the name "\x1b[2J"; rename it`},
+		{delivery.Executable{ID: "../../x", Size: 100}, `ID "../../x"`},
+		{delivery.Executable{ID: id, Name: "\x1b[2J", Size: 100}, `invalid program file name "\x1b[2J"`},
 		{delivery.Executable{ID: large, Size: 1001}, "programs.max-size"},
 	} {
 		if _, err := offer(c.x); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -64,7 +64,7 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 		if err == nil && store.Has(m.ID) {
 			return &delivery.UploadReply{Done: true}, nil // another client finished first
 		}
-		return nil, errors.Join(errors.New("the scheduler does not expect this executable; offer the program again"), err)
+		return nil, errors.Join(errors.New("unexpected executable upload; offer the program to the scheduler again"), err)
 	}
 	piece, err := delivery.Decompress(m.Data)
 	if len(m.Data) == 0 {
@@ -115,7 +115,7 @@ func (u *upload) write(ctx context.Context, p *Programs, offset int64, piece []b
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
 		if u.writer, err = store.Create(ctx, u.executable.ID, u.executable.Size); err != nil {
-			return nil, fmt.Errorf("the scheduler cannot store the program: %w", err)
+			return nil, fmt.Errorf("failed to store program on the scheduler: %w", err)
 		}
 		if u.writer == nil {
 			return &delivery.UploadReply{Done: true}, nil
@@ -123,7 +123,7 @@ func (u *upload) write(ctx context.Context, p *Programs, offset int64, piece []b
 	}
 	if offset == u.writer.Written() {
 		if _, err := u.writer.Write(piece); err != nil {
-			return nil, fmt.Errorf("the scheduler cannot store the program: %w", err)
+			return nil, fmt.Errorf("failed to store program on the scheduler: %w", err)
 		}
 	}
 	if u.writer.Written() < u.executable.Size {
@@ -158,7 +158,7 @@ func (p *Programs) endUpload(id string, failure error) {
 	defer u.mu.Unlock()
 	if u.writer != nil {
 		if err := u.writer.Close(); err != nil {
-			p.log.Warn("an incomplete program was not removed", "program", u.executable.Name, "error", err)
+			p.log.Warn("failed to remove incomplete program", "program", u.executable.Name, "error", err)
 		}
 	}
 }

@@ -67,8 +67,8 @@ func (s *Server) answer(conn *request.Conn, m wire.Msg) (answer any, undo func()
 	op := m.Op()
 	defer func() {
 		if r := recover(); r != nil {
-			s.scheduler.Log.Warn("request failed inside the scheduler", "op", op, "panic", r, "stack", string(debug.Stack()))
-			answer = message.Failure(fmt.Errorf("operation %s: internal failure of the scheduler: %v", op, r))
+			s.scheduler.Log.Warn("panic while handling request", "op", op, "panic", r, "stack", string(debug.Stack()))
+			answer = message.Failure(fmt.Errorf("operation %s: internal scheduler error: %v", op, r))
 		}
 	}()
 	if err := hook.Blocked(op, "Scheduler", s.scheduler.Options.BlockedHandlers); err != nil {
@@ -107,7 +107,7 @@ func (s *Server) handlerOf(op string, conn *request.Conn) request.Handler {
 }
 
 func (s *Server) unknownOp(op string) error {
-	return fmt.Errorf("no operation %q here%s", op, suggest.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
+	return fmt.Errorf("no operation %q on this scheduler%s", op, suggest.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
 }
 
 // ServeConn performs the handshake, then serves requests until the peer disconnects or
@@ -201,7 +201,7 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		if undo != nil {
 			undo()
 		}
-		s.scheduler.Log.Debug("answer not sent", "op", in.Msgs[0].Op(), "error", err)
+		s.scheduler.Log.Debug("failed to send response", "op", in.Msgs[0].Op(), "error", err)
 		return true
 	}
 	return in.Close

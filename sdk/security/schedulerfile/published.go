@@ -38,11 +38,11 @@ func Publish(addresses []string, identity []byte, s security.Options) (remove fu
 	}
 	parent := filepath.Join(user, directory)
 	if err := lockeddir.MakePrivate(parent); err != nil {
-		return nil, fmt.Errorf("publish the scheduler's address: %w", err)
+		return nil, fmt.Errorf("publish scheduler address: %w", err)
 	}
 	dir, err := lockeddir.Make(parent, "", lockSuffix)
 	if err != nil {
-		return nil, fmt.Errorf("publish the scheduler's address: %w", err)
+		return nil, fmt.Errorf("publish scheduler address: %w", err)
 	}
 	for _, a := range addresses {
 		if err := Write(filepath.Join(dir.Path(), url.PathEscape(a)+fileSuffix), identity, s); err != nil {

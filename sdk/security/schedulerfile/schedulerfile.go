@@ -48,11 +48,12 @@ func Unreachable(path string, err error) error {
 	if path == "" || err == nil {
 		return err
 	}
-	return fmt.Errorf("%w; the address is that of the scheduler file %s, which stays when its scheduler is killed: start the scheduler again, or remove the file", err, path)
+	return fmt.Errorf("%w; the address comes from scheduler file %s, which may have been left behind by a killed scheduler: "+
+		"restart the scheduler or remove the file", err, path)
 }
 
 // errIncomplete is returned for a file that may still be being written.
-var errIncomplete = errors.New("not a scheduler file, or not complete")
+var errIncomplete = errors.New("invalid or incomplete scheduler file")
 
 // Read reads a scheduler file.
 func Read(path string) (*File, error) {
@@ -86,14 +87,14 @@ func Wait(ctx context.Context, path string) (*File, error) {
 		select {
 		case <-again.C:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("scheduler file %s has no address after %v (%w): %w; is a scheduler started with --scheduler-file?",
+			return nil, fmt.Errorf("scheduler file %s has no address after %v (%w): %w; was a scheduler started with --scheduler-file?",
 				path, time.Since(start).Round(time.Millisecond), err, context.Cause(ctx))
 		}
 	}
 }
 
 // ErrReplaced is the cancellation cause of a context returned by [File.UntilReplaced].
-var ErrReplaced = errors.New("another scheduler has written the scheduler file")
+var ErrReplaced = errors.New("scheduler file was replaced by another scheduler")
 
 // UntilReplaced returns a context for connecting to the scheduler. The context is
 // cancelled if another scheduler overwrites the file at Path, since a killed scheduler's

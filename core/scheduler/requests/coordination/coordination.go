@@ -35,7 +35,7 @@ func submit(c *request.Call, r loop.CoordinationRequest) (coord.Answer, error) {
 		}
 	})
 	if unknown { // anything it acquired would be released immediately
-		err = message.PythonError("RuntimeError", "the scheduler does not know client %s; it may be coming back after it lost its connection: try again", c.Text("client"))
+		err = message.PythonError("RuntimeError", "client %s is not known to the scheduler; it may be reconnecting, so retry the request", c.Text("client"))
 	}
 	if err != nil {
 		return coord.Answer{}, err

@@ -41,7 +41,7 @@ func semaphoreRegister(c *request.Call) (any, error) {
 func semaphoreAcquire(c *request.Call) (any, error) {
 	lease := c.Text("lease_id")
 	if lease == "" {
-		return nil, message.PythonError("ValueError", "semaphore_acquire: no lease_id; give one that nobody else has")
+		return nil, message.PythonError("ValueError", "semaphore_acquire: missing lease_id; specify a unique ID")
 	}
 	var release coord.SemaphoreRelease
 	a, err := submitNamed(c, timeoutField(c, noTimeout), func(by coord.Caller, name wire.Key) coord.Event {

@@ -50,7 +50,8 @@ func queueGet(c *request.Call) (any, error) {
 	e.All = string(c.Raw("batch")) == msgpackTrue
 	single := !c.Has("batch") || string(c.Raw("batch")) == msgpackFalse
 	if !e.All && !single && e.Batch < 1 {
-		return nil, message.PythonError("ValueError", "queue_get: batch %d of queue %s; give 1 or more, or True for all that is there", e.Batch, name)
+		return nil, message.PythonError("ValueError", "queue_get: invalid batch %d for queue %s: must be at least 1, or True "+
+			"for all available items", e.Batch, name)
 	}
 	timeout := timeoutField(c, noTimeout)
 	a, err := submit(c, loop.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event {

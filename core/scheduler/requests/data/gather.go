@@ -157,7 +157,7 @@ func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDa
 		return a
 	case err != nil:
 		if _, ok := errors.AsType[*wire.RemoteError](err); ok {
-			g.Log.Warn("worker failed to hand over data", "worker", address, "error", err)
+			g.Log.Warn("failed to fetch data from worker", "worker", address, "error", err)
 		}
 		g.failedWorkers[address] = true
 		a.retry = keys

@@ -91,7 +91,7 @@ func (m *metadata) get(path []wire.Key) (any, bool, error) {
 	n := m.root
 	for i, k := range path {
 		if n.children == nil {
-			return nil, false, message.PythonError("TypeError", "get_metadata: %s has a value that is not a dictionary, so it has no %s", joinKeys(path[:i]), k)
+			return nil, false, message.PythonError("TypeError", "get_metadata: %s is not a dictionary, so it has no key %s", joinKeys(path[:i]), k)
 		}
 		if n = n.children[k]; n == nil {
 			return nil, false, nil
@@ -127,7 +127,7 @@ func (n *metadataNode) tree() any {
 
 func (m *metadata) setMetadata(c *request.Call, path []wire.Key) (any, error) {
 	if len(path) == 0 || len(path) > maxMetadataDepth {
-		return nil, message.PythonError("ValueError", "set_metadata: %d keys lead to the value; give at least one and at most %d", len(path), maxMetadataDepth)
+		return nil, message.PythonError("ValueError", "set_metadata: invalid path of %d keys: must have between 1 and %d", len(path), maxMetadataDepth)
 	}
 	value := message.Clone(c.Opaque("value"))
 	return nil, c.Change(func(l *loop.Loop) {

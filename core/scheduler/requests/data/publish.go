@@ -88,7 +88,7 @@ func (p *published) put(c *request.Call) (any, error) {
 		}
 	}
 	if len(keys) != len(names) || len(data) != len(names) {
-		return nil, message.PythonError("ValueError", "publish_put: %d names, %d lists of keys and %d values", len(names), len(keys), len(data))
+		return nil, message.PythonError("ValueError", "publish_put: length mismatch: %d names, %d key lists and %d values", len(names), len(keys), len(data))
 	}
 	for i := range names {
 		d, err := newDataset(keys[i], data[i])
@@ -255,6 +255,6 @@ func (m *streamMarks) await(ctx context.Context, mark string) error {
 		m.mu.Lock()
 		delete(m.come, mark)
 		m.mu.Unlock()
-		return fmt.Errorf("what the client sent before this request did not arrive within %v: %w", publishTimeout, context.Cause(ctx))
+		return fmt.Errorf("the client's earlier messages did not arrive within %v: %w", publishTimeout, context.Cause(ctx))
 	}
 }

@@ -63,7 +63,7 @@ func addressesOf(c *request.Call, name string) ([]string, error) {
 		}
 	})
 	if err == nil && unknown != "" {
-		err = message.PythonError("KeyError", "%s: no worker %q; see identity for those that there are", c.Operation, unknown)
+		err = message.PythonError("KeyError", "%s: no worker %q; use the identity operation to list workers", c.Operation, unknown)
 	}
 	return addresses, err
 }
@@ -78,5 +78,5 @@ func manageMemory(c *request.Call) (any, error) {
 	case "running":
 		return request.Ask(c, func(l *loop.Loop) any { return l.Machine.ManagesMemory() })
 	}
-	return nil, message.PythonError("ValueError", "amm_handler: no method %q; ask for start, stop, run_once or running", method)
+	return nil, message.PythonError("ValueError", "amm_handler: unknown method %q: must be start, stop, run_once or running", method)
 }

@@ -46,10 +46,10 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 	e.N, e.BranchingFactor = int(c.Float("n", 0)), int(c.Float("branching_factor", 2))
 	e.Timeout = c.Duration("timeout", copyTimeout)
 	if c.Has("n") && e.N < 1 {
-		return e, message.PythonError("ValueError", "replicate: n is %d; it cannot delete data, give 1 or more", e.N)
+		return e, message.PythonError("ValueError", "replicate: invalid n %d: must be at least 1; replicate cannot be used to delete data", e.N)
 	}
 	if e.BranchingFactor < 1 {
-		return e, message.PythonError("ValueError", "replicate: branching_factor is %d; give 1 or more", e.BranchingFactor)
+		return e, message.PythonError("ValueError", "replicate: invalid branching_factor %d: must be at least 1", e.BranchingFactor)
 	}
 	names, err := c.WorkerNames()
 	if err != nil {
@@ -70,7 +70,7 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 		}
 	})
 	if err == nil && running == 0 {
-		err = message.PythonError("ValueError", "replicate: no running worker is called %q; wait for one, or name others", names)
+		err = message.PythonError("ValueError", "replicate: no running worker matches %q; wait for one to start, or specify other workers", names)
 	}
 	return e, err
 }
@@ -81,7 +81,7 @@ func copyTo(c *request.Call, keys []wire.Key, workers []string, n int) error {
 		return state.Replicate{ID: id, Keys: keys, Workers: workers, N: n, Timeout: copyTimeout}
 	})
 	if err == nil && done.Status != state.OperationOK {
-		err = fmt.Errorf("not all copies could be made: %s", done.Reason)
+		err = fmt.Errorf("failed to create all replicas: %s", done.Reason)
 	}
 	return err
 }

@@ -63,10 +63,10 @@ func (d *dumps) dumpToURL(c *request.Call) (any, error) {
 	path, local := strings.CutPrefix(c.Text("url"), "file://")
 	switch {
 	case c.Options.DumpDirectory == "":
-		return nil, message.PythonError("PermissionError", "dump_cluster_state_to_url: this scheduler writes no files for clients; "+
-			"set scheduler.dump-directory, or write the dump from the client")
+		return nil, message.PythonError("PermissionError", "dump_cluster_state_to_url: writing dumps on the scheduler is "+
+			"disabled; set scheduler.dump-directory, or write the dump from the client")
 	case !local && strings.Contains(path, "://"):
-		return nil, message.PythonError("ValueError", "dump_cluster_state_to_url: %q: only files below %s can be written", path, c.Options.DumpDirectory)
+		return nil, message.PythonError("ValueError", "dump_cluster_state_to_url: unsupported URL %q: only files under %s can be written", path, c.Options.DumpDirectory)
 	}
 	if filepath.IsAbs(path) {
 		below, err := filepath.Rel(c.Options.DumpDirectory, path)
@@ -97,9 +97,9 @@ func (d *dumps) writeDump(c *request.Call, name, format string) (err error) {
 			return err
 		}
 		if err := dump.Create(root, name, format, raw); err != nil {
-			return fmt.Errorf("dump_cluster_state_to_url: write below %s: %w", directory, err)
+			return fmt.Errorf("dump_cluster_state_to_url: write to %s: %w", directory, err)
 		}
-		c.Log.Info("state dumped at a client's request", "file", name, "directory", directory)
+		c.Log.Info("dumped state at client's request", "file", name, "directory", directory)
 		return nil
 	})
 }
@@ -129,7 +129,7 @@ func (d *dumps) wait(ctx context.Context) (unlock func(), err error) {
 	case d.lock <- struct{}{}:
 		return func() { <-d.lock }, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("another dump of the cluster's state is being made: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("another cluster dump is in progress: %w", context.Cause(ctx))
 	}
 }
 
@@ -166,7 +166,7 @@ func hideConfig(o *wire.Opaque) any {
 	}
 	config, err := dump.Decode(fields["config"].Raw)
 	if err != nil {
-		config = "<not understood: " + err.Error() + ">"
+		config = "<failed to decode: " + err.Error() + ">"
 	}
 	out := message.OrderedMap{}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {

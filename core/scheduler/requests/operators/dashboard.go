@@ -91,7 +91,7 @@ func (d dashboardRequests) WorkerLog(ctx context.Context, address string) (lines
 	answers, errs := d.CallAll(ctx, targets, "get_logs", "n", nil)
 	lines = readLogLines(answers[0])
 	if errs[0] != nil { // show the error instead of the log
-		lines = []dashboard.LogLine{{Level: "ERROR", Text: "the worker did not answer: " + errs[0].Error()}}
+		lines = []dashboard.LogLine{{Level: "ERROR", Text: "worker did not respond: " + errs[0].Error()}}
 	}
 	return lines, true, nil
 }
@@ -100,7 +100,7 @@ func (d dashboardRequests) WorkerLog(ctx context.Context, address string) (lines
 func (d dashboardRequests) WorkerPage(ctx context.Context, address string) (string, error) {
 	targets, err := d.NewCall(ctx).FindTargets([]string{address}, false)
 	if err != nil || len(targets) == 0 {
-		return "", errors.Join(err, errors.New("the worker has left"))
+		return "", errors.Join(err, errors.New("worker is no longer connected"))
 	}
 	answers, errs := d.CallAll(ctx, targets, wire.WorkerPage)
 	return message.Text(answers[0]), errs[0]

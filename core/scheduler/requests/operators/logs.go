@@ -147,7 +147,7 @@ func callAllWorkers(c *request.Call, op string, fields ...any) (message.OrderedM
 			out = append(out, message.Entry{t.Name, &o})
 			continue
 		}
-		out = append(out, message.Entry{t.Name, fmt.Sprintf("no answer to %s: %v", op, errs[i])})
+		out = append(out, message.Entry{t.Name, fmt.Sprintf("no response to %s: %v", op, errs[i])})
 	}
 	return out, nil
 }

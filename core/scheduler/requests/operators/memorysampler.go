@@ -53,22 +53,22 @@ type memorySample struct {
 func (s *memorySamplers) start(c *request.Call) (any, error) {
 	m := &memorySampler{client: c.Text("client"), measure: c.Text("measure"), stop: make(chan struct{})}
 	if _, ok := (state.MemoryUse{}).Measure(m.measure); !ok {
-		return nil, message.PythonError("AttributeError", "memory_sampler_start: there is no measure %q; take one of %s", m.measure, strings.Join(state.MemoryMeasures, ", "))
+		return nil, message.PythonError("AttributeError", "memory_sampler_start: unknown measure %q: must be one of %s", m.measure, strings.Join(state.MemoryMeasures, ", "))
 	}
 	if m.interval = c.Duration("interval", 0); m.interval <= 0 {
-		return nil, message.PythonError("ValueError", "memory_sampler_start: the interval must be a number of seconds above 0")
+		return nil, message.PythonError("ValueError", "memory_sampler_start: interval must be a positive number of seconds")
 	}
 	m.interval = max(m.interval, minMemorySampleDelay)
 	if ok, err := s.sample(c.Scheduler, m); err != nil {
 		return nil, err
 	} else if !ok {
-		return nil, message.PythonError("ValueError", "memory_sampler_start: there is no client %q", m.client)
+		return nil, message.PythonError("ValueError", "memory_sampler_start: unknown client %q", m.client)
 	}
 	key := rand.Text()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.running) >= maxMemorySamplers {
-		return nil, message.PythonError("RuntimeError", "memory_sampler_start: %d samplers run already; stop one first", maxMemorySamplers)
+		return nil, message.PythonError("RuntimeError", "memory_sampler_start: limit of %d samplers reached; stop one first", maxMemorySamplers)
 	}
 	s.running[key] = m
 	c.Background.Go(func() { s.run(c.Scheduler, key, m) })
@@ -79,7 +79,8 @@ func (s *memorySamplers) start(c *request.Call) (any, error) {
 func (s *memorySamplers) stop(c *request.Call) (any, error) {
 	m := s.remove(c.Text("key"))
 	if m == nil {
-		return nil, message.PythonError("KeyError", "memory_sampler_stop: no sampler %q runs; it ends with its client", c.Text("key"))
+		return nil, message.PythonError("KeyError", "memory_sampler_stop: no sampler %q is running; samplers stop when their "+
+			"client disconnects", c.Text("key"))
 	}
 	close(m.stop)
 	out := make([]any, len(m.samples))

@@ -70,7 +70,7 @@ func workerProfiles(c *request.Call, names []string, fields ...any) (message.Ord
 			p, errs[i] = profile.Decode(message.Encode(answers[i]))
 		}
 		if errs[i] != nil {
-			c.Log.Debug("no profile of a worker", "worker", t.Address, "error", errs[i])
+			c.Log.Debug("failed to get worker profile", "worker", t.Address, "error", errs[i])
 			continue
 		}
 		out = append(out, message.Entry{t.Name, p})

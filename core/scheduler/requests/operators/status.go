@@ -178,7 +178,7 @@ func performanceReport(c *request.Call) (any, error) {
 // terminate shuts down the scheduler after the response is sent. Shutting down earlier
 // could drop the response along with the connection.
 func terminate(c *request.Call) (any, error) {
-	c.Log.Info("closing at a client's request")
+	c.Log.Info("shutting down at client's request")
 	c.Conn.AfterAnswer = c.Close
 	return nil, nil
 }

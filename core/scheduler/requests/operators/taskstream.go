@@ -84,7 +84,8 @@ func timeField(c *request.Call, name string) (float64, error) {
 	}
 	var d wire.Duration
 	if _, err := d.UnmarshalMsg(c.Raw(name)); err != nil {
-		return 0, message.PythonError("ValueError", "operation %s: field %s: %v; give Unix seconds, or a text such as \"5 s\" for that long ago", c.Operation, name, err)
+		return 0, message.PythonError("ValueError", "operation %s: field %s: %v; use Unix seconds or a duration before now, "+
+			"such as \"5 s\"", c.Operation, name, err)
 	}
 	return message.UnixNow() - float64(d), nil
 }

@@ -59,7 +59,7 @@ func (c *Conn) receive() (wire.Incoming, error) {
 	return next.in, next.err
 }
 
-var errNoConfirmation = errors.New("the caller did not confirm the answer")
+var errNoConfirmation = errors.New("caller did not acknowledge the response")
 
 // AwaitConfirmation waits for the caller to acknowledge the response.
 func (c *Conn) AwaitConfirmation() error {

@@ -74,5 +74,5 @@ func DescribePeer(c net.Conn) string {
 	if u, err := user.LookupId(name); err == nil {
 		name = u.Username
 	}
-	return "user " + name + " of this machine"
+	return "user " + name + " on this machine"
 }

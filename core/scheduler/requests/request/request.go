@@ -41,7 +41,7 @@ func Join(all ...Handlers) (Handlers, error) {
 	for _, handlers := range all {
 		for op, h := range handlers {
 			if joined[op] != nil {
-				return nil, fmt.Errorf("operation %s has two handlers", op)
+				return nil, fmt.Errorf("duplicate handler for operation %s", op)
 			}
 			joined[op] = h
 		}

@@ -88,6 +88,6 @@ func (s *Scheduler) Python(instead string) (PythonProcess, error) {
 	if p, ok := s.Options.GraphReader.(PythonProcess); ok {
 		return p, nil
 	}
-	return nil, message.PythonError("NotImplementedError", "this scheduler cannot run Python code: it has no graph reader; "+
-		"install Python 3 with the packages dask and distributed beside it and set `graph: python`, or %s", instead)
+	return nil, message.PythonError("NotImplementedError", "cannot run Python code: the scheduler has no graph reader; "+
+		"install Python 3 with dask and distributed on the scheduler's host and set `graph: python`, or %s", instead)
 }

@@ -92,7 +92,7 @@ func workerStacks(ctx context.Context, c *request.Call, a *stackRequest) any {
 	}
 	why := message.KeyMap{}
 	for _, k := range a.running {
-		why = append(why, message.KeyEntry{k, []string{"worker " + a.Address + " did not answer: " + err.Error()}})
+		why = append(why, message.KeyEntry{k, []string{"worker " + a.Address + " did not respond: " + err.Error()}})
 	}
 	return why
 }

@@ -55,7 +55,7 @@ func processing(l *loop.Loop, w *loop.Worker) any { return l.Machine.Processing(
 // with any metadata that worker plugins attach to them.
 func startMetadata(c *request.Call) (any, error) {
 	if !c.Has("name") {
-		return nil, message.PythonError("TypeError", "start_task_metadata: the field name is missing")
+		return nil, message.PythonError("TypeError", "start_task_metadata: missing name field")
 	}
 	name := c.Text("name")
 	return nil, c.Change(func(l *loop.Loop) { l.Machine.CollectTasks(name) })
@@ -72,7 +72,7 @@ func stopMetadata(c *request.Call) (any, error) {
 		return nil, err
 	}
 	if !known {
-		return nil, message.PythonError("ValueError", "stop_task_metadata: nothing was started with the name %q", name)
+		return nil, message.PythonError("ValueError", "stop_task_metadata: no recording named %q was started", name)
 	}
 	metadata, states := make(message.KeyMap, len(finished)), make(message.KeyMap, len(finished))
 	for i := range finished {

@@ -38,7 +38,7 @@ const maxExplained = 100
 // at a time to avoid blocking the loop.
 func explain(c *request.Call, keys []wire.Key) (any, error) {
 	if len(keys) > maxExplained {
-		return nil, message.PythonError("ValueError", "explain: %d keys; ask for at most %d at once", len(keys), maxExplained)
+		return nil, message.PythonError("ValueError", "explain: too many keys (%d): the limit is %d per request", len(keys), maxExplained)
 	}
 	out := message.KeyMap{}
 	seen := map[wire.Key]bool{}
@@ -75,7 +75,7 @@ func runSpec(c *request.Call) (any, error) {
 		return nil, err
 	}
 	if !known {
-		return nil, message.PythonError("KeyError", "no task %s is known here; keep its future while it is looked at", k)
+		return nil, message.PythonError("KeyError", "unknown task %s; keep a reference to its future while inspecting it", k)
 	}
 	if spec.Ref == nil || c.Conn.ByReference() {
 		return spec, nil
@@ -83,7 +83,7 @@ func runSpec(c *request.Call) (any, error) {
 	if call, ok := spec.Ref.(interface{ Encode() (wire.Opaque, error) }); ok {
 		return call.Encode()
 	}
-	return nil, fmt.Errorf("a run spec of type %T cannot leave the process of its client", spec.Ref)
+	return nil, fmt.Errorf("run spec of type %T cannot be serialized", spec.Ref)
 }
 
 // errorCause returns the key of the task whose failure caused the given keys to fail.
@@ -128,7 +128,7 @@ func setRestrictions(c *request.Call) (any, error) {
 	err = c.Change(func(l *loop.Loop) {
 		for k := range e.Workers {
 			if _, known := l.Machine.State(k); !known {
-				refusal = message.PythonError("KeyError", "set_restrictions: the scheduler does not know the key %v; nothing was changed", k)
+				refusal = message.PythonError("KeyError", "set_restrictions: unknown key %v; no restrictions were changed", k)
 				return
 			}
 		}

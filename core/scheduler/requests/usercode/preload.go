@@ -98,7 +98,7 @@ func (r *Preloads) Start(ctx context.Context, s *request.Scheduler) error {
 	p.own.Setup(ctx, "scheduler", SchedulerFor(s), s.Options.Functions)
 	for _, name := range p.python {
 		if err := startPythonPreload(ctx, s, name, p.args); err != nil {
-			return field.Errorf("%s: %q is neither a registered function nor an executable, and as Python code it fails: %w", field.Name("Preload.Names"), name, err)
+			return field.Errorf("%s: %q is not a registered function or an executable, and failed to load as Python code: %w", field.Name("Preload.Names"), name, err)
 		}
 		r.python.Store(true)
 	}
@@ -131,12 +131,12 @@ func startPythonPreload(ctx context.Context, s *request.Scheduler, name string, 
 	case err = <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("it did not end in time: %w", context.Cause(ctx))
+		return fmt.Errorf("timed out: %w", context.Cause(ctx))
 	case <-wait.C:
-		s.Log.Warn("a preload takes long; the scheduler starts meanwhile", "preload", name, "after", limit)
+		s.Log.Warn("preload is slow, continuing scheduler startup", "preload", name, "after", limit)
 		s.Background.Go(func() {
 			if err := <-done; err != nil && s.Lifetime.Err() == nil {
-				s.Log.Error("a preload failed", "preload", name, "error", err)
+				s.Log.Error("preload failed", "preload", name, "error", err)
 			}
 		})
 		return nil
@@ -150,7 +150,7 @@ func (r *Preloads) End(ctx context.Context, s *request.Scheduler) {
 		ctx, cancel := context.WithTimeout(ctx, preloadsEndTime)
 		defer cancel()
 		if _, err := request.CallPython(ctx, process, "end_preloads"); err != nil {
-			s.Log.Error("the ends of preloads failed", "error", err)
+			s.Log.Error("failed to tear down preloads", "error", err)
 		}
 	}
 	p.own.Teardown("scheduler", SchedulerFor(s), s.Options.Functions)

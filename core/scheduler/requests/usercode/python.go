@@ -37,7 +37,7 @@ func (u *Code) awaitEvents(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, pythonEventsTimeout)
 	defer cancel()
 	if err := u.Loop.WaitForPlugin(ctx, pythonPluginsName); err != nil {
-		u.Log.Debug("a function runs although Python plugins are behind", "error", err)
+		u.Log.Debug("running function before Python plugins have caught up", "error", err)
 	}
 }
 
@@ -81,7 +81,7 @@ func (u *Code) answer(_ context.Context, call wire.Opaque) any {
 // disconnects. Dask's progress bars use it.
 func (u *Code) ServeFeed(conn *request.Conn, m wire.Msg) {
 	fail := func(err error) {
-		u.Log.Warn("the Python code of a progress bar or another feed failed", "error", err)
+		u.Log.Warn("Python code for a progress bar or other feed failed", "error", err)
 		_ = conn.SendValue(message.Failure(err)) // the client may have disconnected
 	}
 	if err := hook.Blocked(m.Op(), "Scheduler", u.Options.BlockedHandlers); err != nil {
@@ -132,6 +132,6 @@ func (u *Code) stopFeed(process request.PythonProcess, id wire.Opaque) {
 	ctx, cancel := u.LimitTime(u.Lifetime)
 	defer cancel()
 	if _, err := request.CallPython(ctx, process, "feed_stop", "feed", id); err != nil && u.Lifetime.Err() == nil {
-		u.Log.Warn("the end of a feed failed", "error", err)
+		u.Log.Warn("failed to tear down feed", "error", err)
 	}
 }

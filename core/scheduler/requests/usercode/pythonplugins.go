@@ -34,7 +34,7 @@ func (u *Code) registerPythonPlugin(c *request.Call) error {
 		return err
 	}
 	if c.Text("name") == "" || !c.Has("plugin") {
-		return errors.New("a scheduler plugin needs a name and a pickle: fields name and plugin")
+		return errors.New("missing name or plugin field: a scheduler plugin requires a name and a pickle")
 	}
 	defer c.EndWithCaller()()
 	return process.StartPlugin(c.Ctx, c.Text("name"), c.Msg)
@@ -43,7 +43,8 @@ func (u *Code) registerPythonPlugin(c *request.Call) error {
 func (u *Code) unregisterPythonPlugin(c *request.Call) error {
 	name := c.Text("name")
 	if !u.plugins.registered() {
-		return message.PythonError("ValueError", "Could not find plugin %q among the current scheduler plugins: give the name that it was registered with", name)
+		return message.PythonError("ValueError", "Could not find plugin %q among the current scheduler plugins; use the name "+
+			"it was registered with", name)
 	}
 	defer c.EndWithCaller()()
 	_, err := u.process.Call(c.Ctx, c.Msg)
@@ -131,7 +132,7 @@ func (p *pythonPlugins) notify(method string, fields ...any) {
 	ctx, cancel := context.WithTimeout(p.code.Lifetime, pythonCallTimeout)
 	defer cancel()
 	if _, err := p.send(ctx, method, fields...); err != nil && p.code.Lifetime.Err() == nil {
-		p.code.Log.Warn("Python plugins miss an event", "hook", method, "error", err)
+		p.code.Log.Warn("failed to deliver event to Python plugins", "hook", method, "error", err)
 	}
 }
 
@@ -179,7 +180,7 @@ func (p *pythonPlugins) ValidWorkersDownscaling(workers []string) []string {
 	defer cancel()
 	answer, err := p.send(ctx, "valid_workers_downscaling", "workers", workers)
 	if err != nil {
-		p.code.Log.Warn("Python plugins cannot protect workers", "error", err)
+		p.code.Log.Warn("failed to consult Python plugins before scaling down", "error", err)
 		return workers
 	}
 	items, err := message.Elements(answer)

@@ -85,5 +85,5 @@ func (u *Code) startAgain(c *request.Call) {
 }
 
 func (u *Code) logLost(plugin string, err error) {
-	u.Log.Warn("a scheduler plugin does not run any more after the restart; register it again", "plugin", plugin, "error", err)
+	u.Log.Warn("failed to restore scheduler plugin after restart; register it again", "plugin", plugin, "error", err)
 }

@@ -38,7 +38,7 @@ func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 	}
 	packed, _, err := msgp.ReadBytesBytes(c.Raw(hook.PluginField), nil)
 	if err != nil || name == "" {
-		return nil, fmt.Errorf("a scheduler plugin needs a name and the call of its constructor: %w", err)
+		return nil, fmt.Errorf("a scheduler plugin requires a name and a constructor call: %w", err)
 	}
 	defer c.EndWithCaller()()
 	if old := c.Loop.SchedulerPlugins.Get(name); old != nil {
@@ -116,7 +116,7 @@ func (s scheduler) Identity(ctx context.Context) ([]byte, error) {
 func (s scheduler) LogEvent(topic string, msg any) error {
 	o, err := wire.OpaqueOf(msg)
 	if err != nil {
-		return fmt.Errorf("scheduler: event of topic %q: %w", topic, err)
+		return fmt.Errorf("scheduler: encode event for topic %q: %w", topic, err)
 	}
 	if !s.shared.Loop.Post(func() { s.shared.Loop.RecordEvent(topic, o) }) {
 		return loop.ErrClosed

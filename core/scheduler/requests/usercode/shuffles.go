@@ -35,7 +35,7 @@ func shuffleHandlers() request.Handlers {
 }
 
 // errNoShuffle indicates that a shuffle is not running.
-var errNoShuffle = errors.New("the shuffle is not running")
+var errNoShuffle = errors.New("shuffle is not running")
 
 // shuffleGet returns the run spec of a running shuffle to a participating worker.
 func shuffleGet(c *request.Call) (any, error) {
@@ -82,7 +82,7 @@ func joinShuffle(c *request.Call, id, worker string) (run state.ShuffleRun, err 
 		case !active:
 			err = fmt.Errorf("shuffle %s: %w", id, errNoShuffle)
 		case l.Workers[worker] == nil:
-			err = fmt.Errorf("shuffle %s: the scheduler does not know the worker %q", id, worker)
+			err = fmt.Errorf("shuffle %s: unknown worker %q", id, worker)
 		default:
 			l.Apply(state.JoinShuffle{ID: id, Worker: worker})
 		}
@@ -98,7 +98,8 @@ const maxShufflePlans = 10
 func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run state.ShuffleRun, err error) {
 	planner, ok := c.Options.GraphReader.(graph.ShufflePlanner)
 	if !ok {
-		return run, errors.New("this scheduler has no graph reader, which P2P shuffles need: install Python 3 with dask and distributed beside it and set `graph: python`")
+		return run, errors.New("P2P shuffles require a graph reader; install Python 3 with dask and distributed on the " +
+			"scheduler's host and set `graph: python`")
 	}
 	select {
 	case s.starting <- struct{}{}:
@@ -128,7 +129,7 @@ func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run 
 		}
 		c.Log.Info("shuffle started", "shuffle", id, "run", plan.RunID, "task", key, "worker", worker)
 	}
-	return run, fmt.Errorf("shuffle %s could not start: workers left again and again meanwhile", id)
+	return run, fmt.Errorf("failed to start shuffle %s: workers kept leaving during planning", id)
 }
 
 // shuffleRestrictTask pins an output task to the worker that holds its partition.
@@ -169,7 +170,7 @@ func shuffleBarrier(c *request.Call) (any, error) {
 		}
 		runContext = l.ShuffleContext(runID)
 		if !consistent {
-			c.Log.Warn("a shuffle starts again: its inputs belong to different runs", "shuffle", id, "run", runID)
+			c.Log.Warn("restarting shuffle: inputs belong to different runs", "shuffle", id, "run", runID)
 			l.Apply(state.RestartShuffle{ID: id, RunID: runID, StimulusID: fmt.Sprintf("p2p-barrier-inconsistent-%d", runID)})
 		}
 	})
@@ -210,7 +211,7 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 				continue
 			}
 			if failed, err = append(failed, targets[i].Name), e; !isConnectionError(e) {
-				return message.PythonError("RuntimeError", "shuffle %s: worker %s could not finish its inputs: %v", id, targets[i].Name, e)
+				return message.PythonError("RuntimeError", "shuffle %s: worker %s failed to finish its inputs: %v", id, targets[i].Name, e)
 			}
 		}
 		switch {
@@ -219,8 +220,8 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 		case len(failed) < len(missing):
 			retries = 0
 		case retries == maxInputsRetries:
-			return message.PythonError("RuntimeError", "shuffle %s: %d workers cannot be reached, or cannot reach others; the last error is: %v. "+
-				"If the workers are overloaded, a higher distributed.comm.timeouts.connect may help", id, len(failed), err)
+			return message.PythonError("RuntimeError", "shuffle %s: %d workers are unreachable or cannot reach their peers "+
+				"(last error: %v); if the workers are overloaded, try increasing distributed.comm.timeouts.connect", id, len(failed), err)
 		}
 		missing = failed
 		if len(missing) > 0 {

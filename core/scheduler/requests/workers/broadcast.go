@@ -109,7 +109,7 @@ func asCommClosedError(err error, address string) error {
 	if _, answered := errors.AsType[*wire.RemoteError](err); err == nil || answered {
 		return err
 	}
-	return message.PythonError(commClosedError, "worker %s did not answer: %v", address, err)
+	return message.PythonError(commClosedError, "worker %s did not respond: %v", address, err)
 }
 
 // forwardedMessage extracts the message to forward from the msg field without decoding
@@ -122,7 +122,7 @@ func forwardedMessage(c *request.Call) (*wire.UnknownMsg, error) {
 	}
 	op := message.Text(fields["op"])
 	if op == "" {
-		return nil, message.PythonError("ValueError", "the message to pass on names no operation (field op)")
+		return nil, message.PythonError("ValueError", "forwarded message is missing the op field")
 	}
 	if c.Has("serializers") && fields["serializers"].Raw == nil {
 		n, rest, err := msgp.ReadMapHeaderBytes(o.Raw)

@@ -87,7 +87,7 @@ func (p *plugins) register(c *request.Call) (any, error) {
 	}
 	plugin := c.Opaque(field)
 	if name == "" || len(plugin.Raw) == 0 || len(plugin.Frames) > 0 {
-		return nil, errors.New("a plugin needs a name and a pickle: fields name and plugin")
+		return nil, errors.New("missing name or plugin field: a plugin requires a name and a pickle")
 	}
 	program := c.Text(hook.ProgramField)
 	if !p.forPeers(gdask).add(name, plugin.Raw, program, c.Bool("idempotent", false)) {
@@ -109,7 +109,7 @@ func (p *plugins) register(c *request.Call) (any, error) {
 func (p *plugins) unregister(c *request.Call) (any, error) {
 	name, gdask := c.Text("name"), c.Bool("gdask", false)
 	if !p.forPeers(gdask).remove(name) {
-		return nil, message.PythonError("ValueError", "no plugin %q is registered; give the name that it was registered with", name)
+		return nil, message.PythonError("ValueError", "no plugin %q is registered; use the name it was registered with", name)
 	}
 	defer c.EndWithCaller()()
 	if !gdask && !p.nannies {

@@ -61,7 +61,7 @@ func scalePool(c *request.Call) (any, error) {
 		return nil, err
 	}
 	if target.Workers < 0 || target.Cores < 0 || target.Memory < 0 {
-		return nil, message.PythonError("ValueError", "cannot scale to %d workers, %d cores and %d bytes of memory; give 0 or more",
+		return nil, message.PythonError("ValueError", "cannot scale to %d workers, %d cores and %d bytes of memory: values must not be negative",
 			target.Workers, target.Cores, target.Memory)
 	}
 	if err := pools.Scale(name, target); err != nil {
@@ -90,11 +90,11 @@ func DescribeScale(pool string, t scaling.Target) string {
 func DescribeAdapt(pool string, o *scaling.Adaptive) string {
 	switch {
 	case o == nil:
-		return "ended automatic scaling of " + poolText(pool)
+		return "disabled adaptive scaling for " + poolText(pool)
 	case o.Maximum == 0:
-		return fmt.Sprintf("began automatic scaling of %s, with at least %s", poolText(pool), units.Count(o.Minimum, "worker"))
+		return fmt.Sprintf("enabled adaptive scaling for %s with at least %s", poolText(pool), units.Count(o.Minimum, "worker"))
 	}
-	return fmt.Sprintf("began automatic scaling of %s, with %d to %s", poolText(pool), o.Minimum, units.Count(o.Maximum, "worker"))
+	return fmt.Sprintf("enabled adaptive scaling for %s with %d to %s", poolText(pool), o.Minimum, units.Count(o.Maximum, "worker"))
 }
 
 func poolText(name string) string {
@@ -149,8 +149,8 @@ func clusterPools(c *request.Call) (options.Pools, error) {
 	if p := c.Pools(); p != nil {
 		return p, nil
 	}
-	return nil, fmt.Errorf("this scheduler was started alone, so it cannot start or end workers; "+
-		"start more with `gdask worker %s`, and end some with `gdask retire`", c.Address())
+	return nil, fmt.Errorf("a standalone scheduler cannot start or stop workers; add workers with `gdask worker %s` and "+
+		"remove them with `gdask retire`", c.Address())
 }
 
 // findPool returns the pools and the name of the requested pool, and decodes the
@@ -174,9 +174,9 @@ func findPool(c *request.Call, o any) (pools options.Pools, name string, err err
 	case name == "" && len(names) == 1:
 		return pools, names[0], nil
 	case name == "":
-		return nil, "", message.PythonError("ValueError", "the cluster has several pools; name one of %s", strings.Join(names, ", "))
+		return nil, "", message.PythonError("ValueError", "the cluster has multiple pools; specify one of %s", strings.Join(names, ", "))
 	case len(names) == 1 && names[0] == "":
-		return nil, "", message.PythonError("ValueError", "no pool %q: all workers of this cluster are in one pool without a name", name)
+		return nil, "", message.PythonError("ValueError", "no pool %q: this cluster has a single unnamed pool", name)
 	}
-	return nil, "", message.PythonError("ValueError", "no pool %q; there are %s%s", name, strings.Join(names, ", "), suggest.DidYouMean(name, names))
+	return nil, "", message.PythonError("ValueError", "no pool %q; available pools: %s%s", name, strings.Join(names, ", "), suggest.DidYouMean(name, names))
 }

@@ -48,7 +48,7 @@ var restartHandlers = request.Handlers{
 
 // restart forgets all tasks, notifies the clients, and restarts all workers.
 func restart(c *request.Call) (any, error) {
-	c.RecordChange(status.Restarted, "restarted the cluster: all tasks were forgotten")
+	c.RecordChange(status.Restarted, "restarted the cluster, clearing all tasks")
 	err := c.Change(func(l *loop.Loop) {
 		l.Apply(state.Restart{StimulusID: c.Text("stimulus_id")})
 		loop.NotifyPlugins(l, "restart", hook.Restarter.Restart)
@@ -56,7 +56,7 @@ func restart(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Log.Info("all tasks are forgotten and all workers restarted", "stimulus", c.Text("stimulus_id"))
+	c.Log.Info("clearing all tasks and restarting all workers", "stimulus", c.Text("stimulus_id"))
 	_, err = restartAndWait(c, nil, true)
 	return nil, err
 }
@@ -115,7 +115,7 @@ func (r *workerRestart) selectWorkers(names []string) {
 		l.CloseWorker(w, true, true)
 	}
 	if len(r.withoutNanny) > 0 {
-		r.Log.Warn("workers without a nanny are closed instead of restarted", "workers", r.withoutNanny)
+		r.Log.Warn("closing workers that have no nanny to restart them", "workers", r.withoutNanny)
 	}
 	l.RecordFields("all", message.OrderedMap{{"action", "restart-workers"}, {"workers", strings.Join(restarted, " ")}})
 }
@@ -138,9 +138,9 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 		case errs[i] == nil:
 			r.outcomes[w.Address] = restartOK
 		case errors.As(errs[i], &remote):
-			failed = append(failed, errors.New("worker "+w.Address+" is not restarted: "+errs[i].Error()))
+			failed = append(failed, errors.New("failed to restart worker "+w.Address+": "+errs[i].Error()))
 		default:
-			r.Log.Warn("a worker did not shut down for its restart", "worker", w.Address, "nanny", w.Nanny, "error", errs[i])
+			r.Log.Warn("worker did not shut down for restart", "worker", w.Address, "nanny", w.Nanny, "error", errs[i])
 			r.outcomes[w.Address] = restartTimedOut
 			late = append(late, fmt.Sprintf("%s (nanny %s)", w.Address, w.Nanny))
 		}
@@ -151,8 +151,8 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 		}
 	})
 	if err = errors.Join(append(failed, err)...); err == nil && len(late) > 0 && r.strict {
-		err = message.PythonError("TimeoutError", "%d of %d workers did not shut down within %v and were removed: %s; "+
-			"look at the logs of their nannies", len(late), len(r.workers), r.timeout, strings.Join(late, ", "))
+		err = message.PythonError("TimeoutError", "%d of %d workers did not shut down within %v and were removed: %s; check "+
+			"their nannies' logs", len(late), len(r.workers), r.timeout, strings.Join(late, ", "))
 	}
 	return err
 }
@@ -196,14 +196,14 @@ func (r *workerRestart) reportMissing(have int, nannies []string) error {
 		text += ": " + strings.Join(missing, ", ")
 	}
 	if len(r.withoutNanny) > 0 {
-		text += fmt.Sprintf("; %d without a nanny were shut down and do not come back unless whoever started them does so: %s",
+		text += fmt.Sprintf("; %d without a nanny were shut down and must be restarted externally: %s",
 			len(r.withoutNanny), strings.Join(r.withoutNanny, ", "))
 	}
-	text += "; give a longer timeout, or do not wait for the workers"
+	text += "; increase the timeout, or do not wait for workers"
 	if r.strict {
 		return message.PythonError("TimeoutError", "%s", text)
 	}
-	r.Log.Warn("not all restarted workers are back", "problem", text)
+	r.Log.Warn("some workers did not return after restart", "problem", text)
 	return nil
 }
 
@@ -217,7 +217,7 @@ func (w *Workers) ReplaceWorker(silent *loop.Worker) {
 		ctx, cancel := s.LimitTime(s.Lifetime)
 		defer cancel()
 		if _, errs := s.CallAll(ctx, []request.Target{s.ToNanny(silent)}, "kill", "reason", "worker-ttl"); errs[0] != nil {
-			s.Log.Warn("the nanny of a silent worker did not replace it", "worker", silent.Address, "nanny", silent.Nanny, "error", errs[0])
+			s.Log.Warn("nanny failed to replace unresponsive worker", "worker", silent.Address, "nanny", silent.Nanny, "error", errs[0])
 		}
 	})
 }

@@ -61,7 +61,7 @@ var choiceFields = []string{"memory_ratio", "n", "key", "minimum", "target", "at
 // selects them.
 func retireNames(c *request.Call) ([]string, error) {
 	if c.Has("workers") && c.Has("names") {
-		return nil, message.PythonError("TypeError", "retire_workers: workers and names are mutually exclusive; give one of them")
+		return nil, message.PythonError("TypeError", "retire_workers: workers and names are mutually exclusive; specify only one")
 	}
 	others := c.Others("op", "reply", "close", "serializers", "workers", "names", "close_workers", "remove", "stimulus_id", "timeout", "report")
 	for _, name := range others {
@@ -70,7 +70,8 @@ func retireNames(c *request.Call) ([]string, error) {
 		}
 	}
 	if len(others) > 0 && (c.Has("workers") || c.Has("names")) {
-		return nil, message.PythonError("TypeError", "retire_workers: %s and the names of workers are mutually exclusive; the former let the scheduler choose the workers",
+		return nil, message.PythonError("TypeError", "retire_workers: %s and worker names are mutually exclusive; either name "+
+			"the workers or let the scheduler select them",
 			strings.Join(others, ", "))
 	}
 	for _, f := range []string{"workers", "names"} {
@@ -207,7 +208,7 @@ func (r *retirement) finishWorker(l *loop.Loop, w *loop.Worker, d state.Operatio
 		if r.byPool {
 			level = hclog.Debug
 		}
-		l.Log.Log(level, "worker could not retire", "address", w.Address, "name", w.Name, "reason", d.Reason)
+		l.Log.Log(level, "failed to retire worker", "address", w.Address, "name", w.Name, "reason", d.Reason)
 		r.kept = append(r.kept, message.Entry{w.Address, d.Reason})
 		return
 	}

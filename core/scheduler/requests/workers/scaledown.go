@@ -29,7 +29,7 @@ func workersToClose(c *request.Call) (any, error) {
 		attribute = c.Text("attribute")
 	}
 	if !isAttribute(attribute) {
-		return nil, message.PythonError("ValueError", "workers_to_close: attribute is %q; ask for address, name, host or nanny", attribute)
+		return nil, message.PythonError("ValueError", "workers_to_close: invalid attribute %q: must be address, name, host or nanny", attribute)
 	}
 	out := []any{}
 	err = c.Read(func(l *loop.Loop) {
@@ -139,7 +139,8 @@ func groupBy(c *request.Call) (func(state.WorkerInfo) string, error) {
 // groupByPython evaluates the key function for each worker in the Python process.
 func groupByPython(c *request.Call) (func(state.WorkerInfo) string, error) {
 	if text, isText := c.Opaque("key").AsString(); isText && !strings.HasPrefix(text, "\x80") { // every pickle starts with this byte
-		return nil, message.PythonError("ValueError", "%s: key is %q; give \"host\", \"name\", \"address\", \"nanny\" or a function of a worker", c.Operation, text)
+		return nil, message.PythonError("ValueError", "%s: invalid key %q: must be \"host\", \"name\", \"address\", \"nanny\" "+
+			"or a function that takes a worker", c.Operation, text)
 	}
 	p, err := c.Python(`group by "host", "name", "address" or "nanny"`)
 	if err != nil {
@@ -151,7 +152,7 @@ func groupByPython(c *request.Call) (func(state.WorkerInfo) string, error) {
 	}
 	groups, err := message.SplitMap(answer)
 	if err != nil {
-		return nil, fmt.Errorf("the groups of workers: %w", err)
+		return nil, fmt.Errorf("decode worker groups: %w", err)
 	}
 	return func(w state.WorkerInfo) string {
 		if group, ok := groups[w.Address]; ok {

@@ -58,7 +58,7 @@ var workerHandlers = request.Handlers{
 func heartbeat(c *request.Call) (any, error) {
 	m, ok := c.Msg.(*wire.HeartbeatWorker)
 	if !ok {
-		return nil, message.PythonError("ValueError", "heartbeat_worker: fields not understood")
+		return nil, message.PythonError("ValueError", "heartbeat_worker: invalid fields")
 	}
 	reply := &wire.HeartbeatReply{Status: "missing"}
 	running := readDurations(m.Executing)
@@ -147,7 +147,7 @@ func setResources(c *request.Call) (any, error) {
 	for name, v := range fields {
 		var n wire.Number
 		if _, err := n.UnmarshalMsg(v.Raw); err != nil || !(n >= 0) {
-			return nil, message.PythonError("ValueError", "set_resources: the amount of %q must be a number, 0 or more", name)
+			return nil, message.PythonError("ValueError", "set_resources: amount of %q must be a non-negative number", name)
 		}
 		amounts[name] = float64(n)
 	}
@@ -165,7 +165,7 @@ func setResources(c *request.Call) (any, error) {
 		}
 	})
 	if err == nil && !known {
-		err = message.PythonError("KeyError", "set_resources: no worker %q here", name)
+		err = message.PythonError("KeyError", "set_resources: no worker %q", name)
 	}
 	return "OK", err
 }
