@@ -1,9 +1,10 @@
-// Coordinate works together with other programs, in Go or Python, through queues, a
-// variable, a lock and an event at a scheduler. It takes numbers from the queue
-// "numbers" and puts their squares into the queue "squares". It counts them in the
-// variable "done", which the lock "counter" protects, and ends when the event "enough"
-// is set. Start a scheduler, set "done" to 0 in one of the programs, and run this one
-// in this folder:
+// Coordinate shows how to cooperate with other Go or Python programs through a
+// scheduler's queues, variables, locks and events. It reads numbers from the "numbers"
+// queue and writes their squares to the "squares" queue. It counts them in the "done"
+// variable, guarded by the "counter" lock, and exits when the "enough" event is set.
+//
+// Start a scheduler, set "done" to 0 from another program, and then run this program from
+// its directory:
 //
 //	go run . tcp://127.0.0.1:8786
 package main
@@ -36,11 +37,11 @@ func coordinate(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, c.Close()) }()
 	var waiting sync.WaitGroup
 	waiting.Go(func() {
-		_ = gdask.NewEvent(c, "enough").Wait(ctx) // an error ends the program, too
+		_ = gdask.NewEvent(c, "enough").Wait(ctx) // an error also stops the program
 		cancel()
 	})
 	defer func() {
-		cancel() // ends Wait when the program ends for another reason
+		cancel() // unblocks Wait if the program exits for another reason
 		waiting.Wait()
 	}()
 	numbers, squares := gdask.NewQueue[int](c, "numbers", 0), gdask.NewQueue[int](c, "squares", 0)
@@ -58,7 +59,8 @@ func coordinate(ctx context.Context) (err error) {
 	}
 }
 
-// count adds 1 to the variable "done". Other programs may do the same at this moment.
+// count increments the "done" variable. It holds a lock because other programs may update
+// the variable concurrently.
 func count(ctx context.Context, c *gdask.Client) (err error) {
 	lock, done := gdask.NewLock(c, "counter"), gdask.NewVariable[int](c, "done")
 	if err := lock.Lock(ctx); err != nil {

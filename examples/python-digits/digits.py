@@ -1,4 +1,4 @@
-"""Reads handwritten digits with scikit-learn. Nothing here knows that Go calls it."""
+"""Classify handwritten digits with scikit-learn. This module has no dependency on gdask or Go."""
 
 import time
 
@@ -9,7 +9,7 @@ from sklearn.svm import SVC
 
 
 def judge(penalty: float, gamma: float) -> dict:
-    """Return the share of digits that a model with these settings reads rightly, which it has not seen before."""
+    """Return the cross-validated accuracy of a model with these hyperparameters, and the time taken."""
     began = time.perf_counter()
     digits = load_digits()
     right = cross_val_score(SVC(C=penalty, gamma=gamma), digits.data, digits.target, cv=5).mean()
@@ -17,11 +17,11 @@ def judge(penalty: float, gamma: float) -> dict:
 
 
 def train(penalty: float, gamma: float) -> SVC:
-    """Return a model. It stays in Python: Go only passes it on."""
+    """Return a trained model. It stays in Python; Go only passes its future to other tasks."""
     digits = load_digits()
     return SVC(C=penalty, gamma=gamma).fit(digits.data, digits.target)
 
 
 def read(model: SVC, images: np.ndarray) -> np.ndarray:
-    """Return the digit on each image, which is a row of 64 pixels from 0 to 16."""
+    """Return the predicted digit for each image, given as a row of 64 pixel values from 0 to 16."""
     return model.predict(images)

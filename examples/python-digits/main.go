@@ -1,12 +1,13 @@
-// Python-digits uses a Python library from Go, on all cores: it looks for the settings with
-// which scikit-learn reads handwritten digits best, and then reads some.
+// Python-digits calls a Python library from Go, using all CPU cores. It searches for the
+// scikit-learn hyperparameters that best classify handwritten digits, and then classifies
+// a few samples.
 //
-// It needs Python with scikit-learn:
+// It requires Python with scikit-learn:
 //
 //	python3 -m pip install scikit-learn
 //	go run .
 //
-// GDASK_PYTHON can name another Python, such as that of a virtual environment.
+// Set GDASK_PYTHON to use a different interpreter, such as one in a virtual environment.
 package main
 
 import (
@@ -25,7 +26,7 @@ import (
 //go:embed digits.py
 var files embed.FS
 
-// The functions of digits.py. The program travels to the workers by itself.
+// Functions defined in digits.py. The file is sent to the workers automatically.
 var (
 	digits = gdask.PythonProgram("digits.py", gdask.PythonOptions{Files: files})
 	judge  = gdask.FuncOf[verdict](digits, "judge")
@@ -33,19 +34,19 @@ var (
 	read   = gdask.FuncOf[[]int](digits, "read")
 )
 
-// verdict is what judge returns.
+// verdict is the result of judge.
 type verdict struct {
 	Right   float64 `msgpack:"right"`
 	Seconds float64 `msgpack:"seconds"`
 }
 
-// settings of a model.
+// settings holds a model's hyperparameters.
 type settings struct{ penalty, gamma float64 }
 
 func main() { cluster.Main(run) }
 
 func run(ctx context.Context) error {
-	client, err := gdask.NewClient(ctx) // a cluster of its own, unless GDASK_SCHEDULER_ADDRESS names one
+	client, err := gdask.NewClient(ctx) // starts a cluster unless GDASK_SCHEDULER_ADDRESS is set
 	if err != nil {
 		return err
 	}
@@ -55,7 +56,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	model := train.Submit(client, best.penalty, best.gamma) // stays on its worker
+	model := train.Submit(client, best.penalty, best.gamma) // the model stays on the worker
 	found, err := read.Submit(client, model, images()).Result(ctx)
 	if err != nil {
 		return err
@@ -65,7 +66,7 @@ func run(ctx context.Context) error {
 	return nil
 }
 
-// search tries all settings and returns the best.
+// search runs a grid search and returns the most accurate settings.
 func search(ctx context.Context, client *gdask.Client) (settings, error) {
 	var tried []settings
 	var penalties, gammas []float64
@@ -95,7 +96,7 @@ func search(ctx context.Context, client *gdask.Client) (settings, error) {
 	return tried[order[0]], nil
 }
 
-// drawings has digits of 8 by 8 pixels, side by side.
+// drawings holds 8x8-pixel digits, side by side.
 const drawings = `
 ..+##+..  ...+#...  ..+##+..  ..+####.  ....##..
 .+#++#+.  ..+##...  .+#++#+.  ..##+...  ...##...
@@ -106,7 +107,7 @@ const drawings = `
 .+#+++#.  ...##...  .+##+++.  ..+++##.  ....+#+.
 ..+##+..  ..+##+..  .+#####.  ..+##+..  ....+#..`
 
-// images returns each drawing as a row of 64 pixels, from 0 for white to 16 for black.
+// images returns each drawing as a row of 64 pixel values, from 0 (white) to 16 (black).
 func images() [][]float64 {
 	var all [][]float64
 	for line := range strings.Lines(drawings) {

@@ -1,6 +1,7 @@
 //go:build python
 
-// This test needs a Python with scikit-learn, which GDASK_PYTHON names: see make interop.
+// This test requires GDASK_PYTHON to point to a Python with scikit-learn. Run it with
+// "make interop".
 
 package main
 
@@ -15,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
-// TestMain calls cluster.Main, since the worker processes are this test binary again.
+// TestMain calls cluster.Main because the worker processes re-execute the test binary.
 func TestMain(m *testing.M) {
 	remove := testdirs.Use()
 	cluster.Main(func(context.Context) error {

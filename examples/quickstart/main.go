@@ -1,5 +1,5 @@
-// Quickstart starts a cluster on this machine, runs a function on it and prints the
-// results. core/docs/first-program.md explains it. Run it in this folder:
+// Quickstart starts a local cluster, runs a function on it, and prints the results. See
+// core/docs/first-program.md for a walkthrough. Run it from this directory:
 //
 //	go run .
 package main
@@ -14,11 +14,11 @@ import (
 
 var square = gdask.Func[int]("square", func(x int) int { return x * x })
 
-// main also runs in the worker processes, which are this same program.
+// main also runs in the worker processes, which execute the same binary.
 func main() { cluster.Main(run) }
 
 func run(ctx context.Context) error {
-	client, err := gdask.NewClient(ctx) // starts a cluster, unless GDASK_SCHEDULER_ADDRESS names one
+	client, err := gdask.NewClient(ctx) // starts a cluster unless GDASK_SCHEDULER_ADDRESS is set
 	if err != nil {
 		return err
 	}

@@ -8,11 +8,11 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// TestMain lets tests start clusters. It can be left out if they only use Call.
+// TestMain lets tests start clusters. Tests that only use Call do not need it.
 func TestMain(m *testing.M) { cluster.RunTests(m) }
 
 func TestSquare(t *testing.T) {
-	got, err := square.Call(t.Context(), 3) // in this process, without a cluster
+	got, err := square.Call(t.Context(), 3) // runs in this process, without a cluster
 	if err != nil || got != 9 {
 		t.Errorf("%d, %v", got, err)
 	}

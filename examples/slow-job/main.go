@@ -1,9 +1,10 @@
-// Slow-job gives the dashboard something to explain: a worker that is slow, tasks that fail and are tried again, results that do not
-// fit into memory, a process that dies, and one task that runs alone at the end.
+// Slow-job is a workload with several problems for the dashboard to diagnose: a slow
+// worker, tasks that fail and are retried, results that do not fit in memory, a process
+// that crashes, and a final task that runs alone.
 //
 //	gdask run --n-workers=4 --threads-per-worker=2 --memory-limit=256MiB -- go run ./examples/slow-job
 //
-// It keeps its results until Ctrl-C.
+// The program holds its results until you press Ctrl-C.
 package main
 
 import (
@@ -18,7 +19,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// work stands for reading from a network, which takes five times as long on the worker whose name ends with 3.
+// work simulates a network read. It takes five times as long on a worker whose name ends in 3.
 func work(ctx context.Context, d time.Duration) {
 	if w, err := gdask.CurrentWorker(ctx); err == nil && strings.HasSuffix(w.Name(), "3") {
 		d *= 5

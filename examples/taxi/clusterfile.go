@@ -9,7 +9,8 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 )
 
-// readOptions reads what a file says about the cluster. Its keys are those of the gdask command, which takes the same file.
+// readOptions reads cluster options from a YAML file. The file uses the gdask command's
+// configuration keys, so the command accepts it too.
 func readOptions(path string) (cluster.LocalOptions, error) {
 	var keys struct {
 		WorkerClass string `yaml:"worker-class"`
@@ -24,7 +25,7 @@ func readOptions(path string) (cluster.LocalOptions, error) {
 	}
 	defer file.Close()
 	in := yaml.NewDecoder(file)
-	in.KnownFields(true) // other keys of the command would have no effect here
+	in.KnownFields(true) // reject keys that this program would ignore
 	if err := in.Decode(&keys); err != nil {
 		return cluster.LocalOptions{}, fmt.Errorf("%s: %w", path, err)
 	}

@@ -1,9 +1,11 @@
-// Taxi groups the taxi rides in many files by the day of the week, and finds how many minutes half of them take at most, and 95 %
-// of them. It does so in a plain loop, and then on a cluster with the same functions. Run it in this folder:
+// Taxi reads taxi rides from many files, groups them by day of the week, and computes the
+// median and 95th percentile ride duration. It runs the same functions twice: first in a
+// plain loop, then on a cluster. Run it from this directory:
 //
 //	go run .
 //
-// It starts the cluster itself. A file can name the class of its workers, such as that of a plugin:
+// The program starts its own cluster. An optional configuration file selects the worker
+// class, which can come from a plugin:
 //
 //	gdask plugin install ../worker-minimal
 //	go run . cluster.yaml
@@ -44,7 +46,9 @@ func run(ctx context.Context) error {
 	return compare(ctx, client, dir, 64, 15_000)
 }
 
-// connect starts the cluster that a file describes. Without one, the cluster is that of GDASK_SCHEDULER_ADDRESS, or has default options.
+// connect starts the cluster described by the first of files. If files is empty, it
+// connects to GDASK_SCHEDULER_ADDRESS or, if that is unset, starts a cluster with default
+// options.
 func connect(ctx context.Context, files []string) (*gdask.Client, error) {
 	if len(files) == 0 {
 		return gdask.NewClient(ctx)
@@ -56,7 +60,8 @@ func connect(ctx context.Context, files []string) (*gdask.Client, error) {
 	return gdask.NewClient(ctx, options)
 }
 
-// compare writes files with so many rides each, and prints what a loop and a cluster find in them, and how long that takes.
+// compare generates the given number of files and rides per file. It aggregates them both
+// in a loop and on the cluster, and prints the timings and the result.
 func compare(ctx context.Context, client *gdask.Client, dir string, files, rides int) error {
 	fmt.Println("Connected to", client)
 	fmt.Printf("Writing %d compressed CSV files with %d taxi rides each\n", files, rides)
@@ -103,7 +108,8 @@ func countInLoop(paths []string) (Week, error) {
 	return all, nil
 }
 
-// countOnCluster has a task for each file. Others merge the results where they are, eight at a time, until one is left.
+// countOnCluster submits one task per file, then merges the results on the workers, eight
+// at a time, until one remains.
 func countOnCluster(ctx context.Context, client *gdask.Client, paths []string) (Week, error) {
 	weeks := countTask.Map(client, paths)
 	for len(weeks) > 1 {

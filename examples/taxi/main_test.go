@@ -52,7 +52,7 @@ func TestTheClusterFindsWhatTheLoopFinds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	if err := compare(t.Context(), client, t.TempDir(), 20, 100); err != nil { // an error if the results differ
+	if err := compare(t.Context(), client, t.TempDir(), 20, 100); err != nil { // fails if the results differ
 		t.Error(err)
 	}
 	broken := filepath.Join(t.TempDir(), "broken.csv.gz")

@@ -15,9 +15,10 @@ import (
 	"time"
 )
 
-const layout = "2006-01-02 15:04:05" // of times in the files
+const layout = "2006-01-02 15:04:05" // timestamp format in the CSV files
 
-// write makes a file with taxi rides of 2026: pickup, dropoff and fare. They are random, and the same ones for each number of a file.
+// write creates a file of random taxi rides in 2026, with pickup time, dropoff time and
+// fare columns. The file number seeds the generator, so the contents are reproducible.
 func write(dir string, number, rides int) (path string, err error) {
 	path = filepath.Join(dir, fmt.Sprintf("rides-%03d.csv.gz", number))
 	file, err := os.Create(path)
@@ -25,9 +26,9 @@ func write(dir string, number, rides int) (path string, err error) {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	out, _ := gzip.NewWriterLevel(file, gzip.BestSpeed) // the level is valid
+	out, _ := gzip.NewWriterLevel(file, gzip.BestSpeed) // fails only for an invalid level
 	random := rand.New(rand.NewPCG(uint64(number), 0))
-	typical := [...]float64{8, 12, 12, 13, 13, 15, 11} // minutes, from Sunday on
+	typical := [...]float64{8, 12, 12, 13, 13, 15, 11} // minutes, indexed by time.Weekday
 	for range rides {
 		pickup := time.Date(2026, 1, 1, 0, 0, random.IntN(365*24*3600), 0, time.UTC)
 		minutes := 3 + random.ExpFloat64()*typical[pickup.Weekday()]
@@ -39,17 +40,18 @@ func write(dir string, number, rides int) (path string, err error) {
 	return path, out.Close()
 }
 
-// Week has the rides of each day, from Sunday on.
+// Week holds ride statistics for each day, indexed by time.Weekday.
 type Week [7]Day
 
-// Day counts rides. Counts can be added, and still give the exact mean and quantiles of all rides.
+// Day holds ride statistics for one day of the week. The counts are additive, so merging
+// them preserves the exact mean and quantiles.
 type Day struct {
 	Rides   int
-	Cents   int      // all fares together
-	Minutes [120]int // how many rides took so many minutes, or 119 and more
+	Cents   int      // sum of all fares
+	Minutes [120]int // histogram of durations; the last bucket is 119 minutes or more
 }
 
-// count reads the rides of a file.
+// count returns the statistics for the rides in one file.
 func count(path string) (week Week, err error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -83,7 +85,7 @@ func count(path string) (week Week, err error) {
 	}
 }
 
-// merge adds the rides of several files.
+// merge sums the statistics of several files.
 func merge(weeks []Week) (sum Week) {
 	for _, week := range weeks {
 		for i, day := range week {
@@ -97,7 +99,7 @@ func merge(weeks []Week) (sum Week) {
 	return sum
 }
 
-// within returns in how many minutes a part of the rides ended.
+// within returns the given quantile (0 to 1) of the ride duration, in minutes.
 func (d Day) within(part float64) int {
 	rides := 0
 	for minutes, n := range d.Minutes {
