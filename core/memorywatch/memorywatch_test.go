@@ -103,7 +103,8 @@ func TestTheLogSaysWhichProcessHadHowMuch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		watch(t, Process{Limit: 1 << 30, Terminate: 0.95}, hclog.New(&hclog.LoggerOptions{Output: &log}), 1020<<20, 1022<<20)
-		for _, want := range []string{"[WARN]", "worker=w-7", "pid=42", `limit="1.00 GiB"`, `resident="1.00 GiB"`, `used="100%"`, `allowed="95%"`, "terminating it", "killing it"} {
+		for _, want := range []string{"[WARN]", "worker=w-7", "pid=42", `limit="1.00 GiB"`, `resident="1.00 GiB"`,
+			`used="100%"`, `allowed="95%"`, "terminating it", "killing it"} {
 			if !strings.Contains(log.String(), want) {
 				t.Errorf("%s is missing in %s", want, &log)
 			}

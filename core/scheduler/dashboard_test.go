@@ -126,7 +126,8 @@ func TestJSONPagesCountWorkersAndTasks(t *testing.T) {
 	if err := json.Unmarshal([]byte(body), &status); err != nil {
 		t.Fatal(err)
 	}
-	if len(status.Workers) != 1 || status.Workers[0].InMemory != 1 || len(status.Prefixes) != 1 || status.Prefixes[0].Tasks["memory"] != 1 || status.Finished != 1 {
+	if len(status.Workers) != 1 || status.Workers[0].InMemory != 1 || len(status.Prefixes) != 1 ||
+		status.Prefixes[0].Tasks["memory"] != 1 || status.Finished != 1 {
 		t.Errorf("status %s", body)
 	}
 	_, body = get(t, s, "/json/identity.json")
@@ -239,7 +240,8 @@ func TestPagesOfWorkersAndTasks(t *testing.T) {
 		"/info/main/exceptions.html": {"boom &amp; bust", "line 7", info("task", "bad"), address},
 		"/info/main/logs.html":       {"scheduler started", "INFO"},
 		info("worker", address):      {"Processing (", info("task", "x"), info("logs", address), info("call-stacks", address), "In memory (1)"},
-		info("task", "x"):            {"x is in memory", "processing", "memory", "Dependents (1)", info("task", "y"), info("worker", address), info("call-stack", "x")},
+		info("task", "x"): {"x is in memory", "processing", "memory", "Dependents (1)",
+			info("task", "y"), info("worker", address), info("call-stack", "x")},
 		info("task", "bad"):          {"boom &amp; bust", "erred"},
 		info("task", "('t', 1)"):     {"Task (&#39;t&#39;, 1)"},
 		info("logs", address):        {"<td>INFO</td><td>started</td>"},

@@ -112,7 +112,8 @@ func (d *dataServer) answer(m wire.Msg) any {
 	case "call_stack":
 		return message.NewResponse(message.KeyMap{{wire.StrKey("x"), []string{"goroutine 7 [running]:\nmain.<work>()"}}})
 	case "dump_state":
-		return message.NewResponse(message.OrderedMap{{"tasks", message.OrderedMap{}}, {"log", []any{}}, {"config", message.OrderedMap{{"tls-token", "hush"}, {"plain", 5}}}})
+		return message.NewResponse(message.OrderedMap{{"tasks", message.OrderedMap{}}, {"log", []any{}},
+			{"config", message.OrderedMap{{"tls-token", "hush"}, {"plain", 5}}}})
 	case "versions":
 		return message.NewResponse(message.OrderedMap{{"packages", message.OrderedMap{{"python", "3.12"}}}})
 	case "echo":

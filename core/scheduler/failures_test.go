@@ -108,7 +108,8 @@ func TestManyEqualFailuresMakeFewLinesAndAreAllCounted(t *testing.T) {
 		keys[i] = wire.StrKey(fmt.Sprint("load-", i))
 	}
 	failAll(w, c, keys, func(i int) string { return fmt.Sprintf("no file %d\nsecond line", i) })
-	if text := log.String(); !strings.Contains(text, "task failed: key=load-") || !strings.Contains(text, "client=prog worker=tcp://127.0.0.1:1001 error=\"no file") {
+	if text := log.String(); !strings.Contains(text, "task failed: key=load-") ||
+		!strings.Contains(text, "client=prog worker=tcp://127.0.0.1:1001 error=\"no file") {
 		t.Errorf("the first failure is not logged at once: %s", text)
 	}
 	if err := s.Close(t.Context()); err != nil {

@@ -111,7 +111,8 @@ func TestAWorkerThatIsGoneHasAPageAndWhoRetiredItIsKnown(t *testing.T) {
 		t.Error(text)
 	}
 	// Jupyter's proxy unescapes slashes.
-	if code, body := get(t, s, "/info/worker/"+firstWorker+".html"); code != http.StatusOK || !strings.Contains(body, "is gone") || !strings.Contains(body, `<base href="./../../">`) {
+	if code, body := get(t, s, "/info/worker/"+firstWorker+".html"); code != http.StatusOK ||
+		!strings.Contains(body, "is gone") || !strings.Contains(body, `<base href="./../../">`) {
 		t.Errorf("%d %s", code, body)
 	}
 }

@@ -52,7 +52,8 @@ func (s *Scheduler) warnOfStrangers() {
 		if err = errors.Join(err, pathErr); err != nil {
 			s.log.Error("failed to set up cluster token; remote hosts cannot connect", "error", err)
 		} else {
-			s.log.Warn("other hosts and users need the cluster token to connect; set "+security.TokenEnv+" in their environment to the contents of the token file", "file", path)
+			s.log.Warn("other hosts and users need the cluster token to connect; set "+security.TokenEnv+
+				" in their environment to the contents of the token file", "file", path)
 		}
 	}
 	if !slices.ContainsFunc(s.Addresses(), protocols.IsReadable) {

@@ -163,7 +163,8 @@ func TestStatesAndMetadataOfTasks(t *testing.T) {
 	done.Metadata = wire.Opaque{Raw: noted}
 	w.send(done)
 	next[*wire.ComputeTask](w)
-	if got := fmt.Sprint(mustRequest(t, s, "get_task_status", "keys", keysOf("inc-1", "add-2", "nowhere"))); got != "map[add-2:processing inc-1:memory nowhere:<nil>]" {
+	statuses := mustRequest(t, s, "get_task_status", "keys", keysOf("inc-1", "add-2", "nowhere"))
+	if got := fmt.Sprint(statuses); got != "map[add-2:processing inc-1:memory nowhere:<nil>]" {
 		t.Error(got)
 	}
 	got := mustRequest(t, s, "get_task_prefix_states")

@@ -149,7 +149,8 @@ func TestDumpIsWrittenOnlyWhereAllowed(t *testing.T) {
 		t.Error(err)
 	}
 	closed := start(t, nil)
-	if _, err := request(t, closed, "dump_cluster_state_to_url", "url", filepath.Join(dir, "two")); err == nil || !strings.Contains(err.Error(), "scheduler.dump-directory") {
+	if _, err := request(t, closed, "dump_cluster_state_to_url", "url", filepath.Join(dir, "two")); err == nil ||
+		!strings.Contains(err.Error(), "scheduler.dump-directory") {
 		t.Error(err)
 	}
 }

@@ -33,7 +33,8 @@ func TestOtherUsersReadNoPages(t *testing.T) {
 		return
 	}
 	const token = "a-token-that-is-long-enough-for-a-test"
-	private := []string{"/status", "/tasks", "/json/identity.json", "/json/status.json", "/info/main/logs.html", "/info/main/exceptions.html", "/proxy/1/127.0.0.1/metrics", "/none"}
+	private := []string{"/status", "/tasks", "/json/identity.json", "/json/status.json", "/info/main/logs.html",
+		"/info/main/exceptions.html", "/proxy/1/127.0.0.1/metrics", "/none"}
 	for name, c := range map[string]struct {
 		change func(o *Options)
 		token  string

@@ -330,14 +330,16 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 	if got := mustRequest(t, s, "add_keys", "keys", keysOf("x-1"), "worker", two); got != "OK" {
 		t.Errorf("add_keys %v", got)
 	}
-	if got := mustRequest(t, s, "update_data", "who_has", message.OrderedMap{{"d", []string{two}}}, "nbytes", message.OrderedMap{{"d", 9}}, "client", "c"); got != nil {
+	if got := mustRequest(t, s, "update_data", "who_has", message.OrderedMap{{"d", []string{two}}},
+		"nbytes", message.OrderedMap{{"d", 9}}, "client", "c"); got != nil {
 		t.Errorf("update_data %v", got)
 	}
 	held := mustRequest(t, s, "who_has").(map[string]any)
 	if len(held["x-1"].([]any)) != 2 || len(held["d"].([]any)) != 1 {
 		t.Errorf("who_has %v", held)
 	}
-	if got, want := mustRequest(t, s, "has_what", "workers", []string{one, "tcp://gone:1"}), map[string]any{one: []any{"x-1"}, "tcp://gone:1": []any{}}; !reflect.DeepEqual(got, want) {
+	if got, want := mustRequest(t, s, "has_what", "workers", []string{one, "tcp://gone:1"}),
+		map[string]any{one: []any{"x-1"}, "tcp://gone:1": []any{}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("has_what %v, want %v", got, want)
 	}
 	if got := mustRequest(t, s, "missing_workers"); got != nil {

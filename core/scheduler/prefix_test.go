@@ -80,7 +80,8 @@ func TestAllPagesAreBelowThePrefix(t *testing.T) {
 	if code, body := requestPage(t, http.MethodGet, root+"/status", nil); code != http.StatusNotFound || !strings.Contains(body, "Open /foo/bar/status") {
 		t.Errorf("a page without the prefix answers %d %s", code, body)
 	}
-	if code, _ := requestPage(t, http.MethodGet, root+"/foo/bar/models/", map[string]string{"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}); code != http.StatusForbidden {
+	if code, _ := requestPage(t, http.MethodGet, root+"/foo/bar/models/",
+		map[string]string{"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}); code != http.StatusForbidden {
 		t.Errorf("a page of another site reads those of the program: %d", code)
 	}
 }

@@ -112,7 +112,8 @@ func TestRestartNamesWorkersThatAreLate(t *testing.T) {
 	newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "")
 	newWorker(t, s, "tcp://127.0.0.1:1003", 1)
 	_, err := request(t, s, "restart", "timeout", "1 s")
-	for _, want := range []string{"Waited for 2 workers", "2 have not returned", "tcp://127.0.0.1:1001 (nanny", "after 1s", "without a nanny", "tcp://127.0.0.1:1003"} {
+	for _, want := range []string{"Waited for 2 workers", "2 have not returned", "tcp://127.0.0.1:1001 (nanny",
+		"after 1s", "without a nanny", "tcp://127.0.0.1:1003"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not say %q", err, want)
 		}

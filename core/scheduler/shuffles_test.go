@@ -101,10 +101,12 @@ func TestWorkersShareTheRunOfAShuffle(t *testing.T) {
 	if status, _ := f.ask(t, "shuffle_restrict_task", "id", "s", "run_id", 1, "key", "out", "worker", f.address(1)); status != "OK" {
 		t.Errorf("restrict: %s", status)
 	}
-	if status, text := f.ask(t, "shuffle_restrict_task", "id", "s", "run_id", 2, "key", "out", "worker", f.address(1)); status != "error" || !strings.HasPrefix(text, inconsistent) {
+	if status, text := f.ask(t, "shuffle_restrict_task", "id", "s", "run_id", 2, "key", "out",
+		"worker", f.address(1)); status != "error" || !strings.HasPrefix(text, inconsistent) {
 		t.Errorf("restrict in another run: %s %s", status, text)
 	}
-	if status, text := f.ask(t, "shuffle_get_or_create", "shuffle_id", "other", "key", "in", "worker", f.address(0)); status != "error" || !strings.Contains(text, "barrier task") {
+	if status, text := f.ask(t, "shuffle_get_or_create", "shuffle_id", "other", "key", "in",
+		"worker", f.address(0)); status != "error" || !strings.Contains(text, "barrier task") {
 		t.Errorf("an unknown shuffle: %s %s", status, text)
 	}
 }
@@ -124,10 +126,12 @@ func TestTheBarrierWaitsForAllWorkers(t *testing.T) {
 		t.Errorf("asked %d times", asked)
 	}
 	f.servers[1].inputsDone = func() any { return message.Failure(message.PythonError("ValueError", "broken data")) }
-	if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true); err == nil || !strings.Contains(err.Error(), "broken data") {
+	if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true); err == nil ||
+		!strings.Contains(err.Error(), "broken data") {
 		t.Errorf("got %v", err)
 	}
-	if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 2, "consistent", true); err == nil || !strings.Contains(err.Error(), "no longer active") {
+	if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 2, "consistent", true); err == nil ||
+		!strings.Contains(err.Error(), "no longer active") {
 		t.Errorf("another run: %v", err)
 	}
 	mustRequest(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", false)

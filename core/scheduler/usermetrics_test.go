@@ -30,7 +30,8 @@ func TestMetricsOfWorkerClassesAreOnTheSchedulersPage(t *testing.T) {
 		}
 	}
 	_, body := get(t, s, "/metrics")
-	for _, want := range []string{`hits_total{gpu="0",worker="name of ` + a + `"} 7`, `hits_total{worker="name of ` + b + `"} 7`, "# TYPE hits_total counter", "dask_scheduler_clients 0"} {
+	for _, want := range []string{`hits_total{gpu="0",worker="name of ` + a + `"} 7`,
+		`hits_total{worker="name of ` + b + `"} 7`, "# TYPE hits_total counter", "dask_scheduler_clients 0"} {
 		if strings.Count(body, "\n"+want+"\n") != 1 {
 			t.Errorf("not once %q in\n%s", want, body)
 		}

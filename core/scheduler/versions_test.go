@@ -87,7 +87,8 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 		t.Fatal(reply)
 	}
 	got := greet(t, s, "other", same)
-	if !strings.Contains(got.Warning, "| distributed | 2026.1.0 | 2026.1.0  | 2031.5.0 |") || strings.Contains(got.Warning, "lz4") || strings.Contains(got.Warning, "python ") {
+	if !strings.Contains(got.Warning, "| distributed | 2026.1.0 | 2026.1.0  | 2031.5.0 |") ||
+		strings.Contains(got.Warning, "lz4") || strings.Contains(got.Warning, "python ") {
 		t.Errorf("another version on a worker: %s", got.Warning)
 	}
 	if !strings.HasPrefix(got.Warning, "Mismatched versions found: this client has distributed 2026.1.0, but the workers have 2031.5.0; older Dask versions") {
@@ -100,7 +101,8 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 	if !strings.Contains(newer, "this client has Python 3.13, but the workers have 3.12; functions") {
 		t.Errorf("another Python: %s", newer)
 	}
-	if other := greet(t, s, "old", packages(t, "2031.5.0", "3.12")).Warning; !strings.Contains(other, "2031.5.0, but the scheduler's graph reader has 2026.1.0; older") {
+	if other := greet(t, s, "old", packages(t, "2031.5.0", "3.12")).Warning; !strings.Contains(other,
+		"2031.5.0, but the scheduler's graph reader has 2026.1.0; older") {
 		t.Errorf("another version at the scheduler: %s", other)
 	}
 }
@@ -114,7 +116,8 @@ func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1, Versions: own, Runtimes: []string{"go"}}); reply["status"] != "OK" {
+	if _, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1,
+		Versions: own, Runtimes: []string{"go"}}); reply["status"] != "OK" {
 		t.Fatal(reply)
 	}
 	if got := greet(t, s, "other", packages(t, "2026.1.0", "3.12")); got.Warning != "" {

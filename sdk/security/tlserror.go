@@ -58,7 +58,8 @@ func explainAlert(err error) error {
 	case "bad certificate", "unsupported certificate", "unknown certificate", "revoked certificate":
 		return errors.New("peer rejected the local certificate; check that it is for this role and is signed by a CA that the peer trusts")
 	case "protocol version not supported":
-		return field.Errorf("no TLS version in common with the peer; compare %s and %s on both sides", field.Name("Security.MinVersion"), field.Name("Security.MaxVersion"))
+		return field.Errorf("no TLS version in common with the peer; compare %s and %s on both sides",
+			field.Name("Security.MinVersion"), field.Name("Security.MaxVersion"))
 	case "handshake failure", "insufficient security level":
 		return field.Errorf("no cipher in common with the peer; compare %s on both sides", field.Name("Security.Ciphers"))
 	}

@@ -54,7 +54,8 @@ func (o Options) WithClientCertificate(getenv func(name string) string) Options 
 // Check returns an error if the token is short enough to be guessed.
 func (o Options) Check() error {
 	if n := len(o.Token); n > 0 && n < minToken {
-		return field.Errorf("%s is too short: got %d characters, need at least %d; generate one with `openssl rand -hex 16`", field.Name("Security.Token"), n, minToken)
+		return field.Errorf("%s is too short: got %d characters, need at least %d; generate one with `openssl rand -hex 16`",
+			field.Name("Security.Token"), n, minToken)
 	}
 	return nil
 }

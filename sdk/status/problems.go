@@ -37,7 +37,8 @@ func (w *Worker) problems() (problems []Reason) {
 	const freeDisk = "Free up disk space, or set a different `--local-directory`."
 	switch paused := w.Status == "paused"; {
 	case w.Unresponsive:
-		add("silent-worker", "It may just be busy; if not, it is removed after `worker-ttl`.", "has been unresponsive for %v", units.FormatDuration(time.Duration(w.Silent*float64(time.Second))))
+		add("silent-worker", "It may just be busy; if not, it is removed after `worker-ttl`.",
+			"has been unresponsive for %v", units.FormatDuration(time.Duration(w.Silent*float64(time.Second))))
 	case w.DiskProblem != "" && paused:
 		add("disk-problem", freeDisk, "is paused because it cannot spill results to disk: %v", w.DiskProblem)
 	case w.DiskProblem != "":

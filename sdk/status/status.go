@@ -92,7 +92,7 @@ type Worker struct {
 }
 
 // Prefix is the state of a task prefix: all tasks whose keys start with the same name,
-// typically that of their function.
+// typically the name of their function.
 type Prefix struct {
 	Name     string `json:"name"`
 	Tasks    Tasks  `json:"tasks"`

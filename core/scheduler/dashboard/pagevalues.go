@@ -27,7 +27,8 @@ func firstKeys(keys []wire.Key) []string {
 // local time zone.
 func timeElement(t time.Time) template.HTML {
 	t = t.UTC()
-	return template.HTML(fmt.Sprintf(`<time datetime="%s">%s</time>`, t.Format("2006-01-02T15:04:05.000Z"), t.Format("2006-01-02 15:04:05 UTC"))) //nolint:gosec // contains no user input
+	attribute, text := t.Format("2006-01-02T15:04:05.000Z"), t.Format("2006-01-02 15:04:05 UTC")
+	return template.HTML(fmt.Sprintf(`<time datetime="%s">%s</time>`, attribute, text)) //nolint:gosec // contains no user input
 }
 
 // formatSeconds formats a duration with up to three decimal places, such as "282.541ms".

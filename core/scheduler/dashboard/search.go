@@ -55,7 +55,8 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	if text == "" {
 		return page{"search", "Search", nil}, nil
 	}
-	kinds, workers, programs, tasks := &searchResults{Title: "Task prefixes"}, &searchResults{Title: "Workers"}, &searchResults{Title: "Programs"}, &searchResults{Title: "Tasks"}
+	kinds, workers := &searchResults{Title: "Task prefixes"}, &searchResults{Title: "Workers"}
+	programs, tasks := &searchResults{Title: "Programs"}, &searchResults{Title: "Tasks"}
 	s := &search{text: strings.ToLower(text), sorts: []*searchResults{kinds, workers, programs, tasks}, seen: map[string]bool{}}
 	var keys []wire.Key
 	err := d.loop.Read(ctx, func() {

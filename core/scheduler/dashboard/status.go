@@ -110,7 +110,7 @@ func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 	return workers
 }
 
-// exitsOf returns the unexpected worker exits, including those of workers that were not
+// exitsOf returns the unexpected worker exits, including workers that were not
 // restarted.
 func exitsOf(l *loop.Loop, now time.Time) status.Exits {
 	reasons, latest := l.Machine.UnexpectedExits()

@@ -209,7 +209,8 @@ func TestTasksWaitForAResourceThatNoWorkerHas(t *testing.T) {
 	c := newCluster(t, 2)
 	c.submit("render", 3, gpu)
 	c.wait(10)
-	c.says("no-worker-fits", "3 tasks cannot run on any connected worker: tasks such as render need the resource GPU >= 1, and no worker has the required resources")
+	c.says("no-worker-fits", "3 tasks cannot run on any connected worker: "+
+		"tasks such as render need the resource GPU >= 1, and no worker has the required resources")
 	c.saysOnly("no-worker-fits")
 
 	c = newCluster(t, 2, func(_ int, w *worker) { w.Resources = wire.Resources{"GPU": 2} })
@@ -293,7 +294,8 @@ func TestDeathsAreToldForTenMinutes(t *testing.T) {
 	c.apply(state.RemoveWorker{Address: "tcp://w3", Reason: "connection closed"})
 	c.apply(state.WorkerExit{Address: "tcp://w3", Signal: "killed", OOM: true})
 	c.wait(120)
-	c.says("deaths", "1 process died in the last 10 minutes; most recently, 2m0s ago: worker w3 died with tasks of load: terminated by signal killed, out of memory")
+	c.says("deaths", "1 process died in the last 10 minutes; most recently, 2m0s ago: "+
+		"worker w3 died while processing load: terminated by signal killed, out of memory")
 	c.wait(500)
 	c.saysNot("deaths")
 }

@@ -63,7 +63,8 @@ func (f *facts) unmanaged() []status.Reason {
 	var worst *state.WorkerInfo
 	for i := range f.workers {
 		w := &f.workers[i]
-		if w.MemoryLimit > 0 && float64(w.Memory.UnmanagedOld) >= muchUnmanaged*float64(w.MemoryLimit) && (worst == nil || w.Memory.UnmanagedOld > worst.Memory.UnmanagedOld) {
+		if w.MemoryLimit > 0 && float64(w.Memory.UnmanagedOld) >= muchUnmanaged*float64(w.MemoryLimit) &&
+			(worst == nil || w.Memory.UnmanagedOld > worst.Memory.UnmanagedOld) {
 			worst = w
 		}
 	}
@@ -72,6 +73,7 @@ func (f *facts) unmanaged() []status.Reason {
 	}
 	return []status.Reason{status.NewReason("unmanaged-memory", status.Slow, "worker %v has %v of unmanaged memory (%v of its "+
 		"limit), which cannot be spilled to disk",
-		status.WorkerPart(worst.Name, worst.Address), units.FormatBytes(worst.Memory.UnmanagedOld), percent(float64(worst.Memory.UnmanagedOld), float64(worst.MemoryLimit))).
+		status.WorkerPart(worst.Name, worst.Address), units.FormatBytes(worst.Memory.UnmanagedOld),
+		percent(float64(worst.Memory.UnmanagedOld), float64(worst.MemoryLimit))).
 		WithAdvice("Check for caches, memory leaks and large variables in running tasks.")}
 }

@@ -120,7 +120,8 @@ func (f *facts) slowWorkers(speeds map[string]Speed) (reasons []status.Reason) {
 		why, advice := f.whySlow(w, s)
 		r := status.NewReason("slow-worker", f.problemWhileWorking(), "worker %v takes %v times as long as the others for the "+
 			"same tasks (%v: %v instead of %v)%v",
-			status.WorkerPart(w.Name, w.Address), fmt.Sprintf("%.1f", s.Slowdown), kindPart(s.kind), units.FormatSeconds(s.own), units.FormatSeconds(s.others), why).WithAdvice(advice)
+			status.WorkerPart(w.Name, w.Address), fmt.Sprintf("%.1f", s.Slowdown), kindPart(s.kind),
+			units.FormatSeconds(s.own), units.FormatSeconds(s.others), why).WithAdvice(advice)
 		if more := len(slow) - maxOfOneSort; i == maxOfOneSort-1 && more > 0 {
 			r = r.And("; the same applies to %v", status.Part{Text: units.Count(more, "more worker"), Page: "info/main/workers.html"})
 		}

@@ -163,7 +163,9 @@ func (f *facts) slowClient(t *threadTime, least float64) []status.Reason {
 	if t.submitted < int64(10*t.length) {
 		rate = fmt.Sprintf("%.2g", float64(t.submitted)/t.length)
 	}
-	return []status.Reason{f.share("slow-client", t, t.client).And(" is idle because the client is submitting slowly, at %v per second", status.Part{Text: rate + " tasks", Page: "tasks"}).
+	return []status.Reason{f.share("slow-client", t, t.client).
+		And(" is idle because the client is submitting slowly, at %v per second",
+			status.Part{Text: rate + " tasks", Page: "tasks"}).
 		WithAdvice("Submit many tasks before waiting for a result, for example with map, and load data inside tasks.")}
 }
 

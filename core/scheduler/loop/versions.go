@@ -171,14 +171,15 @@ func explainVersions(client, scheduler map[string]string, workers []wire.Opaque)
 			there, where = []string{release(scheduler, p.name)}, "the scheduler's graph reader has"
 		}
 		if here != "" && there[0] != "" && !slices.Equal(there, []string{here}) {
-			return fmt.Sprintf("this client has %s %s, but %s %s; %s, so install the same version everywhere.", p.title, here, where, strings.Join(there, " and "), p.harm)
+			return fmt.Sprintf("this client has %s %s, but %s %s; %s, so install the same version everywhere.",
+				p.title, here, where, strings.Join(there, " and "), p.harm)
 		}
 	}
 	return ""
 }
 
-// warnOfVersions returns a warning if a client's Python packages differ from those of the
-// scheduler's graph reader or the workers, or "" if they match.
+// warnOfVersions returns a warning if a client's Python package versions differ from the
+// scheduler's or the workers', or "" if they match.
 func (l *Loop) warnOfVersions(client wire.Opaque, workers []wire.Opaque) string {
 	own := wire.PackageVersions(client)
 	if len(own) == 0 {

@@ -23,7 +23,10 @@ func (p *Programs) List() []delivery.Info {
 		if e.since.IsZero() {
 			continue
 		}
-		i := delivery.Info{ID: e.id, Name: e.executables[0].Name, Since: message.UnixSeconds(e.since), Clients: slices.Clone(e.clients), Workers: slices.Clone(e.workers)}
+		i := delivery.Info{
+			ID: e.id, Name: e.executables[0].Name, Since: message.UnixSeconds(e.since),
+			Clients: slices.Clone(e.clients), Workers: slices.Clone(e.workers),
+		}
 		for _, x := range e.executables {
 			platform := x.OS + "/" + x.Arch
 			if x.OS == "" {

@@ -32,7 +32,8 @@ func TestProgramReachesWorkers(t *testing.T) {
 		}
 	}
 	list := c.programs.List()
-	if len(list) != 1 || list[0].ID != id || list[0].Size != int64(len(content)) || !list[0].Stored || list[0].Platforms[0] != "any" || len(list[0].Clients) == 0 || list[0].Workers[0] != "tcp://worker" {
+	if len(list) != 1 || list[0].ID != id || list[0].Size != int64(len(content)) || !list[0].Stored ||
+		list[0].Platforms[0] != "any" || len(list[0].Clients) == 0 || list[0].Workers[0] != "tcp://worker" {
 		t.Errorf("the list is %+v", list)
 	}
 }

@@ -54,7 +54,8 @@ func TestAnOperationHasOneHandler(t *testing.T) {
 	if got := slices.Sorted(maps.Keys(joined)); err != nil || !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("%v, %v", got, err)
 	}
-	if _, err := request.Join(request.Handlers{"a": h}, request.Handlers{"a": h}); err == nil || !strings.Contains(err.Error(), "duplicate handler for operation a") {
+	if _, err := request.Join(request.Handlers{"a": h}, request.Handlers{"a": h}); err == nil ||
+		!strings.Contains(err.Error(), "duplicate handler for operation a") {
 		t.Errorf("two handlers for one operation: %v", err)
 	}
 }

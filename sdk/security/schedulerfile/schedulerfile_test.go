@@ -46,7 +46,8 @@ func TestSchedulersOfAUserAreFoundByTheirAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	killed := filepath.Join(user, directory, "killed")
-	if err := errors.Join(os.Mkdir(killed, 0o700), os.WriteFile(killed+lockSuffix, nil, 0o600), os.WriteFile(killed+"/tcp:%2F%2F127.0.0.1:2.json", []byte(`{"address": "a"}`), 0o600)); err != nil {
+	if err := errors.Join(os.Mkdir(killed, 0o700), os.WriteFile(killed+lockSuffix, nil, 0o600),
+		os.WriteFile(killed+"/tcp:%2F%2F127.0.0.1:2.json", []byte(`{"address": "a"}`), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if f := Find("tcp://127.0.0.1:2"); f != nil {

@@ -66,7 +66,8 @@ func (d *dumps) dumpToURL(c *request.Call) (any, error) {
 		return nil, message.PythonError("PermissionError", "dump_cluster_state_to_url: writing dumps on the scheduler is "+
 			"disabled; set scheduler.dump-directory, or write the dump from the client")
 	case !local && strings.Contains(path, "://"):
-		return nil, message.PythonError("ValueError", "dump_cluster_state_to_url: unsupported URL %q: only files under %s can be written", path, c.Options.DumpDirectory)
+		return nil, message.PythonError("ValueError",
+			"dump_cluster_state_to_url: unsupported URL %q: only files under %s can be written", path, c.Options.DumpDirectory)
 	}
 	if filepath.IsAbs(path) {
 		below, err := filepath.Rel(c.Options.DumpDirectory, path)

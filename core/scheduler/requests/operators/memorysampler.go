@@ -53,7 +53,8 @@ type memorySample struct {
 func (s *memorySamplers) start(c *request.Call) (any, error) {
 	m := &memorySampler{client: c.Text("client"), measure: c.Text("measure"), stop: make(chan struct{})}
 	if _, ok := (state.MemoryUse{}).Measure(m.measure); !ok {
-		return nil, message.PythonError("AttributeError", "memory_sampler_start: unknown measure %q: must be one of %s", m.measure, strings.Join(state.MemoryMeasures, ", "))
+		return nil, message.PythonError("AttributeError", "memory_sampler_start: unknown measure %q: must be one of %s",
+			m.measure, strings.Join(state.MemoryMeasures, ", "))
 	}
 	if m.interval = c.Duration("interval", 0); m.interval <= 0 {
 		return nil, message.PythonError("ValueError", "memory_sampler_start: interval must be a positive number of seconds")

@@ -35,7 +35,8 @@ func (d *dumps) dumpScheduler(c *request.Call, exclude []string) (message.Ordere
 		return nil, err
 	}
 	slices.Sort(keys)
-	o = append(o, message.Entry{"transition_log", loop.StoryRows(story)}, message.Entry{"events", dumpEvents(events)}, message.Entry{"logs", logRows(c.Log.Newest(0))})
+	o = append(o, message.Entry{"transition_log", loop.StoryRows(story)},
+		message.Entry{"events", dumpEvents(events)}, message.Entry{"logs", logRows(c.Log.Newest(0))})
 	o = append(o, message.Entry{"extensions", message.OrderedMap{{"publish", d.datasets()}, {"semaphores", dumpSemaphores(semaphores)}}})
 	if !slices.Contains(exclude, "tasks") {
 		tasks, err := dumpTasks(c, keys, exclude)

@@ -83,7 +83,7 @@ func echo(c *request.Call) (any, error) {
 }
 
 // versions returns package versions. A Python client compares them with its own, so it
-// receives the versions of the scheduler's graph reader, falling back to those of the
+// receives the versions of the scheduler's graph reader, falling back to the
 // first Python worker or client. The packages field names additional packages to include.
 func versions(c *request.Call) (any, error) {
 	own := ownVersions(c.Scheduler)

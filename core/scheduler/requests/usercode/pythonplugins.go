@@ -203,7 +203,8 @@ func (p *pythonPlugins) ReceiveGraph(g *loop.SubmittedGraph) {
 		}
 	}
 	fields, err := wire.BodyOpaque(message.NewResponse(message.OrderedMap{
-		{"client", g.Client}, {"keys", g.Keys}, {"tasks", g.Tasks}, {"annotations", annotations}, {"stimulus_id", fmt.Sprintf("update-graph-%d", time.Now().UnixNano())},
+		{"client", g.Client}, {"keys", g.Keys}, {"tasks", g.Tasks}, {"annotations", annotations},
+		{"stimulus_id", fmt.Sprintf("update-graph-%d", time.Now().UnixNano())},
 	}))
 	if err == nil {
 		p.notify("update_graph", "graph", fields)

@@ -120,8 +120,10 @@ func detailFields(t *state.TaskInfo) message.OrderedMap {
 	if t.Blame != "" {
 		blame = t.Blame
 	}
-	o := operators.TaskFields(t).Without("key", "state", "prefix", "dependencies", "dependents", "waiting_on", "waiters", "exception_blame", "exception_text", "traceback_text", "erred_on")
-	return append(o, message.Entry{"dependents", keyRows(t.Dependents)}, message.Entry{"waiting_on", keyRows(t.WaitingOn)}, message.Entry{"waiters", keyRows(t.Waiters)},
+	o := operators.TaskFields(t).Without("key", "state", "prefix", "dependencies", "dependents", "waiting_on", "waiters",
+		"exception_blame", "exception_text", "traceback_text", "erred_on")
+	return append(o, message.Entry{"dependents", keyRows(t.Dependents)},
+		message.Entry{"waiting_on", keyRows(t.WaitingOn)}, message.Entry{"waiters", keyRows(t.Waiters)},
 		message.Entry{"exception_blame", blame}, message.Entry{"exception", &t.Exception}, message.Entry{"traceback", &t.Traceback},
 		message.Entry{"exception_text", t.ExceptionText}, message.Entry{"traceback_text", t.TracebackText}, message.Entry{"erred_on", t.ErredOn})
 }
@@ -207,7 +209,8 @@ func stateSummary(c *request.Call) (any, error) {
 	err := c.Read(func(l *loop.Loop) {
 		m := l.Machine
 		counts := m.Counts()
-		o = append(operators.Identity(c.Scheduler, 0).Without("workers"), message.Entry{"n_tasks", counts.Total()}, message.Entry{"total_occupancy", m.TotalOccupancy()},
+		o = append(operators.Identity(c.Scheduler, 0).Without("workers"), message.Entry{"n_tasks", counts.Total()},
+			message.Entry{"total_occupancy", m.TotalOccupancy()},
 			message.Entry{"bandwidth", m.Bandwidth()}, message.Entry{"transition_counter", int64(m.Transitions())},
 			message.Entry{"idle", m.Idle()}, message.Entry{"saturated", m.Saturated()},
 			message.Entry{"allowed_failures", c.Options.State.AllowedFailures},

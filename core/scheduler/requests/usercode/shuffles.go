@@ -238,5 +238,6 @@ func isConnectionError(err error) bool {
 		return true
 	}
 	class := pickle.Inspect([]byte(message.Text(remote.Exception))).Class
-	return strings.HasPrefix(class, "builtins.Connection") || class == "builtins.OSError" || class == "builtins.TimeoutError" || class == "distributed.comm.core.CommClosedError"
+	return strings.HasPrefix(class, "builtins.Connection") || class == "builtins.OSError" ||
+		class == "builtins.TimeoutError" || class == "distributed.comm.core.CommClosedError"
 }
