@@ -139,10 +139,12 @@ func TestTheCheckFindsCertificatesOfOtherAuthorities(t *testing.T) {
 	dir := t.TempDir()
 	authority, scheduler := certificateFiles(t, dir, "authority", security.Certificate{Cert: other.CAFile}), certificateFiles(t, dir, "scheduler", o.Scheduler)
 	worker := certificateFiles(t, dir, "worker", other.Worker)
-	file := write(t, "cluster.yaml", fmt.Sprintf("distributed:\n  comm:\n    tls:\n      ca-file: %s\n      scheduler: {cert: %s, key: %s}\n      worker: {cert: %s, key: %s}\n",
-		authority.Cert, scheduler.Cert, scheduler.Key, worker.Cert, worker.Key))
+	file := write(t, "cluster.yaml",
+		fmt.Sprintf("distributed:\n  comm:\n    tls:\n      ca-file: %s\n      scheduler: {cert: %s, key: %s}\n      worker: {cert: %s, key: %s}\n",
+			authority.Cert, scheduler.Cert, scheduler.Key, worker.Cert, worker.Key))
 	for _, args := range [][]string{{"config", "check", file}, {"--config", file}} {
-		command(t, environ(t), args...).want(t, exitFailed, file+":5: distributed.comm.tls.scheduler.cert", "is not signed by an authority in distributed.comm.tls.ca-file")
+		command(t, environ(t), args...).want(t, exitFailed, file+":5: distributed.comm.tls.scheduler.cert",
+			"is not signed by a CA in distributed.comm.tls.ca-file")
 	}
 }
 

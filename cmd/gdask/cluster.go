@@ -162,5 +162,6 @@ func (a *app) banner(c *cluster.LocalCluster) {
 		}
 	}
 	runsPython := slices.ContainsFunc(c.Pools(), func(p scaling.Pool) bool { return p.WorkerClass == worker.Python || p.WorkerClass == worker.Dask })
-	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\nInterrupt (Ctrl-C) to close.\n", howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), runsPython))
+	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\nInterrupt (Ctrl-C) to close.\n",
+		howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), runsPython))
 }

@@ -54,7 +54,8 @@ func TestTheCommandRunsAClusterUntilItIsInterrupted(t *testing.T) {
 		"processes": {"--processes"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			args := append(slices.Clone(flags), "--n-workers=2", "--threads-per-worker=1", "--dashboard-address=127.0.0.1:0", "--name=mine", "--memory-limit=0", "--log-level=error")
+			args := append(slices.Clone(flags), "--n-workers=2", "--threads-per-worker=1",
+				"--dashboard-address=127.0.0.1:0", "--name=mine", "--memory-limit=0", "--log-level=error")
 			r := begin(t, environ(t), args...)
 			address := r.says(t, "Scheduler at:")
 			if link := r.says(t, "Dashboard at:"); !strings.HasPrefix(link, "http://127.0.0.1:") {
@@ -75,11 +76,11 @@ func TestTheCommandRunsAClusterUntilItIsInterrupted(t *testing.T) {
 
 func TestAClusterThatCannotStartSaysWhy(t *testing.T) {
 	for says, flags := range map[string][]string{
-		`did you mean "threadpool"?`:      {"--worker-class=treadpool"},
-		`--no-processes does not go with`: {"--worker-class=mycustom", "--no-processes"},
-		`did you mean "tcp`:               {"--protocol=tpc"},
-		`lots`:                            {"--memory-limit=lots"},
-		`did you mean "1.5GiB"?`:          {"--memory-limit=1.5"},
+		`did you mean "threadpool"?`:    {"--worker-class=treadpool"},
+		`--no-processes conflicts with`: {"--worker-class=mycustom", "--no-processes"},
+		`did you mean "tcp`:             {"--protocol=tpc"},
+		`lots`:                          {"--memory-limit=lots"},
+		`did you mean "1.5GiB"?`:        {"--memory-limit=1.5"},
 	} {
 		command(t, environ(t), append(flags, "--dashboard-address=none", "--n-workers=1")...).want(t, exitFailed, says)
 	}
@@ -143,7 +144,8 @@ func TestWorkersFindTheSchedulerByItsFile(t *testing.T) {
 		}
 	}
 	command(t, environ(t), "worker", "--scheduler-file", file, "--death-timeout=20ms").want(t, exitFailed, file, "has no address")
-	command(t, environ(t), "worker", "--scheduler-file", write(t, "s.json", "{}"), "--death-timeout=20ms").want(t, exitFailed, "not a scheduler file")
+	command(t, environ(t), "worker", "--scheduler-file", write(t, "s.json", "{}"), "--death-timeout=20ms").want(t,
+		exitFailed, "invalid or incomplete scheduler file")
 	command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--pid-file", dir).want(t, exitFailed, "pid file")
 }
 
@@ -298,7 +300,8 @@ func TestHowToConnectIsPossible(t *testing.T) {
 // A `dask scheduler` command line from a unit file or image must also work with `gdask
 // scheduler`.
 func TestFlagsOfDasksScheduler(t *testing.T) {
-	s := begin(t, environ(t), "scheduler", "--port=0", "--no-dashboard", "--no-show", "--use-xheaders", "true", "--no-jupyter", "--preload=true", "--preload-argv=x")
+	s := begin(t, environ(t), "scheduler", "--port=0", "--no-dashboard", "--no-show", "--use-xheaders", "true",
+		"--no-jupyter", "--preload=true", "--preload-argv=x")
 	s.says(t, "Scheduler at:")
 	s.cancel()
 	s.awaitEnd(t)

@@ -77,7 +77,8 @@ func TestConfigCheckAsksPlugins(t *testing.T) {
 		command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", text)).want(t, c.code, c.says)
 	}
 	builtin := "plugins:\n  worker:\n    subprocess:\n      config: {zebra: small}\n"
-	command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", builtin)).want(t, exitFailed, `plugins.worker.subprocess.config.zebra: unknown key`)
+	command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", builtin)).want(t, exitFailed,
+		`plugins.worker.subprocess.config.zebra: unknown key`)
 }
 
 // withDemo writes a configuration that uses this test binary as the demo plugin.
@@ -87,12 +88,14 @@ func withDemo(t *testing.T, config string) (path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return write(t, "c.yaml", "worker-class: demo\nplugins:\n  worker:\n    demo:\n      cmd: "+self+"\n      env: {"+pluginEnv+": 1.2.3}\n      config:\n"+config)
+	return write(t, "c.yaml",
+		"worker-class: demo\nplugins:\n  worker:\n    demo:\n      cmd: "+self+"\n      env: {"+pluginEnv+": 1.2.3}\n      config:\n"+config)
 }
 
 func TestConfigurationsOfPluginsAreReadLikeGdasksOwnKeys(t *testing.T) {
 	for _, config := range []string{
-		"buffer: 1.5MiB", "buffer: 100", "idle_wait: 2 minutes", "idle-wait: 0.5", "cpus: 0", `cpus: "0,1"`, "cpus: [0, '1']", "files: 4k", "files: 64KiB", "Names: {a: 5}",
+		"buffer: 1.5MiB", "buffer: 100", "idle_wait: 2 minutes", "idle-wait: 0.5", "cpus: 0", `cpus: "0,1"`,
+		"cpus: [0, '1']", "files: 4k", "files: 64KiB", "Names: {a: 5}",
 		"buffer:", "model: null",
 	} {
 		command(t, environ(t), "config", "check", "--config", withDemo(t, "        "+config+"\n")).want(t, exitOK, "configuration is valid")
@@ -109,7 +112,8 @@ func TestTheSchemaKnowsTheInstalledPlugins(t *testing.T) {
 	if schema := strings.TrimSpace(r.out); !json.Valid([]byte(schema)) || strings.Contains(schema, `"mute"`) {
 		t.Errorf("the schema is %s", schema)
 	}
-	command(t, environ(t), "config", "schema", "--config", write(t, "c.yaml", "clutser: {}\n")).want(t, exitOK, "omits the configuration of plugins: ", "did you mean cluster?", `"n-workers"`)
+	command(t, environ(t), "config", "schema", "--config", write(t, "c.yaml", "clutser: {}\n")).want(t, exitOK,
+		"omits the configuration of plugins: ", "did you mean cluster?", `"n-workers"`)
 }
 
 func TestTextsInConfigurationsOfPluginsStayAsTheyWereTyped(t *testing.T) {
@@ -132,9 +136,9 @@ func TestAllMistakesInTheConfigurationOfAPluginHaveALine(t *testing.T) {
 	for _, args := range [][]string{{"config", "check"}, {"--n-workers=1", "--dashboard-address=none"}} {
 		command(t, environ(t), append(args, "--config", path)...).want(t, exitFailed,
 			path+`:8: plugins.worker.demo.config.model: there is no model "x.bin"`+"\n",
-			path+`:9: plugins.worker.demo.config.buffer: "64 XB" has the unknown unit "XB"`,
+			path+`:9: plugins.worker.demo.config.buffer: invalid size "64 XB": unknown unit "XB"`,
 			path+`:10: plugins.worker.demo.config.idle-wait: "-5s" is negative`,
-			path+`:11: plugins.worker.demo.config.cpus: "two" is not a whole number`,
+			path+`:11: plugins.worker.demo.config.cpus: invalid integer "two"`,
 			path+`:12: plugins.worker.demo.config.flies: unknown key; did you mean "files"?`)
 	}
 }

@@ -42,7 +42,8 @@ func TestDeprecatedFlagsWorkAndWarn(t *testing.T) {
 	if err != nil || s.Options.Host != "127.0.0.2" || s.Options.Scheduler.DashboardAddress != ":8788" {
 		t.Errorf("%+v, %v", s, err)
 	}
-	if text := out.String(); !strings.Contains(text, "use --host") || !strings.Contains(text, "use --dashboard-address") || strings.Contains(text, "cluster.host") {
+	if text := out.String(); !strings.Contains(text, "use --host") ||
+		!strings.Contains(text, "use --dashboard-address") || strings.Contains(text, "cluster.host") {
 		t.Errorf("it printed\n%s", text)
 	}
 }

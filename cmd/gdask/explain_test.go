@@ -17,16 +17,17 @@ func TestCommandsFailWhenNobodyListens(t *testing.T) {
 	for _, args := range [][]string{{"explain", address, "x"}, {"dump", address}} {
 		command(t, environ(t), args...).want(t, operate.ExitNoCluster, "cannot reach a scheduler at "+address, "refused", "check that it is running")
 	}
-	const stays = "which stays when its scheduler is killed"
-	command(t, environ(t), "dump", "--scheduler-file", file).want(t, operate.ExitNoCluster, "cannot reach a scheduler at "+address, "scheduler file "+file, stays)
+	const stays = "which may have been left behind by a killed scheduler"
+	command(t, environ(t), "dump", "--scheduler-file", file).want(t, operate.ExitNoCluster,
+		"cannot reach a scheduler at "+address, "scheduler file "+file, stays)
 	command(t, environ(t), "worker", "--scheduler-file", file, "--death-timeout=200ms").want(t, exitFailed, "scheduler file "+file, stays)
 }
 
 func TestMalformedAddressesAreNotTried(t *testing.T) {
 	for address, problem := range map[string]string{
-		"tcp://host:87x6": `address "host:87x6": port "87x6" is not a number`,
-		"host:87x6":       `address "host:87x6": port "87x6" is not a number`,
-		"tcp://127.0.0.1": `missing port number; write host:port`,
+		"tcp://host:87x6": `address "host:87x6": port "87x6" must be a number`,
+		"host:87x6":       `address "host:87x6": port "87x6" must be a number`,
+		"tcp://127.0.0.1": `missing port number; use host:port`,
 	} {
 		for _, args := range [][]string{{"status", address}, {"worker", address}} {
 			r := command(t, environ(t), args...)

@@ -59,7 +59,8 @@ func TestFlagsSetTheirKeys(t *testing.T) {
 	if r := o.Worker.Resources; r["GPU"] != 2 || r["MEM"] != 10e9 {
 		t.Errorf("resources %v", r)
 	}
-	if o.Plugins.Lifetime.Duration.Hours() != 1 || !o.Plugins.Lifetime.Restart || o.Worker.Preload.Names[0] != "a" || o.Worker.Preload.Args[0] != "c" || o.Plugins.Nanny.Preload.Names[0] != "b" {
+	if o.Plugins.Lifetime.Duration.Hours() != 1 || !o.Plugins.Lifetime.Restart || o.Worker.Preload.Names[0] != "a" ||
+		o.Worker.Preload.Args[0] != "c" || o.Plugins.Nanny.Preload.Names[0] != "b" {
 		t.Errorf("%+v", o)
 	}
 	if o.Security.Scheduler.Cert != "/c" || o.Security.Worker.Cert != "/c" || o.Security.Client.Cert != "" {

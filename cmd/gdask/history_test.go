@@ -38,7 +38,7 @@ func TestHistoryErrorsAndCheckOfARunningCluster(t *testing.T) {
 		t.Fatal("the task has not failed")
 	}
 	ask(exitOK, "errors --last 1h", "empty: 2 failures (1 retried)", "file 7 is empty", "ATTEMPT", ".test (process ")
-	ask(exitOK, "top", "1 worker, 1 thread", "tasks of empty have failed 2 times", "KIND", "WORKER")
+	ask(exitOK, "top", "1 worker, 1 thread", "empty tasks failed 2 times", "KIND", "WORKER")
 	report := t.TempDir() + "/report.html"
 	ask(exitOK, "report --last 1h -o "+report)
 	if page, err := os.ReadFile(report); err != nil || !strings.Contains(string(page), "empty: 2 failures") {
@@ -51,8 +51,8 @@ func TestHistoryErrorsAndCheckOfARunningCluster(t *testing.T) {
 	if _, err := c.Admin().Explain(t.Context(), waiting); err != nil {
 		t.Fatal(err)
 	}
-	ask(operate.ExitProblems, "status --check", "1 task cannot run, because there are no workers")
-	ask(exitOK, "explain", "1 task cannot run, because there are no workers. Start some")
+	ask(operate.ExitProblems, "status --check", "1 task cannot run because there are no workers")
+	ask(exitOK, "explain", "1 task cannot run because there are no workers. Start workers")
 	ask(exitOK, "history empty", "MINUTE", "scaled the cluster to 0 workers, by ", ".test (process ", "worker 0 left")
 	var h status.History
 	if err := json.Unmarshal([]byte(ask(exitOK, "history --json")), &h); err != nil || h.Kinds[0].Workers[0].Runs.Failed != 2 {

@@ -25,7 +25,8 @@ plugins:
 	address := r.says(t, "Scheduler at:")
 	r.says(t, "2, waiting for kubernetes to start them")
 	r.says(t, "pod gdask-")
-	command(t, env, "status", address).want(t, exitOK, "2 queued (pod gdask-", "Unschedulable: 0/1 nodes are available: 1 node(s) didn't match Pod's node affinity/selector")
+	command(t, env, "status", address).want(t, exitOK, "2 queued (pod gdask-",
+		"Unschedulable: 0/1 nodes are available: 1 node(s) didn't match Pod's node affinity/selector")
 	command(t, env, "explain", address).want(t, exitOK, "2 queued (pod gdask-")
 	r.close(t)
 }

@@ -65,7 +65,8 @@ metadata: {name: state}
 spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /nothing}}
 `))
 	k.Kubectl("create", "secret", "generic", "gdask", "--from-literal="+security.TokenEnv+"="+token)
-	k.Kubectl("apply", "--validate=strict", "--filename="+manifests(t, "scheduler.yaml", port, states), "--filename="+manifests(t, "workers.yaml", port, states))
+	k.Kubectl("apply", "--validate=strict", "--filename="+manifests(t, "scheduler.yaml", port, states),
+		"--filename="+manifests(t, "workers.yaml", port, states))
 	k.Kubectl("wait", "pod/gdask-scheduler-0", "--for=jsonpath={.status.phase}=Running", "--timeout=1m")
 
 	client, err := gdask.NewClient(ctx, "tcp://127.0.0.1:"+port, gdask.ClientOptions{NotDefault: true, Security: security.Options{Token: token}})

@@ -16,7 +16,8 @@ func TestDasksFilesNeverKeepAClusterFromStarting(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(directory, "distributed.yaml"), []byte(file), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return command(t, append(env, "DASK_CONFIG="+directory), append(append([]string{"run", "--n-workers=1", "--no-dashboard"}, flags...), "--", "echo", "it runs")...)
+		return command(t, append(env, "DASK_CONFIG="+directory),
+			append(append([]string{"run", "--n-workers=1", "--no-dashboard"}, flags...), "--", "echo", "it runs")...)
 	}
 	for file, warning := range map[string]string{
 		certificates: "ca-file",

@@ -114,7 +114,7 @@ func TestWorkersDoNotRegisterWithAnotherUser(t *testing.T) {
 			_ = nc.Close()
 		}
 	}()
-	command(t, environ(t), "worker", "tcp://"+l.Addr().String(), "--nthreads=1").want(t, exitFailed, "belongs to the user with the id 65534")
+	command(t, environ(t), "worker", "tcp://"+l.Addr().String(), "--nthreads=1").want(t, exitFailed, "is run by UID 65534")
 	_ = listener.Close()
 	<-ended
 	if received.Len() == 0 || bytes.Contains(received.Bytes(), []byte("register")) {
@@ -210,12 +210,14 @@ func TestOtherUsersOfTheMachineCannotUseACluster(t *testing.T) {
 	}
 	function := []byte("cos\nsystem\n(S'true'\ntR.")
 	for server, operations := range map[string][]string{
-		scheduler:     {"identity", "run_function", "broadcast", "register_scheduler_plugin", "register_worker_plugin", "register_nanny_plugin", "restart", "retire_workers", "terminate"},
+		scheduler: {"identity", "run_function", "broadcast", "register_scheduler_plugin", "register_worker_plugin",
+			"register_nanny_plugin", "restart", "retire_workers", "terminate"},
 		workerAddress: {"run", "plugin-add", "get_data", "terminate"},
 		nanny.Text():  {"run", "plugin_add", "kill", "restart", "terminate"},
 	} {
 		for _, op := range operations {
-			if _, err := ask(t.Context(), otherUser, server, nil, op, "function", function, "plugin", function, "name", "x"); err == nil || !strings.Contains(err.Error(), "accepts only its own user") {
+			if _, err := ask(t.Context(), otherUser, server, nil, op, "function", function, "plugin", function, "name",
+				"x"); err == nil || !strings.Contains(err.Error(), "only accepts local processes of the same user") {
 				t.Errorf("%s at %s as a client of Dask: %v", op, server, err)
 			}
 		}
@@ -249,7 +251,7 @@ func TestUsersWithoutAnIDInTheNamespaceAreUnknown(t *testing.T) {
 	}
 	for _, user := range users {
 		_, err := ask(t.Context(), user, address, nil, "identity")
-		if err == nil || !strings.Contains(err.Error(), "the id 65534 stands for many users in this user namespace") {
+		if err == nil || !strings.Contains(err.Error(), "UID 65534 is shared by all unmapped users in this user namespace") {
 			t.Errorf("user %d: %v", user, err)
 		}
 	}

@@ -30,7 +30,10 @@ import (
 )
 
 func (a *app) pluginCommand() *cobra.Command {
-	sub := func(use, short string, least, most int, what string, f func(ctx context.Context, s *settings.Settings, args []string, asJSON bool) error) *cobra.Command {
+	sub := func(
+		use, short string, least, most int, what string,
+		f func(ctx context.Context, s *settings.Settings, args []string, asJSON bool) error,
+	) *cobra.Command {
 		cmd, asJSON := &cobra.Command{Use: use, Short: short, Args: arguments(least, most, what)}, false
 		settings.AddPluginDirFlag(cmd.Flags())
 		addJSONFlag(cmd.Flags(), &asJSON)
@@ -91,7 +94,8 @@ type pluginKind struct {
 
 func (k knownPlugins) kinds() []pluginKind {
 	return []pluginKind{
-		{pluginhandshake.KindWorker, "worker class", k.List, func(name string) (catalog.Entry, error) { return k.Resolve(cluster.WorkerClass(name)) }, k.Describe},
+		{pluginhandshake.KindWorker, "worker class", k.List,
+			func(name string) (catalog.Entry, error) { return k.Resolve(cluster.WorkerClass(name)) }, k.Describe},
 		{pluginhandshake.KindComm, "comm protocol", k.CommPlugins().List, k.CommPlugins().Resolve, k.CommPlugins().Describe},
 		{pluginhandshake.KindCluster, "cluster manager", k.managers.List, k.managers.Resolve, k.managers.Describe},
 	}
@@ -290,7 +294,9 @@ func (a *app) inspectPlugin(ctx context.Context, s *settings.Settings, args []st
 		return err
 	}
 	if e.Builtin && asJSON {
-		return operate.WriteJSON(a.out, inspectedPlugin{Builtin: true, Description: sdk.Description{Kind: e.Kind, Name: e.Name, ConfigSchema: managerSchema(e)}})
+		return operate.WriteJSON(a.out, inspectedPlugin{
+			Builtin: true, Description: sdk.Description{Kind: e.Kind, Name: e.Name, ConfigSchema: managerSchema(e)},
+		})
 	}
 	if e.Builtin {
 		_, err = fmt.Fprintf(a.out, "%s is a builtin %s in gdask %s\n%s", e.Name, known.title(e.Kind), versionText(), describeManagerConfig(e))

@@ -49,8 +49,8 @@ func TestPluginListShowsWhichPluginsCanBeUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := command(t, environ(t), "plugin", "list", "--plugin-dir", dir)
-	r.want(t, exitOK, "KIND", "would replace the builtin", "may be changed by every user", `says that it is the worker plugin "demo", not "renamed"`,
-		`"demo-1.2.3" is not a valid name`, "there are no plugins of this kind")
+	r.want(t, exitOK, "KIND", "would replace the built-in", "is world-writable", `identifies as the worker plugin "demo", not "renamed"`,
+		`invalid name "demo-1.2.3"`, "unknown plugin kind")
 	states := map[string]string{}
 	for line := range strings.SplitSeq(strings.TrimSpace(r.out), "\n") {
 		f := strings.Fields(line)
@@ -66,10 +66,10 @@ func TestPluginListShowsWhichPluginsCanBeUsed(t *testing.T) {
 func TestWhyAPluginDoesNotStartIsToldEverywhere(t *testing.T) {
 	dir := t.TempDir()
 	for name, c := range map[string]struct{ text, want string }{
-		"crash":   {"#!/bin/sh\necho cannot find libcuda.so >&2\nexit 3\n", "it ended before its handshake (exit code 3)"},
-		"windows": {"#!/bin/sh\r\n", "line ends of Windows"},
-		"newer":   {"#!/bin/sh\necho '1|2|unix|/s|grpc'\n", "speaks only version 2 of the handshake"},
-		"server":  {"#!/bin/sh\necho listening\n", "its first line of standard output is not a handshake"},
+		"crash":   {"#!/bin/sh\necho cannot find libcuda.so >&2\nexit 3\n", "exited before the handshake (exit code 3)"},
+		"windows": {"#!/bin/sh\r\n", "Windows line endings"},
+		"newer":   {"#!/bin/sh\necho '1|2|unix|/s|grpc'\n", "supports only version 2 of the handshake"},
+		"server":  {"#!/bin/sh\necho listening\n", "first line of stdout is not a handshake"},
 	} {
 		path := filepath.Join(dir, "gdask-plugin-worker-"+name)
 		if err := os.WriteFile(path, []byte(c.text), 0o755); err != nil {
@@ -112,7 +112,7 @@ func TestPluginInspectPrintsWhatThePluginSaysOfItself(t *testing.T) {
 	r := command(t, environ(t), "plugin", "inspect", "demo", "--plugin-dir", dir)
 	r.want(t, exitOK, path+"\n", `  "version": "1.2.3"`, `  "services": [`, `"config_schema": {`)
 	command(t, environ(t), "plugin", "inspect", "threadpool").want(t, exitOK, "builtin worker class")
-	command(t, environ(t), "plugin", "inspect", "ssh").want(t, exitOK, "plugins.cluster.ssh.config", "machines that run workers")
+	command(t, environ(t), "plugin", "inspect", "ssh").want(t, exitOK, "plugins.cluster.ssh.config", "hosts to run workers on")
 	command(t, environ(t), "plugin", "inspect", "demmo", "--plugin-dir", dir).want(t, exitFailed, `plugin "demmo" not found; did you mean "demo"?`)
 	command(t, environ(t), "plugin", "inspect", "my.module.Class").want(t, exitFailed, "Python import paths")
 	command(t, environ(t), "plugin", "inspect", "mute", "--plugin-dir", dir).want(t, exitFailed, "is not a handshake")
@@ -134,7 +134,7 @@ func TestPluginVerifyPrintsTheChecksum(t *testing.T) {
 func TestPluginTestOfABuiltinClass(t *testing.T) {
 	r := command(t, environ(t), "plugin", "test", "subprocess", "--run", "^(handshake|worker)/")
 	r.want(t, exitOK, "ok    handshake/health", "ok    worker/cancel", "all 18 cases passed")
-	if strings.Contains(r.out, "how they are refused") || strings.Contains(r.out, "static/") {
+	if strings.Contains(r.out, "only checks that tasks are rejected") || strings.Contains(r.out, "static/") {
 		t.Error(r.out)
 	}
 }
@@ -143,7 +143,7 @@ func TestPluginTestOfAFileThatIsNoPlugin(t *testing.T) {
 	dir := t.TempDir()
 	path := script(t, dir, "demo", demo)
 	r := command(t, environ(t), "plugin", "test", path, "--run", "^static/|handshake/line")
-	r.want(t, exitFailed, "ok    static/file", "ok    static/semver", "FAIL  static/describe", "services", "the rule: ", "what to do: ",
+	r.want(t, exitFailed, "ok    static/file", "ok    static/semver", "FAIL  static/describe", "services", "rule: ", "to fix: ",
 		"FAIL  static/no-host", "FAIL  handshake/line", "Error: 4 of 6 cases failed")
 	command(t, environ(t), "plugin", "test", "demo", "--plugin-dir", dir, "--run", "semver").want(t, exitOK, "all 1 cases passed")
 	command(t, environ(t), "plugin", "test", "demo", "--plugin-dir", dir, "--run", "zebra").want(t, exitUsage, "static/file")
@@ -161,5 +161,5 @@ func TestPluginTestGivesThePluginItsSettings(t *testing.T) {
 	}
 	file := write(t, "c.yaml", "plugins:\n  worker:\n    demo: {args: [--fast], env: {VERSION: 4.5.6}}\n")
 	r := command(t, environ(t), "plugin", "test", "demo", "--plugin-dir", dir, "--config", file, "--run", "^static/(semver|describe)")
-	r.want(t, exitFailed, "ok    static/semver", `the name is "--fast describe"`)
+	r.want(t, exitFailed, "ok    static/semver", `name is "--fast describe"`)
 }

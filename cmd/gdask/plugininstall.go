@@ -168,7 +168,8 @@ func (in *installation) tell(p installedPlugin) error {
 	if !p.Changed {
 		done = "already installed"
 	}
-	_, err := fmt.Fprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", done, lockfile.Key(p.Kind, p.Name), p.Version, p.Path, p.LockFile,
+	_, err := fmt.Fprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", done,
+		lockfile.Key(p.Kind, p.Name), p.Version, p.Path, p.LockFile,
 		in.commandLine(skeleton.Flag(p.Kind, p.Name)))
 	return err
 }

@@ -107,7 +107,7 @@ func TestWhatIsNoUsablePluginIsNotInstalled(t *testing.T) {
 		describes("scheduler", "x"):        "is not supported by this version of gdask",
 		describes("worker", "../x"):        "is not supported by this version of gdask",
 		describes("worker", "x"):           "not a handshake",
-		describes("worker", "threadpool"):  "would replace the builtin",
+		describes("worker", "threadpool"):  "would replace the built-in",
 	} {
 		r := command(t, env, "plugin", "install", write(t, "p", text))
 		r.want(t, exitFailed, "failed to install", want)
@@ -136,19 +136,21 @@ func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(text)))
 	first, second := environ(t), environ(t)
 	command(t, first, "--config", config, "plugin", "install", server.URL+"/demo", "--sha256", strings.Repeat("0", 64)).want(t, exitFailed, "got sha256:"+sum)
-	command(t, first, "--config", config, "plugin", "install", server.URL+"/demo", "--sha256", sum).want(t, exitOK, lock, "gdask --config "+config+" --worker-class=demo")
+	command(t, first, "--config", config, "plugin", "install", server.URL+"/demo", "--sha256", sum).want(t, exitOK, lock,
+		"gdask --config "+config+" --worker-class=demo")
 	if _, err := os.Stat(lockPath(first)); err == nil {
 		t.Error("the lock file is not beside the configuration alone")
 	}
 
-	missing, advice := command(t, second, "config", "check", config), "install it by `gdask --config "+config+" plugin install`"
-	missing.want(t, exitFailed, `the worker plugin "demo" is not installed, but `+lock+" names it", advice)
+	missing, advice := command(t, second, "config", "check", config), `run "gdask --config `+config+` plugin install"`
+	missing.want(t, exitFailed, `worker plugin "demo" is not installed, but it is listed in `+lock, advice)
 	if strings.Count(missing.err, advice) != 1 {
 		t.Errorf("it says so more than once:\n%s", missing.err)
 	}
 	command(t, second, "--config", config, "plugin", "list").want(t, exitOK, "missing")
 	text += "# changed\n"
-	command(t, second, "--config", config, "plugin", "install").want(t, exitFailed, "failed to install worker/demo", "checksum mismatch", "if you trust the new contents")
+	command(t, second, "--config", config, "plugin", "install").want(t, exitFailed, "failed to install worker/demo",
+		"checksum mismatch", "if you trust the new contents")
 	if got := names(t, filepath.Dir(installedPath(second))); got != "" {
 		t.Errorf("the plugin directory has %s", got)
 	}
@@ -188,8 +190,8 @@ func TestAStartRefusesAFileThatIsNotTheLockedOne(t *testing.T) {
 	}
 	t.Setenv("HOME", homeOf(env)) // clusters read the real environment
 	start := []string{"run", "--worker-class=demo", "--n-workers=1", "--dashboard-address=none", "--", "true"}
-	advice := "is not the file that " + lockPath(env) + " names"
-	command(t, env, start...).want(t, exitFailed, advice, "`gdask plugin install` puts that back")
+	advice := "does not match " + lockPath(env)
+	command(t, env, start...).want(t, exitFailed, advice, `run "gdask plugin install" to restore the locked file`)
 	command(t, env, "plugin", "verify", "demo").want(t, exitFailed, advice)
 	command(t, env, "plugin", "list").want(t, exitOK, "differs", advice)
 	command(t, env, "config", "check").want(t, exitOK, advice, "configuration is valid") // this configuration uses another class
@@ -295,7 +297,8 @@ func goEnviron(t *testing.T, more ...string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return environ(t, append(more, "GOCACHE="+strings.TrimSpace(string(out)), "GOMODCACHE="+t.TempDir(), "GOFLAGS=-modcacherw", "GOTOOLCHAIN=local", "GOPRIVATE=example.com")...)
+	return environ(t, append(more, "GOCACHE="+strings.TrimSpace(string(out)), "GOMODCACHE="+t.TempDir(),
+		"GOFLAGS=-modcacherw", "GOTOOLCHAIN=local", "GOPRIVATE=example.com")...)
 }
 
 // moduleFiles returns a dependency-free module whose program executes the demo plugin.
@@ -307,7 +310,8 @@ func moduleFiles(t *testing.T, module, version string) map[string]string {
 	}
 	return map[string]string{
 		"go.mod": "module " + module + "\n\ngo 1.26.0\n",
-		"main.go": fmt.Sprintf("package main\n\nimport (\n\t\"os\"\n\t\"syscall\"\n)\n\nfunc main() {\n\tpanic(syscall.Exec(%q, os.Args, append(os.Environ(), %q)))\n}\n",
+		"main.go": fmt.Sprintf("package main\n\nimport (\n\t\"os\"\n\t\"syscall\"\n)\n\nfunc main() "+
+			"{\n\tpanic(syscall.Exec(%q, os.Args, append(os.Environ(), %q)))\n}\n",
 			self, pluginEnv+"="+version),
 	}
 }
@@ -355,7 +359,8 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 	env := goEnviron(t, fromRepository...)
 	command(t, env, "plugin", "install", module).want(t, exitOK, "installed worker/demo 1.0.0") // the latest tag
 	locked := textOf(t, lockPath(env))
-	if !strings.Contains(locked, "source: "+module+"@v1.0.0\n") || !strings.Contains(locked, "module-checksum: h1:") || !strings.Contains(locked, "go: "+runtime.Version()) {
+	if !strings.Contains(locked, "source: "+module+"@v1.0.0\n") || !strings.Contains(locked, "module-checksum: h1:") ||
+		!strings.Contains(locked, "go: "+runtime.Version()) {
 		t.Errorf("lock file:\n%s", locked)
 	}
 	command(t, env, "plugin", "install", module+"@replaced").want(t, exitFailed, "replace or exclude directives", "plugin install ./DIRECTORY")

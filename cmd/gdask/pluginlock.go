@@ -37,7 +37,10 @@ func (a *app) missingPlugins(lock *lockfile.File, entries []catalog.Entry) (miss
 	for _, key := range lock.Keys() {
 		kind, name, _ := strings.Cut(key, "/")
 		if !slices.ContainsFunc(entries, func(e catalog.Entry) bool { return !e.Builtin && e.Kind == kind && e.Name == name }) {
-			missing = append(missing, catalog.Entry{Kind: kind, Name: name, Problem: "listed in plugins.lock but not installed; run `" + a.commandLine("plugin install") + "`"})
+			missing = append(missing, catalog.Entry{
+				Kind: kind, Name: name,
+				Problem: "listed in plugins.lock but not installed; run `" + a.commandLine("plugin install") + "`",
+			})
 		}
 	}
 	return missing

@@ -94,7 +94,7 @@ func TestNewPluginSaysThatItsNameIsTaken(t *testing.T) {
 	env := environ(t, "GDASK_PLUGIN_PATH="+plugins)
 	command(t, env, "plugin", "new", "shout").want(t, exitOK, "plugin shout already exists: "+taken)
 	command(t, env, "plugin", "test", "./gdask-plugin-worker-shout").want(t, exitFailed, "is a directory; build the plugin")
-	command(t, env, "plugin", "verify", "./gdask-plugin-worker-shout").want(t, exitFailed, "give a name and not a path")
+	command(t, env, "plugin", "verify", "./gdask-plugin-worker-shout").want(t, exitFailed, "expected a name, not a path")
 }
 
 func TestNewPluginWithoutACheckout(t *testing.T) {

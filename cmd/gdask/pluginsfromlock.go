@@ -90,5 +90,6 @@ func (in *installation) compare(e install.Executable, key string, locked lockfil
 		return fmt.Errorf("checksum mismatch for %s built with %s: got %s, %s expects %s; the Go settings may differ; to accept this build, run: %s",
 			locked.Source, e.Go, e.Checksum, in.settings.LockFile, locked.Checksum, again)
 	}
-	return fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s; if you trust the new contents, run: %s", locked.Source, e.Checksum, in.settings.LockFile, locked.Checksum, again)
+	return fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s; if you trust the new contents, run: %s",
+		locked.Source, e.Checksum, in.settings.LockFile, locked.Checksum, again)
 }

@@ -79,7 +79,7 @@ func TestAnyProgramRunsOnACluster(t *testing.T) {
 	if err := json.Unmarshal([]byte(r.out), &list); err != nil || len(list) != 1 || list[0].ID != id || !list[0].Stored || len(list[0].Workers) != 1 {
 		t.Errorf("%v in\n%s%s", err, r.out, r.err)
 	}
-	command(t, env, "programs", "remove", address, "other").want(t, exitFailed, `no program "other"`)
+	command(t, env, "programs", "remove", address, "other").want(t, exitFailed, `program "other" not found`)
 	command(t, env, "programs", "remove", address, id[:8]).want(t, exitOK, "removed users-program")
 	command(t, env, "programs", address).want(t, exitOK, "no programs")
 	w.close(t)
@@ -98,8 +98,10 @@ func TestProgramsTest(t *testing.T) {
 		t.Fatal(err)
 	}
 	env := environ(t)
-	command(t, env, "programs", "test", "--run", "host/(hello|cancel|large)", self).want(t, exitOK, "ok    host/hello", "ok    host/cancel", "all 3 cases passed")
-	command(t, env, "programs", "test", "--run", "host/hello", "true", "--run", "x").want(t, exitFailed, "FAIL  host/hello", "the process ended (exit status 0)", "gdask.Main", "most cases were left out")
+	command(t, env, "programs", "test", "--run", "host/(hello|cancel|large)", self).want(t, exitOK, "ok    host/hello",
+		"ok    host/cancel", "all 3 cases passed")
+	command(t, env, "programs", "test", "--run", "host/hello", "true", "--run", "x").want(t, exitFailed,
+		"FAIL  host/hello", "the process exited (exit status 0)", "gdask.Main", "skipped most cases")
 	command(t, env, "programs", "test", "--run", "zebra", self).want(t, exitUsage, "host/hello")
 	command(t, env, "programs", "test", "./no-such-file").want(t, exitFailed, "no-such-file")
 }

@@ -48,7 +48,8 @@ func TestAContainerWithAReadOnlyRootNeedsOnlyTMPDIR(t *testing.T) {
 	}
 	nowhere := spawnChanged(t, inContainer(""), cluster...)
 	nowhere.ends(t, exitFailed)
-	if want := fmt.Sprintf("set XDG_RUNTIME_DIR to one with a short path to which this user (id %d) can write", os.Getuid()); !strings.Contains(nowhere.err.String(), want) {
+	if want := fmt.Sprintf("set XDG_RUNTIME_DIR to a short path that the current user (uid %d) can write to",
+		os.Getuid()); !strings.Contains(nowhere.err.String(), want) {
 		t.Errorf("%q lacks %q", nowhere.err, want)
 	}
 }

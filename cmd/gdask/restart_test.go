@@ -53,7 +53,7 @@ func (s *session) stopScheduler(t *testing.T) {
 	t.Helper()
 	s.scheduler.signal(t, syscall.SIGTERM)
 	s.scheduler.ends(t, exitOK)
-	for _, want := range []string{"wait for the next one", "gdask stop", "waiting for up to"} {
+	for _, want := range []string{"wait for a new scheduler", "gdask stop", "waiting for up to"} {
 		if !strings.Contains(s.scheduler.err.String(), want) {
 			t.Errorf("%q is missing in the log:\n%s", want, s.scheduler.err)
 		}

@@ -240,7 +240,8 @@ func flagError(cmd *cobra.Command, err error) error {
 
 // otherFlags maps flag names used by Dask or by other commands to their equivalents.
 var otherFlags = map[string]string{
-	"--nthreads": "--threads-per-worker", "--threads": "--threads-per-worker", "--cores": "--threads-per-worker", "--nworkers": "--n-workers", "--workers": "--n-workers",
+	"--nthreads": "--threads-per-worker", "--threads": "--threads-per-worker", "--cores": "--threads-per-worker",
+	"--nworkers": "--n-workers", "--workers": "--n-workers",
 	"--threads-per-worker": "--nthreads", "--n-workers": "--nworkers", "--scheduler-port": "--port", "--temporary-directory": "--local-directory",
 	"--silence-logs": "--log-level", "--memory": "--memory-limit", "--manager": "--cluster", "--plugin-path": "--plugin-dir",
 }

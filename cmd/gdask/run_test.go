@@ -132,7 +132,8 @@ func TestProcessesThatAProgramLeavesDoNotDelayTheEnd(t *testing.T) {
 
 // Python programs read a cluster's certificates only from Dask's environment variables.
 func TestProgramsGetTheCertificatesOfTheirCluster(t *testing.T) {
-	c := spawnRun(t, []string{"--security"}, "sh", "-c", `echo "$DASK_SCHEDULER_ADDRESS $DASK_DISTRIBUTED__COMM__TLS__CA_FILE"; echo "$DASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT $DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY"`)
+	c := spawnRun(t, []string{"--security"}, "sh", "-c", `echo "$DASK_SCHEDULER_ADDRESS `+
+		`$DASK_DISTRIBUTED__COMM__TLS__CA_FILE"; echo "$DASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT $DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY"`)
 	c.ends(t, exitOK)
 	if out := c.out.String(); !strings.HasPrefix(out, "tls://") || strings.Count(out, "BEGIN CERTIFICATE") != 2 || !strings.Contains(out, "BEGIN PRIVATE KEY") {
 		t.Errorf("the program has\n%s", out)

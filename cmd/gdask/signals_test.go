@@ -155,7 +155,7 @@ func TestSecondInterruptKills(t *testing.T) {
 	defer func() { _ = running.Close() }()
 	c.signal(t, syscall.SIGINT)
 	c.err.await(t, "gdask: shutting down; interrupt again to kill", c.done)
-	waiting := c.err.await(t, "waiting for workers to end", c.done) // logged after a second, so the next signal is not ignored
+	waiting := c.err.await(t, "waiting for workers to exit", c.done) // logged after a second, so the next signal is not ignored
 	if !strings.Contains(waiting, "cmdtest.stubborn") {
 		t.Errorf("it does not say which task is waited for: %s", waiting)
 	}

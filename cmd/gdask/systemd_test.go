@@ -17,7 +17,8 @@ func unitLines(t *testing.T, path string) []string {
 		t.Fatal(err)
 	}
 	return slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool {
-		return slices.ContainsFunc([]string{"#", "Description=", "User=", "ExecSearchPath="}, func(prefix string) bool { return strings.HasPrefix(line, prefix) })
+		return slices.ContainsFunc([]string{"#", "Description=", "User=", "ExecSearchPath="},
+			func(prefix string) bool { return strings.HasPrefix(line, prefix) })
 	})
 }
 

@@ -37,7 +37,8 @@ func TestTheVersionIsPrinted(t *testing.T) {
 func TestTheVersionNamesItsCommit(t *testing.T) {
 	const hash = "03d529e31e824699ce93e28eff8a082fa619277c"
 	vcs := func(modified string) []debug.BuildSetting {
-		return []debug.BuildSetting{{Key: "vcs.revision", Value: hash}, {Key: "vcs.time", Value: "2026-12-24T11:28:34Z"}, {Key: "vcs.modified", Value: modified}}
+		return []debug.BuildSetting{{Key: "vcs.revision", Value: hash}, {Key: "vcs.time", Value: "2026-12-24T11:28:34Z"},
+			{Key: "vcs.modified", Value: modified}}
 	}
 	for name, c := range map[string]struct {
 		version string // from the linker or the module
@@ -49,16 +50,21 @@ func TestTheVersionNamesItsCommit(t *testing.T) {
 			"03d529e3-dirty", &debug.BuildInfo{Settings: vcs("true")}, hash + " from 2026-12-24 11:28:34 UTC, with uncommitted changes",
 		},
 		"a module": {
-			"v0.0.0-20261224112834-03d529e31e82", &debug.BuildInfo{Main: debug.Module{Version: "v0.0.0-20261224112834-03d529e31e82"}}, "03d529e31e82 from 2026-12-24 11:28:34 UTC",
+			"v0.0.0-20261224112834-03d529e31e82",
+			&debug.BuildInfo{Main: debug.Module{Version: "v0.0.0-20261224112834-03d529e31e82"}},
+			"03d529e31e82 from 2026-12-24 11:28:34 UTC",
 		},
 		"a module after a tag": {
-			"v1.2.4-0.20261224112834-03d529e31e82", &debug.BuildInfo{Main: debug.Module{Version: "v1.2.4-0.20261224112834-03d529e31e82"}}, "03d529e31e82 from 2026-12-24 11:28:34 UTC",
+			"v1.2.4-0.20261224112834-03d529e31e82",
+			&debug.BuildInfo{Main: debug.Module{Version: "v1.2.4-0.20261224112834-03d529e31e82"}},
+			"03d529e31e82 from 2026-12-24 11:28:34 UTC",
 		},
 		"a module with a tag": {"v1.2.3", &debug.BuildInfo{Main: debug.Module{Version: "v1.2.3"}}, "tag v1.2.3"},
 		"no Git":              {"devel", &debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, "unknown (built without Git information)"},
 		"no information":      {"devel", nil, "unknown (built without Git information)"},
 	} {
-		if got := describeBuild(c.version, c.info).String(); !strings.Contains(got, "\ncommit: "+c.want+"\n") || !strings.HasPrefix(got, "gdask "+c.version+" (") {
+		if got := describeBuild(c.version, c.info).String(); !strings.Contains(got, "\ncommit: "+c.want+"\n") ||
+			!strings.HasPrefix(got, "gdask "+c.version+" (") {
 			t.Errorf("%s: printed %q, which lacks %q", name, got, c.want)
 		}
 	}

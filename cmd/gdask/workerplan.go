@@ -101,7 +101,9 @@ func (o *workerCommandFlags) setClass(p *workerPlan, n int) error {
 }
 
 // startOptions returns the options shared by all workers.
-func (o *workerCommandFlags) startOptions(s *settings.Settings, address string, n, threads int, m machine.Capacity, l hclog.Logger) (worker.StartOptions, error) {
+func (o *workerCommandFlags) startOptions(
+	s *settings.Settings, address string, n, threads int, m machine.Capacity, l hclog.Logger,
+) (worker.StartOptions, error) {
 	memory, lowered, err := machine.MemoryLimitByThreads(s.Options.MemoryLimit, n, threads, m)
 	if err != nil {
 		return worker.StartOptions{}, err

@@ -13,7 +13,8 @@ import (
 // texts lists strings that YAML parsers read as other types.
 var texts = []string{
 	"3.10", "007", "0123", "0x1F", "0o17", "0b11", "1e3", "1_000", "+5", "-0", ".5", "5.", "12:30:45", "1:30", "2026-12-24", "2026-12-24T10:00:00Z",
-	"true", "True", "FALSE", "yes", "No", "on", "OFF", "y", "n", ".inf", "-.Inf", ".NaN", "123456789012345678901234567890", "1E400", "0.1000", "6.02e23", "=", "<<", "-", "a=b",
+	"true", "True", "FALSE", "yes", "No", "on", "OFF", "y", "n", ".inf", "-.Inf", ".NaN",
+	"123456789012345678901234567890", "1E400", "0.1000", "6.02e23", "=", "<<", "-", "a=b",
 }
 
 // notPlain lists strings that are YAML syntax and must be quoted.
@@ -103,7 +104,8 @@ func TestNoneMeansTheSameInAllSources(t *testing.T) {
 		}
 	}
 	below := write(t, t.TempDir()+"/below.yaml", "cluster: {limit: 3GiB}")
-	for _, s := range []Sources{{Files: []string{below}, Env: []string{"GDASK_CLUSTER__LIMIT="}}, {Files: []string{below, write(t, t.TempDir()+"/c.yaml", "cluster:\n  limit:\n")}}} {
+	for _, s := range []Sources{{Files: []string{below}, Env: []string{"GDASK_CLUSTER__LIMIT="}},
+		{Files: []string{below, write(t, t.TempDir()+"/c.yaml", "cluster:\n  limit:\n")}}} {
 		if got, _ := load(t, s); got.limit != 3<<30 {
 			t.Errorf("where nothing is written, the limit is %d", got.limit)
 		}

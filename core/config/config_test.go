@@ -42,7 +42,8 @@ type samplePlugin struct {
 }
 
 func (s *sample) keys() *Keys {
-	*s = sample{name: "mine", mode: "auto", saturation: 1.1, target: 0.6, timeout: time.Minute, environ: map[string]string{"A": "1"}, plugins: map[string]*samplePlugin{}}
+	*s = sample{name: "mine", mode: "auto", saturation: 1.1, target: 0.6, timeout: time.Minute,
+		environ: map[string]string{"A": "1"}, plugins: map[string]*samplePlugin{}}
 	k := new(Keys)
 	k.Text("name", "name of the cluster", &s.name).OneOf("mine", "yours")
 	k.Int("cluster.n-workers", "number of workers", &s.workers).Default(nil).AtLeast(0)
@@ -165,7 +166,8 @@ func TestWhatIsPrintedReadsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"A_TOKEN: <redacted>", `DB: "redis://u:<redacted>@h"`, "# " + file + ":1\n", "# default\n", "    # fraction of the limit\n", "  strict: false ", "      cmd: /x ", "  connect: 1m0s ",
+		"A_TOKEN: <redacted>", `DB: "redis://u:<redacted>@h"`, "# " + file + ":1\n", "# default\n",
+		"    # fraction of the limit\n", "  strict: false ", "      cmd: /x ", "  connect: 1m0s ",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
@@ -187,10 +189,11 @@ func TestWhatIsPrintedReadsBack(t *testing.T) {
 
 func TestErrorsNameTheLineAndTheRemedy(t *testing.T) {
 	for yaml, want := range map[string]string{
-		"namee: x":                                     `1: namee is not a gdask key; did you mean name?`,
-		"cluster:\n  strict: no\n  n_wrokers: 3":       `3: cluster.n-wrokers is not a gdask key; did you mean cluster.n-workers?`,
-		"plugins: {worker: {a: {cdm: /x}}}":            `1: plugins.worker.a.cdm is not a gdask key; did you mean plugins.worker.a.cmd?`,
-		"distributed: {worker: {memory: {tagret: 1}}}": `1: distributed.worker.memory.tagret is not a gdask key; did you mean distributed.worker.memory.target?`,
+		"namee: x":                               `1: namee is not a gdask key; did you mean name?`,
+		"cluster:\n  strict: no\n  n_wrokers: 3": `3: cluster.n-wrokers is not a gdask key; did you mean cluster.n-workers?`,
+		"plugins: {worker: {a: {cdm: /x}}}":      `1: plugins.worker.a.cdm is not a gdask key; did you mean plugins.worker.a.cmd?`,
+		"distributed: {worker: {memory: {tagret: 1}}}": `1: distributed.worker.memory.tagret is not a gdask key; did ` +
+			`you mean distributed.worker.memory.target?`,
 		"zzz: 1":                            `1: zzz is not a gdask key; valid keys: cluster, distributed, mode, name, plugins, title`,
 		"\nn_workers: 3":                    `2: n-workers is not a gdask key; did you mean cluster.n-workers?`,
 		"scheduler: {worker-saturation: 3}": `1: scheduler is not a gdask key; did you mean distributed.scheduler?`,
@@ -200,17 +203,21 @@ func TestErrorsNameTheLineAndTheRemedy(t *testing.T) {
 		"cluster: {n-workers: many}":        `1: cluster.n-workers is "many"; must be an integer`,
 		"cluster: {n-workers: true}":        `1: cluster.n-workers is true; must be an integer`,
 		"cluster: {strict: 1}":              `1: cluster.strict is 1; must be true or false`,
-		"cluster: {limit: 2 XB}":            `1: cluster.limit: "2 XB" has the unknown unit "XB"; use B, kB, MB, GB, TB, PB, EB, KiB, MiB, GiB, TiB, PiB or EiB`,
+		"cluster: {limit: 2 XB}": `1: cluster.limit: invalid size "2 XB": unknown unit "XB"; use B, kB, ` +
+			`MB, GB, TB, PB, EB, KiB, MiB, GiB, TiB, PiB or EiB`,
 		"distributed:\n  worker:\n    resources:\n      A: 1\n      GPU: x": `5: distributed.worker.resources.GPU is "x"; must be a number`,
 		"cluster: {n-workers: 1, n_workers: 2}":                             `1: cluster.n-workers is defined twice, with - and with _; remove one of them`,
 		"name: yours\nname: mine":                                           `2: name is already defined on line 1; merge the two entries`,
-		"plugins: {worker: {a.b: {}}}":                                      `1: plugins.worker.a.b is written with a dot; nest the keys instead, as in cluster: {n-workers: 4}`,
-		"cluster: {n-workers: -1}":                                          `1: cluster.n-workers is -1; must be at least 0`,
-		"distributed: {scheduler: {worker-saturation: 0}}":                  `1: distributed.scheduler.worker-saturation is 0; must be greater than 0, or inf`,
-		"distributed: {worker: {memory: {target: 1.2}}}":                    `1: distributed.worker.memory.target is 1.2; must be a fraction of the memory limit up to 1, or false`,
+		"plugins: {worker: {a.b: {}}}": `1: plugins.worker.a.b is written with ` +
+			`a dot; nest the keys instead, as in cluster: {n-workers: 4}`,
+		"cluster: {n-workers: -1}":                         `1: cluster.n-workers is -1; must be at least 0`,
+		"distributed: {scheduler: {worker-saturation: 0}}": `1: distributed.scheduler.worker-saturation is 0; must be greater than 0, or inf`,
+		"distributed: {worker: {memory: {target: 1.2}}}": `1: distributed.worker.memory.target is ` +
+			`1.2; must be a fraction of the memory limit up to 1, or false`,
 		"name: mien":              `1: name is "mien"; must be one of mine, yours; did you mean "mine"?`,
 		"plugins: {dirs: [here]}": `1: plugins.dirs is ["here"]; must be an absolute path`,
-		"distributed: {worker: {multiprocessing-method: fork}}": `1: distributed.worker.multiprocessing-method is a Dask key that has no effect in gdask; remove it here (it can stay in Dask's own files)`,
+		"distributed: {worker: {multiprocessing-method: fork}}": `1: distributed.worker.multiprocessing-method is a ` +
+			`Dask key that has no effect in gdask; remove it here (it can stay in Dask's own files)`,
 		"- name":                       "1: the file must contain keys and values, such as\n  cluster:\n    n-workers: 4",
 		"name: mine\n---\nname: yours": "2: multiple YAML documents are not supported; remove the --- line",
 		"cluster:\n\tn-workers: 3":     "2: line is indented with a tab; use spaces",
@@ -251,7 +258,9 @@ func TestAllMistakesAreReportedInTheOrderOfLines(t *testing.T) {
 func TestJSONFilesHaveLinesToo(t *testing.T) {
 	for text, want := range map[string]string{
 		"{\n \"name\": \"mine\",\n \"cluster\": {\"n-workers\": -1}\n}": `3: cluster.n-workers is -1; must be at least 0`,
-		"{\n \"name\": \"mine\"\n \"cluster\": {}\n}":                   "3: invalid JSON: invalid character '\"' after object key:value pair; check this line and the previous one for a missing comma or bracket, or an extra comma",
+		"{\n \"name\": \"mine\"\n \"cluster\": {}\n}": "3: invalid JSON: " +
+			"invalid character '\"' after object key:value pair; check this line and the previous one for a missing " +
+			"comma or bracket, or an extra comma",
 	} {
 		file := write(t, t.TempDir()+"/c.json", text)
 		var s sample
@@ -281,7 +290,8 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 		"blanks of web pages":        {"c.yaml", strings.ReplaceAll(text, " ", "\u00a0")},
 		"JSON":                       {"c.json", `{"name": "yours", "cluster": {"n-workers": 4, "environ": {"A": "Zo\u00eb \ud83d\ude00"}}}`},
 		"JSON with tabs and slashes": {"c.yaml", "{\n\t\"name\": \"yours\",\n\t\"cluster\": {\"n-workers\": 4.0, \"environ\": {\"A\": \"Zoë 😀\"}}\n}"},
-		"JSON of Python":             {"c.json", `{"name": "yours", "cluster": {"n-workers": 4, "environ": {"A": "Zoë 😀"}}, "distributed": {"scheduler": {"worker-saturation": Infinity}}}`},
+		"JSON of Python": {"c.json", `{"name": "yours", "cluster": {"n-workers": 4, "environ": {"A": ` +
+			`"Zoë 😀"}}, "distributed": {"scheduler": {"worker-saturation": Infinity}}}`},
 	} {
 		got, _ := load(t, Sources{Files: []string{write(t, t.TempDir()+"/"+file.name, file.text)}})
 		want := "Zoë 😀"
@@ -293,7 +303,9 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 		}
 	}
 	var s sample
-	if _, err := Load(s.keys(), Sources{Files: []string{write(t, t.TempDir()+"/c.yaml", "name: yours\n# Zo\xeb\n")}}); err == nil || !strings.Contains(err.Error(), "c.yaml:2: invalid UTF-8") {
+	if _, err := Load(s.keys(),
+		Sources{Files: []string{write(t, t.TempDir()+"/c.yaml", "name: yours\n# Zo\xeb\n")}}); err == nil ||
+		!strings.Contains(err.Error(), "c.yaml:2: invalid UTF-8") {
 		t.Errorf("Latin-1: %v", err)
 	}
 }
@@ -319,17 +331,20 @@ func TestVariablesAreKeys(t *testing.T) {
 		"GDASK_NAME=yours", "GDASK_CLUSTER__N_WORKERS=3", "GDASK_PLUGINS__DIRS=/a,/b", "GDASK_DISTRIBUTED__WORKER__MEMORY__TARGET=False",
 		"GDASK_PLUGIN=worker", "GDASK_PLUGIN_PATH=/p", "OTHER=1", "GDASK_DISTRIBUTED__WORKER__RESOURCES={GPU: 1}",
 	}})
-	if s.name != "yours" || s.workers != 3 || strings.Join(s.dirs, ":") != "/a:/b" || s.target != 0 || s.resources["GPU"] != 1 || l.origin["name"].String() != "GDASK_NAME" {
+	if s.name != "yours" || s.workers != 3 || strings.Join(s.dirs, ":") != "/a:/b" || s.target != 0 ||
+		s.resources["GPU"] != 1 || l.origin["name"].String() != "GDASK_NAME" {
 		t.Errorf("%+v, name from %q", s, l.origin["name"])
 	}
 }
 
 func TestWrongVariablesAreErrorsInTheirOwnNames(t *testing.T) {
 	for variable, want := range map[string]string{
-		"GDASK_CLUSTER__N_WROKERS=1":                      "GDASK_CLUSTER__N_WROKERS is not a gdask environment variable; did you mean GDASK_CLUSTER__N_WORKERS?",
-		"GDASK_NAMEE=x":                                   "GDASK_NAMEE is not a gdask environment variable; did you mean GDASK_NAME?",
-		"GDASK_N_WORKERS=4":                               "GDASK_N_WORKERS is not a gdask environment variable; did you mean GDASK_CLUSTER__N_WORKERS?",
-		"GDASK_CLUSTER_N_WORKERS=4":                       "GDASK_CLUSTER_N_WORKERS is not a gdask environment variable; did you mean GDASK_CLUSTER__N_WORKERS?",
+		"GDASK_CLUSTER__N_WROKERS=1": "GDASK_CLUSTER__N_WROKERS is not a gdask environment " +
+			"variable; did you mean GDASK_CLUSTER__N_WORKERS?",
+		"GDASK_NAMEE=x":     "GDASK_NAMEE is not a gdask environment variable; did you mean GDASK_NAME?",
+		"GDASK_N_WORKERS=4": "GDASK_N_WORKERS is not a gdask environment variable; did you mean GDASK_CLUSTER__N_WORKERS?",
+		"GDASK_CLUSTER_N_WORKERS=4": "GDASK_CLUSTER_N_WORKERS is not a gdask environment " +
+			"variable; did you mean GDASK_CLUSTER__N_WORKERS?",
 		"GDASK_CLUSTER__N_WORKERS=-4":                     "GDASK_CLUSTER__N_WORKERS is -4; must be at least 0",
 		"GDASK_DISTRIBUTED__WORKER__RESOURCES={GPU: two}": `GDASK_DISTRIBUTED__WORKER__RESOURCES: GPU is "two"; must be a number`,
 	} {
@@ -356,13 +371,15 @@ func TestUsualPlacesOfFiles(t *testing.T) {
 func TestKeysKnowTheVariablesThatTheySet(t *testing.T) {
 	var s sample
 	k := s.keys()
-	if k.NameOf(&s.again) != "distributed.comm.timeouts.connect" || k.NameOf(&s.resources) != "distributed.worker.resources" || k.NameOf(&s.plugins)+k.NameOf(new(int)) != "" {
+	if k.NameOf(&s.again) != "distributed.comm.timeouts.connect" ||
+		k.NameOf(&s.resources) != "distributed.worker.resources" || k.NameOf(&s.plugins)+k.NameOf(new(int)) != "" {
 		t.Error("a variable is mistaken")
 	}
 }
 
 func FuzzLoadFile(f *testing.F) {
-	for _, s := range []string{"name: x", "cluster: {n-workers: 1}", "plugins: {worker: {a: null}}", "a: [", "distributed: {scheduler: null}", "- 1", "cluster: {n-workers: null}"} {
+	for _, s := range []string{"name: x", "cluster: {n-workers: 1}", "plugins: {worker: {a: null}}", "a: [",
+		"distributed: {scheduler: null}", "- 1", "cluster: {n-workers: null}"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -23,8 +23,9 @@ func TestConfigurationOfADaskProgramIsInherited(t *testing.T) {
 		"alone":                   {[]string{inherited(own)}, 5 * time.Minute, ""},
 		"below Dask's variables":  {[]string{inherited(own), "DASK_DISTRIBUTED__SCHEDULER__IDLE_TIMEOUT=7s"}, 7 * time.Second, ""},
 		"below gdask's variables": {[]string{inherited(own), "GDASK_DISTRIBUTED__SCHEDULER__IDLE_TIMEOUT=8s"}, 8 * time.Second, ""},
-		"with a wrong value":      {[]string{inherited(`{"distributed": {"scheduler": {"idle-timeout": "long"}}}`)}, 0, "dask.config: distributed.scheduler.idle-timeout"},
-		"not as Dask writes it":   {[]string{"DASK_INTERNAL_INHERIT_CONFIG=%"}, 0, "DASK_INTERNAL_INHERIT_CONFIG: not a valid serialized Dask configuration"},
+		"with a wrong value": {[]string{inherited(`{"distributed": {"scheduler": {"idle-timeout": "long"}}}`)}, 0,
+			"dask.config: distributed.scheduler.idle-timeout"},
+		"not as Dask writes it": {[]string{"DASK_INTERNAL_INHERIT_CONFIG=%"}, 0, "DASK_INTERNAL_INHERIT_CONFIG: not a valid serialized Dask configuration"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -38,7 +38,10 @@ type loader struct {
 // joins every [Mistake] that was found. Invalid values are skipped, and the result holds
 // the rest.
 func Load(keys *Keys, s Sources) (*Loaded, error) {
-	l := &loader{Loaded: Loaded{keys: keys, values: koanf.New("."), origin: map[string]origin{}, groups: map[string]origin{}, flags: map[string]string{}}, withoutOfDask: s.WithoutOfDask}
+	l := &loader{withoutOfDask: s.WithoutOfDask, Loaded: Loaded{
+		keys: keys, values: koanf.New("."),
+		origin: map[string]origin{}, groups: map[string]origin{}, flags: map[string]string{},
+	}}
 	for flag, names := range s.FlagKeys {
 		for key := range strings.FieldsSeq(names) {
 			if !strings.HasPrefix(key, "!") {

@@ -42,7 +42,8 @@ func TestAValueGetsTheTypeThatTheSchemaWants(t *testing.T) {
 		{written(".inf", math.Inf(1)), number, `".inf"`}, {"0.5", number, `0.5`},
 		{no, truth, `false`}, {"On", truth, `true`}, {"maybe", truth, `"maybe"`}, {written("1", 1), truth, `1`},
 		{written("None", "None"), text, `"None"`}, {written("None", "None"), whole, `null`}, {written("none", "none"), list, `null`},
-		{written("[3.10]", []any{version}), list, `["3.10"]`}, {written("[3.10]", []any{version}), text, `"[3.10]"`}, {written("[3.10]", []any{version}), `{}`, `[3.1]`},
+		{written("[3.10]", []any{version}), list, `["3.10"]`}, {written("[3.10]", []any{version}), text, `"[3.10]"`},
+		{written("[3.10]", []any{version}), `{}`, `[3.1]`},
 		{written("{a: 3.10}", map[string]any{"a": version}), `{"type": "object", "additionalProperties": {"type": "string"}}`, `{"a":"3.10"}`},
 		{version, `{}`, `3.1`}, {no, `true`, `false`}, {octal, `{"$ref": "#/definitions/x"}`, `7`},
 		{written("null", nil), text, `null`}, {written("", nil), whole, `null`}, {written("null", nil), `{}`, `null`},
@@ -55,12 +56,15 @@ func TestAValueGetsTheTypeThatTheSchemaWants(t *testing.T) {
 		{map[string]any{"x-a": version, "b": version}, `{"patternProperties": {"^x-": {"type": "string"}}}`, `{"b":3.1,"x-a":"3.10"}`},
 
 		{version, `{"type": ["string", "null"]}`, `"3.10"`}, {version, `{"type": ["string", "number"]}`, `3.10`},
-		{version, `{"anyOf": [{"type": "string"}, {"type": "null"}]}`, `"3.10"`}, {written("~", nil), `{"anyOf": [{"type": "string"}, {"type": "null"}]}`, `null`},
+		{version, `{"anyOf": [{"type": "string"}, {"type": "null"}]}`, `"3.10"`},
+		{written("~", nil), `{"anyOf": [{"type": "string"}, {"type": "null"}]}`, `null`},
 		{written("80", 80), `{"oneOf": [{"type": "string"}, {"type": "integer"}]}`, `80`},
-		{version, `{"allOf": [{"type": "string"}]}`, `"3.10"`}, {version, `{"enum": ["3.9", "3.10"]}`, `"3.10"`}, {written("2", 2), `{"enum": [1, "2"]}`, `"2"`},
+		{version, `{"allOf": [{"type": "string"}]}`, `"3.10"`}, {version, `{"enum": ["3.9", "3.10"]}`, `"3.10"`},
+		{written("2", 2), `{"enum": [1, "2"]}`, `"2"`},
 		{version, `{"type": "string", "enum": ["3.9"]}`, `"3.10"`}, {written("1", 1), `{"const": "1"}`, `"1"`},
 		{map[string]any{"kind": "b", "tag": version}, `{"oneOf": [
-			{"properties": {"kind": {"const": "a"}, "tag": {"type": "number"}}}, {"properties": {"kind": {"const": "b"}, "tag": {"type": "string"}}}]}`, `{"kind":"b","tag":"3.10"}`},
+			{"properties": {"kind": {"const": "a"}, "tag": {"type": "number"}}},
+			{"properties": {"kind": {"const": "b"}, "tag": {"type": "string"}}}]}`, `{"kind":"b","tag":"3.10"}`},
 		{map[string]any{"path": version}, `{"oneOf": [
 			{"type": "object", "required": ["url"]}, {"properties": {"path": {"type": "string"}}, "additionalProperties": false}]}`, `{"path":"3.10"}`},
 	} {

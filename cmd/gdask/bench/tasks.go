@@ -120,7 +120,8 @@ func (r *benchmark) chain() error {
 // compareWithNoops alternates between graph, which returns its task rate, and the same
 // number of independent no-op tasks.
 func (r *benchmark) compareWithNoops(tasks int, graph func() (float64, error)) error {
-	figures := []samples{{figure: "rate", unit: "tasks/s", n: tasks}, {figure: "rate of noop", unit: "tasks/s", n: tasks}, {figure: "of noop", unit: "%", n: tasks}}
+	figures := []samples{{figure: "rate", unit: "tasks/s", n: tasks}, {figure: "rate of noop", unit: "tasks/s", n: tasks},
+		{figure: "of noop", unit: "%", n: tasks}}
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		got, err := graph()
 		if err != nil {

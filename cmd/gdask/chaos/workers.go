@@ -100,7 +100,8 @@ func (w *workerCommands) command(executable, listen, contact string) *exec.Cmd {
 	if w.options.WorkerLog != nil {
 		level = "warn"
 	}
-	cmd := exec.Command(executable, "worker", w.scheduler, "--nthreads", "2", "--memory-limit", w.options.MemoryLimit, //nolint:noctx // stop shuts it down gracefully
+	cmd := exec.Command(executable, "worker", w.scheduler, //nolint:noctx // stop shuts it down gracefully
+		"--nthreads", "2", "--memory-limit", w.options.MemoryLimit,
 		"--listen-address", "tcp://"+listen, "--contact-address", contact, "--log-level", level)
 	cmd.Stderr = w.options.WorkerLog
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keep terminal interrupts from reaching the worker

@@ -90,12 +90,13 @@ func TestArchivesHaveOnePlugin(t *testing.T) {
 	readme, sums, other := entry{"mine-1.0/README.md", "read", 0o644}, entry{"gdask-plugin-worker-mine.sha256", "0", 0o644}, entry{"helper", "it", 0o755}
 	withoutMode := entry{"gdask-plugin-worker-mine", "it", 0o644} // as in archives created on Windows
 	for name, c := range map[string]struct{ content, want, problem string }{
-		"tar":                        {tarOf(t, readme, plugin, sums, other), "it", ""},
-		"zip":                        {zipOf(t, readme, plugin, sums, other), "it", ""},
-		"without modes":              {zipOf(t, readme, withoutMode), "it", ""},
-		"another name":               {tarOf(t, readme, other), "it", ""},
-		"no executable":              {zipOf(t, readme), "", "archive contains no executable"},
-		"two":                        {tarOf(t, plugin, entry{"gdask-plugin-comm-x", "", 0o755}), "", "multiple executables: gdask-plugin-comm-x, mine-1.0/gdask-plugin-worker-mine"},
+		"tar":           {tarOf(t, readme, plugin, sums, other), "it", ""},
+		"zip":           {zipOf(t, readme, plugin, sums, other), "it", ""},
+		"without modes": {zipOf(t, readme, withoutMode), "it", ""},
+		"another name":  {tarOf(t, readme, other), "it", ""},
+		"no executable": {zipOf(t, readme), "", "archive contains no executable"},
+		"two": {tarOf(t, plugin, entry{"gdask-plugin-comm-x", "", 0o755}), "",
+			"multiple executables: gdask-plugin-comm-x, mine-1.0/gdask-plugin-worker-mine"},
 		"a broken tar":               {tarOf(t, plugin)[:60], "", "reading archive: "},
 		"a broken zip":               {zipOf(t, plugin)[:60], "", "reading archive: "},
 		"no archive":                 {"#!/bin/sh\n", "#!/bin/sh\n", ""},
@@ -227,7 +228,8 @@ func TestSourcesAreToldApart(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"": "is empty", "./example.com/other": "file ./example.com/other does not exist", "mine": "file mine does not exist", "./empty": "a directory without a Go module",
+		"": "is empty", "./example.com/other": "file ./example.com/other does not exist",
+		"mine": "file mine does not exist", "./empty": "a directory without a Go module",
 		"ftp://example.org/x": `unsupported URL scheme "ftp"`, "https:///x": "invalid URL",
 	} {
 		if got, err := ParseSource(text, dir); err == nil || !strings.Contains(err.Error(), want) {

@@ -55,7 +55,8 @@ func errorsText(groups []status.ErrorGroup, long bool) string {
 		for j := range attempts {
 			a := &attempts[j]
 			rows = append(rows, []string{
-				"  " + a.Time.Local().Format(time.TimeOnly), printable(a.Key), fmt.Sprint(a.Number), printable(cmp.Or(a.Worker, "-")), printable(cmp.Or(a.Program, a.Client, "-")),
+				"  " + a.Time.Local().Format(time.TimeOnly), printable(a.Key), fmt.Sprint(a.Number),
+				printable(cmp.Or(a.Worker, "-")), printable(cmp.Or(a.Program, a.Client, "-")),
 			})
 		}
 		parts = append(parts, text+Table(rows))

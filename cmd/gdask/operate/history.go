@@ -91,7 +91,8 @@ func historyText(h *status.History) string {
 		}
 		minutes = append(minutes, sum)
 	}
-	return text + runTable("KIND", kinds) + "\n" + runTable("WORKER", workers) + "\n" + runTable("MINUTE", minutes) + earlier(len(h.Minutes), "minute") + eventText(h.Events)
+	return text + runTable("KIND", kinds) + "\n" + runTable("WORKER", workers) + "\n" + runTable("MINUTE", minutes) +
+		earlier(len(h.Minutes), "minute") + eventText(h.Events)
 }
 
 // compareNames sorts 10 after 9, because most worker names end in a number.

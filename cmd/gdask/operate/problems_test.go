@@ -20,8 +20,8 @@ func TestRestartsOfWorkersThatAreStartingAreShown(t *testing.T) {
 
 func TestAFullDiskIsNamedAsTheCause(t *testing.T) {
 	for state, want := range map[string]string{
-		"paused":  "worker 0 is paused, because it cannot write results to disk to free memory: no space left on device",
-		"running": "worker 0 cannot write results to disk: no space left on device",
+		"paused":  "worker 0 is paused because it cannot spill results to disk: no space left on device",
+		"running": "worker 0 cannot spill results to disk: no space left on device",
 	} {
 		s := &status.Cluster{Workers: []status.Worker{{Name: "0", Status: state, DiskProblem: "no space left on device"}}}
 		if got := strings.Join(problemsOf(s), "\n"); got != want {
@@ -32,7 +32,7 @@ func TestAFullDiskIsNamedAsTheCause(t *testing.T) {
 
 func TestFunctionsThatIgnoreTheirTimeoutAreNamed(t *testing.T) {
 	s := &status.Cluster{Workers: []status.Worker{{Name: "0", Status: "running", OverdueFunctions: "slow-1 (for 3s)"}}}
-	if got := problemsOf(s); len(got) != 1 || got[0] != "worker 0 still runs functions whose timeout has passed: slow-1 (for 3s)" {
+	if got := problemsOf(s); len(got) != 1 || got[0] != "worker 0 is still running functions that timed out: slow-1 (for 3s)" {
 		t.Errorf("%q", got)
 	}
 }

@@ -140,7 +140,8 @@ func kindRows(kinds []status.Prefix) [][]string {
 		}
 		rows = append(rows, []string{
 			printable(k.Name), fmt.Sprintf("%.0f%%", 100*k.Share), fmt.Sprintf("%d of %d", k.Finished, kindOf(&k).Total), fmt.Sprint(k.Tasks["processing"]),
-			fmt.Sprint(k.Runs.Failed), units.FormatSeconds(k.Runs.MeanSeconds()), units.FormatSeconds(k.Runs.LongestSeconds), units.FormatBytes(k.ResultBytes), left,
+			fmt.Sprint(k.Runs.Failed), units.FormatSeconds(k.Runs.MeanSeconds()),
+			units.FormatSeconds(k.Runs.LongestSeconds), units.FormatBytes(k.ResultBytes), left,
 		})
 	}
 	return rows

@@ -11,7 +11,8 @@ import (
 
 func largeCluster() *status.Cluster {
 	s := &status.Cluster{Address: "tcp://10.0.0.1:8786", Reasons: []status.Reason{
-		status.NewReason("slow-worker", status.Problem, "worker %v takes 5.0 times as long as the others for the same tasks, and this sentence needs two lines", "node-77"),
+		status.NewReason("slow-worker", status.Problem,
+			"worker %v takes 5.0 times as long as the others for the same tasks, and this sentence needs two lines", "node-77"),
 		status.NewReason("failures", status.Slow, "tasks have failed with: \x1b[2Jevil"),
 		status.NewReason("most-time", status.Note, "tasks of train take the most time"),
 	}}

@@ -63,7 +63,8 @@ func (v *clusterView) text(width int) string {
 	line("Workers", "%d with %s, using %s of memory", len(v.Workers), units.Count(v.Threads, "thread"), memoryOf(used, limit))
 	if v.Exits.Count > 0 && len(v.Exits.Latest) > 0 {
 		last := v.Exits.Latest[0]
-		line("Restarts", "%s exited unexpectedly; most recently %s, %s ago: %s", units.Count(v.Exits.Count, "worker"), last.Worker, since(last.SecondsAgo), last.Cause)
+		line("Restarts", "%s exited unexpectedly; most recently %s, %s ago: %s", units.Count(v.Exits.Count, "worker"),
+			last.Worker, since(last.SecondsAgo), last.Cause)
 	}
 	line("Tasks", "%s", v.tasks())
 	if len(v.Pools) > 0 {
@@ -90,7 +91,8 @@ func (v *clusterView) poolTable() string {
 	rows := [][]string{{"POOL", "RUNNING", "DESIRED", "SCALING", "MANAGER", "CLASS", "REASON"}}
 	for _, p := range v.Pools {
 		rows = append(rows, []string{
-			cmp.Or(p.Name, "-"), fmt.Sprint(p.Running), fmt.Sprint(p.Desired), p.Scaling(), p.Manager, p.WorkerClass + v.versions.ofPool(p.Name), cmp.Or(p.Reason, "-"),
+			cmp.Or(p.Name, "-"), fmt.Sprint(p.Running), fmt.Sprint(p.Desired), p.Scaling(), p.Manager,
+			p.WorkerClass + v.versions.ofPool(p.Name), cmp.Or(p.Reason, "-"),
 		})
 	}
 	return Table(rows)
@@ -113,7 +115,9 @@ func newWorkerViews(s *status.Cluster, pools []scaling.Pool) []workerView {
 		for _, w := range p.Workers {
 			i := slices.IndexFunc(views, func(v workerView) bool { return v.Address != "" && v.Address == w.Address })
 			if i < 0 {
-				views = append(views, workerView{Worker: status.Worker{Name: w.Name, Address: w.Address, Status: string(w.State), Threads: p.Threads, MemoryLimit: p.MemoryLimit}})
+				views = append(views, workerView{Worker: status.Worker{
+					Name: w.Name, Address: w.Address, Status: string(w.State), Threads: p.Threads, MemoryLimit: p.MemoryLimit,
+				}})
 				i = len(views) - 1
 				views[i].Restarts, views[i].LastExit = exitsOf(s, w.Name)
 			}

@@ -18,20 +18,22 @@ import (
 
 // example returns a cluster with two pools and every kind of problem.
 func example() (*status.Cluster, []scaling.Pool) {
-	exit := status.Exit{Worker: "cpu-0", SecondsAgo: 75, Cause: "ended by signal killed"}
+	exit := status.Exit{Worker: "cpu-0", SecondsAgo: 75, Cause: "signal: killed"}
 	s := &status.Cluster{
 		Exits: status.Exits{Count: 2, Latest: []status.Exit{exit}},
 		Name:  "mine", Address: "tcp://10.0.0.1:8786", Dashboard: "http://10.0.0.1:8787/status", Uptime: 200, Threads: 3, Clients: 1,
 		Saturation: 0.95, ResultBytes: 3 << 30, Tasks: status.Tasks{"processing": 3, "memory": 40, "no-worker": 1, "erred": 2, "released": 0},
 		Workers: []status.Worker{
-			{Name: "cpu-0", Address: "tcp://10.0.0.2:1", Status: "running", Threads: 2, CPU: 130.4, Memory: 1 << 30, MemoryLimit: 4 << 30, Processing: 3, InMemory: 40,
+			{Name: "cpu-0", Address: "tcp://10.0.0.2:1", Status: "running", Threads: 2, CPU: 130.4, Memory: 1 << 30,
+				MemoryLimit: 4 << 30, Processing: 3, InMemory: 40,
 				Restarts: 2, LastExit: &exit},
 			{Name: "gpu-0", Address: "tcp://10.0.0.3:1", Status: "paused", Threads: 1, Memory: 4 << 30, MemoryLimit: 4 << 30, Silent: 75, Unresponsive: true},
 			{Name: "gpu-1", Address: "tcp://10.0.0.3:2", Status: "paused", Memory: 4 << 30, MemoryLimit: 4 << 30},
 		},
 	}
 	return s, []scaling.Pool{
-		{Name: "cpu", Manager: "local", WorkerClass: "subprocess", Target: 1, Workers: []scaling.Worker{{Name: "cpu-0", State: scaling.Running, Address: "tcp://10.0.0.2:1"}}},
+		{Name: "cpu", Manager: "local", WorkerClass: "subprocess", Target: 1,
+			Workers: []scaling.Worker{{Name: "cpu-0", State: scaling.Running, Address: "tcp://10.0.0.2:1"}}},
 		{
 			Name: "gpu", Manager: "slurm", WorkerClass: "subprocess", Threads: 1, MemoryLimit: 4 << 30, Target: 4,
 			Adaptive: &scaling.Adaptive{Minimum: 1, Maximum: 4, Interval: 2 * time.Second},
@@ -49,18 +51,18 @@ func TestTheStatusOfAClusterAsText(t *testing.T) {
 Scheduler: tcp://10.0.0.1:8786, up for 3m20s, 1 client
 Dashboard: http://10.0.0.1:8787/status
 Workers:   3 with 3 threads, using 9.00 GiB of 12.00 GiB of memory
-Restarts:  2 workers exited unexpectedly; most recently cpu-0, 1m15s ago: ended by signal killed
+Restarts:  2 workers exited unexpectedly; most recently cpu-0, 1m15s ago: signal: killed
 Tasks:     3 processing, 1 no-worker, 2 erred, 40 in memory (3.00 GiB)
 
-POOL  RUNNING  DESIRED  SCALING            MANAGER  CLASS       REASON
-cpu   1        1        by hand            local    subprocess  -
-gpu   2        4        automatic, 1 to 4  slurm    subprocess  1 queued (the partition is full), 1 starting
+POOL  RUNNING  DESIRED  SCALING           MANAGER  CLASS       REASON
+cpu   1        1        manual            local    subprocess  -
+gpu   2        4        adaptive, 1 to 4  slurm    subprocess  1 queued (the partition is full), 1 starting
 
 Problems:
   1 task cannot run on any current worker; run ` + "`gdask explain KEY`" + ` for details
-  worker gpu-0 has sent nothing for 1m15s
-  worker gpu-1 is paused, because it uses 4.00 GiB of 4.00 GiB of memory
-  the scheduler itself is busy for 95 % of the time
+  worker gpu-0 has been unresponsive for 1m15s
+  worker gpu-1 is paused because it is using 4.00 GiB of 4.00 GiB of memory
+  the scheduler itself is busy 95% of the time
 `
 	if got := newClusterView(example()).text(0); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -71,10 +73,15 @@ Problems:
 func TestFieldsOfJSONStay(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
-		newClusterView(s, pools):                   "address clients dashboard events finished longest_turn_seconds name pools prefixes problems reasons result_bytes saturation tasks tasks_per_second threads time_seconds unexpected_exits uptime_seconds version workers",
-		&newClusterView(s, pools).Pools[1]:         "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
-		newClusterView(s, pools).Pools[1].Adaptive: "interval_seconds maximum maximum_cores maximum_memory_bytes minimum minimum_cores minimum_memory_bytes target_duration_seconds wait_count",
-		&newWorkerViews(s, pools)[0]:               "address class class_version cpu_percent disk_problem in_memory last_exit managed_bytes memory_bytes memory_limit_bytes name occupancy_seconds overdue_functions pool processing reason restarts silent_python silent_seconds slow slowdown spilled_bytes status threads unmanaged_bytes unresponsive",
+		newClusterView(s, pools): "address clients dashboard events finished longest_turn_seconds " +
+			"name pools prefixes problems reasons result_bytes saturation tasks tasks_per_second threads " +
+			"time_seconds unexpected_exits uptime_seconds version workers",
+		&newClusterView(s, pools).Pools[1]: "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
+		newClusterView(s, pools).Pools[1].Adaptive: "interval_seconds maximum maximum_cores maximum_memory_bytes " +
+			"minimum minimum_cores minimum_memory_bytes target_duration_seconds wait_count",
+		&newWorkerViews(s, pools)[0]: "address class class_version cpu_percent disk_problem in_memory " +
+			"last_exit managed_bytes memory_bytes memory_limit_bytes name occupancy_seconds overdue_functions pool " +
+			"processing reason restarts silent_python silent_seconds slow slowdown spilled_bytes status threads unmanaged_bytes unresponsive",
 	} {
 		b, err := json.Marshal(v)
 		fields := map[string]any{}
@@ -97,7 +104,7 @@ func TestWorkersThatHaveNotJoinedAreListed(t *testing.T) {
 	const longReason = "the image registry.example/team/gdask:latest cannot be pulled: no such tag"
 	pools[1].Workers[3].Reason = longReason
 	want := `NAME   POOL  STATE                           THREADS  CPU   MEMORY                TASKS  RESULTS  ADDRESS           VERSION  RESTARTS
-cpu-0  cpu   running                         2        130%  1.00 GiB of 4.00 GiB  3      40       tcp://10.0.0.2:1  -        2, last 1m15s ago: ended by signal killed
+cpu-0  cpu   running                         2        130%  1.00 GiB of 4.00 GiB  3      40       tcp://10.0.0.2:1  -        2, last 1m15s ago: signal: killed
 gpu-0  gpu   paused, unresponsive for 1m15s  1        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:1  -        0
 gpu-1  gpu   paused                          0        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:2  -        0
 gpu-2  gpu   queued (the partition is full)  1        0%    0 B of 4.00 GiB       0      0        -                 -        0
@@ -119,7 +126,8 @@ gpu-3:
 func TestDecisionsHaveReasons(t *testing.T) {
 	_, pools := example()
 	v := status.NewPool(pools[1])
-	want := "pool gpu: 2 of 4 workers running; scaling is automatic, 1 to 4\n  now: 1 queued (the partition is full), 1 starting\n  03:04:05  2 to 4: 40 s of work\n"
+	want := "pool gpu: 2 of 4 workers running; scaling is adaptive, 1 to 4\n  now: 1 queued (the partition is full), " +
+		"1 starting\n  03:04:05  2 to 4: 40 s of work\n"
 	if got := decisionText(&v); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -142,7 +150,9 @@ func TestTargets(t *testing.T) {
 			t.Errorf("%q: %+v, %v", c.args, got, err)
 		}
 	}
-	for args, want := range map[string]string{"": "specify a value such as 10", "gpu": "such as gpu=10", "gpu=x": `invalid number of workers "gpu=x"`, "cpu=-1": "invalid number of workers", "-3": `invalid number of workers "-3"`} {
+	for args, want := range map[string]string{"": "specify a value such as 10", "gpu": "such as gpu=10",
+		"gpu=x": `invalid number of workers "gpu=x"`, "cpu=-1": "invalid number of workers",
+		"-3": `invalid number of workers "-3"`} {
 		_, err := parseTargets(strings.Fields(args), 0, "")
 		if e, ok := errors.AsType[*Error](err); !ok || e.Code != ExitUsage || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", args, err, want)
@@ -152,7 +162,8 @@ func TestTargets(t *testing.T) {
 
 func TestRanges(t *testing.T) {
 	for arg, want := range map[string]poolTarget{ // Workers is the minimum, Cores the maximum
-		"1:10": {"", scaling.Target{Workers: 1, Cores: 10}}, "gpu=0:4": {"gpu", scaling.Target{Cores: 4}}, "2:": {"", scaling.Target{Workers: 2}}, ":3": {"", scaling.Target{Cores: 3}},
+		"1:10": {"", scaling.Target{Workers: 1, Cores: 10}}, "gpu=0:4": {"gpu", scaling.Target{Cores: 4}},
+		"2:": {"", scaling.Target{Workers: 2}}, ":3": {"", scaling.Target{Cores: 3}},
 	} {
 		pool, o, err := parseRange(arg, scaling.Adaptive{WaitCount: 7})
 		if err != nil || pool != want.pool || o.Minimum != want.target.Workers || o.Maximum != want.target.Cores || o.WaitCount != 7 {
@@ -168,7 +179,8 @@ func TestRanges(t *testing.T) {
 
 func TestAddressesAreToldFromNames(t *testing.T) {
 	for arg, want := range map[string]bool{
-		"tcp://10.0.0.1:8786": true, "unix:///tmp/s": true, "localhost:8786": true, "10.0.0.1:8786": true, "[::1]:8786": true, "node-7.example:1": true, " 'node-7:1' ": true,
+		"tcp://10.0.0.1:8786": true, "unix:///tmp/s": true, "localhost:8786": true, "10.0.0.1:8786": true,
+		"[::1]:8786": true, "node-7.example:1": true, " 'node-7:1' ": true,
 		"1:10": false, "10": false, "gpu=4": false, "inc-5c1f": false, "('sum', 1)": false, "scheduler": false,
 	} {
 		if isAddress(arg) != want {

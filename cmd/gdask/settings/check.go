@@ -84,7 +84,8 @@ func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error
 	here := machine.LocalCapacity()
 	for _, key := range keys {
 		if limit, lowered, err := machine.MemoryLimit(limits[key], 1, here); err == nil && lowered {
-			notes = append(notes, field.Errorf("%s is %s, which exceeds this machine's memory; workers are limited to %s", field.Name(key), limits[key], units.FormatBytes(limit)))
+			notes = append(notes, field.Errorf("%s is %s, which exceeds this machine's memory; workers are limited to %s",
+				field.Name(key), limits[key], units.FormatBytes(limit)))
 		}
 	}
 	workers, available, err := o.MemoryLimits()

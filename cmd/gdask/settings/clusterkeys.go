@@ -10,12 +10,14 @@ import (
 )
 
 // deprecatedKeys adds the keys for Dask's deprecated keyword arguments.
+//
+//nolint:staticcheck // these keys set the deprecated options
 func (s *Settings) deprecatedKeys(k *config.Keys) {
 	o := &s.Options
-	k.Text("cluster.ip", "deprecated: use cluster.host", &o.IP).Default(nil)                                                        //nolint:staticcheck // set by this key
-	k.Int("cluster.diagnostics-port", "deprecated: use cluster.dashboard-address", &o.DiagnosticsPort).Default(nil).AtLeast(1)      //nolint:staticcheck // set by this key
-	config.Var(k, "cluster.start", "deprecated: has no effect", optionalBool, &o.Start).Default(nil)                                //nolint:staticcheck // set by this key
-	config.Var(k, "cluster.dashboard", "deprecated: use cluster.worker-dashboard-address", optionalBool, &o.Dashboard).Default(nil) //nolint:staticcheck // set by this key
+	k.Text("cluster.ip", "deprecated: use cluster.host", &o.IP).Default(nil)
+	k.Int("cluster.diagnostics-port", "deprecated: use cluster.dashboard-address", &o.DiagnosticsPort).Default(nil).AtLeast(1)
+	config.Var(k, "cluster.start", "deprecated: has no effect", optionalBool, &o.Start).Default(nil)
+	config.Var(k, "cluster.dashboard", "deprecated: use cluster.worker-dashboard-address", optionalBool, &o.Dashboard).Default(nil)
 }
 
 // knownOperations returns a check that rejects blocked operations unknown to role, which
@@ -47,7 +49,8 @@ func (s *Settings) dashboardKeys(k *config.Keys) {
 		}
 		return dashboard.CompletePrefix(text)
 	}, &o.DashboardPrefix)
-	k.Text("distributed.dashboard.link", `dashboard URL shown to users; {scheme}, {host}, {port}, {prefix} and environment variable names in braces are expanded; "" means {scheme}://{host}:{port}{prefix}/status`,
+	k.Text("distributed.dashboard.link", `dashboard URL shown to users; {scheme}, {host}, {port}, `+
+		`{prefix} and environment variable names in braces are expanded; "" means {scheme}://{host}:{port}{prefix}/status`,
 		&o.DashboardLink).Check(func(v any) string {
 		if _, err := (dashboard.DashboardServer{}).Link(v.(string)); err != nil {
 			return err.Error()

@@ -11,13 +11,15 @@ func TestKeysOfTheDashboardAndTheNetwork(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	for yaml, want := range map[string]string{
-		"cluster: {interface: no-such-card}":                       "there are: ",
-		"cluster: {interface: lo, host: 127.0.0.1}":                "both host and interface",
-		"cluster: {interface: lo, ip: 127.0.0.1}":                  "cluster.ip: address",
-		"cluster: {ip: a, host: b}":                                "c.yaml:1: cluster.ip is deprecated, and there is also cluster.host; remove the first one",
-		"cluster: {diagnostics-port: 1, dashboard-address: ':2'}":  "c.yaml:1: cluster.diagnostics-port is deprecated, and there is also cluster.dashboard-address; remove the first one",
-		"distributed: {scheduler: {http: {prefix: a b}}}":          `the prefix of the dashboard is "/a b"`,
-		"distributed: {dashboard: {link: 'http://{NOBODY_HAS}/'}}": "no environment variable NOBODY_HAS",
+		"cluster: {interface: no-such-card}":        "available interfaces: ",
+		"cluster: {interface: lo, host: 127.0.0.1}": "host conflicts with interface",
+		"cluster: {interface: lo, ip: 127.0.0.1}":   "cluster.ip: address",
+		"cluster: {ip: a, host: b}": "c.yaml:1: deprecated option cluster.ip " +
+			"conflicts with cluster.host; remove the deprecated option",
+		"cluster: {diagnostics-port: 1, dashboard-address: ':2'}": "c.yaml:1: deprecated option " +
+			"cluster.diagnostics-port conflicts with cluster.dashboard-address; remove the deprecated option",
+		"distributed: {scheduler: {http: {prefix: a b}}}":          `invalid dashboard prefix "/a b"`,
+		"distributed: {dashboard: {link: 'http://{NOBODY_HAS}/'}}": "environment variable NOBODY_HAS is not set",
 		"distributed: {worker: {blocked-handlers: [runn]}}":        `did you mean "run"?`,
 		"worker-class: SubprocessCluster":                          "use --cluster=subprocess",
 		"worker-class: dask.distributed.LocalCluster":              "use --cluster=local",

@@ -11,19 +11,22 @@ import (
 // the expected warning, or "" for none.
 func TestFilesOfDaskNeverKeepGdaskFromStarting(t *testing.T) {
 	for file, warning := range map[string]string{
-		"distributed: {scheduler: {allowed-failures: 10}}\ndistributed: {worker: {memory: {spill: false}}}":             "",
-		"distributed: {admin: {log-length: 0, low-level-log-length: 0}}":                                                "",
-		"distributed: {worker: {memory: {rebalance: {measure: managed_in_memory}}}}":                                    "",
-		"distributed: {worker: {memory: {target: null, spill: null, pause: null, terminate: null}}}":                    "",
-		"distributed: {dashboard: {link: '/user/{NOBODY_HAS_THIS}/proxy/{port}/status'}}":                               "there is no environment variable NOBODY_HAS_THIS",
-		"distributed: {scheduler: {work-stealing: perhaps}}":                                                            `distributed.yaml:1: distributed.scheduler.work-stealing is "perhaps"`,
-		"distributed: {worker: {lifetime: {duration: 1h, stagger: 2h}}}":                                                "distributed.worker.lifetime.stagger (2h0m0s) must not exceed",
-		"distributed: {adaptive: {minimum: 9, maximum: 3}}":                                                             "",
-		"distributed:\n\tscheduler: {}":                                                                                 "indented with a tab",
-		"- distributed":                                                                                                 "must contain keys",
-		"distributed: 3":                                                                                                "",
+		"distributed: {scheduler: {allowed-failures: 10}}\ndistributed: {worker: {memory: {spill: false}}}": "",
+		"distributed: {admin: {log-length: 0, low-level-log-length: 0}}":                                    "",
+		"distributed: {worker: {memory: {rebalance: {measure: managed_in_memory}}}}":                        "",
+		"distributed: {worker: {memory: {target: null, spill: null, pause: null, terminate: null}}}":        "",
+
+		"distributed: {dashboard: {link: '/user/{NOBODY_HAS_THIS}/proxy/{port}/status'}}": "environment variable NOBODY_HAS_THIS is not set",
+
+		"distributed: {scheduler: {work-stealing: perhaps}}":             `distributed.yaml:1: distributed.scheduler.work-stealing is "perhaps"`,
+		"distributed: {worker: {lifetime: {duration: 1h, stagger: 2h}}}": "distributed.worker.lifetime.stagger (2h0m0s) must not exceed",
+
+		"distributed: {adaptive: {minimum: 9, maximum: 3}}": "",
+		"distributed:\n\tscheduler: {}":                     "indented with a tab",
+		"- distributed":                                     "must contain keys",
+		"distributed: 3":                                    "",
 		"distributed: {scheduler: {preload: [a, b], http: {routes: 3}}, comm: {timeouts: 30s}, worker: [a]}\narray: {}": "distributed.comm.timeouts",
-		"temporary-directory: $NOBODY_HAS_THIS/x":                                                                       "temporary-directory",
+		"temporary-directory: $NOBODY_HAS_THIS/x": "temporary-directory",
 	} {
 		s, err := Load(config.Sources{DaskDirs: []string{write(t, "distributed.yaml", file)}})
 		if err != nil {
@@ -62,11 +65,14 @@ distributed:
 // TestServicesOfOthersAreNotConfiguration uses the environment variables that Kubernetes
 // sets for services and Docker sets for links.
 func TestServicesOfOthersAreNotConfiguration(t *testing.T) {
-	for _, service := range []string{"GDASK", "GDASK_CLUSTER", "GDASK_SCHEDULER", "GDASK_SECURITY", "GDASK_N_WORKERS", "GDASK_CLUSTER__SCHEDULER", "GDASK_POOLS__GPU"} {
+	for _, service := range []string{"GDASK", "GDASK_CLUSTER", "GDASK_SCHEDULER", "GDASK_SECURITY", "GDASK_N_WORKERS",
+		"GDASK_CLUSTER__SCHEDULER", "GDASK_POOLS__GPU"} {
 		const address = "10.96.0.12"
 		environ := []string{
-			service + "_SERVICE_HOST=" + address, service + "_SERVICE_PORT=8786", service + "_SERVICE_PORT_TCP_COMM=8786", service + "_PORT=tcp://" + address + ":8786",
-			service + "_PORT_8786_TCP=tcp://" + address + ":8786", service + "_PORT_8786_TCP_PROTO=tcp", service + "_PORT_8786_TCP_PORT=8786", service + "_PORT_8786_TCP_ADDR=" + address,
+			service + "_SERVICE_HOST=" + address, service + "_SERVICE_PORT=8786", service + "_SERVICE_PORT_TCP_COMM=8786",
+			service + "_PORT=tcp://" + address + ":8786",
+			service + "_PORT_8786_TCP=tcp://" + address + ":8786", service + "_PORT_8786_TCP_PROTO=tcp",
+			service + "_PORT_8786_TCP_PORT=8786", service + "_PORT_8786_TCP_ADDR=" + address,
 			service + "_PORT_53_UDP=udp://" + address + ":53", service + "_NAME=/web/gdask", service + "_ENV_GO_VERSION=1.26",
 		}
 		if service != "GDASK_CLUSTER__SCHEDULER" { // this is also a gdask key, so it needs more evidence
@@ -84,7 +90,8 @@ func TestServicesOfOthersAreNotConfiguration(t *testing.T) {
 
 func TestLevelsAreReadAsPythonWritesThem(t *testing.T) {
 	for text, want := range map[string]string{
-		"INFO": "info", "WARNING": "warn", "warning": "warn", "Warn": "warn", "critical": "error", "FATAL": "error", "30": "warn", "logging.DEBUG": "debug", "OFF": "off", "None": "warn", "null": "warn",
+		"INFO": "info", "WARNING": "warn", "warning": "warn", "Warn": "warn", "critical": "error", "FATAL": "error",
+		"30": "warn", "logging.DEBUG": "debug", "OFF": "off", "None": "warn", "null": "warn",
 	} {
 		for source, sources := range map[string]config.Sources{
 			"a file": {Files: []string{write(t, "c.yaml", "log-level: "+text)}}, "a variable": {Env: []string{"GDASK_LOG_LEVEL=" + text}},

@@ -70,22 +70,35 @@ func logLevel(v any) (string, error) {
 
 func (s *Settings) clusterKeys(k *config.Keys) {
 	o := &s.Options
-	config.Var(k, "worker-class", `worker class: subprocess, threadpool, python for tasks from Dask clients, dask for Dask's own workers, or a plugin name; "" means subprocess, or threadpool if cluster.processes is false`, className, &o.WorkerClass).
+	config.Var(k, "worker-class", `worker class: subprocess, threadpool, python for tasks from Dask clients, `+
+		`dask for Dask's own workers, or a plugin name; "" means subprocess, or threadpool if cluster.processes is false`,
+		className, &o.WorkerClass).
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
-	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; "" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
+	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; `+
+		`"" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
 		Matches(protocolPattern, protocolHint)
-	config.Var(k, "log-level", "minimum log level: trace, debug, info, warn, error or off", logLevel, &s.LogLevel).OneOf(LogLevels()...).AcceptsAlso("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "warning", "critical")
+	config.Var(k, "log-level", "minimum log level: trace, debug, info, warn, error or off", logLevel, &s.LogLevel).
+		OneOf(LogLevels()...).AcceptsAlso("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "warning", "critical")
 	k.Text("log-format", "log format: text, or json for one object per line", &s.LogFormat).OneOf("text", "json")
 	k.Text("log-file", `log file, which can be moved or removed at any time, for example by logrotate; "" means stderr`, &s.LogFile).Check(noTilde)
 	k.Text("token", "token that authenticates clients and workers from other users or machines; also set by GDASK_TOKEN", &s.Security.Token).AnyText()
-	k.Text("token-file", `file containing the token, created if missing; "" means gdask/token in the user's configuration directory`, &s.Security.TokenFile).AbsolutePath()
+	k.Text("token-file",
+		`file containing the token, created if missing; "" means gdask/token in the user's configuration directory`,
+		&s.Security.TokenFile).AbsolutePath()
 	k.Bool("allow-unauthenticated", "allow anyone who can connect to run code on the cluster, as Dask does", &s.Security.AllowUnauthenticated)
-	k.Text("temporary-directory", `directory for worker files, unless cluster.local-directory is set; "" means the system temporary directory`, &s.temporaryDirectory).Check(noTilde)
+	k.Text("temporary-directory",
+		`directory for worker files, unless cluster.local-directory is set; "" means the system temporary directory`,
+		&s.temporaryDirectory).Check(noTilde)
 
 	k.Text("cluster.name", `cluster name; "" means a random name`, &o.Name).AnyText()
-	config.Var(k, "cluster.n-workers", "number of workers; if not set, based on the number of cores", workerCount, &o.Workers).Default(nil).Accepts(countSchema())
-	k.Int("cluster.threads-per-worker", "number of tasks each worker runs concurrently; if not set, based on the number of cores", &o.Threads).Default(nil).AtLeast(1)
-	config.Var(k, "cluster.processes", "run each worker in a separate process; if not set, true unless the worker class is threadpool", optionalBool, &o.Processes).Default(nil)
+	config.Var(k, "cluster.n-workers", "number of workers; if not set, based on the number of cores", workerCount,
+		&o.Workers).Default(nil).Accepts(countSchema())
+	k.Int("cluster.threads-per-worker",
+		"number of tasks each worker runs concurrently; if not set, based on the number of cores", &o.Threads).
+		Default(nil).AtLeast(1)
+	config.Var(k, "cluster.processes",
+		"run each worker in a separate process; if not set, true unless the worker class is threadpool", optionalBool,
+		&o.Processes).Default(nil)
 	config.Var(k, "cluster.memory-limit", "memory limit per worker: auto for an equal share, 0 for no limit, a fraction of "+
 		"the machine's memory up to 1, or a size such as 2GiB; at least 64MiB",
 		memoryLimit, &o.MemoryLimit).Null("0")
@@ -97,13 +110,16 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		}
 		return ""
 	})
-	k.Text("cluster.dashboard-address", "dashboard address: host:port, :port for this machine only, or none", &o.Scheduler.DashboardAddress).Null("none").Check(func(v any) string {
+	k.Text("cluster.dashboard-address", "dashboard address: host:port, :port for this machine only, or none",
+		&o.Scheduler.DashboardAddress).Null("none").Check(func(v any) string {
 		if _, err := dashboard.CompleteDashboardAddress(v.(string)); err != nil {
 			return err.Error()
 		}
 		return ""
 	})
-	k.Text("cluster.worker-dashboard-address", `host:port for each worker's /health and /metrics endpoints; "" disables them`, &o.Worker.DashboardAddress).Null("").Check(func(v any) string {
+	k.Text("cluster.worker-dashboard-address",
+		`host:port for each worker's /health and /metrics endpoints; "" disables them`, &o.Worker.DashboardAddress).
+		Null("").Check(func(v any) string {
 		if _, err := worker.ReadDashboardAddress(v.(string)); err != nil {
 			return "must be host:port, such as 127.0.0.1:0 for a free port"
 		}

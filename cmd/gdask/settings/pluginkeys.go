@@ -22,7 +22,9 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 	k.List("plugins.dirs", "directories to search for plugins before the default locations", &p.Dirs).AbsolutePath()
 	k.Bool("plugins.hide-output", "log the output of task and plugin processes at debug level instead of showing it", &p.HideOutput)
 	k.Bool("plugins.strict", "reject plugins that have no checksum in this configuration", &p.Strict)
-	k.Text("plugins.graph.python.cmd", `absolute path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`, &s.Python).AbsolutePath()
+	k.Text("plugins.graph.python.cmd",
+		`absolute path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`,
+		&s.Python).AbsolutePath()
 	k.Named("plugins.worker", "worker plugins, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
 		s.classes[name] = c
@@ -32,29 +34,35 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		c := new(classSettings)
 		s.protocols[name] = c
 		c.keys(k)
-		k.Text("run", `where a builtin protocol runs: "" for inside the processes that use it, or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
+		k.Text("run", `where a builtin protocol runs: "" for inside the processes that use it, `+
+			`or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
 	k.Named("plugins.cluster", "cluster managers, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
 		s.managers[name] = c
 		c.keys(k)
-		k.Text("run", `where a builtin manager runs: "" for inside the cluster process, or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
+		k.Text("run", `where a builtin manager runs: "" for inside the cluster process, `+
+			`or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
 	n, l := &p.Nanny, &p.Lifetime
 	k.List("distributed.nanny.blocked-handlers", "names of the requests that nannies reject", &n.BlockedHandlers).Check(knownOperations("Nanny"))
 	k.List("distributed.nanny.preload", "registered functions and executables to run at nanny startup and shutdown", &n.Preload.Names)
 	k.List("distributed.nanny.preload-argv", "arguments to pass to preloads", &n.Preload.Args)
-	config.Map(k, "distributed.nanny.environ", "environment variables for worker processes, unless already set in gdask's environment", config.Text, &n.Environ).CaseSensitive()
+	config.Map(k, "distributed.nanny.environ",
+		"environment variables for worker processes, unless already set in gdask's environment", config.Text, &n.Environ).
+		CaseSensitive()
 	config.Map(k, "distributed.nanny.pre-spawn-environ", "environment variables for worker processes that libraries read at "+
 		"process startup", config.Text, &n.PreSpawn).CaseSensitive()
-	k.Duration("distributed.worker.lifetime.duration", "time after which a worker hands its data to other workers and exits; 0 for never", &l.Duration).AtLeast(0)
+	k.Duration("distributed.worker.lifetime.duration",
+		"time after which a worker hands its data to other workers and exits; 0 for never", &l.Duration).AtLeast(0)
 	k.Duration("distributed.worker.lifetime.stagger", "maximum random deviation from the lifetime, in either direction", &l.Stagger).AtLeast(0)
 	k.Bool("distributed.worker.lifetime.restart", "replace a worker when its lifetime expires", &l.Restart)
 }
 
 // keys adds the keys common to all plugin kinds.
 func (c *classSettings) keys(k *config.Keys) {
-	k.Text("cmd", `absolute path of the executable; "" looks it up by plugin name. For the python worker class, this is the Python interpreter for both python and dask workers`, &c.Command).AbsolutePath()
+	k.Text("cmd", `absolute path of the executable; "" looks it up by plugin name. For the python worker class, `+
+		`this is the Python interpreter for both python and dask workers`, &c.Command).AbsolutePath()
 	k.List("args", "arguments to pass to the executable", &c.Args)
 	k.Text("checksum", "checksum of the executable as printed by gdask plugin verify: sha256: followed by 64 hexadecimal digits", &c.Checksum).
 		Matches(`^sha256:[0-9a-fA-F]{64}$`, "must be sha256: followed by 64 hexadecimal digits, as printed by `gdask plugin verify`")

@@ -18,7 +18,8 @@ func TestTheSchemaHasTheConfigurationsOfPlugins(t *testing.T) {
 	}`)}, PluginSchema{"comm", "without", nil})
 	for _, config := range []string{
 		"model: 3.10", "model: 7", "idle-wait: 5", "idle_wait: 1m30s", "buffer: 64KiB", "buffer: 100", "files: 4k", "files: '4'", "ratio: .5", "ratio: '0.5'",
-		"cpus: 0", "cpus: '0,1'", "cpus: [0, '1']", "on: 'yes'", "mode: 1.0", "mode: no", "mode: '3'", "mode: 3", "labels: {a: 5, b: true}", "either: 5", "mixed: x", "mixed: 5",
+		"cpus: 0", "cpus: '0,1'", "cpus: [0, '1']", "on: 'yes'", "mode: 1.0", "mode: no", "mode: '3'", "mode: 3",
+		"labels: {a: 5, b: true}", "either: 5", "mixed: x", "mixed: 5",
 		"limits: {open-files: 4}", "other: [1]", "model:", "files: null",
 	} {
 		if config[:6] != "model:" {
@@ -29,7 +30,8 @@ func TestTheSchemaHasTheConfigurationsOfPlugins(t *testing.T) {
 		}
 	}
 	for _, config := range []string{
-		"modell: x", "model: a b", "idle-wait: 5 moons", "buffer: 64 XB", "files: many", "files: 0", "ratio: much", "cpus: {a: 1}", "on: maybe", "mode: fast", "labels: [a]", "mixed: [a]",
+		"modell: x", "model: a b", "idle-wait: 5 moons", "buffer: 64 XB", "files: many", "files: 0", "ratio: much",
+		"cpus: {a: 1}", "on: maybe", "mode: fast", "labels: [a]", "mixed: [a]",
 		"limits: {opn: 4}", "cpus: [x]",
 	} {
 		if valid(t, s, "plugins:\n  worker:\n    nice:\n      config:\n        "+config) == nil {

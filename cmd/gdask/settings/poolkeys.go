@@ -34,7 +34,8 @@ const daskAdaptive = "distributed.adaptive"
 // poolKeys adds the keys for the cluster manager, scaling and worker pools.
 func (s *Settings) poolKeys(k *config.Keys) {
 	o := &s.Options
-	config.Var(k, "cluster.manager", `cluster manager that starts the workers: local for this process, subprocess, ssh, slurm or kubernetes for other machines, or a plugin name; "" means local`, managerName, &o.Manager).
+	config.Var(k, "cluster.manager", `cluster manager that starts the workers: local for this process, subprocess, `+
+		`ssh, slurm or kubernetes for other machines, or a plugin name; "" means local`, managerName, &o.Manager).
 		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 	s.adapt.keys(k, "cluster.adapt", daskAdaptive)
 	a, d := &s.adaptiveDefaults, daskAdaptive+"."
@@ -71,14 +72,21 @@ func className(v any) (string, error) {
 }
 
 func (p *poolSettings) keys(k *config.Keys) {
-	config.Var(k, "manager", "cluster manager that starts the pool's workers: local, subprocess, ssh, slurm, kubernetes or a plugin name", managerName, &p.Manager).OrElse("cluster.manager").
+	config.Var(k, "manager",
+		"cluster manager that starts the pool's workers: local, subprocess, ssh, slurm, kubernetes or a plugin name",
+		managerName, &p.Manager).OrElse("cluster.manager").
 		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
-	config.Var(k, "worker-class", "builtin worker class or plugin", className, &p.WorkerClass).OrElse("worker-class").Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
+	config.Var(k, "worker-class", "builtin worker class or plugin", className, &p.WorkerClass).OrElse("worker-class").
+		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
 	config.Var(k, "n-workers", "initial number of workers", workerCount, &p.Workers).Accepts(countSchema()).OrElse("cluster.n-workers")
 	k.Int("threads-per-worker", "number of tasks each worker runs concurrently", &p.Threads).OrElse("cluster.threads-per-worker").AtLeast(1)
-	config.Var(k, "memory-limit", "memory limit per worker, in the same format as cluster.memory-limit", memoryLimit, &p.MemoryLimit).OrElse("cluster.memory-limit")
-	config.Map(k, "resources", "resource amounts per worker, by name, such as GPU: 2", resourceAmount, &p.Resources).CaseSensitive().OrElse("distributed.worker.resources")
-	config.Var(k, "time-limit", "how long each worker may run before it is replaced, such as 4h, or 04:00:00 as in Slurm; 0 for no limit", p.readTimeLimit, &p.TimeLimit).
+	config.Var(k, "memory-limit", "memory limit per worker, in the same format as cluster.memory-limit", memoryLimit,
+		&p.MemoryLimit).OrElse("cluster.memory-limit")
+	config.Map(k, "resources", "resource amounts per worker, by name, such as GPU: 2", resourceAmount, &p.Resources).
+		CaseSensitive().OrElse("distributed.worker.resources")
+	config.Var(k, "time-limit",
+		"how long each worker may run before it is replaced, such as 4h, or 04:00:00 as in Slurm; 0 for no limit",
+		p.readTimeLimit, &p.TimeLimit).
 		Null(0).Accepts(acceptsTimeLimit()).AtLeast(0)
 	p.adapt.keys(k, "adapt", "cluster.adapt")
 }
@@ -202,7 +210,8 @@ func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.
 	}{{"", int64(o.Minimum), int64(o.Maximum)}, {"-cores", int64(o.MinimumCores), int64(o.MaximumCores)}, {"-memory", o.MinimumMemory, o.MaximumMemory}} {
 		if limit.high > 0 && limit.low > limit.high {
 			if minimum := key + ".minimum" + limit.name; l.GivenByFlag(minimum) && l.GivenByFlag(key+".maximum"+limit.name) {
-				return nil, field.Errorf("%s is %d:%d, but the minimum must come first; use %d:%d", field.Name(minimum), limit.low, limit.high, limit.high, limit.low)
+				return nil, field.Errorf("%s is %d:%d, but the minimum must come first; use %d:%d", field.Name(minimum),
+					limit.low, limit.high, limit.high, limit.low)
 			}
 			return nil, field.Errorf("%s (%d) must not exceed %s (%d)",
 				givenLimit(l, key, ".minimum"+limit.name), limit.low, givenLimit(l, key, ".maximum"+limit.name), limit.high)

@@ -60,7 +60,8 @@ func TestTimeLimitsAreReadAsSlurmWritesThem(t *testing.T) {
 		note string // expected note, if any
 	}{
 		"04:00:00": {4 * time.Hour, ""}, "1-12": {36 * time.Hour, ""}, "1-12:00:00": {36 * time.Hour, ""}, "1-12:30": {36*time.Hour + 30*time.Minute, ""},
-		"90:00": {90 * time.Minute, ""}, `"90:00"`: {90 * time.Minute, ""}, "UNLIMITED": {0, ""}, "infinite": {0, ""}, "0": {0, ""}, "null": {0, ""}, "4h": {4 * time.Hour, ""},
+		"90:00": {90 * time.Minute, ""}, `"90:00"`: {90 * time.Minute, ""}, "UNLIMITED": {0, ""}, "infinite": {0, ""},
+		"0": {0, ""}, "null": {0, ""}, "4h": {4 * time.Hour, ""},
 		"240":   {4 * time.Minute, "240 has no unit and is read as 240 seconds, while Slurm would read 240 minutes; write 4m or 240m"},
 		`"90"`:  {90 * time.Second, "write 90s or 90m"},
 		"4:00":  {4 * time.Minute, "write 4h if you mean hours, or 4m"},

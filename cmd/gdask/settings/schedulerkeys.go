@@ -12,16 +12,21 @@ import (
 func (s *Settings) schedulerKeys(k *config.Keys) {
 	o, w := &s.Options.Scheduler, &s.Options.Worker.Tuning
 	k.Duration("scheduler.client-grace", "how long to keep a disconnected client's results; 0 releases them immediately", &o.ClientGrace)
-	k.Text("scheduler.dump-directory", `directory where the scheduler writes cluster dumps requested by clients; "" rejects such requests`, &o.DumpDirectory).AbsolutePath()
-	k.Text("scheduler.state-directory", `directory where a scheduler stopped by a signal saves its tasks for the next scheduler at the same address; "" means gdask in the user's cache directory`, &o.StateDirectory).AbsolutePath()
-	k.Text("scheduler.otlp-endpoint", `OpenTelemetry collector that receives graph and task traces over HTTP, such as http://localhost:4318, or none; "" means OTEL_EXPORTER_OTLP_ENDPOINT, if set`, &o.OTLPEndpoint).Check(func(v any) string {
-		if endpoint := v.(string); endpoint != "" && endpoint != tracing.Off {
-			if err := tracing.CheckEndpoint(endpoint); err != nil {
-				return err.Error()
+	k.Text("scheduler.dump-directory",
+		`directory where the scheduler writes cluster dumps requested by clients; "" rejects such requests`,
+		&o.DumpDirectory).AbsolutePath()
+	k.Text("scheduler.state-directory", `directory where a scheduler stopped by a signal saves its tasks for the `+
+		`next scheduler at the same address; "" means gdask in the user's cache directory`, &o.StateDirectory).AbsolutePath()
+	k.Text("scheduler.otlp-endpoint", `OpenTelemetry collector that receives graph and task traces over HTTP, `+
+		`such as http://localhost:4318, or none; "" means OTEL_EXPORTER_OTLP_ENDPOINT, if set`, &o.OTLPEndpoint).
+		Check(func(v any) string {
+			if endpoint := v.(string); endpoint != "" && endpoint != tracing.Off {
+				if err := tracing.CheckEndpoint(endpoint); err != nil {
+					return err.Error()
+				}
 			}
-		}
-		return ""
-	})
+			return ""
+		})
 	k.Duration("distributed.scheduler.idle-timeout", "shut down the scheduler after it has been idle for this long; 0 for never", &o.IdleTimeout)
 	k.Duration("distributed.scheduler.events-cleanup-delay", "how long to keep the events of a worker or client after it leaves", &o.EventsCleanupDelay)
 	k.Duration("distributed.scheduler.locks.lease-validation-interval", "time between checks for expired semaphore leases", &o.Coord.CheckInterval).Positive("")
@@ -29,8 +34,10 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		"time after which a Python client's unrefreshed lease expires, for semaphores created by a Go client", &o.LeaseTimeout).Positive("")
 	config.Var(k, "distributed.scheduler.http.routes", "Dask HTTP route modules; only distributed.http.scheduler.api has an "+
 		"effect, which is to enable /api/v1", hasAPI, &o.HTTPAPI).Default(nil).Accepts(config.AcceptsList())
-	k.Text("distributed.scheduler.dashboard.tls.cert", `dashboard certificate, as a PEM file path or PEM text; "" serves unencrypted HTTP`, &o.DashboardTLS.Cert)
-	k.Text("distributed.scheduler.dashboard.tls.key", `private key of the dashboard certificate, as a PEM file path or PEM text; "" if the certificate file includes it`, &o.DashboardTLS.Key)
+	k.Text("distributed.scheduler.dashboard.tls.cert",
+		`dashboard certificate, as a PEM file path or PEM text; "" serves unencrypted HTTP`, &o.DashboardTLS.Cert)
+	k.Text("distributed.scheduler.dashboard.tls.key", `private key of the dashboard certificate, `+
+		`as a PEM file path or PEM text; "" if the certificate file includes it`, &o.DashboardTLS.Key)
 	k.Text("distributed.scheduler.dashboard.tls.ca-file", "CA certificates used to authenticate dashboard users for /api/v1, "+
 		"as a PEM file path or PEM text", &o.DashboardTLS.CAFile)
 	k.Int("distributed.scheduler.dashboard.status.task-stream-length", "number of task runs to keep for get_task_stream and "+
@@ -46,11 +53,14 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		&o.EventLength, &o.State.TransitionLogLength, &w.StoryLength).AtLeast(1)
 	k.Int("distributed.diagnostics.erred-tasks.max-history", "number of failed tasks that the scheduler remembers after their "+
 		"programs have exited", &o.State.FailedTasksLength).AtLeast(0)
-	config.Var(k, "distributed.comm.default-scheme", `connection protocol to use when the protocol key is "": tcp, tls, ws, wss, unix, inproc or a comm plugin name`, scheme, &s.defaultProtocol).
+	config.Var(k, "distributed.comm.default-scheme",
+		`connection protocol to use when the protocol key is "": tcp, tls, ws, wss, unix, inproc or a comm plugin name`,
+		scheme, &s.defaultProtocol).
 		Matches(protocolPattern, protocolHint)
 	k.Duration("distributed.comm.timeouts.connect", "timeout for connecting to a worker, from another worker or from the "+
 		"scheduler; if not set, the scheduler uses 5s", &w.ConnectTimeout, &o.ConnectTimeout).Positive("")
-	k.Duration("distributed.comm.timeouts.tcp", "how long a peer may leave data unread before the connection is closed", &o.Wire.WriteTimeout, &w.PeerTimeout).Positive("")
+	k.Duration("distributed.comm.timeouts.tcp", "how long a peer may leave data unread before the connection is closed",
+		&o.Wire.WriteTimeout, &w.PeerTimeout).Positive("")
 }
 
 func (s *Settings) stateKeys(k *config.Keys) {
@@ -65,8 +75,10 @@ func (s *Settings) stateKeys(k *config.Keys) {
 	})
 	const prefix = "distributed.scheduler."
 	k.Int(prefix+"allowed-failures", "number of workers that may die while running a task; one more fails the task", &o.AllowedFailures).AtLeast(0)
-	config.Var(k, prefix+"bandwidth", "assumed bandwidth between workers in bytes per second, until it has been measured", bandwidth, &o.Bandwidth).Default(int64(o.Bandwidth)).Accepts(config.AcceptsBytes()).AtLeast(1)
-	config.Map(k, prefix+"default-task-durations", "assumed task durations by function name, until the function has run", positiveDuration, &o.DefaultTaskDurations)
+	config.Var(k, prefix+"bandwidth", "assumed bandwidth between workers in bytes per second, until it has been measured",
+		bandwidth, &o.Bandwidth).Default(int64(o.Bandwidth)).Accepts(config.AcceptsBytes()).AtLeast(1)
+	config.Map(k, prefix+"default-task-durations", "assumed task durations by function name, until the function has run",
+		positiveDuration, &o.DefaultTaskDurations)
 	k.Bytes(prefix+"default-data-size", "assumed size of a result whose size is unknown", &o.DefaultDataSize)
 	k.Duration(prefix+"no-workers-timeout", "time after which a task that no worker can run fails; 0 for never", &o.NoWorkersTimeout)
 	k.Bool(prefix+"work-stealing", "move tasks that have not started from busy workers to idle ones", &o.WorkStealing)
@@ -79,8 +91,10 @@ func (s *Settings) stateKeys(k *config.Keys) {
 	m := &o.MemoryManager
 	k.Bool(prefix+"active-memory-manager.start", "start the memory manager with the scheduler", &m.Start)
 	k.Duration(prefix+"active-memory-manager.interval", "time between memory manager runs", &m.Interval).Positive(", or start: false")
-	config.Var(k, prefix+"active-memory-manager.measure", "memory measure that the memory manager uses to choose workers", memoryMeasure, &m.Measure).OneOf(memoryMeasures()...)
-	config.Var(k, prefix+"active-memory-manager.policies", "memory manager policies, by Dask class name", reducesReplicas, &m.ReduceReplicas).Default([]string{reduceReplicas}).Accepts(map[string]any{"type": []string{"array", "null"}})
+	config.Var(k, prefix+"active-memory-manager.measure", "memory measure that the memory manager uses to choose workers",
+		memoryMeasure, &m.Measure).OneOf(memoryMeasures()...)
+	config.Var(k, prefix+"active-memory-manager.policies", "memory manager policies, by Dask class name", reducesReplicas,
+		&m.ReduceReplicas).Default([]string{reduceReplicas}).Accepts(map[string]any{"type": []string{"array", "null"}})
 }
 
 func (s *Settings) programKeys(k *config.Keys) {
@@ -88,8 +102,11 @@ func (s *Settings) programKeys(k *config.Keys) {
 	k.Text("programs.senders", "which clients may send programs to workers: authenticated (every client that can connect) or nobody", &p.Senders).
 		OneOf(scheduler.SendersOfPrograms()...)
 	k.Bytes("programs.max-size", "maximum size of an executable that the scheduler accepts from a client", &p.MaxSize).AtLeast(1)
-	k.Text("programs.directory", `private directory where schedulers and workers store client programs; "" means gdask/programs in the user's cache directory`, &p.Store.Directory, &w.Directory).AbsolutePath()
-	k.Bytes("programs.store-size", "maximum total size of programs.directory; the least recently used programs are removed first", &p.Store.Size, &w.Size).AtLeast(1)
+	k.Text("programs.directory", `private directory where schedulers and workers store client programs; `+
+		`"" means gdask/programs in the user's cache directory`, &p.Store.Directory, &w.Directory).AbsolutePath()
+	k.Bytes("programs.store-size",
+		"maximum total size of programs.directory; the least recently used programs are removed first", &p.Store.Size,
+		&w.Size).AtLeast(1)
 	k.Duration("programs.idle-timeout", "how long a worker keeps a program host running after it has no tasks, results, "+
 		"actors or plugins", &s.Options.Worker.Tuning.ProgramIdleTimeout).Positive("")
 }

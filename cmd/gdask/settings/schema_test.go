@@ -109,16 +109,20 @@ func TestTheSchemaAcceptsDefaultsAndExamples(t *testing.T) {
 func TestTheSchemaRefusesMistakes(t *testing.T) {
 	s, _ := readSchema(t)
 	for _, text := range []string{
-		"zzz: 1", "cluster: {n-wrokers: 1}", "cluster: {n-workers: -1}", "cluster: {n-workers: many}", "cluster: 3", "log-level: wran", "cluster: {adapt: 1-10}",
-		"pools: {gpu: {manger: local}}", "pools: {gpu: {resources: {GPU: many}}}", "distributed: {scheduler: {idle-timeout: 5 moons}}", "cluster: {processes: 1}",
-		"plugins: {worker: {a: {checksum: abc}}}", "plugins: {dirs: [here]}", "plugins: {worker: {a: {run: process}}}", "distributed: {adaptive: {wait-count: 0}}",
+		"zzz: 1", "cluster: {n-wrokers: 1}", "cluster: {n-workers: -1}", "cluster: {n-workers: many}", "cluster: 3",
+		"log-level: wran", "cluster: {adapt: 1-10}",
+		"pools: {gpu: {manger: local}}", "pools: {gpu: {resources: {GPU: many}}}",
+		"distributed: {scheduler: {idle-timeout: 5 moons}}", "cluster: {processes: 1}",
+		"plugins: {worker: {a: {checksum: abc}}}", "plugins: {dirs: [here]}", "plugins: {worker: {a: {run: process}}}",
+		"distributed: {adaptive: {wait-count: 0}}",
 		"distributed: {worker: {memory: {max-spill: 2 XB}}}",
 	} {
 		if valid(t, s, text) == nil {
 			t.Errorf("%s is accepted", text)
 		}
 	}
-	for _, text := range []string{"cluster: {n_workers: 1, threads_per-worker: 2}", "cluster: {adapt: '1:10'}", "cluster:", "pools: {gpu: }", "plugins: {worker: {a: {config: {x: [1]}}}}"} {
+	for _, text := range []string{"cluster: {n_workers: 1, threads_per-worker: 2}", "cluster: {adapt: '1:10'}",
+		"cluster:", "pools: {gpu: }", "plugins: {worker: {a: {config: {x: [1]}}}}"} {
 		if err := valid(t, s, text); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
@@ -130,7 +134,8 @@ func TestTheSchemaRefusesMistakes(t *testing.T) {
 func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 	s, document := readSchema(t)
 	values := []string{
-		"null", "true", "'no'", "0", "7", "0.5", "'3'", "2GiB", "1h 30m", "1h30m", "90 Seconds", "5 MB", "inf", "auto", "tcp", "/x", "[a, b]", "{A: 1}", "{A: 2s}", "1:3", "''", "1.2", "debug",
+		"null", "true", "'no'", "0", "7", "0.5", "'3'", "2GiB", "1h 30m", "1h30m", "90 Seconds", "5 MB", "inf", "auto",
+		"tcp", "/x", "[a, b]", "{A: 1}", "{A: 2s}", "1:3", "''", "1.2", "debug",
 	}
 	for _, value := range values {
 		var lines []string
@@ -142,7 +147,8 @@ func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 			}
 			properties, _ := schema["properties"].(map[string]any)
 			for name, p := range properties {
-				if below := p.(map[string]any); below["properties"] != nil || below["description"] == nil || strings.Contains(fmt.Sprint(below["additionalProperties"]), "properties") {
+				if below := p.(map[string]any); below["properties"] != nil || below["description"] == nil ||
+					strings.Contains(fmt.Sprint(below["additionalProperties"]), "properties") {
 					lines = append(lines, indent+name+":")
 					add(indent+"  ", below)
 				} else {

@@ -10,7 +10,9 @@ import (
 
 func (s *Settings) securityKeys(k *config.Keys) {
 	o := &s.Security
-	config.Map(k, "websocket-headers", "HTTP headers to send when connecting over ws or wss, such as Authorization for a proxy", config.Text, &o.Headers).CaseSensitive()
+	config.Map(k, "websocket-headers",
+		"HTTP headers to send when connecting over ws or wss, such as Authorization for a proxy", config.Text,
+		&o.Headers).CaseSensitive()
 	config.Var(k, "security", "encrypt a local cluster's connections with certificates that are generated at startup and "+
 		"valid for 30 days; a standalone scheduler's certificates are reused by the next scheduler at the same address", func(v any) (bool, error) {
 		if _, isMapping := v.(map[string]any); isMapping {
@@ -31,7 +33,9 @@ func (s *Settings) securityKeys(k *config.Keys) {
 		certificate *security.Certificate
 	}{{"client", &o.Client}, {"scheduler", &o.Scheduler}, {"worker", &o.Worker}} {
 		k.Text(prefix+"tls."+role.name+".cert", "TLS certificate of the "+role.name+", as a PEM file path or PEM text", &role.certificate.Cert)
-		k.Text(prefix+"tls."+role.name+".key", "private key of the "+role.name+` certificate, as a PEM file path or PEM text; "" if cert includes it`, &role.certificate.Key)
+		k.Text(prefix+"tls."+role.name+".key",
+			"private key of the "+role.name+` certificate, as a PEM file path or PEM text; "" if cert includes it`,
+			&role.certificate.Key)
 	}
 }
 
@@ -41,7 +45,8 @@ func (s *Settings) setSecurity() error {
 	o := &s.Security
 	given := hasClusterCertificates(*o)
 	if s.temporaryCertificates && given {
-		return field.Errorf("%s generates certificates, but %s already provides them; remove one of the two", field.Name("security"), field.Name("distributed.comm.tls"))
+		return field.Errorf("%s generates certificates, but %s already provides them; remove one of the two",
+			field.Name("security"), field.Name("distributed.comm.tls"))
 	}
 	o.RequireEncryption = s.temporaryCertificates || given
 	if s.requireEncryption != nil {

@@ -93,7 +93,8 @@ func TestEveryOptionHasAKey(t *testing.T) {
 		"Preload.Limit":                  "Dask has no key for it",
 		"Security":                       "the keys set Settings.Security, which may also have certificates for other clusters",
 	}
-	ofProgram := []string{"Transports", "Functions", "GraphReader", "Version", "Logger", "Builtins", "BuiltinManagers", "Scripts", "CommPlugins", "Environ", "OnExit", "Memory", "Output"}
+	ofProgram := []string{"Transports", "Functions", "GraphReader", "Version", "Logger", "Builtins", "BuiltinManagers",
+		"Scripts", "CommPlugins", "Environ", "OnExit", "Memory", "Output"}
 	s := newSettings()
 	keys := s.keys()
 	used := map[string]bool{}
@@ -177,7 +178,8 @@ distributed:
 		s.TaskStreamLength != 9 || !s.HTTPAPI || len(s.BlockedHandlers) != 1 {
 		t.Errorf("scheduler: %+v", s)
 	}
-	if m.Watchdog != 0 || m.FailFast || m.WorkerTTL != 0 || m.Bandwidth != 1e9 || m.TransitionLogLength != 5 || m.FailedTasksLength != 7 || m.DefaultTaskDurations["my-load"] != 2*time.Second ||
+	if m.Watchdog != 0 || m.FailFast || m.WorkerTTL != 0 || m.Bandwidth != 1e9 || m.TransitionLogLength != 5 ||
+		m.FailedTasksLength != 7 || m.DefaultTaskDurations["my-load"] != 2*time.Second ||
 		m.MemoryManager != (state.MemoryManagerConfig{Interval: 500 * time.Millisecond, Measure: "managed"}) || m.RecentToOldTime != time.Minute ||
 		m.Rebalance != (state.RebalanceConfig{Measure: "process", SenderMin: 0.2, RecipientMax: 0.5, SenderRecipientGap: 0.2}) {
 		t.Errorf("state: %+v", m)
@@ -185,7 +187,8 @@ distributed:
 	if o.Worker.Tuning.LogLength != 7 || o.Worker.Tuning.StoryLength != 5 {
 		t.Errorf("worker: %+v", o.Worker.Tuning)
 	}
-	if !options(t, "distributed: {scheduler: {active-memory-manager: {policies: [{class: distributed.active_memory_manager.ReduceReplicas}]}}}").Scheduler.State.MemoryManager.ReduceReplicas {
+	if !options(t, "distributed: {scheduler: {active-memory-manager: {policies: [{class: "+
+		"distributed.active_memory_manager.ReduceReplicas}]}}}").Scheduler.State.MemoryManager.ReduceReplicas {
 		t.Error("the memory manager removes no copies")
 	}
 }
@@ -254,7 +257,8 @@ plugins:
 		"mycustom": {
 			Command: "/opt/x/gdask-plugin-worker-mycustom", Args: []string{"--fast"}, Checksum: "sha256:" + strings.Repeat("ab", 32),
 			Env: map[string]string{"FOO_BAR": "baz"}, EnvPassthrough: []string{"CUDA_VISIBLE_DEVICES"}, MTLS: "auto", StartTimeout: 10 * time.Second,
-			Restart: supervise.Policy{Mode: "on-failure", MaxRestarts: 5, Window: time.Minute}, Config: map[string]any{"model_size": "small", "n": unquoted.Value{Text: "3", YAML: 3}},
+			Restart: supervise.Policy{Mode: "on-failure", MaxRestarts: 5, Window: time.Minute},
+			Config:  map[string]any{"model_size": "small", "n": unquoted.Value{Text: "3", YAML: 3}},
 		},
 		"other": {Config: map[string]any{"model": "small"}},
 	}
@@ -265,39 +269,43 @@ plugins:
 
 func TestWrongValuesAreExplained(t *testing.T) {
 	for yaml, want := range map[string][]string{
-		"zzz: 1":                                                      {"valid keys: allow-unauthenticated, cluster, distributed, log-file, log-format, log-level, plugins, pools, programs, protocol, scheduler, security, temporary-directory, token, token-file, websocket-headers, worker-class"},
-		"worker-class: My_Class":                                      {"worker-class is", "lowercase letters"},
-		"cluster: {n-workers: -1}":                                    {"cluster.n-workers", "must be at least 0"},
-		"cluster: {threads-per-worker: 0}":                            {"cluster.threads-per-worker is 0; must be at least 1"},
-		"cluster: {scheduler-port: 70000}":                            {"cluster.scheduler-port is 70000; must be between 1 and 65535"},
-		"cluster: {memory-limit: abc}":                                {"cluster.memory-limit", `unknown unit "abc"`},
-		"cluster: {memory-limit: 1.5}":                                {`did you mean "1.5GiB"?`},
-		"scheduler: {watchdog: 1s}":                                   {`scheduler.watchdog is "1s"; must be at least 5s, or 0`},
-		"scheduler: {dump-directory: here}":                           {"scheduler.dump-directory", "absolute path"},
-		"scheduler: {unsatisfiable: wiat}":                            {`did you mean "wait"?`},
-		"distributed: {admin: {log-length: 0}}":                       {"distributed.admin.log-length is 0; must be at least 1"},
-		"distributed: {comm: {default-scheme: w!}}":                   {`default-scheme is "w!"; must be tcp, tls, ws, wss, unix, inproc`},
-		"protocol: a/b":                                               {`protocol is "a/b"; must be tcp, tls, ws, wss, unix, inproc`},
-		"distributed: {comm: {tls: {min-version: 1.1}}}":              {`distributed.comm.tls.min-version is 1.1; must be one of 1.2, 1.3`},
-		"{security: true, distributed: {comm: {tls: {ca-file: /x}}}}": {"security generates certificates", "remove one of the two"},
+		"zzz: 1": {"valid keys: allow-unauthenticated, cluster, " +
+			"distributed, log-file, log-format, log-level, plugins, pools, programs, protocol, scheduler, security, " +
+			"temporary-directory, token, token-file, websocket-headers, worker-class"},
+		"worker-class: My_Class":                                                            {"worker-class is", "lowercase letters"},
+		"cluster: {n-workers: -1}":                                                          {"cluster.n-workers", "must be at least 0"},
+		"cluster: {threads-per-worker: 0}":                                                  {"cluster.threads-per-worker is 0; must be at least 1"},
+		"cluster: {scheduler-port: 70000}":                                                  {"cluster.scheduler-port is 70000; must be between 1 and 65535"},
+		"cluster: {memory-limit: abc}":                                                      {"cluster.memory-limit", `unknown unit "abc"`},
+		"cluster: {memory-limit: 1.5}":                                                      {`did you mean "1.5GiB"?`},
+		"scheduler: {watchdog: 1s}":                                                         {`scheduler.watchdog is "1s"; must be at least 5s, or 0`},
+		"scheduler: {dump-directory: here}":                                                 {"scheduler.dump-directory", "absolute path"},
+		"scheduler: {unsatisfiable: wiat}":                                                  {`did you mean "wait"?`},
+		"distributed: {admin: {log-length: 0}}":                                             {"distributed.admin.log-length is 0; must be at least 1"},
+		"distributed: {comm: {default-scheme: w!}}":                                         {`default-scheme is "w!"; must be tcp, tls, ws, wss, unix, inproc`},
+		"protocol: a/b":                                                                     {`protocol is "a/b"; must be tcp, tls, ws, wss, unix, inproc`},
+		"distributed: {comm: {tls: {min-version: 1.1}}}":                                    {`distributed.comm.tls.min-version is 1.1; must be one of 1.2, 1.3`},
+		"{security: true, distributed: {comm: {tls: {ca-file: /x}}}}":                       {"security generates certificates", "remove one of the two"},
 		"distributed: {scheduler: {active-memory-manager: {measure: rss, interval: 0}}}":    {"active-memory-manager.measure", "optimistic", "start: false"},
 		"distributed: {scheduler: {active-memory-manager: {policies: [{class: mine}]}}}":    {`"mine"`, "ReduceReplicas"},
 		"distributed: {scheduler: {active-memory-manager: {policies: [{class: a, n: 1}]}}}": {"class is the only supported key in a policy"},
 		"distributed: {worker: {memory: {rebalance: {sender-min: 2}}}}":                     {"rebalance.sender-min is 2"},
 		"distributed: {worker: {memory: {recent-to-old-time: 0}}}":                          {"recent-to-old-time"},
 		"distributed: {worker: {memory: {spill: 70}}}":                                      {"distributed.worker.memory.spill is 70; must be a fraction"},
-		"distributed: {worker: {memory: {spill-compression: zip}}}":                         {"distributed.worker.memory.spill-compression", `spill-compression is "zip"; must be auto or none`},
-		"distributed: {worker: {memory: {max-spill: true}}}":                                {"max-spill", "true"},
-		"distributed: {worker: {lifetime: {duration: -1}}}":                                 {"lifetime"},
-		"distributed: {scheduler: {default-task-durations: {f: 0}}}":                        {"default-task-durations.f is 0; must be greater than 0"},
-		"distributed: {scheduler: {work-stealing-interval: 0s}}":                            {"work-stealing-interval", "work-stealing: false"},
-		"plugins: {dirs: [x], worker: {a: {cmd: y, mtls: z}}}":                              {`"x"`, "absolute path", "plugins.worker.a.mtls is"},
-		"plugins: {worker: {A: {}}}":                                                        {"plugins.worker.A is not a valid plugin name"},
-		"plugins: {worker: {a: {config: {}, config-file: /x}}}":                             {"config-file and plugins.worker.a.config are mutually exclusive"},
-		"plugins: {comm: {quic: {runs: process}}}":                                          {`plugins.comm.quic.runs`},
-		"plugins: {worker: {a: {run: process}}}":                                            {`plugins.worker.a.run is not a gdask key`},
-		"plugins: {graph: {ruby: {cmd: /bin/ruby}}}":                                        {`plugins.graph.ruby is not a gdask key; valid keys: python`},
-		"plugins: {graph: {python: {cmd: python3}}}":                                        {`plugins.graph.python.cmd is "python3"; must be an absolute path`},
+		"distributed: {worker: {memory: {spill-compression: zip}}}": {
+			`distributed.worker.memory.spill-compression is "zip"; must be auto or none`,
+		},
+		"distributed: {worker: {memory: {max-spill: true}}}":         {"max-spill", "true"},
+		"distributed: {worker: {lifetime: {duration: -1}}}":          {"lifetime"},
+		"distributed: {scheduler: {default-task-durations: {f: 0}}}": {"default-task-durations.f is 0; must be greater than 0"},
+		"distributed: {scheduler: {work-stealing-interval: 0s}}":     {"work-stealing-interval", "work-stealing: false"},
+		"plugins: {dirs: [x], worker: {a: {cmd: y, mtls: z}}}":       {`"x"`, "absolute path", "plugins.worker.a.mtls is"},
+		"plugins: {worker: {A: {}}}":                                 {"plugins.worker.A is not a valid plugin name"},
+		"plugins: {worker: {a: {config: {}, config-file: /x}}}":      {"config-file and plugins.worker.a.config are mutually exclusive"},
+		"plugins: {comm: {quic: {runs: process}}}":                   {`plugins.comm.quic.runs`},
+		"plugins: {worker: {a: {run: process}}}":                     {`plugins.worker.a.run is not a gdask key`},
+		"plugins: {graph: {ruby: {cmd: /bin/ruby}}}":                 {`plugins.graph.ruby is not a gdask key; valid keys: python`},
+		"plugins: {graph: {python: {cmd: python3}}}":                 {`plugins.graph.python.cmd is "python3"; must be an absolute path`},
 	} {
 		s, err := configured(t, yaml)
 		if err == nil {

@@ -64,12 +64,14 @@ func (p *poolSettings) otherReading() string {
 		if m[2] != "00" {
 			hours += m[2] + "m"
 		}
-		return fmt.Sprintf("%s is read as minutes and seconds, as in Slurm; write %s if you mean hours, or %s to keep this value", p.typedLimit, hours, withUnit(p.TimeLimit))
+		return fmt.Sprintf("%s is read as minutes and seconds, as in Slurm; write %s if you mean hours, or %s to "+
+			"keep this value", p.typedLimit, hours, withUnit(p.TimeLimit))
 	}
 	if p.TimeLimit == 0 || !bareNumber().MatchString(p.typedLimit) {
 		return ""
 	}
-	return fmt.Sprintf("%s has no unit and is read as %[1]s seconds, while Slurm would read %[1]s minutes; write %s or %[1]sm", p.typedLimit, withUnit(p.TimeLimit))
+	return fmt.Sprintf("%s has no unit and is read as %[1]s seconds, while Slurm would read %[1]s minutes; write %s "+
+		"or %[1]sm", p.typedLimit, withUnit(p.TimeLimit))
 }
 
 // withUnit formats d in the largest unit that divides it: 4m for 240 seconds, and 90m for

@@ -21,7 +21,8 @@ func TestVariablesWithAnotherPurposeAreNoMistakes(t *testing.T) {
 		text, err := os.ReadFile("../../../" + path)
 		for _, m := range name.FindAllStringSubmatch(string(text), -1) {
 			found++
-			if _, err := config.Load(newSettings().keys(), config.Sources{Env: []string{m[1] + "=true"}, FlagKeys: ClusterFlagKeys()}); err != nil && strings.Contains(err.Error(), "not a gdask environment variable") {
+			if _, err := config.Load(newSettings().keys(), config.Sources{Env: []string{m[1] + "=true"},
+				FlagKeys: ClusterFlagKeys()}); err != nil && strings.Contains(err.Error(), "not a gdask environment variable") {
 				t.Errorf("%s: %v; add it to otherVariables in core/config", path, err)
 			}
 		}

@@ -7,7 +7,8 @@ import (
 func (s *Settings) workerKeys(k *config.Keys) {
 	o := &s.Options.Worker
 	k.Duration("cluster.death-timeout", "how long workers keep their results and wait for a lost scheduler to return, for "+
-		"example during an upgrade, before exiting with an error; if not set, 5m, or 1m for workers started by a cluster manager", &o.DeathTimeout).Default(nil).Positive("")
+		"example during an upgrade, before exiting with an error; if not set, 5m, or 1m for workers started by a "+
+		"cluster manager", &o.DeathTimeout).Default(nil).Positive("")
 	config.Var(k, "cluster.shared-memory", "share large values between processes on the same machine through shared memory; "+
 		"if that causes problems, false copies them instead, which is slower", notBool,
 		&o.Tuning.NoSharedMemory).Default(true)
@@ -20,8 +21,11 @@ func (s *Settings) workerKeys(k *config.Keys) {
 	k.Int(prefix+"connections.incoming", "maximum number of workers that may fetch data from a worker concurrently", &o.Tuning.Incoming).AtLeast(1)
 	k.Int(prefix+"connections.outgoing", "maximum number of workers that a worker fetches data from concurrently", &o.Tuning.Outgoing).AtLeast(1)
 	config.Var(k, prefix+"profile.enabled", "profile the functions in which tasks spend their time", notBool, &o.Tuning.NoProfiles).Default(true)
-	k.Duration(prefix+"profile.interval", "minimum time between profiler samples; increased if sampling would use more than 1% of a CPU", &o.Tuning.ProfileInterval).Positive("")
-	k.Bytes(prefix+"transfer.message-bytes-limit", "maximum number of bytes that a worker fetches from another worker in one request", &o.Tuning.MessageBytes).AtLeast(1)
+	k.Duration(prefix+"profile.interval",
+		"minimum time between profiler samples; increased if sampling would use more than 1% of a CPU",
+		&o.Tuning.ProfileInterval).Positive("")
+	k.Bytes(prefix+"transfer.message-bytes-limit",
+		"maximum number of bytes that a worker fetches from another worker in one request", &o.Tuning.MessageBytes).AtLeast(1)
 }
 
 // notBool parses a boolean key whose option has the opposite meaning.

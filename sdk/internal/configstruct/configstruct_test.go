@@ -23,7 +23,8 @@ type config struct {
 
 func TestDurationsAreTextsOrSeconds(t *testing.T) {
 	var got config
-	const text = `{"delay": "1m30s", "steps": ["1s", 5, 0.5, "2 minutes"], "by_name": {"a": "2ms"}, "text": "3s", "big": 9007199254740993, "plain": {"dial": "4h"}}`
+	const text = `{"delay": "1m30s", "steps": ["1s", 5, 0.5, "2 minutes"], "by_name": {"a": "2ms"}, "text": "3s", ` +
+		`"big": 9007199254740993, "plain": {"dial": "4h"}}`
 	if err := Decode([]byte(text), &got); err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +38,7 @@ func TestDurationsAreTextsOrSeconds(t *testing.T) {
 	if err := Decode([]byte(`{"delay": -2}`), &got); err == nil {
 		t.Errorf("a negative duration is %v", got.Delay)
 	}
-	if err := Decode([]byte(`{"delay": "soon"}`), &got); err == nil || !strings.Contains(err.Error(), `delay: "soon" has the unknown unit`) {
+	if err := Decode([]byte(`{"delay": "soon"}`), &got); err == nil || !strings.Contains(err.Error(), `delay: invalid duration "soon": unknown unit`) {
 		t.Errorf("got %v", err)
 	}
 }

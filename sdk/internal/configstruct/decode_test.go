@@ -120,9 +120,9 @@ func TestAllMistakesAreReportedWithTheirFields(t *testing.T) {
 	}
 	want := map[string]string{
 		"bufer":          `unknown key; did you mean "buffer"?|`,
-		"buffer":         `"64 XB" has the unknown unit "XB"`,
+		"buffer":         `invalid size "64 XB": unknown unit "XB"`,
 		"wait":           `"-5s" is negative; must be a duration such as 1m30s|`,
-		"cpus":           `"a" is not a whole number; write digits only, such as 4|"b" is not`,
+		"cpus":           `invalid integer "a": use only digits, such as 4|invalid integer "b"`,
 		"limits.x.files": `40000 is out of range; must be between -32768 and 32767|`,
 		"limits.x.fils":  `did you mean "files"?|`,
 		"list":           `element 1: wait: a list is not a duration such as 1m30s|`,

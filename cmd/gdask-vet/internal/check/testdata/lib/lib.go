@@ -1,4 +1,4 @@
-// Package lib has functions that another package calls.
+// Package lib registers functions that another package calls.
 package lib
 
 import (
@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-// Point is a parameter.
+// Point is used as a parameter type.
 type Point struct{ X, Y int }
 
 var (
@@ -18,7 +18,7 @@ var (
 	Other = gdask.FuncOf[int](gdask.WorkerProgram, "other")
 )
 
-// Set has a field with the name of a variable.
+// Set has a field with the same name as a package variable.
 type Set struct{ Move *gdask.Function[int] }
 
 type tree []tree

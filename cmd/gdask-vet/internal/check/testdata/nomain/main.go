@@ -1,4 +1,4 @@
-// A program whose worker processes would run it again from the start.
+// This program does not call cluster.Main, so its workers would rerun it from the start.
 package main
 
 import (
@@ -11,7 +11,7 @@ var f = gdask.Func[int]("f", func() int { return 1 })
 
 func main() {
 	ctx := context.Background()
-	c, err := gdask.NewClient(ctx) // want `does not begin with cluster.Main`
+	c, err := gdask.NewClient(ctx) // want `does not start with cluster.Main`
 	if err == nil {
 		f.Submit(c)
 	}

@@ -1,5 +1,5 @@
 package main
 
-//lint:file-ignore gdask the comment is tested
+//lint:file-ignore gdask tests the directive
 
 var _ = twice.Delay("x")

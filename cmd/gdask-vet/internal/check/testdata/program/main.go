@@ -1,4 +1,4 @@
-// A program with calls that are right, and with all kinds of mistakes.
+// This program contains valid calls and every kind of invalid one.
 package main
 
 import (
@@ -36,12 +36,12 @@ var (
 	started *gdask.Function[int]
 	table   = map[string]*gdask.Function[int]{"twice": twice}
 
-	wrongResult = gdask.Func[string]("a", func() int { return 1 })                        // want `"a" returns int, but is called as Func\[string\]`
+	wrongResult = gdask.Func[string]("a", func() int { return 1 })                        // want `"a" returns int but is called as Func\[string\]`
 	twoResults  = gdask.Func[int]("b", func() (int, string) { return 1, "" })             // want `"b" returns 2 values`
 	lateContext = gdask.Func[int]("c", func(x int, ctx context.Context) int { return x }) // want `"c" takes a context.Context as parameter 2`
-	channel     = gdask.Func[int]("d", func(c chan int) int { return 1 })                 // want `parameter 1 of "d" has the type chan int`
+	channel     = gdask.Func[int]("d", func(c chan int) int { return 1 })                 // want `parameter 1 of "d" has type chan int`
 	noFunction  = gdask.Func[int]("e", 3)                                                 // want `"e" is registered with a value of type int`
-	wrongActor  = gdask.ActorFunc[counter]("f", func() *counter { return nil })           // want `returns \*main.counter, but is called as Func\[main.counter\]`
+	wrongActor  = gdask.ActorFunc[counter]("f", func() *counter { return nil })           // want `returns \*main.counter but is called as Func\[main.counter\]`
 )
 
 func init() { started = gdask.Func[int]("started", func(s string) int { return len(s) }) }
@@ -93,7 +93,7 @@ func right(ctx context.Context, c *gdask.Client) {
 	started.Submit(c, "x")
 	lib.Set{Move: twice}.Move.Submit(c, 1)
 	for _, f := range table {
-		f.Submit(c, 1, 2, 3) // nobody knows which function it is
+		f.Submit(c, 1, 2, 3) // the function is not known statically
 	}
 	several := twice
 	if c == nil {
@@ -112,41 +112,41 @@ func generic[T any](c *gdask.Client, v T, vs []T) {
 
 func wrong(ctx context.Context, c *gdask.Client) {
 	text := "x"
-	twice.Submit(c, text) //lint:ignore gdask the comment is tested
-	//lint:ignore SA1000,gdask the comment is tested
+	twice.Submit(c, text) //lint:ignore gdask tests the directive
+	//lint:ignore SA1000,gdask tests the directive
 	if c != nil {
 		twice.Submit(c, text)
 	}
-	twice.Submit(c)                                            // want `twice, func\(x int\) int, takes 1 argument, got 0`
+	twice.Submit(c)                                            // want `twice \(func\(x int\) int\) takes 1 argument, got 0`
 	twice.Submit(c, 1, 2)                                      // want `takes 1 argument, got 2`
-	twice.Submit(c, ctx, 1)                                    // want `got 2; the function gets a context of its own`
-	twice.Submit(c, text)                                      // want `argument 1 of twice, func\(x int\) int, has the type string, wants int`
-	twice.Submit(c, 2.5)                                       // want `is 2.5, which int cannot hold`
-	twice.Submit(c, nil)                                       // want `is nil, wants int`
-	twice.Submit(c, name.Submit(c, nil, 1))                    // want `is a future of string, wants int`
-	twice.Submit(c, total.Delay(text, nil))                    // want `has the type string, wants \[\]int`
-	twice.Delay(gdask.KeyOf[string]("x"))                      // want `is a future of string, wants int`
-	twice.Submit(c, open.Submit(c, 1))                         // want `is a future of gdask.Actor\[\*main.counter\], wants int`
-	twice.With(gdask.Options{}).Submit(c, text)                // want `has the type string`
-	twice.Map(c, []string{"x"})                                // want `has elements for the calls, but one has the type string, wants int`
-	twice.Map(c, []float64{1, 2.5})                            // want `but one is 2.5, which int cannot hold`
-	twice.Map(c, name.Map(c, [][]byte{}, 1))                   // want `but one is a future of string, wants int`
-	twice.Map(c, 3)                                            // want `Map of twice got no slice`
-	name.Submit(c, text, time.Second)                          // want `has the type string, wants \[\]byte`
-	total.Submit(c, []string{"x"}, nil)                        // want `has the type \[\]string, wants \[\]int`
-	total.Submit(c, []any{1, "x"}, nil)                        // want `has an element that has the type string, wants int`
-	total.Submit(c, name.Map(c, [][]byte{}, 1), nil)           // want `has elements of which each is a future of string, wants int`
-	total.Submit(c, nil, map[string][]*gdask.Future[string]{}) // want `each has elements of which each is a future of string`
-	small.Submit(c, 128, 0.5)                                  // want `is 128, which int8 cannot hold`
-	small.Submit(c, 1, 0.1)                                    // want `is 0.1, which float32 cannot hold`
+	twice.Submit(c, ctx, 1)                                    // want `got 2; do not pass a context, the function receives its own`
+	twice.Submit(c, text)                                      // want `argument 1 of twice \(func\(x int\) int\) has type string, want int`
+	twice.Submit(c, 2.5)                                       // want `is 2.5, which int cannot represent`
+	twice.Submit(c, nil)                                       // want `is nil, want int`
+	twice.Submit(c, name.Submit(c, nil, 1))                    // want `is a future of string, want int`
+	twice.Submit(c, total.Delay(text, nil))                    // want `has type string, want \[\]int`
+	twice.Delay(gdask.KeyOf[string]("x"))                      // want `is a future of string, want int`
+	twice.Submit(c, open.Submit(c, 1))                         // want `is a future of gdask.Actor\[\*main.counter\], want int`
+	twice.With(gdask.Options{}).Submit(c, text)                // want `has type string`
+	twice.Map(c, []string{"x"})                                // want `has an element that has type string, want int`
+	twice.Map(c, []float64{1, 2.5})                            // want `has an element that is 2.5, which int cannot represent`
+	twice.Map(c, name.Map(c, [][]byte{}, 1))                   // want `has an element that is a future of string, want int`
+	twice.Map(c, 3)                                            // want `Map of twice has no slice argument`
+	name.Submit(c, text, time.Second)                          // want `has type string, want \[\]byte`
+	total.Submit(c, []string{"x"}, nil)                        // want `has type \[\]string, want \[\]int`
+	total.Submit(c, []any{1, "x"}, nil)                        // want `has an element that has type string, want int`
+	total.Submit(c, name.Map(c, [][]byte{}, 1), nil)           // want `has an element that is a future of string, want int`
+	total.Submit(c, nil, map[string][]*gdask.Future[string]{}) // want `has an element that has an element that is a future of string`
+	small.Submit(c, 128, 0.5)                                  // want `is 128, which int8 cannot represent`
+	small.Submit(c, 1, 0.1)                                    // want `is 0.1, which float32 cannot represent`
 	either.Submit(c, text)                                     // want `argument 1 of either`
-	started.Submit(c, 1)                                       // want `has the type int, wants string`
+	started.Submit(c, 1)                                       // want `has type int, want string`
 	lib.Move.Submit(c, lib.Point{})                            // want `takes 2 arguments, got 1`
-	lib.Move.Submit(c, struct{ X int }{1}, 1)                  // want `wants lib.Point`
-	lib.Quick.Submit(c, 1, text)                               // want `argument 2 of lib.Quick, func\(xs ...int\) int, has the type string, wants int`
-	lib.Tree.Submit(c, []int{1})                               // want `wants lib.tree`
+	lib.Move.Submit(c, struct{ X int }{1}, 1)                  // want `want lib.Point`
+	lib.Quick.Submit(c, 1, text)                               // want `argument 2 of lib.Quick \(func\(xs ...int\) int\) has type string, want int`
+	lib.Tree.Submit(c, []int{1})                               // want `want lib.tree`
 	_, _ = twice.Call(ctx, twice.Submit(c, 1))                 // want `is a future; pass its result`
-	_, _ = gdask.Run(ctx, c, twice, gdask.RunOptions{}, text)  // want `has the type string`
+	_, _ = gdask.Run(ctx, c, twice, gdask.RunOptions{}, text)  // want `has type string`
 	_, _ = gdask.RunOnScheduler(ctx, c, twice)                 // want `takes 1 argument, got 0`
 }
 
@@ -158,13 +158,13 @@ func actors(ctx context.Context, c *gdask.Client) {
 	gdask.Call[any](ctx, a, "Add", 2.0)
 	gdask.Call[any](ctx, a, "Reset")
 	_, _ = gdask.Attribute[int](ctx, a, "Count")
-	gdask.Call[int](ctx, a, "Sub", 1)              // want `a \*main.counter has no exported method Sub`
-	gdask.Call[int](ctx, a, "Add")                 // want `method Add, func\(_ context.Context, n int\) \(int, error\), takes 1 argument, got 0`
-	gdask.Call[int](ctx, a, "Add", "x")            // want `has the type string, wants int`
+	gdask.Call[int](ctx, a, "Sub", 1)              // want `\*main.counter has no exported method Sub`
+	gdask.Call[int](ctx, a, "Add")                 // want `method Add \(func\(_ context.Context, n int\) \(int, error\)\) takes 1 argument, got 0`
+	gdask.Call[int](ctx, a, "Add", "x")            // want `has type string, want int`
 	gdask.Call[int](ctx, a, "Add", twice.Delay(1)) // want `is a future; pass its result`
-	gdask.Call[string](ctx, a, "Add", 1)           // want `method Add returns int, but is called as Call\[string\]`
+	gdask.Call[string](ctx, a, "Add", 1)           // want `method Add returns int but is called as Call\[string\]`
 	gdask.Call[any](ctx, a, "Reset", "a", 1)       // want `argument 2 of method Reset`
 	_, _ = gdask.Attribute[int](ctx, a, "limit")   // want `has no exported field limit`
 	add.Submit(c, a)                               // want `takes 2 arguments, got 1`
-	add.Submit(c, twice.Submit(c, 1), 1)           // want `is a future of int, wants gdask.Actor\[\*main.counter\]`
+	add.Submit(c, twice.Submit(c, 1), 1)           // want `is a future of int, want gdask.Actor\[\*main.counter\]`
 }
