@@ -214,12 +214,12 @@ func TestConfigurationsOfManagersAreChecked(t *testing.T) {
 		"field":            {func(_ *Settings, m *ManagerSettings) { m.Config = map[string]any{"fil": 1} }, `did you mean "file"`},
 		"field of builtin": {func(s *Settings, m *ManagerSettings) { builtin(s, m); m.Config = map[string]any{"fil": 1} }, `did you mean "file"`},
 		"args of builtin":  {func(s *Settings, m *ManagerSettings) { builtin(s, m); m.Args = []string{"x"} }, `Run to "process"`},
-		"replaces builtin": {func(s *Settings, m *ManagerSettings) { c := m.Command; builtin(s, m); m.Command = c }, "would replace the builtin"},
+		"replaces builtin": {func(s *Settings, m *ManagerSettings) { c := m.Command; builtin(s, m); m.Command = c }, "would replace the built-in"},
 		"plugin with a run": {func(s *Settings, m *ManagerSettings) {
 			c := m.Command
 			builtin(s, m)
 			m.Command, m.Override, m.Run = c, true, RunProcess
-		}, "leave it out"},
+		}, "; remove it"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			managers, err := newManagers(t, c.change)

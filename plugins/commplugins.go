@@ -94,7 +94,7 @@ func (c *CommPlugins) inPlugins() (transports []comm.Transport, err error) {
 			return nil, err
 		}
 		if e.Builtin && name == "inproc" {
-			return nil, field.Errorf("%s: the protocol inproc connects parts of one process, so it has no process and no settings; leave it out",
+			return nil, field.Errorf("%s: inproc works within one process and takes no settings; remove this entry",
 				field.Name("Plugins.Protocols["+name+"]"))
 		}
 		if !e.Builtin || s.Run == RunProcess {
@@ -139,7 +139,7 @@ func (c *CommPlugins) Find(scheme string) (comm.Transport, error) {
 			return t, runningErr
 		}
 	}
-	return nil, &comm.AddressError{Address: comm.Join(scheme, ""), Problem: "the protocol cannot be used", Err: err}
+	return nil, &comm.AddressError{Address: comm.Join(scheme, ""), Problem: "protocol is unavailable", Err: err}
 }
 
 // transport returns a plugin's transport, creating it on first use.

@@ -43,7 +43,7 @@ func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	done(t, w)
-	for _, want := range []string{"scheduler " + scheduler, "death timeout of 2s", "start it and then its workers again"} {
+	for _, want := range []string{"scheduler " + scheduler, "death timeout of 2s", "start the scheduler and then restart its workers"} {
 		if err := w.Err(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is missing in the error %v", want, err)
 		}

@@ -22,7 +22,7 @@ func TestAFileWithTheNameOfAnotherPluginIsRefused(t *testing.T) {
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) { s.Dirs = []string{dir} })
 	_, startErr := f.try(t, "other", fakeclass.Plain)
 	for what, err := range map[string]error{"start": startErr, "validate": f.Validate(t.Context(), "other")} {
-		if want := `says that it is the worker plugin "mycustom", not "other"`; err == nil || !strings.Contains(err.Error(), want) {
+		if want := `identifies as the worker plugin "mycustom", not "other"`; err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", what, err, want)
 		}
 	}
@@ -31,7 +31,7 @@ func TestAFileWithTheNameOfAnotherPluginIsRefused(t *testing.T) {
 func TestAPluginOfAnotherVersionIsRefused(t *testing.T) {
 	for version, want := range map[string]string{
 		"": "", "1": "", "1.2": "", "1.2.3": "",
-		"1.20": "has the version 1.2.3, but the configuration wants 1.20; put that version there, or change plugins.worker.mycustom.version", "2": "wants 2;", "1.2.3.4": "wants 1.2.3.4",
+		"1.20": "is version 1.2.3, but the configuration requires 1.20; install that version or change plugins.worker.mycustom.version", "2": "requires 2;", "1.2.3.4": "requires 1.2.3.4",
 	} {
 		f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.Version = version })
 		if err := f.Validate(t.Context(), "mycustom"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -91,7 +91,7 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 	}
 	for _, key := range locked.Keys() {
 		if lockedKind, name, _ := strings.Cut(key, "/"); lockedKind == kind {
-			l.catalog.NotInstalled[name] = fmt.Sprintf("%s names it; install it by `%s`", s.LockFile, s.installCommand())
+			l.catalog.NotInstalled[name] = fmt.Sprintf("it is listed in %s; run \"%s\" to install it", s.LockFile, s.installCommand())
 			l.catalog.HasChecksum[name] = locked.Checksum(kind, name) != ""
 		}
 	}
@@ -137,14 +137,14 @@ func (l *launcher[C]) checkRun(option, noun string, takesConfig bool) error {
 		}
 		effect, used := "where its settings have no effect", classSettings{}
 		if takesConfig {
-			effect, used.Config = "where only its own configuration has an effect", s.Config
+			effect, used.Config = "where only its config applies", s.Config
 		}
 		option := field.Name(option + "[" + name + "]")
 		switch {
 		case !e.Builtin && s.Run != "":
-			return field.Errorf("%s: only builtin %ss have a choice; leave it out", option+".Run", noun)
+			return field.Errorf("%s: supported only for built-in %ss; remove it", option+".Run", noun)
 		case e.Builtin && s.Run != RunProcess && !reflect.DeepEqual(s, used):
-			return field.Errorf("%s: the builtin %s runs in this process, %s; set %s to %q", option, noun, effect, option+".Run", RunProcess)
+			return field.Errorf("%s: the built-in %s runs in this process, %s; set %s to %q", option, noun, effect, option+".Run", RunProcess)
 		}
 	}
 	return nil
@@ -163,7 +163,7 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 		class.Checksum, mismatch = locked.Checksum(plugin.Kind, plugin.Name), l.settings.Mismatch(plugin.Path)
 	}
 	if !plugin.Builtin && l.settings.Strict && class.Checksum == "" {
-		return launch.Spec{}, fmt.Errorf("%s plugin %q: plugins.strict is set and %s has no checksum; pin it with: gdask plugin verify %s",
+		return launch.Spec{}, fmt.Errorf("%s plugin %q: plugins.strict is set but %s has no checksum; pin it with: gdask plugin verify %s",
 			plugin.Kind, plugin.Name, plugin.Path, plugin.Name)
 	}
 	return launch.Spec{

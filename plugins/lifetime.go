@@ -53,7 +53,7 @@ func (c *WorkerClasses) endLifetime(w worker.Handle, restart bool) (running bool
 	defer endTurn()
 	ctx, cancel := context.WithTimeout(c.closing, retireTimeout)
 	defer cancel()
-	c.settings.Logger.Info("the worker's lifetime is over", "worker", w.Name(), "restart", restart)
+	c.settings.Logger.Info("worker lifetime expired", "worker", w.Name(), "restart", restart)
 	if r, ok := w.(worker.Restarter); ok && restart {
 		err := r.Restart(ctx, "worker-lifetime-reached")
 		switch {
@@ -62,11 +62,11 @@ func (c *WorkerClasses) endLifetime(w worker.Handle, restart bool) (running bool
 		case c.closing.Err() != nil:
 			return false
 		}
-		c.settings.Logger.Warn("a worker did not start again after its lifetime", "worker", w.Name(), "error", err)
+		c.settings.Logger.Warn("failed to restart worker after its lifetime expired", "worker", w.Name(), "error", err)
 		return !hasEnded(w)
 	}
 	if err := w.Stop(ctx, "worker-lifetime-reached"); err != nil && c.closing.Err() == nil {
-		c.settings.Logger.Warn("a worker did not end well after its lifetime", "worker", w.Name(), "error", err)
+		c.settings.Logger.Warn("failed to stop worker after its lifetime expired", "worker", w.Name(), "error", err)
 	}
 	return false
 }

@@ -139,10 +139,10 @@ func (n *workerNanny) prepare(ctx context.Context, spec launch.Spec, o worker.St
 	case wire.IsFinal(err):
 		return spec, &supervise.PermanentError{Err: err}
 	case errors.Is(err, context.DeadlineExceeded):
-		return spec, &supervise.PermanentError{Err: fmt.Errorf("the scheduler %s did not answer within the death timeout of %v; "+
-			"start it and then its workers again, or give them a longer death timeout: %w", o.Scheduler, timeout, err)}
+		return spec, &supervise.PermanentError{Err: fmt.Errorf("scheduler %s did not respond within the death timeout of %v: "+
+			"%w; start the scheduler and then restart its workers, or increase their death timeout", o.Scheduler, timeout, err)}
 	default:
-		n.Logger().Warn("the worker starts without the scheduler's nanny plugins", "error", err)
+		n.Logger().Warn("starting worker without the scheduler's nanny plugins", "error", err)
 	}
 	spec.Env = n.Environ(ctx, spec.Env)
 	return spec, nil
@@ -156,7 +156,7 @@ func (n *workerNanny) workerIsRegistered(ctx context.Context) bool {
 	}
 	registered, err := n.WorkerIsRegistered(ctx)
 	if err != nil {
-		n.Logger().Warn("it is not known whether the worker has joined", "scheduler", n.Scheduler(), "error", err)
+		n.Logger().Warn("failed to check whether worker has joined", "scheduler", n.Scheduler(), "error", err)
 	}
 	return registered
 }
@@ -209,10 +209,10 @@ func (n *workerNanny) close(l hclog.Logger) {
 		return
 	}
 	if err := n.Close(); err != nil {
-		l.Warn("a nanny did not end well", "worker", n.Name(), "error", err)
+		l.Warn("failed to close nanny", "worker", n.Name(), "error", err)
 	}
 	if err := n.removeDirectory(); err != nil {
-		l.Warn("the directory of a nanny stays", "worker", n.Name(), "error", err)
+		l.Warn("failed to remove nanny directory", "worker", n.Name(), "error", err)
 	}
 }
 

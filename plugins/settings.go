@@ -86,7 +86,7 @@ func (s *Settings) installCommand() string { return cmp.Or(s.InstallCommand, "gd
 
 // Mismatch returns the error message for a file whose checksum does not match the lock file.
 func (s *Settings) Mismatch(path string) string {
-	return fmt.Sprintf("%s is not the file that %s names; `%s` puts that back, and `%s %s` accepts this one",
+	return fmt.Sprintf("%s does not match %s; run \"%s\" to restore the locked file, or \"%s %s\" to accept this one",
 		path, s.LockFile, s.installCommand(), s.installCommand(), path)
 }
 

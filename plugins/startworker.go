@@ -37,7 +37,7 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 		return nil, err
 	}
 	if inProcess && (c.builtins[plugin.Name] == nil || plugin.Name == worker.Subprocess || c.hasPythonProcess(plugin)) {
-		return nil, fmt.Errorf("worker class %q runs in processes of its own; leave processes on, or use %s", plugin.Name, worker.Threadpool)
+		return nil, fmt.Errorf("worker class %q requires a separate process; enable processes, or use %s", plugin.Name, worker.Threadpool)
 	}
 	if o, err = o.WithReadAddresses(); err != nil {
 		return nil, err
@@ -181,7 +181,7 @@ func (c *WorkerClasses) launchWorker(
 		return nil, err
 	}
 	if version := p.Version(); version != "" {
-		c.settings.Logger.Info("a worker of a plugin has started", "class", plugin.Name, "version", version, "worker", cmp.Or(o.Name, w.Address()))
+		c.settings.Logger.Info("plugin worker started", "class", plugin.Name, "version", version, "worker", cmp.Or(o.Name, w.Address()))
 	}
 	return w, nil
 }

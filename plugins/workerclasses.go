@@ -106,7 +106,7 @@ func (c *WorkerClasses) Close(ctx context.Context) error {
 	var stopping sync.WaitGroup
 	for i, w := range workers {
 		if !hasEnded(w) {
-			stopping.Go(func() { errs[i] = w.Stop(ctx, "the cluster closes") })
+			stopping.Go(func() { errs[i] = w.Stop(ctx, "cluster is closing") })
 		}
 	}
 	stopping.Wait()
@@ -126,6 +126,6 @@ func (c *WorkerClasses) waitForBackground(ctx context.Context) error {
 	case <-wait.Done(&c.background):
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("plugins: functions that ignore their context still run in nannies: %w", context.Cause(ctx))
+		return fmt.Errorf("plugins: nannies are still running functions that ignore their context: %w", context.Cause(ctx))
 	}
 }

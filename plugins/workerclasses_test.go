@@ -233,7 +233,7 @@ func TestOnlyBuiltinClassesRunInThisProcess(t *testing.T) {
 	f := newFixture(t, nil)
 	for _, class := range []string{"mycustom", worker.Subprocess} {
 		_, err := f.StartWorker(t.Context(), class, true, options("x"))
-		want := fmt.Sprintf("worker class %q runs in processes of its own; leave processes on, or use threadpool", class)
+		want := fmt.Sprintf("worker class %q requires a separate process; enable processes, or use threadpool", class)
 		if err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}

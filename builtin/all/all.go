@@ -45,7 +45,7 @@ func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin
 				return c, nil
 			}
 		}
-		return nil, fmt.Errorf("this program has no builtin worker class %q", name)
+		return nil, fmt.Errorf("this program has no built-in worker class %q", name)
 	case comm.Kind:
 		own, err := Transports() // set may depend on the process being started
 		if err != nil {
@@ -53,7 +53,7 @@ func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin
 		}
 		t, _, err := own.Lookup(comm.Join(name, ""))
 		if err != nil || name == "inproc" {
-			return nil, fmt.Errorf("this program has no builtin comm protocol %q for a process of its own", name)
+			return nil, fmt.Errorf("this program has no built-in comm protocol %q that can run in a separate process", name)
 		}
 		return comm.New(name, func(*struct{}) (comm.Protocol, error) { return t, nil }, comm.Version("1.0.0")), nil
 	case clustermanager.Kind:
@@ -62,7 +62,7 @@ func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin
 				return c, nil
 			}
 		}
-		return nil, fmt.Errorf("this program has no builtin cluster manager %q", name)
+		return nil, fmt.Errorf("this program has no built-in cluster manager %q", name)
 	}
-	return nil, fmt.Errorf("this program has no builtin plugins of the kind %q, only of the kinds %q, %q and %q", kind, worker.Kind, comm.Kind, clustermanager.Kind)
+	return nil, fmt.Errorf("this program has no built-in plugins of kind %q; supported kinds are %q, %q and %q", kind, worker.Kind, comm.Kind, clustermanager.Kind)
 }

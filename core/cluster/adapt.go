@@ -113,7 +113,7 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 	}
 	loads, err := c.scheduler.PoolLoads(ctx, described)
 	if err != nil && c.ctx.Err() == nil {
-		c.log.Warn("the scheduler does not say how much work there is, so the number of workers stays", "error", err)
+		c.log.Warn("failed to get load from scheduler, keeping current worker count", "error", err)
 	}
 	for i, p := range pools {
 		var load *state.PoolLoad
@@ -194,9 +194,9 @@ func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 		p.apply(pool.Scale{Target: scaling.Target{Workers: step.Target}, EndFirst: step.Close, Reason: step.Reason, Automatic: true})
 		if step.Target != s.Target {
 			text := workers.DescribeScale(p.settings.Name, scaling.Target{Workers: step.Target}) + ": " + step.Reason
-			p.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: "automatic scaling", Text: text})
+			p.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: "adaptive scaling", Text: text})
 		}
-		p.logMessage(pool.Log{Level: pool.Info, Message: fmt.Sprintf("automatic scaling from %d to %d workers: %s", s.Target, step.Target, step.Reason)})
+		p.logMessage(pool.Log{Level: pool.Info, Message: fmt.Sprintf("adaptive scaling from %d to %d workers: %s", s.Target, step.Target, step.Reason)})
 	}
 	return p.nextDecision
 }

@@ -138,7 +138,7 @@ func TestAdaptAndScale(t *testing.T) {
 		if p := c.Pools()[0]; p.Target != 4 || p.Adaptive == nil || p.Decisions[len(p.Decisions)-1].Reason != "the minimum is 4 workers" {
 			t.Errorf("adapting: %+v", p)
 		}
-		if text := strings.Join(c.Logs()["Cluster"], "\n"); !strings.Contains(text, "automatic scaling from 2 to 4 workers: the minimum is 4 workers") {
+		if text := strings.Join(c.Logs()["Cluster"], "\n"); !strings.Contains(text, "adaptive scaling from 2 to 4 workers: the minimum is 4 workers") {
 			t.Errorf("logged %s", text)
 		}
 		if err := c.Adapt("", &scaling.Adaptive{Minimum: 4, Maximum: 1}); err == nil || c.Pools()[0].Adaptive.Maximum != 0 {

@@ -21,11 +21,11 @@ func (o *LocalOptions) setAddress(inThisProcess bool) error {
 	letsOthersConnect := o.Host != "" || o.Interface != "" || o.Protocol != "" || o.SchedulerPort != 0
 	switch {
 	case len(o.Scheduler.Listen) > 0 && letsOthersConnect:
-		return errors.New("cluster: Scheduler.Listen has whole addresses; leave out Host, Interface, Protocol and SchedulerPort")
+		return errors.New("cluster: Scheduler.Listen cannot be combined with Host, Interface, Protocol or SchedulerPort")
 	case len(o.Scheduler.Listen) > 0:
 		return nil
 	case o.SchedulerPort < 0 || o.SchedulerPort > 65535:
-		return field.Errorf("cluster: %s is %d; give 1 to 65535, or 0 for a free one", field.Name("SchedulerPort"), o.SchedulerPort)
+		return field.Errorf("cluster: invalid %s %d: must be between 1 and 65535, or 0 to pick a free port", field.Name("SchedulerPort"), o.SchedulerPort)
 	}
 	args := comm.ListenArgs{
 		Host: o.Host, Interface: o.Interface, Protocol: o.Protocol, DefaultPort: o.SchedulerPort,
@@ -61,7 +61,7 @@ func (o *LocalOptions) readAddresses() (err error) {
 	}
 	dashboard, err := options.CompleteDashboardAddress(o.Scheduler.DashboardAddress)
 	if err != nil {
-		return field.Errorf("cluster: %s is %q; %w", field.Name("Scheduler.DashboardAddress"), o.Scheduler.DashboardAddress, err)
+		return field.Errorf("cluster: invalid %s %q: %w", field.Name("Scheduler.DashboardAddress"), o.Scheduler.DashboardAddress, err)
 	}
 	if dashboard != "" { // "" means disabled or unset
 		o.Scheduler.DashboardAddress, err = comm.ReadWebAddress(o.Scheduler.DashboardAddress)
@@ -85,7 +85,7 @@ func (o *LocalOptions) checkReach(inThisProcess bool) error {
 	if inThisProcess || !strings.HasPrefix(o.Scheduler.Listen[0], "inproc:") {
 		return nil
 	}
-	return field.Errorf("cluster: %s is inproc, which does not reach worker processes; use tcp or unix, or the class %s in %s",
+	return field.Errorf("cluster: %s uses inproc, which worker processes cannot connect to; use tcp or unix, or the %s class in %s",
 		field.Name("Scheduler.Listen"), worker.Threadpool, field.Name("WorkerClass"))
 }
 

@@ -120,7 +120,8 @@ func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 		}
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
 		if err != nil {
-			errs = append(errs, field.Errorf("%s: %q is not an address of this machine; leave it out for this machine alone, or give 0.0.0.0 for all its addresses", option, host))
+			errs = append(errs, field.Errorf("%s: %q is not an address of this machine; omit it to listen on loopback only, "+
+				"or use 0.0.0.0 for all interfaces", option, host))
 			return
 		}
 		_ = l.Close()
@@ -142,7 +143,7 @@ func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 		workers += s.Workers
 	}
 	if _, port, err := net.SplitHostPort(o.Worker.DashboardAddress); err == nil && port != "0" && workers > 1 {
-		errs = append(errs, field.Errorf("%s has the port %s, which only one of %d workers can have; give the port 0, so that each one has its own",
+		errs = append(errs, field.Errorf("%s uses port %s, which %d workers cannot share; use port 0 to give each worker a free port",
 			field.Name("Worker.DashboardAddress"), port, workers))
 	}
 	if err := checkDirectory(o.Worker.LocalDirectory); err != nil {
@@ -163,7 +164,7 @@ func checkDirectory(path string) error {
 	}
 	probe, err := os.MkdirTemp(existing, "gdask-check-")
 	if err != nil {
-		return fmt.Errorf("workers cannot write to %s; name another directory: %w", existing, errors.Unwrap(err))
+		return fmt.Errorf("workers cannot write to %s: %w; choose another directory", existing, errors.Unwrap(err))
 	}
 	return os.Remove(probe)
 }

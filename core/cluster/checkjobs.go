@@ -52,7 +52,7 @@ func (c *LocalCluster) checkJobs(ctx context.Context, s *poolSettings) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, managerTimeout, fmt.Errorf("no answer within %v", managerTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
 	defer cancel()
 	if err = within(ctx, func() error { return checker.Check(ctx, jobs) }); errors.Is(err, errors.ErrUnsupported) {
 		return nil

@@ -69,15 +69,15 @@ func (o *jobOptions) fitMachine(m machine.Capacity) (err error) {
 func (o jobOptions) pool(id, name string, timeLimit time.Duration) (clustermanager.Pool, error) {
 	exe, err := os.Executable()
 	if err != nil {
-		return clustermanager.Pool{}, fmt.Errorf("cluster: the jobs of workers run this program again: %w", err)
+		return clustermanager.Pool{}, fmt.Errorf("cluster: cannot locate this executable to run worker jobs: %w", err)
 	}
 	text, err := json.Marshal(o)
 	if err != nil {
-		return clustermanager.Pool{}, fmt.Errorf("cluster: options of workers: %w", err)
+		return clustermanager.Pool{}, fmt.Errorf("cluster: encoding worker options: %w", err)
 	}
 	if len(text) > maxJobOptions {
-		return clustermanager.Pool{}, fmt.Errorf("cluster: the options of a worker take %d bytes, but jobs get them by a variable, which can have %d; "+
-			"give certificates and long configurations of plugins as files", len(text), maxJobOptions)
+		return clustermanager.Pool{}, fmt.Errorf("cluster: worker options are too large for an environment variable: %d "+
+			"bytes, limit is %d; pass certificates and large plugin configurations as files", len(text), maxJobOptions)
 	}
 	return clustermanager.Pool{
 		ID: id, Name: name, Command: []string{exe, "worker", o.Worker.Scheduler}, // the arguments are only for display in ps
@@ -120,7 +120,7 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 	}
 	o, parseErr := parseJobOptions(text)
 	if err = errors.Join(err, parseErr); err != nil {
-		return nil, fmt.Errorf("worker %s: the options of its job, %s: %w", name, jobOptionsEnv, err)
+		return nil, fmt.Errorf("worker %s: invalid job options in %s: %w", name, jobOptionsEnv, err)
 	}
 	o.Worker.Name = name
 	o.Plugins.Logger = hclog.New(&hclog.LoggerOptions{

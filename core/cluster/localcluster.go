@@ -131,8 +131,8 @@ func prepare(o LocalOptions) (*LocalCluster, error) {
 		return nil, err
 	}
 	if slices.ContainsFunc(pools, func(p poolSettings) bool { return !p.inThisProcess() }) && !mainCalled.Load() {
-		return nil, errors.New("cluster: worker processes run this program again, so its main function must begin with cluster.Main; " +
-			"call it (in tests: cluster.RunTests from TestMain), or keep the workers in this process with WorkerClass: worker.Threadpool")
+		return nil, errors.New("cluster: worker processes re-execute this program, so main must call cluster.Main first; add " +
+			"the call (in tests, call cluster.RunTests from TestMain), or run workers in-process with WorkerClass: worker.Threadpool")
 	}
 	if o.Scheduler.Logger == nil {
 		o.Scheduler.Logger = o.Logger.Named("scheduler")

@@ -237,7 +237,7 @@ func TestAFailedStartClosesWhatHasStarted(t *testing.T) {
 	c, s, workers := newFake(t, 3)
 	workers.fail["1"] = errors.New("no luck")
 	err := c.start(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "worker 1 did not start: class x: no luck") {
+	if err == nil || !strings.Contains(err.Error(), "worker 1 failed to start: class x: no luck") {
 		t.Fatalf("start: %v", err)
 	}
 	for _, w := range workers.all {

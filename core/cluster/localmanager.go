@@ -171,7 +171,7 @@ func (m *localManager) Cancel(ctx context.Context, _ string, ids []string, grace
 func (m *localManager) stop(ctx context.Context, j *localJob) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), j.grace)
 	defer cancel()
-	err := j.worker.Stop(ctx, "the cluster does not need it any more")
+	err := j.worker.Stop(ctx, "no longer needed by the cluster")
 	if err != nil {
 		m.mu.Lock()
 		m.errs = append(m.errs[max(0, len(m.errs)-keptErrors+1):], fmt.Errorf("worker %s: %w", j.worker.Name(), err))
@@ -186,7 +186,7 @@ func (m *localManager) Logs(_ context.Context, _, id string, lines int) ([]strin
 	j := m.jobs[id]
 	m.mu.Unlock()
 	if j == nil {
-		return nil, fmt.Errorf("there is no job %s, or it has ended long ago", id)
+		return nil, fmt.Errorf("job %s not found: it does not exist or finished too long ago", id)
 	}
 	return m.classes.Printed(j.name, lines), nil
 }
@@ -197,7 +197,7 @@ func (m *localManager) Close(ctx context.Context) error {
 	select {
 	case <-wait.Done(&m.wg):
 	case <-ctx.Done():
-		return fmt.Errorf("workers of class %s have not ended in time: %w", m.class, context.Cause(ctx))
+		return fmt.Errorf("timed out waiting for %s workers to exit: %w", m.class, context.Cause(ctx))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -50,15 +50,15 @@ func TestAClusterFitsTheMachine(t *testing.T) {
 
 func TestOptionsThatCannotWorkAreRefused(t *testing.T) {
 	for want, o := range map[string]LocalOptions{
-		"Scheduler.Listen is inproc, which does not reach worker processes": {Scheduler: scheduler.Options{Listen: []string{"inproc://"}}},
-		`Processes does not go with workers of the class "subprocess"`:      {Processes: new(false), WorkerClass: "Nanny"},
-		`Processes runs workers in this process, but Manager is "ssh"`:      {Processes: new(false), Manager: "ssh"},
-		"Workers is -2": {Workers: -2},
-		"Threads is -1": {Threads: -1},
-		"Workers is 5, above Adapt.Maximum, which is 3": {Workers: 5, Adapt: &scaling.Adaptive{Minimum: 1, Maximum: 3}},
-		"unknown unit":              {MemoryLimit: "5 parsecs"},
-		`did you mean "1.5GiB"?`:    {MemoryLimit: "1.5"},
-		"Worker.Memory.Target is 2": {Worker: worker.Options{Memory: &worker.Memory{Target: 2}}},
+		"Scheduler.Listen uses inproc, which worker processes cannot connect to": {Scheduler: scheduler.Options{Listen: []string{"inproc://"}}},
+		`Processes conflicts with worker class "subprocess"`:                     {Processes: new(false), WorkerClass: "Nanny"},
+		`Processes runs workers in this process, but Manager is "ssh"`:           {Processes: new(false), Manager: "ssh"},
+		"Workers is -2":                         {Workers: -2},
+		"Threads is -1":                         {Threads: -1},
+		"Workers (5) exceeds Adapt.Maximum (3)": {Workers: 5, Adapt: &scaling.Adaptive{Minimum: 1, Maximum: 3}},
+		"unknown unit":                          {MemoryLimit: "5 parsecs"},
+		`did you mean "1.5GiB"?`:                {MemoryLimit: "1.5"},
+		"Worker.Memory.Target is 2":             {Worker: worker.Options{Memory: &worker.Memory{Target: 2}}},
 	} {
 		if got, _, err := o.withDefaults(machine.Capacity{Cores: 2}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %+v, %v; want an error with %q", o, got, err, want)

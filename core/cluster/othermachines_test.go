@@ -24,7 +24,7 @@ func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for address, want := range map[string]struct{ token, warning string }{
-		"tcp://127.0.0.1:1": {"", "set the scheduler's host, for instance to 0.0.0.0: manager=slurm scheduler=tcp://127.0.0.1:1"},
+		"tcp://127.0.0.1:1": {"", "set the scheduler's host, for example to 0.0.0.0: manager=slurm scheduler=tcp://127.0.0.1:1"},
 		"tcp://10.0.0.1:1":  {token, ""},
 	} {
 		c, printed := twoPools(1, &fakeManager{}), new(testoutput.Buffer)
@@ -104,7 +104,7 @@ func TestUsersSeeWhatAManagerThinksOfItsJobs(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		for _, want := range []string{"the workers of a pool may never start: pool=far error=\"no machine is large enough for far\"", "script of far"} {
+		for _, want := range []string{"job check failed, workers may never start: pool=far error=\"no machine is large enough for far\"", "script of far"} {
 			if !strings.Contains(printed.String(), want) {
 				t.Errorf("printed\n%s\nwithout %q", printed, want)
 			}

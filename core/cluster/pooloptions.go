@@ -95,17 +95,18 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 	}
 	var errs []error
 	if o.Processes != nil && !*o.Processes && o.Manager != "" && o.Manager != localManagerName {
-		errs = append(errs, field.Errorf("cluster: %s runs workers in this process, but %s is %q, which starts processes; remove one of them",
+		errs = append(errs, field.Errorf("cluster: %s runs workers in this process, but %s is %q, which starts separate "+
+			"processes; remove one of them",
 			field.Name("Processes"), field.Name("Manager"), o.Manager))
 	}
 	names := map[string]bool{}
 	for i := range pools {
 		p := &pools[i]
 		if len(o.Pools) > 0 && !poolName.MatchString(p.Name) {
-			return nil, field.Errorf("cluster: %s has no valid name; use lower case letters, digits and -, such as gpu", field.Name("Pools["+p.Name+"]"))
+			return nil, field.Errorf("cluster: %s: invalid pool name; use lowercase letters, digits and hyphens, such as gpu", field.Name("Pools["+p.Name+"]"))
 		}
 		if names[p.Name] {
-			return nil, fmt.Errorf("cluster: two pools have the name %q", p.Name)
+			return nil, fmt.Errorf("cluster: duplicate pool name %q", p.Name)
 		}
 		names[p.Name] = true
 		p.Manager = cmp.Or(p.Manager, o.Manager, localManagerName)
@@ -170,7 +171,7 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 			// Named pools may inherit the cluster's worker count, which need not fit
 			// their own limits.
 			if most := p.Adapt.Maximum; most > 0 && o.Workers > most && len(o.Pools) == 0 {
-				return nil, field.Errorf("cluster: %s is %d, above %s, which is %d; lower it, or raise the other one",
+				return nil, field.Errorf("cluster: %s (%d) exceeds %s (%d); lower the worker count or raise the maximum",
 					field.Name("Workers"), o.Workers, field.Name("Adapt.Maximum"), most)
 			}
 		}

@@ -54,7 +54,7 @@ func (c *LocalCluster) JobLogs(ctx context.Context, name string, lines int) ([]s
 		slices.Reverse(logged)
 		return logged[max(0, len(logged)-lines):], nil
 	}
-	return nil, fmt.Errorf("cluster %s has no worker %s; `gdask workers` shows them", c.options.Name, name)
+	return nil, fmt.Errorf("cluster %s has no worker %s; run \"gdask workers\" to list workers", c.options.Name, name)
 }
 
 func (c *LocalCluster) allPools() []*workerPool {
@@ -68,7 +68,7 @@ func (c *LocalCluster) runningPools(verb string) ([]*workerPool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.pools) == 0 || c.status != running && c.status != starting {
-		return nil, fmt.Errorf("cluster %s: cannot %s, it is %s", c.options.Name, verb, c.status)
+		return nil, fmt.Errorf("cluster %s: cannot %s: cluster is %s", c.options.Name, verb, c.status)
 	}
 	return c.pools, nil
 }
@@ -85,9 +85,9 @@ func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*wo
 		}
 	}
 	if all[0].settings.Name == "" {
-		return nil, nil, fmt.Errorf("cluster %s has no pool %q: all its workers are in one pool without a name", c.options.Name, name)
+		return nil, nil, fmt.Errorf("cluster %s has no pool %q: all workers are in a single unnamed pool", c.options.Name, name)
 	}
-	return nil, nil, fmt.Errorf("cluster %s has no pool %q, but %s", c.options.Name, name, poolNames(all))
+	return nil, nil, fmt.Errorf("cluster %s has no pool %q; available pools: %s", c.options.Name, name, poolNames(all))
 }
 
 func poolNames(pools []*workerPool) string {

@@ -106,12 +106,12 @@ func TestAFrozenManagerDelaysNobodyElse(t *testing.T) {
 			t.Errorf("the other pool took %v, %v", time.Since(begin), err)
 		}
 		<-time.After(2 * managerTimeout)
-		if p := c.Pools()[1].Problem; !strings.Contains(p, "no answer within 1m0s") {
+		if p := c.Pools()[1].Problem; !strings.Contains(p, "no response within 1m0s") {
 			t.Errorf("problem %q", p)
 		}
 		begin = time.Now()
 		err := c.Close()
-		if err == nil || !strings.Contains(err.Error(), "the manager slurm has not ended in time: job-1 of worker far-0") {
+		if err == nil || !strings.Contains(err.Error(), "cluster manager slurm did not stop these jobs in time: job-1 (worker far-0)") {
 			t.Errorf("close: %v", err)
 		}
 		if took := time.Since(begin); took > closeTimeout+abandonAfter {
@@ -194,9 +194,9 @@ func TestOptionsOfPools(t *testing.T) {
 		t.Errorf("nobody has asked for the address %s", o.Scheduler.Listen[0])
 	}
 	for want, pools := range map[string][]PoolOptions{
-		`Pools[] has no valid name`:       {{}},
-		`Pools[My GPU] has no valid name`: {{Name: "My GPU"}},
-		`two pools have the name "a`:      {{Name: "a"}, {Name: "a"}},
+		`Pools[]: invalid pool name`:       {{}},
+		`Pools[My GPU]: invalid pool name`: {{Name: "My GPU"}},
+		`duplicate pool name "a`:           {{Name: "a"}, {Name: "a"}},
 	} {
 		if _, _, err := (LocalOptions{Pools: pools}).withDefaults(eight); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", pools, err, want)

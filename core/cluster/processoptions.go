@@ -12,7 +12,7 @@ import (
 // valid only in this process.
 func encodeOptions(o LocalOptions) ([]byte, error) {
 	if name := partOfProgram("LocalOptions", reflect.ValueOf(o)); name != "" {
-		return nil, fmt.Errorf("cluster: %s is a part of this program and cannot be sent to the process of the scheduler; leave it out, or use cluster.Local", name)
+		return nil, fmt.Errorf("cluster: %s cannot be serialized for the scheduler process; leave it unset, or use cluster.Local", name)
 	}
 	if s := o.Scheduler.State; s != nil && math.IsInf(s.WorkerSaturation, 1) {
 		rules := *s
@@ -21,7 +21,7 @@ func encodeOptions(o LocalOptions) ([]byte, error) {
 	}
 	text, err := json.Marshal(o)
 	if err != nil {
-		return nil, fmt.Errorf("cluster: options for the process of the scheduler: %w", err)
+		return nil, fmt.Errorf("cluster: encoding options for the scheduler process: %w", err)
 	}
 	return text, nil
 }
@@ -31,7 +31,7 @@ func decodeOptions(text []byte) (LocalOptions, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber() // plugin configurations may contain large integers
 	if err := d.Decode(&o); err != nil {
-		return LocalOptions{}, fmt.Errorf("cluster: options: %w", err)
+		return LocalOptions{}, fmt.Errorf("cluster: decoding options: %w", err)
 	}
 	return o, nil
 }

@@ -26,7 +26,7 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 	if o.Logger == nil {
 		o.Logger = hclog.New(&hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
 	}
-	err := o.ReplaceDeprecated(func(_ field.Name, advice error) { o.Logger.Warn("the option " + advice.Error()) })
+	err := o.ReplaceDeprecated(func(_ field.Name, advice error) { o.Logger.Warn("option " + advice.Error()) })
 	o.shareSecurity()
 	pools, poolsErr := o.pools()
 	inThisProcess := !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.inThisProcess() })
@@ -76,7 +76,7 @@ func WorkerClass(name string) string {
 func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 	class := WorkerClass(cmp.Or(p.WorkerClass, o.WorkerClass))
 	if manager := ManagerOf(class); manager != "" { // Dask's documentation lists cluster types and worker classes together
-		return "", field.Errorf("cluster: %s is %s, which is a kind of cluster and not a worker class; set %s to %q",
+		return "", field.Errorf("cluster: %s is %s, which is a cluster type, not a worker class; set %s to %q",
 			p.field("WorkerClass"), class, p.field("Manager"), manager)
 	}
 	switch {
@@ -89,7 +89,7 @@ func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 	case class == "" || class == worker.Threadpool:
 		return worker.Threadpool, nil
 	}
-	return "", field.Errorf("cluster: %s does not go with workers of the class %q, which have processes of their own; remove it, or set %s to %q",
+	return "", field.Errorf("cluster: %s conflicts with worker class %q, which requires separate processes; remove it, or set %s to %q",
 		field.Name("Processes"), class, p.field("WorkerClass"), worker.Threadpool)
 }
 
@@ -128,7 +128,7 @@ func (o *LocalOptions) checkBlocked() error {
 // user.
 func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice error)) error {
 	both := func(old, other field.Name) error {
-		return field.Errorf("cluster: %s is deprecated, and there is also %s; remove the first one", old, other)
+		return field.Errorf("cluster: deprecated option %s conflicts with %s; remove the deprecated option", old, other)
 	}
 	const ip, port, start, dashboard field.Name = "IP", "DiagnosticsPort", "Start", "Dashboard"
 	if o.IP != "" {
@@ -150,7 +150,7 @@ func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice err
 		o.Start = nil
 	}
 	if o.Dashboard != nil {
-		warn(dashboard, field.Errorf("%s is deprecated; use %s, or %s for that of the scheduler",
+		warn(dashboard, field.Errorf("%s is deprecated; use %s, or %s for the scheduler's dashboard",
 			dashboard, field.Name("Worker.DashboardAddress"), field.Name("Scheduler.DashboardAddress")))
 		if *o.Dashboard {
 			o.Worker.DashboardAddress = cmp.Or(o.Worker.DashboardAddress, "127.0.0.1:0")

@@ -104,7 +104,7 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 		{"cluster.Main", "PLUGIN=worker PLUGIN_NAME=threadpool LIFELINE=3 RUN_DIR=/none", "plugin worker threadpool"},
 		{"cluster.Main", "PLUGIN=worker PLUGIN_NAME=threadpool", "plugin worker threadpool"},
 		{"cluster.Main", "PLUGIN=worker PLUGIN_NAME=threadpool LIFELINE=3 describe", "plugin worker threadpool"},
-		{"cluster.Main", "PLUGIN=worker PLUGIN_NAME=other LIFELINE=3", `no builtin worker class "other"`},
+		{"cluster.Main", "PLUGIN=worker PLUGIN_NAME=other LIFELINE=3", `no built-in worker class "other"`},
 		{"cluster.Main", "PLUGIN=comm PLUGIN_NAME=tcp LIFELINE=3", "plugin comm tcp"},
 		{"cluster.Main", "PLUGIN=cluster PLUGIN_NAME=slurm LIFELINE=3", "plugin cluster slurm"},
 		{"cluster.Main", "PLUGIN=scheduler PLUGIN_NAME=scheduler LIFELINE=3", "plugin scheduler scheduler"},
@@ -112,7 +112,7 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 		// The program is configured as a plugin.
 		{"cluster.Main", "PLUGIN=worker LIFELINE=3", "plugin worker threadpool"},
 		{"cluster.Main", "PLUGIN=worker describe", `"name": "threadpool"`},
-		{"cluster.Main", "PLUGIN=comm LIFELINE=3", `no builtin comm protocol "threadpool"`},
+		{"cluster.Main", "PLUGIN=comm LIFELINE=3", `no built-in comm protocol "threadpool"`},
 
 		{"cluster.Main", "PROGRAM_SOCKET=/no/socket PROGRAM_TOKEN=x LIFELINE=3", host},
 		{"cluster.Main", "PROGRAM_SOCKET=/no/socket PROGRAM_TOKEN=x PLUGIN=worker RUN_DIR=/none", host},
@@ -121,7 +121,7 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 		{"cluster.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one LIFELINE=3`, job},
 		{"cluster.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one`, job},
 		{"cluster.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one PLUGIN=cluster RUN_DIR=/none`, job}, // the job's manager is a plugin
-		{"cluster.Main", "JOB_OPTIONS={ JOB_WORKER=one", "worker one: the options of its job, GDASK_JOB_OPTIONS"},
+		{"cluster.Main", "JOB_OPTIONS={ JOB_WORKER=one", "worker one: invalid job options in GDASK_JOB_OPTIONS"},
 
 		{"gdask.Main", "", user},
 		{"gdask.Main", "PLUGIN=worker RUN_DIR=/none", user},

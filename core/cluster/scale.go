@@ -25,14 +25,14 @@ import (
 // recomputed once workers are available again.
 func (c *LocalCluster) Scale(n int) error {
 	if n < 0 {
-		return fmt.Errorf("cluster %s: cannot scale to %d workers; give 0 or more", c.options.Name, n)
+		return fmt.Errorf("cluster %s: cannot scale to %d workers: count must not be negative", c.options.Name, n)
 	}
 	pools, err := c.runningPools("scale")
 	if err != nil {
 		return err
 	}
 	if len(pools) > 1 {
-		return fmt.Errorf("cluster %s has the pools %s; use ScaleTo, which takes the name of one", c.options.Name, poolNames(pools))
+		return fmt.Errorf("cluster %s has multiple pools (%s); use ScaleTo to scale one by name", c.options.Name, poolNames(pools))
 	}
 	return c.ScaleTo(pools[0].settings.Name, scaling.Target{Workers: n})
 }
@@ -48,7 +48,7 @@ func (c *LocalCluster) ScaleTo(name string, target scaling.Target) error {
 }
 
 // ownProgram identifies direct callers of the cluster's methods in the history.
-const ownProgram = "the program that runs the cluster"
+const ownProgram = "the program running the cluster"
 
 func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 	p, pools, err := c.findPool("scale", name)
@@ -60,7 +60,7 @@ func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 		return fmt.Errorf("cluster %s: %w", c.options.Name, err)
 	}
 	othersEmpty := !slices.ContainsFunc(pools, func(o *workerPool) bool { return o != p && o.snapshot().Target > 0 })
-	p.scaleByHand(pool.Scale{Target: target, DropResults: n == 0 && othersEmpty, Reason: fmt.Sprintf("somebody has scaled it to %d", n)})
+	p.scaleByHand(pool.Scale{Target: target, DropResults: n == 0 && othersEmpty, Reason: fmt.Sprintf("manually scaled to %d", n)})
 	c.lookAtLoad()
 	return nil
 }
@@ -69,7 +69,7 @@ func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 // cluster shuts down, workers fail to start, or ctx is done.
 func (c *LocalCluster) WaitForWorkers(ctx context.Context, n int) error {
 	if n < 1 {
-		return fmt.Errorf("cluster %s: cannot wait for %d workers; give 1 or more", c.options.Name, n)
+		return fmt.Errorf("cluster %s: cannot wait for %d workers: count must be at least 1", c.options.Name, n)
 	}
 	return c.waitUntil(ctx, func(s progress) (bool, int) { return s.running >= n, n })
 }
@@ -138,7 +138,7 @@ func (c *LocalCluster) waitUntil(ctx context.Context, done func(progress) (bool,
 		case ok:
 			return nil
 		case status != running && status != starting:
-			return fmt.Errorf("cluster %s: no workers to wait for, it is %s", c.options.Name, status)
+			return fmt.Errorf("cluster %s: cannot wait for workers: cluster is %s", c.options.Name, status)
 		case s.err != nil && s.ending == 0:
 			return fmt.Errorf("cluster %s: %w", c.options.Name, s.err)
 		}

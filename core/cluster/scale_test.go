@@ -208,7 +208,7 @@ func TestCloseDoesNotBlameTasksThatDoNotExist(t *testing.T) {
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(c.Logs()["Cluster"], "\n"); !strings.Contains(got, "waiting for workers to end") || strings.Contains(got, "tasks") {
+		if got := strings.Join(c.Logs()["Cluster"], "\n"); !strings.Contains(got, "waiting for workers to exit") || strings.Contains(got, "tasks") {
 			t.Errorf("logged %q", got)
 		}
 	})

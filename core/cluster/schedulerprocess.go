@@ -102,7 +102,7 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 	switch {
 	case err == nil:
 	case s.asked.Err() != nil:
-		return status.Error(codes.Unavailable, "the process ends")
+		return status.Error(codes.Unavailable, "scheduler process is shutting down")
 	default:
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
@@ -126,7 +126,7 @@ func (s *schedulerProcess) stop(ctx context.Context, _ string) error {
 	case <-s.free:
 		return s.err
 	case <-ctx.Done():
-		return errors.Join(errors.New("the cluster has not ended in time"), context.Cause(ctx))
+		return errors.Join(errors.New("timed out waiting for the cluster to shut down"), context.Cause(ctx))
 	}
 }
 

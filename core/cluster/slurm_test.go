@@ -122,7 +122,7 @@ func TestUsersSeeWhyWorkersWaitInSlurm(t *testing.T) {
 	slurmtest.Start(t, 1)
 	c, _ := startSlurm(ctx, t, LocalOptions{Workers: 2}, map[string]any{"partition": "closed"})
 	awaitPool(ctx, t, c, "the reason", func(p scaling.Pool) bool {
-		return strings.Contains(fmt.Sprint(p.Workers), "PartitionDown: the partition is closed; set another one")
+		return strings.Contains(fmt.Sprint(p.Workers), "PartitionDown: the partition is unavailable; choose another partition")
 	})
 	if err := c.Close(); err != nil {
 		t.Error(err)

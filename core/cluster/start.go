@@ -82,7 +82,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 			c.log.Warn("waiting for workers to start", "reasons", reasons)
 			return
 		}
-		c.log.Warn("waiting for workers to start; does the setup of their class take long?",
+		c.log.Warn("waiting for workers to start; worker class setup may be slow",
 			"class", c.classNames())
 	})()
 	if err := c.awaitStart(ctx); err != nil {
@@ -91,7 +91,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.status != starting {
-		return errors.New("it was closed meanwhile")
+		return errors.New("cluster was closed during startup")
 	}
 	c.status = running
 	return nil
@@ -150,7 +150,7 @@ func (c *LocalCluster) publish(ctx context.Context) {
 	}
 	withdraw, err := Publish(ctx, s, c.options.Security)
 	if err != nil {
-		c.log.Debug("other processes cannot find the token and the certificates of this cluster", "error", err)
+		c.log.Debug("failed to publish cluster token and certificates", "error", err)
 		return
 	}
 	c.withdraw = withdraw
@@ -175,8 +175,8 @@ func (c *LocalCluster) startPools(ctx context.Context) error {
 	c.pools = pools
 	c.mu.Unlock()
 	for _, p := range pools {
-		p.start()                                                                                              //nolint:contextcheck // the pool outlives startup
-		p.apply(pool.Scale{Target: scaling.Target{Workers: p.settings.Workers}, Reason: "the cluster starts"}) //nolint:contextcheck // as above
+		p.start()                                                                                               //nolint:contextcheck // the pool outlives startup
+		p.apply(pool.Scale{Target: scaling.Target{Workers: p.settings.Workers}, Reason: "cluster is starting"}) //nolint:contextcheck // as above
 		if err := p.adapt(p.settings.Adapt); err != nil {
 			return err
 		}
@@ -216,7 +216,8 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 func (c *LocalCluster) admitOtherMachines(s *poolSettings) (err error) {
 	address := c.scheduler.Address()
 	if comm.IsLoopback(address) {
-		c.log.Warn("only workers on this machine can connect to the scheduler; if the manager starts some on others, set the scheduler's host, for instance to 0.0.0.0",
+		c.log.Warn("only workers on this machine can connect to the scheduler; to allow remote workers, set the scheduler's "+
+			"host, for example to 0.0.0.0",
 			"manager", s.Manager, "scheduler", address)
 		return nil
 	}

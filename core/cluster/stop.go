@@ -68,10 +68,10 @@ func (c *LocalCluster) reportUnended() error {
 	for _, p := range c.allPools() {
 		var jobs []string
 		for _, w := range p.snapshot().Workers {
-			jobs = append(jobs, fmt.Sprintf("%s of worker %s", w.Job, w.Name))
+			jobs = append(jobs, fmt.Sprintf("%s (worker %s)", w.Job, w.Name))
 		}
 		if len(jobs) > 0 && !p.settings.isLocal() {
-			errs = append(errs, fmt.Errorf("the manager %s has not ended in time: %s", p.settings.Manager, strings.Join(jobs, ", ")))
+			errs = append(errs, fmt.Errorf("cluster manager %s did not stop these jobs in time: %s", p.settings.Manager, strings.Join(jobs, ", ")))
 		}
 	}
 	return errors.Join(errs...)
@@ -88,13 +88,13 @@ func (c *LocalCluster) assignedTasks(ctx context.Context) map[string][]string {
 // logSlowWorkers logs the workers that have not exited and the tasks they had when
 // shutdown started. A task that ignores its context prevents its worker from exiting.
 func (c *LocalCluster) logSlowWorkers(ctx context.Context, workers []scaling.Worker, tasks map[string][]string) {
-	message := "waiting for workers to end"
+	message := "waiting for workers to exit"
 	var slow []string
 	for _, w := range workers {
 		text := w.Name
 		if keys := tasks[w.Address]; len(keys) > 0 {
 			text += " with " + strings.Join(keys, ", ")
-			message = "waiting for workers to end; they cannot end before tasks that ignore their context"
+			message = "waiting for workers to exit; tasks that ignore their context block shutdown"
 		}
 		slow = append(slow, text)
 	}

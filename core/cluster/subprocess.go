@@ -62,11 +62,11 @@ func Subprocess(ctx context.Context, o LocalOptions) (*SubprocessCluster, error)
 // startSubprocess implements Subprocess. frozenAfter is passed to the scheduler's supervisor.
 func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Duration) (*SubprocessCluster, error) {
 	if runtime.GOOS == "windows" {
-		return nil, errors.New("cluster: processes for single workers do not work on Windows yet; use cluster.Local with WorkerClass: worker.Threadpool")
+		return nil, errors.New("cluster: worker processes are not yet supported on Windows; use cluster.Local with WorkerClass: worker.Threadpool")
 	}
 	if !mainCalled.Load() {
-		return nil, errors.New("cluster: the scheduler and the workers run this program again, so its main function must begin with cluster.Main; " +
-			"call it, and in tests cluster.RunTests from TestMain")
+		return nil, errors.New("cluster: the scheduler and worker processes re-execute this program, so main must call " +
+			"cluster.Main first; add the call (in tests, call cluster.RunTests from TestMain)")
 	}
 	set, err := transports()
 	if err != nil {
@@ -111,7 +111,7 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 		return err
 	}
 	c.supervisor, err = supervise.Start(ctx, supervise.Settings{
-		Name: "the scheduler of cluster " + o.Name, Policy: supervise.Policy{Mode: supervise.Never}, Logger: c.options.Logger, FrozenAfter: c.frozenAfter,
+		Name: "scheduler for cluster " + o.Name, Policy: supervise.Policy{Mode: supervise.Never}, Logger: c.options.Logger, FrozenAfter: c.frozenAfter,
 		Launch: func(ctx context.Context) (supervise.Instance, error) { return c.launch(ctx, config) },
 	})
 	if err != nil {
@@ -134,7 +134,7 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 }
 
 // errEnded is returned by calls made after the scheduler has exited.
-var errEnded = errors.New("its scheduler has ended")
+var errEnded = errors.New("scheduler has exited")
 
 // connection holds the settings that a client needs to connect to the scheduler.
 type connection struct {
@@ -218,7 +218,7 @@ func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
 		_ = c.client.Close() // this client holds no futures
 	}
 	if c.supervisor != nil {
-		errs = append(errs, c.supervisor.Stop(ctx, "the cluster closes"))
+		errs = append(errs, c.supervisor.Stop(ctx, "cluster is closing"))
 		select {
 		case <-c.ctx.Done():
 		case <-ctx.Done(): // a killed process is still present

@@ -300,7 +300,7 @@ func TestOptionsThatCannotBeSent(t *testing.T) {
 		"LocalOptions.Scheduler.Functions":         {Scheduler: scheduler.Options{Functions: gdask.Functions()}},
 		"LocalOptions.Plugins.OnExit":              {Plugins: plugins.Settings{OnExit: func(worker.ExitReport) {}}},
 	} {
-		if _, err := Subprocess(t.Context(), o); err == nil || !strings.Contains(err.Error(), name+" is a part of this program") {
+		if _, err := Subprocess(t.Context(), o); err == nil || !strings.Contains(err.Error(), name+" cannot be serialized") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

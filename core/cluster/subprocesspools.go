@@ -81,7 +81,7 @@ func (c *SubprocessCluster) JobLogs(ctx context.Context, worker string, lines in
 // cluster shuts down, workers fail to start, or ctx is done.
 func (c *SubprocessCluster) WaitForWorkers(ctx context.Context, n int) error {
 	if n < 1 {
-		return fmt.Errorf("cluster %s: cannot wait for %d workers; give 1 or more", c.options.Name, n)
+		return fmt.Errorf("cluster %s: cannot wait for %d workers: count must be at least 1", c.options.Name, n)
 	}
 	return c.waitUntil(ctx, func(pools []scaling.Pool) bool { return len(joinedWorkers(pools)) >= n })
 }

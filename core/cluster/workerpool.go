@@ -92,7 +92,7 @@ func (p *workerPool) start() {
 		p.wg.Go(func() {
 			err := within(p.ctx, func() error { return w.Watch(p.ctx, func() { p.apply(pool.JobsChanged{}) }) })
 			if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
-				p.log.Warn("the cluster manager no longer tells changes, so it is asked for them", "manager", p.settings.Manager, "error", err)
+				p.log.Warn("cluster manager watch failed, falling back to polling", "manager", p.settings.Manager, "error", err)
 			}
 		})
 	}
@@ -102,14 +102,14 @@ func (p *workerPool) start() {
 // submitted anyway, because the condition may be temporary. At debug level, it also logs
 // the rendered job.
 func (p *workerPool) checkJobs() {
-	ctx, cancel := context.WithTimeoutCause(p.ctx, managerTimeout, fmt.Errorf("no answer within %v", managerTimeout))
+	ctx, cancel := context.WithTimeoutCause(p.ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
 	defer cancel()
 	if m, ok := p.manager.(clustermanager.Checker); ok {
 		err := within(ctx, func() error { return m.Check(ctx, p.jobs) })
 		if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
-			message := "the workers of a pool may never start"
+			message := "job check failed, workers may never start"
 			if _, isWarning := errors.AsType[clustermanager.Warning](err); isWarning {
-				message = "the cluster manager has checked the jobs of a pool"
+				message = "job check returned a warning"
 			}
 			p.log.Warn(message, "pool", p.settings.Name, "error", err)
 		}
@@ -118,12 +118,12 @@ func (p *workerPool) checkJobs() {
 		err := within(ctx, func() error {
 			text, err := m.Render(ctx, p.jobs, newJob("job-1", "NAME"))
 			if err == nil {
-				p.log.Debug("what the manager submits for a worker", "pool", p.settings.Name, "text", text)
+				p.log.Debug("rendered worker job", "pool", p.settings.Name, "text", text)
 			}
 			return err
 		})
 		if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
-			p.log.Debug("the manager does not show what it submits", "pool", p.settings.Name, "error", err)
+			p.log.Debug("failed to render worker job", "pool", p.settings.Name, "error", err)
 		}
 	}
 }
@@ -279,7 +279,7 @@ func (p *workerPool) beginAtScheduler(a pool.Action) {
 // function that ignores its context is abandoned.
 func (p *workerPool) call(limit time.Duration, call func(ctx context.Context) error, result func(error) pool.Event) {
 	p.wg.Go(func() {
-		ctx, cancel := context.WithTimeoutCause(p.ctx, limit, fmt.Errorf("no answer within %v", limit))
+		ctx, cancel := context.WithTimeoutCause(p.ctx, limit, fmt.Errorf("no response within %v", limit))
 		defer cancel()
 		p.apply(result(within(ctx, func() error { return call(ctx) })))
 	})

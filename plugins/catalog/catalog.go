@@ -78,7 +78,8 @@ func (c *Catalog) find(name string) (Entry, error) {
 	builtin := slices.Contains(c.Builtins, name)
 	if cmd := c.Commands[name]; cmd != "" {
 		if builtin && !c.Override[name] {
-			return Entry{}, fmt.Errorf("%s plugin %q: %s would replace the builtin of that name; set plugins.%s.%s.override: true if that is meant",
+			return Entry{}, fmt.Errorf("%s plugin %q: %s would replace the built-in plugin of the same name; set "+
+				"plugins.%s.%s.override: true to allow this",
 				c.Kind, name, cmd, c.Kind, name)
 		}
 		return c.externalEntry(name, cmd)
@@ -88,10 +89,12 @@ func (c *Catalog) find(name string) (Entry, error) {
 	case err != nil:
 		return Entry{}, err
 	case len(files) > 1:
-		return Entry{}, fmt.Errorf("%s plugin %q is there twice: %s and %s; remove one, name one in plugins.%s.%s.cmd, or name its directory by --plugin-dir",
+		return Entry{}, fmt.Errorf("%s plugin %q is ambiguous: found both %s and %s; remove one, set plugins.%s.%s.cmd, or "+
+			"select a directory with --plugin-dir",
 			c.Kind, name, files[0], files[1], c.Kind, name)
 	case len(files) == 1 && builtin && !c.Override[name]:
-		return Entry{}, fmt.Errorf("%s plugin %q: %s would replace the builtin of that name; rename it or set plugins.%s.%s.override: true",
+		return Entry{}, fmt.Errorf("%s plugin %q: %s would replace the built-in plugin of the same name; rename it or set "+
+			"plugins.%s.%s.override: true",
 			c.Kind, name, files[0], c.Kind, name)
 	case len(files) == 1:
 		return c.externalEntry(name, files[0])
@@ -110,7 +113,7 @@ func (c *Catalog) externalEntry(name, path string) (Entry, error) {
 	}
 	resolved, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return e, fmt.Errorf("%s plugin %q: there is no file %s; build it there, or correct the path", c.Kind, name, path)
+		return e, fmt.Errorf("%s plugin %q: %s does not exist; build the plugin there or fix the path", c.Kind, name, path)
 	}
 	if err != nil {
 		return e, fmt.Errorf("%s plugin %q: %s: %w", c.Kind, name, path, err)
@@ -125,12 +128,13 @@ func (c *Catalog) externalEntry(name, path string) (Entry, error) {
 func (c *Catalog) invalidName(name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("the name of the %s plugin is empty; known are %s", c.Kind, c.known())
+		return fmt.Errorf("%s plugin name is empty; available plugins: %s", c.Kind, c.known())
 	case strings.Contains(name, "/"):
-		return fmt.Errorf("%s plugin %q: give a name and not a path; known are %s, others are executables named %s<name>",
+		return fmt.Errorf("%s plugin %q: expected a name, not a path; available plugins: %s; external plugins are executables named %s<name>",
 			c.Kind, name, c.known(), pluginhandshake.BinaryPrefix(c.Kind))
 	case strings.Contains(name, "."):
-		return fmt.Errorf("%s plugin %q: Python import paths are not loaded here; known are %s, others are executables named %s<name>",
+		return fmt.Errorf("%s plugin %q: Python import paths are not supported; available plugins: %s; external plugins are "+
+			"executables named %s<name>",
 			c.Kind, name, c.known(), pluginhandshake.BinaryPrefix(c.Kind))
 	}
 	return fmt.Errorf("%s plugin %q: %s%s", c.Kind, name, nameRule, c.hint(name))
@@ -139,18 +143,18 @@ func (c *Catalog) invalidName(name string) error {
 func (c *Catalog) notFound(name string) error {
 	for _, e := range c.List() {
 		if !e.Builtin && e.Name != name && c.Commands[e.Name] == "" && validNameFor(e.Name) == name {
-			return &notFoundError{fmt.Sprintf("no %s plugin %q: %s has another name; %s", c.Kind, name, e.Path, e.Problem)}
+			return &notFoundError{fmt.Sprintf("no %s plugin %q: %s is misnamed; %s", c.Kind, name, e.Path, e.Problem)}
 		}
 	}
 	if advice := c.NotInstalled[name]; advice != "" {
-		return &notFoundError{fmt.Sprintf("the %s plugin %q is not installed, but %s", c.Kind, name, advice)}
+		return &notFoundError{fmt.Sprintf("%s plugin %q is not installed, but %s", c.Kind, name, advice)}
 	}
-	known := "; known"
+	known := "; available"
 	hint := c.hint(name)
 	if hint != "" { // the hint ends with a question mark
-		known = " Known"
+		known = " Available"
 	}
-	return &notFoundError{fmt.Sprintf("no %s plugin %q%s%s are %s; an executable %s would be found in %s",
+	return &notFoundError{fmt.Sprintf("no %s plugin %q%s%s plugins: %s; searched for %s in %s",
 		c.Kind, name, hint, known, c.known(), pluginhandshake.BinaryName(c.Kind, name), strings.Join(slices.Concat(c.Places...), ", "))}
 }
 

@@ -104,20 +104,20 @@ func TestResolveErrorsSayWhatToDo(t *testing.T) {
 		"open":                     {"may be changed by every user", "chmod o-w"},
 		"plain":                    {"is not executable", "chmod +x"},
 		"folder":                   {"is not a regular file"},
-		"twice":                    {"is there twice", file(dir, "twice"), file(twin, "twice"), "plugins.worker.twice.cmd"},
-		"threadpool":               {file(dir, "threadpool"), "would replace the builtin", "plugins.worker.threadpool.override: true"},
-		"subprocess":               {"would replace the builtin", "plugins.worker.subprocess.override: true"},
+		"twice":                    {"is ambiguous", file(dir, "twice"), file(twin, "twice"), "plugins.worker.twice.cmd"},
+		"threadpool":               {file(dir, "threadpool"), "would replace the built-in", "plugins.worker.threadpool.override: true"},
+		"subprocess":               {"would replace the built-in", "plugins.worker.subprocess.override: true"},
 		"relative":                 {`"bin/x" is not an absolute path`},
-		"gone":                     {"/does/not/exist", "there is no file /does/not/exist; build it there"},
+		"gone":                     {"/does/not/exist", "/does/not/exist does not exist; build the plugin there"},
 		"":                         {"is empty", "mycustom, subprocess, threadpool"},
-		"my.package.Class":         {"Python import paths are not loaded", "gdask-plugin-worker-<name>", "mycustom, subprocess, threadpool"},
-		"Subprocess":               {"lower-case letter", `did you mean "subprocess"?`},
-		"my_custom":                {"lower-case letter", `did you mean "mycustom"?`},
+		"my.package.Class":         {"Python import paths are not supported", "gdask-plugin-worker-<name>", "mycustom, subprocess, threadpool"},
+		"Subprocess":               {"lowercase letter", `did you mean "subprocess"?`},
+		"my_custom":                {"lowercase letter", `did you mean "mycustom"?`},
 		"../mycustom":              {"not a path"},
 		"a/b":                      {"not a path"},
-		strings.Repeat("x", 64):    {"lower-case letter"},
+		strings.Repeat("x", 64):    {"lowercase letter"},
 		"mycustum":                 {`no worker plugin "mycustum", did you mean "mycustom"?`, "gdask-plugin-worker-mycustum", dir + ", " + twin},
-		"entirely-different-thing": {`no worker plugin "entirely-different-thing"; known are mycustom, subprocess, threadpool;`},
+		"entirely-different-thing": {`no worker plugin "entirely-different-thing"; available plugins: mycustom, subprocess, threadpool;`},
 	} {
 		_, err := c.Resolve(name)
 		if err == nil {
@@ -193,7 +193,7 @@ func TestListHasAllPluginsWithTheirProblems(t *testing.T) {
 	if want := []string{"Not_A_Name", "bad", "good", "mine", "subprocess", "threadpool", "threadpool"}; !slices.Equal(names, want) {
 		t.Errorf("listed are %q, want %q", names, want)
 	}
-	if len(problems) != 3 || !strings.Contains(problems["Not_A_Name"], "call the file gdask-plugin-worker-not-a-name") || !strings.Contains(problems["bad"], "every user") || !strings.Contains(problems["threadpool"], "replace the builtin") {
+	if len(problems) != 3 || !strings.Contains(problems["Not_A_Name"], "rename the file to gdask-plugin-worker-not-a-name") || !strings.Contains(problems["bad"], "every user") || !strings.Contains(problems["threadpool"], "replace the built-in") {
 		t.Errorf("problems: %q", problems)
 	}
 }
@@ -205,7 +205,7 @@ func TestInvalidNamesInTheConfigurationAreListedAsProblems(t *testing.T) {
 	c := workers(dir)
 	c.Commands["My_Class"], c.Commands["Worker"] = path, path
 	for _, name := range []string{"unknown", "My_Class", "Worker"} {
-		if _, err := c.Resolve(name); err == nil || !strings.Contains(err.Error(), "threadpool") && !strings.Contains(err.Error(), "lower-case") {
+		if _, err := c.Resolve(name); err == nil || !strings.Contains(err.Error(), "threadpool") && !strings.Contains(err.Error(), "lowercase") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

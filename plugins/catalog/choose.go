@@ -67,18 +67,18 @@ func (c *Catalog) chooseVersion(name string, places [][]string) ([]string, error
 			version, err := c.VersionOf(name, path)
 			switch {
 			case err != nil:
-				others = append(others, fmt.Sprintf("%s, which does not start (%v)", path, err))
+				others = append(others, fmt.Sprintf("%s (failed to start: %v)", path, err))
 			case HasVersion(version, c.Versions[name]):
 				fit = append(fit, path)
 			default:
-				others = append(others, fmt.Sprintf("%s with version %s", path, version))
+				others = append(others, fmt.Sprintf("%s (version %s)", path, version))
 			}
 		}
 		if len(fit) > 0 {
 			return fit, nil
 		}
 	}
-	return nil, fmt.Errorf("%s plugin %q: the configuration wants version %s, but there are only %s; install that version, or change plugins.%s.%s.version",
+	return nil, fmt.Errorf("%s plugin %q: version %s is required, but found only %s; install that version or change plugins.%s.%s.version",
 		c.Kind, name, c.Versions[name], strings.Join(others, " and "), c.Kind, name)
 }
 

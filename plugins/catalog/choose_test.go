@@ -20,7 +20,7 @@ func TestAnEarlierPlaceHidesPluginsOfLaterOnes(t *testing.T) {
 		t.Errorf("%+v, %v", e, err)
 	}
 	for _, e := range c.List() {
-		if hidden := e.Path == second; hidden != strings.Contains(e.Problem, "not used, since "+first+" comes first") {
+		if hidden := e.Path == second; hidden != strings.Contains(e.Problem, "not used: "+first+" takes precedence") {
 			t.Errorf("listed as %+v", e)
 		}
 	}
@@ -29,7 +29,7 @@ func TestAnEarlierPlaceHidesPluginsOfLaterOnes(t *testing.T) {
 		t.Errorf("with two in the later place: %+v, %v", e, err)
 	}
 	c.Places = c.Places[1:]
-	if _, err := c.Resolve("mycustom"); err == nil || !strings.Contains(err.Error(), "is there twice") {
+	if _, err := c.Resolve("mycustom"); err == nil || !strings.Contains(err.Error(), "is ambiguous") {
 		t.Errorf("with two in one place: %v", err)
 	}
 }
@@ -56,13 +56,13 @@ func TestTheConfiguredVersionChoosesAmongSeveralFiles(t *testing.T) {
 	}
 	c.Versions["mycustom"] = "0.1.9"
 	for _, e := range c.List() {
-		if e.Path == file(a, "mycustom") && !strings.Contains(e.Problem, "wants version 0.1.9, which is "+file(later, "mycustom")) {
+		if e.Path == file(a, "mycustom") && !strings.Contains(e.Problem, "configured version 0.1.9 is provided by "+file(later, "mycustom")) {
 			t.Errorf("listed as %+v", e)
 		}
 	}
 	c.Versions["mycustom"] = "2"
 	_, err := c.Resolve("mycustom")
-	for _, want := range []string{"wants version 2", file(a, "mycustom") + " with version 0.1.2", broken + ", which does not start (exit code 3)", "plugins.worker.mycustom.version"} {
+	for _, want := range []string{"version 2 is required", file(a, "mycustom") + " (version 0.1.2)", broken + " (failed to start: exit code 3)", "plugins.worker.mycustom.version"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is missing in %v", want, err)
 		}
@@ -77,8 +77,8 @@ func TestFilesWithWrongNamesAreListedWithTheRightOne(t *testing.T) {
 		"gdask-plugin-worker-fast_v2.1.sh": "gdask-plugin-worker-fast",
 		"gdask-plugin-worker-old~":         "gdask-plugin-worker-old",
 		"gdask-plugin-worker-tool.py":      "gdask-plugin-worker-tool",
-		"gdask-plugin-worker-7":            "lower-case letter",
-		"gdask-plugin-scheduler-foo":       "no plugins of this kind, only of worker, comm, cluster",
+		"gdask-plugin-worker-7":            "lowercase letter",
+		"gdask-plugin-scheduler-foo":       "unknown plugin kind; valid kinds are worker, comm, cluster",
 		"gdask-plugin-foo":                 "gdask-plugin-KIND-NAME",
 	} {
 		path := put(t, filepath.Join(dir, name), 0o755)
@@ -98,7 +98,7 @@ func TestFilesWithWrongNamesAreListedWithTheRightOne(t *testing.T) {
 		t.Errorf("%d are listed, with the checksum", got)
 	}
 	_, err := c.Resolve("nice")
-	if !errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), "gdask-plugin-worker-nice-1.0.0 has another name") {
+	if !errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), "gdask-plugin-worker-nice-1.0.0 is misnamed") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -67,9 +67,9 @@ func (c *Catalog) listed(name, path string) Entry {
 	case err != nil:
 		e.Problem = err.Error()
 	case !used.Builtin && used.Path != e.Path:
-		e.Problem = "not used, since " + used.Path + " comes first"
+		e.Problem = "not used: " + used.Path + " takes precedence"
 		if version := c.Versions[name]; version != "" {
-			e.Problem = fmt.Sprintf("not used, since the configuration wants version %s, which is %s", version, used.Path)
+			e.Problem = fmt.Sprintf("not used: the configured version %s is provided by %s", version, used.Path)
 		}
 	}
 	return e
@@ -82,13 +82,13 @@ func isExecutable(path string) bool {
 	return err == nil && st.Mode().IsRegular() && (st.Mode().Perm()&0o111 != 0 || filepath.Ext(path) == ".exe")
 }
 
-const nameRule = "names are a lower-case letter and up to 62 letters, digits and dashes"
+const nameRule = "names must be a lowercase letter followed by up to 62 letters, digits and hyphens"
 
 // nameProblem explains why a name is invalid.
 func nameProblem(name, kind string) string {
-	problem := fmt.Sprintf("%q is not a valid name: %s", name, nameRule)
+	problem := fmt.Sprintf("invalid name %q: %s", name, nameRule)
 	if valid := validNameFor(name); valid != "" {
-		problem += "; call the file " + pluginhandshake.BinaryName(kind, valid)
+		problem += "; rename the file to " + pluginhandshake.BinaryName(kind, valid)
 	}
 	return problem
 }
@@ -125,7 +125,7 @@ func (c *Catalog) UnknownKinds() []Entry {
 				kind, name = "?", rest
 			}
 			out = append(out, Entry{Kind: kind, Name: name, Path: path, Problem: fmt.Sprintf(
-				"there are no plugins of this kind, only of %s; call the file gdask-plugin-KIND-NAME", strings.Join(kinds, ", "))})
+				"unknown plugin kind; valid kinds are %s; rename the file to gdask-plugin-KIND-NAME", strings.Join(kinds, ", "))})
 		}
 	}
 	return out

@@ -151,7 +151,7 @@ func (m *Manager) failure(what string, err error) error {
 	case s.Code() == codes.Unimplemented:
 		return fmt.Errorf("cluster manager %s: %s: %w", m.name, what, errors.ErrUnsupported)
 	case s.Code() == codes.DeadlineExceeded:
-		return fmt.Errorf("cluster manager %s: %s: process %d has not answered in time: %w", m.name, what, m.Pid(), context.DeadlineExceeded)
+		return fmt.Errorf("cluster manager %s: %s: process %d did not respond in time: %w", m.name, what, m.Pid(), context.DeadlineExceeded)
 	case s.Code() == codes.Canceled:
 		return fmt.Errorf("cluster manager %s: %s: %w", m.name, what, context.Canceled)
 	}
@@ -172,7 +172,7 @@ func (m *Manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 
 // List implements clustermanager.Manager.
 func (m *Manager) List(ctx context.Context, pool string) ([]clustermanager.JobStatus, error) {
-	answer, err := call(ctx, m, "list the jobs", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.ListResponse, error) {
+	answer, err := call(ctx, m, "list jobs", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.ListResponse, error) {
 		return c.List(ctx, &clusterv1.ListRequest{Pool: pool})
 	})
 	if err != nil {
@@ -185,7 +185,7 @@ func (m *Manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 		switch jobs[i].State {
 		case clustermanager.Queued, clustermanager.Starting, clustermanager.Running, clustermanager.Ended:
 		default:
-			return nil, fmt.Errorf("cluster manager %s: list the jobs: the job %q has the state %q; only %q, %q, %q and %q exist",
+			return nil, fmt.Errorf("cluster manager %s: list jobs: job %q has invalid state %q; must be %q, %q, %q or %q",
 				m.name, j.Id, j.State, clustermanager.Queued, clustermanager.Starting, clustermanager.Running, clustermanager.Ended)
 		}
 	}
@@ -235,7 +235,7 @@ func (m *Manager) Render(ctx context.Context, pool clustermanager.Pool, job clus
 
 // Logs implements clustermanager.LogReader.
 func (m *Manager) Logs(ctx context.Context, pool, id string, lines int) ([]string, error) {
-	answer, err := call(ctx, m, "read the logs", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.LogsResponse, error) {
+	answer, err := call(ctx, m, "read logs", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.LogsResponse, error) {
 		return c.Logs(ctx, &clusterv1.LogsRequest{Pool: pool, Job: id, Lines: int32(min(lines, math.MaxInt32))})
 	})
 	return answer.GetLines(), err
@@ -269,5 +269,5 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 
 // Close lets the manager release its resources, and stops its process.
 func (m *Manager) Close(ctx context.Context) error {
-	return m.supervisor.Stop(ctx, "the cluster closes")
+	return m.supervisor.Stop(ctx, "cluster is closing")
 }

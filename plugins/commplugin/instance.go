@@ -55,7 +55,7 @@ func (p *Plugin) join(ctx context.Context) (supervise.Instance, error) {
 		case isNotServed(err):
 			return nil, nil
 		case !pluginsocket.HasEnded(err) || ctx.Err() != nil:
-			return nil, &process.StartError{Name: p.title(), Reason: process.ReasonStart, Err: fmt.Errorf("the process that serves %s: %w", path, err)}
+			return nil, &process.StartError{Name: p.title(), Reason: process.ReasonStart, Err: fmt.Errorf("process serving %s: %w", path, err)}
 		}
 		_ = wait.Sleep(ctx, retryPause) // the next attempt checks ctx
 	}

@@ -78,7 +78,7 @@ type start struct {
 func New(s Settings) *Plugin { return &Plugin{settings: s} }
 
 // errClosed is returned for connections attempted after Close.
-var errClosed = errors.New("the plugin is closed")
+var errClosed = errors.New("plugin is closed")
 
 // Connect connects to the plugin's socket, starting a process if none is running. Pass it
 // to pluginsocket.NewTransport.
@@ -92,7 +92,7 @@ func (p *Plugin) Connect(ctx context.Context) (*net.UnixConn, error) {
 			return c, nil
 		}
 		if wait.Sleep(ctx, retryPause) != nil { // the process just exited; give the supervisor time to notice
-			return nil, fmt.Errorf("comm: the process of the plugin %s cannot be reached: %w", p.settings.Name, errors.Join(err, ctx.Err()))
+			return nil, fmt.Errorf("comm: cannot connect to the process for plugin %s: %w", p.settings.Name, errors.Join(err, ctx.Err()))
 		}
 	}
 }
@@ -118,7 +118,7 @@ func (p *Plugin) awaitReady(ctx context.Context) error {
 	select {
 	case <-s.done:
 	case <-ctx.Done():
-		return fmt.Errorf("comm: the plugin %s has not started yet: %w", p.settings.Name, ctx.Err())
+		return fmt.Errorf("comm: plugin %s has not started yet: %w", p.settings.Name, ctx.Err())
 	}
 	if s.err != nil {
 		return &comm.FatalError{Err: s.err}
@@ -181,7 +181,7 @@ func (p *Plugin) Close(ctx context.Context) error {
 	if s.supervisor == nil {
 		return nil
 	}
-	err := s.supervisor.Stop(ctx, "the program that uses it closes")
+	err := s.supervisor.Stop(ctx, "the program using it is shutting down")
 	_ = os.Remove(filepath.Dir(p.settings.Socket)) // fails if other sockets remain
 	return err
 }
@@ -197,7 +197,7 @@ func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
 	}
 	unlock, err := lockeddir.Lock(ctx, p.settings.Socket+".lock")
 	if err != nil {
-		return nil, &process.StartError{Name: p.title(), Reason: process.ReasonSpawn, Err: fmt.Errorf("take turns with other programs: %w", err)}
+		return nil, &process.StartError{Name: p.title(), Reason: process.ReasonSpawn, Err: fmt.Errorf("acquiring startup lock: %w", err)}
 	}
 	defer unlock()
 	if i, err := p.join(ctx); i != nil || err != nil { // another program got there first

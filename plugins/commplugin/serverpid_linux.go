@@ -21,7 +21,7 @@ func serverPid(c *net.UnixConn) (int, error) {
 		return 0, err
 	}
 	if peer.Pid <= 1 {
-		return 0, errors.New("the process that serves the socket is in another container")
+		return 0, errors.New("the process serving the socket is in another container")
 	}
 	return int(peer.Pid), nil
 }

@@ -9,5 +9,5 @@ import (
 
 // serverPid always fails, because this platform cannot identify a socket's peer process.
 func serverPid(*net.UnixConn) (int, error) {
-	return 0, errors.New("the process that serves the socket is not known on this system; end it by hand")
+	return 0, errors.New("cannot identify the process serving the socket on this platform; stop it manually")
 }

@@ -83,9 +83,9 @@ func (r *Reader) awaitPing(p *readerProcess, calls *callStream) {
 		return
 	}
 	if _, err = calls.call(ctx, frames); err != nil && ctx.Err() != nil && r.ctx.Err() == nil {
-		r.settings.Logger.Warn("the Python process of the scheduler is killed and started again: code of a client blocks it, and nobody waits for that code",
+		r.settings.Logger.Warn("restarting the scheduler's Python process because abandoned client code is blocking it",
 			"pid", p.Pid(), "blocked for", r.settings.BlockedTimeout)
-		p.kill(fmt.Errorf("code of a client has blocked it for %v, and nobody waited for that code", r.settings.BlockedTimeout))
+		p.kill(fmt.Errorf("blocked for %v by abandoned client code", r.settings.BlockedTimeout))
 	}
 }
 
@@ -192,7 +192,7 @@ func (s *callStream) receive() {
 		}
 		if err != nil {
 			if errors.Is(err, io.EOF) {
-				err = errors.New("the process closes")
+				err = errors.New("process is shutting down")
 			}
 			s.err = err
 			close(s.done)

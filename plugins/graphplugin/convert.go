@@ -20,7 +20,7 @@ func requestFrames(g *wire.UpdateGraph) ([][]byte, error) {
 		Actors: g.Actors, Annotations: g.Annotations,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("graph reader: request: %w", err)
+		return nil, fmt.Errorf("graph reader: encoding request: %w", err)
 	}
 	return frames, nil
 }
@@ -78,7 +78,7 @@ func (c *converter) key(raw []byte) (wire.Key, error) {
 		return "", fmt.Errorf("key %x: %w", raw, err)
 	}
 	if len(rest) > 0 {
-		return "", fmt.Errorf("key %x: %d bytes too many", raw, len(rest))
+		return "", fmt.Errorf("key %x: %d trailing bytes", raw, len(rest))
 	}
 	c.known[string(raw)] = k
 	return k, nil

@@ -53,7 +53,7 @@ func (j *joiner) add(part [][]byte, rest uint64) error {
 			continue
 		}
 		if uint64(len(f)) > j.rest {
-			return fmt.Errorf("a message goes on with a frame of %d bytes, where %d bytes are still to come", len(f), j.rest)
+			return fmt.Errorf("invalid message part: got a %d-byte continuation frame, but only %d bytes remain", len(f), j.rest)
 		}
 		last := &j.frames[len(j.frames)-1]
 		*last = append(*last, f...)
@@ -65,7 +65,7 @@ func (j *joiner) add(part [][]byte, rest uint64) error {
 		*last = append(make([]byte, 0, uint64(len(*last))+rest), *last...)
 	}
 	if j.rest != rest {
-		return fmt.Errorf("a part of a message announces %d more bytes of its last frame, where %d can come", rest, j.rest)
+		return fmt.Errorf("invalid message part: announces %d remaining bytes of its last frame, expected %d", rest, j.rest)
 	}
 	return nil
 }

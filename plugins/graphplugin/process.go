@@ -57,7 +57,7 @@ func startProcess(ctx context.Context, s Settings) (*readerProcess, error) {
 func warnOfAccess(python string, logger hclog.Logger) {
 	f, err := process.OpenExecutable(python, false)
 	if err != nil {
-		logger.Warn("other users could run code as this one, by the Python that reads graphs", "error", err)
+		logger.Warn("other users can modify the Python interpreter that reads graphs, which lets them run code as this user", "error", err)
 		return
 	}
 	_ = f.Close()
@@ -83,9 +83,9 @@ func (p *readerProcess) explain(err error) error {
 	case !p.HasEnded():
 		return err
 	case reason != nil:
-		return fmt.Errorf("the process was ended: %w", *reason)
+		return fmt.Errorf("process was killed: %w", *reason)
 	}
-	return fmt.Errorf("the process has ended: %s", p.Exit())
+	return fmt.Errorf("process exited: %s", p.Exit())
 }
 
 // stop shuts the process down gracefully, and kills it after a timeout.
@@ -93,5 +93,5 @@ func (p *readerProcess) stop(ctx context.Context) {
 	defer p.Close()
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
-	supervise.EndProcess(ctx, p, "the scheduler closes")
+	supervise.EndProcess(ctx, p, "scheduler is closing")
 }

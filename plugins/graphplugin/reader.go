@@ -105,7 +105,7 @@ func (r *Reader) Prepare() {
 	r.prepared.Do(func() {
 		_ = r.runInBackground(func() { // fails only after Close
 			if _, err := r.process(r.ctx); err != nil {
-				r.settings.Logger.Debug("graph reader not started before the first graph", "error", err)
+				r.settings.Logger.Debug("failed to start graph reader ahead of the first graph", "error", err)
 			}
 		})
 	})
@@ -191,7 +191,7 @@ func callReader[T any](ctx context.Context, r *Reader, explain func(error) error
 		case attempt == 2 || !p.HasEnded():
 			return answer, explain(p.explain(err))
 		}
-		r.settings.Logger.Warn("the graph reader is started again and tries once more", "reason", p.explain(err))
+		r.settings.Logger.Warn("restarting graph reader and retrying", "reason", p.explain(err))
 	}
 }
 
@@ -215,9 +215,9 @@ func (r *Reader) guardCall(ctx context.Context, p *readerProcess, f func(ctx con
 func (r *Reader) explainReadError(err error) error {
 	switch status.Code(err) {
 	case codes.ResourceExhausted:
-		return fmt.Errorf("graph reader: a task has annotations of more than %d MiB: pass large data as an argument: %w", maxPart>>20, err)
+		return fmt.Errorf("graph reader: task annotations exceed %d MiB: %w; pass large data as an argument instead", maxPart>>20, err)
 	case codes.DeadlineExceeded:
-		return fmt.Errorf("graph reader: the graph was not read within %v: submit it in parts: %w", r.settings.CallTimeout, err)
+		return fmt.Errorf("graph reader: timed out reading the graph after %v: %w; submit it in smaller parts", r.settings.CallTimeout, err)
 	}
 	return fmt.Errorf("graph reader: %w", err)
 }
@@ -323,7 +323,7 @@ func (r *Reader) Close(ctx context.Context) error {
 		select {
 		case <-starting:
 		case <-ctx.Done():
-			return fmt.Errorf("graph reader: close during its start: %w", context.Cause(ctx))
+			return fmt.Errorf("graph reader: waiting for startup before closing: %w", context.Cause(ctx))
 		}
 	}
 	if p != nil {

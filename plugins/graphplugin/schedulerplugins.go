@@ -79,8 +79,8 @@ func (r *Reader) checkPluginSize(added *keptPlugin) error {
 		}
 	}
 	if total > maxPluginBytes {
-		return fmt.Errorf("scheduler plugin %s: all plugins and uploaded files would take %d bytes, more than the %d that are kept; "+
-			"install the files where the scheduler runs", added.name, total, maxPluginBytes)
+		return fmt.Errorf("scheduler plugin %s: plugins and uploaded files would total %d bytes, exceeding the limit of %d; "+
+			"install the files on the scheduler's host instead", added.name, total, maxPluginBytes)
 	}
 	return nil
 }
@@ -113,11 +113,11 @@ func (r *Reader) startPlugins(p *readerProcess) {
 		case r.ctx.Err() != nil:
 			return
 		case errors.Is(err, context.DeadlineExceeded) && !p.HasEnded():
-			r.settings.Logger.Warn("a scheduler plugin takes long to start in the new Python process; graphs are read meanwhile",
+			r.settings.Logger.Warn("scheduler plugin is slow to start in the new Python process, reading graphs in the meantime",
 				"plugin", k.name, "after", pluginStartTimeout)
 			continue
 		}
-		r.settings.Logger.Error("a scheduler plugin does not run any more: it could not be started in the new Python process; register it again",
+		r.settings.Logger.Error("scheduler plugin failed to start in the new Python process and was removed; register it again",
 			"plugin", k.name, "error", err)
 		r.ForgetPlugin(k.name)
 		if p.HasEnded() {
@@ -146,12 +146,12 @@ func (r *Reader) restartAfterExit(p *readerProcess) {
 		}
 		delay := r.restartDelay
 		r.mu.Unlock()
-		r.settings.Logger.Warn("the Python process of the scheduler has ended and is started again, with its plugins", "exit", p.Exit().String(), "delay", delay)
+		r.settings.Logger.Warn("scheduler's Python process exited, restarting it with its plugins", "exit", p.Exit().String(), "delay", delay)
 		if wait.Sleep(r.ctx, delay) != nil {
 			return
 		}
 		if _, err := r.process(r.ctx); err != nil && r.ctx.Err() == nil {
-			r.settings.Logger.Error("the Python process of the scheduler cannot be started again; its plugins run when the next graph comes", "error", err)
+			r.settings.Logger.Error("failed to restart the scheduler's Python process; its plugins will resume with the next graph", "error", err)
 		}
 	})
 }

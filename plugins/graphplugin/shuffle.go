@@ -18,7 +18,7 @@ func (r *Reader) NewShuffleRun(ctx context.Context, q *sdkgraph.ShuffleRequest) 
 	req := &graphv1.NewRunRequest{
 		BarrierRunSpec: q.BarrierRunSpec.Frames, RunId: q.RunID, Workers: q.Workers, PartitionWorkers: q.PartitionWorkers,
 	}
-	explain := func(err error) error { return fmt.Errorf("graph reader: the shuffle cannot be prepared: %w", err) }
+	explain := func(err error) error { return fmt.Errorf("graph reader: preparing shuffle: %w", err) }
 	answer, err := callReader(ctx, r, explain, func(ctx context.Context, c *grpc.ClientConn) (*graphv1.NewRunResponse, error) {
 		return graphv1.NewShuffleClient(c).NewRun(ctx, req, grpc.MaxCallRecvMsgSize(maxPart), grpc.MaxCallSendMsgSize(maxPart))
 	})
@@ -26,7 +26,7 @@ func (r *Reader) NewShuffleRun(ctx context.Context, q *sdkgraph.ShuffleRequest) 
 		return nil, err
 	}
 	if answer.Error != nil {
-		return nil, fmt.Errorf("graph reader: the shuffle cannot be prepared: %s", answer.Error.Text)
+		return nil, fmt.Errorf("graph reader: preparing shuffle: %s", answer.Error.Text)
 	}
 	return &sdkgraph.ShuffleRun{
 		RunSpec:          wire.Opaque{Raw: pickledPlaceholder(), Frames: answer.RunSpec},

@@ -38,7 +38,7 @@ func (p *Process) Validate(ctx context.Context, config []byte) error {
 	}
 	answer, err := pluginv1.NewPluginClient(p.conn).Validate(ctx, &pluginv1.ValidateRequest{ConfigJson: config})
 	if err != nil {
-		return p.StartFailed(ctx, process.ReasonConfig, fmt.Errorf("check the configuration: %w", err))
+		return p.StartFailed(ctx, process.ReasonConfig, fmt.Errorf("validating configuration: %w", err))
 	}
 	var errs []error
 	for _, e := range answer.Errors {

@@ -138,7 +138,7 @@ func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err e
 	case <-p.Done():
 		exit := p.Exit()
 		out.Exit, out.Reason, out.Stderr = &exit, exit.Reason(), exit.Stderr
-		out.Err = &callError{err, fmt.Sprintf("it ended while it started (%s)", exit)}
+		out.Err = &callError{err, fmt.Sprintf("exited during startup (%s)", exit)}
 	case <-timeout.C:
 	}
 	return out
@@ -147,12 +147,12 @@ func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err e
 // lateText describes which step timed out. seen is what was observed, or the plain
 // deadline error.
 func lateText(refused process.Reason, seen string) string {
-	unfinished, perhaps := "its worker did not start in time", "perhaps the setup of its class takes too long"
+	unfinished, perhaps := "worker did not start in time", "worker class setup may be too slow"
 	switch refused {
 	case process.ReasonConfig:
-		unfinished, perhaps = "it did not take its configuration in time", "perhaps the function that makes its class of the configuration waits for something"
+		unfinished, perhaps = "did not accept its configuration in time", "the function that builds the class from its configuration may be blocked"
 	case process.ReasonHandshake:
-		unfinished, perhaps = "it did not say in time what it is", "perhaps it does not answer calls while it prepares something"
+		unfinished, perhaps = "did not identify itself in time", "it may not be responding to calls while it initializes"
 	}
 	if seen == context.DeadlineExceeded.Error() {
 		return unfinished + "; " + perhaps
@@ -170,7 +170,7 @@ func (p *Process) withoutStack(text string) string {
 	if !found {
 		return text
 	}
-	p.spec.Logger.Debug("the plugin panicked", "stack", "goroutine "+stack)
+	p.spec.Logger.Debug("plugin panicked", "stack", "goroutine "+stack)
 	if _, after, ok := strings.Cut(stack, "\npanic("); ok {
 		for line := range strings.SplitSeq(after, "\n\t") { // each entry is a file followed by the next function
 			place, _, _ := strings.Cut(line, " ")

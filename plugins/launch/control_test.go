@@ -34,7 +34,7 @@ func TestAConfigurationThatIsNotTakenInTimeHasASentence(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	err := p.Configure(ctx, nil, "info")
-	if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonConfig || !strings.Contains(err.Error(), "it did not take its configuration in time; perhaps") {
+	if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonConfig || !strings.Contains(err.Error(), "did not accept its configuration in time; the function") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -49,7 +49,7 @@ func TestACallThatThePluginEndsAtItsDeadlineIsLate(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), exitDelay/10)
 		err := p.StartFailed(ctx, process.ReasonConfig, status.Error(code, "stream terminated by RST_STREAM with error code: CANCEL"))
 		cancel()
-		if !strings.Contains(err.Error(), "it did not take its configuration in time; perhaps") {
+		if !strings.Contains(err.Error(), "did not accept its configuration in time; the function") {
 			t.Errorf("%v: got %v", code, err)
 		}
 	}
@@ -61,10 +61,10 @@ func TestWhatAPluginHasNotDoneInTimeIsSaid(t *testing.T) {
 		refused    process.Reason
 		seen, want string
 	}{
-		{process.ReasonStart, late, "its worker did not start in time; perhaps the setup of its class takes too long"},
+		{process.ReasonStart, late, "worker did not start in time; worker class setup may be too slow"},
 		{process.ReasonStart, silent, silent},
-		{process.ReasonConfig, silent, "it did not take its configuration in time: " + silent + "; perhaps the function"},
-		{process.ReasonHandshake, late, "it did not say in time what it is; perhaps"},
+		{process.ReasonConfig, silent, "did not accept its configuration in time: " + silent + "; the function"},
+		{process.ReasonHandshake, late, "did not identify itself in time; it may not be"},
 	} {
 		if got := lateText(c.refused, c.seen); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s, %s: %s", c.refused, c.seen, got)

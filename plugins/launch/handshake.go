@@ -140,15 +140,15 @@ func (l handshakeLine) checkVersion() error {
 	for _, v := range []struct {
 		what, has string
 		known     int
-	}{{"go-plugin's protocol", l.Core, plugin.CoreProtocolVersion}, {"the handshake", l.Version, pluginhandshake.Bootstrap}} {
+	}{{"the go-plugin protocol", l.Core, plugin.CoreProtocolVersion}, {"the handshake", l.Version, pluginhandshake.Bootstrap}} {
 		if v.has == "" || v.has == strconv.Itoa(v.known) {
 			continue
 		}
 		update := "the plugin"
 		if isNewer(v.has, strconv.Itoa(v.known)) {
-			update = "gdask, or take an older version of the plugin"
+			update = "gdask or use an older version of the plugin"
 		}
-		return &versionError{fmt.Sprintf("it speaks only version %s of %s, and this gdask (%s) knows version %d; update %s", v.has, v.what, sdk.Version, v.known, update)}
+		return &versionError{fmt.Sprintf("plugin supports only version %s of %s, but this gdask (%s) requires version %d; update %s", v.has, v.what, sdk.Version, v.known, update)}
 	}
 	return nil
 }

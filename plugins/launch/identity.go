@@ -30,7 +30,7 @@ func (p *Process) describe(ctx context.Context) (*pluginv1.DescribeResponse, err
 	answer, err := pluginv1.NewPluginClient(p.conn).Describe(ctx, &pluginv1.DescribeRequest{})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return nil, &versionError{fmt.Sprintf("it does not serve %s, which this gdask (%s) knows; update gdask if the plugin is newer, and the plugin otherwise",
+		return nil, &versionError{fmt.Sprintf("plugin does not serve %s, which this gdask (%s) requires; update whichever of the two is older",
 			pluginhandshake.PluginV1, sdk.Version)}
 	case err != nil:
 		return nil, fmt.Errorf("describe: %w", err)
@@ -87,7 +87,7 @@ func (s Spec) checkIdentity(kind, name, version string) error {
 		return err
 	}
 	if !catalog.HasVersion(version, s.Version) {
-		return fmt.Errorf("%s has the version %s, but the configuration wants %s; put that version there, or change plugins.%s.%s.version",
+		return fmt.Errorf("%s is version %s, but the configuration requires %s; install that version or change plugins.%s.%s.version",
 			s.Path, version, s.Version, s.Kind, s.Name)
 	}
 	return nil
@@ -98,9 +98,9 @@ func (s Spec) checkIdentity(kind, name, version string) error {
 func CheckIdentity(path, kind, name, saysKind, saysName string) error {
 	switch {
 	case saysKind != kind:
-		return fmt.Errorf("%s says that it is a plugin of the kind %q, not %q", path, saysKind, kind)
+		return fmt.Errorf("%s identifies as a plugin of kind %q, not %q", path, saysKind, kind)
 	case saysName != name:
-		return fmt.Errorf("%s says that it is the %s plugin %q, not %q; call the file %s, or name it in plugins.%s.%s.cmd",
+		return fmt.Errorf("%s identifies as the %s plugin %q, not %q; rename the file to %s, or set it as plugins.%s.%s.cmd",
 			path, kind, saysName, name, pluginhandshake.BinaryName(kind, saysName), kind, name)
 	}
 	return nil

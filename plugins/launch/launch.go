@@ -182,12 +182,13 @@ func (p *Process) connect(ctx context.Context) error {
 		return a.err
 	}
 	if p.identity != nil && !p.spec.TLSOptional && len(line.Certificate) == 0 {
-		return fmt.Errorf("it serves without TLS: its handshake has no certificate, although it got %s; set plugins.%s.%s.mtls: auto, or have the plugin use that variable",
+		return fmt.Errorf("plugin does not use TLS: its handshake has no certificate even though %s was set; set "+
+			"plugins.%s.%s.mtls: auto, or make the plugin use that environment variable",
 			pluginhandshake.ClientCertEnv, p.spec.Kind, p.spec.Name)
 	}
 	g, ok := a.client.(*plugin.GRPCClient)
 	if !ok {
-		return fmt.Errorf("it speaks %T, not gRPC", a.client)
+		return fmt.Errorf("plugin uses %T, not gRPC", a.client)
 	}
 	p.conn = g.Conn
 	return nil
@@ -224,13 +225,15 @@ func (p *Process) handshakeError(err error) error {
 	case isVersionError(err):
 		out.Reason, out.Stderr = process.ReasonVersion, nil // the output is just the handshake
 	case p.spec.Path == "":
-		out.Err = fmt.Errorf("it ended before its handshake (%s)%s", exit, p.spec.mainHint())
+		out.Err = fmt.Errorf("exited before the handshake (%s)%s", exit, p.spec.mainHint())
 	case ended && p.fileProblem(exit) != "":
 		out.Reason, out.Err = process.ReasonSpawn, errors.New(p.fileProblem(exit))
 	case ended:
-		out.Err = fmt.Errorf("it ended before its handshake (%s); is it a gdask %s plugin, whose main calls sdk.Serve or cluster.Main?", exit, p.spec.Kind)
+		out.Err = fmt.Errorf("exited before the handshake (%s); check that it is a gdask %s plugin whose main calls sdk.Serve "+
+			"or cluster.Main", exit, p.spec.Kind)
 	case strings.Contains(msg, "Unrecognized remote plugin message"):
-		out.Err = fmt.Errorf("its first line of standard output is not a handshake; is it a gdask %s plugin, whose main calls sdk.Serve or cluster.Main, and prints nothing to standard output before?", p.spec.Kind)
+		out.Err = fmt.Errorf("first line of stdout is not a handshake; check that it is a gdask %s plugin whose main calls "+
+			"sdk.Serve or cluster.Main before writing to stdout", p.spec.Kind)
 	}
 	return out
 }
@@ -251,7 +254,7 @@ func (s Spec) mainHint() string {
 	if s.Path != "" {
 		return ""
 	}
-	return "; worker processes are this program again, so main must begin with cluster.Main, and do nothing before that takes long or ends the program"
+	return "; worker processes re-execute this program, so main must call cluster.Main before doing anything that is slow or exits"
 }
 
 // Conn returns the control connection, for calling kind-specific services.

@@ -38,7 +38,7 @@ func newRunner(command process.Command) *processRunner {
 	return r
 }
 
-var errKilled = errors.New("the start was cancelled")
+var errKilled = errors.New("startup was cancelled")
 
 // Start executes the plugin.
 func (r *processRunner) Start(context.Context) error {
@@ -86,7 +86,7 @@ func (r *processRunner) kill() {
 func (r *processRunner) Wait(ctx context.Context) error {
 	p := r.started()
 	if p == nil {
-		return errors.New("the plugin was not started")
+		return errors.New("plugin was not started")
 	}
 	select {
 	case <-p.Done():

@@ -92,18 +92,18 @@ func (s service) missing(d *pluginv1.DescribeResponse) error {
 			newer = newer || isNewer(has[2], known[2])
 		}
 	}
-	knows := fmt.Sprintf("this gdask (%s) knows %s", sdk.Version, strings.Join(s.versions, " and "))
+	knows := fmt.Sprintf("this gdask (%s) supports %s", sdk.Version, strings.Join(s.versions, " and "))
 	switch {
 	case len(others) == 0:
-		return &versionError{fmt.Sprintf("its version %s does not serve %s; update the plugin", d.Version, s.versions[0])}
+		return &versionError{fmt.Sprintf("plugin version %s does not serve %s; update the plugin", d.Version, s.versions[0])}
 	case newer:
 		update := "update gdask"
 		if d.SdkVersion != "" && d.SdkVersion != sdk.Version {
 			update += " to " + d.SdkVersion + " or newer"
 		}
-		return &versionError{fmt.Sprintf("its version %s speaks only %s, and %s; %s, or take an older version of the plugin", d.Version, strings.Join(others, " and "), knows, update)}
+		return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; %s, or use an older version of the plugin", d.Version, strings.Join(others, " and "), knows, update)}
 	}
-	return &versionError{fmt.Sprintf("its version %s speaks only %s, and %s; update the plugin", d.Version, strings.Join(others, " and "), knows)}
+	return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; update the plugin", d.Version, strings.Join(others, " and "), knows)}
 }
 
 // isNewer compares two version numbers. A non-numeric version counts as newer, since all

@@ -50,7 +50,7 @@ func serveServices() {
 }
 
 func TestTheBestVersionThatBothKnowIsUsed(t *testing.T) {
-	update := fmt.Sprintf("its version 2.0.1 speaks only %%s, and this gdask (%s) knows gdask.worker.v1.Worker; update ", sdk.Version)
+	update := fmt.Sprintf("plugin version 2.0.1 supports only %%s, but this gdask (%s) supports gdask.worker.v1.Worker; update ", sdk.Version)
 	for _, c := range []struct{ served, said, refused string }{
 		{pluginhandshake.WorkerV1, pluginhandshake.PluginV1 + " " + pluginhandshake.WorkerV1, ""},
 		{workerV2 + " " + pluginhandshake.WorkerV1, pluginhandshake.PluginV1 + " " + workerV2 + " " + pluginhandshake.WorkerV1, ""},
@@ -85,9 +85,9 @@ func TestTheBestVersionThatBothKnowIsUsed(t *testing.T) {
 
 func TestAnotherVersionOfTheHandshakeSaysWhoMustBeUpdated(t *testing.T) {
 	for line, want := range map[string]string{
-		"1|2|unix|/s|grpc":   "speaks only version 2 of the handshake, and this gdask (" + sdk.Version + ") knows version 1; update gdask",
-		"1|0|unix|/s|grpc":   "version 0 of the handshake, and this gdask (" + sdk.Version + ") knows version 1; update the plugin",
-		"2|1|unix|/s|grpc|x": "version 2 of go-plugin's protocol",
+		"1|2|unix|/s|grpc":   "supports only version 2 of the handshake, but this gdask (" + sdk.Version + ") requires version 1; update gdask",
+		"1|0|unix|/s|grpc":   "version 0 of the handshake, but this gdask (" + sdk.Version + ") requires version 1; update the plugin",
+		"2|1|unix|/s|grpc|x": "version 2 of the go-plugin protocol",
 	} {
 		s, _ := spec(t, "line")
 		s.Path, _ = os.Executable()
@@ -105,7 +105,7 @@ func TestAPluginMayServeWithoutTLS(t *testing.T) {
 	s.MTLS = true
 	s.Env = append(s.Env, "LAUNCH_TEST_WITHOUT_TLS=1")
 	_, err := Start(t.Context(), s)
-	if err == nil || !strings.Contains(err.Error(), "serves without TLS") || !strings.Contains(err.Error(), "plugins.worker.helper.mtls: auto") {
+	if err == nil || !strings.Contains(err.Error(), "does not use TLS") || !strings.Contains(err.Error(), "plugins.worker.helper.mtls: auto") {
 		t.Errorf("with mtls: on: got %v", err)
 	}
 	s.TLSOptional = true

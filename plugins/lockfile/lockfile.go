@@ -66,11 +66,11 @@ func Read(path string) (*File, error) {
 		return f, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("lock file of plugins: %w", err)
+		return nil, fmt.Errorf("reading plugin lock file: %w", err)
 	}
 	f.Format = 0
 	if err := yaml.Unmarshal(text, f); err != nil {
-		return nil, fmt.Errorf("%s is not a valid lock file; correct it, or remove it and install the plugins again: %w", path, err)
+		return nil, fmt.Errorf("invalid lock file %s: %w; fix it, or delete it and reinstall the plugins", path, err)
 	}
 	if err := f.check(); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -85,17 +85,18 @@ var checksum = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 func (f *File) check() error {
 	switch {
 	case f.Format > Format:
-		return fmt.Errorf("the file has the format %d, and this gdask knows only %d; update gdask", f.Format, Format)
+		return fmt.Errorf("unsupported lock file format %d: this gdask supports up to format %d; update gdask", f.Format, Format)
 	case f.Format < 1:
-		return errors.New("it is not a lock file of plugins, which has a line such as format: 1; remove it and install the plugins again")
+		return errors.New("not a plugin lock file: missing a line such as \"format: 1\"; delete it and reinstall the plugins")
 	}
 	for _, key := range f.Keys() {
 		if _, name, ok := strings.Cut(key, "/"); !ok || !pluginhandshake.ValidName(name) {
-			return fmt.Errorf("%q is not the kind and name of a plugin, such as worker/mine", key)
+			return fmt.Errorf("invalid plugin key %q: expected KIND/NAME, such as worker/mine", key)
 		}
 		for platform, binary := range f.Plugins[key].Files {
 			if !checksum.MatchString(binary.Checksum) {
-				return fmt.Errorf("%s for %s has the checksum %q, which is not sha256: and 64 hexadecimal digits; install the plugin again", key, platform, binary.Checksum)
+				return fmt.Errorf("%s for %s has invalid checksum %q: expected sha256: followed by 64 hexadecimal digits; "+
+					"reinstall the plugin", key, platform, binary.Checksum)
 			}
 		}
 	}
@@ -126,7 +127,7 @@ func (f *File) Set(key, version string, b Binary) {
 }
 
 // comment is the file's header.
-const comment = "# Which plugins belong to the configuration beside this file. Keep it under version control, and leave changes to\n" +
+const comment = "# Pins the plugins used by the configuration next to this file. Keep it under version control, and change it only with\n" +
 	"# `gdask plugin install` and `gdask plugin remove`.\n"
 
 // Write replaces the file at path, or removes it if there are no plugins. It calls place
@@ -138,7 +139,7 @@ func (f *File) Write(path string, place func() error) error {
 	}
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("lock file of plugins: %w", err)
+		return fmt.Errorf("writing plugin lock file: %w", err)
 	}
 	text := bytes.NewBufferString(comment)
 	encoder := yaml.NewEncoder(text)
@@ -148,7 +149,7 @@ func (f *File) Write(path string, place func() error) error {
 	}
 	next, err := os.CreateTemp(dir, "."+Name+"-*")
 	if err != nil {
-		return fmt.Errorf("lock file of plugins: %w", err)
+		return fmt.Errorf("writing plugin lock file: %w", err)
 	}
 	defer func() { _ = os.Remove(next.Name()) }() // fails harmlessly after the rename
 	_, err = next.Write(text.Bytes())

@@ -54,11 +54,11 @@ func TestFilesOfTheFirstFormatAreReadAndWritten(t *testing.T) {
 
 func TestWrongFilesSayWhatToDo(t *testing.T) {
 	for text, want := range map[string]string{
-		"format: 2\nplugins: {}\n":                      "has the format 2, and this gdask knows only 1; update gdask",
-		"plugins: {}\n":                                 "not a lock file of plugins",
-		"<<<<<<< mine\nformat: 1\n=======\nformat: 1\n": "is not a valid lock file",
-		"format: 1\nplugins: {mine: {}}\n":              `"mine" is not the kind and name`,
-		"format: 1\nplugins: {worker/a: {files: {linux/amd64: {checksum: sha256:1}}}}\n": `worker/a for linux/amd64 has the checksum "sha256:1"`,
+		"format: 2\nplugins: {}\n":                      "unsupported lock file format 2: this gdask supports up to format 1; update gdask",
+		"plugins: {}\n":                                 "not a plugin lock file",
+		"<<<<<<< mine\nformat: 1\n=======\nformat: 1\n": "invalid lock file",
+		"format: 1\nplugins: {mine: {}}\n":              `invalid plugin key "mine"`,
+		"format: 1\nplugins: {worker/a: {files: {linux/amd64: {checksum: sha256:1}}}}\n": `worker/a for linux/amd64 has invalid checksum "sha256:1"`,
 	} {
 		path := write(t, text)
 		if _, err := Read(path); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), path) {

@@ -43,7 +43,7 @@ func (n *Nanny) sendReports(reported chan struct{}) {
 		n.mu.Unlock()
 		ctx, cancel := context.WithTimeout(n.ctx, reportTimeout)
 		if err := n.sendReport(ctx, e); err != nil {
-			n.log.Debug("the scheduler does not know how a process has ended", "scheduler", n.settings.Scheduler, "pid", e.Pid, "error", err)
+			n.log.Debug("failed to report process exit to scheduler", "scheduler", n.settings.Scheduler, "pid", e.Pid, "error", err)
 		}
 		cancel()
 	}

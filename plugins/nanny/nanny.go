@@ -141,7 +141,7 @@ func (n *Nanny) currentControl() (Control, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.control == nil {
-		return nil, fmt.Errorf("nanny of worker %s: its process is being started for the first time; ask again later", n.settings.Name)
+		return nil, fmt.Errorf("nanny for worker %s: worker process is still starting; try again later", n.settings.Name)
 	}
 	return n.control, nil
 }

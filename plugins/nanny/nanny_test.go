@@ -108,7 +108,7 @@ func call(t *testing.T, n *Nanny, op string, fields map[string]any) (any, error)
 
 func TestOperationsReachTheSupervisor(t *testing.T) {
 	n, r := startNanny(t, Settings{}), &recorder{}
-	if _, err := call(t, n, "kill", nil); err == nil || !strings.Contains(err.Error(), "started for the first time") {
+	if _, err := call(t, n, "kill", nil); err == nil || !strings.Contains(err.Error(), "is still starting") {
 		t.Errorf("before there is a process: %v", err)
 	}
 	n.Supervise(r)

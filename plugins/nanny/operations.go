@@ -61,8 +61,8 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 	case "kill", "restart", "instantiate", "close_gracefully", "terminate":
 		return n.controlWorker(op, m) //nolint:contextcheck // stop the worker even if the caller disconnects
 	}
-	return nil, fmt.Errorf("nanny: unknown operation %q; a nanny answers kill, restart, instantiate, close_gracefully, "+
-		"terminate, run, get_logs, plugin_add, plugin_remove and identity", op)
+	return nil, fmt.Errorf("nanny: unknown operation %q; supported operations are kill, restart, instantiate, "+
+		"close_gracefully, terminate, run, get_logs, plugin_add, plugin_remove and identity", op)
 }
 
 func (n *Nanny) identity() map[string]any {
@@ -88,7 +88,7 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, timeoutField(m, limit))
 	defer cancel()
-	n.log.Info("asked to "+op, "reason", reason, "worker", c.Worker(), "pid", c.Pid())
+	n.log.Info("received request to "+op, "reason", reason, "worker", c.Worker(), "pid", c.Pid())
 	switch op {
 	case "kill":
 		return nil, c.Kill(ctx, reason)
@@ -104,7 +104,7 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), timeoutField(m, killTimeout))
 		defer cancel()
 		if err := c.Stop(ctx, reason); err != nil {
-			n.log.Warn("the worker did not end well", "error", err)
+			n.log.Warn("failed to stop worker", "error", err)
 		}
 	})
 	return "OK", nil
@@ -164,7 +164,7 @@ func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 		err = c.AwaitReady(ctx) // the worker's own plugins may be slow
 	}
 	if err != nil {
-		return nil, fmt.Errorf("nanny: the plugin is installed, but the worker did not start again: %w", err)
+		return nil, fmt.Errorf("nanny: plugin was installed, but the worker failed to restart: %w", err)
 	}
 	return reply, nil
 }

@@ -90,7 +90,7 @@ func (p *python) running(ctx context.Context) (*pythonProcess, error) {
 	case <-s.done:
 		return s.process, s.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("the Python process of the nanny is being started: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("waiting for the nanny's Python process to start: %w", context.Cause(ctx))
 	}
 }
 
@@ -110,7 +110,7 @@ func (p *python) start(s *pythonStart) {
 	}
 	if err := p.nanny.ctx.Err(); s.err == nil && err != nil {
 		s.process.Close()
-		s.err = fmt.Errorf("nanny: it closes: %w", err)
+		s.err = fmt.Errorf("nanny: shutting down: %w", err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -125,7 +125,7 @@ func (p *python) start(s *pythonStart) {
 func (p *python) launch(ctx context.Context) (*pythonProcess, error) {
 	process, err := p.settings.Launch(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("nanny: its Python process does not start: %w", err)
+		return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
 	}
 	request, err := workerv1.NewStartRequest(p.settings.Worker)
 	if err == nil {
@@ -136,14 +136,14 @@ func (p *python) launch(ctx context.Context) (*pythonProcess, error) {
 		}
 	}
 	process.Close()
-	return nil, fmt.Errorf("nanny: its Python process does not start: %w", err)
+	return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
 }
 
 // killWhenFrozen kills a process that stays suspended, since calls to it would hang. The
 // next call starts a new one.
 func (p *python) killWhenFrozen(process *launch.Process) {
 	if err := supervise.WaitFrozen(p.nanny.ctx, process, 0); err != nil {
-		p.nanny.log.Error("the Python process of the nanny is started again with its plugins", "reason", err)
+		p.nanny.log.Error("restarting nanny's Python process with its plugins", "reason", err)
 		process.Signal(syscall.SIGKILL)
 	}
 }
@@ -159,7 +159,7 @@ func (p *python) installAgain(process *pythonProcess) (alive bool) {
 		if err == nil {
 			continue
 		}
-		p.nanny.log.Error("a plugin failed in the new Python process of the nanny", "plugin", plugin.name, "error", err)
+		p.nanny.log.Error("plugin failed in nanny's new Python process", "plugin", plugin.name, "error", err)
 		if process.HasEnded() {
 			p.forget(plugin.name)
 			process.Close()
@@ -237,7 +237,7 @@ func (p *python) callProcess(ctx context.Context, process *pythonProcess, m wire
 		return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, context.Cause(ctx))
 	}
 	if supervise.AwaitExit(ctx, process, exitDelay); process.HasEnded() {
-		err = fmt.Errorf("the nanny's Python process has ended (%s)", process.Exit())
+		err = fmt.Errorf("the nanny's Python process exited (%s)", process.Exit())
 	}
 	return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, err)
 }
@@ -260,7 +260,7 @@ func (p *python) prepare(ctx context.Context) *workerv1.ChangesResponse {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {
-		p.nanny.log.Error("the worker starts with what nanny plugins had changed before its last start", "error", err)
+		p.nanny.log.Error("failed to get changes from nanny plugins, starting worker with the previous ones", "error", err)
 		return p.changes
 	}
 	p.changes = changes
@@ -275,9 +275,9 @@ func (p *python) close(ctx context.Context) {
 	if process == nil {
 		return
 	}
-	supervise.EndProcess(ctx, process, "the nanny closes")
+	supervise.EndProcess(ctx, process, "nanny is closing")
 	process.Close()
 }
 
 // errNoPython is returned when Python code is sent to the nanny of a Go worker.
-var errNoPython = errors.New("the nanny of a Go worker runs registered functions only, not Python ones; start workers with --worker-class=python for them")
+var errNoPython = errors.New("a Go worker's nanny runs only registered functions, not Python code; start workers with --worker-class=python instead")

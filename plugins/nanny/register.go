@@ -38,7 +38,7 @@ func (n *Nanny) Register(ctx context.Context) (*Plugins, error) {
 		case errors.As(err, &remote), errors.As(err, &malformed), wire.IsFinal(err):
 			return nil, fmt.Errorf("nanny: register with %s: %w", n.settings.Scheduler, err)
 		}
-		n.log.Debug("the scheduler cannot be reached, trying again", "scheduler", n.settings.Scheduler, "error", err)
+		n.log.Debug("failed to reach scheduler, retrying", "scheduler", n.settings.Scheduler, "error", err)
 		if ended := wait.Sleep(ctx, retryPause); ended != nil {
 			return nil, fmt.Errorf("nanny: register with %s: %w (%w)", n.settings.Scheduler, err, ended)
 		}
@@ -107,7 +107,7 @@ const registerInterval = 20 * time.Second
 func (n *Nanny) keepRegistered(ctx context.Context) {
 	for wait.Sleep(ctx, registerInterval) == nil {
 		if _, err := n.registerOnce(ctx); err != nil {
-			n.log.Debug("the scheduler cannot be reached", "scheduler", n.settings.Scheduler, "error", err)
+			n.log.Debug("failed to reach scheduler", "scheduler", n.settings.Scheduler, "error", err)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func (n *Nanny) Install(ctx context.Context, plugins *Plugins) {
 			continue
 		}
 		if _, err := n.plugins.Add(ctx, name, plugins.constructors[i]); err != nil {
-			n.log.Error("a plugin failed", "plugin", name, "error", err)
+			n.log.Error("failed to install plugin", "plugin", name, "error", err)
 		}
 	}
 	if n.python == nil {
@@ -137,7 +137,7 @@ func (n *Nanny) Install(ctx context.Context, plugins *Plugins) {
 			continue
 		}
 		if _, err := n.python.addPlugin(ctx, plugin, true); err != nil {
-			n.log.Error("a plugin failed", "plugin", plugin.name, "error", err)
+			n.log.Error("failed to install plugin", "plugin", plugin.name, "error", err)
 		}
 	}
 }

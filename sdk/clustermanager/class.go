@@ -48,7 +48,7 @@ func Version(v string) ClassOption { return func(c *Class) { c.core.SetVersion(v
 func New[C any, M Manager](name string, build func(cfg *C) (M, error), options ...ClassOption) *Class {
 	c := &Class{manager: reflect.TypeFor[M](), core: pluginclass.New("cluster manager", name, func(cfg *C) (Manager, error) {
 		if build == nil {
-			return nil, errors.New("clustermanager.New got no function that makes the manager")
+			return nil, errors.New("clustermanager.New was called with a nil build function")
 		}
 		return build(cfg)
 	})}

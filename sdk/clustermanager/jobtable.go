@@ -60,7 +60,7 @@ func (t *JobTable[J]) Start(pool string, jobs []Job, start func(Job) (J, error))
 	defer t.Unlock()
 	t.forgetOld()
 	if t.closed {
-		return errors.New("the manager is closed and starts no jobs")
+		return errors.New("cannot start jobs: manager is closed")
 	}
 	for _, j := range jobs {
 		key := jobKey{pool, j.ID}
@@ -141,7 +141,7 @@ func (t *JobTable[J]) Logs(_ context.Context, pool, id string, lines int) ([]str
 	defer t.Unlock()
 	j, ok := t.Find(pool, id)
 	if !ok {
-		return nil, fmt.Errorf("there is no job %s, or it ended more than %v ago", id, remembered)
+		return nil, fmt.Errorf("job %s not found: it does not exist or finished more than %v ago", id, remembered)
 	}
 	last := j.LastLines()
 	return last[max(0, len(last)-max(0, lines)):], nil

@@ -41,14 +41,14 @@ var _ TableJob = (*Process)(nil)
 // writer given to an [OutputPrinter].
 func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 	if len(pool.Command) == 0 {
-		return nil, errors.New("the pool " + pool.ID + " has no command")
+		return nil, errors.New("pool " + pool.ID + " has no command")
 	}
 	own := map[string]string{}
 	maps.Copy(own, pool.Env)
 	maps.Copy(own, job.Env)
 	worker := cmp.Or(job.Worker, job.ID)
 	started, err := process.Start(process.Command{
-		Name: "the job of worker " + worker, Path: pool.Command[0], Args: pool.Command[1:],
+		Name: "job for worker " + worker, Path: pool.Command[0], Args: pool.Command[1:],
 		Env: process.FullEnvironment(os.Environ(), own), Logger: JobLogger(out, worker), Print: JobPrinter(out, worker),
 	})
 	if err != nil {

@@ -32,7 +32,7 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	}
 	limited, err := hasMemoryLimit(answer)
 	if err == nil && !limited {
-		err = errors.New("the pods have no memory limit, so each worker takes all memory of its node for its own; set memory-limit")
+		err = errors.New("pods have no memory limit, so each worker will assume it can use all of its node's memory; set memory-limit")
 	}
 	if err != nil {
 		return clustermanager.Warning{Err: err}
@@ -58,9 +58,9 @@ func hasMemoryLimit(answer []byte) (bool, error) {
 			} `json:"spec"`
 		}
 		if err := d.Decode(&object); errors.Is(err, io.EOF) {
-			return false, errors.New("kubectl create printed no pod")
+			return false, errors.New("kubectl create output contains no pod")
 		} else if err != nil {
-			return false, fmt.Errorf("kubectl create printed no objects: %w", err)
+			return false, fmt.Errorf("parsing kubectl create output: %w", err)
 		}
 		if object.Kind != "Pod" {
 			continue

@@ -13,16 +13,16 @@ import (
 type config struct {
 	jobSettings
 
-	Pools     map[string]jobSettings `json:"pools" doc:"settings of single pools of workers, by their names; what a pool does not set is as above, and its pod is merged over that above"`
-	Namespace string                 `json:"namespace" doc:"namespace of the pods; default is that of kubectl's context, or in a cluster that of this program's own pod"`
-	Context   string                 `json:"context" doc:"context of kubectl, which says which cluster and which user; default is its current one"`
+	Pools     map[string]jobSettings `json:"pools" doc:"per-pool settings, keyed by pool name; unset fields inherit the top-level values, and pod is merged over the top-level pod"`
+	Namespace string                 `json:"namespace" doc:"namespace for worker pods; defaults to the kubectl context's namespace or, inside a cluster, the namespace of this program's pod"`
+	Context   string                 `json:"context" doc:"kubectl context, which selects the cluster and user; defaults to the current context"`
 }
 
 // jobSettings holds a pool's pod settings that gdask cannot derive from the worker options.
 type jobSettings struct {
-	Image      string         `json:"image" doc:"container image with gdask or this program, such as registry.example.org/gdask:1.0; required"`
-	Executable string         `json:"executable" doc:"path of gdask or of this program in the image, or of a script that ends with exec gdask \"$@\"; default is gdask, wherever PATH has it"`
-	Pod        map[string]any `json:"pod" doc:"what pods have beyond what gdask sets, as in a manifest: metadata and spec, for instance with nodeSelector, tolerations or volumes; it is merged over that of gdask, whose container is called worker"`
+	Image      string         `json:"image" doc:"container image that contains gdask or this program, such as registry.example.org/gdask:1.0; required"`
+	Executable string         `json:"executable" doc:"path in the image to gdask, this program, or a script that ends with exec gdask \"$@\"; defaults to gdask on PATH"`
+	Pod        map[string]any `json:"pod" doc:"partial pod manifest (metadata and spec) merged over the generated one, for example to set nodeSelector, tolerations or volumes; the gdask container is named worker"`
 }
 
 const defaultExecutable = "gdask"
@@ -31,9 +31,9 @@ const defaultExecutable = "gdask"
 // for the user.
 var reserved = map[string]map[string]string{
 	"metadata": {
-		"name": "gdask finds its pods by their names", "generateName": "gdask finds its pods by their names", "namespace": "set the manager's own option namespace",
+		"name": "gdask identifies its pods by name", "generateName": "gdask identifies its pods by name", "namespace": "use the manager's namespace option instead",
 	},
-	"spec": {"restartPolicy": "gdask replaces workers that have ended", "activeDeadlineSeconds": "set time-limit of the pool"},
+	"spec": {"restartPolicy": "gdask replaces workers that exit", "activeDeadlineSeconds": "use the pool's time-limit instead"},
 }
 
 func (c *config) check() error {
@@ -45,7 +45,7 @@ func (c *config) check() error {
 		}
 	}
 	if c.Image == "" && len(c.Pools) == 0 {
-		errs = append(errs, sdk.FieldErrorf("image", "there is none; give a container image that has gdask or this program"))
+		errs = append(errs, sdk.FieldErrorf("image", "required; specify a container image that contains gdask or this program"))
 	}
 	return errors.Join(errs...)
 }
@@ -57,12 +57,13 @@ func (s *jobSettings) check() error {
 		fields, isObject := s.Pod[part].(map[string]any)
 		remedies, known := reserved[part]
 		if !known || !isObject {
-			errs = append(errs, sdk.FieldErrorf("pod."+part, "this is not a part of a pod; it can have metadata and spec, both with fields below them, as in a manifest"))
+			errs = append(errs, sdk.FieldErrorf("pod."+part, "invalid pod field; only metadata and spec are allowed, and both "+
+				"must be mappings, as in a manifest"))
 			continue
 		}
 		for _, name := range slices.Sorted(maps.Keys(remedies)) {
 			if _, ok := fields[name]; ok {
-				errs = append(errs, sdk.FieldErrorf("pod."+part+"."+name, "gdask sets this itself; remove it: %s", remedies[name]))
+				errs = append(errs, sdk.FieldErrorf("pod."+part+"."+name, "reserved by gdask; remove it: %s", remedies[name]))
 			}
 		}
 	}
@@ -70,13 +71,13 @@ func (s *jobSettings) check() error {
 	labels, _ := metadata["labels"].(map[string]any)
 	for _, name := range []string{ownLabel, poolLabel, jobLabel} {
 		if _, ok := labels[name]; ok {
-			errs = append(errs, sdk.FieldErrorf("pod.metadata.labels", "gdask finds its pods by the label %s; remove it", name))
+			errs = append(errs, sdk.FieldErrorf("pod.metadata.labels", "label %s is reserved by gdask to identify its pods; remove it", name))
 		}
 	}
 	spec, _ := s.Pod["spec"].(map[string]any)
 	containers, _ := spec["containers"].([]any)
 	if areObjects(containers) && slices.ContainsFunc(containers, func(c any) bool { return c.(map[string]any)["name"] == nil }) {
-		errs = append(errs, sdk.FieldErrorf("pod.spec.containers", "there is one without a name; that of gdask is called %s", container))
+		errs = append(errs, sdk.FieldErrorf("pod.spec.containers", "every container must have a name; the gdask container is named %s", container))
 	}
 	return errors.Join(errs...)
 }
@@ -97,7 +98,7 @@ func (c *config) settingsOf(pool string) (jobSettings, error) {
 		s.Executable = defaultExecutable
 	}
 	if s.Image == "" {
-		return s, fmt.Errorf("the pool %q has no image; set image in plugins.cluster.kubernetes.config, or pools.%[1]s.image there", pool)
+		return s, fmt.Errorf("pool %q has no image; set image or pools.%[1]s.image in plugins.cluster.kubernetes.config", pool)
 	}
 	return s, nil
 }

@@ -13,8 +13,9 @@ import (
 )
 
 var (
-	errNoProgram = errors.New("there is no kubectl here: install it, or add its directory to PATH")
-	errNoCluster = errors.New("kubectl knows no cluster: set KUBECONFIG, or context in the configuration of the manager kubernetes, so that `kubectl get pods` works")
+	errNoProgram = errors.New("kubectl not found; install it or add its directory to PATH")
+	errNoCluster = errors.New("kubectl has no cluster configured; set KUBECONFIG, or context in the kubernetes manager's " +
+		"configuration, so that \"kubectl get pods\" works")
 )
 
 // arguments appends the context and namespace flags to a kubectl command line.
@@ -77,16 +78,16 @@ func explain(text string) error {
 		return errNoCluster
 	}
 	for _, r := range []struct{ said, remedy string }{
-		{"connection refused", "the API server does not run, or cannot be reached from here"},
-		{"Unable to connect to the server", "the API server cannot be reached from here"},
-		{`context "`, "`kubectl config get-contexts` lists those that there are"},
-		{"must be logged in", "log in to the cluster again, so that `kubectl get pods` works"},
-		{"exceeded quota", "lower the number, the threads or the memory limit of the workers, or ask for a higher quota"},
-		{"is forbidden: User", "gdask needs the rights to " + neededRights},
-		{`namespaces "`, "create the namespace, or set another one"},
-		{"strict decoding error", "correct pod in the configuration of the manager kubernetes"},
-		{"cannot be handled as a Pod", "correct pod in the configuration of the manager kubernetes"},
-		{"is invalid", "correct the configuration of the manager kubernetes"},
+		{"connection refused", "the API server is down or unreachable from this machine"},
+		{"Unable to connect to the server", "the API server is unreachable from this machine"},
+		{`context "`, "run \"kubectl config get-contexts\" to list the available contexts"},
+		{"must be logged in", "log in to the cluster again and check that \"kubectl get pods\" works"},
+		{"exceeded quota", "reduce the worker count, threads or memory limit, or request a higher quota"},
+		{"is forbidden: User", "gdask needs permission to " + neededRights},
+		{`namespaces "`, "create the namespace or choose a different one"},
+		{"strict decoding error", "fix pod in the kubernetes manager's configuration"},
+		{"cannot be handled as a Pod", "fix pod in the kubernetes manager's configuration"},
+		{"is invalid", "fix the kubernetes manager's configuration"},
 	} {
 		if strings.Contains(text, r.said) {
 			return fmt.Errorf("kubectl: %s; %s", text, r.remedy)

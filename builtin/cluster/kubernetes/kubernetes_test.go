@@ -15,12 +15,12 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"image": "gdask", "pod": {"spec": {"nodeSelector": {"a.b/c": "d"}}}}`:           "",
 		`{"pools": {"gpu": {"image": "gdask"}}}`:                                          "",
-		`{}`:                                                                              "image: there is none; give a container image",
-		`{"image": "gdask", "pod": {"nodeSelector": {}}}`:                                 "pod.nodeSelector: this is not a part of a pod",
-		`{"image": "gdask", "pod": {"spec": {"restartPolicy": "Always"}}}`:                "pod.spec.restartPolicy: gdask sets this itself",
-		`{"image": "gdask", "pools": {"gpu": {"pod": {"metadata": {"namespace": "a"}}}}}`: "pools.gpu: pod.metadata.namespace: gdask sets this itself; remove it: set the manager's own option",
-		`{"image": "gdask", "pod": {"spec": {"containers": [{"resources": {}}]}}}`:        `pod.spec.containers: there is one without a name; that of gdask is called worker`,
-		`{"image": "gdask", "pod": {"metadata": {"labels": {"gdask/pool": "a"}}}}`:        "pod.metadata.labels: gdask finds its pods by the label gdask/pool",
+		`{}`:                                                                              "image: required; specify a container image",
+		`{"image": "gdask", "pod": {"nodeSelector": {}}}`:                                 "pod.nodeSelector: invalid pod field",
+		`{"image": "gdask", "pod": {"spec": {"restartPolicy": "Always"}}}`:                "pod.spec.restartPolicy: reserved by gdask",
+		`{"image": "gdask", "pools": {"gpu": {"pod": {"metadata": {"namespace": "a"}}}}}`: "pools.gpu: pod.metadata.namespace: reserved by gdask; remove it: use the manager's namespace option",
+		`{"image": "gdask", "pod": {"spec": {"containers": [{"resources": {}}]}}}`:        `pod.spec.containers: every container must have a name; the gdask container is named worker`,
+		`{"image": "gdask", "pod": {"metadata": {"labels": {"gdask/pool": "a"}}}}`:        "pod.metadata.labels: label gdask/pool is reserved by gdask",
 		`{"image": "gdask", "node-selector": {}}`:                                         "node-selector: unknown key",
 	} {
 		if err := New().Validate([]byte(text)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -155,7 +155,7 @@ func TestStatesOfPods(t *testing.T) {
 	type status = clustermanager.JobStatus
 	const worker = `"containerStatuses": [{"name": "proxy", "state": {"running": {}}}, {"name": "worker", "state": `
 	for text, want := range map[string]status{
-		`{"status": {"phase": "Pending"}}`: {State: clustermanager.Queued, Reason: "pod p: no scheduler has looked at it yet"},
+		`{"status": {"phase": "Pending"}}`: {State: clustermanager.Queued, Reason: "pod p: not yet scheduled"},
 		`{"status": {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "0/3 nodes are available"}]}}`: {
 			State: clustermanager.Queued, Reason: "pod p: Unschedulable: 0/3 nodes are available"},
 		`{"spec": {"nodeName": "n"}, "status": {"phase": "Pending"}}`: {State: clustermanager.Starting, Host: "n", Reason: "pod p: ContainerCreating"},
@@ -163,9 +163,9 @@ func TestStatesOfPods(t *testing.T) {
 			worker + `{"waiting": {"reason": "PodInitializing"}}}]}}`: {State: clustermanager.Queued, Host: "n", Reason: "pod p: CrashLoopBackOff"},
 		`{"spec": {"nodeName": "n", "activeDeadlineSeconds": 60}, "status": {"phase": "Running", "startTime": "2026-01-02T03:00:00Z"}}`: {
 			State: clustermanager.Running, Host: "n", Reason: "pod p", Deadline: now.Add(time.Minute)},
-		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Running"}}`: {State: clustermanager.Running, Reason: "pod p: it is being deleted"},
+		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Running"}}`: {State: clustermanager.Running, Reason: "pod p: being deleted"},
 		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:00Z"}, "status": {"phase": "Running"}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.NodeLost, Reason: "pod p: its node does not delete it"},
+			State: clustermanager.Ended, Cause: clustermanager.NodeLost, Reason: "pod p: node did not delete the pod"},
 		`{"status": {"phase": "Running", ` + worker + `{"terminated": {"exitCode": 2, "reason": "Error"}}}]}}`: {
 			State: clustermanager.Ended, Cause: clustermanager.Failed, ExitCode: 2, Reason: "pod p: Error"},
 		`{"status": {"phase": "Failed", ` + worker + `{"terminated": {"exitCode": 137, "reason": "OOMKilled"}}}]}}`: {
@@ -179,7 +179,7 @@ func TestStatesOfPods(t *testing.T) {
 		`{"status": {"phase": "Failed", "reason": "NodeLost"}}`: {State: clustermanager.Ended, Cause: clustermanager.NodeLost, Reason: "pod p: NodeLost"},
 		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Failed", "conditions": [{"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}]}}`: {
 			State: clustermanager.Ended, Cause: clustermanager.Preempted, Reason: "pod p: PreemptionByScheduler"},
-		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Succeeded"}}`: {State: clustermanager.Ended, Cause: clustermanager.Cancelled, Reason: "pod p: it was deleted"},
+		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Succeeded"}}`: {State: clustermanager.Ended, Cause: clustermanager.Cancelled, Reason: "pod p: deleted"},
 	} {
 		p := parsePod(t, text)
 		want.ID = "j"

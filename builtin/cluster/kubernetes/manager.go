@@ -209,7 +209,7 @@ func (m *manager) getPods(ctx context.Context, selector string) ([]pod, error) {
 		Items []pod `json:"items"`
 	}
 	if err := json.Unmarshal(out, &list); err != nil {
-		return nil, fmt.Errorf("kubectl get pods printed no list: %w", err)
+		return nil, fmt.Errorf("parsing kubectl get pods output: %w", err)
 	}
 	return list.Items, nil
 }

@@ -195,9 +195,9 @@ func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) 
 		{"fails", func(p *clustermanager.Pool) { p.Command[2] = "exit 3" }, "", status{State: ended, Cause: clustermanager.Failed, ExitCode: 3, Reason: "Error"}},
 		{"takes-long", func(p *clustermanager.Pool) { p.TimeLimit = time.Second }, "", status{State: ended, Cause: clustermanager.TimeLimit, Reason: "DeadlineExceeded"}},
 		{"is-missing", func(p *clustermanager.Pool) { p.Name = "no-program" }, "", status{State: ended, Cause: clustermanager.Failed, ExitCode: 128, Reason: "set executable"}},
-		{"has-no-image", func(p *clustermanager.Pool) { p.Name = "no-image" }, "", status{State: clustermanager.Queued, Reason: "correct image"}},
+		{"has-no-image", func(p *clustermanager.Pool) { p.Name = "no-image" }, "", status{State: clustermanager.Queued, Reason: "fix image"}},
 		{"is-large", func(p *clustermanager.Pool) { p.Threads = 5 }, "", status{State: clustermanager.Queued, Reason: "Unschedulable: 0/2 nodes are available: 2 Insufficient cpu"}},
-		{"is-deleted", nil, "delete pod POD --grace-period=1", status{State: ended, Cause: clustermanager.Cancelled, Reason: "it was deleted"}},
+		{"is-deleted", nil, "delete pod POD --grace-period=1", status{State: ended, Cause: clustermanager.Cancelled, Reason: ": deleted"}},
 	}
 	m.config.Pools = map[string]jobSettings{"no-program": {Executable: "no-such-program"}, "no-image": {Image: "nowhere/gdask"}}
 	for _, test := range cases {
@@ -366,7 +366,7 @@ func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 	}
 	m, pool := newTestManager(t), newPool("rights", "echo hello; exec sleep 1000")
 	t.Setenv("KUBECONFIG", path)
-	if err := m.Check(t.Context(), pool); err == nil || !strings.Contains(err.Error(), "; gdask needs the rights to "+neededRights) {
+	if err := m.Check(t.Context(), pool); err == nil || !strings.Contains(err.Error(), "; gdask needs permission to "+neededRights) {
 		t.Errorf("without rights: got %v", err)
 	}
 	admin := filepath.Join(t.TempDir(), "admin")
@@ -406,11 +406,11 @@ func testMistakes(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 		want   string
 	}{
 		"nothing":           {func(*config, *clustermanager.Pool) {}, ""},
-		"unknown namespace": {func(c *config, _ *clustermanager.Pool) { c.Namespace = "physics" }, `namespaces "physics" not found; create the namespace, or set another one`},
-		"unknown context":   {func(c *config, _ *clustermanager.Pool) { c.Context = "cloud" }, "context \"cloud\" does not exist; `kubectl config get-contexts` lists"},
+		"unknown namespace": {func(c *config, _ *clustermanager.Pool) { c.Namespace = "physics" }, `namespaces "physics" not found; create the namespace or choose a different one`},
+		"unknown context":   {func(c *config, _ *clustermanager.Pool) { c.Context = "cloud" }, "context \"cloud\" does not exist; run \"kubectl config get-contexts\" to list"},
 		"a field's name": {func(c *config, _ *clustermanager.Pool) {
 			c.Pod = map[string]any{"spec": map[string]any{"nodeselector": 1}}
-		}, `unknown field "spec.nodeselector"; correct pod in`},
+		}, `unknown field "spec.nodeselector"; fix pod in`},
 		"an invalid value": {func(c *config, _ *clustermanager.Pool) {
 			c.Pod = map[string]any{"metadata": map[string]any{"labels": map[string]any{"a": "b c"}}}
 		}, "metadata.labels: Invalid value"},

@@ -89,7 +89,7 @@ func encode(objects ...map[string]any) (string, error) {
 	e.SetEscapeHTML(false)
 	for _, o := range objects {
 		if err := e.Encode(o); err != nil {
-			return "", fmt.Errorf("manifest of a pod: %w", err)
+			return "", fmt.Errorf("encoding pod manifest: %w", err)
 		}
 	}
 	return b.String(), nil

@@ -85,13 +85,13 @@ func (p *pod) jobStatus(now time.Time) clustermanager.JobStatus {
 		s.State = clustermanager.Ended
 		s.Cause, s.ExitCode, s.Reason = p.end()
 	case !p.Metadata.DeletionTimestamp.IsZero() && now.After(p.Metadata.DeletionTimestamp.Add(deletionDelay)):
-		s.State, s.Cause, s.Reason = clustermanager.Ended, clustermanager.NodeLost, "its node does not delete it"
+		s.State, s.Cause, s.Reason = clustermanager.Ended, clustermanager.NodeLost, "node did not delete the pod"
 	case p.waits():
 		s.State, s.Reason = p.waitReason()
 	default:
 		s.State = clustermanager.Running
 		if cause, reason := p.disruption(); cause != "" {
-			s.Reason = cmp.Or(reason, "it is being deleted")
+			s.Reason = cmp.Or(reason, "being deleted")
 		}
 		if p.Spec.ActiveDeadlineSeconds > 0 && !p.Status.StartTime.IsZero() {
 			s.Deadline = p.Status.StartTime.Add(time.Duration(p.Spec.ActiveDeadlineSeconds) * time.Second)
@@ -124,7 +124,7 @@ func (p *pod) waitReason() (clustermanager.JobState, string) {
 		}
 	}
 	if p.Spec.NodeName == "" {
-		return clustermanager.Queued, "no scheduler has looked at it yet"
+		return clustermanager.Queued, "not yet scheduled"
 	}
 	return clustermanager.Starting, creating
 }
@@ -137,7 +137,7 @@ var remedies = map[string]string{
 	"ErrImagePull": imageRemedy, "ImagePullBackOff": imageRemedy, "ErrImageNeverPull": imageRemedy, "InvalidImageName": imageRemedy,
 }
 
-const imageRemedy = "; correct image in the configuration of the manager kubernetes, or set imagePullSecrets in its pod"
+const imageRemedy = "; fix image in the kubernetes manager's configuration, or set imagePullSecrets in its pod settings"
 
 func join(parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), ": ")
@@ -157,7 +157,7 @@ func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
 	case ended.Reason == "OOMKilled":
 		return clustermanager.OutOfMemory, 0, join(ended.Reason, ended.Message)
 	case disruption != "":
-		return disruption, 0, cmp.Or(reason, why, "it was deleted")
+		return disruption, 0, cmp.Or(reason, why, "deleted")
 	// The pod made room for others, or the node was full.
 	case p.Status.Reason == "Evicted" || p.Status.Reason == "Preempting" || strings.HasPrefix(p.Status.Reason, "OutOf"):
 		return clustermanager.Preempted, 0, reason
@@ -166,7 +166,7 @@ func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
 	case ended.ExitCode == 0 || p.Status.Phase == "Succeeded":
 		return clustermanager.Succeeded, 0, cmp.Or(reason, ended.Reason)
 	case ended.Reason == "StartError" || ended.Reason == "ContainerCannotRun":
-		return clustermanager.Failed, ended.ExitCode, join(ended.Reason, ended.Message) + "; set executable to the path of gdask or of this program in the image"
+		return clustermanager.Failed, ended.ExitCode, join(ended.Reason, ended.Message) + "; set executable to the path of gdask or this program in the image"
 	}
 	return clustermanager.Failed, ended.ExitCode, cmp.Or(reason, join(ended.Reason, ended.Message))
 }
@@ -204,6 +204,6 @@ func (p *pod) deleted() clustermanager.JobStatus {
 	cause, reason := p.disruption()
 	return clustermanager.JobStatus{
 		ID: p.Metadata.Labels[jobLabel], State: clustermanager.Ended, Cause: cmp.Or(cause, clustermanager.Cancelled), Host: p.Spec.NodeName,
-		Reason: p.describe(cmp.Or(reason, "it was deleted")),
+		Reason: p.describe(cmp.Or(reason, "deleted")),
 	}
 }

@@ -19,7 +19,8 @@ func run(ctx context.Context, env []string, input, name string, args ...string) 
 	cmd.Env, cmd.Stdin = env, strings.NewReader(input)
 	out, err := process.Output(ctx, cmd)
 	if errors.Is(err, exec.ErrNotFound) {
-		return "", fmt.Errorf("there is no %s here: start the cluster where Slurm's commands are, such as on a login node, or add their directory to PATH", name)
+		return "", fmt.Errorf("%s not found; start the cluster on a host with the Slurm commands, such as a login node, or "+
+			"add their directory to PATH", name)
 	}
 	if _, ok := errors.AsType[*exec.ExitError](err); ok {
 		text := plainError(name, err)
@@ -49,14 +50,15 @@ func plainError(name string, err error) string {
 // remedyFor returns a hint for errors where Slurm gives none.
 func remedyFor(text string) string {
 	for _, r := range []struct{ text, remedy string }{
-		{"Invalid partition", "sinfo lists the partitions; set partition in the configuration of the manager slurm"},
-		{"Invalid account", "set account in the configuration of the manager slurm"},
-		{"Invalid qos", "set qos in the configuration of the manager slurm"},
-		{"ime limit", "set the time-limit of the pool to what the partition allows"}, // missing or too long
-		{"Invalid feature", "sinfo --Format=nodelist,features lists the features; set constraint in the configuration of the manager slurm"},
-		{"node configuration is not available", "no node has so many CPUs or so much memory; lower the threads or the memory limit of the workers, or set another partition"},
-		{"Socket timed out", "the controller of Slurm does not answer; workers that run go on"},
-		{"Unable to contact slurm controller", "the controller of Slurm does not run, or cannot be reached from here; workers that run go on"},
+		{"Invalid partition", "run sinfo to list partitions, and set partition in the slurm manager's configuration"},
+		{"Invalid account", "set account in the slurm manager's configuration"},
+		{"Invalid qos", "set qos in the slurm manager's configuration"},
+		{"ime limit", "set the pool's time-limit to a value that the partition allows"}, // missing or too long
+		{"Invalid feature", "run \"sinfo --Format=nodelist,features\" to list features, and set constraint in the slurm manager's configuration"},
+		{"node configuration is not available", "no node has enough CPUs or memory; reduce the workers' threads or memory " +
+			"limit, or choose another partition"},
+		{"Socket timed out", "the Slurm controller is not responding; running workers are not affected"},
+		{"Unable to contact slurm controller", "the Slurm controller is down or unreachable from this machine; running workers are not affected"},
 	} {
 		if strings.Contains(text, r.text) {
 			return "; " + r.remedy

@@ -15,19 +15,19 @@ import (
 type config struct {
 	jobSettings
 
-	Pools        map[string]jobSettings `json:"pools" doc:"settings of single pools of workers, by their names; what a pool does not set is as above, and its options and prologue are added to those above"`
-	LogDirectory string                 `json:"log-directory" doc:"where jobs write their output, on a file system that the nodes share with this machine; /dev/null for none; default is gdask/slurm in the cache directory of the user, such as ~/.cache"`
+	Pools        map[string]jobSettings `json:"pools" doc:"per-pool settings, keyed by pool name; unset fields inherit the top-level values, and options and prologue are appended to the top-level lists"`
+	LogDirectory string                 `json:"log-directory" doc:"directory for job output, on a file system shared by the nodes and this machine, or /dev/null to discard it; defaults to gdask/slurm in the user's cache directory, such as ~/.cache"`
 }
 
 // jobSettings holds a pool's job settings that gdask cannot derive from the worker options.
 type jobSettings struct {
-	Partition  string   `json:"partition" doc:"partition, or several with commas between them; default is that of Slurm"`
-	Account    string   `json:"account" doc:"account that pays for the jobs; default is that of Slurm"`
-	QOS        string   `json:"qos" doc:"quality of service; default is that of Slurm"`
-	Constraint string   `json:"constraint" doc:"features that nodes must have"`
-	Options    []string `json:"options" doc:"further options of sbatch, such as --gres=gpu:1; they take precedence over what gdask asks for"`
-	Prologue   []string `json:"prologue" doc:"lines of bash that run before the worker, such as module load cuda"`
-	Executable string   `json:"executable" doc:"path of this program on the nodes; default is the same as on this machine"`
+	Partition  string   `json:"partition" doc:"partition, or comma-separated list of partitions; defaults to Slurm's default partition"`
+	Account    string   `json:"account" doc:"account to charge the jobs to; defaults to Slurm's default account"`
+	QOS        string   `json:"qos" doc:"quality of service; defaults to Slurm's default QOS"`
+	Constraint string   `json:"constraint" doc:"required node features"`
+	Options    []string `json:"options" doc:"additional sbatch options, such as --gres=gpu:1; they override the options that gdask sets"`
+	Prologue   []string `json:"prologue" doc:"bash commands to run before the worker starts, such as module load cuda"`
+	Executable string   `json:"executable" doc:"path to this program on the nodes; defaults to its path on this machine"`
 }
 
 func (c *config) check() error {
@@ -35,14 +35,14 @@ func (c *config) check() error {
 	for name, s := range c.Pools {
 		err := s.check()
 		if _, hasCluster := clusterOptions.last(s.allOptions()); hasCluster {
-			err = errors.Join(err, sdk.FieldErrorf("options", "a pool cannot have a cluster of its own; set the cluster in the options for all pools"))
+			err = errors.Join(err, sdk.FieldErrorf("options", "the Slurm cluster cannot be set per pool; set it in the top-level options"))
 		}
 		if err != nil {
 			errs = append(errs, sdk.FieldErrorf("pools."+name, "%w", err))
 		}
 	}
 	if c.LogDirectory != "" && !filepath.IsAbs(c.LogDirectory) {
-		errs = append(errs, sdk.FieldErrorf("log-directory", "%q is not an absolute path; begin it with /", c.LogDirectory))
+		errs = append(errs, sdk.FieldErrorf("log-directory", "%q is not an absolute path; it must start with /", c.LogDirectory))
 	}
 	return errors.Join(errs...)
 }
@@ -51,21 +51,21 @@ func (s *jobSettings) check() error {
 	var errs []error
 	for i, o := range s.Options {
 		if !strings.HasPrefix(strings.TrimSpace(o), "-") {
-			advice := "they begin with -, such as --gres=gpu:1"
+			advice := "options start with -, as in --gres=gpu:1"
 			if i > 0 {
-				advice += fmt.Sprintf("; if it is the value of the one before, write %q", s.Options[i-1]+" "+o)
+				advice += fmt.Sprintf("; if it is the value of the previous option, write %q", s.Options[i-1]+" "+o)
 			}
-			errs = append(errs, sdk.FieldErrorf("options", "%q is not an option of sbatch; %s", o, advice))
+			errs = append(errs, sdk.FieldErrorf("options", "%q is not an sbatch option; %s", o, advice))
 			continue
 		}
 		for _, parsed := range parseOption(o) {
 			if remedy := remedyForOption(parsed); remedy != "" {
-				errs = append(errs, sdk.FieldErrorf("options", "%q is what gdask sets itself; remove it: %s", o, remedy))
+				errs = append(errs, sdk.FieldErrorf("options", "%q is reserved by gdask; remove it: %s", o, remedy))
 			}
 		}
 	}
 	if s.Executable != "" && !filepath.IsAbs(s.Executable) {
-		errs = append(errs, sdk.FieldErrorf("executable", "%q is not an absolute path; begin it with /", s.Executable))
+		errs = append(errs, sdk.FieldErrorf("executable", "%q is not an absolute path; it must start with /", s.Executable))
 	}
 	return errors.Join(errs...)
 }

@@ -39,7 +39,7 @@ const (
 )
 
 // moreMemory is appended to the reason when a job was killed for exceeding its memory.
-const moreMemory = "; give the workers a higher memory limit"
+const moreMemory = "; increase the workers' memory limit"
 
 // stateByReason recovers a job's final state, which Slurm hides during cleanup, from its
 // reason. Jobs that succeeded, were cancelled or were preempted have none of these
@@ -82,13 +82,15 @@ func (j slurmJob) failure() (cause clustermanager.Cause, exitCode int, reason st
 	code, signal := j.exit.code, j.exit.signal
 	switch {
 	case signal == noOutput:
-		return clustermanager.Failed, -1, "the node could not write the output; set log-directory to a directory that the nodes have, or to /dev/null"
+		return clustermanager.Failed, -1, "the node could not write the job's output; set log-directory to a directory " +
+			"available on the nodes, or to /dev/null"
 	case code == notExecutable || code == notFound:
-		return clustermanager.Failed, code, "the node cannot run the program of the workers; put it on a file system that the nodes share, or set executable to its path there"
+		return clustermanager.Failed, code, "the node cannot execute the worker program; put it on a shared file system, or " +
+			"set executable to its path on the nodes"
 	case code != 0:
 		return clustermanager.Failed, code, j.state
 	case signal == int(syscall.SIGKILL): // without cgroups, Slurm does not know the cause
-		return clustermanager.Failed, -1, "signal: killed; if nobody has done that, its node had no memory left"
+		return clustermanager.Failed, -1, "signal: killed; unless it was killed manually, the node ran out of memory"
 	case signal != 0 && j.reason != "BadConstraints":
 		return clustermanager.Failed, -1, fmt.Sprintf("signal: %v", syscall.Signal(signal))
 	}

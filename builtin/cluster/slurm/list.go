@@ -126,14 +126,15 @@ func (j slurmJob) knownReason() string {
 
 // remedies holds hints for pending reasons that require user action.
 var remedies = map[string]string{
-	"BadConstraints":                "no node has what the jobs ask for; change constraint or options",
-	"JobHeldAdmin":                  "an administrator holds it back",
-	"JobHeldUser":                   "somebody holds it back; scontrol release lets it go",
-	"PartitionConfig":               "the partition allows no such jobs; ask for fewer threads or less memory, or set another partition",
-	"PartitionDown":                 "the partition is closed; set another one, or wait until it opens",
-	"PartitionInactive":             "the partition is closed; set another one, or wait until it opens",
-	"PartitionNodeLimit":            "the partition allows no such jobs; set another one",
-	"PartitionTimeLimit":            "the partition allows less time; lower the time limit of the workers, or set another partition",
-	"ReqNodeNotAvail":               "nodes are down or reserved, such as for maintenance; lower the time limit of the workers so that they end before, or wait",
-	"QOSMaxWallDurationPerJobLimit": "the quality of service allows less time; lower the time limit of the workers",
+	"BadConstraints":     "no node satisfies the job's requirements; change constraint or options",
+	"JobHeldAdmin":       "held by an administrator",
+	"JobHeldUser":        "held by a user; run \"scontrol release\" to release it",
+	"PartitionConfig":    "the partition does not allow this job; request fewer threads or less memory, or choose another partition",
+	"PartitionDown":      "the partition is unavailable; choose another partition or wait until it is up",
+	"PartitionInactive":  "the partition is unavailable; choose another partition or wait until it is up",
+	"PartitionNodeLimit": "the partition does not allow this job; choose another partition",
+	"PartitionTimeLimit": "the time limit exceeds the partition's maximum; lower the workers' time limit or choose another partition",
+	"ReqNodeNotAvail": "nodes are down or reserved, for example for maintenance; wait, or lower the workers' " +
+		"time limit so that they finish before the reservation",
+	"QOSMaxWallDurationPerJobLimit": "the time limit exceeds the QOS maximum; lower the workers' time limit",
 }

@@ -32,7 +32,7 @@ func (c *config) logDirectory() (string, error) {
 	}
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		return "", fmt.Errorf("there is no place for the output of jobs; set log-directory: %w", err)
+		return "", fmt.Errorf("no directory for job output: %w; set log-directory", err)
 	}
 	return filepath.Join(cache, "gdask", "slurm"), nil
 }
@@ -48,7 +48,7 @@ func (c *config) makeLogDirectory(pool string) error {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Join(dir, pool), 0o700); err != nil {
-		return fmt.Errorf("the output of jobs needs a directory; set log-directory to another one: %w", err)
+		return fmt.Errorf("creating directory for job output: %w; set log-directory to another location", err)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (m *manager) Logs(_ context.Context, pool, id string, lines int) ([]string,
 		return nil, err
 	}
 	if dir == noLogs {
-		return nil, errors.New("the output of jobs is not kept, because log-directory is " + noLogs)
+		return nil, errors.New("job output is discarded because log-directory is " + noLogs)
 	}
 	files, err := os.ReadDir(filepath.Join(dir, pool))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

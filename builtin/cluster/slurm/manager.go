@@ -175,7 +175,7 @@ func isTooMany(err error) bool {
 
 func (m *manager) submission(pool clustermanager.Pool, jobs []clustermanager.Job) (submission, error) {
 	if len(pool.Command) == 0 {
-		return submission{}, fmt.Errorf("the pool %s has no command", pool.ID)
+		return submission{}, fmt.Errorf("pool %s has no command", pool.ID)
 	}
 	settings := m.config.settingsOf(pool.Name)
 	if settings.Executable != "" {

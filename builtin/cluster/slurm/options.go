@@ -32,13 +32,13 @@ var (
 
 	optionKinds = []optionKind{
 		taskOptions, cpuOptions, memoryOptions, timeOptions, clusterOptions, partitionOptions, accountOptions, qosOptions, constraintOptions,
-		{names: []string{"array"}, remedy: "gdask submits as many jobs as there should be workers"},
-		{names: []string{"output", "error"}, remedy: "set log-directory"},
-		{names: []string{"job-name"}, remedy: "gdask finds its jobs by their names"},
-		{names: []string{"export", "export-file"}, remedy: "set variables in the prologue"},
+		{names: []string{"array"}, remedy: "gdask submits one job per worker"},
+		{names: []string{"output", "error"}, remedy: "use log-directory instead"},
+		{names: []string{"job-name"}, remedy: "gdask identifies its jobs by name"},
+		{names: []string{"export", "export-file"}, remedy: "set environment variables in prologue instead"},
 		{names: []string{"requeue"}, remedy: "gdask replaces workers whose node is lost"},
-		{names: []string{"wait"}, remedy: "gdask waits by itself"},
-		{names: []string{"wrap"}, remedy: "use the prologue"},
+		{names: []string{"wait"}, remedy: "gdask waits for its jobs itself"},
+		{names: []string{"wrap"}, remedy: "use prologue instead"},
 	}
 )
 

@@ -64,13 +64,13 @@ func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
 func TestOptionsWithoutWhichJobsWouldBeLostAreRefusedInAllForms(t *testing.T) {
 	for _, o := range []string{"--array=1-3", "-a1-3", "--arr 1-3", "-oout", "-Qo out", "--err=x", "--job=mine", "-Jmine", "--export=NONE", "--export-file=x", "-W", "-HW", "--wrap=true", "--requeue"} {
 		c := config{jobSettings: jobSettings{Options: []string{o}}}
-		if err := c.check(); err == nil || !strings.Contains(err.Error(), "is what gdask sets itself") {
+		if err := c.check(); err == nil || !strings.Contains(err.Error(), "is reserved by gdask") {
 			t.Errorf("%q: %v", o, err)
 		}
 	}
 	for text, want := range map[string]string{
-		`{"options": ["--mem", "4G"]}`:               `"4G" is not an option of sbatch; they begin with -, such as --gres=gpu:1; if it is the value of the one before, write "--mem 4G"`,
-		`{"pools": {"gpu": {"options": ["-Mfar"]}}}`: "pools.gpu: options: a pool cannot have a cluster of its own",
+		`{"options": ["--mem", "4G"]}`:               `"4G" is not an sbatch option; options start with -, as in --gres=gpu:1; if it is the value of the previous option, write "--mem 4G"`,
+		`{"pools": {"gpu": {"options": ["-Mfar"]}}}`: "pools.gpu: options: the Slurm cluster cannot be set per pool",
 	} {
 		if err := New().Validate([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)

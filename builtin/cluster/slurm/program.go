@@ -20,7 +20,8 @@ func sharedProgram(ctx context.Context, path string) (string, error) {
 	}
 	shared, err := storeProgram(ctx, path)
 	if err != nil {
-		return "", fmt.Errorf("the nodes have no %s, and it could not be copied to the home directory; build the program in a directory that they share: %w", path, err)
+		return "", fmt.Errorf("%s is not available on the nodes and could not be copied to the home directory: %w; build the "+
+			"program in a shared directory", path, err)
 	}
 	return shared, nil
 }

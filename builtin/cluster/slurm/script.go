@@ -81,7 +81,9 @@ func (s submission) script() string {
 // text renders the submission as a shell command.
 func (s submission) text() string {
 	names := slices.Sorted(maps.Keys(s.pool.Env))
-	return fmt.Sprintf("# with the variables %s, which may have secrets\nsbatch %s <<'SCRIPT'\n%sSCRIPT\n", strings.Join(names, ", "), quoteAll(s.arguments()), s.script())
+	return fmt.Sprintf("# environment variables (values may contain secrets): %s\n"+
+		"sbatch %s <<'SCRIPT'\n"+
+		"%sSCRIPT\n", strings.Join(names, ", "), quoteAll(s.arguments()), s.script())
 }
 
 // quote quotes a string as a single shell word.

@@ -16,9 +16,9 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 	for text, want := range map[string]string{
 		`{}`: "",
 		`{"partition": "main", "options": ["--gres=gpu:1", "-A physics", "--comment=a b"], "pools": {"gpu": {"prologue": ["module load cuda"]}}}`: "",
-		`{"options": ["gres=gpu:1"]}`:               `options: "gres=gpu:1" is not an option of sbatch`,
-		`{"pools": {"gpu": {"options": ["-a 3"]}}}`: `pools.gpu: options: "-a 3" is what gdask sets itself`,
-		`{"options": ["--output=x"]}`:               "set log-directory",
+		`{"options": ["gres=gpu:1"]}`:               `options: "gres=gpu:1" is not an sbatch option`,
+		`{"pools": {"gpu": {"options": ["-a 3"]}}}`: `pools.gpu: options: "-a 3" is reserved by gdask`,
+		`{"options": ["--output=x"]}`:               "use log-directory",
 		`{"log-directory": "logs"}`:                 `log-directory: "logs" is not an absolute path`,
 		`{"executable": "gdask"}`:                   `executable: "gdask" is not an absolute path`,
 		`{"queue": "main"}`:                         "queue: unknown key",
@@ -47,7 +47,7 @@ func TestWhatIsSubmitted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := `# with the variables OPTIONS, which may have secrets
+	want := `# environment variables (values may contain secrets): OPTIONS
 sbatch --parsable --job-name=gdask-1.job-7 --output=` + c.LogDirectory + `%/gdask-1/job-7.0.log --export=ALL --no-requeue --ntasks=1 --cpus-per-task=4 ` +
 		`--mem=2253M --time=61 --partition=gpu --account=physics --exclusive -G 1 <<'SCRIPT'
 #!/bin/bash
@@ -98,7 +98,7 @@ func TestStatesOfJobs(t *testing.T) {
 	for line, want := range map[string]clustermanager.JobStatus{
 		"12|PENDING|0|N/A|n/a|Resources|p.job-5|":                            {State: clustermanager.Queued, Reason: "Slurm job 12: Resources"},
 		"12_3|PENDING|0|N/A|n/a|None|p.job-2+|":                              {State: clustermanager.Queued, Reason: "Slurm job 12_3: PENDING"},
-		"12|PENDING|0|N/A|n/a|PartitionTimeLimit|p.job-5|":                   {State: clustermanager.Queued, Reason: "Slurm job 12: PartitionTimeLimit: the partition allows less time; lower the time limit of the workers, or set another partition"},
+		"12|PENDING|0|N/A|n/a|PartitionTimeLimit|p.job-5|":                   {State: clustermanager.Queued, Reason: "Slurm job 12: PartitionTimeLimit: the time limit exceeds the partition's maximum; lower the workers' time limit or choose another partition"},
 		"12|RUNNING|0|2000|n1|None|p.job-5|":                                 {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12", Deadline: time.Unix(2000, 0)},
 		"12|RUNNING|0|NONE|n1|None|p.job-5|":                                 {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12"},
 		"12|SUSPENDED|0|NONE|n1|None|p.job-5|":                               {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SUSPENDED"},
@@ -107,10 +107,10 @@ func TestStatesOfJobs(t *testing.T) {
 		"12|COMPLETING|256|900|n1|NonZeroExitCode|p.job-5|":                  {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: COMPLETING", Cause: clustermanager.Failed, ExitCode: 1},
 		"12|TIMEOUT|0|900|n1|TimeLimit|p.job-5|":                             {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: TIMEOUT", Cause: clustermanager.TimeLimit},
 		"12|PREEMPTED|0|900|n1|None|p.job-5|":                                {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: PREEMPTED", Cause: clustermanager.Preempted},
-		"12|OUT_OF_MEMORY|0|900|n1|OutOfMemory|p.job-5|":                     {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: OUT_OF_MEMORY; give the workers a higher memory limit", Cause: clustermanager.OutOfMemory},
+		"12|OUT_OF_MEMORY|0|900|n1|OutOfMemory|p.job-5|":                     {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: OUT_OF_MEMORY; increase the workers' memory limit", Cause: clustermanager.OutOfMemory},
 		"12|FAILED|1|900||BadConstraints|p.job-5|":                           {State: clustermanager.Ended, Reason: "Slurm job 12: BadConstraints", Cause: clustermanager.Failed, ExitCode: -1},
-		"12|FAILED|4021|900|n1|JobLaunchFailure|p.job-5|":                    {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: the node could not write the output; set log-directory to a directory that the nodes have, or to /dev/null", Cause: clustermanager.Failed, ExitCode: -1},
-		"12|PENDING|0|N/A|n/a|ReqNodeNotAvail, UnavailableNodes:n1|p.job-5|": {State: clustermanager.Queued, Reason: "Slurm job 12: ReqNodeNotAvail, UnavailableNodes:n1: nodes are down or reserved, such as for maintenance; lower the time limit of the workers so that they end before, or wait"},
+		"12|FAILED|4021|900|n1|JobLaunchFailure|p.job-5|":                    {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: the node could not write the job's output; set log-directory to a directory available on the nodes, or to /dev/null", Cause: clustermanager.Failed, ExitCode: -1},
+		"12|PENDING|0|N/A|n/a|ReqNodeNotAvail, UnavailableNodes:n1|p.job-5|": {State: clustermanager.Queued, Reason: "Slurm job 12: ReqNodeNotAvail, UnavailableNodes:n1: nodes are down or reserved, for example for maintenance; wait, or lower the workers' time limit so that they finish before the reservation"},
 		"12|SOMETHING_NEW|0|900|n1|None|p.job-5|":                            {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SOMETHING_NEW"},
 	} {
 		j, ok := parseJob(line + "\n")
@@ -137,13 +137,13 @@ func TestEndsOfJobsAreUnderstoodInAllReleases(t *testing.T) {
 		{"FAILED|53|900|n1|JobLaunchFailure", "FAILED|0:53|900|n1|RaisedSignal:53(Real-time signal 19)"}:      {Cause: clustermanager.Failed, ExitCode: -1, Reason: cannotWrite},
 		{"FAILED|9|900|n1|JobLaunchFailure", "FAILED|0:9|900|n1|RaisedSignal:9(Killed)"}:                      {Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed"},
 		{"FAILED|139|900|n1|JobLaunchFailure", "FAILED|0:11|900|n1|RaisedSignal:11(Segmentation fault)"}:      {Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: segmentation fault"},
-		{"OUT_OF_MEMORY|253|900|n1|OutOfMemory", "OUT_OF_MEMORY|0:125|900|n1|OutOfMemory"}:                    {Cause: clustermanager.OutOfMemory, Reason: "higher memory limit"},
+		{"OUT_OF_MEMORY|253|900|n1|OutOfMemory", "OUT_OF_MEMORY|0:125|900|n1|OutOfMemory"}:                    {Cause: clustermanager.OutOfMemory, Reason: "increase the workers' memory limit"},
 		{"NODE_FAIL|-2|900|n1|NodeDown", "NODE_FAIL||900|n1|NodeDown"}:                                        {Cause: clustermanager.NodeLost},
 		{"CANCELLED|15|900|n1|None", "CANCELLED|0:15|900|n1|None"}:                                            {Cause: clustermanager.Cancelled},
 		{"COMPLETING|768|900|n1|NonZeroExitCode", "COMPLETING|3:0|900|n1|NonZeroExitCode"}:                    {Cause: clustermanager.Failed, ExitCode: 3},
 		{"COMPLETING|9|900|n1|JobLaunchFailure", "COMPLETING|0:9|900|n1|RaisedSignal:9(Killed)"}:              {Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed"},
 		{"COMPLETING|53|900|n1|JobLaunchFailure", "COMPLETING|0:53|900|n1|RaisedSignal:53(Real-time signal)"}: {Cause: clustermanager.Failed, ExitCode: -1, Reason: cannotWrite},
-		{"COMPLETING|253|900|n1|OutOfMemory", "COMPLETING|0:125|900|n1|OutOfMemory"}:                          {Cause: clustermanager.OutOfMemory, Reason: "higher memory limit"},
+		{"COMPLETING|253|900|n1|OutOfMemory", "COMPLETING|0:125|900|n1|OutOfMemory"}:                          {Cause: clustermanager.OutOfMemory, Reason: "increase the workers' memory limit"},
 		{"COMPLETING|0|900|n1|TimeLimit", "COMPLETING|0:0|900|n1|TimeLimit"}:                                  {Cause: clustermanager.TimeLimit},
 		{"COMPLETING|-2|900|n1|NodeDown", "COMPLETING||900|n1|NodeDown"}:                                      {Cause: clustermanager.NodeLost},
 		{"COMPLETING|15|900|n1|None", "COMPLETING|0:15|900|n1|None"}:                                          {Cause: clustermanager.Cancelled},

@@ -22,14 +22,16 @@ func (c client) explain(host string, err error) error {
 	text := strings.TrimPrefix(strings.TrimPrefix(said.Error(), "ssh: "), host+": ")
 	advice := ""
 	for _, a := range []struct{ said, advice string }{
-		{"IDENTIFICATION HAS CHANGED", "if " + server + " was installed anew, remove its old key with ssh-keygen -R, and accept the new one with: " + c.command(host)},
-		{"Host key verification failed", "this machine does not know the key of " + server + "; compare and accept it with: " + c.command(host)},
-		{"Permission denied (", "jobs cannot type a password; copy your key to " + server + " with ssh-copy-id, or load it with ssh-add, until this works without a question: " + c.command(host)},
-		{"Could not resolve hostname", "correct the name in hosts, or add the host to ~/.ssh/config"},
-		{"Connection refused", "no SSH server listens there; start it, or give its port, as in HOST:2222 or [::1]:2222"},
-		{"timed out", server + " is off, or a firewall drops connections; try: " + c.command(host)},
-		{"No route to host", server + " is off, or in another network; try: " + c.command(host)},
-		{"onnection closed by", "the host, or a jump host, lets nobody in now; try: " + c.command(host)},
+		{"IDENTIFICATION HAS CHANGED", "if " + server + " was reinstalled, remove its old key with ssh-keygen -R and accept " +
+			"the new one by running: " + c.command(host)},
+		{"Host key verification failed", "the key for " + server + " is unknown; verify and accept it by running: " + c.command(host)},
+		{"Permission denied (", "password login is not supported; copy your key to " + server + " with ssh-copy-id, or load it with " +
+			"ssh-add, so that this works without a prompt: " + c.command(host)},
+		{"Could not resolve hostname", "fix the name in hosts, or add the host to ~/.ssh/config"},
+		{"Connection refused", "no SSH server is listening; start one, or specify its port, as in HOST:2222 or [::1]:2222"},
+		{"timed out", server + " is down or a firewall is dropping connections; try: " + c.command(host)},
+		{"No route to host", server + " is down or on another network; try: " + c.command(host)},
+		{"onnection closed by", "the host or a jump host is not accepting logins; try: " + c.command(host)},
 	} {
 		if strings.Contains(text, a.said) {
 			advice = a.advice
@@ -37,7 +39,7 @@ func (c client) explain(host string, err error) error {
 		}
 	}
 	if strings.Contains(text, "IDENTIFICATION HAS CHANGED") {
-		text = "its key is another than the known one"
+		text = "host key has changed"
 	}
 	if advice != "" {
 		text += "; " + advice
@@ -64,5 +66,5 @@ func otherPort(host string) string {
 	if _, err := netip.ParseAddr(address[:end]); err != nil || portErr != nil {
 		return ""
 	}
-	return fmt.Sprintf("; if %s is its port, write %s[%s]:%[1]s", address[end+1:], user, address[:end])
+	return fmt.Sprintf("; if %s is the port, write %s[%s]:%[1]s", address[end+1:], user, address[:end])
 }

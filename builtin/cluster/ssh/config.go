@@ -16,15 +16,15 @@ import (
 type config struct {
 	jobSettings
 
-	Pools          map[string]jobSettings `json:"pools" doc:"settings of single pools of workers, by their names; what a pool does not set is as above"`
-	Builds         []string               `json:"builds" doc:"files on this machine that are this program, built for other platforms; hosts get the one that they need"`
-	ConnectOptions map[string]optionValue `json:"connect-options" doc:"options of ssh_config for all hosts, such as Port: 2222 or IdentityFile: ~/.ssh/cluster; those in ~/.ssh/config count as well"`
+	Pools          map[string]jobSettings `json:"pools" doc:"per-pool settings, keyed by pool name; unset fields inherit the top-level values"`
+	Builds         []string               `json:"builds" doc:"local paths to builds of this program for other platforms; each host receives the matching build"`
+	ConnectOptions map[string]optionValue `json:"connect-options" doc:"ssh_config options for all hosts, such as Port: 2222 or IdentityFile: ~/.ssh/cluster; ~/.ssh/config also applies"`
 }
 
 // jobSettings specifies where jobs run.
 type jobSettings struct {
-	Hosts      []string `json:"hosts" doc:"machines that run workers: names of ~/.ssh/config, HOST, USER@HOST or USER@HOST:PORT; each worker starts where the fewest are, and a host that is listed twice gets twice as many"`
-	Executable string   `json:"executable" doc:"path of gdask or of this program on the hosts, or of a script that ends with exec gdask \"$@\"; by default this program is copied to them"`
+	Hosts      []string `json:"hosts" doc:"hosts to run workers on, each a ~/.ssh/config alias, HOST, USER@HOST or USER@HOST:PORT; new workers go to the host with the fewest, and a host listed twice gets twice as many"`
+	Executable string   `json:"executable" doc:"path on the hosts to gdask, this program, or a script that ends with exec gdask \"$@\"; by default, this program is copied to each host"`
 }
 
 // optionValue is a string that may also be written as a number or boolean.
@@ -50,9 +50,10 @@ func (c *config) options() (options []string, err error) {
 		value := c.ConnectOptions[name]
 		switch {
 		case !optionName.MatchString(name):
-			errs = append(errs, sdk.FieldErrorf("connect-options."+name, "%q is not an option of ssh; `man ssh_config` has their names, such as IdentityFile", name))
+			errs = append(errs, sdk.FieldErrorf("connect-options."+name, "%q is not an ssh option; see \"man ssh_config\" for "+
+				"valid names, such as IdentityFile", name))
 		case value == "":
-			errs = append(errs, sdk.FieldErrorf("connect-options."+name, "the value is empty; give a text or a number, as in ~/.ssh/config"))
+			errs = append(errs, sdk.FieldErrorf("connect-options."+name, "value is empty; specify a string or number, as in ~/.ssh/config"))
 		}
 		if strings.EqualFold(name, "IgnoreUnknown") {
 			value = "*" // as in ownOptions, which the user's value would override
@@ -65,7 +66,7 @@ func (c *config) options() (options []string, err error) {
 // check validates the configuration and normalizes host names.
 func (c *config) check() error {
 	if len(c.Hosts) == 0 && len(c.Pools) == 0 {
-		return sdk.FieldErrorf("hosts", "there are none; list the machines that run workers, such as [node1, me@node2], or start gdask ssh node1 me@node2")
+		return sdk.FieldErrorf("hosts", "required; list the hosts to run workers on, such as [node1, me@node2], or run \"gdask ssh node1 me@node2\"")
 	}
 	c.readHosts()
 	errs := []error{c.jobSettings.check()}
@@ -102,7 +103,7 @@ func (s *jobSettings) check() error {
 	var errs []error
 	for _, h := range s.Hosts {
 		if h == "" || strings.HasPrefix(h, "-") || strings.ContainsFunc(h, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
-			errs = append(errs, sdk.FieldErrorf("hosts", "%q is not a valid host name; give one that ssh connects to, such as node1 or me@node1", h))
+			errs = append(errs, sdk.FieldErrorf("hosts", "invalid host name %q; use an ssh destination such as node1 or me@node1", h))
 		}
 	}
 	return errors.Join(errs...)
@@ -118,7 +119,7 @@ func (c *config) settingsOf(pool string) (jobSettings, error) {
 		s.Executable = own.Executable
 	}
 	if len(s.Hosts) == 0 {
-		return s, fmt.Errorf("the pool %q has no hosts; list them in plugins.cluster.ssh.config.pools.%[1]s.hosts", pool)
+		return s, fmt.Errorf("pool %q has no hosts; list them in plugins.cluster.ssh.config.pools.%[1]s.hosts", pool)
 	}
 	return s, nil
 }

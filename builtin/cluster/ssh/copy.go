@@ -25,7 +25,8 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 	if j.executable != "" {
 		path, err := s.ask(ctx, askExecutable(j.executable))
 		if err == nil && path == "" {
-			err = fmt.Errorf("there is no executable %s; copy gdask or this program there, or leave out the option executable, which has this program copied", j.executable)
+			err = fmt.Errorf("executable %s not found; install gdask or this program at that path, or omit the executable "+
+				"option to copy this program automatically", j.executable)
 		}
 		return path, err
 	}
@@ -53,9 +54,10 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 		return path, err
 	}
 	if err = errors.Join(copyErr, err); err == nil {
-		err = errors.New("it does not execute files in ~/.cache/gdask/programs; copy this program to another directory there, and set the option executable")
+		err = errors.New("host cannot execute files in ~/.cache/gdask/programs; copy this program to another directory on the " +
+			"host and set the executable option")
 	}
-	return "", fmt.Errorf("copy this program: %w", err)
+	return "", fmt.Errorf("copying this program: %w", err)
 }
 
 // sourceFor returns the build of a program for a platform in uname format, such as "Linux
@@ -86,11 +88,12 @@ func sourceFor(command, platform string, builds []string) (*program.Source, erro
 			}
 		}
 		if len(builds) == 0 {
-			return nil, fmt.Errorf("it needs a program for %s/%s, and this one is for %s/%s; build it with GOOS=%[1]s GOARCH=%[2]s, and name the file in the option builds",
+			return nil, fmt.Errorf("host is %s/%s, but this program was built for %s/%s; build it with GOOS=%[1]s "+
+				"GOARCH=%[2]s and add the file to the builds option",
 				system, arch, sources[0].OS, sources[0].Arch)
 		}
 		if err := program.ProvideOtherBuild(builds[0]); err != nil {
-			return nil, fmt.Errorf("the option builds: %w", err)
+			return nil, fmt.Errorf("builds option: %w", err)
 		}
 		builds = builds[1:]
 	}
@@ -113,7 +116,7 @@ func (m *manager) copyProgram(ctx context.Context, h *host, source *program.Sour
 		_, err = io.CopyBuffer(patientWriter{s.input}, content, make([]byte, 256<<10))
 	}
 	_ = s.input.Close() // signal EOF
-	ctx, cancel := context.WithTimeoutCause(ctx, arrivalTimeout, fmt.Errorf("not complete after %v", arrivalTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, arrivalTimeout, fmt.Errorf("timed out after %v", arrivalTimeout))
 	defer cancel()
 	if reply, replyErr := s.reply(ctx); reply == "" {
 		err = errors.Join(replyErr, err)

@@ -113,14 +113,14 @@ func TestWhatSSHSaysGetsAdvice(t *testing.T) {
 		said sshError
 		want string
 	}{
-		{"a", sshError{"ssh: connect to host a port 22: Connection refused"}, "host a: connect to host a port 22: Connection refused; no SSH server listens there; start it, or give its port, as in HOST:2222 or [::1]:2222"},
-		{"me@::1:2222", sshError{"ssh: connect to host ::1:2222 port 22: Network is unreachable"}, "Network is unreachable; if 2222 is its port, write me@[::1]:2222"},
+		{"a", sshError{"ssh: connect to host a port 22: Connection refused"}, "host a: connect to host a port 22: Connection refused; no SSH server is listening; start one, or specify its port, as in HOST:2222 or [::1]:2222"},
+		{"me@::1:2222", sshError{"ssh: connect to host ::1:2222 port 22: Network is unreachable"}, "Network is unreachable; if 2222 is the port, write me@[::1]:2222"},
 		{"2001:db8::10", sshError{"ssh: connect to host 2001:db8::10 port 22: Network is unreachable"}, "Network is unreachable"},
-		{"a", sshError{"Host key verification failed"}, "does not know the key of the host; compare and accept it with: ssh a"},
+		{"a", sshError{"Host key verification failed"}, "the key for the host is unknown; verify and accept it by running: ssh a"},
 		{"a", sshError{"Host key verification failed", "kex_exchange_identification: Connection closed by remote host", "Connection closed by UNKNOWN port 65535"},
-			"host a: Host key verification failed; this machine does not know the key of a jump host; compare and accept it with: ssh a"},
-		{"a", sshError{"me@b: Permission denied (publickey)", "Connection closed by UNKNOWN port 65535"}, "copy your key to a jump host with ssh-copy-id, or load it with ssh-add, until this works without a question: ssh a"},
-		{"a", sshError{"kex_exchange_identification: Connection closed by remote host"}, "the host, or a jump host, lets nobody in now; try: ssh a"},
+			"host a: Host key verification failed; the key for a jump host is unknown; verify and accept it by running: ssh a"},
+		{"a", sshError{"me@b: Permission denied (publickey)", "Connection closed by UNKNOWN port 65535"}, "copy your key to a jump host with ssh-copy-id, or load it with ssh-add, so that this works without a prompt: ssh a"},
+		{"a", sshError{"kex_exchange_identification: Connection closed by remote host"}, "the host or a jump host is not accepting logins; try: ssh a"},
 	} {
 		if got := (client{}).explain(c.host, c.said).Error(); !strings.HasSuffix(got, c.want) {
 			t.Errorf("got  %s\nwant %s", got, c.want)
@@ -162,7 +162,7 @@ func TestHostsGetTheBuildForTheirPlatform(t *testing.T) {
 	if s, err := sourceFor(self, "Linux s390x", []string{"/bin/sh", build}); err != nil || s.Name != "for-s390x" {
 		t.Errorf("got %+v, %v", s, err)
 	}
-	if _, err := sourceFor(self, "Linux riscv64", []string{"/no/such/build"}); err == nil || !strings.Contains(err.Error(), "the option builds: ") {
+	if _, err := sourceFor(self, "Linux riscv64", []string{"/no/such/build"}); err == nil || !strings.Contains(err.Error(), "builds option: ") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -121,11 +121,11 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 		}
 		isNew := m.giveBackHost(h, j.start.Err() == nil)
 		if j.start.Err() != nil {
-			return nil, nil, errors.New("it was cancelled before its process had started")
+			return nil, nil, errors.New("cancelled before the process started")
 		}
 		err = m.client.explain(h.name, err)
 		if isNew && len(j.hosts) > 1 {
-			m.log.Warn("a host cannot start workers, so it gets none for a while if others can", "for", avoidTime, "error", err)
+			m.log.Warn("failed to start worker on host, temporarily preferring other hosts", "for", avoidTime, "error", err)
 		}
 		tried, reasons = append(tried, h), append(reasons, err.Error())
 	}
@@ -197,7 +197,7 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 	}
 	pid, err := strconv.Atoi(reply)
 	if err != nil {
-		return fmt.Errorf("the process of the job should have an id, not %q", reply)
+		return fmt.Errorf("expected a process ID from the host, got %q", reply)
 	}
 	m.Change(func() {
 		j.status.State, j.status.Pid, j.status.Reason = clustermanager.Running, pid, ""
@@ -256,7 +256,7 @@ func exitStatus(reply string, lastLines []string) clustermanager.JobStatus {
 	exit := process.Exit{Code: code, Stderr: lastLines}
 	switch {
 	case err != nil:
-		return clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "its exit code is " + strconv.Quote(reply)}
+		return clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "invalid exit code " + strconv.Quote(reply)}
 	case code == 0:
 		return clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: exit.String()}
 	case code > 128 && code <= 128+maxSignal:
@@ -273,5 +273,5 @@ func exitStatus(reply string, lastLines []string) clustermanager.JobStatus {
 // still up, the job exits on its own.
 func lostConnection(host string, s *session) clustermanager.JobStatus {
 	s.close()
-	return clustermanager.JobStatus{Cause: clustermanager.NodeLost, Reason: fmt.Sprintf("lost the connection to %s; ssh has ended with %v", host, s.process.Exit())}
+	return clustermanager.JobStatus{Cause: clustermanager.NodeLost, Reason: fmt.Sprintf("lost connection to %s: ssh exited with %v", host, s.process.Exit())}
 }

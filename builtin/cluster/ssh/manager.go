@@ -71,7 +71,7 @@ func (m *manager) PrintTo(out io.Writer) {
 // Submit implements clustermanager.Manager.
 func (m *manager) Submit(_ context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	if len(pool.Command) == 0 {
-		return fmt.Errorf("the pool %s has no command", pool.ID)
+		return fmt.Errorf("pool %s has no command", pool.ID)
 	}
 	if _, err := exec.LookPath("ssh"); err != nil {
 		return errNoProgram

@@ -199,7 +199,7 @@ func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
 	}
 	lost := slices.Index(hosts.Names, one.Host)
 	hosts.SwitchOff(lost)
-	if got := await(t, m, "one", clustermanager.Ended); got.Cause != clustermanager.NodeLost || !strings.Contains(got.Reason, "lost the connection to "+one.Host) {
+	if got := await(t, m, "one", clustermanager.Ended); got.Cause != clustermanager.NodeLost || !strings.Contains(got.Reason, "lost connection to "+one.Host) {
 		t.Errorf("got %+v", got)
 	}
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "three", "four")
@@ -210,7 +210,7 @@ func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
 	}
 	m.Change(func() { m.hosts[one.Host].avoidUntil = time.Time{} }) // as if a minute had passed
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "five")
-	if got := await(t, m, "five", clustermanager.Running); got.Host != two.Host || !strings.Contains(printed.String(), "no SSH server listens there") {
+	if got := await(t, m, "five", clustermanager.Running); got.Host != two.Host || !strings.Contains(printed.String(), "no SSH server is listening") {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -288,12 +288,12 @@ func TestMistakesOfUsersAreExplained(t *testing.T) {
 		config config
 		want   []string
 	}{
-		"unknown-host":       {config{jobSettings: jobSettings{Hosts: []string{"host.invalid"}}}, []string{"host.invalid: ", "correct the name in hosts"}},
-		"unknown-key":        {config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("UserKnownHostsFile", "/dev/null"))}, []string{"does not know the key of the host", "-o UserKnownHostsFile=/dev/null " + hosts.Names[0]}},
-		"other-key":          {config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("UserKnownHostsFile", otherKeys))}, []string{"its key is another than the known one", "ssh-keygen -R"}},
+		"unknown-host":       {config{jobSettings: jobSettings{Hosts: []string{"host.invalid"}}}, []string{"host.invalid: ", "fix the name in hosts"}},
+		"unknown-key":        {config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("UserKnownHostsFile", "/dev/null"))}, []string{"the key for the host is unknown", "-o UserKnownHostsFile=/dev/null " + hosts.Names[0]}},
+		"other-key":          {config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("UserKnownHostsFile", otherKeys))}, []string{"host key has changed", "ssh-keygen -R"}},
 		"no-login":           {config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("IdentityFile", "/dev/null"))}, []string{"Permission denied", "ssh-copy-id"}},
-		"no-server":          {config{jobSettings: jobSettings{Hosts: []string{"ssh://127.0.0.1:1"}}}, []string{"no SSH server listens there"}},
-		"missing-executable": {config{jobSettings: jobSettings{Hosts: hosts.Names, Executable: "/no/such/gdask"}, ConnectOptions: optionsOf(hosts.Options)}, []string{"there is no executable /no/such/gdask"}},
+		"no-server":          {config{jobSettings: jobSettings{Hosts: []string{"ssh://127.0.0.1:1"}}}, []string{"no SSH server is listening"}},
+		"missing-executable": {config{jobSettings: jobSettings{Hosts: hosts.Names, Executable: "/no/such/gdask"}, ConnectOptions: optionsOf(hosts.Options)}, []string{"executable /no/such/gdask not found"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, _ := start(t, c.config)
@@ -316,7 +316,7 @@ func TestHostsMayPrintWhateverTheyLike(t *testing.T) {
 	}{
 		"greets":       {`printf 'welcome\n\ngdask is here. '; echo "careful" >&2`, clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: "exit code 0"}},
 		"lets none in": {`echo "This account is not available."; exit 1`, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "host a: This account is not available"}},
-		"says nothing": {`exit 1`, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "host a: ssh has ended with exit code 1"}},
+		"says nothing": {`exit 1`, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "host a: ssh exited with exit code 1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			directory := t.TempDir()
@@ -341,10 +341,10 @@ func TestHostsMayPrintWhateverTheyLike(t *testing.T) {
 
 func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 	for config, want := range map[string]string{
-		`{}`:                                     "hosts: there are none",
-		`{"hosts": ["-oProxyCommand=x"]}`:        `"-oProxyCommand=x" is not a valid host name`,
-		`{"pools": {"gpu": {"hosts": ["a b"]}}}`: `pools.gpu: hosts: "a b" is not a valid host name`,
-		`{"hosts": ["a"], "connect-options": {"Port 1": 2}}`:    `"Port 1" is not an option of ssh`,
+		`{}`:                                     "hosts: required",
+		`{"hosts": ["-oProxyCommand=x"]}`:        `invalid host name "-oProxyCommand=x"`,
+		`{"pools": {"gpu": {"hosts": ["a b"]}}}`: `pools.gpu: hosts: invalid host name "a b"`,
+		`{"hosts": ["a"], "connect-options": {"Port 1": 2}}`:    `"Port 1" is not an ssh option`,
 		`{"hosts": ["a"], "connect-options": {"Port": [1, 2]}}`: "connect-options.Port: a list is not a text",
 		`{"hosts": ["a"], "conect-options": {}}`:                `did you mean "connect-options"?`,
 	} {

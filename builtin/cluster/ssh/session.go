@@ -111,7 +111,7 @@ func (c client) open(host string, logger hclog.Logger, printLines func([]string)
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
-		return nil, fmt.Errorf("pipe to ssh: %w", err)
+		return nil, fmt.Errorf("creating pipe to ssh: %w", err)
 	}
 	defer func() { _ = r.Close() }()
 	port, name := destination(host)
@@ -131,7 +131,7 @@ func (c client) open(host string, logger hclog.Logger, printLines func([]string)
 	return s, nil
 }
 
-var errNoProgram = errors.New("the program ssh is not on this machine; install the client of OpenSSH")
+var errNoProgram = errors.New("ssh not found; install the OpenSSH client")
 
 // readReplies reads ssh's stdout.
 func (s *session) readReplies(out io.Reader) {
@@ -164,7 +164,7 @@ func (s *session) send(line string) error {
 
 // ask runs a line in the remote shell and returns its reply.
 func (s *session) ask(ctx context.Context, line string) (string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, fmt.Errorf("no answer within %v", answerTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, fmt.Errorf("no response within %v", answerTimeout))
 	defer cancel()
 	_ = s.send(line) // a broken connection terminates the session
 	return s.reply(ctx)
@@ -189,7 +189,7 @@ func (s *session) failure() error {
 	defer s.mu.Unlock()
 	lines := append(s.process.LastLines(), s.stray...)
 	if len(lines) == 0 {
-		return fmt.Errorf("ssh has ended with %v", s.process.Exit())
+		return fmt.Errorf("ssh exited with %v", s.process.Exit())
 	}
 	for i, line := range lines {
 		lines[i] = strings.TrimSuffix(line, ".")

@@ -70,7 +70,7 @@ func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (stri
 	b.WriteString(`newline=$(printf '\n.'); newline=${newline%.}; `)
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		if !variableName.MatchString(name) {
-			return "", fmt.Errorf("the variable %q of job %s cannot be set by a shell; use letters, digits and _", name, j.ID)
+			return "", fmt.Errorf("invalid environment variable name %q in job %s; use only letters, digits and underscores", name, j.ID)
 		}
 		b.WriteString("export " + name + "=" + quote(variables[name]) + "; ")
 	}

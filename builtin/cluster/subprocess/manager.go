@@ -40,7 +40,7 @@ func (m *manager) PrintTo(out io.Writer) { m.output = out }
 // Check implements clustermanager.Checker.
 func (m *manager) Check(_ context.Context, pool clustermanager.Pool) error {
 	if len(pool.Command) == 0 {
-		return fmt.Errorf("the pool %s has no command", pool.ID)
+		return fmt.Errorf("pool %s has no command", pool.ID)
 	}
 	_, err := exec.LookPath(pool.Command[0])
 	return err

@@ -57,11 +57,11 @@ func (p Program) PackageVersions(ctx context.Context, names []string) (map[strin
 	}
 	out, err := interpreter.Ask(ctx, p.Python, interpreterKey, Environment(os.Environ()), versionsScript, names...)
 	if err != nil {
-		return nil, fmt.Errorf("graph reader: versions of packages: %w", err)
+		return nil, fmt.Errorf("graph reader: getting package versions: %w", err)
 	}
 	versions := map[string]string{}
 	if err := json.Unmarshal([]byte(out), &versions); err != nil {
-		return nil, fmt.Errorf("graph reader: versions of packages: %w", err)
+		return nil, fmt.Errorf("graph reader: parsing package versions: %w", err)
 	}
 	return versions, nil
 }

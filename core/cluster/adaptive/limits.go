@@ -66,9 +66,9 @@ func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 	}
 	switch {
 	case maximum == 0:
-		err = fmt.Errorf("the maximum is less than one worker, which has %s; raise it, or make the workers smaller", w)
+		err = fmt.Errorf("maximum is less than one worker (%s); raise it or use smaller workers", w)
 	case minimum > maximum:
-		err = fmt.Errorf("the minimum of %s is above the maximum of %d; lower the minimum or raise the maximum", units.Count(minimum, "worker"), maximum)
+		err = fmt.Errorf("minimum of %s exceeds maximum of %d; lower the minimum or raise the maximum", units.Count(minimum, "worker"), maximum)
 	default:
 		return minimum, maximum, nil
 	}
@@ -85,7 +85,7 @@ func checkNumbers(o scaling.Adaptive) error {
 		{"interval", int64(o.Interval)}, {"target_duration", int64(o.TargetDuration)}, {"wait_count", int64(o.WaitCount)},
 	} {
 		if f.value < 0 {
-			return fmt.Errorf("%s is negative; leave it out for the default", f.name)
+			return fmt.Errorf("%s must not be negative; omit it to use the default", f.name)
 		}
 	}
 	return nil
@@ -93,7 +93,7 @@ func checkNumbers(o scaling.Adaptive) error {
 
 func checkMemory(o scaling.Adaptive, w Worker) error {
 	if w.Memory == 0 && (o.MinimumMemory > 0 || o.MaximumMemory > 0) {
-		return errors.New("the workers have no memory limit, so their number cannot follow from an amount of memory; give them a limit, or give numbers of workers")
+		return errors.New("cannot scale by memory because the workers have no memory limit; set a limit or specify worker counts")
 	}
 	return nil
 }

@@ -36,40 +36,32 @@ func (c *Controller) explainEnough(l *state.PoolLoad, have, want int) reason {
 	needed := workersFor(l)
 	switch {
 	case have == want && l.Unsuited != "" && l.Waiting == 0:
-		return reason{unsuited, "tasks wait for a worker that no pool has: they need " + l.Unsuited}
+		return reason{unsuited, "no pool can run the waiting tasks: they need " + l.Unsuited}
 	case needed > want:
 		return reason{atMaximum, fmt.Sprintf("%s; %s would finish it in %s, but the maximum is %d", describeWork(l, have),
 			units.Count(needed, "worker"), timeOn(l, needed), c.maximum)}
 	case needed < want:
 		return reason{forMinimum, "the minimum is " + units.Count(want, "worker")}
 	case want == 0:
-		return reason{noWork, "there is no work"}
+		return reason{noWork, "no pending work"}
 	case memoryIsFull(l) && want == 2*l.Joined:
-		return reason{forMemory, fmt.Sprintf("results fill %d%% of the workers' memory, so there should be twice as many", 100*l.Nbytes/l.MemoryLimit)}
+		return reason{forMemory, fmt.Sprintf("results use %d%% of worker memory; doubling the worker count", 100*l.Nbytes/l.MemoryLimit)}
 	case want == have:
-		return reason{forWork, fmt.Sprintf("%s, which is soon enough", describeWork(l, have))}
+		return reason{forWork, fmt.Sprintf("%s; no more workers needed", describeWork(l, have))}
 	}
-	return reason{forWork, fmt.Sprintf("%s; %s finish it in %s", describeWork(l, have), units.Count(want, "worker"), timeOn(l, want))}
+	return reason{forWork, fmt.Sprintf("%s; %s can finish it in %s", describeWork(l, have), units.Count(want, "worker"), timeOn(l, want))}
 }
 
 // describeWork returns a summary such as "12 tasks waiting, estimated 40s of work on 2 workers".
 func describeWork(l *state.PoolLoad, workers int) string {
-	text := subject(l.Running, "task", "runs", "run")
+	text := units.Count(l.Running, "task") + " running"
 	if l.Waiting > 0 {
-		text = subject(l.Waiting, "task", "waits", "wait")
+		text = units.Count(l.Waiting, "task") + " waiting"
 	}
 	if workers == 0 {
-		return text + ", and there are no workers"
+		return text + ", no workers"
 	}
-	return fmt.Sprintf("%s, and all work takes %s on %s", text, timeOn(l, workers), units.Count(workers, "worker"))
-}
-
-// subject returns for example "1 task waits" or "2 tasks wait".
-func subject(n int, what, one, many string) string {
-	if n == 1 {
-		return units.Count(n, what) + " " + one
-	}
-	return units.Count(n, what) + " " + many
+	return fmt.Sprintf("%s, estimated %s of work on %s", text, timeOn(l, workers), units.Count(workers, "worker"))
 }
 
 // timeOn estimates how long the given number of workers would take to run all tasks.
@@ -89,15 +81,15 @@ func (c *Controller) explainSurplus(o *Observation, missing, unnecessary int, cl
 	case len(closing) > 0 && o.Target > c.maximum:
 		return reason{atMaximum, "the maximum is " + units.Count(c.maximum, "worker")}
 	case len(closing) > 0:
-		return reason{idleForLong, fmt.Sprintf("%s; not needed for %v: %s", need, time.Duration(c.waitCount.current)*c.options.Interval, strings.Join(closing, ", "))}
+		return reason{idleForLong, fmt.Sprintf("%s; unneeded for %v: %s", need, time.Duration(c.waitCount.current)*c.options.Interval, strings.Join(closing, ", "))}
 	case missing > 0:
-		return reason{idleForLong, fmt.Sprintf("%s; there are no more attempts to start %s", need, units.Count(missing, "worker"))}
+		return reason{idleForLong, fmt.Sprintf("%s; no longer trying to start %s", need, units.Count(missing, "worker"))}
 	case unnecessary > 0:
-		return reason{idleForNow, fmt.Sprintf("%s; %s will end if that stays so", need, units.Count(unnecessary, "worker"))}
+		return reason{idleForNow, fmt.Sprintf("%s; %s will be stopped unless the load increases", need, units.Count(unnecessary, "worker"))}
 	case o.Load.Idle > len(o.Load.Closable):
-		return reason{holdData, need + ", but the idle ones hold results for which others have no room"}
+		return reason{holdData, need + ", but the idle workers hold results that do not fit on other workers"}
 	}
-	return reason{stillBusy, need + ", but the others are busy"}
+	return reason{stillBusy, need + ", but the extra workers are busy"}
 }
 
 // describeNeed describes how many workers are required and why.
@@ -108,8 +100,8 @@ func (c *Controller) describeNeed(l *state.PoolLoad) string {
 	case needed < c.minimum:
 		return "the minimum is " + units.Count(c.minimum, "worker")
 	case needed == 0:
-		return "there is no work"
+		return "no pending work"
 	default:
-		return "the work needs " + units.Count(needed, "worker")
+		return "the load requires " + units.Count(needed, "worker")
 	}
 }

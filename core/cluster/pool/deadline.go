@@ -63,7 +63,7 @@ func (p *Pool) retireBeforeDeadlines() {
 		p.warnOfShortTime(end.Sub(w.started))
 		switch {
 		case !w.connected() && connected >= p.target:
-			p.end(w, "its time is nearly over")
+			p.end(w, "approaching its time limit")
 		case w.connected() && (connected >= p.target || p.reached(end.Add(-lead))) && p.reached(w.retryRetiring):
 			names = append(names, w.name)
 		}
@@ -80,5 +80,5 @@ func (p *Pool) warnOfShortTime(length time.Duration) {
 		return
 	}
 	p.warnedOfTime = true
-	p.log(Warn, "each worker is replaced after about %s, because its time is over then; give the workers a longer time limit, unless you want that", units.FormatDuration(length.Round(10*time.Second)))
+	p.log(Warn, "workers reach their time limit and are replaced after about %s; if this is unintended, increase the time limit", units.FormatDuration(length.Round(10*time.Second)))
 }

@@ -41,7 +41,7 @@ func (p *Pool) countFailure(w *worker, reason string) {
 	f.paused = true
 	for _, w := range p.workers {
 		if !w.submitted && w.stage == needed {
-			p.end(w, "the pool pauses")
+			p.end(w, "pool is paused")
 		}
 	}
 	if w == nil {
@@ -75,13 +75,13 @@ func (e LogRead) apply(p *Pool) {
 		return // the pool was scaled in the meantime
 	}
 	if len(e.Lines) > 0 {
-		p.failure.text += "; its last lines:\n  " + strings.Join(e.Lines, "\n  ")
+		p.failure.text += "; last output:\n  " + strings.Join(e.Lines, "\n  ")
 	}
 	p.reportPause()
 }
 
 func (p *Pool) reportPause() {
-	p.failure.text = fmt.Sprintf("no more workers are started after %d failures in a row; scale to try again. The last one: %s", maxFailures, p.failure.text)
+	p.failure.text = fmt.Sprintf("stopped starting workers after %d consecutive failures; scale the pool to retry; last failure: %s", maxFailures, p.failure.text)
 	p.log(Error, "%s", p.failure.text)
 }
 
@@ -104,17 +104,17 @@ func (p *Pool) clearFailure() {
 // describeEnd describes why a job finished.
 func describeEnd(j clustermanager.JobStatus) string {
 	text := map[clustermanager.Cause]string{
-		clustermanager.Succeeded:   "it ended without an error",
-		clustermanager.Cancelled:   "it was cancelled",
+		clustermanager.Succeeded:   "exited without error",
+		clustermanager.Cancelled:   "job was cancelled",
 		clustermanager.Failed:      fmt.Sprintf("exit code %d", j.ExitCode),
 		clustermanager.OutOfMemory: "out of memory",
-		clustermanager.TimeLimit:   "its time was over",
-		clustermanager.NodeLost:    "its machine was lost",
-		clustermanager.Preempted:   "it had to make room for others",
+		clustermanager.TimeLimit:   "time limit reached",
+		clustermanager.NodeLost:    "node was lost",
+		clustermanager.Preempted:   "job was preempted",
 	}[j.Cause]
 	switch {
 	case j.Reason == "" && text == "":
-		return "it is unknown why"
+		return "unknown reason"
 	case j.Reason == "":
 		return text
 	case text == "" || j.Cause == clustermanager.Failed && j.ExitCode == 0 || strings.HasPrefix(j.Reason, text):

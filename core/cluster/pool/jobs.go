@@ -49,7 +49,7 @@ func (JobsChanged) apply(p *Pool) {
 func (e Listed) apply(p *Pool) {
 	p.list.end(p, e.Err)
 	if e.Err != nil { // no new information, so keep the current state
-		p.problems.list = "the manager does not say which jobs there are: " + e.Err.Error()
+		p.problems.list = "cluster manager failed to list jobs: " + e.Err.Error()
 		p.list.wanted = true
 		return
 	}
@@ -72,7 +72,7 @@ func (e Listed) apply(p *Pool) {
 			// A job missing from the list has finished, unless its worker is still
 			// connected. For a cancelled job, ignore the connection: a closing cluster no
 			// longer watches the scheduler.
-			p.jobEnded(w, clustermanager.JobStatus{ID: w.job.ID, State: clustermanager.Ended, Reason: "the manager no longer lists its job"})
+			p.jobEnded(w, clustermanager.JobStatus{ID: w.job.ID, State: clustermanager.Ended, Reason: "job is no longer listed by the cluster manager"})
 		}
 	}
 	p.unknownJobs = p.unknownJobs[:0]
@@ -106,18 +106,18 @@ func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
 	}
 	switch {
 	case wanted:
-		p.log(Info, "worker %s has ended: %s", w.name, w.reason)
+		p.log(Info, "worker %s exited: %s", w.name, w.reason)
 	case w.joined.IsZero():
-		p.countFailure(w, fmt.Sprintf("worker %s did not start: %s", w.name, describeEnd(j)))
+		p.countFailure(w, fmt.Sprintf("worker %s failed to start: %s", w.name, describeEnd(j)))
 	case j.Cause == clustermanager.Succeeded:
 		if staying {
-			p.setTarget(max(0, p.target-1), fmt.Sprintf("worker %s has ended as requested", w.name))
+			p.setTarget(max(0, p.target-1), fmt.Sprintf("worker %s exited as requested", w.name))
 		}
-		p.log(Info, "worker %s has ended as requested", w.name)
+		p.log(Info, "worker %s exited as requested", w.name)
 	case isExpected(j.Cause) && p.now.Sub(w.joined) >= stableTime:
-		p.log(Info, "worker %s is replaced: %s", w.name, describeEnd(j))
+		p.log(Info, "replacing worker %s: %s", w.name, describeEnd(j))
 	default:
-		p.countFailure(w, fmt.Sprintf("worker %s has ended and is replaced: %s", w.name, describeEnd(j)))
+		p.countFailure(w, fmt.Sprintf("worker %s exited and will be replaced: %s", w.name, describeEnd(j)))
 	}
 }
 
@@ -154,9 +154,9 @@ func (p *Pool) replaceUnconnected() {
 		if w.stage != needed || since.IsZero() || p.preparing[w.name] || !p.reached(since.Add(p.settings.JoinTimeout)) {
 			continue
 		}
-		reason := fmt.Sprintf("its process runs, but it has not been connected to the scheduler for %v", p.settings.JoinTimeout)
+		reason := fmt.Sprintf("process is running but has not been connected to the scheduler for %v", p.settings.JoinTimeout)
 		p.end(w, reason)
-		p.countFailure(w, fmt.Sprintf("worker %s is replaced: %s", w.name, reason))
+		p.countFailure(w, fmt.Sprintf("replacing worker %s: %s", w.name, reason))
 	}
 }
 
@@ -164,9 +164,9 @@ func (e RetiredByClient) apply(p *Pool) {
 	for _, name := range e.Names {
 		if w := p.find(name); w != nil && w.stage == needed {
 			if !p.isExpiring(w) {
-				p.setTarget(max(0, p.target-1), fmt.Sprintf("a client has retired worker %s", name))
+				p.setTarget(max(0, p.target-1), fmt.Sprintf("a client retired worker %s", name))
 			}
-			p.end(w, "a client has retired it")
+			p.end(w, "retired by a client")
 		}
 	}
 }
@@ -207,7 +207,7 @@ func (e Cancelled) apply(p *Pool) {
 	p.cancel.end(p, e.Err)
 	p.problems.cancel = ""
 	if e.Err != nil {
-		p.problems.cancel = "the manager does not end jobs: " + e.Err.Error()
+		p.problems.cancel = "cluster manager failed to cancel jobs: " + e.Err.Error()
 		p.giveUp()
 	} else {
 		p.answered = true
@@ -233,7 +233,7 @@ func (p *Pool) giveUp() {
 		return
 	}
 	if len(p.workers) > 0 {
-		p.log(Warn, "%s; jobs that it has started in spite of errors end by themselves without a scheduler", p.problems.cancel)
+		p.log(Warn, "%s; any jobs that started despite the errors will exit when they cannot reach the scheduler", p.problems.cancel)
 	}
 	p.workers = nil
 }

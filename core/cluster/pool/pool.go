@@ -71,7 +71,7 @@ const MaxWorkers = 10_000
 // the pool's maximum.
 func (s Settings) Workers(t scaling.Target) (int, error) {
 	if t.Workers < 0 || t.Cores < 0 || t.Memory < 0 {
-		return 0, fmt.Errorf("cannot scale to %d workers, %d cores and %s of memory; give 0 or more", t.Workers, t.Cores, units.FormatBytes(t.Memory))
+		return 0, fmt.Errorf("cannot scale to %d workers, %d cores and %s of memory: values must not be negative", t.Workers, t.Cores, units.FormatBytes(t.Memory))
 	}
 	n := int64(t.Workers)
 	if t.Cores > 0 {
@@ -79,12 +79,12 @@ func (s Settings) Workers(t scaling.Target) (int, error) {
 	}
 	if t.Memory > 0 {
 		if s.Memory <= 0 {
-			return 0, errors.New("cannot scale by memory: the workers have no memory limit; give them one, or a number of workers or cores")
+			return 0, errors.New("cannot scale by memory because the workers have no memory limit; set a limit, or scale by workers or cores")
 		}
 		n = max(n, divideUp(t.Memory, s.Memory))
 	}
 	if s.Maximum > 0 && n > int64(s.Maximum) {
-		return 0, fmt.Errorf("cannot scale to %d workers: the memory of this machine suffices for at most %d", n, s.Maximum)
+		return 0, fmt.Errorf("cannot scale to %d workers: this machine has enough memory for at most %d", n, s.Maximum)
 	}
 	if n > MaxWorkers {
 		return 0, fmt.Errorf("cannot scale to %d workers: a pool can have at most %d", n, MaxWorkers)
@@ -228,5 +228,5 @@ func (p *Pool) decided(n int, reason string) {
 
 func (e Close) apply(p *Pool) {
 	p.closing, p.dropResults, p.grace = true, true, e.Grace
-	p.setTarget(0, "the cluster closes")
+	p.setTarget(0, "cluster is closing")
 }

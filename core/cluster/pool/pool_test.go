@@ -119,7 +119,7 @@ func TestAPoolPausesAfterFailuresInARow(t *testing.T) {
 		t.Errorf("%d jobs, state %+v", len(w.jobs), s)
 	}
 	last := w.warned[len(w.warned)-1]
-	for _, want := range []string{"after 3 failures in a row", "did not start: exit code 3", "the last line of job-"} {
+	for _, want := range []string{"after 3 consecutive failures", "failed to start: exit code 3", "the last line of job-"} {
 		if !strings.Contains(last, want) || !strings.Contains(s.StartProblem, want) {
 			t.Errorf("message %q, problem %q; want %q", last, s.StartProblem, want)
 		}
@@ -178,7 +178,7 @@ func TestWorkersRetiredByAClientLowerTheTarget(t *testing.T) {
 	if got := w.working(); got != "1 2" || w.p.target != 2 || len(w.jobs) != 3 {
 		t.Errorf("workers %s, target %d, %d jobs", got, w.p.target, len(w.jobs))
 	}
-	if d := w.p.State().Decisions; d[len(d)-1].Reason != "a client has retired worker 0" {
+	if d := w.p.State().Decisions; d[len(d)-1].Reason != "a client retired worker 0" {
 		t.Errorf("decisions %+v", d)
 	}
 }
@@ -192,7 +192,7 @@ func TestWorkersWhoseResultsNobodyCanTakeStay(t *testing.T) {
 	}
 	w.apply(scaleTo(1))
 	w.run(5 * time.Minute) // several attempts
-	if s := w.p.State(); !strings.Contains(s.ScaleDownProblem, "2 workers stay, such as worker") || !strings.Contains(s.ScaleDownProblem, ": it holds x; the pool tries again") || w.working() != "0 1 2" {
+	if s := w.p.State(); !strings.Contains(s.ScaleDownProblem, "2 workers cannot be retired, including worker") || !strings.Contains(s.ScaleDownProblem, ": it holds x; retrying every") || w.working() != "0 1 2" {
 		t.Errorf("workers %s, problem %q", w.working(), s.ScaleDownProblem)
 	}
 	if len(w.warned) != 1 {
@@ -305,7 +305,7 @@ func TestUsersLearnOnceThatWorkersReplaceEachOtherAllTheTime(t *testing.T) {
 	w := newWorld(t, Settings{TimeLimit: 4 * time.Minute, ListInterval: time.Second}, 1)
 	w.apply(scaleTo(2))
 	w.run(30 * time.Minute)
-	if len(w.warned) != 1 || !strings.Contains(w.warned[0], "each worker is replaced after about 4m0s") {
+	if len(w.warned) != 1 || !strings.Contains(w.warned[0], "are replaced after about 4m0s") {
 		t.Errorf("warnings %q", w.warned)
 	}
 }
@@ -334,11 +334,11 @@ func TestAWorkerThatSetsUpPluginsIsNotReplaced(t *testing.T) {
 	for _, m := range []Member{{Name: name, Preparing: true}, {Name: name, Address: "tcp://h:1"}} {
 		p.Apply(now, Connected{Workers: []Member{m}})
 		now = now.Add(10 * time.Minute)
-		if actions := fmt.Sprint(p.Apply(now, Tick{})); strings.Contains(actions, "is replaced") {
+		if actions := fmt.Sprint(p.Apply(now, Tick{})); strings.Contains(actions, "replacing worker") {
 			t.Errorf("%+v: %v", m, actions)
 		}
 	}
-	if actions := fmt.Sprint(p.Apply(now, Connected{})); !strings.Contains(actions, "is replaced") {
+	if actions := fmt.Sprint(p.Apply(now, Connected{})); !strings.Contains(actions, "replacing worker") {
 		t.Errorf("a worker that does not come: %v", actions)
 	}
 }
@@ -358,7 +358,7 @@ func TestAPoolClosesWhenItsManagerHasNeverWorked(t *testing.T) {
 		if left := len(p.State().Workers); (left == 0) == works {
 			t.Errorf("works %v: %d workers are left", works, left)
 		}
-		if warned := strings.Contains(fmt.Sprint(actions), "does not end jobs: sbatch is not installed; jobs that"); warned == works {
+		if warned := strings.Contains(fmt.Sprint(actions), "failed to cancel jobs: sbatch is not installed; any jobs that"); warned == works {
 			t.Errorf("works %v: got %v", works, actions)
 		}
 	}
@@ -413,7 +413,7 @@ func TestTargetsAreLimited(t *testing.T) {
 	for _, target := range []scaling.Target{
 		{Workers: 1_000_000_000}, {Workers: math.MaxInt}, {Cores: math.MaxInt}, {Memory: math.MaxInt64}, {Workers: 1, Cores: math.MaxInt},
 	} {
-		if n, err := here.Workers(target); err == nil || !strings.Contains(err.Error(), "the memory of this machine suffices for at most 100") {
+		if n, err := here.Workers(target); err == nil || !strings.Contains(err.Error(), "this machine has enough memory for at most 100") {
 			t.Errorf("%+v on this machine: %d workers, %v", target, n, err)
 		}
 		if n, err := elsewhere.Workers(target); err == nil || !strings.Contains(err.Error(), "a pool can have at most 10000") {

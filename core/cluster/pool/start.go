@@ -68,7 +68,7 @@ func (p *Pool) submitJobs() {
 func (e Submitted) apply(p *Pool) {
 	p.submit.end(p, e.Err)
 	if e.Err != nil { // the jobs may exist anyway, so retry with the same ones
-		p.countFailure(nil, "the manager does not accept jobs: "+e.Err.Error())
+		p.countFailure(nil, "cluster manager failed to submit jobs: "+e.Err.Error())
 		return
 	}
 	p.answered = true

@@ -26,7 +26,7 @@ func (p *Pool) endSurplus() {
 		if surplus == 0 || w.connected() {
 			break
 		}
-		p.end(w, "the pool is scaled down")
+		p.end(w, "pool was scaled down")
 		surplus--
 	}
 	if surplus == 0 || p.choose.busy || !p.retire.ready(p) {
@@ -43,9 +43,9 @@ func (p *Pool) endSurplus() {
 
 func (p *Pool) endAll() {
 	p.stopRetiring()
-	reason := "all workers are to end"
+	reason := "stopping all workers"
 	if p.closing {
-		reason = "the cluster closes"
+		reason = "cluster is closing"
 	}
 	for _, w := range p.workers {
 		if w.stage == needed || w.stage == retiring {
@@ -115,7 +115,7 @@ func (p *Pool) retireWorkers(names []string) {
 	var found []string
 	for _, w := range p.workers { // ordered by number
 		if slices.Contains(names, w.name) {
-			w.stage, w.reason = retiring, "it hands its results to others"
+			w.stage, w.reason = retiring, "transferring results to other workers"
 			found = append(found, w.name)
 		}
 	}
@@ -145,7 +145,7 @@ func (e Retired) apply(p *Pool) {
 		names = append(names, w.name)
 		reason, stays := e.Kept[w.name]
 		if e.Err == nil && !stays {
-			p.end(w, "it has retired")
+			p.end(w, "retired")
 			continue
 		}
 		w.stage, w.reason = needed, reason
@@ -158,7 +158,7 @@ func (e Retired) apply(p *Pool) {
 	case interrupted || len(names) == 0:
 		return
 	case e.Err != nil:
-		p.scaleDownProblem = fmt.Sprintf("retire the workers %s: %v; the pool tries again every %v", strings.Join(names, ", "), e.Err, retireDelay)
+		p.scaleDownProblem = fmt.Sprintf("failed to retire workers %s: %v; retrying every %v", strings.Join(names, ", "), e.Err, retireDelay)
 	case len(kept) > 0:
 		p.scaleDownProblem = describeKept(kept, e.Kept[kept[0]])
 	default:
@@ -173,10 +173,10 @@ func (e Retired) apply(p *Pool) {
 // describeKept explains why workers could not be retired. reason applies to the first
 // worker; the pool's state has the others.
 func describeKept(names []string, reason string) string {
-	text := "worker " + names[0] + " stays"
+	text := "worker " + names[0] + " cannot be retired"
 	if len(names) > 1 {
-		text = fmt.Sprintf("%d workers stay, such as worker %s", len(names), names[0])
+		text = fmt.Sprintf("%d workers cannot be retired, including worker %s", len(names), names[0])
 	}
-	return fmt.Sprintf("%s: %s; the pool tries again every %v; if you do not want to wait, scale to a number of workers that can hold the data, or to 0",
+	return fmt.Sprintf("%s: %s; retrying every %v; to avoid waiting, scale to enough workers to hold the data, or to 0",
 		text, reason, retireDelay)
 }

@@ -184,7 +184,7 @@ func (w *worker) view() scaling.Worker {
 	case w.connected():
 		v.State = scaling.Running
 	case !w.joined.IsZero():
-		v.State, v.Reason = scaling.Starting, "it was lost, and its process may be starting again"
+		v.State, v.Reason = scaling.Starting, "connection lost; the process may be restarting"
 	case w.job.State == clustermanager.Running, w.job.State == clustermanager.Starting:
 		v.State = scaling.Starting
 	}
