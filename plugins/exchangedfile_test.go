@@ -30,10 +30,10 @@ func TestAFileThatAnotherUserHasExchangedIsNotExecutedAtARestart(t *testing.T) {
 	exchange(0o755, os.Getuid())
 	f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.Command, c.Restart.MaxRestarts = path, 1 })
 	w := f.start(t, "mycustom", fakeclass.Plain)
-	want := "may be changed by every user"
+	want := "is world-writable"
 	if os.Getuid() == 0 {
 		exchange(0o755, 12345)
-		want = "belongs to user 12345"
+		want = "is owned by uid 12345"
 	} else {
 		exchange(0o777, os.Getuid())
 	}

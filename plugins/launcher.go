@@ -81,7 +81,8 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 		l.printer = printer.New(s.Output)
 	}
 	l.catalog = catalog.Catalog{
-		Kind: kind, Commands: map[string]string{}, Override: map[string]bool{}, HasChecksum: map[string]bool{}, Versions: map[string]string{}, NotInstalled: map[string]string{},
+		Kind: kind, Commands: map[string]string{}, Override: map[string]bool{}, HasChecksum: map[string]bool{},
+		Versions: map[string]string{}, NotInstalled: map[string]string{},
 		VersionOf: (&versions{kind: kind, spec: l.launchSpec, known: map[string]knownVersion{}}).of,
 		Places:    catalog.DefaultPlaces(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"), l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME")),
 	}

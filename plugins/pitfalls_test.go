@@ -112,7 +112,7 @@ func TestOtherSystemsAreRefused(t *testing.T) {
 	}
 	for _, want := range []string{
 		"//go:build !unix\n", "Reason: ReasonSpawn, Err: errUnix}",
-		"worker and plugin processes need a unix system; use worker class threadpool",
+		"worker and plugin processes require a Unix system; use the in-process threadpool worker class",
 	} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("../sdk/helper/process/start_other.go lacks %q", want)

@@ -15,7 +15,8 @@ func TestSettingsKeepTheTextsOfConfigurationsInJSON(t *testing.T) {
 	s := Settings{
 		Strict: true,
 		Classes: map[string]ClassSettings{
-			"a": {Command: "/a", Config: map[string]any{"version": version, "list": []any{"x", version}}}, "b": {Config: map[string]any{"n": json.Number("12345678901234567890")}},
+			"a": {Command: "/a", Config: map[string]any{"version": version, "list": []any{"x", version}}},
+			"b": {Config: map[string]any{"n": json.Number("12345678901234567890")}},
 		},
 		Protocols: map[string]ProtocolSettings{"p": {Run: RunProcess, ClassSettings: ClassSettings{Config: map[string]any{"version": version}}}},
 		Managers:  map[string]ManagerSettings{"m": {}},

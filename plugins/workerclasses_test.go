@@ -159,7 +159,8 @@ func TestOnlyWorkersThatFailAreRestarted(t *testing.T) {
 	}
 	w = f.start(t, "mycustom", fakeclass.Fails)
 	done(t, w)
-	if err := w.Err(); err == nil || !strings.Contains(err.Error(), fakeclass.ErrFailed.Error()) || !strings.Contains(err.Error(), "given up after more than 1 ends") {
+	if err := w.Err(); err == nil || !strings.Contains(err.Error(), fakeclass.ErrFailed.Error()) ||
+		!strings.Contains(err.Error(), "giving up after more than 1 exits") {
 		t.Errorf("ended with %v", err)
 	}
 	for range 2 {

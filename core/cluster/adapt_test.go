@@ -175,7 +175,8 @@ func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
 	defer cancel()
 	byLoad := &scaling.Adaptive{Maximum: 2, Interval: 50 * time.Millisecond}
 	c, err := Local(ctx, LocalOptions{WorkerClass: worker.Threadpool, Threads: 1, Pools: []PoolOptions{
-		{Name: "cpu", Workers: 1}, {Name: "gpu", Adapt: byLoad, Workers: NoWorkers, Resources: map[string]float64{"GPU": 1}}, {Name: "big", Adapt: byLoad, Workers: NoWorkers},
+		{Name: "cpu", Workers: 1}, {Name: "gpu", Adapt: byLoad, Workers: NoWorkers, Resources: map[string]float64{"GPU": 1}},
+		{Name: "big", Adapt: byLoad, Workers: NoWorkers},
 	}})
 	if err != nil {
 		t.Fatal(err)

@@ -44,11 +44,11 @@ func TestWhereTheSchedulerListensFollowsFromTheOptions(t *testing.T) {
 		}
 	}
 	for want, o := range map[string]LocalOptions{
-		`host and interface "lo"`:     {Host: "127.0.0.1", Interface: "lo"},
-		"there are: ":                 {Interface: "no-such-card"},
-		"IPv6":                        {Host: "::1:8786"},
-		"invalid SchedulerPort 70000": {SchedulerPort: 70000},
-		"Host: comm: address \" \"":   {Host: " "},
+		`host conflicts with interface "lo"`: {Host: "127.0.0.1", Interface: "lo"},
+		"available interfaces: ":             {Interface: "no-such-card"},
+		"IPv6":                               {Host: "::1:8786"},
+		"invalid SchedulerPort 70000":        {SchedulerPort: 70000},
+		"Host: comm: address \" \"":          {Host: " "},
 		`invalid Scheduler.DashboardAddress "localhost": expected host:port`: {Scheduler: scheduler.Options{DashboardAddress: "localhost"}},
 		`Worker.DashboardAddress: comm: address "8790"`:                      {Worker: worker.Options{DashboardAddress: "8790"}},
 		"cannot be combined with Host":                                       {Host: "10.0.0.1", Scheduler: scheduler.Options{Listen: []string{"tcp://"}}},
@@ -59,8 +59,10 @@ func TestWhereTheSchedulerListensFollowsFromTheOptions(t *testing.T) {
 		`set Manager to "kubernetes"`:                                        {WorkerClass: "dask_kubernetes.operator.KubeCluster"},
 		`set Pools[a].Manager to "local"`:                                    {Pools: []PoolOptions{{Name: "a", WorkerClass: "LocalCluster"}}},
 		`did you mean "run"?`:                                                {Worker: worker.Options{BlockedHandlers: []string{"runn"}}},
-		`since a nanny has no such`:                                          {Plugins: plugins.Settings{Nanny: plugins.NannySettings{BlockedHandlers: []string{"gather"}}}},
-		"protocol inproc has no host":                                        {Protocol: "inproc", Host: "10.0.0.1"},
+		`a nanny has no such`: {
+			Plugins: plugins.Settings{Nanny: plugins.NannySettings{BlockedHandlers: []string{"gather"}}},
+		},
+		"inproc protocol does not take a host": {Protocol: "inproc", Host: "10.0.0.1"},
 	} {
 		o.Logger = hclog.NewNullLogger()
 		if got, _, err := o.withDefaults(machine.Capacity{Cores: 2}); err == nil || !strings.Contains(err.Error(), want) {

@@ -127,7 +127,8 @@ func replay(register wire.Msg) func(*attacker) error {
 			return fmt.Errorf("with the token: %w", err)
 		}
 		answer, err := a.send(r.sent.Bytes())
-		if err == nil && (!bytes.Contains(answer, []byte("another token")) || bytes.Contains(answer, []byte("stream-start")) || bytes.Contains(answer, []byte("heartbeat-interval"))) {
+		if err == nil && (!bytes.Contains(answer, []byte("a different token")) ||
+			bytes.Contains(answer, []byte("stream-start")) || bytes.Contains(answer, []byte("heartbeat-interval"))) {
 			err = fmt.Errorf("the server answers %q", answer)
 		}
 		return err

@@ -132,7 +132,7 @@ var (
 	}
 )
 
-const noToken = "accepts only its own user"
+const noToken = "only accepts local processes of the same user"
 
 func TestAClusterSurvivesAttacks(t *testing.T) {
 	token := security.Options{Token: strings.Repeat("t", 20)}
@@ -232,7 +232,7 @@ func TestWorkersAndNanniesWithAnotherTokenEndAtOnce(t *testing.T) {
 	defer func() { _ = classes.Close(context.WithoutCancel(t.Context())) }()
 	o := worker.StartOptions{Scheduler: c.SchedulerAddress(), NThreads: 1}
 	o.Security.Token = strings.Repeat("x", 20)
-	if w, err := classes.StartWorker(t.Context(), worker.Threadpool, true, o); err == nil || !strings.Contains(err.Error(), "another token") {
+	if w, err := classes.StartWorker(t.Context(), worker.Threadpool, true, o); err == nil || !strings.Contains(err.Error(), "a different token") {
 		t.Errorf("the worker %v: %v", w, err)
 	}
 	n, err := nanny.Start(t.Context(), nanny.Settings{Scheduler: c.SchedulerAddress(), Transports: far, Security: o.Security, Logger: hclog.NewNullLogger()})

@@ -38,7 +38,8 @@ func TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded(t *testing.T) {
 	defer func() { _ = host.Close(ctx) }()
 	var workers [2]worker.Handle
 	for i := range workers {
-		if workers[i], err = host.StartWorker(ctx, worker.Subprocess, false, worker.StartOptions{Scheduler: s.Address(), Name: strconv.Itoa(i), NThreads: 1}); err != nil {
+		if workers[i], err = host.StartWorker(ctx, worker.Subprocess, false,
+			worker.StartOptions{Scheduler: s.Address(), Name: strconv.Itoa(i), NThreads: 1}); err != nil {
 			t.Fatal(err)
 		}
 	}

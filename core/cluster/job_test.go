@@ -116,7 +116,9 @@ func newStrictScheduler(t *testing.T) *scheduler.Scheduler {
 }
 
 // startJobs starts a scheduler and submits jobs to the subprocess manager.
-func startJobs(t *testing.T, settings plugins.Settings, o jobOptions, jobs ...clustermanager.Job) (*scheduler.Scheduler, clustermanager.Manager, *testoutput.Buffer) {
+func startJobs(
+	t *testing.T, settings plugins.Settings, o jobOptions, jobs ...clustermanager.Job,
+) (*scheduler.Scheduler, clustermanager.Manager, *testoutput.Buffer) {
 	t.Helper()
 	s := newStrictScheduler(t)
 	printed := new(testoutput.Buffer)

@@ -60,7 +60,8 @@ func TestAddedWorkersGetAnEvenShareOfTheMemory(t *testing.T) {
 
 func TestTheMachineLimitsTheNumberOfWorkers(t *testing.T) {
 	c, _ := startFake(t, LocalOptions{Workers: 1, WorkerClass: worker.Threadpool})
-	if err := c.ScaleTo("", scaling.Target{Workers: 1_000_000_000}); err == nil || !strings.Contains(err.Error(), "enough memory for at most 128") || c.Pools()[0].Target != 1 {
+	if err := c.ScaleTo("", scaling.Target{Workers: 1_000_000_000}); err == nil ||
+		!strings.Contains(err.Error(), "enough memory for at most 128") || c.Pools()[0].Target != 1 {
 		t.Errorf("scale: %v, %+v", err, c.Pools()[0])
 	}
 	_, _, err := (LocalOptions{Workers: 1_000_000_000}).withDefaults(machine.Capacity{Cores: 8, Memory: 8 << 30})

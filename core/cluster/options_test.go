@@ -23,12 +23,14 @@ func TestAClusterFitsTheMachine(t *testing.T) {
 		workers, threads int
 		memory           int64
 	}{
-		"no options":                    {LocalOptions{}, "subprocess", "tcp://127.0.0.1:0", 4, 2, 2 << 30},
-		"in this process":               {LocalOptions{WorkerClass: worker.Threadpool}, "threadpool", "inproc://", 1, 8, 8 << 30},
-		"Dask's Worker":                 {LocalOptions{WorkerClass: "distributed.Worker"}, "threadpool", "inproc://", 1, 8, 8 << 30},
-		"Dask's Nanny":                  {LocalOptions{WorkerClass: "Nanny"}, "subprocess", "tcp://127.0.0.1:0", 4, 2, 2 << 30},
-		"a plugin":                      {LocalOptions{WorkerClass: "mycustom", Workers: 2}, "mycustom", "tcp://127.0.0.1:0", 2, 4, 4 << 30},
-		"in this process, with clients": {LocalOptions{WorkerClass: worker.Threadpool, Scheduler: listen("tcp://127.0.0.1:8786")}, "threadpool", "tcp://127.0.0.1:8786", 1, 8, 8 << 30},
+		"no options":      {LocalOptions{}, "subprocess", "tcp://127.0.0.1:0", 4, 2, 2 << 30},
+		"in this process": {LocalOptions{WorkerClass: worker.Threadpool}, "threadpool", "inproc://", 1, 8, 8 << 30},
+		"Dask's Worker":   {LocalOptions{WorkerClass: "distributed.Worker"}, "threadpool", "inproc://", 1, 8, 8 << 30},
+		"Dask's Nanny":    {LocalOptions{WorkerClass: "Nanny"}, "subprocess", "tcp://127.0.0.1:0", 4, 2, 2 << 30},
+		"a plugin":        {LocalOptions{WorkerClass: "mycustom", Workers: 2}, "mycustom", "tcp://127.0.0.1:0", 2, 4, 4 << 30},
+		"in this process, with clients": {
+			LocalOptions{WorkerClass: worker.Threadpool, Scheduler: listen("tcp://127.0.0.1:8786")}, "threadpool", "tcp://127.0.0.1:8786", 1, 8, 8 << 30,
+		},
 		"two workers in this process":   {LocalOptions{WorkerClass: worker.Threadpool, Workers: 2, MemoryLimit: "0"}, "threadpool", "inproc://", 2, 4, 0},
 		"no processes":                  {LocalOptions{Processes: new(false)}, "threadpool", "inproc://", 1, 8, 8 << 30},
 		"processes in spite of a class": {LocalOptions{Processes: new(true), WorkerClass: "Worker"}, "subprocess", "tcp://127.0.0.1:0", 4, 2, 2 << 30},
@@ -41,7 +43,8 @@ func TestAClusterFitsTheMachine(t *testing.T) {
 			continue
 		}
 		p := pools[0]
-		if p.WorkerClass != c.class || o.Scheduler.Listen[0] != c.listen || p.Workers != c.workers || p.worker.NThreads != c.threads || p.worker.MemoryLimit != c.memory {
+		if p.WorkerClass != c.class || o.Scheduler.Listen[0] != c.listen || p.Workers != c.workers ||
+			p.worker.NThreads != c.threads || p.worker.MemoryLimit != c.memory {
 			t.Errorf("%s: %d workers of class %s with %d threads and %d bytes, scheduler at %s; want %+v",
 				name, p.Workers, p.WorkerClass, p.worker.NThreads, p.worker.MemoryLimit, o.Scheduler.Listen[0], c)
 		}
@@ -53,8 +56,8 @@ func TestOptionsThatCannotWorkAreRefused(t *testing.T) {
 		"Scheduler.Listen uses inproc, which worker processes cannot connect to": {Scheduler: scheduler.Options{Listen: []string{"inproc://"}}},
 		`Processes conflicts with worker class "subprocess"`:                     {Processes: new(false), WorkerClass: "Nanny"},
 		`Processes runs workers in this process, but Manager is "ssh"`:           {Processes: new(false), Manager: "ssh"},
-		"Workers is -2":                         {Workers: -2},
-		"Threads is -1":                         {Threads: -1},
+		"Workers (-2)":                          {Workers: -2},
+		"Threads (-1)":                          {Threads: -1},
 		"Workers (5) exceeds Adapt.Maximum (3)": {Workers: 5, Adapt: &scaling.Adaptive{Minimum: 1, Maximum: 3}},
 		"unknown unit":                          {MemoryLimit: "5 parsecs"},
 		`did you mean "1.5GiB"?`:                {MemoryLimit: "1.5"},

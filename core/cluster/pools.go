@@ -21,7 +21,8 @@ func (c *LocalCluster) Pools() []scaling.Pool {
 		out[i] = scaling.Pool{
 			Name: p.settings.Name, Manager: p.settings.Manager, WorkerClass: p.settings.WorkerClass,
 			Threads: p.settings.knownThreads(), MemoryLimit: p.settings.worker.MemoryLimit,
-			Target: s.Target, Workers: s.Workers, Decisions: s.Decisions, Adaptive: p.adaptive(), Paused: s.Paused, Problem: cmp.Or(s.StartProblem, s.ScaleDownProblem, s.ManagerProblem),
+			Target: s.Target, Workers: s.Workers, Decisions: s.Decisions, Adaptive: p.adaptive(), Paused: s.Paused,
+			Problem: cmp.Or(s.StartProblem, s.ScaleDownProblem, s.ManagerProblem),
 		}
 	}
 	return out

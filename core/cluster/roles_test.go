@@ -77,7 +77,7 @@ func TestABusyProgramAnswersTheFirstInterrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 	line, err := bufio.NewReader(messages).ReadString('\n')
-	if line != "gdask: closing; interrupt again to kill\n" {
+	if line != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("it says %q, %v", line, err)
 	}
 	_ = in.Close()
@@ -128,8 +128,8 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 		{"gdask.Main", `JOB_OPTIONS={"Class":"missing"} JOB_WORKER=one`, user}, // does not support workers
 		{"gdask.Main", "PROGRAM_SOCKET=/no/socket PROGRAM_TOKEN=x LIFELINE=3", host},
 		{"gdask.Main", "PROGRAM_SOCKET=/no/socket PROGRAM_TOKEN=x PLUGIN=worker LIFELINE=3", host},
-		{"gdask.Main", "PLUGIN=worker LIFELINE=3", "is named as a plugin, but its main begins with gdask.Main"},
-		{"gdask.Main", "PLUGIN=comm describe", "is named as a plugin, but its main begins with gdask.Main"},
+		{"gdask.Main", "PLUGIN=worker LIFELINE=3", "is configured as a plugin but calls gdask.Main"},
+		{"gdask.Main", "PLUGIN=comm describe", "is configured as a plugin but calls gdask.Main"},
 
 		{"sdk.Serve", "", "is started by gdask, not by hand"},
 		{"sdk.Serve", "PROGRAM_SOCKET=/no/socket PROGRAM_TOKEN=x", "is started by gdask, not by hand"},

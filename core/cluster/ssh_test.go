@@ -69,7 +69,8 @@ func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
 	lost := slices.Index(hosts.Names, c.Workers()[0].Host)
 	hosts.SwitchOff(lost)
 	awaitPool(ctx, t, c, "another worker", func(p scaling.Pool) bool {
-		return len(p.Workers) == 3 && !slices.ContainsFunc(p.Workers, func(w scaling.Worker) bool { return w.Host == hosts.Names[lost] || w.State != scaling.Running })
+		return len(p.Workers) == 3 && !slices.ContainsFunc(p.Workers,
+			func(w scaling.Worker) bool { return w.Host == hosts.Names[lost] || w.State != scaling.Running })
 	})
 	if _, err := inJob.Submit(client, "hello from a host").Result(ctx); err != nil {
 		t.Error(err)

@@ -27,8 +27,8 @@ import (
 // crashes and memory exhaustion. When the program exits for any reason, the other
 // processes exit too.
 //
-// Its methods behave like those of [LocalCluster] and are safe for concurrent use. Call
-// Close when done.
+// Its methods behave as documented on [LocalCluster] and are safe for concurrent use.
+// Call Close when done.
 type SubprocessCluster struct {
 	options     LocalOptions
 	transports  *comm.Set

@@ -132,8 +132,8 @@ func TestTheSchedulersProcessDies(t *testing.T) {
 		signal syscall.Signal
 		want   string
 	}{
-		"killed": {syscall.SIGKILL, "ended unexpectedly: signal: killed; its last lines:"},
-		"frozen": {syscall.SIGSTOP, "ended unexpectedly: it was frozen: the system has kept process"},
+		"killed": {syscall.SIGKILL, "exited unexpectedly: signal: killed; last output:"},
+		"frozen": {syscall.SIGSTOP, "exited unexpectedly: process was frozen: process "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -174,7 +174,7 @@ func TestAProcessThatFreezesAsItStarts(t *testing.T) {
 	withMain(t)
 	_, err := startSubprocess(t.Context(), LocalOptions{Scheduler: scheduler.Options{Preload: hook.Preload{Names: []string{freeze.Name()}}}},
 		300*time.Millisecond)
-	if err == nil || !strings.Contains(err.Error(), "the system has kept process") {
+	if err == nil || !strings.Contains(err.Error(), "has been suspended for") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -306,7 +306,8 @@ func TestOptionsThatCannotBeSent(t *testing.T) {
 	}
 	rules := state.DefaultConfig()
 	rules.WorkerSaturation = math.Inf(1)
-	if _, err := encodeOptions(LocalOptions{Scheduler: scheduler.Options{State: &rules}, Security: security.Options{Token: "x"}}); err != nil || !math.IsInf(rules.WorkerSaturation, 1) {
+	if _, err := encodeOptions(LocalOptions{Scheduler: scheduler.Options{State: &rules},
+		Security: security.Options{Token: "x"}}); err != nil || !math.IsInf(rules.WorkerSaturation, 1) {
 		t.Errorf("no limit for workers: %v", err)
 	}
 }

@@ -305,7 +305,8 @@ func within(ctx context.Context, call func() error) error {
 // report notifies the scheduler that a worker exited. It skips unexpected exits of local
 // workers, which OnExit has already reported in more detail.
 func (p *workerPool) report(r pool.Report) {
-	e := state.WorkerExit{Address: r.Worker.Address, Expected: r.Expected, ExitCode: r.Job.ExitCode, OOM: r.Job.Cause == clustermanager.OutOfMemory, Reason: string(r.Job.Cause)}
+	e := state.WorkerExit{Address: r.Worker.Address, Expected: r.Expected, ExitCode: r.Job.ExitCode,
+		OOM: r.Job.Cause == clustermanager.OutOfMemory, Reason: string(r.Job.Cause)}
 	if r.Expected {
 		e.Pid = r.Worker.Pid // override the report from the worker's own supervisor
 	} else if p.settings.isLocal() {

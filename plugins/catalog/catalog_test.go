@@ -81,7 +81,7 @@ func TestSymbolicLinksAreFollowed(t *testing.T) {
 		t.Errorf("%+v, %v", e, err)
 	}
 	put(t, target, 0o777)
-	if _, err := c.Resolve("linked"); err == nil || !strings.Contains(err.Error(), target+" may be changed by every user") {
+	if _, err := c.Resolve("linked"); err == nil || !strings.Contains(err.Error(), target+" is world-writable") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -101,7 +101,7 @@ func TestResolveErrorsSayWhatToDo(t *testing.T) {
 	c := workers(dir, twin)
 	c.Commands = map[string]string{"relative": "bin/x", "gone": "/does/not/exist", "subprocess": file(dir, "mycustom")}
 	for name, want := range map[string][]string{
-		"open":                     {"may be changed by every user", "chmod o-w"},
+		"open":                     {"is world-writable", "chmod o-w"},
 		"plain":                    {"is not executable", "chmod +x"},
 		"folder":                   {"is not a regular file"},
 		"twice":                    {"is ambiguous", file(dir, "twice"), file(twin, "twice"), "plugins.worker.twice.cmd"},
@@ -193,7 +193,8 @@ func TestListHasAllPluginsWithTheirProblems(t *testing.T) {
 	if want := []string{"Not_A_Name", "bad", "good", "mine", "subprocess", "threadpool", "threadpool"}; !slices.Equal(names, want) {
 		t.Errorf("listed are %q, want %q", names, want)
 	}
-	if len(problems) != 3 || !strings.Contains(problems["Not_A_Name"], "rename the file to gdask-plugin-worker-not-a-name") || !strings.Contains(problems["bad"], "every user") || !strings.Contains(problems["threadpool"], "replace the built-in") {
+	if len(problems) != 3 || !strings.Contains(problems["Not_A_Name"], "rename the file to gdask-plugin-worker-not-a-name") ||
+		!strings.Contains(problems["bad"], "world-writable") || !strings.Contains(problems["threadpool"], "replace the built-in") {
 		t.Errorf("problems: %q", problems)
 	}
 }
@@ -287,7 +288,7 @@ func TestFilesThatCannotBeUsedAreNoConflict(t *testing.T) {
 		t.Errorf("%+v, %v", e, err)
 	}
 	c.Override["threadpool"] = true
-	if _, err := c.Resolve("threadpool"); err == nil || !strings.Contains(err.Error(), "every user") {
+	if _, err := c.Resolve("threadpool"); err == nil || !strings.Contains(err.Error(), "world-writable") {
 		t.Errorf("got %v", err)
 	}
 }

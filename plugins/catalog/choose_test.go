@@ -62,7 +62,8 @@ func TestTheConfiguredVersionChoosesAmongSeveralFiles(t *testing.T) {
 	}
 	c.Versions["mycustom"] = "2"
 	_, err := c.Resolve("mycustom")
-	for _, want := range []string{"version 2 is required", file(a, "mycustom") + " (version 0.1.2)", broken + " (failed to start: exit code 3)", "plugins.worker.mycustom.version"} {
+	for _, want := range []string{"version 2 is required", file(a, "mycustom") + " (version 0.1.2)",
+		broken + " (failed to start: exit code 3)", "plugins.worker.mycustom.version"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is missing in %v", want, err)
 		}

@@ -15,7 +15,7 @@ import (
 
 func TestAPythonThatOthersCanChangeIsReported(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "python3")
-	for mode, want := range map[os.FileMode]string{0o755: "", 0o777: path + " may be changed by every user"} {
+	for mode, want := range map[os.FileMode]string{0o755: "", 0o777: path + " is world-writable"} {
 		if err := errors.Join(os.WriteFile(path, nil, 0o700), os.Chmod(path, mode)); err != nil {
 			t.Fatal(err)
 		}

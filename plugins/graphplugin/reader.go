@@ -175,7 +175,9 @@ func readParts(ctx context.Context, c graphv1.LargeGraphClient, frames [][]byte)
 // callReader calls the process, starting it if necessary. If the process dies during the
 // call, callReader retries once with a new one, since another client's graph may have
 // caused the crash. explain converts the call's error to a user-facing one.
-func callReader[T any](ctx context.Context, r *Reader, explain func(error) error, call func(context.Context, *grpc.ClientConn) (T, error)) (answer T, err error) {
+func callReader[T any](
+	ctx context.Context, r *Reader, explain func(error) error, call func(context.Context, *grpc.ClientConn) (T, error),
+) (answer T, err error) {
 	for attempt := 1; ; attempt++ {
 		p, err := r.process(ctx)
 		if err != nil {

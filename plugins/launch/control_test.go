@@ -19,7 +19,8 @@ import (
 func TestAPanicOfAConfigurationIsOneLineAndItsStackIsLogged(t *testing.T) {
 	s, log := spec(t, "configure-panic")
 	_, err := StartConfigured(t.Context(), s)
-	if err == nil || !strings.Contains(err.Error(), "panic: boom in configure (") || !strings.Contains(err.Error(), "main_test.go:") || strings.Contains(err.Error(), "\n") {
+	if err == nil || !strings.Contains(err.Error(), "panic: boom in configure (") ||
+		!strings.Contains(err.Error(), "main_test.go:") || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %v", err)
 	}
 	if text := log.String(); !strings.Contains(text, "[DEBUG]") || !strings.Contains(text, "runtime/debug.Stack") {
@@ -34,7 +35,8 @@ func TestAConfigurationThatIsNotTakenInTimeHasASentence(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	err := p.Configure(ctx, nil, "info")
-	if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonConfig || !strings.Contains(err.Error(), "did not accept its configuration in time; the function") {
+	if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonConfig ||
+		!strings.Contains(err.Error(), "did not accept its configuration in time; the function") {
 		t.Errorf("got %v", err)
 	}
 }

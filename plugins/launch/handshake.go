@@ -148,7 +148,8 @@ func (l handshakeLine) checkVersion() error {
 		if isNewer(v.has, strconv.Itoa(v.known)) {
 			update = "gdask or use an older version of the plugin"
 		}
-		return &versionError{fmt.Sprintf("plugin supports only version %s of %s, but this gdask (%s) requires version %d; update %s", v.has, v.what, sdk.Version, v.known, update)}
+		return &versionError{fmt.Sprintf("plugin supports only version %s of %s, but this gdask (%s) requires version %d; update %s",
+			v.has, v.what, sdk.Version, v.known, update)}
 	}
 	return nil
 }

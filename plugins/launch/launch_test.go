@@ -133,7 +133,8 @@ func TestStartErrorsHaveTheirReason(t *testing.T) {
 	}{
 		{"notaplugin", nil, process.ReasonHandshake, "listening on :80"},
 		{"notaplugin", nil, process.ReasonHandshake, "I am a web server"},
-		{"notaplugin", nil, process.ReasonHandshake, "exited before the handshake (exit code 0); worker processes re-execute this program, so main must call cluster.Main"},
+		{"notaplugin", nil, process.ReasonHandshake,
+			"exited before the handshake (exit code 0); worker processes re-execute this program, so main must call cluster.Main"},
 		{"crash", nil, process.ReasonHandshake, "boom at start"},
 		{"silent", func(s *Spec) { s.StartTimeout = 300 * time.Millisecond }, process.ReasonTimeout, "no handshake (start-timeout is 300ms): process "},
 		{"plain", func(s *Spec) { s.Path = "/nonexistent/plugin" }, process.ReasonSpawn, "no such file"},

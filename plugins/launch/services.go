@@ -101,7 +101,8 @@ func (s service) missing(d *pluginv1.DescribeResponse) error {
 		if d.SdkVersion != "" && d.SdkVersion != sdk.Version {
 			update += " to " + d.SdkVersion + " or newer"
 		}
-		return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; %s, or use an older version of the plugin", d.Version, strings.Join(others, " and "), knows, update)}
+		return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; %s, or use an older version of the plugin",
+			d.Version, strings.Join(others, " and "), knows, update)}
 	}
 	return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; update the plugin", d.Version, strings.Join(others, " and "), knows)}
 }

@@ -186,7 +186,8 @@ func TestStartErrorsTellARefusalFromAnExit(t *testing.T) {
 		want   []string
 	}{
 		{fakeclass.Refuse, nil, process.ReasonStart, codes.FailedPrecondition, nil, []string{`plugin "mycustom"`, fakeclass.ErrRefused.Error()}},
-		{fakeclass.Exit, nil, process.ReasonExit, codes.Unavailable, &process.Exit{Code: 7}, []string{"exited during startup (exit code 7)", "worker exit of mycustom starts"}},
+		{fakeclass.Exit, nil, process.ReasonExit, codes.Unavailable, &process.Exit{Code: 7},
+			[]string{"exited during startup (exit code 7)", "worker exit of mycustom starts"}},
 		{fakeclass.Plain, map[string]any{"modell": "x"}, process.ReasonConfig, codes.InvalidArgument, nil, []string{"configure", `modell`, `did you mean "model"?`}},
 		{fakeclass.Plain, map[string]any{"size": "big"}, process.ReasonConfig, codes.InvalidArgument, nil, []string{"configure", "size"}},
 	} {

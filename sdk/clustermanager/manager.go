@@ -167,8 +167,8 @@ type Renderer interface {
 	Render(ctx context.Context, pool Pool, job Job) (string, error)
 }
 
-// LogReader is implemented by managers that can read job output, including that of jobs
-// whose workers never joined the scheduler.
+// LogReader is implemented by managers that can read job output, even for jobs whose
+// workers never joined the scheduler.
 type LogReader interface {
 	// Logs returns the last lines of a job's output, oldest first.
 	Logs(ctx context.Context, pool, id string, lines int) ([]string, error)

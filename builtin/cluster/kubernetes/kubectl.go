@@ -59,7 +59,8 @@ func plainText(text string) string {
 		for _, prefix := range []string{"error: ", "Error from server "} {
 			line = strings.TrimPrefix(line, prefix)
 		}
-		for _, noise := range []string{`error when creating "STDIN": `, `error validating "STDIN": error validating data: `, "; if you choose to ignore these errors, turn validation off with --validate=false"} {
+		for _, noise := range []string{`error when creating "STDIN": `, `error validating "STDIN": error validating data: `,
+			"; if you choose to ignore these errors, turn validation off with --validate=false"} {
 			line = strings.Replace(line, noise, "", 1)
 		}
 		if line != "" && !isLogEntry && !slices.Contains(lines, line) {

@@ -13,15 +13,17 @@ import (
 
 func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 	for text, want := range map[string]string{
-		`{"image": "gdask", "pod": {"spec": {"nodeSelector": {"a.b/c": "d"}}}}`:           "",
-		`{"pools": {"gpu": {"image": "gdask"}}}`:                                          "",
-		`{}`:                                                                              "image: required; specify a container image",
-		`{"image": "gdask", "pod": {"nodeSelector": {}}}`:                                 "pod.nodeSelector: invalid pod field",
-		`{"image": "gdask", "pod": {"spec": {"restartPolicy": "Always"}}}`:                "pod.spec.restartPolicy: reserved by gdask",
-		`{"image": "gdask", "pools": {"gpu": {"pod": {"metadata": {"namespace": "a"}}}}}`: "pools.gpu: pod.metadata.namespace: reserved by gdask; remove it: use the manager's namespace option",
-		`{"image": "gdask", "pod": {"spec": {"containers": [{"resources": {}}]}}}`:        `pod.spec.containers: every container must have a name; the gdask container is named worker`,
-		`{"image": "gdask", "pod": {"metadata": {"labels": {"gdask/pool": "a"}}}}`:        "pod.metadata.labels: label gdask/pool is reserved by gdask",
-		`{"image": "gdask", "node-selector": {}}`:                                         "node-selector: unknown key",
+		`{"image": "gdask", "pod": {"spec": {"nodeSelector": {"a.b/c": "d"}}}}`: "",
+		`{"pools": {"gpu": {"image": "gdask"}}}`:                                "",
+		`{}`:                                                                    "image: required; specify a container image",
+		`{"image": "gdask", "pod": {"nodeSelector": {}}}`:                       "pod.nodeSelector: invalid pod field",
+		`{"image": "gdask", "pod": {"spec": {"restartPolicy": "Always"}}}`:      "pod.spec.restartPolicy: reserved by gdask",
+		`{"image": "gdask", "pools": {"gpu": {"pod": {"metadata": {"namespace": "a"}}}}}`: "pools.gpu: pod.metadata.namespace: " +
+			"reserved by gdask; remove it: use the manager's namespace option",
+		`{"image": "gdask", "pod": {"spec": {"containers": [{"resources": {}}]}}}`: `pod.spec.containers: every container must have a name; ` +
+			`the gdask container is named worker`,
+		`{"image": "gdask", "pod": {"metadata": {"labels": {"gdask/pool": "a"}}}}`: "pod.metadata.labels: label gdask/pool is reserved by gdask",
+		`{"image": "gdask", "node-selector": {}}`:                                  "node-selector: unknown key",
 	} {
 		if err := New().Validate([]byte(text)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
@@ -156,14 +158,18 @@ func TestStatesOfPods(t *testing.T) {
 	const worker = `"containerStatuses": [{"name": "proxy", "state": {"running": {}}}, {"name": "worker", "state": `
 	for text, want := range map[string]status{
 		`{"status": {"phase": "Pending"}}`: {State: clustermanager.Queued, Reason: "pod p: not yet scheduled"},
-		`{"status": {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "0/3 nodes are available"}]}}`: {
+		`{"status": {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False", ` +
+			`"reason": "Unschedulable", "message": "0/3 nodes are available"}]}}`: {
 			State: clustermanager.Queued, Reason: "pod p: Unschedulable: 0/3 nodes are available"},
 		`{"spec": {"nodeName": "n"}, "status": {"phase": "Pending"}}`: {State: clustermanager.Starting, Host: "n", Reason: "pod p: ContainerCreating"},
-		`{"spec": {"nodeName": "n"}, "status": {"phase": "Pending", "initContainerStatuses": [{"name": "a", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}], ` +
+		`{"spec": {"nodeName": "n"}, "status": {"phase": "Pending", ` +
+			`"initContainerStatuses": [{"name": "a", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}], ` +
 			worker + `{"waiting": {"reason": "PodInitializing"}}}]}}`: {State: clustermanager.Queued, Host: "n", Reason: "pod p: CrashLoopBackOff"},
 		`{"spec": {"nodeName": "n", "activeDeadlineSeconds": 60}, "status": {"phase": "Running", "startTime": "2026-01-02T03:00:00Z"}}`: {
 			State: clustermanager.Running, Host: "n", Reason: "pod p", Deadline: now.Add(time.Minute)},
-		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Running"}}`: {State: clustermanager.Running, Reason: "pod p: being deleted"},
+		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Running"}}`: {
+			State: clustermanager.Running, Reason: "pod p: being deleted",
+		},
 		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:00Z"}, "status": {"phase": "Running"}}`: {
 			State: clustermanager.Ended, Cause: clustermanager.NodeLost, Reason: "pod p: node did not delete the pod"},
 		`{"status": {"phase": "Running", ` + worker + `{"terminated": {"exitCode": 2, "reason": "Error"}}}]}}`: {
@@ -173,13 +179,17 @@ func TestStatesOfPods(t *testing.T) {
 		`{"status": {"phase": "Failed", "reason": "Evicted", "message": "The node was low on resource: memory."}}`: {
 			State: clustermanager.Ended, Cause: clustermanager.Preempted, Reason: "pod p: Evicted: The node was low on resource: memory."},
 		`{"status": {"phase": "Failed", "reason": "Evicted", "message": "Pod ephemeral local storage usage exceeds the total limit of containers 1Gi."}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.Failed, Reason: "pod p: Evicted: Pod ephemeral local storage usage exceeds the total limit of containers 1Gi."},
+			State: clustermanager.Ended, Cause: clustermanager.Failed,
+			Reason: "pod p: Evicted: Pod ephemeral local storage usage exceeds the total limit of containers 1Gi."},
 		`{"status": {"phase": "Failed", "reason": "OutOfcpu", "message": "Node didn't have enough resource: cpu"}}`: {
 			State: clustermanager.Ended, Cause: clustermanager.Preempted, Reason: "pod p: OutOfcpu: Node didn't have enough resource: cpu"},
 		`{"status": {"phase": "Failed", "reason": "NodeLost"}}`: {State: clustermanager.Ended, Cause: clustermanager.NodeLost, Reason: "pod p: NodeLost"},
-		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Failed", "conditions": [{"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}]}}`: {
+		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Failed", ` +
+			`"conditions": [{"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}]}}`: {
 			State: clustermanager.Ended, Cause: clustermanager.Preempted, Reason: "pod p: PreemptionByScheduler"},
-		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Succeeded"}}`: {State: clustermanager.Ended, Cause: clustermanager.Cancelled, Reason: "pod p: deleted"},
+		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Succeeded"}}`: {
+			State: clustermanager.Ended, Cause: clustermanager.Cancelled, Reason: "pod p: deleted",
+		},
 	} {
 		p := parsePod(t, text)
 		want.ID = "j"
@@ -199,13 +209,16 @@ func TestWhoIsBlamedForEvictions(t *testing.T) {
 		"Pod ephemeral local storage usage exceeds the total limit of containers 1Gi. ": clustermanager.Failed,
 		`Usage of EmptyDir volume "scratch" exceeds the limit "1Gi". `:                  clustermanager.Failed,
 
-		low + "memory. Threshold quantity: 100Mi, available: 96Mi. ":                                                                                                                     clustermanager.Preempted,
-		low + "memory. Threshold quantity: 100Mi, available: 96Mi. Container worker was using 5Gi, request is 4Gi, has larger consumption of memory. ":                                   clustermanager.OutOfMemory,
-		low + "memory. Container worker was using 5Gi, which exceeds its request of 4Gi. ":                                                                                               clustermanager.OutOfMemory,
-		low + "memory. Container proxy was using 5Gi, which exceeds its request of 4Gi. ":                                                                                                clustermanager.Preempted,
-		low + "ephemeral-storage. Container worker was using 76Ki, which exceeds its request of 0. ":                                                                                     clustermanager.Preempted,
-		low + "ephemeral-storage. Threshold quantity: 94576558032, available: 92034400Ki. Container worker was using 122Ki, request is 0, has larger consumption of ephemeral-storage. ": clustermanager.Preempted,
-		low + "ephemeral-storage. Threshold quantity: 94576558032, available: 92034400Ki. Container worker was using 80Gi, request is 0, has larger consumption of ephemeral-storage. ":  clustermanager.Failed,
+		low + "memory. Threshold quantity: 100Mi, available: 96Mi. ": clustermanager.Preempted,
+		low + "memory. Threshold quantity: 100Mi, available: 96Mi. Container worker was using 5Gi, request is 4Gi, " +
+			"has larger consumption of memory. ": clustermanager.OutOfMemory,
+		low + "memory. Container worker was using 5Gi, which exceeds its request of 4Gi. ":           clustermanager.OutOfMemory,
+		low + "memory. Container proxy was using 5Gi, which exceeds its request of 4Gi. ":            clustermanager.Preempted,
+		low + "ephemeral-storage. Container worker was using 76Ki, which exceeds its request of 0. ": clustermanager.Preempted,
+		low + "ephemeral-storage. Threshold quantity: 94576558032, available: 92034400Ki. Container worker was using 122Ki, request is 0, " +
+			"has larger consumption of ephemeral-storage. ": clustermanager.Preempted,
+		low + "ephemeral-storage. Threshold quantity: 94576558032, available: 92034400Ki. Container worker was using 80Gi, request is 0, " +
+			"has larger consumption of ephemeral-storage. ": clustermanager.Failed,
 	} {
 		for _, conditions := range []string{`[]`, `[{"type": "DisruptionTarget", "status": "True", "reason": "TerminationByKubelet"}]`} {
 			text, err := json.Marshal(message)
@@ -252,8 +265,10 @@ func TestWhatKilledClustersLeaveIsRemoved(t *testing.T) {
 	now := time.Date(2026, 1, 3, 0, 0, 0, 0, time.UTC)
 	var pods []pod
 	for name, text := range map[string]string{
-		"ended long ago":  `{"status": {"phase": "Failed", "containerStatuses": [{"name": "worker", "state": {"terminated": {"finishedAt": "2026-01-02T22:00:00Z"}}}]}}`,
-		"ended now":       `{"metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}, "status": {"phase": "Failed", "containerStatuses": [{"name": "worker", "state": {"terminated": {"finishedAt": "2026-01-02T23:50:00Z"}}}]}}`,
+		"ended long ago": `{"status": {"phase": "Failed", ` +
+			`"containerStatuses": [{"name": "worker", "state": {"terminated": {"finishedAt": "2026-01-02T22:00:00Z"}}}]}}`,
+		"ended now": `{"metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}, "status": {"phase": "Failed", ` +
+			`"containerStatuses": [{"name": "worker", "state": {"terminated": {"finishedAt": "2026-01-02T23:50:00Z"}}}]}}`,
 		"runs for long":   `{"metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}, "status": {"phase": "Running"}}`,
 		"waits for long":  `{"metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}, "status": {"phase": "Pending"}}`,
 		"waits for hours": `{"metadata": {"creationTimestamp": "2026-01-02T20:00:00Z"}, "status": {"phase": "Pending"}}`,
@@ -274,7 +289,8 @@ func TestMergingPods(t *testing.T) {
 		{`{"a": {"b": 1, "c": 2}}`, `{"a": {"b": 3, "c": null}}`, `{"a":{"b":3}}`},
 		{`{"args": ["a"]}`, `{"args": ["b"]}`, `{"args":["b"]}`},
 		{`{"l": [{"name": "a", "x": 1}]}`, `{"l": [{"name": "b"}, {"name": "a", "y": 2}]}`, `{"l":[{"name":"a","x":1,"y":2},{"name":"b"}]}`},
-		{`{"l": [{"name": "a", "mountPath": "/a"}]}`, `{"l": [{"name": "a", "mountPath": "/b"}]}`, `{"l":[{"mountPath":"/a","name":"a"},{"mountPath":"/b","name":"a"}]}`},
+		{`{"l": [{"name": "a", "mountPath": "/a"}]}`, `{"l": [{"name": "a", "mountPath": "/b"}]}`,
+			`{"l":[{"mountPath":"/a","name":"a"},{"mountPath":"/b","name":"a"}]}`},
 	} {
 		var below, over map[string]any
 		if err := errors.Join(json.Unmarshal([]byte(c[0]), &below), json.Unmarshal([]byte(c[1]), &over)); err != nil {

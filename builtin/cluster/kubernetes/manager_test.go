@@ -193,10 +193,13 @@ func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) 
 	}{
 		{"succeeds", func(p *clustermanager.Pool) { p.Command[2] = "exit 0" }, "", status{State: ended, Cause: clustermanager.Succeeded, Reason: "Completed"}},
 		{"fails", func(p *clustermanager.Pool) { p.Command[2] = "exit 3" }, "", status{State: ended, Cause: clustermanager.Failed, ExitCode: 3, Reason: "Error"}},
-		{"takes-long", func(p *clustermanager.Pool) { p.TimeLimit = time.Second }, "", status{State: ended, Cause: clustermanager.TimeLimit, Reason: "DeadlineExceeded"}},
-		{"is-missing", func(p *clustermanager.Pool) { p.Name = "no-program" }, "", status{State: ended, Cause: clustermanager.Failed, ExitCode: 128, Reason: "set executable"}},
+		{"takes-long", func(p *clustermanager.Pool) { p.TimeLimit = time.Second }, "",
+			status{State: ended, Cause: clustermanager.TimeLimit, Reason: "DeadlineExceeded"}},
+		{"is-missing", func(p *clustermanager.Pool) { p.Name = "no-program" }, "",
+			status{State: ended, Cause: clustermanager.Failed, ExitCode: 128, Reason: "set executable"}},
 		{"has-no-image", func(p *clustermanager.Pool) { p.Name = "no-image" }, "", status{State: clustermanager.Queued, Reason: "fix image"}},
-		{"is-large", func(p *clustermanager.Pool) { p.Threads = 5 }, "", status{State: clustermanager.Queued, Reason: "Unschedulable: 0/2 nodes are available: 2 Insufficient cpu"}},
+		{"is-large", func(p *clustermanager.Pool) { p.Threads = 5 }, "",
+			status{State: clustermanager.Queued, Reason: "Unschedulable: 0/2 nodes are available: 2 Insufficient cpu"}},
 		{"is-deleted", nil, "delete pod POD --grace-period=1", status{State: ended, Cause: clustermanager.Cancelled, Reason: ": deleted"}},
 	}
 	m.config.Pools = map[string]jobSettings{"no-program": {Executable: "no-such-program"}, "no-image": {Image: "nowhere/gdask"}}
@@ -405,9 +408,13 @@ func testMistakes(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 		change func(*config, *clustermanager.Pool)
 		want   string
 	}{
-		"nothing":           {func(*config, *clustermanager.Pool) {}, ""},
-		"unknown namespace": {func(c *config, _ *clustermanager.Pool) { c.Namespace = "physics" }, `namespaces "physics" not found; create the namespace or choose a different one`},
-		"unknown context":   {func(c *config, _ *clustermanager.Pool) { c.Context = "cloud" }, "context \"cloud\" does not exist; run \"kubectl config get-contexts\" to list"},
+		"nothing": {func(*config, *clustermanager.Pool) {}, ""},
+		"unknown namespace": {
+			func(c *config, _ *clustermanager.Pool) { c.Namespace = "physics" }, `namespaces "physics" not found; create the namespace or choose a different one`,
+		},
+		"unknown context": {
+			func(c *config, _ *clustermanager.Pool) { c.Context = "cloud" }, "context \"cloud\" does not exist; run \"kubectl config get-contexts\" to list",
+		},
 		"a field's name": {func(c *config, _ *clustermanager.Pool) {
 			c.Pod = map[string]any{"spec": map[string]any{"nodeselector": 1}}
 		}, `unknown field "spec.nodeselector"; fix pod in`},

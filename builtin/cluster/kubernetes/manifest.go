@@ -60,8 +60,9 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 	return merge(map[string]any{
 		"apiVersion": "v1", "kind": "Pod",
 		"metadata": map[string]any{
-			"name":   podName(pool.ID, job.ID),
-			"labels": map[string]any{"app.kubernetes.io/name": "gdask", "app.kubernetes.io/component": "worker", ownLabel: ownValue, poolLabel: pool.ID, jobLabel: job.ID},
+			"name": podName(pool.ID, job.ID),
+			"labels": map[string]any{"app.kubernetes.io/name": "gdask", "app.kubernetes.io/component": "worker",
+				ownLabel: ownValue, poolLabel: pool.ID, jobLabel: job.ID},
 		},
 		"spec": spec,
 	}, s.Pod)

@@ -50,7 +50,8 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 	}
 	p, err := process.Start(process.Command{
 		Name: "kubectl", Path: path, Env: process.FullEnvironment(os.Environ(), nil), Logger: hclog.NewNullLogger(),
-		Args: m.config.arguments("get", "pods", "--watch", "--output=name", "--selector="+ownLabel+"="+ownValue, fmt.Sprintf("--request-timeout=%v", watchTime), "-v=6"),
+		Args: m.config.arguments("get", "pods", "--watch", "--output=name", "--selector="+ownLabel+"="+ownValue,
+			fmt.Sprintf("--request-timeout=%v", watchTime), "-v=6"),
 		Print: func(log []string) { // -v=6 logs requests; no change is missed after the watch request
 			if slices.ContainsFunc(log, func(line string) bool { return strings.Contains(line, "watch=true") }) {
 				changed() // a pod deleted while kubectl was starting is never printed

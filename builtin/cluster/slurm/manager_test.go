@@ -42,7 +42,8 @@ func newPool(script string) clustermanager.Pool {
 func newJobs(first, count int) []clustermanager.Job {
 	jobs := make([]clustermanager.Job, count)
 	for i := range jobs {
-		jobs[i] = clustermanager.Job{ID: fmt.Sprintf("job-%d", first+i), Worker: fmt.Sprintf("w%d", first+i), Env: map[string]string{"NAME": fmt.Sprintf("it's %d", first+i)}}
+		jobs[i] = clustermanager.Job{ID: fmt.Sprintf("job-%d", first+i), Worker: fmt.Sprintf("w%d", first+i),
+			Env: map[string]string{"NAME": fmt.Sprintf("it's %d", first+i)}}
 	}
 	return jobs
 }
@@ -78,7 +79,8 @@ func TestJobsAreStartedOnceAndEnded(t *testing.T) {
 func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	slurmtest.Start(t, 2, "KillWait=2")
 	m := newTestManager(t, config{})
-	one, two := newPool(`trap "echo terminated; exit 0" TERM; echo started; while :; do sleep 0.1; done`), newPool(`trap "" TERM; echo started; while :; do sleep 0.1; done`)
+	one, two := newPool(`trap "echo terminated; exit 0" TERM; echo started; while :; do sleep 0.1; done`),
+		newPool(`trap "" TERM; echo started; while :; do sleep 0.1; done`)
 	two.ID = "gdask-other"
 	errs := make(chan error, 6)
 	for range cap(errs) / 2 {
@@ -189,12 +191,16 @@ func testHowJobsEnd(t *testing.T) {
 		end    []string // Slurm command that terminates the job; HOST stands for its node
 		want   clustermanager.JobStatus
 	}{
-		"succeeds":     {"exit 0", nil, clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: "COMPLETED"}},
-		"fails":        {"exit 3", nil, clustermanager.JobStatus{Cause: clustermanager.Failed, ExitCode: 3, Reason: "FAILED"}},
-		"is-killed":    {"kill -9 $$", nil, clustermanager.JobStatus{Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed"}},
-		"is-missing":   {"exec /no/such/program", nil, clustermanager.JobStatus{Cause: clustermanager.Failed, ExitCode: 127, Reason: "set executable"}},
-		"is-too-large": {"x=$(head -c 700M /dev/zero | tr '\\0' x); sleep 1000", nil, clustermanager.JobStatus{Cause: clustermanager.OutOfMemory, Reason: "memory limit"}},
-		"is-cancelled": {"exec sleep 1000", []string{"scancel", "--name=is-cancelled.job-1"}, clustermanager.JobStatus{Cause: clustermanager.Cancelled, Reason: "CANCELLED"}},
+		"succeeds":   {"exit 0", nil, clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: "COMPLETED"}},
+		"fails":      {"exit 3", nil, clustermanager.JobStatus{Cause: clustermanager.Failed, ExitCode: 3, Reason: "FAILED"}},
+		"is-killed":  {"kill -9 $$", nil, clustermanager.JobStatus{Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed"}},
+		"is-missing": {"exec /no/such/program", nil, clustermanager.JobStatus{Cause: clustermanager.Failed, ExitCode: 127, Reason: "set executable"}},
+		"is-too-large": {
+			"x=$(head -c 700M /dev/zero | tr '\\0' x); sleep 1000", nil, clustermanager.JobStatus{Cause: clustermanager.OutOfMemory, Reason: "memory limit"},
+		},
+		"is-cancelled": {
+			"exec sleep 1000", []string{"scancel", "--name=is-cancelled.job-1"}, clustermanager.JobStatus{Cause: clustermanager.Cancelled, Reason: "CANCELLED"},
+		},
 		"loses-its-node": {"exec sleep 1000", []string{"scontrol", "update", "nodename=HOST", "state=down", "reason=test"},
 			clustermanager.JobStatus{Cause: clustermanager.NodeLost, Reason: "NODE_FAIL"}},
 	}
@@ -214,7 +220,8 @@ func testHowJobsEnd(t *testing.T) {
 				c.Run(test.end[0], strings.Split(strings.ReplaceAll(strings.Join(test.end[1:], " "), "HOST", j.Host), " ")...)
 			}
 			got := await(t, m, name, "the end", haveEnded)[0]
-			if got.Cause != test.want.Cause || got.ExitCode != test.want.ExitCode || !strings.Contains(got.Reason, test.want.Reason) || !strings.HasPrefix(got.Reason, "Slurm job ") {
+			if got.Cause != test.want.Cause || got.ExitCode != test.want.ExitCode ||
+				!strings.Contains(got.Reason, test.want.Reason) || !strings.HasPrefix(got.Reason, "Slurm job ") {
 				t.Errorf("got %+v, want %+v", got, test.want)
 			}
 		})

@@ -20,18 +20,23 @@ func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
 		variables map[string]string
 		left      []string // gdask's own options that remain
 	}{
-		"none":              {left: []string{tasks, cpus, memory, limit, partition}},
-		"others":            {settings: jobSettings{Options: []string{"--gres=gpu:1", "--mem-bind=local", "--time-min=10", "--tres-per-task=gres/gpu:1", "-Q"}}, left: []string{tasks, cpus, memory, limit, partition}},
-		"memory":            {settings: jobSettings{Options: []string{"--mem=0"}}, left: []string{tasks, cpus, limit, partition}},
-		"two words":         {settings: jobSettings{Options: []string{"--mem 4G"}}, left: []string{tasks, cpus, limit, partition}},
-		"memory by CPU":     {settings: jobSettings{Options: []string{"--mem-per-cpu=2G"}}, left: []string{tasks, cpus, limit, partition}},
-		"memory by GPU":     {settings: jobSettings{Options: []string{" --mem-per-gpu 2G"}}, left: []string{tasks, cpus, limit, partition}},
-		"shortened":         {settings: jobSettings{Options: []string{"--mem-per-c=2G", "--part=x"}}, left: []string{tasks, cpus, limit}},
-		"letter and value":  {settings: jobSettings{Options: []string{"-c4", "-t 10", "-px"}}, left: []string{tasks, memory}},
-		"several letters":   {settings: jobSettings{Options: []string{"-HOn2"}}, left: []string{cpus, memory, limit, partition}},
-		"CPUs by GPU":       {settings: jobSettings{Options: []string{"--cpus-per-gpu=2"}}, left: []string{tasks, memory, limit, partition}},
-		"CPUs as TRES":      {settings: jobSettings{Options: []string{"--tres-per-task=gres/gpu:1,cpu:2"}}, left: []string{tasks, memory, limit, partition}},
-		"letters of values": {settings: jobSettings{Options: []string{"-Jtest", "-wnode-c4", "--comment=--mem=0"}}, left: []string{tasks, cpus, memory, limit, partition}},
+		"none": {left: []string{tasks, cpus, memory, limit, partition}},
+		"others": {
+			settings: jobSettings{Options: []string{"--gres=gpu:1", "--mem-bind=local", "--time-min=10",
+				"--tres-per-task=gres/gpu:1", "-Q"}}, left: []string{tasks, cpus, memory, limit, partition},
+		},
+		"memory":           {settings: jobSettings{Options: []string{"--mem=0"}}, left: []string{tasks, cpus, limit, partition}},
+		"two words":        {settings: jobSettings{Options: []string{"--mem 4G"}}, left: []string{tasks, cpus, limit, partition}},
+		"memory by CPU":    {settings: jobSettings{Options: []string{"--mem-per-cpu=2G"}}, left: []string{tasks, cpus, limit, partition}},
+		"memory by GPU":    {settings: jobSettings{Options: []string{" --mem-per-gpu 2G"}}, left: []string{tasks, cpus, limit, partition}},
+		"shortened":        {settings: jobSettings{Options: []string{"--mem-per-c=2G", "--part=x"}}, left: []string{tasks, cpus, limit}},
+		"letter and value": {settings: jobSettings{Options: []string{"-c4", "-t 10", "-px"}}, left: []string{tasks, memory}},
+		"several letters":  {settings: jobSettings{Options: []string{"-HOn2"}}, left: []string{cpus, memory, limit, partition}},
+		"CPUs by GPU":      {settings: jobSettings{Options: []string{"--cpus-per-gpu=2"}}, left: []string{tasks, memory, limit, partition}},
+		"CPUs as TRES":     {settings: jobSettings{Options: []string{"--tres-per-task=gres/gpu:1,cpu:2"}}, left: []string{tasks, memory, limit, partition}},
+		"letters of values": {
+			settings: jobSettings{Options: []string{"-Jtest", "-wnode-c4", "--comment=--mem=0"}}, left: []string{tasks, cpus, memory, limit, partition},
+		},
 		"lines for sbatch": {
 			settings: jobSettings{Prologue: []string{"#SBATCH --gres=gpu:1 --mem-per-cpu 2G\n#SBATCH -t 10", "# CUDA", "module load cuda", "#SBATCH -c4"}},
 			left:     []string{tasks, cpus, partition},
@@ -62,14 +67,16 @@ func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
 }
 
 func TestOptionsWithoutWhichJobsWouldBeLostAreRefusedInAllForms(t *testing.T) {
-	for _, o := range []string{"--array=1-3", "-a1-3", "--arr 1-3", "-oout", "-Qo out", "--err=x", "--job=mine", "-Jmine", "--export=NONE", "--export-file=x", "-W", "-HW", "--wrap=true", "--requeue"} {
+	for _, o := range []string{"--array=1-3", "-a1-3", "--arr 1-3", "-oout", "-Qo out", "--err=x", "--job=mine",
+		"-Jmine", "--export=NONE", "--export-file=x", "-W", "-HW", "--wrap=true", "--requeue"} {
 		c := config{jobSettings: jobSettings{Options: []string{o}}}
 		if err := c.check(); err == nil || !strings.Contains(err.Error(), "is reserved by gdask") {
 			t.Errorf("%q: %v", o, err)
 		}
 	}
 	for text, want := range map[string]string{
-		`{"options": ["--mem", "4G"]}`:               `"4G" is not an sbatch option; options start with -, as in --gres=gpu:1; if it is the value of the previous option, write "--mem 4G"`,
+		`{"options": ["--mem", "4G"]}`: `"4G" is not an sbatch option; options start with -, as in --gres=gpu:1; ` +
+			`if it is the value of the previous option, write "--mem 4G"`,
 		`{"pools": {"gpu": {"options": ["-Mfar"]}}}`: "pools.gpu: options: the Slurm cluster cannot be set per pool",
 	} {
 		if err := New().Validate([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {

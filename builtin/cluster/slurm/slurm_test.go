@@ -31,8 +31,9 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 
 func TestWhatIsSubmitted(t *testing.T) {
 	c := config{
-		jobSettings:  jobSettings{Partition: "main", Account: "physics", Options: []string{"--exclusive"}, Prologue: []string{"module load go"}},
-		Pools:        map[string]jobSettings{"gpu": {Partition: "gpu", Options: []string{"-G 1"}, Prologue: []string{"module load cuda\n"}, Executable: "/opt/my gdask"}},
+		jobSettings: jobSettings{Partition: "main", Account: "physics", Options: []string{"--exclusive"}, Prologue: []string{"module load go"}},
+		Pools: map[string]jobSettings{"gpu": {Partition: "gpu", Options: []string{"-G 1"},
+			Prologue: []string{"module load cuda\n"}, Executable: "/opt/my gdask"}},
 		LogDirectory: t.TempDir() + "/100%",
 	}
 	m, err := newManager(&c)
@@ -65,7 +66,8 @@ SCRIPT
 }
 
 func TestOnlyVariablesThatMeanSomethingElsewhereReachTheJob(t *testing.T) {
-	parent := []string{"HOME=/home/me", "TMPDIR=/tmp/1", "SLURM_JOB_ID=1", "SLURM_CONF=/etc/slurm.conf", "SBATCH_ACCOUNT=physics", "SBATCH_WAIT=1", "SSH_TTY=1", "GDASK_TOKEN=x"}
+	parent := []string{"HOME=/home/me", "TMPDIR=/tmp/1", "SLURM_JOB_ID=1", "SLURM_CONF=/etc/slurm.conf",
+		"SBATCH_ACCOUNT=physics", "SBATCH_WAIT=1", "SSH_TTY=1", "GDASK_TOKEN=x"}
 	got := strings.Join(jobEnvironment(parent, map[string]string{"A": "b"}), " ")
 	if want := "A=b HOME=/home/me SBATCH_ACCOUNT=physics SLURM_CONF=/etc/slurm.conf"; got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -96,22 +98,40 @@ func TestArraysKeepTheIDsOfJobs(t *testing.T) {
 func TestStatesOfJobs(t *testing.T) {
 	now := time.Unix(1000, 0)
 	for line, want := range map[string]clustermanager.JobStatus{
-		"12|PENDING|0|N/A|n/a|Resources|p.job-5|":                            {State: clustermanager.Queued, Reason: "Slurm job 12: Resources"},
-		"12_3|PENDING|0|N/A|n/a|None|p.job-2+|":                              {State: clustermanager.Queued, Reason: "Slurm job 12_3: PENDING"},
-		"12|PENDING|0|N/A|n/a|PartitionTimeLimit|p.job-5|":                   {State: clustermanager.Queued, Reason: "Slurm job 12: PartitionTimeLimit: the time limit exceeds the partition's maximum; lower the workers' time limit or choose another partition"},
-		"12|RUNNING|0|2000|n1|None|p.job-5|":                                 {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12", Deadline: time.Unix(2000, 0)},
-		"12|RUNNING|0|NONE|n1|None|p.job-5|":                                 {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12"},
-		"12|SUSPENDED|0|NONE|n1|None|p.job-5|":                               {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SUSPENDED"},
-		"12|COMPLETING|15|990|n1|None|p.job-5|":                              {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: COMPLETING"},
-		"12|COMPLETING|15|900|n1|None|p.job-5|":                              {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: COMPLETING", Cause: clustermanager.Cancelled},
-		"12|COMPLETING|256|900|n1|NonZeroExitCode|p.job-5|":                  {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: COMPLETING", Cause: clustermanager.Failed, ExitCode: 1},
-		"12|TIMEOUT|0|900|n1|TimeLimit|p.job-5|":                             {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: TIMEOUT", Cause: clustermanager.TimeLimit},
-		"12|PREEMPTED|0|900|n1|None|p.job-5|":                                {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: PREEMPTED", Cause: clustermanager.Preempted},
-		"12|OUT_OF_MEMORY|0|900|n1|OutOfMemory|p.job-5|":                     {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: OUT_OF_MEMORY; increase the workers' memory limit", Cause: clustermanager.OutOfMemory},
-		"12|FAILED|1|900||BadConstraints|p.job-5|":                           {State: clustermanager.Ended, Reason: "Slurm job 12: BadConstraints", Cause: clustermanager.Failed, ExitCode: -1},
-		"12|FAILED|4021|900|n1|JobLaunchFailure|p.job-5|":                    {State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: the node could not write the job's output; set log-directory to a directory available on the nodes, or to /dev/null", Cause: clustermanager.Failed, ExitCode: -1},
-		"12|PENDING|0|N/A|n/a|ReqNodeNotAvail, UnavailableNodes:n1|p.job-5|": {State: clustermanager.Queued, Reason: "Slurm job 12: ReqNodeNotAvail, UnavailableNodes:n1: nodes are down or reserved, for example for maintenance; wait, or lower the workers' time limit so that they finish before the reservation"},
-		"12|SOMETHING_NEW|0|900|n1|None|p.job-5|":                            {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SOMETHING_NEW"},
+		"12|PENDING|0|N/A|n/a|Resources|p.job-5|": {State: clustermanager.Queued, Reason: "Slurm job 12: Resources"},
+		"12_3|PENDING|0|N/A|n/a|None|p.job-2+|":   {State: clustermanager.Queued, Reason: "Slurm job 12_3: PENDING"},
+		"12|PENDING|0|N/A|n/a|PartitionTimeLimit|p.job-5|": {State: clustermanager.Queued,
+			Reason: "Slurm job 12: PartitionTimeLimit: the time limit exceeds the partition's maximum; " +
+				"lower the workers' time limit or choose another partition"},
+		"12|RUNNING|0|2000|n1|None|p.job-5|":    {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12", Deadline: time.Unix(2000, 0)},
+		"12|RUNNING|0|NONE|n1|None|p.job-5|":    {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12"},
+		"12|SUSPENDED|0|NONE|n1|None|p.job-5|":  {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SUSPENDED"},
+		"12|COMPLETING|15|990|n1|None|p.job-5|": {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: COMPLETING"},
+		"12|COMPLETING|15|900|n1|None|p.job-5|": {
+			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: COMPLETING", Cause: clustermanager.Cancelled,
+		},
+		"12|COMPLETING|256|900|n1|NonZeroExitCode|p.job-5|": {
+			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: COMPLETING", Cause: clustermanager.Failed, ExitCode: 1,
+		},
+		"12|TIMEOUT|0|900|n1|TimeLimit|p.job-5|": {
+			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: TIMEOUT", Cause: clustermanager.TimeLimit,
+		},
+		"12|PREEMPTED|0|900|n1|None|p.job-5|": {
+			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: PREEMPTED", Cause: clustermanager.Preempted,
+		},
+		"12|OUT_OF_MEMORY|0|900|n1|OutOfMemory|p.job-5|": {
+			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: OUT_OF_MEMORY; increase the workers' memory limit", Cause: clustermanager.OutOfMemory,
+		},
+		"12|FAILED|1|900||BadConstraints|p.job-5|": {
+			State: clustermanager.Ended, Reason: "Slurm job 12: BadConstraints", Cause: clustermanager.Failed, ExitCode: -1,
+		},
+		"12|FAILED|4021|900|n1|JobLaunchFailure|p.job-5|": {State: clustermanager.Ended, Host: "n1",
+			Reason: "Slurm job 12: the node could not write the job's output; " +
+				"set log-directory to a directory available on the nodes, or to /dev/null", Cause: clustermanager.Failed, ExitCode: -1},
+		"12|PENDING|0|N/A|n/a|ReqNodeNotAvail, UnavailableNodes:n1|p.job-5|": {State: clustermanager.Queued,
+			Reason: "Slurm job 12: ReqNodeNotAvail, UnavailableNodes:n1: nodes are down or reserved, " +
+				"for example for maintenance; wait, or lower the workers' time limit so that they finish before the reservation"},
+		"12|SOMETHING_NEW|0|900|n1|None|p.job-5|": {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SOMETHING_NEW"},
 	} {
 		j, ok := parseJob(line + "\n")
 		want.ID = "job-5"
@@ -130,25 +150,43 @@ func TestStatesOfJobs(t *testing.T) {
 func TestEndsOfJobsAreUnderstoodInAllReleases(t *testing.T) {
 	const cannotRun, cannotWrite = "set executable", "set log-directory"
 	for lines, want := range map[[2]string]clustermanager.JobStatus{
-		{"COMPLETED|0|900|n1|None", "COMPLETED|0:0|900|n1|None"}:                                              {Cause: clustermanager.Succeeded},
-		{"FAILED|768|900|n1|NonZeroExitCode", "FAILED|3:0|900|n1|NonZeroExitCode"}:                            {Cause: clustermanager.Failed, ExitCode: 3},
-		{"FAILED|32512|900|n1|NonZeroExitCode", "FAILED|127:0|900|n1|NonZeroExitCode"}:                        {Cause: clustermanager.Failed, ExitCode: 127, Reason: cannotRun},
-		{"FAILED|32256|900|n1|NonZeroExitCode", "FAILED|126:0|900|n1|NonZeroExitCode"}:                        {Cause: clustermanager.Failed, ExitCode: 126, Reason: cannotRun},
-		{"FAILED|53|900|n1|JobLaunchFailure", "FAILED|0:53|900|n1|RaisedSignal:53(Real-time signal 19)"}:      {Cause: clustermanager.Failed, ExitCode: -1, Reason: cannotWrite},
-		{"FAILED|9|900|n1|JobLaunchFailure", "FAILED|0:9|900|n1|RaisedSignal:9(Killed)"}:                      {Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed"},
-		{"FAILED|139|900|n1|JobLaunchFailure", "FAILED|0:11|900|n1|RaisedSignal:11(Segmentation fault)"}:      {Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: segmentation fault"},
-		{"OUT_OF_MEMORY|253|900|n1|OutOfMemory", "OUT_OF_MEMORY|0:125|900|n1|OutOfMemory"}:                    {Cause: clustermanager.OutOfMemory, Reason: "increase the workers' memory limit"},
-		{"NODE_FAIL|-2|900|n1|NodeDown", "NODE_FAIL||900|n1|NodeDown"}:                                        {Cause: clustermanager.NodeLost},
-		{"CANCELLED|15|900|n1|None", "CANCELLED|0:15|900|n1|None"}:                                            {Cause: clustermanager.Cancelled},
-		{"COMPLETING|768|900|n1|NonZeroExitCode", "COMPLETING|3:0|900|n1|NonZeroExitCode"}:                    {Cause: clustermanager.Failed, ExitCode: 3},
-		{"COMPLETING|9|900|n1|JobLaunchFailure", "COMPLETING|0:9|900|n1|RaisedSignal:9(Killed)"}:              {Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed"},
-		{"COMPLETING|53|900|n1|JobLaunchFailure", "COMPLETING|0:53|900|n1|RaisedSignal:53(Real-time signal)"}: {Cause: clustermanager.Failed, ExitCode: -1, Reason: cannotWrite},
-		{"COMPLETING|253|900|n1|OutOfMemory", "COMPLETING|0:125|900|n1|OutOfMemory"}:                          {Cause: clustermanager.OutOfMemory, Reason: "increase the workers' memory limit"},
-		{"COMPLETING|0|900|n1|TimeLimit", "COMPLETING|0:0|900|n1|TimeLimit"}:                                  {Cause: clustermanager.TimeLimit},
-		{"COMPLETING|-2|900|n1|NodeDown", "COMPLETING||900|n1|NodeDown"}:                                      {Cause: clustermanager.NodeLost},
-		{"COMPLETING|15|900|n1|None", "COMPLETING|0:15|900|n1|None"}:                                          {Cause: clustermanager.Cancelled},
-		{"COMPLETING|256|900|n1|None", "COMPLETING|1:0|900|n1|None"}:                                          {Cause: clustermanager.Cancelled},
-		{"STAGE_OUT|256|900|n1|NonZeroExitCode", "STAGE_OUT|1:0|900|n1|NonZeroExitCode"}:                      {Cause: clustermanager.Failed, ExitCode: 1},
+		{"COMPLETED|0|900|n1|None", "COMPLETED|0:0|900|n1|None"}:                   {Cause: clustermanager.Succeeded},
+		{"FAILED|768|900|n1|NonZeroExitCode", "FAILED|3:0|900|n1|NonZeroExitCode"}: {Cause: clustermanager.Failed, ExitCode: 3},
+		{"FAILED|32512|900|n1|NonZeroExitCode", "FAILED|127:0|900|n1|NonZeroExitCode"}: {
+			Cause: clustermanager.Failed, ExitCode: 127, Reason: cannotRun,
+		},
+		{"FAILED|32256|900|n1|NonZeroExitCode", "FAILED|126:0|900|n1|NonZeroExitCode"}: {
+			Cause: clustermanager.Failed, ExitCode: 126, Reason: cannotRun,
+		},
+		{"FAILED|53|900|n1|JobLaunchFailure", "FAILED|0:53|900|n1|RaisedSignal:53(Real-time signal 19)"}: {
+			Cause: clustermanager.Failed, ExitCode: -1, Reason: cannotWrite,
+		},
+		{"FAILED|9|900|n1|JobLaunchFailure", "FAILED|0:9|900|n1|RaisedSignal:9(Killed)"}: {
+			Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed",
+		},
+		{"FAILED|139|900|n1|JobLaunchFailure", "FAILED|0:11|900|n1|RaisedSignal:11(Segmentation fault)"}: {
+			Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: segmentation fault",
+		},
+		{"OUT_OF_MEMORY|253|900|n1|OutOfMemory", "OUT_OF_MEMORY|0:125|900|n1|OutOfMemory"}: {
+			Cause: clustermanager.OutOfMemory, Reason: "increase the workers' memory limit",
+		},
+		{"NODE_FAIL|-2|900|n1|NodeDown", "NODE_FAIL||900|n1|NodeDown"}:                     {Cause: clustermanager.NodeLost},
+		{"CANCELLED|15|900|n1|None", "CANCELLED|0:15|900|n1|None"}:                         {Cause: clustermanager.Cancelled},
+		{"COMPLETING|768|900|n1|NonZeroExitCode", "COMPLETING|3:0|900|n1|NonZeroExitCode"}: {Cause: clustermanager.Failed, ExitCode: 3},
+		{"COMPLETING|9|900|n1|JobLaunchFailure", "COMPLETING|0:9|900|n1|RaisedSignal:9(Killed)"}: {
+			Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed",
+		},
+		{"COMPLETING|53|900|n1|JobLaunchFailure", "COMPLETING|0:53|900|n1|RaisedSignal:53(Real-time signal)"}: {
+			Cause: clustermanager.Failed, ExitCode: -1, Reason: cannotWrite,
+		},
+		{"COMPLETING|253|900|n1|OutOfMemory", "COMPLETING|0:125|900|n1|OutOfMemory"}: {
+			Cause: clustermanager.OutOfMemory, Reason: "increase the workers' memory limit",
+		},
+		{"COMPLETING|0|900|n1|TimeLimit", "COMPLETING|0:0|900|n1|TimeLimit"}:             {Cause: clustermanager.TimeLimit},
+		{"COMPLETING|-2|900|n1|NodeDown", "COMPLETING||900|n1|NodeDown"}:                 {Cause: clustermanager.NodeLost},
+		{"COMPLETING|15|900|n1|None", "COMPLETING|0:15|900|n1|None"}:                     {Cause: clustermanager.Cancelled},
+		{"COMPLETING|256|900|n1|None", "COMPLETING|1:0|900|n1|None"}:                     {Cause: clustermanager.Cancelled},
+		{"STAGE_OUT|256|900|n1|NonZeroExitCode", "STAGE_OUT|1:0|900|n1|NonZeroExitCode"}: {Cause: clustermanager.Failed, ExitCode: 1},
 	} {
 		for _, line := range lines {
 			j, ok := parseJob("12|" + line + "|p.job-5|\n")
@@ -162,7 +200,8 @@ func TestEndsOfJobsAreUnderstoodInAllReleases(t *testing.T) {
 
 func TestClosedPartitionsAndTooShortOnesAreFound(t *testing.T) {
 	for _, c := range []struct{ state, limit, want string }{
-		{"up", "infinite", ""}, {"up", "2-00:00:00", ""}, {"up", "1:30:00", "allows 1h30m0s"}, {"up", "30:00", "allows 30m0s"}, {"drain", "infinite", "closed (drain)"},
+		{"up", "infinite", ""}, {"up", "2-00:00:00", ""}, {"up", "1:30:00", "allows 1h30m0s"},
+		{"up", "30:00", "allows 30m0s"}, {"drain", "infinite", "unavailable (drain)"},
 	} {
 		err := checkPartition("main", c.state, c.limit, 2*time.Hour)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
@@ -192,7 +231,8 @@ func TestProgramsInTemporaryDirectoriesAreCopied(t *testing.T) {
 func TestOldOutputIsRemoved(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	old := now.Add(-maxLogAge - time.Hour)
-	for _, file := range []string{"gdask-old/job-1.0.log", "gdask-new/job-1.0.log", "gdask-running/job-1.0.log", "gdask-mine/job-1.0.log", "gdask-mine/notes", "other/job-1.0.log"} {
+	for _, file := range []string{"gdask-old/job-1.0.log", "gdask-new/job-1.0.log", "gdask-running/job-1.0.log",
+		"gdask-mine/job-1.0.log", "gdask-mine/notes", "other/job-1.0.log"} {
 		path := filepath.Join(dir, file)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
 			t.Fatal(err)
@@ -219,7 +259,8 @@ func TestOutputThatSaysNothingIsRemovedAtTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	cancelled := "slurmstepd-n1: error: *** JOB 8 ON n1 CANCELLED AT 2026-01-01T00:00:00 ***\n"
-	for file, text := range map[string]string{"quiet/job-1.0.log": "", "quiet/job-1.1.log": cancelled, "loud/job-1.0.log": cancelled, "loud/job-1.1.log": "hello\n" + cancelled} {
+	for file, text := range map[string]string{"quiet/job-1.0.log": "", "quiet/job-1.1.log": cancelled,
+		"loud/job-1.0.log": cancelled, "loud/job-1.1.log": "hello\n" + cancelled} {
 		path := filepath.Join(m.config.LogDirectory, file)
 		m.pools[filepath.Dir(file)] = true
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {

@@ -70,7 +70,8 @@ func TestPoolsCanHaveHostsOfTheirOwn(t *testing.T) {
 
 func TestHostsAreReadAsPeopleWriteThem(t *testing.T) {
 	for in, want := range map[string]string{
-		"node1": "node1", "Node1": "Node1", "me@node1": "me@node1", "node1:22": "ssh://node1:22", "me@node1:2222": "ssh://me@node1:2222", "SSH://me@node1:22/": "ssh://me@node1:22",
+		"node1": "node1", "Node1": "Node1", "me@node1": "me@node1", "node1:22": "ssh://node1:22",
+		"me@node1:2222": "ssh://me@node1:2222", "SSH://me@node1:22/": "ssh://me@node1:22",
 		"'node1',": "node1", "::1": "::1", "[::1]": "::1", "me@[::1]:22": "ssh://me@[::1]:22", "fe80::1%eth0": "fe80::1%eth0",
 	} {
 		c := config{jobSettings: jobSettings{Hosts: []string{in}}, Pools: map[string]jobSettings{"gpu": {Hosts: []string{in}}}}
@@ -88,7 +89,8 @@ func TestHostsAreReadAsPeopleWriteThem(t *testing.T) {
 // ssh accepts only host names and IPv4 addresses in URLs.
 func TestSSHAcceptsAllHostsThatUsersCanGive(t *testing.T) {
 	for host, want := range map[string]string{
-		"node1": "node1 22", "node1:2222": "node1 2222", "127.0.0.1:2222": "127.0.0.1 2222", "me@[::1]:2222": "::1 2222", "ssh://[::1]:2222/": "::1 2222", "[::1]": "::1 22", "ssh://[fe80::1%lo]": "fe80::1%lo 22",
+		"node1": "node1 22", "node1:2222": "node1 2222", "127.0.0.1:2222": "127.0.0.1 2222", "me@[::1]:2222": "::1 2222",
+		"ssh://[::1]:2222/": "::1 2222", "[::1]": "::1 22", "ssh://[fe80::1%lo]": "fe80::1%lo 22",
 	} {
 		c := config{jobSettings: jobSettings{Hosts: []string{host}}}
 		if err := c.check(); err != nil {
@@ -113,13 +115,16 @@ func TestWhatSSHSaysGetsAdvice(t *testing.T) {
 		said sshError
 		want string
 	}{
-		{"a", sshError{"ssh: connect to host a port 22: Connection refused"}, "host a: connect to host a port 22: Connection refused; no SSH server is listening; start one, or specify its port, as in HOST:2222 or [::1]:2222"},
-		{"me@::1:2222", sshError{"ssh: connect to host ::1:2222 port 22: Network is unreachable"}, "Network is unreachable; if 2222 is the port, write me@[::1]:2222"},
+		{"a", sshError{"ssh: connect to host a port 22: Connection refused"}, "host a: connect to host a port 22: Connection refused; " +
+			"no SSH server is listening; start one, or specify its port, as in HOST:2222 or [::1]:2222"},
+		{"me@::1:2222", sshError{"ssh: connect to host ::1:2222 port 22: Network is unreachable"},
+			"Network is unreachable; if 2222 is the port, write me@[::1]:2222"},
 		{"2001:db8::10", sshError{"ssh: connect to host 2001:db8::10 port 22: Network is unreachable"}, "Network is unreachable"},
 		{"a", sshError{"Host key verification failed"}, "the key for the host is unknown; verify and accept it by running: ssh a"},
 		{"a", sshError{"Host key verification failed", "kex_exchange_identification: Connection closed by remote host", "Connection closed by UNKNOWN port 65535"},
 			"host a: Host key verification failed; the key for a jump host is unknown; verify and accept it by running: ssh a"},
-		{"a", sshError{"me@b: Permission denied (publickey)", "Connection closed by UNKNOWN port 65535"}, "copy your key to a jump host with ssh-copy-id, or load it with ssh-add, so that this works without a prompt: ssh a"},
+		{"a", sshError{"me@b: Permission denied (publickey)", "Connection closed by UNKNOWN port 65535"},
+			"copy your key to a jump host with ssh-copy-id, or load it with ssh-add, so that this works without a prompt: ssh a"},
 		{"a", sshError{"kex_exchange_identification: Connection closed by remote host"}, "the host or a jump host is not accepting logins; try: ssh a"},
 	} {
 		if got := (client{}).explain(c.host, c.said).Error(); !strings.HasSuffix(got, c.want) {

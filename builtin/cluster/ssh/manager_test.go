@@ -114,12 +114,14 @@ func TestHowJobsEnd(t *testing.T) {
 		limit  time.Duration
 		want   clustermanager.JobStatus
 	}{
-		"succeeds":              {"exit 0", 0, clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: "exit code 0"}},
-		"fails":                 {"exit 3", 0, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "exit code 3", ExitCode: 3}},
-		"fails-like-ssh":        {"exit 255", 0, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "exit code 255", ExitCode: 255}},
-		"is-killed":             {"kill -9 $$", 0, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "signal: killed", ExitCode: -1}},
-		"takes-too-long":        {"exec sleep 1000", time.Millisecond, clustermanager.JobStatus{Cause: clustermanager.TimeLimit, Reason: "signal: terminated"}},
-		"has-too-little-memory": {"echo 'fatal error: runtime: out of memory'; exit 2", 0, clustermanager.JobStatus{Cause: clustermanager.OutOfMemory, Reason: "exit code 2"}},
+		"succeeds":       {"exit 0", 0, clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: "exit code 0"}},
+		"fails":          {"exit 3", 0, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "exit code 3", ExitCode: 3}},
+		"fails-like-ssh": {"exit 255", 0, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "exit code 255", ExitCode: 255}},
+		"is-killed":      {"kill -9 $$", 0, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "signal: killed", ExitCode: -1}},
+		"takes-too-long": {"exec sleep 1000", time.Millisecond, clustermanager.JobStatus{Cause: clustermanager.TimeLimit, Reason: "signal: terminated"}},
+		"has-too-little-memory": {
+			"echo 'fatal error: runtime: out of memory'; exit 2", 0, clustermanager.JobStatus{Cause: clustermanager.OutOfMemory, Reason: "exit code 2"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			submit(t, m, clustermanager.Pool{TimeLimit: c.limit}, c.script, name)
@@ -288,12 +290,24 @@ func TestMistakesOfUsersAreExplained(t *testing.T) {
 		config config
 		want   []string
 	}{
-		"unknown-host":       {config{jobSettings: jobSettings{Hosts: []string{"host.invalid"}}}, []string{"host.invalid: ", "fix the name in hosts"}},
-		"unknown-key":        {config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("UserKnownHostsFile", "/dev/null"))}, []string{"the key for the host is unknown", "-o UserKnownHostsFile=/dev/null " + hosts.Names[0]}},
-		"other-key":          {config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("UserKnownHostsFile", otherKeys))}, []string{"host key has changed", "ssh-keygen -R"}},
-		"no-login":           {config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("IdentityFile", "/dev/null"))}, []string{"Permission denied", "ssh-copy-id"}},
-		"no-server":          {config{jobSettings: jobSettings{Hosts: []string{"ssh://127.0.0.1:1"}}}, []string{"no SSH server is listening"}},
-		"missing-executable": {config{jobSettings: jobSettings{Hosts: hosts.Names, Executable: "/no/such/gdask"}, ConnectOptions: optionsOf(hosts.Options)}, []string{"executable /no/such/gdask not found"}},
+		"unknown-host": {config{jobSettings: jobSettings{Hosts: []string{"host.invalid"}}}, []string{"host.invalid: ", "fix the name in hosts"}},
+		"unknown-key": {
+			config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("UserKnownHostsFile", "/dev/null"))},
+			[]string{"the key for the host is unknown", "-o UserKnownHostsFile=/dev/null " + hosts.Names[0]},
+		},
+		"other-key": {
+			config{jobSettings: jobSettings{Hosts: hosts.Names},
+				ConnectOptions: optionsOf(options("UserKnownHostsFile", otherKeys))}, []string{"host key has changed", "ssh-keygen -R"},
+		},
+		"no-login": {
+			config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("IdentityFile", "/dev/null"))},
+			[]string{"Permission denied", "ssh-copy-id"},
+		},
+		"no-server": {config{jobSettings: jobSettings{Hosts: []string{"ssh://127.0.0.1:1"}}}, []string{"no SSH server is listening"}},
+		"missing-executable": {
+			config{jobSettings: jobSettings{Hosts: hosts.Names, Executable: "/no/such/gdask"},
+				ConnectOptions: optionsOf(hosts.Options)}, []string{"executable /no/such/gdask not found"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, _ := start(t, c.config)
@@ -314,8 +328,10 @@ func TestHostsMayPrintWhateverTheyLike(t *testing.T) {
 		login string // runs before the shell
 		want  clustermanager.JobStatus
 	}{
-		"greets":       {`printf 'welcome\n\ngdask is here. '; echo "careful" >&2`, clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: "exit code 0"}},
-		"lets none in": {`echo "This account is not available."; exit 1`, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "host a: This account is not available"}},
+		"greets": {`printf 'welcome\n\ngdask is here. '; echo "careful" >&2`, clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: "exit code 0"}},
+		"lets none in": {
+			`echo "This account is not available."; exit 1`, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "host a: This account is not available"},
+		},
 		"says nothing": {`exit 1`, clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: "host a: ssh exited with exit code 1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -345,7 +361,7 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 		`{"hosts": ["-oProxyCommand=x"]}`:        `invalid host name "-oProxyCommand=x"`,
 		`{"pools": {"gpu": {"hosts": ["a b"]}}}`: `pools.gpu: hosts: invalid host name "a b"`,
 		`{"hosts": ["a"], "connect-options": {"Port 1": 2}}`:    `"Port 1" is not an ssh option`,
-		`{"hosts": ["a"], "connect-options": {"Port": [1, 2]}}`: "connect-options.Port: a list is not a text",
+		`{"hosts": ["a"], "connect-options": {"Port": [1, 2]}}`: "connect-options.Port: a list is not a string",
 		`{"hosts": ["a"], "conect-options": {}}`:                `did you mean "connect-options"?`,
 	} {
 		if err := New().Validate([]byte(config)); err == nil || !strings.Contains(err.Error(), want) {

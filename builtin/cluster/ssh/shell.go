@@ -37,7 +37,8 @@ const programs = `directory="${XDG_CACHE_HOME:-$HOME/.cache}/gdask/programs"; `
 
 // askProgram asks for the path of a completely copied program. The reply is "" if there is none.
 func askProgram(id string, size int64) string {
-	return programs + fmt.Sprintf(`file="$directory/%s"; if [ -x "$file" ] && [ $(wc -c <"$file") -eq %d ]; then touch -c "$file"; else file=; fi; echo "gdask: $file"`, id, size)
+	return programs + fmt.Sprintf(`file="$directory/%s"; if [ -x "$file" ] && [ $(wc -c <"$file") -eq %d ]; `+
+		`then touch -c "$file"; else file=; fi; echo "gdask: $file"`, id, size)
 }
 
 // receiveProgram writes the rest of the input to a temporary file and renames it once it

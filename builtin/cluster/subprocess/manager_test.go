@@ -94,7 +94,8 @@ func TestTheOutputOfJobsHasTheNamesOfWorkers(t *testing.T) {
 	}
 	awaitEnd(t, m, "p")
 	text := printed.String()
-	if !strings.HasPrefix(text, "worker one: from a function\nworker one: from the pool\n{") || !strings.Contains(text, `"@level":"warn"`) || !strings.Contains(text, `"worker":"one"`) {
+	if !strings.HasPrefix(text, "worker one: from a function\nworker one: from the pool\n{") ||
+		!strings.Contains(text, `"@level":"warn"`) || !strings.Contains(text, `"worker":"one"`) {
 		t.Errorf("printed %s", text)
 	}
 	lines, err := m.Logs(t.Context(), "p", "1", 2)

@@ -236,7 +236,8 @@ func TestASteadyLoadDoesNotFlap(t *testing.T) {
 		s.run(10 * time.Minute)
 		changes, waiting := len(s.changes)-before, float64(s.submitted-s.finished)*mean.Seconds()
 		if changes > 30 || waiting > 20*busy || s.closedBusy > 0 {
-			t.Errorf("seed %d: tasks of %v keep %.1f workers busy, which take %v to start: %d changes, %d workers, %.0f s of work wait, %d workers ended with a task\n%s",
+			t.Errorf("seed %d: tasks of %v keep %.1f workers busy, which take %v to start: "+
+				"%d changes, %d workers, %.0f s of work wait, %d workers ended with a task\n%s",
 				seed, mean, busy, s.startTime, changes, len(s.names), waiting, s.closedBusy, s.log())
 		}
 	}

@@ -80,5 +80,6 @@ func (p *Pool) warnOfShortTime(length time.Duration) {
 		return
 	}
 	p.warnedOfTime = true
-	p.log(Warn, "workers reach their time limit and are replaced after about %s; if this is unintended, increase the time limit", units.FormatDuration(length.Round(10*time.Second)))
+	p.log(Warn, "workers reach their time limit and are replaced after about %s; if this is unintended, increase the time limit",
+		units.FormatDuration(length.Round(10*time.Second)))
 }

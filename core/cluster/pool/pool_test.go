@@ -192,7 +192,8 @@ func TestWorkersWhoseResultsNobodyCanTakeStay(t *testing.T) {
 	}
 	w.apply(scaleTo(1))
 	w.run(5 * time.Minute) // several attempts
-	if s := w.p.State(); !strings.Contains(s.ScaleDownProblem, "2 workers cannot be retired, including worker") || !strings.Contains(s.ScaleDownProblem, ": it holds x; retrying every") || w.working() != "0 1 2" {
+	if s := w.p.State(); !strings.Contains(s.ScaleDownProblem, "2 workers cannot be retired, including worker") ||
+		!strings.Contains(s.ScaleDownProblem, ": it holds x; retrying every") || w.working() != "0 1 2" {
 		t.Errorf("workers %s, problem %q", w.working(), s.ScaleDownProblem)
 	}
 	if len(w.warned) != 1 {
