@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -15,11 +14,11 @@ import (
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/plugins/workerplugin"
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/worker"
-	workeroptions "github.com/gdask/gdask/sdk/worker/options"
 )
 
 // joinTimeout is how long a worker process may be idle before it registers with the
@@ -141,7 +140,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 		OnMemoryExceeded: func(e *supervise.ExitError) { report(e, true) },
 		OnExpectedExit:   func(e *supervise.ExitError) { report(e, true) },
 		OnExit: func(e *supervise.ExitError) {
-			schedulerLost.Store(e.Err != nil && strings.Contains(e.Err.Error(), workeroptions.GaveUp))
+			schedulerLost.Store(errors.Is(e, knownerrors.ErrSchedulerLost))
 			report(e, false)
 		},
 	})

@@ -3,7 +3,6 @@ package workerplugin
 
 import (
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/gdask/gdask/plugins/launch"
@@ -68,9 +67,7 @@ func (w *Process) watch(ctx context.Context, client workerv1.WorkerClient, watch
 		present = present || ofOurs
 		// A worker that is missing from the snapshot exited before the watch started.
 		if ofOurs && info.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED || event.GetSnapshotEnd() && !present {
-			if info.GetError() != "" {
-				w.workerErr = errors.New(info.GetError())
-			}
+			w.workerErr = errorOf(info)
 			close(w.workerDone)
 			return
 		}

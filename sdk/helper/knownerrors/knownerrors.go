@@ -21,6 +21,10 @@ import (
 // request can be retried with the next scheduler.
 var ErrNotHandled = errors.New("scheduler stopped before handling the request")
 
+// ErrSchedulerLost is wrapped by the error of a worker that exited because its scheduler
+// did not return within the death timeout.
+var ErrSchedulerLost = errors.New("lost connection to scheduler")
+
 // maxData limits the encoded size of an error's fields. Above it, only the message is sent.
 const maxData = 64 << 10
 

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 )
@@ -25,6 +26,7 @@ type workerEntry struct {
 	addr          string
 	state         workerv1.WorkerState
 	err           string
+	schedulerLost bool
 	worker        Running
 	joinedTooLate bool // joined during shutdown; Start will stop it
 }
@@ -135,7 +137,7 @@ func (t *workerTable) setExited(e *workerEntry, err error) {
 	defer t.mu.Unlock()
 	e.state, e.joinedTooLate = workerv1.WorkerState_WORKER_STATE_EXITED, false
 	if err != nil {
-		e.err = err.Error()
+		e.err, e.schedulerLost = err.Error(), errors.Is(err, knownerrors.ErrSchedulerLost)
 	}
 	over := -maxExited
 	for _, x := range t.entries {
@@ -173,7 +175,9 @@ func (t *workerTable) snapshot() (infos []*workerv1.WorkerInfo, changed <-chan s
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range t.entries {
-		infos = append(infos, &workerv1.WorkerInfo{Id: e.id, Name: e.name, Address: e.addr, State: e.state, Error: e.err})
+		infos = append(infos, &workerv1.WorkerInfo{
+			Id: e.id, Name: e.name, Address: e.addr, State: e.state, Error: e.err, SchedulerLost: e.schedulerLost,
+		})
 	}
 	return infos, t.changed.Next(), t.closed && t.runningLocked() == 0
 }

@@ -70,8 +70,8 @@ type Options struct {
 const DefaultDeathTimeout = 5 * time.Minute
 
 // GaveUp appears in the error of a worker that exited because its scheduler did not
-// return in time. The nanny, which runs in another process and receives the error as a
-// string, looks for it and does not restart the worker.
+// return in time. Releases that predate the scheduler_lost field of the worker contract
+// recognize that case by this string, so it must not change.
 const GaveUp = "could not be made again within"
 
 // DefaultOptions returns Dask's defaults, which apply to fields that are zero or nil.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/wire"
@@ -278,7 +279,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	ctx, cancel := context.WithTimeout(w.ctx, timeout)
 	defer cancel()
 	if err := w.join(ctx); err != nil {
-		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler (%w); the connection "+options.GaveUp+" %v: %w", cause, timeout, err))
+		w.startLeaving(fmt.Errorf("worker: %w (%w); the connection %s %v: %w", knownerrors.ErrSchedulerLost, cause, options.GaveUp, timeout, err))
 		return
 	}
 	w.installPlugins()

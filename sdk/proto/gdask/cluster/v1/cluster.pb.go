@@ -4,20 +4,19 @@
 // 	protoc        v3.21.12
 // source: gdask/cluster/v1/cluster.proto
 
-// Package gdask.cluster.v1 is what plugins of the kind "cluster" serve: cluster
-// managers, which start workers on something, such as hosts that are reached by
-// SSH, a batch system or a cloud.
+// Package gdask.cluster.v1 is the contract for plugins of kind "cluster". A cluster
+// manager starts workers on some infrastructure, such as SSH hosts, a batch system or a
+// cloud.
 //
-// A manager only starts, lists and ends jobs. gdask decides how many there should
-// be and replaces those that end. The workers speak to the scheduler by themselves.
+// A manager only starts, lists and cancels jobs. gdask decides how many jobs to run and
+// replaces those that exit. Workers talk to the scheduler directly.
 //
-// Calls may come at the same time, and each has a deadline. When gdask does not get
-// the answer to a call, it starts the plugin again if it has ended, and repeats the
-// call. So the plugin must find the jobs of an earlier process by their IDs in the
-// system itself, unless they end with the process.
+// Calls may be concurrent, and each has a deadline. If a call gets no response, gdask
+// restarts the plugin if it has exited and retries the call. The plugin must therefore be
+// able to find an earlier process's jobs by ID in the underlying system, unless the jobs
+// exit with the plugin.
 //
-// What a manager does not support it answers with the code UNIMPLEMENTED. Only
-// Submit, List and Cancel are required.
+// Only Submit, List and Cancel are required. Unsupported calls must return UNIMPLEMENTED.
 
 package clusterv1
 
@@ -36,26 +35,26 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Pool describes jobs that are alike.
+// Pool describes a set of identical jobs.
 type Pool struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity, different for each pool of each cluster: letters, digits and -.
+	// ID of the pool, unique across clusters. Consists of letters, digits and "-".
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What the user calls the pool; empty when the cluster has only one.
+	// User-assigned name of the pool; empty if the cluster has only one.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Command line of each job. The first item is the absolute path of an executable
-	// on the machine of the plugin. Other machines need the same file.
+	// Command line of each job. The first item is the absolute path of an executable on the
+	// plugin's host. Other hosts need the same file.
 	Command []string `protobuf:"bytes,3,rep,name=command,proto3" json:"command,omitempty"`
-	// Variables that the command needs. Some are secret: they must not be in a command
-	// line, nor in a file that other users can read. A value has up to 128 KiB of any
-	// characters but NUL.
+	// Environment variables for the command. Some are secret and must not appear in a
+	// command line or in a file that other users can read. A value may be up to 128 KiB and
+	// contain any character except NUL.
 	Env map[string]string `protobuf:"bytes,4,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Tasks that each worker runs at a time.
+	// Number of tasks that each worker runs concurrently.
 	Threads int32 `protobuf:"varint,5,opt,name=threads,proto3" json:"threads,omitempty"`
-	// Bytes of memory that each worker uses; 0 means not known.
+	// Memory per worker, in bytes; 0 means unknown.
 	Memory int64 `protobuf:"varint,6,opt,name=memory,proto3" json:"memory,omitempty"`
-	// How long a job may run, in milliseconds; 0 means no limit. Workers hand their
-	// results to others before it is over.
+	// Time limit per job, in milliseconds; 0 means no limit. Workers transfer their results
+	// to other workers before it expires.
 	TimeLimitMs   int64 `protobuf:"varint,7,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -140,14 +139,14 @@ func (x *Pool) GetTimeLimitMs() int64 {
 	return 0
 }
 
-// Job is one process, which brings one worker to the scheduler.
+// Job is a process that runs one worker.
 type Job struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity, different for each job of a pool: letters, digits and -.
+	// ID of the job, unique within its pool. Consists of letters, digits and "-".
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Name of the worker.
 	Worker string `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
-	// Variables of this job, beside those of the pool. None of them is secret.
+	// Environment variables for this job, in addition to the pool's. None are secret.
 	Env           map[string]string `protobuf:"bytes,3,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -204,12 +203,12 @@ func (x *Job) GetEnv() map[string]string {
 	return nil
 }
 
-// SubmitRequest starts jobs.
+// SubmitRequest specifies the jobs to start.
 type SubmitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the jobs have in common.
+	// Settings shared by the jobs.
 	Pool *Pool `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// The jobs.
+	// Jobs to start.
 	Jobs          []*Job `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -259,7 +258,7 @@ func (x *SubmitRequest) GetJobs() []*Job {
 	return nil
 }
 
-// SubmitResponse says that the system has accepted all jobs.
+// SubmitResponse indicates that the system accepted all jobs.
 type SubmitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -296,10 +295,10 @@ func (*SubmitResponse) Descriptor() ([]byte, []int) {
 	return file_gdask_cluster_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
-// ListRequest asks for the jobs of a pool.
+// ListRequest specifies the pool to list.
 type ListRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity of the pool.
+	// ID of the pool.
 	Pool          string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -342,10 +341,10 @@ func (x *ListRequest) GetPool() string {
 	return ""
 }
 
-// ListResponse has the jobs of a pool.
+// ListResponse holds a pool's jobs.
 type ListResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The jobs, in any order.
+	// Status of each job, in any order.
 	Jobs          []*JobStatus `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -388,28 +387,28 @@ func (x *ListResponse) GetJobs() []*JobStatus {
 	return nil
 }
 
-// JobStatus is what a manager knows of a job. Only id and state are required.
+// JobStatus is a manager's view of a job. Only id and state are required.
 type JobStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity of the job.
+	// ID of the job.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// "queued" while it waits until the system has room for it, "starting" while the system prepares it, "running" or "ended".
+	// One of "queued" (waiting for capacity), "starting" (being prepared by the system),
+	// "running" or "ended".
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	// Why the job waits or how it has ended, in the words of the system.
+	// The system's own description of why the job is waiting or how it finished.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Why the job has ended: "succeeded", "cancelled", "failed", "out-of-memory",
-	// "time-limit", "node-lost" or "preempted"; empty when that is not known. Tasks are
-	// blamed for the end of their worker only when it was "failed", "out-of-memory" or
-	// is not known.
+	// Why the job finished: "succeeded", "cancelled", "failed", "out-of-memory",
+	// "time-limit", "node-lost" or "preempted"; empty if unknown. A worker's death only
+	// counts against its tasks if the cause is "failed", "out-of-memory" or unknown.
 	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
-	// Exit code of the process, when the cause is "failed".
+	// Exit code of the process, if the cause is "failed".
 	ExitCode int32 `protobuf:"varint,5,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
-	// Where the job runs.
+	// Host on which the job runs.
 	Host string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
-	// Its process there.
+	// Process ID on that host.
 	Pid int32 `protobuf:"varint,7,opt,name=pid,proto3" json:"pid,omitempty"`
-	// When the system will end the job, in milliseconds since 1970 (UTC); 0 when it has
-	// no limit, or none that is known.
+	// Time at which the system will terminate the job, in Unix milliseconds; 0 if there is
+	// no known limit.
 	DeadlineMs    int64 `protobuf:"varint,8,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -501,14 +500,14 @@ func (x *JobStatus) GetDeadlineMs() int64 {
 	return 0
 }
 
-// CancelRequest ends jobs.
+// CancelRequest specifies the jobs to stop.
 type CancelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity of the pool.
+	// ID of the pool.
 	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Identities of the jobs.
+	// IDs of the jobs.
 	Jobs []string `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	// Time between SIGTERM, or what the system has for it, and the end by force, in
+	// Grace period between SIGTERM (or the system's equivalent) and a forced kill, in
 	// milliseconds.
 	GraceMs       int64 `protobuf:"varint,3,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -566,7 +565,7 @@ func (x *CancelRequest) GetGraceMs() int64 {
 	return 0
 }
 
-// CancelResponse says that the jobs are ending.
+// CancelResponse indicates that the jobs are stopping.
 type CancelResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -603,10 +602,10 @@ func (*CancelResponse) Descriptor() ([]byte, []int) {
 	return file_gdask_cluster_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
-// CheckRequest asks whether the system would accept jobs.
+// CheckRequest specifies the pool to check.
 type CheckRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the jobs have in common.
+	// Settings shared by the jobs.
 	Pool          *Pool `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -649,7 +648,7 @@ func (x *CheckRequest) GetPool() *Pool {
 	return nil
 }
 
-// CheckResponse says that it would.
+// CheckResponse indicates that the system would accept the jobs.
 type CheckResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -686,12 +685,12 @@ func (*CheckResponse) Descriptor() ([]byte, []int) {
 	return file_gdask_cluster_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
-// RenderRequest asks what would be submitted.
+// RenderRequest specifies the job to render.
 type RenderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the jobs have in common.
+	// Settings shared by the jobs.
 	Pool *Pool `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// One of the jobs.
+	// Job to render.
 	Job           *Job `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -741,7 +740,7 @@ func (x *RenderRequest) GetJob() *Job {
 	return nil
 }
 
-// RenderResponse has what would be submitted.
+// RenderResponse holds what would be submitted.
 type RenderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A script, a manifest or a command line.
@@ -787,14 +786,14 @@ func (x *RenderResponse) GetText() string {
 	return ""
 }
 
-// LogsRequest asks for the output of a job.
+// LogsRequest specifies the job whose output to return.
 type LogsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity of the pool.
+	// ID of the pool.
 	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Identity of the job.
+	// ID of the job.
 	Job string `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
-	// How many lines at most.
+	// Maximum number of lines to return.
 	Lines         int32 `protobuf:"varint,3,opt,name=lines,proto3" json:"lines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -851,7 +850,7 @@ func (x *LogsRequest) GetLines() int32 {
 	return 0
 }
 
-// LogsResponse has the output of a job.
+// LogsResponse holds a job's output.
 type LogsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The last lines, oldest first.
@@ -897,7 +896,7 @@ func (x *LogsResponse) GetLines() []string {
 	return nil
 }
 
-// WatchRequest asks for changes.
+// WatchRequest subscribes to job changes.
 type WatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -934,7 +933,7 @@ func (*WatchRequest) Descriptor() ([]byte, []int) {
 	return file_gdask_cluster_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
-// WatchResponse says that List has news.
+// WatchResponse indicates that the result of List may have changed.
 type WatchResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

@@ -4,20 +4,19 @@
 // - protoc             v3.21.12
 // source: gdask/cluster/v1/cluster.proto
 
-// Package gdask.cluster.v1 is what plugins of the kind "cluster" serve: cluster
-// managers, which start workers on something, such as hosts that are reached by
-// SSH, a batch system or a cloud.
+// Package gdask.cluster.v1 is the contract for plugins of kind "cluster". A cluster
+// manager starts workers on some infrastructure, such as SSH hosts, a batch system or a
+// cloud.
 //
-// A manager only starts, lists and ends jobs. gdask decides how many there should
-// be and replaces those that end. The workers speak to the scheduler by themselves.
+// A manager only starts, lists and cancels jobs. gdask decides how many jobs to run and
+// replaces those that exit. Workers talk to the scheduler directly.
 //
-// Calls may come at the same time, and each has a deadline. When gdask does not get
-// the answer to a call, it starts the plugin again if it has ended, and repeats the
-// call. So the plugin must find the jobs of an earlier process by their IDs in the
-// system itself, unless they end with the process.
+// Calls may be concurrent, and each has a deadline. If a call gets no response, gdask
+// restarts the plugin if it has exited and retries the call. The plugin must therefore be
+// able to find an earlier process's jobs by ID in the underlying system, unless the jobs
+// exit with the plugin.
 //
-// What a manager does not support it answers with the code UNIMPLEMENTED. Only
-// Submit, List and Cancel are required.
+// Only Submit, List and Cancel are required. Unsupported calls must return UNIMPLEMENTED.
 
 package clusterv1
 
@@ -47,30 +46,30 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Cluster is the service of a cluster manager.
+// Cluster is the service that a cluster manager implements.
 type ClusterClient interface {
-	// Submit starts jobs, or puts them into the queue of a batch system. It does not
-	// wait for their workers. A job with an ID that was submitted before must not be
-	// started again, also when it has ended. The first call may still run then.
+	// Submit starts jobs, or queues them in a batch system. It does not wait for their
+	// workers. A job whose ID was already submitted must not be started again, even if it
+	// has finished or the first call is still in progress.
 	Submit(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*SubmitResponse, error)
-	// List returns the jobs of a pool that wait or run, and if possible those that
-	// ended in the last minutes. A job that is not in the list has ended.
+	// List returns a pool's queued and running jobs and, if possible, those that finished
+	// in the last few minutes. A job that is not listed is considered finished.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
-	// Cancel ends jobs. It need not wait for their end. Jobs that have ended, or that
-	// nobody knows, are no error.
+	// Cancel stops jobs. It need not wait for them to exit. Finished and unknown jobs are
+	// not an error.
 	Cancel(ctx context.Context, in *CancelRequest, opts ...grpc.CallOption) (*CancelResponse, error)
-	// Check finds out, without starting a job, whether the system would accept the
-	// pool's jobs. The error says what is wrong.
+	// Check verifies that the system would accept the pool's jobs, without starting one. If
+	// not, the error describes the problem.
 	Check(ctx context.Context, in *CheckRequest, opts ...grpc.CallOption) (*CheckResponse, error)
-	// Render returns what Submit would submit for a job, such as a script or a
-	// manifest, without secrets.
+	// Render returns what Submit would submit for a job, such as a script or a manifest,
+	// with secrets removed.
 	Render(ctx context.Context, in *RenderRequest, opts ...grpc.CallOption) (*RenderResponse, error)
-	// Logs returns the last lines of a job's output, also when the job never joined
-	// the scheduler.
+	// Logs returns the last lines of a job's output, even if the job never connected to the
+	// scheduler.
 	Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (*LogsResponse, error)
-	// Watch sends a message when it begins to watch, since something may have changed
-	// before, and then whenever List would have news, until the host cancels the call.
-	// Without it, gdask asks for the list every few seconds.
+	// Watch sends a message whenever the result of List may have changed, until the host
+	// cancels the call. It also sends one initially, to cover changes made before the watch
+	// started. Without Watch, gdask polls List every few seconds.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 }
 
@@ -165,30 +164,30 @@ type Cluster_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
 //
-// Cluster is the service of a cluster manager.
+// Cluster is the service that a cluster manager implements.
 type ClusterServer interface {
-	// Submit starts jobs, or puts them into the queue of a batch system. It does not
-	// wait for their workers. A job with an ID that was submitted before must not be
-	// started again, also when it has ended. The first call may still run then.
+	// Submit starts jobs, or queues them in a batch system. It does not wait for their
+	// workers. A job whose ID was already submitted must not be started again, even if it
+	// has finished or the first call is still in progress.
 	Submit(context.Context, *SubmitRequest) (*SubmitResponse, error)
-	// List returns the jobs of a pool that wait or run, and if possible those that
-	// ended in the last minutes. A job that is not in the list has ended.
+	// List returns a pool's queued and running jobs and, if possible, those that finished
+	// in the last few minutes. A job that is not listed is considered finished.
 	List(context.Context, *ListRequest) (*ListResponse, error)
-	// Cancel ends jobs. It need not wait for their end. Jobs that have ended, or that
-	// nobody knows, are no error.
+	// Cancel stops jobs. It need not wait for them to exit. Finished and unknown jobs are
+	// not an error.
 	Cancel(context.Context, *CancelRequest) (*CancelResponse, error)
-	// Check finds out, without starting a job, whether the system would accept the
-	// pool's jobs. The error says what is wrong.
+	// Check verifies that the system would accept the pool's jobs, without starting one. If
+	// not, the error describes the problem.
 	Check(context.Context, *CheckRequest) (*CheckResponse, error)
-	// Render returns what Submit would submit for a job, such as a script or a
-	// manifest, without secrets.
+	// Render returns what Submit would submit for a job, such as a script or a manifest,
+	// with secrets removed.
 	Render(context.Context, *RenderRequest) (*RenderResponse, error)
-	// Logs returns the last lines of a job's output, also when the job never joined
-	// the scheduler.
+	// Logs returns the last lines of a job's output, even if the job never connected to the
+	// scheduler.
 	Logs(context.Context, *LogsRequest) (*LogsResponse, error)
-	// Watch sends a message when it begins to watch, since something may have changed
-	// before, and then whenever List would have news, until the host cancels the call.
-	// Without it, gdask asks for the list every few seconds.
+	// Watch sends a message whenever the result of List may have changed, until the host
+	// cancels the call. It also sends one initially, to cover changes made before the watch
+	// started. Without Watch, gdask polls List every few seconds.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	mustEmbedUnimplementedClusterServer()
 }

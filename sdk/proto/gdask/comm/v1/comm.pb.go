@@ -4,9 +4,9 @@
 // 	protoc        v3.21.12
 // source: gdask/comm/v1/comm.proto
 
-// Package gdask.comm.v1 is the contract of plugins that are comm protocols.
-// Connections never cross it: processes ask for them by a socket, whose
-// protocol is described in sdk/comm/pluginsocket.
+// Package gdask.comm.v1 is the contract for plugins that implement a comm protocol. It
+// does not carry connections. Processes request those through a socket, whose protocol is
+// described in sdk/comm/pluginsocket.
 
 package commv1
 
@@ -25,11 +25,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ServeRequest says where to serve.
+// ServeRequest specifies the socket to create.
 type ServeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Path of the socket, in a directory that only this user can enter. A socket
-	// that is there already belongs to a process that has ended.
+	// Path of the socket, in a directory that only this user can access. An existing socket
+	// at this path is left over from a process that has exited.
 	Socket        string `protobuf:"bytes,1,opt,name=socket,proto3" json:"socket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -72,7 +72,7 @@ func (x *ServeRequest) GetSocket() string {
 	return ""
 }
 
-// ServeResponse says that the socket is ready.
+// ServeResponse indicates that the socket is ready.
 type ServeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

@@ -4,9 +4,9 @@
 // - protoc             v3.21.12
 // source: gdask/comm/v1/comm.proto
 
-// Package gdask.comm.v1 is the contract of plugins that are comm protocols.
-// Connections never cross it: processes ask for them by a socket, whose
-// protocol is described in sdk/comm/pluginsocket.
+// Package gdask.comm.v1 is the contract for plugins that implement a comm protocol. It
+// does not carry connections. Processes request those through a socket, whose protocol is
+// described in sdk/comm/pluginsocket.
 
 package commv1
 
@@ -30,12 +30,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Comm is the service of a comm plugin.
+// Comm is the service that a comm plugin implements.
 type CommClient interface {
-	// Serve makes the socket by which the processes of the user get connections.
-	// It is called once, after Configure. The plugin serves the socket until it
-	// is asked to shut down, or until the host has closed the lifeline and nobody
-	// else uses the plugin.
+	// Serve creates the socket through which the user's processes obtain connections. It is
+	// called once, after Configure. The plugin serves the socket until it is asked to shut
+	// down, or until the host has closed the lifeline and no other process is using the
+	// plugin.
 	Serve(ctx context.Context, in *ServeRequest, opts ...grpc.CallOption) (*ServeResponse, error)
 }
 
@@ -61,12 +61,12 @@ func (c *commClient) Serve(ctx context.Context, in *ServeRequest, opts ...grpc.C
 // All implementations must embed UnimplementedCommServer
 // for forward compatibility.
 //
-// Comm is the service of a comm plugin.
+// Comm is the service that a comm plugin implements.
 type CommServer interface {
-	// Serve makes the socket by which the processes of the user get connections.
-	// It is called once, after Configure. The plugin serves the socket until it
-	// is asked to shut down, or until the host has closed the lifeline and nobody
-	// else uses the plugin.
+	// Serve creates the socket through which the user's processes obtain connections. It is
+	// called once, after Configure. The plugin serves the socket until it is asked to shut
+	// down, or until the host has closed the lifeline and no other process is using the
+	// plugin.
 	Serve(context.Context, *ServeRequest) (*ServeResponse, error)
 	mustEmbedUnimplementedCommServer()
 }

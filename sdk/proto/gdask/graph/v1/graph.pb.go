@@ -4,12 +4,12 @@
 // 	protoc        v3.21.12
 // source: gdask/graph/v1/graph.proto
 
-// Package gdask.graph.v1 is what a graph reader plugin serves: it turns the
-// graph that a client of another language submits, which the scheduler cannot
-// read, into tasks.
+// Package gdask.graph.v1 is the contract for graph reader plugins. A graph reader
+// converts a graph that the scheduler cannot decode, submitted by a client in another
+// language, into tasks.
 //
-// A graph may be as large as the memory allows, and gRPC copies each message
-// as a whole. So large ones travel in parts of a few MiB.
+// Graph size is limited only by memory, and gRPC copies each message in full, so large
+// graphs are streamed in parts of a few MiB.
 
 package graphv1
 
@@ -31,12 +31,12 @@ const (
 // ReadRequest carries one "update-graph" message.
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The message in the frames of the comm protocol: the first is msgpack, its
-	// placeholders name others by their place in this list. Read are the fields
-	// expr_ser, keys, internal_priority, annotations and actors.
+	// The message as comm protocol frames. The first frame is msgpack, and its placeholders
+	// refer to the others by index. The fields that are used are expr_ser, keys,
+	// internal_priority, annotations and actors.
 	Frames [][]byte `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`
-	// How many bytes of the last frame are still to come. If there are any, the
-	// first frame of the next part goes on with them.
+	// Number of bytes remaining in the last frame. If nonzero, the first frame of the next
+	// part continues it.
 	Rest          uint64 `protobuf:"varint,2,opt,name=rest,proto3" json:"rest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -86,16 +86,16 @@ func (x *ReadRequest) GetRest() uint64 {
 	return 0
 }
 
-// ReadResponse is either tasks or an error.
+// ReadResponse holds either tasks or an error.
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// All tasks that the wanted keys need, each once, in no particular order.
+	// All tasks that the requested keys need, without duplicates, in any order.
 	Tasks []*Task `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
-	// Set when the graph could not be read.
+	// Set if the graph could not be read.
 	Error *ReadError `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// How many bytes are still to come of the last frame in the last task's run
-	// spec. If there are any, the first task of the next part is no new one: it
-	// has only a run spec, whose first frame continues the one that was cut.
+	// Number of bytes remaining in the last frame of the last task's run spec. If nonzero,
+	// the first task of the next part is a continuation: it has only a run spec, whose
+	// first frame continues the split frame.
 	Rest          uint64 `protobuf:"varint,3,opt,name=rest,proto3" json:"rest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -152,33 +152,33 @@ func (x *ReadResponse) GetRest() uint64 {
 	return 0
 }
 
-// Task is one task.
+// Task is one task in a graph.
 type Task struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Key as canonical msgpack.
 	Key []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Keys that it depends on; some may be known to the scheduler only.
+	// Keys of the task's dependencies, some of which may only be known to the scheduler.
 	Dependencies [][]byte `protobuf:"bytes,2,rep,name=dependencies,proto3" json:"dependencies,omitempty"`
-	// The run spec as a pickled part of a comm message: header frame, then the
-	// frames that the header announces. Empty: the key is an alias of nothing
-	// and must be known already.
+	// The run spec as a pickled part of a comm message: a header frame followed by the
+	// frames it declares. If empty, the key has no definition and must already be known to
+	// the scheduler.
 	RunSpec [][]byte `protobuf:"bytes,3,rep,name=run_spec,json=runSpec,proto3" json:"run_spec,omitempty"`
-	// Place in the static order; smaller first.
+	// Position in the static ordering; lower runs first.
 	Order int64 `protobuf:"varint,4,opt,name=order,proto3" json:"order,omitempty"`
-	// The user's priority; higher first.
+	// User priority; higher runs first.
 	Priority float64 `protobuf:"fixed64,5,opt,name=priority,proto3" json:"priority,omitempty"`
-	// How often to try again after an error.
+	// Number of retries after an error.
 	Retries int64 `protobuf:"varint,6,opt,name=retries,proto3" json:"retries,omitempty"`
-	// Addresses, names or hosts that may run it; empty: all.
+	// Addresses, names or hosts of the workers that may run the task; empty means any.
 	Workers []string `protobuf:"bytes,7,rep,name=workers,proto3" json:"workers,omitempty"`
-	// The workers are a preference, no requirement.
+	// Whether workers is a preference rather than a requirement.
 	AllowOtherWorkers bool `protobuf:"varint,8,opt,name=allow_other_workers,json=allowOtherWorkers,proto3" json:"allow_other_workers,omitempty"`
-	// Abstract resources that it needs.
+	// Abstract resources that the task requires.
 	Resources map[string]float64 `protobuf:"bytes,9,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
-	// The result is an actor.
+	// Whether the result is an actor.
 	Actor bool `protobuf:"varint,10,opt,name=actor,proto3" json:"actor,omitempty"`
-	// The evaluated annotations as frames of a comm message whose first frame is
-	// the value; empty: none.
+	// The evaluated annotations as comm message frames, with the value in the first frame;
+	// empty if there are none.
 	Annotations   [][]byte `protobuf:"bytes,11,rep,name=annotations,proto3" json:"annotations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -291,15 +291,15 @@ func (x *Task) GetAnnotations() [][]byte {
 	return nil
 }
 
-// ReadError says why a graph could not be read.
+// ReadError describes why a graph could not be read.
 type ReadError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Class and text of the error, for people.
+	// Class and message of the error, for display.
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
-	// The exception and its traceback, pickled, for the client.
+	// The pickled exception and traceback, for the client.
 	Exception []byte `protobuf:"bytes,2,opt,name=exception,proto3" json:"exception,omitempty"`
 	Traceback []byte `protobuf:"bytes,3,opt,name=traceback,proto3" json:"traceback,omitempty"`
-	// The traceback, for people.
+	// The formatted traceback, for display.
 	TracebackText string `protobuf:"bytes,4,opt,name=traceback_text,json=tracebackText,proto3" json:"traceback_text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,12 +4,12 @@
 // - protoc             v3.21.12
 // source: gdask/graph/v1/graph.proto
 
-// Package gdask.graph.v1 is what a graph reader plugin serves: it turns the
-// graph that a client of another language submits, which the scheduler cannot
-// read, into tasks.
+// Package gdask.graph.v1 is the contract for graph reader plugins. A graph reader
+// converts a graph that the scheduler cannot decode, submitted by a client in another
+// language, into tasks.
 //
-// A graph may be as large as the memory allows, and gRPC copies each message
-// as a whole. So large ones travel in parts of a few MiB.
+// Graph size is limited only by memory, and gRPC copies each message in full, so large
+// graphs are streamed in parts of a few MiB.
 
 package graphv1
 
@@ -33,12 +33,11 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Graph reads graphs. Calls may run at once; none has side effects.
+// Graph reads graphs. Calls have no side effects and may be concurrent.
 type GraphClient interface {
-	// Read turns one submitted graph into tasks. A graph that cannot be read is
-	// an answer with an error in it, for the client that sent it; a failure of
-	// the call means that the reader is broken. Request and response are held to
-	// 256 MiB.
+	// Read converts a submitted graph into tasks. An unreadable graph is reported in the
+	// response's error field, which is forwarded to the client; a failed call means that
+	// the reader itself is broken. The request and response are each limited to 256 MiB.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 }
 
@@ -64,12 +63,11 @@ func (c *graphClient) Read(ctx context.Context, in *ReadRequest, opts ...grpc.Ca
 // All implementations must embed UnimplementedGraphServer
 // for forward compatibility.
 //
-// Graph reads graphs. Calls may run at once; none has side effects.
+// Graph reads graphs. Calls have no side effects and may be concurrent.
 type GraphServer interface {
-	// Read turns one submitted graph into tasks. A graph that cannot be read is
-	// an answer with an error in it, for the client that sent it; a failure of
-	// the call means that the reader is broken. Request and response are held to
-	// 256 MiB.
+	// Read converts a submitted graph into tasks. An unreadable graph is reported in the
+	// response's error field, which is forwarded to the client; a failed call means that
+	// the reader itself is broken. The request and response are each limited to 256 MiB.
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	mustEmbedUnimplementedGraphServer()
 }
@@ -149,8 +147,8 @@ const (
 //
 // LargeGraph reads graphs of any size.
 type LargeGraphClient interface {
-	// Read is Graph.Read in parts. The request is complete when their stream
-	// ends; tasks may come while others are made.
+	// Read is the streaming form of Graph.Read. The request is complete when the request
+	// stream is closed. Tasks may be sent while others are still being produced.
 	Read(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadRequest, ReadResponse], error)
 }
 
@@ -181,8 +179,8 @@ type LargeGraph_ReadClient = grpc.BidiStreamingClient[ReadRequest, ReadResponse]
 //
 // LargeGraph reads graphs of any size.
 type LargeGraphServer interface {
-	// Read is Graph.Read in parts. The request is complete when their stream
-	// ends; tasks may come while others are made.
+	// Read is the streaming form of Graph.Read. The request is complete when the request
+	// stream is closed. Tasks may be sent while others are still being produced.
 	Read(grpc.BidiStreamingServer[ReadRequest, ReadResponse]) error
 	mustEmbedUnimplementedLargeGraphServer()
 }

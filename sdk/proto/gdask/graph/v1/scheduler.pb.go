@@ -21,22 +21,20 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// SchedulerMessage is a call or an answer.
+// SchedulerMessage is a call or a response.
 type SchedulerMessage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of the call, which its answer repeats. Each side numbers its own
-	// calls, from 1 on.
+	// Call number, which the response repeats. Each side numbers its own calls, starting at 1.
 	Call int64 `protobuf:"varint,1,opt,name=call,proto3" json:"call,omitempty"`
-	// Whether this is an answer to a call of the receiver.
+	// Whether this is a response to one of the receiver's calls.
 	Answer bool `protobuf:"varint,2,opt,name=answer,proto3" json:"answer,omitempty"`
-	// A message or a value in the frames of the comm protocol. The call is a
-	// message with the name of the operation in op, as on a connection to Dask's
-	// scheduler. The answer of a call that has failed has the status
-	// "uncaught-error".
+	// A message or value as comm protocol frames. A call is a message with the operation
+	// name in op, as on a connection to a Dask scheduler. The response to a failed call has
+	// the status "uncaught-error".
 	Frames [][]byte `protobuf:"bytes,3,rep,name=frames,proto3" json:"frames,omitempty"`
-	// How many bytes of the last frame are still to come. If there are any, the
-	// next message with this call and direction goes on with them in its first
-	// frame. Other messages may come between them.
+	// Number of bytes remaining in the last frame. If nonzero, the first frame of the next
+	// message with the same call number and direction continues it. Other messages may be
+	// interleaved.
 	Rest          uint64 `protobuf:"varint,4,opt,name=rest,proto3" json:"rest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,13 +26,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Scheduler runs the Python code that Dask runs in its scheduler: functions of
-// run_on_scheduler, scheduler plugins, and the functions of progress bars. It is
-// served by the process that reads graphs, since both need the same modules.
+// Scheduler runs the Python code that Dask would run in its scheduler: run_on_scheduler
+// functions, scheduler plugins and progress bar functions. The graph reader process
+// serves it, since both need the same modules.
 type SchedulerClient interface {
-	// Connect opens the only stream of a process, which lasts as long as the
-	// process. Both sides call each other on it: the host to run code, and the code
-	// to ask the scheduler for its state or to have it do something.
+	// Connect opens a single stream that lasts for the life of the process. Both sides make
+	// calls on it: the host to run code, and the code to query or control the scheduler.
 	Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SchedulerMessage, SchedulerMessage], error)
 }
 
@@ -61,13 +60,12 @@ type Scheduler_ConnectClient = grpc.BidiStreamingClient[SchedulerMessage, Schedu
 // All implementations must embed UnimplementedSchedulerServer
 // for forward compatibility.
 //
-// Scheduler runs the Python code that Dask runs in its scheduler: functions of
-// run_on_scheduler, scheduler plugins, and the functions of progress bars. It is
-// served by the process that reads graphs, since both need the same modules.
+// Scheduler runs the Python code that Dask would run in its scheduler: run_on_scheduler
+// functions, scheduler plugins and progress bar functions. The graph reader process
+// serves it, since both need the same modules.
 type SchedulerServer interface {
-	// Connect opens the only stream of a process, which lasts as long as the
-	// process. Both sides call each other on it: the host to run code, and the code
-	// to ask the scheduler for its state or to have it do something.
+	// Connect opens a single stream that lasts for the life of the process. Both sides make
+	// calls on it: the host to run code, and the code to query or control the scheduler.
 	Connect(grpc.BidiStreamingServer[SchedulerMessage, SchedulerMessage]) error
 	mustEmbedUnimplementedSchedulerServer()
 }

@@ -21,17 +21,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// NewRunRequest describes the run that is to begin.
+// NewRunRequest describes the run to start.
 type NewRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The run spec of the barrier task, as in Task.
 	BarrierRunSpec [][]byte `protobuf:"bytes,1,rep,name=barrier_run_spec,json=barrierRunSpec,proto3" json:"barrier_run_spec,omitempty"`
-	// Higher than that of each earlier run.
+	// ID of the run, greater than the IDs of all earlier runs.
 	RunId int64 `protobuf:"varint,2,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
-	// Addresses of the workers that can get output partitions.
+	// Addresses of the workers that can receive output partitions.
 	Workers []string `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"`
-	// Of the runs that have output tasks in common with this one, as in their
-	// answers. The same partition must go to the same worker.
+	// The partition_workers of earlier runs that share output tasks with this one. The same
+	// partition must be assigned to the same worker.
 	PartitionWorkers [][]byte `protobuf:"bytes,4,rep,name=partition_workers,json=partitionWorkers,proto3" json:"partition_workers,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -95,17 +95,17 @@ func (x *NewRunRequest) GetPartitionWorkers() [][]byte {
 	return nil
 }
 
-// NewRunResponse is either a run or an error.
+// NewRunResponse holds either a run or an error.
 type NewRunResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Dask's ShuffleRunSpec for the workers, as a pickled part of a comm message:
-	// header frame, then the frames that the header announces.
+	// Dask's ShuffleRunSpec for the workers, as a pickled part of a comm message: a header
+	// frame followed by the frames it declares.
 	RunSpec [][]byte `protobuf:"bytes,1,rep,name=run_spec,json=runSpec,proto3" json:"run_spec,omitempty"`
-	// Which worker gets which partition; only this service reads it.
+	// Assignment of partitions to workers. Opaque outside this service.
 	PartitionWorkers []byte `protobuf:"bytes,2,opt,name=partition_workers,json=partitionWorkers,proto3" json:"partition_workers,omitempty"`
-	// The workers that get partitions, each once.
+	// Workers that receive partitions, without duplicates.
 	OutputWorkers []string `protobuf:"bytes,3,rep,name=output_workers,json=outputWorkers,proto3" json:"output_workers,omitempty"`
-	// Set when the barrier task has no specification that can be read.
+	// Set if the barrier task has no readable shuffle specification.
 	Error         *ReadError `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,12 +26,11 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Shuffle prepares the P2P shuffles of Dask's dataframes and arrays. What is to
-// be shuffled, and how, is a Python object in the run spec of the shuffle's
-// barrier task.
+// Shuffle prepares P2P shuffles for Dask dataframes and arrays. A shuffle is specified by
+// a Python object in the run spec of its barrier task.
 type ShuffleClient interface {
-	// NewRun decides which worker gets which output partition, and makes the
-	// object from which workers start their part of the run. It keeps no state.
+	// NewRun assigns output partitions to workers and creates the object from which workers
+	// start their part of the run. It is stateless.
 	NewRun(ctx context.Context, in *NewRunRequest, opts ...grpc.CallOption) (*NewRunResponse, error)
 }
 
@@ -57,12 +56,11 @@ func (c *shuffleClient) NewRun(ctx context.Context, in *NewRunRequest, opts ...g
 // All implementations must embed UnimplementedShuffleServer
 // for forward compatibility.
 //
-// Shuffle prepares the P2P shuffles of Dask's dataframes and arrays. What is to
-// be shuffled, and how, is a Python object in the run spec of the shuffle's
-// barrier task.
+// Shuffle prepares P2P shuffles for Dask dataframes and arrays. A shuffle is specified by
+// a Python object in the run spec of its barrier task.
 type ShuffleServer interface {
-	// NewRun decides which worker gets which output partition, and makes the
-	// object from which workers start their part of the run. It keeps no state.
+	// NewRun assigns output partitions to workers and creates the object from which workers
+	// start their part of the run. It is stateless.
 	NewRun(context.Context, *NewRunRequest) (*NewRunResponse, error)
 	mustEmbedUnimplementedShuffleServer()
 }

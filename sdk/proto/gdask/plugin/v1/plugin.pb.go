@@ -4,9 +4,9 @@
 // 	protoc        v3.21.12
 // source: gdask/plugin/v1/plugin.proto
 
-// Package gdask.plugin.v1 is what every gdask plugin serves, whatever its kind.
-// It carries identity, configuration and lifecycle: tens of calls a second at
-// most. Tasks and data never cross it.
+// Package gdask.plugin.v1 is the contract that every gdask plugin implements, regardless
+// of kind. It covers identity, configuration and lifecycle, at no more than tens of calls
+// per second. It never carries tasks or data.
 
 package pluginv1
 
@@ -25,7 +25,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// DescribeRequest asks for the plugin's identity.
+// DescribeRequest requests the plugin's identity.
 type DescribeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -62,31 +62,31 @@ func (*DescribeRequest) Descriptor() ([]byte, []int) {
 	return file_gdask_plugin_v1_plugin_proto_rawDescGZIP(), []int{0}
 }
 
-// DescribeResponse is the plugin's identity.
+// DescribeResponse holds the plugin's identity.
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Kind of plugin: "worker", "comm", "cluster" or "graph".
+	// Plugin kind: "worker", "comm", "cluster" or "graph".
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// Name by which users choose it: ^[a-z][a-z0-9-]{0,62}$.
+	// Name by which users select the plugin. Must match ^[a-z][a-z0-9-]{0,62}$.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Semantic version of the plugin; shown to users, never gates loading.
+	// Semantic version of the plugin. It is only displayed and never affects loading.
 	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
-	// Version of the gdask SDK it was built with; empty for other languages. A host
-	// that knows none of its services names it as the version to update to.
+	// Version of the gdask SDK that the plugin was built with; empty for other languages. A
+	// host that supports none of the plugin's services suggests upgrading to this version.
 	SdkVersion string `protobuf:"bytes,4,opt,name=sdk_version,json=sdkVersion,proto3" json:"sdk_version,omitempty"`
-	// Fully qualified gRPC services that it serves, such as
-	// "gdask.worker.v1.Worker". Of several versions of a service the host uses the
-	// best that it knows. If it knows none, it says whether gdask or the plugin must
-	// be updated.
+	// Fully qualified names of the gRPC services that the plugin serves, such as
+	// "gdask.worker.v1.Worker". If there are several versions of a service, the host uses
+	// the best one it supports. If it supports none, it reports whether gdask or the plugin
+	// must be upgraded.
 	Services []string `protobuf:"bytes,5,rep,name=services,proto3" json:"services,omitempty"`
-	// Optional abilities. Cluster managers list the optional calls that they serve:
+	// Optional capabilities. Cluster managers list the optional calls that they implement:
 	// "check", "render", "logs", "watch".
 	Capabilities []string `protobuf:"bytes,6,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
-	// JSON schema of its configuration; empty when it takes none. What users
-	// write, such as 3.10 or 64KiB, gets the types that the schema wants.
+	// JSON schema of the plugin's configuration; empty if it takes none. User input such as
+	// 3.10 or 64KiB is converted to the types in the schema.
 	ConfigSchema string `protobuf:"bytes,7,opt,name=config_schema,json=configSchema,proto3" json:"config_schema,omitempty"`
-	// Names of the runtimes whose run specs its workers understand ("go", ...);
-	// empty for other kinds.
+	// Runtimes whose run specs the plugin's workers support, such as "go"; empty for other
+	// plugin kinds.
 	Runtimes      []string `protobuf:"bytes,8,rep,name=runtimes,proto3" json:"runtimes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -224,12 +224,12 @@ func (x *ValidateRequest) GetConfigJson() []byte {
 	return nil
 }
 
-// ValidateResponse lists what was found; no errors means valid.
+// ValidateResponse lists the findings. The configuration is valid if there are no errors.
 type ValidateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Remarks that do not prevent the use of the configuration.
+	// Warnings that do not prevent the configuration from being used.
 	Notes []string `protobuf:"bytes,1,rep,name=notes,proto3" json:"notes,omitempty"`
-	// Everything that is wrong with it.
+	// All errors in the configuration.
 	Errors        []*FieldError `protobuf:"bytes,2,rep,name=errors,proto3" json:"errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -279,12 +279,12 @@ func (x *ValidateResponse) GetErrors() []*FieldError {
 	return nil
 }
 
-// FieldError is one problem of a configuration.
+// FieldError describes one error in a configuration.
 type FieldError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Path of the field with dots; empty for the object as a whole.
+	// Dotted path of the field; empty for the whole object.
 	Field string `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
-	// What is wrong and what would be right.
+	// Description of the problem and of what is expected.
 	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -339,13 +339,12 @@ type ConfigureRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Configuration as a JSON object; empty means all defaults.
 	ConfigJson []byte `protobuf:"bytes,1,opt,name=config_json,json=configJson,proto3" json:"config_json,omitempty"`
-	// Least level to log, in hclog's names ("trace" to "error"); the plugin
-	// filters at the source.
+	// Minimum log level, as an hclog name from "trace" to "error". The plugin does the filtering.
 	LogLevel string `protobuf:"bytes,2,opt,name=log_level,json=logLevel,proto3" json:"log_level,omitempty"`
-	// Private directory of this process, removed by the host when it ended;
-	// may be empty.
+	// Private directory for this process, which the host removes after the process exits.
+	// May be empty.
 	RunDir string `protobuf:"bytes,3,opt,name=run_dir,json=runDir,proto3" json:"run_dir,omitempty"`
-	// Services that the host is going to use, out of DescribeResponse.services.
+	// The subset of DescribeResponse.services that the host will use.
 	Services      []string `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -446,12 +445,12 @@ func (*ConfigureResponse) Descriptor() ([]byte, []int) {
 	return file_gdask_plugin_v1_plugin_proto_rawDescGZIP(), []int{6}
 }
 
-// ShutdownRequest ends the process.
+// ShutdownRequest asks the process to exit.
 type ShutdownRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Time to finish in, in milliseconds; 0 means at once.
+	// Grace period in milliseconds; 0 means stop immediately.
 	GraceMs int64 `protobuf:"varint,1,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`
-	// Why, for logs.
+	// Reason for the shutdown, for logging.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -501,7 +500,7 @@ func (x *ShutdownRequest) GetReason() string {
 	return ""
 }
 
-// ShutdownResponse is sent when all that the plugin ran has ended.
+// ShutdownResponse is sent once everything that the plugin was running has stopped.
 type ShutdownResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

@@ -4,9 +4,9 @@
 // - protoc             v3.21.12
 // source: gdask/plugin/v1/plugin.proto
 
-// Package gdask.plugin.v1 is what every gdask plugin serves, whatever its kind.
-// It carries identity, configuration and lifecycle: tens of calls a second at
-// most. Tasks and data never cross it.
+// Package gdask.plugin.v1 is the contract that every gdask plugin implements, regardless
+// of kind. It covers identity, configuration and lifecycle, at no more than tens of calls
+// per second. It never carries tasks or data.
 
 package pluginv1
 
@@ -35,18 +35,18 @@ const (
 //
 // Plugin is the base service of a plugin process.
 type PluginClient interface {
-	// Describe says what the plugin is. It has no side effects and may be called
-	// at any time. Plugins with a later version of this service serve this method,
-	// too: by it older hosts find out that they must be updated.
+	// Describe returns the plugin's identity. It has no side effects and may be called at
+	// any time. Plugins that implement a later version of this service must still serve
+	// this method, so that older hosts can detect that they need an upgrade.
 	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*DescribeResponse, error)
-	// Validate checks a configuration without using it. It has no side effects.
+	// Validate checks a configuration without applying it. It has no side effects.
 	Validate(ctx context.Context, in *ValidateRequest, opts ...grpc.CallOption) (*ValidateResponse, error)
-	// Configure sets the configuration. It is called before any call of the
-	// kind's own service; a second call replaces the first one's configuration
-	// for what is started afterwards.
+	// Configure sets the configuration. It is called before any call to the kind-specific
+	// service. A later call replaces the configuration for anything that is started
+	// afterwards.
 	Configure(ctx context.Context, in *ConfigureRequest, opts ...grpc.CallOption) (*ConfigureResponse, error)
-	// Shutdown ends what the plugin runs, answers, and then ends the process by
-	// itself. It is safe to call twice.
+	// Shutdown stops everything that the plugin is running. The plugin responds and then
+	// exits. It is safe to call more than once.
 	Shutdown(ctx context.Context, in *ShutdownRequest, opts ...grpc.CallOption) (*ShutdownResponse, error)
 }
 
@@ -104,18 +104,18 @@ func (c *pluginClient) Shutdown(ctx context.Context, in *ShutdownRequest, opts .
 //
 // Plugin is the base service of a plugin process.
 type PluginServer interface {
-	// Describe says what the plugin is. It has no side effects and may be called
-	// at any time. Plugins with a later version of this service serve this method,
-	// too: by it older hosts find out that they must be updated.
+	// Describe returns the plugin's identity. It has no side effects and may be called at
+	// any time. Plugins that implement a later version of this service must still serve
+	// this method, so that older hosts can detect that they need an upgrade.
 	Describe(context.Context, *DescribeRequest) (*DescribeResponse, error)
-	// Validate checks a configuration without using it. It has no side effects.
+	// Validate checks a configuration without applying it. It has no side effects.
 	Validate(context.Context, *ValidateRequest) (*ValidateResponse, error)
-	// Configure sets the configuration. It is called before any call of the
-	// kind's own service; a second call replaces the first one's configuration
-	// for what is started afterwards.
+	// Configure sets the configuration. It is called before any call to the kind-specific
+	// service. A later call replaces the configuration for anything that is started
+	// afterwards.
 	Configure(context.Context, *ConfigureRequest) (*ConfigureResponse, error)
-	// Shutdown ends what the plugin runs, answers, and then ends the process by
-	// itself. It is safe to call twice.
+	// Shutdown stops everything that the plugin is running. The plugin responds and then
+	// exits. It is safe to call more than once.
 	Shutdown(context.Context, *ShutdownRequest) (*ShutdownResponse, error)
 	mustEmbedUnimplementedPluginServer()
 }

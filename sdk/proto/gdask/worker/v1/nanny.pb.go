@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// BeginResponse is sent when the nanny can be called.
+// BeginResponse is sent when the nanny is ready for calls.
 type BeginResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -61,13 +61,13 @@ func (*BeginResponse) Descriptor() ([]byte, []int) {
 // CallRequest is a message to Dask's nanny.
 type CallRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The message in the frames of the comm protocol.
+	// The message as comm protocol frames.
 	Frames [][]byte `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`
-	// Contact address of the present worker; empty before the first one.
+	// Contact address of the current worker; empty before the first one starts.
 	Worker string `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
-	// Id of the worker's process; 0 before the first one.
+	// Process ID of the current worker; 0 before the first one starts.
 	Pid int64 `protobuf:"varint,3,opt,name=pid,proto3" json:"pid,omitempty"`
-	// A process of the worker is about to start: code that asks for a restart gets none.
+	// Whether a worker process is about to start, in which case restart requests are ignored.
 	Starting      bool `protobuf:"varint,4,opt,name=starting,proto3" json:"starting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -131,10 +131,10 @@ func (x *CallRequest) GetStarting() bool {
 	return false
 }
 
-// CallResponse is the answer of Dask's nanny.
+// CallResponse is the response from Dask's nanny.
 type CallResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The answer in the frames of the comm protocol.
+	// The response as comm protocol frames.
 	Frames        [][]byte `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -177,7 +177,7 @@ func (x *CallResponse) GetFrames() [][]byte {
 	return nil
 }
 
-// ChangesRequest asks for all changes since Begin.
+// ChangesRequest requests all changes since Begin.
 type ChangesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -214,12 +214,12 @@ func (*ChangesRequest) Descriptor() ([]byte, []int) {
 	return file_gdask_worker_v1_nanny_proto_rawDescGZIP(), []int{3}
 }
 
-// ChangesResponse has the changes.
+// ChangesResponse holds the changes to the environment.
 type ChangesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Environment variables that are set or have another value.
+	// Environment variables that were added or modified.
 	Set map[string]string `protobuf:"bytes,1,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Names of environment variables that are gone.
+	// Names of the environment variables that were removed.
 	Unset         []string `protobuf:"bytes,2,rep,name=unset,proto3" json:"unset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -28,17 +28,18 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Nanny runs the Python code that clients of Dask give the nanny of a worker: nanny
-// plugins and functions. Its process runs beside that of the worker and outlives it.
-// gdask starts it only for workers of the classes python and dask, when there is such code.
+// Nanny runs the Python code that Dask clients send to a worker's nanny: nanny plugins
+// and functions. It runs in a separate process that outlives the worker's. gdask only
+// starts it for the python and dask worker classes, and only when there is such code to
+// run.
 type NannyClient interface {
-	// Begin makes the nanny. It is the first call, with the worker's options; nanny and
-	// local_directory are those of the nanny.
+	// Begin creates the nanny. It is the first call and takes the worker's options, except
+	// that nanny and local_directory refer to the nanny.
 	Begin(ctx context.Context, in *StartRequest, opts ...grpc.CallOption) (*BeginResponse, error)
-	// Call has the nanny answer one of Dask's operations. It may take as long as the code.
+	// Call invokes a Dask operation on the nanny. It blocks for as long as the user code runs.
 	Call(ctx context.Context, in *CallRequest, opts ...grpc.CallOption) (*CallResponse, error)
-	// Changes returns what the code has changed for processes of the worker that start from
-	// now on. It waits for no code.
+	// Changes returns the changes that user code has made for future worker processes. It
+	// does not wait for running code.
 	Changes(ctx context.Context, in *ChangesRequest, opts ...grpc.CallOption) (*ChangesResponse, error)
 }
 
@@ -84,17 +85,18 @@ func (c *nannyClient) Changes(ctx context.Context, in *ChangesRequest, opts ...g
 // All implementations must embed UnimplementedNannyServer
 // for forward compatibility.
 //
-// Nanny runs the Python code that clients of Dask give the nanny of a worker: nanny
-// plugins and functions. Its process runs beside that of the worker and outlives it.
-// gdask starts it only for workers of the classes python and dask, when there is such code.
+// Nanny runs the Python code that Dask clients send to a worker's nanny: nanny plugins
+// and functions. It runs in a separate process that outlives the worker's. gdask only
+// starts it for the python and dask worker classes, and only when there is such code to
+// run.
 type NannyServer interface {
-	// Begin makes the nanny. It is the first call, with the worker's options; nanny and
-	// local_directory are those of the nanny.
+	// Begin creates the nanny. It is the first call and takes the worker's options, except
+	// that nanny and local_directory refer to the nanny.
 	Begin(context.Context, *StartRequest) (*BeginResponse, error)
-	// Call has the nanny answer one of Dask's operations. It may take as long as the code.
+	// Call invokes a Dask operation on the nanny. It blocks for as long as the user code runs.
 	Call(context.Context, *CallRequest) (*CallResponse, error)
-	// Changes returns what the code has changed for processes of the worker that start from
-	// now on. It waits for no code.
+	// Changes returns the changes that user code has made for future worker processes. It
+	// does not wait for running code.
 	Changes(context.Context, *ChangesRequest) (*ChangesResponse, error)
 	mustEmbedUnimplementedNannyServer()
 }

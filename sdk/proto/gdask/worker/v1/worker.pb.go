@@ -4,9 +4,9 @@
 // 	protoc        v3.21.12
 // source: gdask/worker/v1/worker.proto
 
-// Package gdask.worker.v1 is what plugins of the kind "worker" serve: how a host
-// tells the process to bring workers to a scheduler. The workers then speak to
-// the scheduler and to each other by themselves.
+// Package gdask.worker.v1 is the contract for plugins of kind "worker". The host uses it
+// to start workers and point them at a scheduler. The workers then talk to the scheduler
+// and to each other directly.
 
 package workerv1
 
@@ -25,21 +25,21 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// WorkerState is where a worker is in its life.
+// WorkerState is a worker's lifecycle state.
 type WorkerState int32
 
 const (
 	// Never sent.
 	WorkerState_WORKER_STATE_UNSPECIFIED WorkerState = 0
-	// It is joining the scheduler.
+	// The worker is registering with the scheduler.
 	WorkerState_WORKER_STATE_STARTING WorkerState = 1
-	// It takes tasks.
+	// The worker is accepting tasks.
 	WorkerState_WORKER_STATE_RUNNING WorkerState = 2
-	// It takes no tasks for now, usually for lack of memory.
+	// The worker is temporarily not accepting tasks, usually because of memory pressure.
 	WorkerState_WORKER_STATE_PAUSED WorkerState = 3
-	// It finishes what it has and takes no more.
+	// The worker is finishing its tasks and not accepting new ones.
 	WorkerState_WORKER_STATE_DRAINING WorkerState = 4
-	// It has ended.
+	// The worker has exited.
 	WorkerState_WORKER_STATE_EXITED WorkerState = 5
 )
 
@@ -90,42 +90,41 @@ func (WorkerState) EnumDescriptor() ([]byte, []int) {
 	return file_gdask_worker_v1_worker_proto_rawDescGZIP(), []int{0}
 }
 
-// StartRequest says where and as what a worker joins.
+// StartRequest specifies the scheduler to join and the worker's settings.
 type StartRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Contact address of the scheduler, such as "tcp://127.0.0.1:8786". Required.
 	Scheduler string `protobuf:"bytes,1,opt,name=scheduler,proto3" json:"scheduler,omitempty"`
-	// Name of the worker; empty means its address.
+	// Name of the worker; defaults to its address.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Task slots; at least 1.
+	// Number of task slots; at least 1.
 	Nthreads int32 `protobuf:"varint,3,opt,name=nthreads,proto3" json:"nthreads,omitempty"`
-	// Bytes of memory that the worker may use; 0 means no limit.
+	// Memory limit in bytes; 0 means no limit.
 	MemoryLimit int64 `protobuf:"varint,4,opt,name=memory_limit,json=memoryLimit,proto3" json:"memory_limit,omitempty"`
 	// Abstract resources by name.
 	Resources map[string]float64 `protobuf:"bytes,5,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
-	// Directory for spilled data; empty means a private one under the system's
+	// Directory for spilled data; defaults to a private directory under the system's
 	// temporary directory.
 	LocalDirectory string `protobuf:"bytes,6,opt,name=local_directory,json=localDirectory,proto3" json:"local_directory,omitempty"`
-	// Address to listen on, such as "tcp://127.0.0.1:0"; empty means the
-	// scheduler's scheme on loopback.
+	// Address to listen on, such as "tcp://127.0.0.1:0"; defaults to the loopback interface
+	// with the scheduler's scheme.
 	ListenAddress string `protobuf:"bytes,7,opt,name=listen_address,json=listenAddress,proto3" json:"listen_address,omitempty"`
-	// Address that peers dial; empty means derived from the listener.
+	// Address that peers dial; derived from the listener by default.
 	ContactAddress string `protobuf:"bytes,8,opt,name=contact_address,json=contactAddress,proto3" json:"contact_address,omitempty"`
-	// Address of the HTTP server with /health and /metrics; empty means none.
+	// Address of the HTTP server for /health and /metrics; empty disables it.
 	DashboardAddress string `protobuf:"bytes,9,opt,name=dashboard_address,json=dashboardAddress,proto3" json:"dashboard_address,omitempty"`
-	// Joining must finish within so many milliseconds; 0 means no limit.
+	// Timeout for registering with the scheduler, in milliseconds; 0 means no limit.
 	DeathTimeoutMs int64 `protobuf:"varint,10,opt,name=death_timeout_ms,json=deathTimeoutMs,proto3" json:"death_timeout_ms,omitempty"`
-	// Address of the supervisor's RPC server; empty means none.
+	// Address of the supervisor's RPC server; empty if there is none.
 	Nanny string `protobuf:"bytes,11,opt,name=nanny,proto3" json:"nanny,omitempty"`
-	// What the worker does as its memory fills; unset means the defaults of Memory.
+	// Memory management thresholds; if unset, the defaults described in Memory apply.
 	Memory *Memory `protobuf:"bytes,12,opt,name=memory,proto3" json:"memory,omitempty"`
-	// Further options as a JSON object: what runs when workers start and end, operations
-	// that they do not answer, sizes and timeouts. Workers that are not made with the
-	// Go SDK may ignore all but "security", with the certificates of a cluster that
-	// has some: "ca_file" and, in "worker", "cert" and "key", each as PEM or a path.
+	// Additional options as a JSON object: startup and shutdown hooks, blocked operations,
+	// sizes and timeouts. Workers that do not use the Go SDK may ignore everything except
+	// "security", which holds the cluster's certificates, if any: "ca_file", and "cert" and
+	// "key" under "worker". Each is either PEM data or a path.
 	OptionsJson []byte `protobuf:"bytes,13,opt,name=options_json,json=optionsJson,proto3" json:"options_json,omitempty"`
-	// SHA-256 of the executable of this process in hexadecimal digits; empty means
-	// that the host does not know it.
+	// Hex-encoded SHA-256 of this process's executable; empty if the host does not know it.
 	Program       string `protobuf:"bytes,14,opt,name=program,proto3" json:"program,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -259,27 +258,27 @@ func (x *StartRequest) GetProgram() string {
 	return ""
 }
 
-// Memory says what a worker does as its memory fills. Fractions are parts of the
-// memory limit; 0 switches one off. (When the whole message is unset they are
-// 0.6, 0.7, 0.8, 0.1 and 0.95.)
+// Memory controls how a worker responds to memory pressure. Thresholds are fractions of
+// the memory limit, and 0 disables a threshold. If the whole message is unset, they
+// default to 0.6, 0.7, 0.8, 0.1 and 0.95, in field order.
 type Memory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Values in memory beyond which the least recently used go to disk.
+	// Size of in-memory values above which the least recently used are spilled.
 	Target float64 `protobuf:"fixed64,1,opt,name=target,proto3" json:"target,omitempty"`
-	// Memory of the process beyond which values go to disk.
+	// Process memory above which values are spilled.
 	Spill float64 `protobuf:"fixed64,2,opt,name=spill,proto3" json:"spill,omitempty"`
-	// Memory of the process beyond which nothing new is started.
+	// Process memory above which no new work is started.
 	Pause float64 `protobuf:"fixed64,3,opt,name=pause,proto3" json:"pause,omitempty"`
-	// Values being copied from peers beyond which no copy starts.
+	// Size of in-flight transfers from peers above which no new transfer is started.
 	Transfer float64 `protobuf:"fixed64,4,opt,name=transfer,proto3" json:"transfer,omitempty"`
-	// Bytes of values on disk; 0 means any.
+	// Limit on spilled data, in bytes; 0 means no limit.
 	MaxSpill int64 `protobuf:"varint,5,opt,name=max_spill,json=maxSpill,proto3" json:"max_spill,omitempty"`
-	// Compression of values on disk: "auto" or "none".
+	// Compression for spilled values: "auto" or "none".
 	SpillCompression string `protobuf:"bytes,6,opt,name=spill_compression,json=spillCompression,proto3" json:"spill_compression,omitempty"`
-	// Time between two looks at the process, in milliseconds; 0 means 100.
+	// Interval between memory checks, in milliseconds; 0 means 100.
 	MonitorIntervalMs int64 `protobuf:"varint,7,opt,name=monitor_interval_ms,json=monitorIntervalMs,proto3" json:"monitor_interval_ms,omitempty"`
-	// Memory of the process with its program hosts beyond which one of these is ended.
-	// The host does that with the process itself.
+	// Combined memory of the process and its program hosts above which a program host is
+	// killed. The plugin host applies the same threshold to the process itself.
 	Terminate     float64 `protobuf:"fixed64,8,opt,name=terminate,proto3" json:"terminate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -374,11 +373,11 @@ func (x *Memory) GetTerminate() float64 {
 // StartResponse identifies the worker that joined.
 type StartResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity of the worker in this process, for the other calls.
+	// ID of the worker within this process, for use in other calls.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Its contact address.
+	// Contact address of the worker.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	// Its name, when the request left it open.
+	// Name of the worker, if the request did not specify one.
 	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -435,7 +434,7 @@ func (x *StartResponse) GetName() string {
 	return ""
 }
 
-// WatchRequest asks for the stream of states.
+// WatchRequest subscribes to worker state changes.
 type WatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -472,12 +471,12 @@ func (*WatchRequest) Descriptor() ([]byte, []int) {
 	return file_gdask_worker_v1_worker_proto_rawDescGZIP(), []int{3}
 }
 
-// WatchResponse is one event.
+// WatchResponse is one event in the stream.
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The worker that the event is about; unset in the event with snapshot_end.
+	// The worker whose state is reported; unset in the snapshot_end event.
 	Worker *WorkerInfo `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	// True in the one event after the last worker of the snapshot.
+	// True only in the event that follows the last worker of the initial snapshot.
 	SnapshotEnd   bool `protobuf:"varint,2,opt,name=snapshot_end,json=snapshotEnd,proto3" json:"snapshot_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -530,16 +529,19 @@ func (x *WatchResponse) GetSnapshotEnd() bool {
 // WorkerInfo is the state of one worker.
 type WorkerInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity in this process.
+	// ID of the worker within this process.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Name of the worker.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Contact address; empty before it joined.
+	// Contact address; empty until the worker has registered.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	// Where it is in its life.
+	// Lifecycle state.
 	State WorkerState `protobuf:"varint,4,opt,name=state,proto3,enum=gdask.worker.v1.WorkerState" json:"state,omitempty"`
-	// Why it ended; empty when it was asked to, or has not ended.
-	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// Why the worker exited; empty if it is still running or was asked to stop.
+	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// The worker exited because its scheduler did not return within the death timeout.
+	// gdask then does not wait for the scheduler a second time before giving up.
+	SchedulerLost bool `protobuf:"varint,6,opt,name=scheduler_lost,json=schedulerLost,proto3" json:"scheduler_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -609,12 +611,19 @@ func (x *WorkerInfo) GetError() string {
 	return ""
 }
 
-// DrainRequest retires a worker.
+func (x *WorkerInfo) GetSchedulerLost() bool {
+	if x != nil {
+		return x.SchedulerLost
+	}
+	return false
+}
+
+// DrainRequest specifies the worker to retire.
 type DrainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity of the worker.
+	// ID of the worker.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Time to finish in, in milliseconds; 0 means no limit.
+	// Timeout in milliseconds; 0 means no limit.
 	TimeoutMs     int64 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -664,7 +673,7 @@ func (x *DrainRequest) GetTimeoutMs() int64 {
 	return 0
 }
 
-// DrainResponse is sent when the worker has ended.
+// DrainResponse is sent when the worker has exited.
 type DrainResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -701,14 +710,14 @@ func (*DrainResponse) Descriptor() ([]byte, []int) {
 	return file_gdask_worker_v1_worker_proto_rawDescGZIP(), []int{7}
 }
 
-// StopRequest ends a worker.
+// StopRequest specifies the worker to stop.
 type StopRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity of the worker.
+	// ID of the worker.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Time to finish in, in milliseconds; 0 means at once.
+	// Grace period in milliseconds; 0 means stop immediately.
 	TimeoutMs int64 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// Why, for logs and for the scheduler.
+	// Reason for stopping, for logs and the scheduler.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -765,7 +774,7 @@ func (x *StopRequest) GetReason() string {
 	return ""
 }
 
-// StopResponse is sent when the worker has ended.
+// StopResponse is sent when the worker has exited.
 type StopResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -802,7 +811,7 @@ func (*StopResponse) Descriptor() ([]byte, []int) {
 	return file_gdask_worker_v1_worker_proto_rawDescGZIP(), []int{9}
 }
 
-// ListRequest asks for the present workers.
+// ListRequest requests the current workers.
 type ListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -839,10 +848,10 @@ func (*ListRequest) Descriptor() ([]byte, []int) {
 	return file_gdask_worker_v1_worker_proto_rawDescGZIP(), []int{10}
 }
 
-// ListResponse has the present workers.
+// ListResponse holds the current workers.
 type ListResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Workers that have not ended, in the order in which they were started.
+	// Workers that have not exited, in start order.
 	Workers       []*WorkerInfo `protobuf:"bytes,1,rep,name=workers,proto3" json:"workers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -925,14 +934,15 @@ const file_gdask_worker_v1_worker_proto_rawDesc = "" +
 	"\fWatchRequest\"g\n" +
 	"\rWatchResponse\x123\n" +
 	"\x06worker\x18\x01 \x01(\v2\x1b.gdask.worker.v1.WorkerInfoR\x06worker\x12!\n" +
-	"\fsnapshot_end\x18\x02 \x01(\bR\vsnapshotEnd\"\x94\x01\n" +
+	"\fsnapshot_end\x18\x02 \x01(\bR\vsnapshotEnd\"\xbb\x01\n" +
 	"\n" +
 	"WorkerInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x122\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x1c.gdask.worker.v1.WorkerStateR\x05state\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"=\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12%\n" +
+	"\x0escheduler_lost\x18\x06 \x01(\bR\rschedulerLost\"=\n" +
 	"\fDrainRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +

@@ -4,9 +4,9 @@
 // - protoc             v3.21.12
 // source: gdask/worker/v1/worker.proto
 
-// Package gdask.worker.v1 is what plugins of the kind "worker" serve: how a host
-// tells the process to bring workers to a scheduler. The workers then speak to
-// the scheduler and to each other by themselves.
+// Package gdask.worker.v1 is the contract for plugins of kind "worker". The host uses it
+// to start workers and point them at a scheduler. The workers then talk to the scheduler
+// and to each other directly.
 
 package workerv1
 
@@ -34,19 +34,19 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Worker starts and ends workers in the plugin's process.
+// Worker starts and stops workers in the plugin's process.
 type WorkerClient interface {
-	// Start brings one worker to the scheduler and answers when it has joined.
+	// Start starts one worker and returns once it has registered with the scheduler.
 	Start(ctx context.Context, in *StartRequest, opts ...grpc.CallOption) (*StartResponse, error)
-	// Watch streams the state of all workers of the process: first one event for
-	// each present worker and an event with snapshot_end, then every change.
+	// Watch streams the state of all workers in the process: one event for each existing
+	// worker, an event with snapshot_end, and then every change.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
-	// Drain retires a worker: it takes no more tasks, hands its data on and ends. An
-	// unknown id is NOT_FOUND.
+	// Drain retires a worker: it stops accepting tasks, transfers its data and exits. An
+	// unknown id returns NOT_FOUND.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
-	// Stop ends a worker within a deadline. Safe twice; an unknown id is no error.
+	// Stop stops a worker within a deadline. It is idempotent, and an unknown id is not an error.
 	Stop(ctx context.Context, in *StopRequest, opts ...grpc.CallOption) (*StopResponse, error)
-	// List returns the workers that have not ended.
+	// List returns the workers that have not exited.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 }
 
@@ -121,19 +121,19 @@ func (c *workerClient) List(ctx context.Context, in *ListRequest, opts ...grpc.C
 // All implementations must embed UnimplementedWorkerServer
 // for forward compatibility.
 //
-// Worker starts and ends workers in the plugin's process.
+// Worker starts and stops workers in the plugin's process.
 type WorkerServer interface {
-	// Start brings one worker to the scheduler and answers when it has joined.
+	// Start starts one worker and returns once it has registered with the scheduler.
 	Start(context.Context, *StartRequest) (*StartResponse, error)
-	// Watch streams the state of all workers of the process: first one event for
-	// each present worker and an event with snapshot_end, then every change.
+	// Watch streams the state of all workers in the process: one event for each existing
+	// worker, an event with snapshot_end, and then every change.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
-	// Drain retires a worker: it takes no more tasks, hands its data on and ends. An
-	// unknown id is NOT_FOUND.
+	// Drain retires a worker: it stops accepting tasks, transfers its data and exits. An
+	// unknown id returns NOT_FOUND.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
-	// Stop ends a worker within a deadline. Safe twice; an unknown id is no error.
+	// Stop stops a worker within a deadline. It is idempotent, and an unknown id is not an error.
 	Stop(context.Context, *StopRequest) (*StopResponse, error)
-	// List returns the workers that have not ended.
+	// List returns the workers that have not exited.
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	mustEmbedUnimplementedWorkerServer()
 }
