@@ -46,7 +46,7 @@ func ExampleFunction_With() {
 	fmt.Println(errors.As(err, &failed), failed.Message)
 	// Output:
 	// in the third attempt <nil>
-	// true timeout of 0.01 s passed
+	// true timeout of 0.01 s exceeded
 }
 
 // Annotate returns a client that applies default options to every task it submits.

@@ -120,9 +120,9 @@ func TestErrorsNameTheTaskThatFailed(t *testing.T) {
 	secret := keepSecret.With(gdask.Options{Key: "secret"})
 	for want, err := range map[string]error{
 		`task secret: result of "keepsecret": cannot send a gdask_test.secretive to another process: field age`: errorOf(secret.Submit(c).Result(ctx)),
-		"task culprit: no luck":                errorOf(inc.Submit(c, inc.Submit(c, culprit.Submit(c, "no luck"))).Result(ctx)),
-		"task nested culprit: bad luck":        errorOf(nestedFail.Submit(c, "bad luck").Result(ctx)),
-		"task slow: timeout of 0.001 s passed": errorOf(slow.Submit(c).Result(ctx)),
+		"task culprit: no luck":                  errorOf(inc.Submit(c, inc.Submit(c, culprit.Submit(c, "no luck"))).Result(ctx)),
+		"task nested culprit: bad luck":          errorOf(nestedFail.Submit(c, "bad luck").Result(ctx)),
+		"task slow: timeout of 0.001 s exceeded": errorOf(slow.Submit(c).Result(ctx)),
 	} {
 		if err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)

@@ -268,7 +268,7 @@ func TestFailuresInPythonReachTheClient(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	_, err = sleep.With(gdask.Options{Timeout: 50 * time.Millisecond}).Submit(c).Result(ctx)
-	if err == nil || !strings.Contains(err.Error(), "timeout of 0.05 s passed") || !errors.Is(err, context.DeadlineExceeded) {
+	if err == nil || !strings.Contains(err.Error(), "timeout of 0.05 s exceeded") || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
 	_, err = die.Submit(c).Result(ctx)

@@ -378,7 +378,7 @@ class Host:
         except Cancelled as e:
             timed_out = str(e) == "timeout"
             result.update(outcome="failed", failure={
-                "text": f"timeout of {timeout:g} s passed" if timed_out and timeout else str(e), "traceback": traceback_of(e),
+                "text": f"timeout of {timeout:g} s exceeded" if timed_out and timeout else str(e), "traceback": traceback_of(e),
                 "errors": encode_errors({"context.DeadlineExceeded" if timed_out else "context.Canceled": b""}),
             })
         except BaseException as e:  # SystemExit, too: only the function ends

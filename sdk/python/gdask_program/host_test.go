@@ -239,7 +239,7 @@ func TestCancelAndTimeoutEndFunctions(t *testing.T) {
 		}
 		run = p.call(name)
 		run.Timeout = 0.01
-		if r := p.run(run)[0]; r.Outcome != programhost.Failed || r.Failure.Text != "timeout of 0.01 s passed" {
+		if r := p.run(run)[0]; r.Outcome != programhost.Failed || r.Failure.Text != "timeout of 0.01 s exceeded" {
 			t.Errorf("%s: got %+v", name, r)
 		}
 	}

@@ -226,7 +226,7 @@ func TestTimeoutAndCancelOfAFunctionInAProgramHost(t *testing.T) {
 		c := computeOther(t, "slow", "wait")
 		c.Timeout = 0.01
 		ss.Send(c)
-		if m := waitFailed(t, ss, "slow"); !strings.Contains(m.ExceptionText, "timeout of 0.01 s passed") {
+		if m := waitFailed(t, ss, "slow"); !strings.Contains(m.ExceptionText, "timeout of 0.01 s exceeded") {
 			t.Errorf("%s: %s", name, m.ExceptionText)
 		}
 		ss.Send(computeOther(t, "cancelled", "wait"), &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("cancelled")}})

@@ -317,7 +317,7 @@ func TestTimeoutEndsTheTasksContext(t *testing.T) {
 		m := compute("slow")
 		m.Timeout = 2
 		ss.Send(m)
-		if got := waitFailed(t, ss, "slow"); !strings.Contains(got.ExceptionText, "timeout of 2 s passed: gave up") {
+		if got := waitFailed(t, ss, "slow"); !strings.Contains(got.ExceptionText, "timeout of 2 s exceeded: gave up") {
 			t.Errorf("got %q", got.ExceptionText)
 		}
 	})

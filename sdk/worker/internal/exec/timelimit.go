@@ -3,14 +3,12 @@ package exec
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
@@ -241,63 +239,4 @@ func (e *Executor) OverdueFunctions(now time.Time) string {
 		texts = append(texts, fmt.Sprintf("%s (for %v)", f.key, now.Sub(time.Unix(0, f.since)).Round(time.Second)))
 	}
 	return strings.Join(texts, ", ")
-}
-
-var errStillRuns = errors.New("the function ignored cancellation and is still running")
-
-// timeoutError is the error for a run that exceeded its timeout.
-type timeoutError struct {
-	timeout float64 // in seconds
-	cause   error   // error returned by the function, if any
-}
-
-// TimeoutError returns the error for a run that exceeded its timeout. The cause is the
-// function's own error, or nil.
-func (r *Run) TimeoutError(cause error) error { return &timeoutError{r.msg.Timeout, cause} }
-
-// Error implements error.
-func (e *timeoutError) Error() string {
-	const begin = "timeout of "
-	text := fmt.Sprintf(begin+"%v s passed", e.timeout)
-	if e.cause == nil {
-		return text
-	}
-	cause := e.cause.Error()
-	if strings.HasPrefix(cause, begin) { // already formatted by the program host
-		return cause
-	}
-	return strings.TrimSuffix(text+": "+cause, ": "+context.DeadlineExceeded.Error())
-}
-
-// Unwrap supports errors.Is and errors.As.
-func (e *timeoutError) Unwrap() []error {
-	if e.cause == nil {
-		return []error{context.DeadlineExceeded}
-	}
-	return []error{context.DeadlineExceeded, e.cause}
-}
-
-// failureOf converts a run's error to a Failure.
-func failureOf(err error) *state.Failure {
-	e, ok := errors.AsType[*timeoutError](err)
-	if !ok {
-		return NewFailure(err.Error(), err)
-	}
-	if e.Error() != err.Error() { // the worker class wrapped the error
-		e = &timeoutError{e.timeout, err}
-	}
-	return e.failure()
-}
-
-// failure converts e to a Failure. Python clients also see a timeout rather than the
-// exception that the function eventually raised.
-func (e *timeoutError) failure() *state.Failure {
-	f := &state.Failure{Text: e.Error(), KnownErrors: knownerrors.Encode(context.DeadlineExceeded)}
-	if e.cause != nil {
-		cause := NewFailure("", e.cause)
-		f.TracebackText, f.KnownErrors = cause.TracebackText, knownerrors.Join(f.KnownErrors, cause.KnownErrors)
-	}
-	f.Exception = wire.StringOpaque(f.Text)
-	shortenFailure(f)
-	return f
 }

@@ -31,7 +31,7 @@ func (f *fixture) nextTimeout(t *testing.T) *state.Done {
 		t.Fatalf("%+v", e)
 	}
 	if errs := knownerrors.Decode(d.Failure.KnownErrors); !errors.Is(errors.Join(errs...), context.DeadlineExceeded) ||
-		!strings.HasPrefix(d.Failure.Text, "timeout of 1 s passed") {
+		!strings.HasPrefix(d.Failure.Text, "timeout of 1 s exceeded") {
 		t.Errorf("%+v, %v", d.Failure, errs)
 	}
 	return d

@@ -1,0 +1,64 @@
+package exec
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/state"
+)
+
+var errStillRuns = errors.New("the function ignored cancellation and is still running")
+
+// timeoutError is the error for a run that exceeded its timeout.
+type timeoutError struct {
+	timeout float64 // in seconds
+	cause   error   // error returned by the function, or nil
+	detail  string  // what cause adds to the message
+}
+
+// reportedTimeout matches the start of a program host's error that already reports the
+// timeout. Such errors arrive as strings, and programs built with older releases write
+// "passed".
+var reportedTimeout = regexp.MustCompile(`^(timeout of \S+ s (exceeded|passed)(: |$)|context deadline exceeded$)`)
+
+// TimeoutError returns the error for a run that exceeded its timeout. The cause is the
+// function's own error, or nil.
+func (r *Run) TimeoutError(cause error) error {
+	if _, nested := errors.AsType[*timeoutError](cause); nested {
+		return cause
+	}
+	e := &timeoutError{timeout: r.msg.Timeout, cause: cause}
+	if cause != nil {
+		e.detail = reportedTimeout.ReplaceAllString(cause.Error(), "")
+	}
+	return e
+}
+
+func (e *timeoutError) Error() string {
+	if e.detail == "" {
+		return fmt.Sprintf("timeout of %v s exceeded", e.timeout)
+	}
+	return fmt.Sprintf("timeout of %v s exceeded: %s", e.timeout, e.detail)
+}
+
+func (e *timeoutError) Unwrap() []error {
+	if e.cause == nil {
+		return []error{context.DeadlineExceeded}
+	}
+	return []error{context.DeadlineExceeded, e.cause}
+}
+
+// failureOf converts a run's error to a Failure. After a timeout, Python clients see the
+// timeout too, rather than the exception that the function eventually raised.
+func failureOf(err error) *state.Failure {
+	f := NewFailure(err.Error(), err)
+	if _, timedOut := errors.AsType[*timeoutError](err); timedOut {
+		f.KnownErrors = knownerrors.Join(knownerrors.Encode(context.DeadlineExceeded), f.KnownErrors)
+		f.Exception, f.Traceback = wire.StringOpaque(f.Text), wire.Opaque{}
+	}
+	return f
+}
