@@ -20,41 +20,70 @@ func (w *Worker) nameProgram(m *wire.ComputeTask) {
 	}
 }
 
-// operationsInGo lists the operations that never go to the Python process, even for Dask
-// clients.
-var operationsInGo = map[string]bool{
-	"identity": true, "keys": true, "free_keys": true, "gather": true, "get_logs": true, "get_story": true,
-	"call_stack": true, "dump_state": true, "terminate": true, "ping": true, "echo": true, "profile": true, wire.WorkerPage: true,
+// A route decides which side of the worker handles a request. It reports true for the
+// Python process.
+type route func(w *Worker, m wire.Msg) bool
+
+// routes lists the operations that Go implements, fully or in part. All others are
+// specific to Dask workers and go to the Python process.
+var routes = map[string]route{
+	"call_stack":    inGo,
+	"dump_state":    inGo,
+	"echo":          inGo,
+	"free_keys":     inGo,
+	"gather":        inGo,
+	"get_logs":      inGo,
+	"get_story":     inGo,
+	"identity":      inGo,
+	"keys":          inGo,
+	"ping":          inGo,
+	"profile":       inGo,
+	"terminate":     inGo,
+	wire.WorkerPage: inGo,
+
+	"run":           inGoIfMarked(hook.CallField),
+	"plugin-add":    inGoIfMarked(hook.PluginField),
+	"plugin-remove": inGoIfMarked(hook.GoField),
+
+	actors.OpExecute:   byActor,
+	actors.OpAttribute: byActor,
 }
 
-// isForPython reports whether m should be handled by the Python process. This applies to
-// operations specific to Dask workers and to Python functions, plugins and actors.
-func (w *Worker) isForPython(m wire.Msg) bool {
-	if w.settings.Python == nil || operationsInGo[m.Op()] {
-		return false
+func inGo(*Worker, wire.Msg) bool { return false }
+
+// inGoIfMarked routes by a field that only Go clients set.
+func inGoIfMarked(field string) route {
+	return func(_ *Worker, m wire.Msg) bool {
+		request, err := wire.MapOf(m)
+		if err != nil {
+			return false
+		}
+		_, marked := request.Field(field)
+		return !marked
 	}
+}
+
+// byActor routes a request to the process that holds its actor.
+func byActor(w *Worker, m wire.Msg) bool {
 	request, err := wire.MapOf(m)
 	if err != nil {
 		return false
 	}
-	field := ""
-	switch m.Op() {
-	case "run":
-		field = hook.CallField
-	case "plugin-add":
-		field = hook.PluginField
-	case "plugin-remove":
-		field = hook.GoField
-	case actors.OpExecute, actors.OpAttribute:
-		v := w.hostedActor(request)
-		if v == nil {
-			return false
-		}
-		defer v.Release()
-		return v.Program() == pythonProgram
+	v := w.hostedActor(request)
+	if v == nil {
+		return false
 	}
-	_, isForGo := request.Field(field)
-	return !isForGo
+	defer v.Release()
+	return v.Program() == pythonProgram
+}
+
+// isForPython reports whether the Python process should handle m.
+func (w *Worker) isForPython(m wire.Msg) bool {
+	if w.settings.Python == nil {
+		return false
+	}
+	toPython, listed := routes[m.Op()]
+	return !listed || toPython(w, m)
 }
 
 // askPython passes a request to the Python process and returns its reply.
