@@ -39,20 +39,19 @@ type AddWorker struct {
 
 func (e AddWorker) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
-	old := m.workers.byAddress[e.Address]
-	if old != nil && old.status != statusAway {
+	if other := m.workers.byAddress[e.Address]; other != nil && other.status != statusAway {
 		m.rejectWorker(e, "a worker with address "+e.Address+" is already connected")
 		return
 	}
 	w := m.newWorker(e)
-	other := m.workers.byName[w.registration.Name]
-	if other != nil && other.status != statusAway {
-		m.rejectWorker(e, fmt.Sprintf("name taken, %s: the worker at %s has it; choose another name", w.registration.Name, other.address))
+	name := w.registration.Name
+	if other := m.workers.byName[name]; other != nil && other.status != statusAway {
+		m.rejectWorker(e, fmt.Sprintf("name taken, %s: the worker at %s has it; choose another name", name, other.address))
 		return
 	}
-	before := m.awayWithNanny(e.Nanny)
-	for _, away := range []*worker{old, other, before} {
-		m.replaceAway(away)
+	predecessors := m.awayWorkersMatching(e.Address, name, e.Nanny)
+	for _, old := range predecessors {
+		m.replaceAway(old)
 	}
 	m.workers.byAddress[e.Address], m.workers.byName[w.registration.Name] = w, w
 	m.workers.list = append(m.workers.list, w)
@@ -65,8 +64,8 @@ func (e AddWorker) apply(m *Machine) {
 	for _, h := range e.Held {
 		m.adoptReplica(w, h)
 	}
-	for _, away := range []*worker{old, other, before} {
-		m.resultsOfAway(away, w)
+	for _, old := range predecessors { // after adoptReplica, so that results w still holds are not lost
+		m.resultsOfAway(old, w)
 	}
 	m.placement.workersChanged()
 }

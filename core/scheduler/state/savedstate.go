@@ -238,25 +238,21 @@ func (m *Machine) expectWorker(e AddWorker) {
 	m.workers.lastJoin = m.event.now
 }
 
-// awayWithNanny returns the away worker that belonged to the given nanny, or nil. Such a
-// worker is obsolete once the nanny has started a replacement.
-func (m *Machine) awayWithNanny(nanny string) *worker {
-	i := slices.IndexFunc(m.workers.list, func(w *worker) bool {
-		return w.status == statusAway && nanny != "" && w.registration.Nanny == nanny
-	})
-	if i < 0 {
-		return nil
+// awayWorkersMatching returns the away workers that a registering worker replaces: the
+// ones with its address, its name or its nanny.
+func (m *Machine) awayWorkersMatching(address, name, nanny string) (found []*worker) {
+	for _, w := range m.workers.list {
+		sameNanny := nanny != "" && w.registration.Nanny == nanny
+		if w.status == statusAway && (w.address == address || w.registration.Name == name || sameNanny) {
+			found = append(found, w)
+		}
 	}
-	return m.workers.list[i]
+	return found
 }
 
-// replaceAway unregisters an away worker, either because it reconnected or because a new
-// worker took its name. Its replicas are left in place until resultsOfAway is called. old
-// may be nil or already removed.
+// replaceAway unregisters an away worker. Its replicas are left in place until
+// resultsOfAway is called.
 func (m *Machine) replaceAway(old *worker) {
-	if old == nil || m.workers.byAddress[old.address] != old {
-		return
-	}
 	delete(m.workers.byAddress, old.address)
 	delete(m.workers.byName, old.registration.Name)
 	m.workers.list = slices.DeleteFunc(m.workers.list, func(x *worker) bool { return x == old })
@@ -267,9 +263,6 @@ func (m *Machine) replaceAway(old *worker) {
 // and has already registered the results it still holds, or nil. Results with no
 // remaining holder are lost.
 func (m *Machine) resultsOfAway(old, by *worker) {
-	if old == nil {
-		return
-	}
 	m.replicas.cancelWhere(func(p *pendingReplica) bool { return p.recipient == old })
 	for len(old.hasWhat) > 0 {
 		t := old.hasWhat[len(old.hasWhat)-1]
