@@ -81,16 +81,21 @@ func newFacts(m *state.Machine, now time.Time, steps []history.Step) *facts {
 	return &facts{m: m, now: now, steps: steps, workers: m.Workers()}
 }
 
+// afterLastPause returns the steps from the start of the most recent stretch of work. It
+// returns none if every step is quiet.
 func afterLastPause(steps []history.Step) []history.Step {
-	pause := 0.0
+	start, pause := len(steps), 0.0
 	for i := range slices.Backward(steps) {
 		if !steps[i].Quiet() {
-			pause = 0
-		} else if pause += steps[i].Length(); pause >= pauseSeconds || i == 0 {
-			return steps[i+slices.IndexFunc(steps[i:], func(s history.Step) bool { return !s.Quiet() }):]
+			start, pause = i, 0
+			continue
+		}
+		pause += steps[i].Length()
+		if pause >= pauseSeconds && start < len(steps) {
+			break
 		}
 	}
-	return steps
+	return steps[start:]
 }
 
 func (f *facts) diagnose() Diagnosis {

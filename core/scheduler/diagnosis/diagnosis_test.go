@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -322,5 +323,24 @@ func TestAReportIsAboutItsOwnTime(t *testing.T) {
 	reasons := Since(c.m, since, c.now).Reasons
 	if len(reasons) != 1 || reasons[0].Text != "measured tasks take the most time: 100% of all compute time, over 80 runs averaging 500ms" {
 		t.Errorf("%+v", reasons)
+	}
+}
+
+func TestOnlyTheLatestWorkIsDiagnosed(t *testing.T) {
+	work := history.Step{End: 1, Runs: 1}
+	gap, pause := history.Step{End: 1}, history.Step{End: pauseSeconds}
+	for name, c := range map[string]struct {
+		steps []history.Step
+		want  int
+	}{
+		"no work":        {[]history.Step{gap, pause}, 0},
+		"leading gap":    {[]history.Step{gap, work}, 1},
+		"short gap":      {[]history.Step{work, gap, work}, 3},
+		"pause":          {[]history.Step{work, pause, work, work}, 2},
+		"trailing pause": {[]history.Step{work, pause, work, work, pause}, 3},
+	} {
+		if got := len(afterLastPause(c.steps)); got != c.want {
+			t.Errorf("%s: %d steps remain, want %d", name, got, c.want)
+		}
 	}
 }

@@ -46,38 +46,74 @@ func sumSteps(steps []history.Step) *threadTime {
 		computeOf: map[string]float64{}, transferOf: map[string]float64{},
 		idleBeside: map[string]float64{}, aloneFor: map[string]float64{}, aloneCompute: map[string]float64{},
 	}
+	first, last := submissionSpan(steps)
 	for i := range steps {
 		s := &steps[i]
-		compute, transfer, disk, idle := s.Time()
-		t.length, t.all = t.length+s.Length(), t.all+compute+transfer+disk+idle
-		t.compute, t.transfer, t.disk = t.compute+compute, t.transfer+transfer, t.disk+disk
-		t.runs, t.submitted = t.runs+s.Runs, t.submitted+s.Submitted
-		t.submissions += int(min(s.Graphs, 1))
-		var most history.KindTime
-		for _, k := range s.Kinds {
-			t.computeOf[k.Kind] += k.Compute
-			t.transferOf[k.Kind] += k.Transfer
-			if k.Compute > most.Compute {
-				most = k
-			}
-		}
-		free := min(idle/max(s.Sum(), 1e-9), 1) // sampling misses short tasks
-		few := free * (s.AllRun + s.Waiting)
-		t.notForAll += free * s.NotForAll
-		t.overhead += idle - free*s.Sum()
-		if slices.ContainsFunc(steps[i:], hasGraphs) && slices.ContainsFunc(steps[:i+1], hasGraphs) {
-			t.client += free * s.NoTasks
-		}
-		if stillSubmits(steps, i) {
-			t.client += few
-		} else if most.Compute > 0 && few > 0 {
-			t.fewTasks += few
-			t.idleBeside[most.Kind] += few
-			t.aloneFor[most.Kind] += s.Length()
-			t.aloneCompute[most.Kind] += compute
-		}
+		t.addTotals(s)
+		t.attributeIdle(s, first <= i && i <= last, stillSubmits(steps, i))
 	}
 	return t
+}
+
+func (t *threadTime) addTotals(s *history.Step) {
+	compute, transfer, disk, idle := s.Time()
+	t.length += s.Length()
+	t.all += compute + transfer + disk + idle
+	t.compute += compute
+	t.transfer += transfer
+	t.disk += disk
+	t.runs += s.Runs
+	t.submitted += s.Submitted
+	if s.Graphs > 0 {
+		t.submissions++
+	}
+	for _, k := range s.Kinds {
+		t.computeOf[k.Kind] += k.Compute
+		t.transferOf[k.Kind] += k.Transfer
+	}
+}
+
+// attributeIdle divides the idle time of a step among its causes. betweenGraphs is true
+// from the first submission to the last, and submitting while submissions are frequent.
+func (t *threadTime) attributeIdle(s *history.Step, betweenGraphs, submitting bool) {
+	compute, _, _, idle := s.Time()
+	free := min(idle/max(s.Sum(), 1e-9), 1) // sampling misses short tasks
+	t.notForAll += free * s.NotForAll
+	t.overhead += idle - free*s.Sum()
+	if betweenGraphs {
+		t.client += free * s.NoTasks
+	}
+	few := free * (s.AllRun + s.Waiting)
+	if submitting {
+		t.client += few
+		return
+	}
+	if most := dominantPrefix(s); most.Compute > 0 && few > 0 {
+		t.fewTasks += few
+		t.idleBeside[most.Kind] += few
+		t.aloneFor[most.Kind] += s.Length()
+		t.aloneCompute[most.Kind] += compute
+	}
+}
+
+// dominantPrefix returns the task prefix with the most compute time in s.
+func dominantPrefix(s *history.Step) (most history.KindTime) {
+	for _, k := range s.Kinds {
+		if k.Compute > most.Compute {
+			most = k
+		}
+	}
+	return most
+}
+
+// submissionSpan returns the indexes of the first and last steps in which a graph was
+// submitted. Both are -1 if there is none.
+func submissionSpan(steps []history.Step) (first, last int) {
+	last = len(steps) - 1
+	for last >= 0 && !hasGraphs(steps[last]) {
+		last--
+	}
+	return slices.IndexFunc(steps, hasGraphs), last
 }
 
 func hasGraphs(s history.Step) bool { return s.Graphs > 0 }
