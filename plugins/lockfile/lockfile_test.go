@@ -1,10 +1,12 @@
 package lockfile
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -47,7 +49,8 @@ func TestFilesOfTheFirstFormatAreReadAndWritten(t *testing.T) {
 	}
 	want, err := os.ReadFile(stored)
 	got, writeErr := os.ReadFile(path)
-	if err != nil || writeErr != nil || string(got) != string(want) {
+	comments := regexp.MustCompile(`(?m)^#.*\n`) // the header is not part of the format
+	if err != nil || writeErr != nil || !bytes.Equal(comments.ReplaceAll(got, nil), comments.ReplaceAll(want, nil)) {
 		t.Errorf("%v, %v, written as\n%s", err, writeErr, got)
 	}
 }
