@@ -1,4 +1,4 @@
-"""Builds the gdask command for wheels, and gives them the version that Git knows."""
+"""Hatch build hook that compiles the gdask command into wheels and derives the version from Git."""
 
 from __future__ import annotations
 
@@ -15,31 +15,33 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 HERE = pathlib.Path(__file__).resolve().parent
-IN_SDIST = HERE / "go"  # where an sdist has the source text of the command
+IN_SDIST = HERE / "go"  # location of the Go source in an sdist
 MODULE = IN_SDIST if IN_SDIST.exists() else HERE.parent.parent
 
-# The oldest systems that Go's executables run on. Those for Linux use no C library, so they run with any.
+# Wheel tags for the oldest systems that Go supports. Linux executables are static, so
+# they work with any C library.
 TAGS = {
     "linux": "manylinux_2_17_{0}.manylinux2014_{0}.musllinux_1_1_{0}",
     "darwin": "macosx_12_0_{0}",
 }
 PROCESSORS = {("linux", "amd64"): "x86_64", ("linux", "arm64"): "aarch64", ("darwin", "amd64"): "x86_64", ("darwin", "arm64"): "arm64"}
 
-# What the command is built without. The package itself has its own place in an sdist.
+# Files that are not needed to build the command. The Python package is added to the
+# sdist separately.
 NOT_BUILT = (
     "**/*_test.go", "**/testdata/**", "**/*.md", "sdk/python/*", "sdk/python/gdask/**", "sdk/python/tests/**",
 )
 
 
 class CommandHook(BuildHookInterface):  # type: ignore[type-arg]
-    """Adds the command to wheels, and its source text to an sdist."""
+    """Add the gdask executable to wheels, and its Go source to the sdist."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         self.temporary = tempfile.TemporaryDirectory()
         work = pathlib.Path(self.temporary.name)
         if self.target_name == "sdist":
             files = build_data["force_include"] | source_text(work)
-            build_data["force_include"] = {os.path.realpath(file): name for file, name in files.items()}  # LICENSE is a link
+            build_data["force_include"] = {os.path.realpath(file): name for file, name in files.items()}  # LICENSE is a symlink
             return
         check_go()
         system, tag = target()
@@ -52,7 +54,7 @@ class CommandHook(BuildHookInterface):  # type: ignore[type-arg]
 
 
 def git(*arguments: str) -> str:
-    """What git prints about the source text, or "" where it knows nothing."""
+    """Run git in the source tree and return its output, or "" if it fails."""
     try:
         return subprocess.run(["git", "-C", str(MODULE), *arguments], capture_output=True, text=True, check=True).stdout.strip()
     except (OSError, subprocess.CalledProcessError):
@@ -60,7 +62,7 @@ def git(*arguments: str) -> str:
 
 
 def release() -> str:
-    """The version as `gdask version` prints it. `make` may have another one than Git."""
+    """Return the version as printed by `gdask version`. `make` can override Git's with GDASK_VERSION."""
     if given := os.environ.get("GDASK_VERSION"):
         return given
     if IN_SDIST.exists():
@@ -69,13 +71,13 @@ def release() -> str:
 
 
 def python_version(text: str) -> str:
-    """The version in the form that Python accepts: v1.2.0-5-g1a2b3c4, five commits after a tag, is 1.2.0.post5+g1a2b3c4."""
+    """Convert a Git version to PEP 440. For example, v1.2.0-5-g1a2b3c4 becomes 1.2.0.post5+g1a2b3c4."""
     clean = text.removesuffix("-dirty")
     dirty = ["dirty"] if clean != text else []
     if tagged := re.fullmatch(r"v?(\d+(?:\.\d+)+(?:-?(?:a|b|rc|alpha|beta)\.?\d*)?)(?:-(\d+)-(g[0-9a-f]+))?", clean):
         tag, commits, commit = tagged.groups()
         public, local = (f"{tag}.post{commits}", [commit, *dirty]) if commits else (tag, dirty)
-    elif re.fullmatch("[0-9a-f]{7,40}", clean):  # a commit, where there are no tags
+    elif re.fullmatch("[0-9a-f]{7,40}", clean):  # a commit hash: the repository has no tags
         public, local = f"0.dev{git('rev-list', '--count', 'HEAD') or 0}", ["g" + clean, *dirty]
     else:
         public, local = "0", [re.sub("[^a-z0-9]+", ".", text.lower()).strip(".") or "unknown"]
@@ -83,13 +85,13 @@ def python_version(text: str) -> str:
 
 
 def check_go() -> None:
-    """End with one sentence when there is no Go that can build the command."""
+    """Exit with a one-line message unless a suitable Go toolchain is available."""
     if not (MODULE / "go.mod").exists():
         sys.exit(f"gdask's command is built from the whole repository, and {HERE} is not in it: install from a clone or its address.")
     needed = release_of_go((MODULE / "go.mod").read_text())
     problem = "there is none on the PATH"
     if shutil.which("go"):
-        if release_of_go(go_version(MODULE)) >= needed:  # there, an older Go gets the release that go.mod names, if it can
+        if release_of_go(go_version(MODULE)) >= needed:  # inside the module, an older Go may download the required toolchain
             return
         problem = f"that on the PATH is {go_version(pathlib.Path(tempfile.gettempdir()))}"
     sys.exit(
@@ -99,7 +101,7 @@ def check_go() -> None:
 
 
 def release_of_go(text: str) -> tuple[int, int]:
-    """The release in a line such as go1.26.3, or go 1.26.0 of go.mod; 0.0 when there is none."""
+    """Parse a Go version such as "go1.26.3", or "go 1.26.0" in go.mod. Return (0, 0) if there is none."""
     found = re.search(r"^go ?(\d+)\.(\d+)", text, re.MULTILINE)
     return (int(found[1]), int(found[2])) if found else (0, 0)
 
@@ -109,7 +111,7 @@ def go_version(directory: pathlib.Path) -> str:
 
 
 def target() -> tuple[str, str]:
-    """The system that Go builds for, which GOOS and GOARCH choose, and the wheel's tag for it."""
+    """Return the target operating system and its wheel tag, as selected by GOOS and GOARCH."""
     command = ["go", "env", "GOOS", "GOARCH"]
     system, processor = subprocess.run(command, cwd=MODULE, stdout=subprocess.PIPE, text=True, check=True).stdout.split()
     if (system, processor) in PROCESSORS:
@@ -118,7 +120,7 @@ def target() -> tuple[str, str]:
 
 
 def build(system: str, command: pathlib.Path) -> None:
-    """Build the command as `make dist` does."""
+    """Build the executable the same way as `make dist`."""
     env = {**os.environ, "GOWORK": "off"}
     if system == "linux":
         env["CGO_ENABLED"] = "0"
@@ -128,11 +130,11 @@ def build(system: str, command: pathlib.Path) -> None:
 
 
 def source_text(work: pathlib.Path) -> dict[str, str]:
-    """What an sdist needs to build the command: files, and their paths in it."""
+    """Return the files needed to build the command, mapped to their paths in the sdist."""
     if IN_SDIST.exists():
         return {str(IN_SDIST): "go"}
     names = git("ls-files", "go.*", "builtin", "cmd", "core", "plugins", "sdk", *(":(exclude,glob)" + pattern for pattern in NOT_BUILT))
-    for name in names.splitlines():  # copies, since the package has some of these files, too, and a file gets one place alone
+    for name in names.splitlines():  # copy: some files are also in the package, and each can be included only once
         (work / "go" / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(MODULE / name, work / "go" / name)
     (work / "go" / "VERSION").write_text(release())

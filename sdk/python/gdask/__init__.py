@@ -1,7 +1,8 @@
-"""gdask for Python: Dask's clients and collections with gdask's scheduler and workers.
+"""Run Dask clients and collections on gdask's scheduler and workers.
 
-Programs that import `Client`, `LocalCluster` or `SubprocessCluster` from here, and not from `dask.distributed`, need no other change.
-After `gdask.patch_dask()`, programs need no change at all.
+Import `Client`, `LocalCluster` or `SubprocessCluster` from this package instead of
+`dask.distributed`; no other change is needed. Alternatively, call `gdask.patch_dask()` and keep the
+existing imports.
 """
 
 from __future__ import annotations
@@ -23,8 +24,9 @@ __all__ = ["Client", "LocalCluster", "SSHCluster", "Scheduler", "SubprocessClust
 
 __path__ = SearchPath(__path__)
 
-# Where the names are. Each module is imported when somebody wants a name of it. For Dask reads its settings when it is imported, so
-# programs may have to change variables of the environment first. And plugins that import gdask.plugin.v1 need no Dask.
+# Maps each public name to the module that defines it. Modules are imported lazily for
+# two reasons: Dask reads its configuration at import time, so a program may need to set
+# environment variables first, and plugins that import gdask.plugin.v1 do not need Dask.
 _MODULES = {
     "Client": "gdask.client",
     "LocalCluster": "gdask.localcluster",
@@ -52,7 +54,7 @@ def _version() -> str:
 
     try:
         return metadata.version("gdask")
-    except metadata.PackageNotFoundError:  # in a clone
+    except metadata.PackageNotFoundError:  # running from a source checkout
         return "0+unknown"
 
 

@@ -1,4 +1,4 @@
-"""Runs a program that was written for Dask's scheduler with that of gdask: `python -m gdask program.py`."""
+"""Run an unmodified Dask program on the gdask scheduler: `python -m gdask program.py`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Wherever the program would start Dask's scheduler, as Client() and LocalCluster(
 
 
 def main() -> None:
-    """Make this process the program that its arguments name, as `python` itself would."""
+    """Run the script or module named on the command line as `__main__`, like `python` does."""
     arguments = sys.argv[1:]
     if not arguments or arguments[0] in ("-h", "--help"):
         print(USAGE, end="")
@@ -38,7 +38,7 @@ def main() -> None:
     try:
         if is_module:
             sys.argv = arguments[1:]
-            runpy._run_module_as_main(arguments[1])  # type: ignore[attr-defined]  # as `python -m` does
+            runpy._run_module_as_main(arguments[1])  # type: ignore[attr-defined]  # what `python -m` calls
         else:
             sys.argv = arguments
             run_file(arguments[0])
@@ -48,11 +48,11 @@ def main() -> None:
 
 
 def run_file(path: str) -> None:
-    """Do what `python path` does."""
-    is_archive = os.path.isdir(path) or zipfile.is_zipfile(path)  # with a __main__.py
+    """Run a script, directory or zip file like `python path` does."""
+    is_archive = os.path.isdir(path) or zipfile.is_zipfile(path)  # contains a __main__.py
     is_safe = getattr(sys.flags, "safe_path", sys.flags.isolated)
     if not is_safe:
-        del sys.path[0]  # the working directory, which Python has added because of -m
+        del sys.path[0]  # the working directory, added by -m
     if is_archive:
         sys.path.insert(0, os.path.abspath(path))
         runpy._run_module_as_main("__main__", False)  # type: ignore[attr-defined]
@@ -73,7 +73,7 @@ def run_file(path: str) -> None:
 
 
 def hide_own_frames(error: BaseException) -> None:
-    """Let the traceback of an error that ends the program begin in the program."""
+    """Hide this module's frames from the traceback of an uncaught exception."""
     traceback, hook = error.__traceback__, sys.excepthook
     while traceback and traceback.tb_frame.f_code.co_filename == __file__:
         traceback = traceback.tb_next

@@ -1,4 +1,4 @@
-"""Processes that run for this Python process, and end with it."""
+"""Child processes that exit together with this Python process."""
 
 from __future__ import annotations
 
@@ -12,20 +12,22 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import IO
 
-_LINES = 10_000  # of output that are kept: as many as servers of Dask keep
+_LINES = 10_000  # lines of output to keep, the same as Dask's servers
 
 _running: weakref.WeakSet[ChildProcess] = weakref.WeakSet()
 
 
 class ChildProcess:
-    """Runs a command, and reads its output for as long as it runs.
+    """Run a command and read its output until it exits.
 
-    The command watches a pipe, the lifeline, whose number is in GDASK_LIFELINE. The kernel closes it when this Python process ends,
-    in whatever way, and then the command ends, too. It has a session of its own, so that Ctrl-C in a terminal or notebook does not
-    reach it.
+    The command watches a pipe, the lifeline, whose file descriptor is passed in GDASK_LIFELINE. The
+    kernel closes the pipe when this process exits for any reason, and the command then exits too.
+    The command runs in a separate session so that Ctrl-C in a terminal or notebook does not reach
+    it.
 
-    `on_line` gets each line of the output, with the number of the stream that has it, and `on_end` the exit status after the last
-    line. Both run in threads of their own. The command inherits the file descriptors in `files`.
+    `on_line` is called with each line of output and its stream number (1 or 2). `on_end` is called
+    with the exit code after the last line. Both run in background threads. The command inherits the
+    file descriptors in `files`.
     """
 
     def __init__(
@@ -54,18 +56,18 @@ class ChildProcess:
 
     @property
     def pid(self) -> int:
-        """The number of the process."""
+        """The process ID."""
         return self._process.pid
 
     def end(self) -> None:
-        """Ask the process to end. Commands of gdask kill themselves when that takes more than a few seconds."""
+        """Ask the process to exit. A gdask command kills itself if shutdown takes more than a few seconds."""
         kept, self._lifeline = self._lifeline, None
         if kept is not None:
             os.close(kept)
 
     def kill(self) -> None:
-        """End the process and everything that it has started at once."""
-        with suppress(ProcessLookupError):  # it has ended
+        """Kill the process and its process group immediately."""
+        with suppress(ProcessLookupError):  # already exited
             os.killpg(self.pid, signal.SIGKILL)
         self.end()
 
@@ -81,7 +83,7 @@ class ChildProcess:
 
 
 def _let_go() -> None:
-    """Close the lifelines in a copy of this process, which may run for longer."""
+    """Close the lifelines in a forked child, which may outlive its parent."""
     for process in list(_running):
         process.end()
 

@@ -1,4 +1,4 @@
-"""A client for clusters of gdask."""
+"""The client for gdask clusters."""
 
 from __future__ import annotations
 
@@ -9,19 +9,21 @@ from gdask.reconnect import ReconnectingClient
 
 try:
     from gdask.shortcalls import ShortCalls
-except ImportError:  # a release of distributed that gdask does not know yet
+except ImportError:  # unsupported version of distributed
 
     class ShortCalls:  # type: ignore[no-redef]
-        """Calls are sent as `distributed.Client` does."""
+        """Fallback that leaves task submission to `distributed.Client`."""
 
 
 class Client(ReconnectingClient, ShortCalls):
-    """A `distributed.Client`, with all of its methods, that makes use of what gdask's scheduler offers.
+    """A drop-in `distributed.Client` that uses the extensions of the gdask scheduler.
 
-    Without an address it starts a `gdask.LocalCluster`, which gets all further keywords, and which ends with the client.
+    If no address is given, the client starts a `gdask.LocalCluster`, passes it any extra keyword
+    arguments, and closes it when the client closes.
 
-    It sends the calls of `submit`, `map` and `delayed` at once and in the form in which workers take them, and small results come back
-    with the report that their tasks have finished. With a scheduler of Dask, it does what `distributed.Client` does.
+    Calls made with `submit`, `map` and `delayed` are sent immediately, already encoded for the
+    workers, and small results arrive with the message that reports the task as finished. When
+    connected to a Dask scheduler, it behaves like `distributed.Client`.
     """
 
     async def _start(self, *args: Any, **options: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Finds the gdask command."""
+"""Locate the gdask executable."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sysconfig
 
 
 def find() -> str:
-    """The path of the gdask command: that of GDASK_BIN, of this Python's environment, or of the PATH."""
+    """Return the path of the gdask executable, trying GDASK_BIN, this Python environment, then PATH."""
     if named := os.environ.get("GDASK_BIN"):
         return named
     installed = os.path.join(sysconfig.get_path("scripts"), "gdask")

@@ -1,4 +1,4 @@
-"""Writes values of Python as arguments and variables of the gdask command."""
+"""Convert Python values to arguments and environment variables for the gdask command."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from typing import Any
 
 
 def flags(values: Mapping[str, Any]) -> list[str]:
-    """The arguments that give flags their values. A flag without a value is left out, and one with a list is repeated."""
+    """Convert a mapping of flags to arguments. Empty values are omitted, and a list repeats its flag."""
     return [f"--{flag}={text}" for flag, value in values.items() for text in _texts(value)]
 
 
 def variables(values: Mapping[str, Any]) -> dict[str, str]:
-    """The variables that give keys of the configuration their values. Other users cannot read them, as they can read arguments."""
+    """Convert configuration keys to environment variables, which unlike arguments are hidden from other users."""
     names = {key: "GDASK_" + key.upper().replace(".", "__").replace("-", "_") for key in values}
     return {names[key]: _text(value) for key, value in values.items() if value is not None}
 
 
 def check_keyword(owner: str, name: str, known: Iterable[str]) -> None:
-    """Raise an error for a keyword that the owner does not have."""
+    """Raise TypeError if `name` is not one of the keyword arguments that `owner` accepts."""
     known = list(known)
     if name not in known:
         near = difflib.get_close_matches(name, known, 1)
@@ -31,7 +31,7 @@ def check_keyword(owner: str, name: str, known: Iterable[str]) -> None:
 
 
 def _texts(value: Any) -> Iterable[str]:
-    """What stands in the flags for a value: one for each of a list."""
+    """Format a value as flag values, one per item if it is a list."""
     if value is None or value == "":
         return []
     if isinstance(value, (list, tuple)):

@@ -1,4 +1,4 @@
-"""Hands the configuration of this program to the processes that it starts."""
+"""Pass this program's Dask configuration to the processes it starts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,11 @@ import dask.config
 
 
 def environment(config: Mapping[str, Any] | None = None) -> dict[str, str]:
-    """The variables of this process, with the values of `config` or `dask.config` in the place of those that Dask has read from them."""
+    """Return the environment for a child process.
+
+    This is a copy of `os.environ` in which the variables that Dask read are replaced by the current
+    values in `config`, or in `dask.config` by default.
+    """
     read = ("DASK_DISTRIBUTED__", "DASK_TEMPORARY_DIRECTORY")
     variables = {name: value for name, value in os.environ.items() if not name.startswith(read)}
     files = dask.config.merge(*dask.config.collect_yaml(dask.config.paths))
@@ -25,7 +29,7 @@ def environment(config: Mapping[str, Any] | None = None) -> dict[str, str]:
 
 
 def _changed(config: Mapping[str, Any], defaults: Mapping[str, Any], files: Mapping[str, Any]) -> dict[str, Any]:
-    """What differs from the defaults, and what files say otherwise, since the new process reads them, too."""
+    """Return the values that differ from the defaults or are set in files, which the child also reads."""
     changed = {}
     for name, value in config.items():
         default, in_files = _get(defaults, name), _get(files, name)
@@ -45,9 +49,9 @@ def _get(config: Mapping[str, Any], name: str) -> Any:
 
 
 def _plain(value: Any) -> Any:
-    """The value as JSON can say it, and None for objects that have a meaning in this process alone."""
+    """Return a JSON-serializable form of the value, or None if it is only meaningful in this process."""
     if isinstance(value, float) and math.isinf(value):
-        return "inf"  # as Dask's files have it
+        return "inf"  # as spelled in Dask's configuration files
     if isinstance(value, datetime.timedelta):
         return f"{value.total_seconds()}s"
     try:

@@ -1,6 +1,7 @@
-"""Graphs of `dask.delayed`, which the client reads itself.
+"""Materialize `dask.delayed` graphs on the client.
 
-They have all their tasks already, so a pickle of them is no smaller, and writing and reading that takes longer than short tasks do.
+These graphs already contain all their tasks, so pickling them as a whole saves no space, and
+pickling and unpickling take longer than running short tasks.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from dask.highlevelgraph import HighLevelGraph, MaterializedLayer
 
 
 def is_delayed(expr: Any) -> bool:
-    """Whether an expression has only delayed calls, none of them with annotations of its own."""
+    """Return whether an expression consists only of delayed calls without layer annotations."""
     if type(expr) is _HLGExprSequence:
         return all(map(is_delayed, expr.operands))
     return (
@@ -27,7 +28,7 @@ def is_delayed(expr: Any) -> bool:
 
 
 def read(expr: Any) -> dict[Any, GraphNode]:
-    """The tasks of such an expression, in the order in which Dask would run them."""
+    """Return the tasks of a delayed expression in the order Dask would run them."""
     graph = convert_legacy_graph(expr.__dask_graph__())
     order = dask.order.order(dsk=graph)
     return {key: graph[key] for key in sorted(graph, key=order.__getitem__)}

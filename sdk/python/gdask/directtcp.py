@@ -1,4 +1,4 @@
-"""A connection by TCP that all threads can use, and that costs less time than that of distributed."""
+"""A TCP comm that any thread can use, with less overhead than distributed's."""
 
 from __future__ import annotations
 
@@ -22,26 +22,27 @@ from distributed.protocol.core import dumps, loads
 from distributed.protocol.utils import host_array, pack_frames_prelude, unpack_frames
 from distributed.utils import nbytes
 
-CHUNK = 2**16  # bytes to ask for at once. What is larger is received where it stays
+CHUNK = 2**16  # bytes per recv call; larger frames are received directly into their final buffer
 NOT_READY = (BlockingIOError, InterruptedError)
 
 
 def take_over(comm: Comm) -> Comm:
-    """The same connection as a DirectTCP, or as it is if it is encrypted, or this system has no epoll."""
+    """Convert a comm to a DirectTCP. Return it unchanged if it is encrypted or epoll is unavailable."""
     return DirectTCP(comm) if type(comm) is TCP and hasattr(select, "epoll") else comm
 
 
 class Decoded(NamedTuple):
-    """A message that a thread has read, but leaves to the event loop."""
+    """A message that a thread decoded but left for the event loop to handle."""
 
     message: Any
 
 
 class DirectTCP(Comm):
-    """Takes the place of a connection of distributed.
+    """A replacement for an established distributed TCP comm.
 
-    A thread that has a message writes it to the socket itself, and one that waits for a message reads that itself, since it takes long
-    to wake the event loop. The event loop reads while no thread does.
+    Waking the event loop is slow, so a sending thread writes to the socket directly, and a thread
+    that is waiting for a message reads from it directly. The event loop reads whenever no other
+    thread is reading.
     """
 
     def __init__(self, comm: TCP) -> None:
@@ -50,41 +51,42 @@ class DirectTCP(Comm):
         self.local_info, self.remote_info, self.handshake_options = comm.local_info, comm.remote_info, comm.handshake_options
         self._local_address, self._peer_address = comm.local_address, comm.peer_address
         stream: Any = comm.stream
-        read = stream.read_bytes(sys.maxsize, partial=True)  # what Tornado has received, but nobody has read
+        read = stream.read_bytes(sys.maxsize, partial=True)  # data still in Tornado's read buffer
         self._bytes = bytearray(read.result() if read.done() else b"")
         self._socket: socket.socket = stream.socket.dup()
-        comm.abort()  # closes only its own file descriptor
+        comm.abort()  # closes only the original file descriptor
 
         self._loop = asyncio.get_running_loop()
         self._closed = False
-        self._incoming: deque[Any] = deque()  # messages, as frames or Decoded
-        self._order = threading.Lock()  # for those who take a message from there, so that each is handled after the one before it
-        self._reader: asyncio.Future[None] | None = None  # waits in read. None while the event loop handles a message
+        self._incoming: deque[Any] = deque()  # received messages, as frames or Decoded
+        self._order = threading.Lock()  # held while taking from _incoming, so messages are handled in order
+        self._reader: asyncio.Future[None] | None = None  # awaited by read(); None while the event loop is handling a message
         self._parser = self._parse()
         self._missing = next(self._parser)
-        self._receiving = threading.Lock()  # who has it reads the socket
-        self._receiver = 0  # the identity of that thread
+        self._receiving = threading.Lock()  # held while reading from the socket
+        self._receiver = 0  # ID of the thread in receive_until, or 0
         self._wakeup = os.pipe()
         self._poll = select.poll()
         self._poll.register(self._socket, select.POLLIN)
         self._poll.register(self._wakeup[0], select.POLLIN)
-        # The event loop waits for this epoll object, so that threads can tell it to leave the socket to them.
+        # The event loop watches this epoll object instead of the socket, so that a
+        # thread can suspend the loop's reads while it reads itself.
         self._readiness = select.epoll()
         self._readiness.register(self._socket, select.EPOLLIN)
         self._loop.add_reader(self._readiness.fileno(), self._receive_in_loop)
 
     @property
     def local_address(self) -> str:
-        """The address of this end."""
+        """The local address of the connection."""
         return self._local_address
 
     @property
     def peer_address(self) -> str:
-        """The address of the other end."""
+        """The remote address of the connection."""
         return self._peer_address
 
     def closed(self) -> bool:
-        """Whether the connection is closed."""
+        """Return whether the connection is closed."""
         return self._closed
 
     async def close(self) -> None:
@@ -92,19 +94,19 @@ class DirectTCP(Comm):
         self.abort()
 
     def abort(self) -> None:
-        """Close the connection. Only for the event loop."""
+        """Close the connection. Must be called from the event loop."""
         if self._closed:
             return
         self._closed = True
         self._loop.remove_reader(self._readiness.fileno())
         with suppress(OSError):
-            self._socket.shutdown(socket.SHUT_RDWR)  # which a thread notices that waits for it
+            self._socket.shutdown(socket.SHUT_RDWR)  # wakes any thread that is polling the socket
         self._wake_reader()
         self._close_files()
 
     def _close_files(self) -> None:
         if not self._receiving.acquire(blocking=False):
-            return  # a thread still uses them, and calls this when it has noticed
+            return  # still in use; the reading thread calls this again when it is done
         self._readiness.close()
         self._socket.close()
         for end in self._wakeup:
@@ -120,7 +122,10 @@ class DirectTCP(Comm):
         return sum(map(nbytes, frames))
 
     def write_now(self, message: Any) -> list[Any]:
-        """Write as much of a message as the socket takes at once, and return the rest. All threads may call this, one after the other."""
+        """Write as much of a message as possible without blocking, and return the rest.
+
+        Any thread may call this, but calls must not overlap.
+        """
         parts = with_lengths(dumps(message, on_error="raise", context=self._context()))
         while parts:
             try:
@@ -134,7 +139,7 @@ class DirectTCP(Comm):
         return parts
 
     async def write_rest(self, parts: list[Any]) -> None:
-        """Write what write_now has returned."""
+        """Write the remaining parts returned by `write_now`."""
         try:
             for part in parts:
                 await self._loop.sock_sendall(self._socket, part)
@@ -175,7 +180,7 @@ class DirectTCP(Comm):
                 self._wake_reader()
 
     def _receive(self) -> bool:
-        """Take what the socket has. False at the end of the connection, when the event loop closes this end, too."""
+        """Read the available data. At EOF, return False and have the event loop close the connection."""
         ended = True
         try:
             if self._missing is None:
@@ -191,13 +196,17 @@ class DirectTCP(Comm):
             ended = False
         except OSError:
             pass
-        finally:  # also when Ctrl-C has interrupted the parser
+        finally:  # also runs if Ctrl-C interrupts the parser
             if ended:
                 self._loop.call_soon_threadsafe(self.abort)
         return not ended
 
     def _parse(self) -> Generator[memoryview | None, int, None]:
-        """Put messages together. Yields the memory for the next bytes, or None if they belong to _bytes, and is sent their number."""
+        """Assemble messages from the byte stream.
+
+        Yields the buffer to receive into next, or None to append to `_bytes`. The caller sends back
+        the number of bytes received.
+        """
         while True:
             (size,) = struct.unpack("Q", (yield from self._take(8)))
             frames, further = unpack_frames((yield from self._take(size)), partial=True)
@@ -206,7 +215,7 @@ class DirectTCP(Comm):
             self._incoming.append(frames)
 
     def _take(self, size: int) -> Generator[memoryview | None, int, memoryview]:
-        """The next bytes, in memory of their own, since arrays may use that."""
+        """Return the next `size` bytes in a separate buffer, because arrays may keep a reference to it."""
         while len(self._bytes) < size:
             if size <= CHUNK:
                 yield None
@@ -222,12 +231,13 @@ class DirectTCP(Comm):
         del self._bytes[:size]
         return memoryview(taken)
 
-    # Reading in a thread
+    # Reading from other threads
 
     def receive_until(self, done: Callable[[], bool], handle: Callable[[Any], bool], deadline: float | None) -> None:
-        """Read messages until done() is true, and have them handled in this thread. Those for which handle() is false go to the event loop.
+        """Read and handle messages in the calling thread until `done()` returns true.
 
-        Returns early at the deadline, at the end of the connection, and if another thread does the same.
+        Messages for which `handle()` returns false are passed to the event loop. Returns early if
+        the deadline passes, the connection closes, or another thread is already reading.
         """
         if not self._receiving.acquire(blocking=False):
             return
@@ -254,7 +264,7 @@ class DirectTCP(Comm):
                 self._close_files()
 
     def wake_receiver(self) -> None:
-        """Have receive_until look whether it is done."""
+        """Make `receive_until` check its `done` condition again."""
         if self._receiver not in (0, threading.get_ident()):
             with suppress(OSError):
                 os.write(self._wakeup[1], b".")
@@ -272,7 +282,7 @@ class DirectTCP(Comm):
 
 
 def with_lengths(frames: list[Any]) -> list[Any]:
-    """The bytes that say what distributed's protocol says of frames, and the frames. Small parts are joined."""
+    """Prefix frames with the length header of distributed's protocol, and coalesce small frames."""
     lengths = pack_frames_prelude(frames)
     parts: list[Any] = []
     small = [struct.pack("Q", len(lengths) + sum(map(nbytes, frames))), lengths]

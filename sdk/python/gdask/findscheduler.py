@@ -1,4 +1,4 @@
-"""Finds the scheduler of a client, and the certificates and the token for it, where programs in Go find them, too."""
+"""Find a client's scheduler, certificates and token in the same places as Go programs do."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from gdask import command
 
 
 async def complete(client: Any) -> None:
-    """Give a client of Dask that is about to connect what its user has left out."""
+    """Fill in the connection settings that the user omitted, before a Dask client connects."""
     if client.cluster is not None or client.scheduler is not None:
         return
     if client._start_arg is None and client.scheduler_file is None and not client._startup_kwargs:
@@ -40,7 +40,10 @@ async def complete(client: Any) -> None:
 
 
 async def _read_file(path: str) -> Security | None:
-    """The certificates of a scheduler file, whose token counts from now on. It waits until the file is there, as Dask does."""
+    """Read a scheduler file, remember its token, and return its certificates.
+
+    Like Dask, this waits for the file to appear.
+    """
     while True:
         try:
             with open(path, encoding="utf-8") as f:
@@ -48,7 +51,7 @@ async def _read_file(path: str) -> Security | None:
             break
         except (FileNotFoundError, ValueError):
             await asyncio.sleep(0.05)
-    written = content.get("security", {})  # that of Dask's schedulers has none
+    written = content.get("security", {})  # absent in files written by a Dask scheduler
     if token := written.get("token"):
         gdask_token.remember(content["address"], token)
     client = written.get("client", {})
@@ -56,8 +59,8 @@ async def _read_file(path: str) -> Security | None:
 
 
 def _ask_command(address: str) -> Security | None:
-    """The certificates of a cluster that this user runs on this machine."""
-    answer = subprocess.run([command.find(), "env", address], capture_output=True, text=True, check=False)  # fails elsewhere
+    """Return the certificates of a cluster that the current user runs on this machine."""
+    answer = subprocess.run([command.find(), "env", address], capture_output=True, text=True, check=False)  # fails for other clusters
     variables = dict(word.split("=", 1) for word in shlex.split(answer.stdout) if "=" in word)
     ca_file, cert, key = (variables.get(f"DASK_DISTRIBUTED__COMM__TLS__{name}") for name in ("CA_FILE", "CLIENT__CERT", "CLIENT__KEY"))
     return _certificates(ca_file, cert, key)

@@ -1,4 +1,4 @@
-"""Functions that travel with their code, such as those of notebooks, are pickled once and not for each call."""
+"""Cache the pickles of functions that are serialized by value, such as those defined in notebooks."""
 
 from __future__ import annotations
 
@@ -16,25 +16,27 @@ from dask.base import normalize_token, tokenize
 from dask.utils import funcname
 from distributed.protocol.pickle import dumps
 
-PLAIN = frozenset([int, float, complex, bool, str, bytes, type(None)])  # types of values that nobody can change
+PLAIN = frozenset([int, float, complex, bool, str, bytes, type(None)])  # immutable types
 
 
 class Pickled:
-    """A function, and its pickle for as long as that stays the same."""
+    """The cached pickle of a function, valid until the function changes."""
 
     def __init__(self, function: types.FunctionType, names: list[str], parts: list[Any]) -> None:
-        self._names = names  # of the global variables that the function may use
+        self._names = names  # globals that the function may use
         self._parts = parts
-        self._modules = len(sys.modules) if any(hasattr(part, "__path__") for part in parts) else None  # the pickle has their submodules
+        # The pickle lists the imported submodules of any package that the function uses,
+        # so a new import invalidates it.
+        self._modules = len(sys.modules) if any(hasattr(part, "__path__") for part in parts) else None
         self._others = [(part, _known[part]) for part in parts if type(part) is types.FunctionType and part in _known]
         self.name = funcname(function)
-        self.token = normalize_token(function)  # from which Dask makes keys
+        self.token = normalize_token(function)  # used to derive task keys
         self.data = dumps(function)
         self.in_calls = in_calls(function, self.data)
         self._token_of_calls = _start_of_token(self.token)
 
     def is_current(self, function: types.FunctionType) -> bool:
-        """Whether the function is still as it was."""
+        """Return whether the function is unchanged since it was pickled."""
         parts = list(parts_of(function, self._names))
         return (
             len(parts) == len(self._parts)
@@ -44,14 +46,14 @@ class Pickled:
         )
 
     def key(self, args: tuple[Any, ...], keywords: Mapping[str, Any]) -> str:
-        """The key that Dask's client gives to a call of the function."""
+        """Return the key that Dask's client would assign to a call of the function."""
         if _TOKENS_ARE_KNOWN and not keywords and PLAIN.issuperset(map(type, args)):
             return f"{self.name}-{_token(self._token_of_calls, args)}"
         return f"{self.name}-{tokenize(Token(self), keywords, *args)}"
 
 
 class Loaded:
-    """Is unpickled as what another pickle has."""
+    """A wrapper around a pickle that unpickles to the original object."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data
@@ -61,12 +63,12 @@ class Loaded:
 
 
 def in_calls(function: Any, data: bytes) -> Any:
-    """What to pickle in the place of a function that has this pickle, for each of its calls."""
+    """Return the object to pickle for `function` in each call, given its pickle `data`."""
     return function if len(data) < 200 and b"cloudpickle" not in data else Loaded(data)
 
 
 class Token:
-    """Stands for a function where Dask makes a key."""
+    """A stand-in for a function that gives `tokenize` its cached token."""
 
     def __init__(self, function: Pickled) -> None:
         self._token = function.token
@@ -79,7 +81,10 @@ _known: weakref.WeakKeyDictionary[types.FunctionType, Pickled] = weakref.WeakKey
 
 
 def pickled(function: Any, users: tuple[Any, ...] = ()) -> Pickled | None:
-    """The pickle of a function, or None if that may be another one at the next call. The users are functions that use this one."""
+    """Return the cached pickle of a function, or None if it cannot be cached safely.
+
+    `users` holds the functions that refer to this one.
+    """
     if type(function) is not types.FunctionType or cloudpickle.list_registry_pickle_by_value():
         return None
     known = _known.get(function)
@@ -91,14 +96,14 @@ def pickled(function: Any, users: tuple[Any, ...] = ()) -> Pickled | None:
             parts = list(parts_of(function, names))
             if function.__dict__ and not by_name or not all(stays_the_same(part, (*users, function)) for part in parts):
                 return None
-        except Exception:  # such as annotations that have no value yet
+        except Exception:  # for example, annotations that cannot be evaluated yet
             return None
         known = _known[function] = Pickled(function, names, parts)
     return known
 
 
 def parts_of(function: types.FunctionType, names: list[str]) -> Iterator[Any]:
-    """All that the pickle of a function depends on, when it may use global variables of these names."""
+    """Yield every object that a function's pickle depends on. `names` lists the globals it may use."""
     yield function.__code__
     yield function.__name__
     if is_importable(function):
@@ -112,11 +117,11 @@ def parts_of(function: types.FunctionType, names: list[str]) -> Iterator[Any]:
     variables = function.__globals__
     for name in names:
         if name in variables:
-            yield variables[name] if variables[name] is not function else "itself"  # so that it can be forgotten
+            yield variables[name] if variables[name] is not function else "itself"  # a self-reference would keep it alive
 
 
 def names_of(code: types.CodeType) -> set[str]:
-    """The names of all global variables that a function may use."""
+    """Return the names of all globals that a code object may use."""
     names = set(code.co_names)
     for constant in code.co_consts:
         if isinstance(constant, types.CodeType):
@@ -125,13 +130,13 @@ def names_of(code: types.CodeType) -> set[str]:
 
 
 def is_importable(value: Any) -> bool:
-    """Whether workers import a function or class by its name."""
+    """Return whether workers can import a function or class by name."""
     module = getattr(value, "__module__", None)
     return module != "__main__" and getattr(sys.modules.get(module or ""), value.__name__, None) is value
 
 
 def stays_the_same(value: Any, users: tuple[Any, ...]) -> bool:
-    """Whether the same object has the same pickle for ever, or pickled notices that it has another one."""
+    """Return whether an object's pickle either never changes or changes in a way `pickled` detects."""
     kind = type(value)
     if kind in PLAIN or kind is types.CodeType:
         return True
@@ -144,12 +149,12 @@ def stays_the_same(value: Any, users: tuple[Any, ...]) -> bool:
     if kind is types.BuiltinFunctionType:
         return type(value.__self__) is types.ModuleType
     if isinstance(value, type) or kind in (types.GenericAlias, types.UnionType) or kind.__module__ == "typing":
-        return b"__main__" not in pickle.dumps(value)  # it only has names
+        return b"__main__" not in pickle.dumps(value)  # pickled by reference only
     return False
 
 
 def _start_of_token(function: Any) -> str:
-    """The text from which Dask makes the token of a call without keywords, up to the first argument."""
+    """Return the string that Dask hashes for a call without keywords, up to the first argument."""
     return str((function, ("dict", ())))[:-1]
 
 
@@ -158,5 +163,5 @@ def _token(start: str, args: tuple[Any, ...]) -> str:
     return hashlib.md5(text.encode(), usedforsecurity=False).hexdigest()
 
 
-# Other releases of Dask may make other tokens.
+# Other Dask versions may compute tokens differently.
 _TOKENS_ARE_KNOWN = _token(_start_of_token("function"), (1, "text", None)) == tokenize("function", {}, 1, "text", None)

@@ -1,4 +1,4 @@
-"""Futures that keep small results, so that nobody has to fetch them."""
+"""Futures that hold small results, which saves a round trip to fetch them."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from distributed.utils import wait_for
 
 
 class State(FutureState):
-    """What all futures of a key share, with the result if the scheduler has sent that.
+    """The state shared by all futures for a key, including the result if the scheduler sent it.
 
-    Any thread may say that the task is done.
+    Any thread may mark the task as done.
     """
 
     __slots__ = ("_callbacks", "_client", "small_result")
@@ -28,42 +28,42 @@ class State(FutureState):
         super().__init__(key)
         self._client = client
         self._event: Any = asyncio.Event()
-        self.small_result: bytes | None = None  # pickled: each caller gets a value of his own
+        self.small_result: bytes | None = None  # kept pickled so that each caller gets a separate copy
         self._callbacks: list[Callable[[State], None]] = []
 
     def has_small_result(self) -> bool:
-        """Whether load() returns the result."""
+        """Return whether the result is available from `load`."""
         return self.status == "finished" and self.small_result is not None
 
     def load(self) -> Any:
-        """The result."""
+        """Unpickle and return the result."""
         assert self.small_result is not None
         return pickle.loads(self.small_result)
 
     def finish(self, type: Any = None) -> None:
-        """The result is in memory."""
+        """Mark the task as finished, with its result in memory."""
         super().finish(type)
         self._call_back()
 
     def cancel(self, reason: Any = None, msg: Any = None) -> None:
-        """The future is cancelled."""
+        """Mark the future as cancelled."""
         super().cancel(reason=reason, msg=msg)
         self._call_back()
 
     def set_error(self, exception: Any, traceback: Any) -> None:
-        """The task has failed."""
+        """Mark the task as failed."""
         super().set_error(exception, traceback)
         self._call_back()
 
     def when_done(self, callback: Callable[[State], None]) -> None:
-        """Call a function when the task is done, in the thread that says so, or now."""
+        """Run `callback` in the thread that marks the task as done, or immediately if it already is."""
         self._callbacks.append(callback)
         if self.done():
             self._call_back()
 
     @contextmanager
     def _calling(self, callback: Callable[[State], None]) -> Iterator[None]:
-        """Call a function when the task is done, as long as somebody waits for that."""
+        """Register a `when_done` callback for the duration of a with block."""
         self.when_done(callback)
         try:
             yield
@@ -73,7 +73,7 @@ class State(FutureState):
 
     def _call_back(self) -> None:
         while self._callbacks:
-            with suppress(IndexError):  # another thread has called it
+            with suppress(IndexError):  # another thread ran the last callback
                 self._callbacks.pop()(self)
 
     async def wait(self, timeout: Any = None) -> None:
@@ -90,7 +90,7 @@ class State(FutureState):
                 await wait_for(over, timeout)
 
     def wait_in_thread(self, timeout: float | None) -> bool:
-        """Wait until the task is done, in a thread that is not the event loop's. False means that the time is over."""
+        """Block until the task is done, and return False on timeout. Do not call this from the event loop."""
         if self.done():
             return True
         deadline = None if timeout is None else time.monotonic() + timeout
@@ -105,13 +105,13 @@ class State(FutureState):
             self._client._receive_until(done.is_set, deadline)
             if deadline is not None:
                 return done.wait(max(0, deadline - time.monotonic()))
-            while not done.wait(10):  # Windows interrupts no wait without a limit
+            while not done.wait(10):  # on Windows, a wait without a timeout cannot be interrupted
                 pass
         return True
 
 
 def in_loop(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *args: Any) -> None:
-    """Call a function in the thread of an event loop."""
+    """Call a function in the event loop's thread."""
     try:
         here = asyncio.get_running_loop() is loop
     except RuntimeError:
@@ -123,13 +123,13 @@ def in_loop(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *arg
 
 
 def set_result(future: asyncio.Future[None]) -> None:
-    """Wake who waits for a future, if he still does."""
+    """Complete an asyncio future unless it is already done."""
     if not future.done():
         future.set_result(None)
 
 
-class Future(distributed.Future):  # type: ignore[type-arg]  # the oldest release takes none
-    """A `distributed.Future` whose `result` does not go through the event loop if the result is small."""
+class Future(distributed.Future):  # type: ignore[type-arg]  # not generic in the oldest supported version
+    """A `distributed.Future` whose `result` method bypasses the event loop for small results."""
 
     def result(self, timeout: Any = None) -> Any:
         """Wait until the computation completes, and return its result."""
@@ -143,7 +143,7 @@ class Future(distributed.Future):  # type: ignore[type-arg]  # the oldest releas
         return super().result(timeout)
 
     def release(self) -> None:
-        """Let go of the result. Python calls this in the middle of any function, too, so it must not wait for anything."""
+        """Release the result. This must not block, because garbage collection can call it at any point."""
         self._verify_initialized()
         client: Any = self.client
         if not self._cleared and client.generation == self._generation:
@@ -152,7 +152,7 @@ class Future(distributed.Future):  # type: ignore[type-arg]  # the oldest releas
 
 
 async def all_done(states: Collection[State]) -> None:
-    """Wait until all tasks are done, or one has not given a result."""
+    """Wait until all tasks have finished, or one of them fails or is cancelled."""
     loop = asyncio.get_running_loop()
     over = loop.create_future()
     waiting = [state for state in states if not state.done()]
@@ -171,11 +171,11 @@ async def all_done(states: Collection[State]) -> None:
         await over
 
 
-COLLECTIONS = (list, tuple, set, frozenset)  # in which Dask finds futures, beside dicts
+COLLECTIONS = (list, tuple, set, frozenset)  # containers that Dask searches for futures, in addition to dicts
 
 
 def find(value: Any) -> Iterator[Any]:
-    """All futures in a value that `gather` gets."""
+    """Yield all futures in an argument of `gather`."""
     if isinstance(value, distributed.Future):
         yield value
     elif type(value) in COLLECTIONS:
@@ -186,12 +186,12 @@ def find(value: Any) -> Iterator[Any]:
 
 
 def has_small_result(future: Any) -> bool:
-    """Whether load has the result of a future."""
+    """Return whether a future's result is available from `load`."""
     return isinstance(future._state, State) and future._state.has_small_result()
 
 
 def load(value: Any) -> Any:
-    """The value with results in the place of its futures."""
+    """Return `value` with each future replaced by its result."""
     if isinstance(value, distributed.Future):
         assert isinstance(value._state, State)
         return value._state.load()

@@ -1,4 +1,7 @@
-"""Finds modules that users generate from gdask's contracts, such as gdask.plugin.v1: they are in other directories of the name gdask."""
+"""Find modules that users generate from gdask's protobuf files, such as gdask.plugin.v1.
+
+These modules live in other directories that are also named gdask.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from collections.abc import Iterator
 
 
 class SearchPath(list[str]):
-    """The directories of the package gdask, with those that have come to sys.path after its import."""
+    """The package's `__path__`, including directories added to `sys.path` after gdask was imported."""
 
     def __iter__(self) -> Iterator[str]:
         self[:] = pkgutil.extend_path(self[:], "gdask")

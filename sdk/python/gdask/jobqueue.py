@@ -1,4 +1,4 @@
-"""Lets jobs of dask-jobqueue, which run on other machines, reach a scheduler of gdask."""
+"""Let dask-jobqueue jobs on other machines connect to a gdask scheduler."""
 
 from __future__ import annotations
 
@@ -13,10 +13,12 @@ from gdask import security
 
 
 def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str, Any]:
-    """The options of a scheduler that is about to start, with what the jobs of its cluster need. Others stay as they are.
+    """Return scheduler options adjusted for a dask-jobqueue cluster.
 
-    As with Dask, the scheduler listens for other machines unless its options name a host or an interface. The jobs, of which none has
-    started yet, get certificates in files that only this user can read, and that are deleted with the object of the cluster.
+    Options for other clusters are returned unchanged. As in Dask, the scheduler listens on all
+    interfaces unless the options specify a host or an interface. Jobs, none of which has started
+    yet, receive their certificates in files that only the current user can read. The files are
+    deleted with the cluster object.
     """
     jobqueue = sys.modules.get("dask_jobqueue")
     if not jobqueue or not isinstance(cluster, jobqueue.JobQueueCluster):
@@ -25,7 +27,7 @@ def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str
     if not host and not interface:
         host = "0.0.0.0"
     options = {**options, "host": host}
-    if cluster._job_kwargs["security"]:  # the user's
+    if cluster._job_kwargs["security"]:  # configured by the user
         return options
     chosen = security.for_cluster(None, host, interface, protocol)
     if not chosen.require_encryption:
@@ -38,7 +40,7 @@ def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str
 
 
 def _shared_directory() -> str:
-    """A directory in the home of this user, which machines with a queue for jobs usually share."""
+    """Return a directory under the user's home, which the nodes of a batch cluster usually share."""
     cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     path = os.path.join(cache, "gdask", "certificates")
     os.makedirs(path, mode=0o700, exist_ok=True)

@@ -1,4 +1,4 @@
-"""A cluster on this machine."""
+"""A cluster on the local machine."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from gdask import commandline, pythonoptions, security, workerchoice, workerclas
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
-_KNOWN_CLASSES = (  # of workers whose keywords can be checked
+_KNOWN_CLASSES = (  # worker classes whose keyword arguments can be validated
     None, "python", "dask", "Nanny", "Worker", "distributed.Nanny", "distributed.Worker", distributed.Nanny, distributed.Worker)
 
 
 class ClusterWithScheduler(SpecCluster):
-    """A SpecCluster with a scheduler of gdask.
+    """A SpecCluster that runs a gdask scheduler.
 
-    As a second base class it comes after a cluster manager of Dask in the order of classes, and so gets the scheduler that the manager
-    has chosen.
+    Use it as the second base class. It then follows the Dask cluster manager in the method
+    resolution order, and receives the scheduler spec that the manager built.
     """
 
     def __init__(self, scheduler: dict[str, Any], workers: dict[Any, Any], worker: dict[str, Any], **options: Any) -> None:
-        if issubclass(worker["cls"], workerclass.GdaskWorker):  # whose names are texts
+        if issubclass(worker["cls"], workerclass.GdaskWorker):  # gdask worker names are strings
             workers = {str(name): spec for name, spec in workers.items()}
         super().__init__(scheduler={**scheduler, "cls": Scheduler}, workers=workers, worker=worker, **options)
 
@@ -39,22 +39,22 @@ class ClusterWithScheduler(SpecCluster):
 
     @property
     def _cluster_class_name(self) -> str:
-        """What comes before the name in texts about the cluster. Dask repeats the name there."""
+        """The class name shown before the cluster name in the repr. Dask would repeat the cluster name."""
         return type(self).__name__
 
     @property
     def dashboard_link(self) -> str:
-        """The address of the dashboard, "" when there is none."""
+        """The URL of the dashboard, or "" if there is none."""
         own = dask.config.get("distributed.dashboard.link") != "{scheme}://{host}:{port}/status"
         if own or not self.scheduler:
             return str(super().dashboard_link)
         return str(self.scheduler.dashboard_link)
 
     def get_client(self) -> distributed.Client:
-        """The current client, if it is one of this cluster, or else a new one."""
+        """Return the current client if it is connected to this cluster, or else a new client."""
         from gdask.client import Client
 
-        with suppress(ValueError):  # there is none
+        with suppress(ValueError):  # no current client
             current: distributed.Client = distributed.Client.current()
             if current.cluster == self:
                 return current
@@ -63,20 +63,23 @@ class ClusterWithScheduler(SpecCluster):
     async def _get_logs(self, cluster: bool = True, scheduler: bool = True, workers: Any = True) -> Logs:
         runs = self.scheduler is not None and self.scheduler.status == Status.running
         logs: Logs = await super()._get_logs(cluster, scheduler and runs, workers if runs else False)
-        if scheduler and self.scheduler is not None and not runs:  # what it said before its end
+        if scheduler and self.scheduler is not None and not runs:  # return what it logged before it exited
             logs["Scheduler"] = Log("\n".join(line for _, line in self.scheduler.get_logs()))
         return logs
 
 
 class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
-    """Starts a scheduler of gdask and workers on this machine. It takes the keywords of `distributed.LocalCluster`.
+    """Start a gdask scheduler and workers on the local machine.
 
-    The workers are of gdask's class `"python"`. They are Dask's own where a keyword asks for something that only those have, such as
-    `data=` or `worker_class="dask"`. With `processes=False`, they are threads of this process, as in Dask, and the scheduler is a
-    process of its own.
+    Accepts the same keyword arguments as `distributed.LocalCluster`.
 
-    `worker_class` can also be the name of a worker class of gdask, such as `"threadpool"`, or of an installed plugin. Its workers run
-    functions in Go, or what the plugin runs.
+    Workers use gdask's `"python"` worker class by default. Dask workers are started instead if an
+    argument requires them, such as `data=` or `worker_class="dask"`. With `processes=False`,
+    workers run as threads in this process, as in Dask, but the scheduler still runs in a separate
+    process.
+
+    `worker_class` can also name a built-in gdask worker class, such as `"threadpool"`, or an
+    installed plugin. Those workers run Go functions, or whatever the plugin supports.
     """
 
     @functools.wraps(distributed.LocalCluster.__init__)  # type: ignore[misc]  # for help(LocalCluster)
@@ -86,19 +89,19 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
 
 
 def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
-    """The keywords as Dask's LocalCluster needs them for a scheduler in another process."""
+    """Adapt keyword arguments so that Dask's LocalCluster works with an out-of-process scheduler."""
     if (port := given.pop("diagnostics_port", None)) is not None:
         warnings.warn("The `diagnostics_port` parameter is deprecated: use `dashboard_address`", DeprecationWarning, stacklevel=3)
         given.setdefault("dashboard_address", port)
     for name, least in (("n_workers", 0), ("threads_per_worker", 1)):
         if (number := given.get(name)) is not None and number < least:
             raise ValueError(f"{name} is {number}; give {least} or more")
-    if given.get("worker_class") in _KNOWN_CLASSES:  # classes of users may take anything
+    if given.get("worker_class") in _KNOWN_CLASSES:  # custom classes may accept any keyword
         known = _keywords()
         for name in given:
             commandline.check_keyword("LocalCluster", name, known)
     protocol, host = given.get("protocol"), given.get("host") or given.get("ip")
-    if protocol and protocol.startswith("inproc"):  # which ends at the border of a process
+    if protocol and protocol.startswith("inproc"):  # cannot cross process boundaries
         protocol = None
     given["security"] = security.for_cluster(given.get("security"), host, given.get("interface"), protocol)
     if protocol is None and not (host and "://" in host):
@@ -114,7 +117,7 @@ def _worker_class(given: dict[str, Any]) -> type:
     in_threads = given.get("processes") is not None and not given["processes"]
     if in_threads and wanted in (None, "dask"):
         return distributed.Worker
-    own = {*inspect.signature(distributed.LocalCluster).parameters, "dashboard"}  # Dask warns of the last one, and sets it itself
+    own = {*inspect.signature(distributed.LocalCluster).parameters, "dashboard"}  # Dask warns about "dashboard" and overrides it
     options = {name: value for name, value in given.items() if name not in own or name in ("host", "protocol", "security")}
     if in_threads:
         options["processes=False"] = True
@@ -126,6 +129,6 @@ def _worker_class(given: dict[str, Any]) -> type:
 
 
 def _keywords() -> set[str]:
-    """The keywords of LocalCluster, and those that it hands to its workers."""
+    """Return the keyword arguments that LocalCluster accepts or forwards to its workers."""
     classes = [distributed.LocalCluster, *distributed.Nanny.__mro__, *distributed.Worker.__mro__]
     return {name for cls in classes if cls is not object for name in inspect.signature(cls).parameters} | pythonoptions.KEYWORDS

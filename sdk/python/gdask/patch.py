@@ -1,4 +1,4 @@
-"""Makes programs that were written for Dask's scheduler start that of gdask, without a change."""
+"""Make unmodified Dask programs start a gdask scheduler."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ _on = False
 
 
 def patch_dask() -> None:
-    """Start gdask's scheduler wherever code of this process would start Dask's.
+    """Start a gdask scheduler wherever this process would start a Dask scheduler.
 
-    This works for `LocalCluster`, `Client()`, `SubprocessCluster`, `SSHCluster`, `SpecCluster`, and for the classes that other packages
-    build on them, such as dask-jobqueue's `SLURMCluster`. It does not matter whether they were imported before. Clusters that run already
-    stay as they are. `unpatch_dask` ends it.
+    This applies to `LocalCluster`, `Client()`, `SubprocessCluster`, `SSHCluster`, `SpecCluster`,
+    and their subclasses in other packages, such as dask-jobqueue's `SLURMCluster`, even if they
+    were imported earlier. Running clusters are not affected. Call `unpatch_dask` to undo the patch.
 
-    The first three start workers of the class `python`, as the classes of gdask with those names do.
+    The first three also start workers of the `python` class, like the gdask classes of the same
+    names.
     """
     global _on
     _on = True
@@ -30,13 +31,13 @@ def patch_dask() -> None:
 
 
 def unpatch_dask() -> None:
-    """Start Dask's scheduler again where code says so. Clusters that run already stay as they are."""
+    """Undo `patch_dask`. Running clusters are not affected."""
     global _on
     _on = False
 
 
 def is_patched() -> bool:
-    """Whether `patch_dask` was called, and `unpatch_dask` was not called after it."""
+    """Return whether `patch_dask` is in effect."""
     return _on
 
 
@@ -47,10 +48,10 @@ def _replace_classes() -> None:
 
 
 class _Finder(MetaPathFinder):
-    """Waits for the program to import `distributed`.
+    """An import hook that applies the patch when the program imports `distributed`.
 
-    Importing it earlier would take time from programs that do not need it, and Dask would read its settings before the program can change
-    variables of the environment.
+    Importing it eagerly would slow down programs that do not use it, and would make Dask read its
+    configuration before the program has a chance to set environment variables.
     """
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:

@@ -1,4 +1,4 @@
-"""The keywords of Dask's nannies, for workers of the class python."""
+"""Translate the keyword arguments of Dask's Nanny for the python worker class."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ import distributed
 from dask.utils import parse_timedelta
 from distributed.security import Security
 
-# Keywords whose values `gdask worker` takes as they are, in the flag of that name. The last ones are of gdask alone.
+# Keywords that are passed unchanged to the `gdask worker` flag of the same name. Some
+# exist only in gdask.
 _FLAGS = ("contact_address", "interface", "lifetime_restart", "listen_address", "log_file", "log_level", "nanny_port", "plugin_dir")
 _DURATIONS = ("death_timeout", "lifetime", "lifetime_stagger")
 _OTHERS = (
@@ -24,11 +25,11 @@ _OTHERS = (
 KEYWORDS = frozenset(_FLAGS + _DURATIONS + _OTHERS)
 
 _PROTOCOLS = ("tcp", "tls", "ws", "wss")
-_LISTS = ("plugins", "preload_nanny", "preload_nanny_argv", "services")  # which ask for nothing when they are empty
+_LISTS = ("plugins", "preload_nanny", "preload_nanny_argv", "services")  # an empty value is equivalent to the default
 
 
 def only_for_dask(options: Mapping[str, Any]) -> list[str]:
-    """The keywords and settings among these that ask for something that only Dask's own workers have."""
+    """Return the given keywords and configuration settings that only Dask workers support."""
     found = [name for name, value in options.items() if name not in KEYWORDS and not _is_default(name, value)]
     return [*found, *_values_for_dask(options), *_settings_for_dask(options)]
 
@@ -59,22 +60,25 @@ def _settings_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
     if options.get("preload_nanny") is None and set(preloads) - {"gdask_token"}:
         yield f"distributed.nanny.preload={preloads!r}"
     if (method := dask.config.get("distributed.worker.multiprocessing-method", config=settings)) != "spawn":
-        yield f"distributed.worker.multiprocessing-method={method!r}"  # with fork, tasks see all that the program has in its memory
+        yield f"distributed.worker.multiprocessing-method={method!r}"  # with fork, tasks can see the program's memory
 
 
 def security(options: Mapping[str, Any]) -> Security:
-    """The certificates of the worker."""
+    """Return the worker's TLS configuration."""
     given = options.get("security")
     return Security(**given) if isinstance(given, Mapping) else given or Security()
 
 
 def config(options: Mapping[str, Any]) -> dict[str, Any]:
-    """The configuration of Dask that the worker has. It has the preloads, since flags cannot have whole scripts or lists of lists."""
+    """Return the worker's Dask configuration.
+
+    Preloads are passed this way because flags cannot hold entire scripts or nested lists.
+    """
     merged = dask.config.merge(dask.config.config)
     if isinstance(options.get("config"), Mapping):
         for key, value in options["config"].items():
             nested: dict[str, Any] = {}
-            dask.config.set({key: value}, config=nested)  # the key may have dots
+            dask.config.set({key: value}, config=nested)  # expands dotted keys
             dask.config.update(merged, nested)
     worker = merged["distributed"]["worker"]
     worker["preload"] = [os.fspath(name) for name in _as_list(options.get("preload") or worker["preload"])]
@@ -83,18 +87,18 @@ def config(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def config_for_command(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """That configuration without what only the Python process reads."""
+    """Return the configuration without the settings that only the Python process reads."""
     return dask.config.merge(settings, {"distributed": {"worker": {"preload-argv": []}, "nanny": {"preload": [], "preload-argv": []}}})
 
 
 def flags(options: Mapping[str, Any]) -> dict[str, Any]:
-    """The flags of `gdask worker`."""
+    """Return the flags for `gdask worker`."""
     given = {name: value for name, value in options.items() if value is not None}
     values = {"log-level": _log_level(given.get("silence_logs")), "nanny-port": given.get("port") or None}
     values |= {name.replace("_", "-"): given[name] for name in _FLAGS if name in given}
     values |= {name.replace("_", "-"): f"{parse_timedelta(given[name]):f}s" for name in _DURATIONS if given.get(name)}
     return values | {
-        "config": None if isinstance(given.get("config"), Mapping) else given.get("config"),  # a file of gdask
+        "config": None if isinstance(given.get("config"), Mapping) else given.get("config"),  # path of a gdask config file
         "host": given.get("host", "").rpartition("://")[2], "protocol": _protocol(given), "worker-port": given.get("worker_port") or None,
         "local-directory": os.path.abspath(given["local_directory"]) if given.get("local_directory") else None,
         "resources": " ".join(f"{name}={float(amount)}" for name, amount in given.get("resources", {}).items()),

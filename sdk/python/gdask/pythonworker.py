@@ -1,4 +1,4 @@
-"""Workers of the class python, for the cluster managers of Dask."""
+"""Workers of the python class for Dask's cluster managers."""
 
 from __future__ import annotations
 
@@ -23,15 +23,17 @@ from gdask import command, commandline, daskconfig, pythonoptions, security, thi
 from gdask.childprocess import ChildProcess
 from gdask.workerclass import ProcessWorker
 
-logger = logging.getLogger("distributed.nanny.memory")  # where Dask warns of a limit that is too high
+logger = logging.getLogger("distributed.nanny.memory")  # the logger Dask uses to warn about an excessive limit
 
-_REPORT = 1 << 14  # bytes that are enough for a number, an address and a path
+_REPORT = 1 << 14  # maximum report size in bytes: enough for a PID, an address and a path
 
 
 class PythonWorker(ProcessWorker):
-    """A worker in Go with a Python process for its tasks, and its nanny. It has the keywords and common members of `distributed.Nanny`.
+    """A Go worker with its nanny and a Python process that runs its tasks.
 
-    As there, `address` is that of the nanny, and the main module of the program is imported where tasks run.
+    It accepts the keyword arguments of `distributed.Nanny` and has its commonly used attributes. As
+    in Dask, `address` is the nanny's address, and the program's main module is imported in the
+    process that runs tasks.
     """
 
     imports_main = True
@@ -47,22 +49,23 @@ class PythonWorker(ProcessWorker):
         self.security = pythonoptions.security(options)
         limit = parse_memory_limit(options.get("memory_limit", "auto"), self.nthreads, logger=logger)
         self.memory_manager = SimpleNamespace(memory_limit=limit)
-        # Each new process for tasks writes there who it is before it joins, so no answer here is older than the scheduler's.
+        # Each new task process writes its identity to this file before the worker
+        # registers, so the file is never staler than the scheduler.
         self._report = tempfile.TemporaryFile()
-        weakref.finalize(self, self._report.close).atexit = False  # clusters that close at the exit need it
+        weakref.finalize(self, self._report.close).atexit = False  # needed by clusters that close at exit
         self._has_failed = False
 
     def __repr__(self) -> str:
         return f"<PythonWorker: {self.worker_address}, threads: {self.nthreads}>"
 
     def command(self) -> tuple[list[str], dict[str, str]]:
-        """The arguments and variables of `gdask worker`."""
+        """Return the command line and environment variables for `gdask worker`."""
         flags = pythonoptions.flags(self.options) | {
             "worker-class": "python", "name": self.name, "nthreads": self.nthreads, "memory-limit": self.memory_manager.memory_limit or 0,
         }
         variables = self.env | security.scheduler_environment(self.security) | {
             "GDASK_PYTHON": sys.executable,
-            "GDASK_PYTHON_WORKER_CHECKED": sys.executable,  # it runs this package, so it has all that the worker needs
+            "GDASK_PYTHON_WORKER_CHECKED": sys.executable,  # it runs this package, so the worker's dependencies are installed
             "GDASK_PYTHON_WORKER_NUMBERED": "1" if isinstance(self.name, int) else "",
         }
         return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], variables
@@ -80,8 +83,9 @@ class PythonWorker(ProcessWorker):
     def _shows(self, line: str) -> bool:
         if self._started.done():
             return super()._shows(line)
-        self._has_failed |= line.startswith("Error: ")  # the rest is in the exception
-        # Preloads may log. The command's own notes on the configuration and the machine would come once for each worker.
+        self._has_failed |= line.startswith("Error: ")  # the remaining output goes into the exception
+        # Show output from preloads. Hide the command's notes about the configuration and
+        # the machine, which every worker would repeat.
         return not (self._has_failed or line.startswith("gdask: ") or "[WARN]  gdask: " in line)
 
     async def _ask(self, address: str, operation: str, **arguments: Any) -> Any:
@@ -89,40 +93,40 @@ class PythonWorker(ProcessWorker):
             return await getattr(server, operation)(**arguments)
 
     def _reported(self, name: str) -> Any:
-        """What the present process for tasks has said about itself; None when the worker has not started, or has ended."""
+        """Return a field from the current task process's report, or None if the worker is not running."""
         if self.status == Status.running:
-            with suppress(ValueError):  # it has said nothing
+            with suppress(ValueError):  # no report yet
                 return json.loads(os.pread(self._report.fileno(), _REPORT, 0).partition(b"\n")[0])[name]
         return None
 
     @property
     def worker_address(self) -> str | None:
-        """The address of the worker, which has another one after each restart."""
+        """The worker's address, which changes on every restart."""
         address: str | None = self._reported("address")
-        if address and not self.is_alive() and (cluster := self._cluster()):  # nanny plugins can have one of Dask's workers start
+        if address and not self.is_alive() and (cluster := self._cluster()):  # a nanny plugin can switch to a Dask worker
             return next((a for a, worker in cluster.scheduler_info["workers"].items() if worker["nanny"] == self.address), None)
         return address
 
     @property
     def pid(self) -> int | None:
-        """The number of the process in which tasks run."""
+        """The ID of the process that runs tasks."""
         pid: int | None = self._reported("pid")
         return pid
 
     @property
     def worker_dir(self) -> str | None:
-        """The directory of the worker's files."""
+        """The worker's scratch directory."""
         directory: str | None = self._reported("directory")
         return directory
 
     @property
     def local_directory(self) -> str | None:
-        """The directory of the nanny, in which that of the worker is."""
+        """The nanny's directory, which contains `worker_dir`."""
         directory = self.worker_dir
         return directory and os.path.dirname(directory)
 
     def is_alive(self) -> bool:
-        """Whether there is a process for tasks."""
+        """Return whether the task process is running."""
         if (pid := self.pid) is not None:
             with suppress(OSError):
                 os.kill(pid, 0)
@@ -130,22 +134,26 @@ class PythonWorker(ProcessWorker):
         return False
 
     async def kill(self, timeout: float = 5, reason: str = "nanny-kill") -> None:
-        """End the worker. Its nanny starts another one."""
+        """Kill the worker. The nanny starts a new one."""
         if self.status == Status.running:
             await self._ask(str(self.address), "kill", timeout=timeout, reason=reason)
 
     async def restart(self, timeout: float = 30, reason: str = "nanny-restart") -> Any:
-        """End the worker, and return "OK" when the next one has joined, or "timed out"."""
+        """Restart the worker. Return "OK" once the new worker has registered, or "timed out"."""
         if self.status != Status.running:
             return "OK"  # as in Dask
         return await self._ask(str(self.address), "restart", timeout=timeout, reason=reason)
 
     async def close(self, timeout: float = 5, reason: str = "nanny-close") -> None:
-        """End the worker and its nanny. As in Dask, its results are lost: a cluster that gets smaller has moved them before."""
+        """Shut down the worker and its nanny.
+
+        As in Dask, the worker's results are lost. A cluster that is scaling down moves them first.
+        """
         address, dropped_by = self.worker_address, self._cluster_that_has_dropped_it()
         if address is not None and self.is_alive():
             self.status = Status.closing
-            # Else the worker would look for others that take its results, and complain when they end, too.
+            # Without this request, the worker would try to hand its results to other
+            # workers, and log errors if those are shutting down too.
             leaving: asyncio.Future[Any] = asyncio.ensure_future(self._leave(address, reason))
             await asyncio.wait([self._ended, leaving], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
             leaving.cancel()
@@ -154,9 +162,10 @@ class PythonWorker(ProcessWorker):
             dropped_by._correct_state()
 
     def _cluster_that_has_dropped_it(self) -> SpecCluster | None:
-        """The cluster that has given this worker up for lost, if any.
+        """Return the cluster that considers this worker lost, if any.
 
-        Dask's clusters check 15 s after a death whether the worker is back. If it has just died again, they close it and start no other.
+        Dask clusters check 15 seconds after a worker dies whether it is back. If it has just died
+        again, they close it without starting a replacement.
         """
         for cluster in list(SpecCluster._instances):
             if self.status == Status.running and self in cluster._created and self.name in cluster.worker_spec.keys() - cluster.workers:
@@ -164,20 +173,20 @@ class PythonWorker(ProcessWorker):
         return None
 
     async def _leave(self, address: str, reason: str) -> None:
-        with suppress(Exception):  # the worker is restarting or has ended, or the program has blocked these requests
+        with suppress(Exception):  # the worker is restarting or has exited, or these handlers are blocked
             await self._ask(str(self.address), "close_gracefully", reason=reason)
             await self._ask(address, "terminate", reason=reason)
             await asyncio.shield(self._ended)
 
 
 class PythonWorkerWithoutMain(PythonWorker):
-    """One for a SubprocessCluster, whose programs need no `if __name__ == "__main__"`."""
+    """A PythonWorker for SubprocessCluster, which does not require an `if __name__ == "__main__"` guard."""
 
     imports_main = False
 
 
 def check(options: dict[str, Any]) -> None:
-    """Raise an error for keywords and settings that workers of the class python cannot follow."""
+    """Raise TypeError for keywords and settings that the python worker class does not support."""
     if found := pythonoptions.only_for_dask(options):
         raise TypeError(
             f"workers of the class python cannot use {', '.join(found)}: leave that out, or give worker_class=\"dask\" for Dask's workers")

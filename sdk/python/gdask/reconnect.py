@@ -1,4 +1,4 @@
-"""A client that keeps its futures when the connection to its scheduler breaks, or the scheduler starts again."""
+"""A client whose futures survive a lost connection or a scheduler restart."""
 
 from __future__ import annotations
 
@@ -21,33 +21,37 @@ from distributed.protocol.core import dumps
 from gdask.sentmessages import Key, Message, SentMessages
 from gdask.stream import Stream
 
-logger = logging.getLogger("distributed.client")  # where programs look for what happens to their client
+logger = logging.getLogger("distributed.client")  # the logger that programs already watch for client events
 
-RESTART_TIMEOUT = 300  # seconds for a scheduler that has said that it starts again, as long as its workers wait
-KEPT_GRAPHS = "256 MiB"  # default of the configuration gdask.client.kept-graphs
-MISSED_HEARTBEATS = 6  # so many without an answer mean that the connection is dead
-UNCONFIRMED_SIZE = 16 * 2**20  # bytes of messages after which the client asks whether they have arrived
+RESTART_TIMEOUT = 300  # seconds to wait for a scheduler that announced a restart; workers wait equally long
+KEPT_GRAPHS = "256 MiB"  # default for the gdask.client.kept-graphs setting
+MISSED_HEARTBEATS = 6  # unanswered heartbeats after which the connection is considered dead
+UNCONFIRMED_SIZE = 16 * 2**20  # bytes sent before the client requests a confirmation
 UNCONFIRMED_MESSAGES = 5000
-NOTICE_TIMEOUT = 2  # seconds after a request has failed until the client notices that the scheduler is gone
+NOTICE_TIMEOUT = 2  # seconds allowed after a failed request for the client to detect a lost connection
 
-ENDED = (Status.closing, Status.closed, Status.failed)  # of a cluster whose scheduler does not come back
+ENDED = (Status.closing, Status.closed, Status.failed)  # cluster states in which the scheduler will not come back
 
-# What can be asked twice without harm. The client asks again when the connection has broken meanwhile.
+# Idempotent requests, which the client retries if the connection breaks while they are
+# in flight.
 READS = ["gather", "who_has", "has_what", "ncores", "ncores_running", "nbytes", "processing", "variable_get", "publish_get", "publish_list"]
 REPEATED = frozenset([*READS, "get_metadata", "get_task_status", "get_task_prefix_states", "scatter", "replicate", "rebalance"])
 
-# The methods and attributes of distributed.Client that this module builds on, beside its public ones.
+# The private methods of distributed.Client that this module relies on.
 NEEDED = ["_send_to_scheduler_safe", "_ensure_connected", "_reconnect", "_heartbeat", "_adjust_heartbeat_intervals"]
 NEEDED += ["_handle_restart", "_handle_retried_key", "_close"]
 
 
 def is_supported(base: type = distributed.Client) -> bool:
-    """Whether this release of distributed has the parts on which the client builds. Otherwise it behaves as distributed's."""
+    """Return whether the installed distributed has the internals needed for reconnecting.
+
+    If it does not, the client behaves like `distributed.Client`.
+    """
     return all(callable(getattr(base, name, None)) for name in NEEDED)
 
 
 class _Scheduler(PooledRPCCall):
-    """Asks the scheduler, and asks it again if the connection has broken meanwhile."""
+    """A scheduler RPC proxy that retries requests after a reconnect."""
 
     def __init__(self, client: ReconnectingClient, scheduler: PooledRPCCall) -> None:
         super().__init__(scheduler.addr, scheduler.pool, scheduler.serializers, scheduler.deserializers)
@@ -64,28 +68,28 @@ class _Scheduler(PooledRPCCall):
                 except (OSError, asyncio.TimeoutError):
                     if not await self.client._connected_after(connection):
                         raise
-                    if operation not in REPEATED and self.client._restarted != connection:  # else it surely has not handled the request
+                    if operation not in REPEATED and self.client._restarted != connection:  # the request may have been handled
                         raise
 
-        return ask if operation == "identity" else ask_until_answered  # the client asks for the identity while it connects
+        return ask if operation == "identity" else ask_until_answered  # identity is requested while connecting
 
 
 class ReconnectingClient(distributed.Client):
-    """A client whose futures outlive its connection, with a scheduler of gdask."""
+    """A client whose futures survive the loss of its connection to a gdask scheduler."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        self._unsent: deque[Message] = deque()  # in the order in which threads have given them
-        self._sending = threading.Lock()  # who has it sends the messages of all threads, and may use _sent
-        self._threads_send = False  # themselves, without the event loop
-        self._sent: SentMessages | None = None  # None with other schedulers
-        self._answers = False  # the scheduler has said that it keeps the futures
-        self._resuming = False  # messages wait for the answer of the scheduler
-        self._connections = 0  # how many there were until now
-        self._restarted = -1  # the connection at whose end the scheduler has said that it starts again
-        self._stopped = False  # the scheduler has said that it ends for good
-        self._silent = 0  # heartbeats without an answer
+        self._unsent: deque[Message] = deque()  # in submission order across all threads
+        self._sending = threading.Lock()  # the holder sends for all threads, and may access _sent
+        self._threads_send = False  # threads send directly, bypassing the event loop
+        self._sent: SentMessages | None = None  # None unless connected to a gdask scheduler
+        self._answers = False  # the scheduler confirmed that it supports resuming
+        self._resuming = False  # messages are held until the scheduler replies
+        self._connections = 0  # number of connections made so far
+        self._restarted = -1  # the connection on which the scheduler announced a restart
+        self._stopped = False  # the scheduler announced a permanent shutdown
+        self._silent = 0  # unanswered heartbeats
         self._lost_at = 0.0
-        self._received_before = -1  # how many messages had arrived at the latest reconnect, if none was confirmed since
+        self._received_before = -1  # messages the scheduler had received at the last reconnect; -1 after a confirmation
         super().__init__(*args, **options)
 
     @property
@@ -107,7 +111,7 @@ class ReconnectingClient(distributed.Client):
 
     def _send_to_scheduler(self, msg: Message) -> None:
         if self.status not in ("running", "closing", "connecting", "newly-created"):
-            super()._send_to_scheduler(msg)  # says that this is an error
+            super()._send_to_scheduler(msg)  # raises the usual error
             return
         self._unsent.append(msg)
         if self._threads_send:
@@ -117,9 +121,10 @@ class ReconnectingClient(distributed.Client):
             loop.add_callback(self._send_unsent)
 
     def _send_unsent(self) -> None:
-        """Send the messages of all threads in their order. If another thread does that already, it takes those of this one along.
+        """Send the queued messages of all threads in order.
 
-        So nobody waits, which matters because Python may release futures in the middle of any function.
+        If another thread is already sending, it sends this thread's messages too. This method never
+        blocks, which matters because garbage collection can release futures at any point.
         """
         while self._unsent and self._sending.acquire(blocking=False):
             try:
@@ -132,9 +137,9 @@ class ReconnectingClient(distributed.Client):
         try:
             self._send_to_scheduler_safe(self._unsent[0])
         except Exception:
-            self._unsent.popleft()  # so that the next ones do not wait for it
+            self._unsent.popleft()  # do not block the messages behind it
             raise
-        except BaseException:  # Ctrl-C in the middle: the scheduler says on a new connection what it has got
+        except BaseException:  # Ctrl-C mid-send: reconnect to learn what the scheduler received
             if isinstance(self._comm, Stream):
                 self._comm.break_off()
             raise
@@ -142,7 +147,7 @@ class ReconnectingClient(distributed.Client):
 
     @contextmanager
     def _without_other_senders(self) -> Iterator[None]:
-        """Keep all threads from sending. Only for the event loop."""
+        """Prevent other threads from sending. Must be called from the event loop."""
         with self._sending:
             yield
         self._send_unsent()
@@ -161,7 +166,7 @@ class ReconnectingClient(distributed.Client):
         try:
             self._comm.send(*messages)
         except CommClosedError:
-            pass  # they are sent again after the reconnect
+            pass  # resent after reconnecting
 
     def _ask_what_arrived(self) -> None:
         if self._sent and not self._sent.asked and (question := self._sent.question()):
@@ -180,7 +185,7 @@ class ReconnectingClient(distributed.Client):
 
     def _adjust_heartbeat_intervals(self, interval: float) -> None:
         self._silent = 0
-        if self._sent and not self._answers:  # a scheduler of an older release does not know the first message
+        if self._sent and not self._answers:  # older schedulers do not support resume-client
             if self._resuming:
                 self._cancel_futures(f"The scheduler {self._address} is of an older release now, which does not know the futures.")
             self._sent, self._resuming = None, False
@@ -204,7 +209,7 @@ class ReconnectingClient(distributed.Client):
             self._threads_send = isinstance(self._comm, Stream)
 
     def _ask_to_resume(self) -> None:
-        """Say which futures there are. Messages wait for the answer, but not on the first connection."""
+        """Send the keys of existing futures. After a reconnect, hold messages until the scheduler replies."""
         if self._sent is None:
             self._sent = SentMessages(parse_bytes(dask.config.get("gdask.client.kept-graphs", KEPT_GRAPHS)))
             self._stream_handlers.update(
@@ -222,7 +227,7 @@ class ReconnectingClient(distributed.Client):
         self._send({"op": "resume-client", "keys": self._kept_keys()})
 
     def _kept_keys(self) -> list[Key]:
-        """The keys of all futures that the scheduler has heard of, but for those that have failed."""
+        """Return the keys of all futures already sent to the scheduler, except failed and cancelled ones."""
         assert self._sent
         return [
             key
@@ -235,7 +240,7 @@ class ReconnectingClient(distributed.Client):
             self._resume(**answer)
 
     def _resume(self, known: bool, received: int, unknown: list[Key], unfinished: list[Key]) -> None:
-        """Send again what the scheduler does not have."""
+        """Resend the messages that the scheduler is missing."""
         assert self._sent
         self._answers = True
         if not self._resuming:
@@ -245,7 +250,7 @@ class ReconnectingClient(distributed.Client):
         else:
             failed = [key for key, state in list(self.futures.items()) if state.status in ("error", "cancelled")]
             again = self._sent.start_again(failed)
-        if received == self._received_before:  # perhaps the connection breaks because of a message
+        if received == self._received_before:  # no progress: a message may be breaking the connection
             again = self._without_unsendable(again)
         self._received_before = received
         computed = set(self._sent.keys_of(again))
@@ -263,7 +268,10 @@ class ReconnectingClient(distributed.Client):
         log(text, self._address, seconds, len(self._kept_keys()), len(computed.intersection(unknown)), len(lost))
 
     def _without_unsendable(self, messages: list[Message]) -> list[Message]:
-        """Leave out messages that cannot be written, such as those with an annotation that cannot be pickled. Their futures fail."""
+        """Drop messages that cannot be serialized, and cancel their futures.
+
+        An annotation that cannot be pickled is one example.
+        """
         assert self._sent
         sendable = []
         for message in messages:
@@ -285,7 +293,7 @@ class ReconnectingClient(distributed.Client):
                 self._sent.answered(received, needed)
 
     def _handle_cancelled_keys(self, keys: list[Key], reason: str | None = None, msg: str | None = None) -> None:
-        if reason == "unknown":  # the answer to a gather that was under way; a future that is lost has a better reason already
+        if reason == "unknown":  # reply to an in-flight gather; keep the more specific reason on lost futures
             keys = [key for key in keys if key in self.futures and self.futures[key].status != "cancelled"]
         super()._handle_cancelled_keys(keys, reason=reason, msg=msg)
 
@@ -301,7 +309,7 @@ class ReconnectingClient(distributed.Client):
             with self._without_other_senders():
                 self._sent.forget_tasks()
 
-    # After the connection broke
+    # Reconnecting
 
     async def _reconnect(self) -> None:
         self._threads_send = False
@@ -310,7 +318,7 @@ class ReconnectingClient(distributed.Client):
             await super()._reconnect()
             return
         self._lost_at = time.monotonic()
-        self._resuming = True  # before other threads see the next connection
+        self._resuming = True  # set before other threads can see the new connection
         limit = max(self._timeout, RESTART_TIMEOUT) if self._restarted == self._connections else self._timeout
         address = self._address
         logger.warning("Lost the connection to the scheduler %s. The futures wait for it for %g s", address, limit)
@@ -326,7 +334,7 @@ class ReconnectingClient(distributed.Client):
             await self._close()
 
     async def _close(self, *args: Any, **options: Any) -> None:
-        if self.cluster is not None and self.futures and self._cluster_ends():  # the cluster may have noticed that before the client
+        if self.cluster is not None and self.futures and self._cluster_ends():  # the cluster may notice before the client does
             self._cancel_futures(self._why_cluster_ends())
         await super()._close(*args, **options)
 
@@ -336,7 +344,11 @@ class ReconnectingClient(distributed.Client):
         self.futures.clear()
 
     async def _connect_until(self, deadline: float) -> BaseException | str | None:
-        """Try to connect. Return the last error if that has failed, and None if somebody closes the client meanwhile."""
+        """Retry connecting until the deadline.
+
+        Return the last error on failure, or None on success or if the client is closed in the
+        meantime.
+        """
         pause, patience = 0.01, 1.0
         while self.status == "connecting":
             if self.cluster is not None and self._cluster_ends():
@@ -344,7 +356,7 @@ class ReconnectingClient(distributed.Client):
             try:
                 await self._ensure_connected(timeout=min(patience, max(deadline - time.monotonic(), 0.1)))
                 return None
-            except ImportError as error:  # the scheduler refuses this client
+            except ImportError as error:  # the scheduler rejected this client
                 return error
             except (OSError, asyncio.TimeoutError) as error:
                 if time.monotonic() + pause > deadline:
@@ -354,7 +366,7 @@ class ReconnectingClient(distributed.Client):
         return None
 
     async def _connected_after(self, connection: int) -> bool:
-        """Wait until the client has another connection. False if it still has that one, or gives up."""
+        """Wait for the client to reconnect. Return False if the old connection is intact or the client gives up."""
         noticed = time.monotonic() + NOTICE_TIMEOUT
         while self.status in ("running", "connecting"):
             if self._connections != connection and self.status == "running" and not self._resuming:

@@ -1,4 +1,4 @@
-"""Becomes a scheduler of gdask on a machine that another one has reached by SSH: see sshcluster.py."""
+"""Start a gdask scheduler on the remote side of an SSH connection. See sshcluster.py."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from gdask import command
 
 
 def main() -> None:
-    """Run the command of this Python's environment with the arguments and variables that come as the first line."""
+    """Exec `gdask scheduler` with the arguments and environment given in the first line of stdin."""
     given = json.loads(sys.stdin.readline())
-    lifeline = os.dup(sys.stdin.fileno())  # by which the scheduler ends with the connection
+    lifeline = os.dup(sys.stdin.fileno())  # makes the scheduler exit when the connection closes
     os.set_inheritable(lifeline, True)
     environment = {"GDASK_PYTHON": sys.executable, **os.environ, **given["environment"], "GDASK_LIFELINE": str(lifeline)}
     path = command.find()

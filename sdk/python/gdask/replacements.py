@@ -1,4 +1,4 @@
-"""What the classes of Dask that start a scheduler make after `gdask.patch_dask()`."""
+"""Replacements that `gdask.patch_dask()` installs for the Dask classes that start a scheduler."""
 
 from __future__ import annotations
 
@@ -19,11 +19,12 @@ from gdask.pythonworker import PythonWorkerWithoutMain
 from gdask.scheduler import Scheduler
 
 
-@functools.cache  # since a class cannot lose a __new__ that it has got
+@functools.cache  # run only once: an assigned __new__ cannot be removed again
 def install() -> None:
-    """Give the classes a `__new__` that can make something else.
+    """Give each class a `__new__` that can return its gdask replacement.
 
-    Many modules have imported these classes under names of their own. So the classes themselves have to change.
+    Many modules have already imported these classes by name, so the classes must be modified in
+    place.
     """
     _replace(distributed.Client, Client)
     _replace(distributed.LocalCluster, LocalCluster)
@@ -36,14 +37,17 @@ def install() -> None:
 
 
 def _replace(cls: type, replacement: Callable[..., object], for_subclass: Callable[[type], None] | None = None) -> None:
-    """While Dask is patched, let `cls(...)` return `replacement(...)`, and call `for_subclass` when a subclass is used."""
+    """Make `cls(...)` return `replacement(...)` while Dask is patched.
+
+    `for_subclass` is called whenever a subclass of `cls` is instantiated.
+    """
     original: Callable[..., object] = cls.__new__
 
     @functools.wraps(cls.__init__)  # type: ignore[misc]  # for help(cls)
     def new(wanted: type, *args: Any, **kwargs: Any) -> object:
         if is_patched() and wanted is cls:
             if isinstance(replacement, type) and issubclass(replacement, cls):
-                return object.__new__(replacement)  # Python calls its __init__
+                return object.__new__(replacement)  # Python then calls its __init__
             return replacement(*args, **kwargs)
         if is_patched() and for_subclass and wanted is not replacement:
             for_subclass(wanted)
@@ -59,7 +63,8 @@ def _subprocess_scheduler(scheduler_kwargs: dict[str, Any] | None = None, timeou
 def _subprocess_worker(scheduler: str, worker_class: Any = None, name: Any = None, worker_kwargs: dict[str, Any] | None = None) -> object:
     default = inspect.signature(subprocess.SubprocessCluster).parameters["worker_class"].default
     options = {"name": name} | (worker_kwargs or {})
-    # A program that names Dask's Nanny itself has an equal text, and not the same one.
+    # Compare by identity: if the program asked for Dask's Nanny explicitly, the string
+    # is equal to the default but is a different object.
     if worker_class == "python" or (worker_class is default and not pythonoptions.only_for_dask(options)):
         return PythonWorkerWithoutMain(scheduler, **options)
     return object.__new__(subprocess.SubprocessWorker)
@@ -73,7 +78,7 @@ def _old_ssh_cluster(*args: Any, **kwargs: Any) -> object:
     return object.__new__(old_ssh.SSHCluster)
 
 
-@functools.cache  # one warning for each class
+@functools.cache  # warn once per class
 def _warn_of_subclass(cls: type) -> None:
     warnings.warn(
         f"{cls.__module__}.{cls.__qualname__} extends Dask's scheduler, so that one runs and not gdask's: "

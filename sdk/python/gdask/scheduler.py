@@ -1,4 +1,4 @@
-"""A scheduler of gdask for the cluster managers of Dask."""
+"""A gdask scheduler for Dask's cluster managers."""
 
 from __future__ import annotations
 
@@ -25,24 +25,29 @@ from gdask import command, daskconfig, jobqueue, scheduleroptions, security
 from gdask.childprocess import ChildProcess
 from gdask.serverprocess import ServerProcess
 
-logger = logging.getLogger("distributed.scheduler")  # for which people have settings
+logger = logging.getLogger("distributed.scheduler")  # so that existing logging configuration applies
 
-_DASHBOARD = 0.1  # seconds in which a scheduler that has printed its address prints that of its dashboard, too, if it has one
+_DASHBOARD = 0.1  # seconds to wait for the dashboard URL after the scheduler prints its address
 
-# The scheduler would warn that it cannot find those of workers, which are Python's and run all the same.
+# Hide worker and nanny preloads from the scheduler, which would warn that it cannot find
+# them although Python runs them.
 _WITHOUT_PRELOADS: dict[str, Any] = {"distributed": {server: {"preload": [], "preload-argv": []} for server in ("worker", "nanny")}}
 
-# A message of the process, such as "2026-01-31T12:00:00.000Z [WARN]  gdask.scheduler: text".
+# Matches a scheduler log line, such as "2026-01-31T12:00:00.000Z [WARN]
+# gdask.scheduler: text".
 _MESSAGE = re.compile(r"\S+ \[(TRACE|DEBUG|INFO|WARN|ERROR)\] +(.*)")
 _LEVELS = {"TRACE": logging.DEBUG, "DEBUG": logging.DEBUG, "INFO": logging.INFO, "WARN": logging.WARNING, "ERROR": logging.ERROR}
 
 
 class ClosesWithCluster(ProcessInterface):
-    """A scheduler that seems to close as soon as its cluster does. Else the cluster would ask it to wait for the tasks of all workers."""
+    """A scheduler that reports itself as closing as soon as its cluster is.
+
+    Otherwise the cluster would ask it to wait for the tasks on all workers.
+    """
 
     @property
     def status(self) -> Status:
-        """That of the process, or of the cluster that closes."""
+        """The status of the process, or `Status.closing` while the cluster is closing."""
         cluster = self._cluster()
         closes = self._status == Status.running and cluster is not None and cluster.status == Status.closing
         return Status.closing if closes else self._status
@@ -52,15 +57,16 @@ class ClosesWithCluster(ProcessInterface):
         self._status = status
 
     def _cluster(self) -> SpecCluster | None:
-        """The cluster that this scheduler belongs to."""
+        """Return the cluster that owns this scheduler."""
         return next((c for c in list(SpecCluster._instances) if c.scheduler is self), None)
 
 
 class Scheduler(ClosesWithCluster, ServerProcess):
-    """Runs the command `gdask scheduler` for a SpecCluster, in the place of `distributed.Scheduler`.
+    """A replacement for `distributed.Scheduler` that runs `gdask scheduler` for a SpecCluster.
 
-    It takes the keywords of `distributed.Scheduler`, and those of the flags of `gdask scheduler`, such as `worker_saturation=2`. Values of
-    `dask.config` count, too. The process ends with this one, in whatever way that ends.
+    It accepts the keyword arguments of `distributed.Scheduler`, plus keywords named after the flags
+    of `gdask scheduler`, such as `worker_saturation=2`. Settings in `dask.config` also apply. The
+    scheduler exits when this process exits for any reason.
     """
 
     def __init__(self, **options: Any) -> None:
@@ -74,7 +80,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         super().__init__()
 
     async def start(self) -> None:
-        """Start the process, and return when clients and workers can connect."""
+        """Start the process and wait until clients and workers can connect."""
         self._loop = asyncio.get_running_loop()
         self._started: asyncio.Future[None] = self._loop.create_future()
         self._ended = self._loop.create_future()
@@ -82,7 +88,8 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self.security = self.options["security"]
         config = dask.config.merge(dask.config.config, _WITHOUT_PRELOADS)
         environment = _interpreter() | daskconfig.environment(config) | scheduleroptions.environment(self.options)
-        # The scheduler's Python reads graphs, which name functions of modules beside the program.
+        # The scheduler's Python process unpickles graphs, which may refer to modules
+        # next to the program.
         environment["PYTHONPATH"] = os.pathsep.join(path or os.getcwd() for path in sys.path)
         read = self._in_loop(self._read)
         self.process = ChildProcess(
@@ -97,7 +104,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         await super().start()
 
     async def _add_plugins(self) -> None:
-        """Register the plugins that Dask's scheduler takes as a keyword."""
+        """Register the plugins passed in the `plugins` keyword argument."""
         if not self.options.get("plugins"):
             return
         async with rpc(self.address, connection_args=self.security.get_connection_args("client")) as scheduler:
@@ -106,7 +113,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
                 await scheduler.register_scheduler_plugin(plugin=dumps(plugin), name=name, idempotent=False)
 
     def _read(self, line: str) -> None:
-        """Use a line of the process's output."""
+        """Handle one line of the process's output."""
         if line.startswith("Scheduler at:"):
             self.address = line.split()[-1]
             self._loop.call_later(_DASHBOARD, self._start)
@@ -123,14 +130,14 @@ class Scheduler(ClosesWithCluster, ServerProcess):
             self._started.set_result(None)
 
     def _end(self, status: int) -> None:
-        """Tell those who wait that the process has ended."""
+        """Handle the exit of the process and wake any waiters."""
         self._ended.set_result(status)
-        self._event_finished.set()  # for programs that run a scheduler until somebody ends it, such as those of dask-mpi
+        self._event_finished.set()  # wakes programs that wait for the scheduler to exit, such as dask-mpi's
         if not self._started.done():
             self._started.set_exception(RuntimeError(f"gdask's scheduler has not started: {self._last_words(status)}"))
             return
         if self.status != Status.running:
-            return  # it was asked to end
+            return  # requested shutdown
         self.why_ended = f"The scheduler at {self.address} has ended: {self._last_words(status)}"
         self.status = Status.failed if status else Status.closed
         if status:
@@ -139,7 +146,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
             self._closing = asyncio.ensure_future(_without_scheduler(cluster, self.why_ended))
 
     def _last_words(self, status: int) -> str:
-        """Why the process has ended, as far as it has said that."""
+        """Describe why the process exited, based on its final output and exit code."""
         assert self.process
         lines = [line for line in self.process.lines if not line.startswith(("Scheduler at:", "Dashboard at:"))]
         errors = [i for i, line in enumerate(lines) if line.startswith(("Error: ", "panic: ", "fatal error: "))]
@@ -147,31 +154,31 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         how = f"signal {-status} has ended its process" if status < 0 else f"its exit status is {status}"
         return said if errors else ": ".join(filter(None, [how, said]))
 
-    # What programs read of Dask's scheduler, which is in their own process.
+    # Attributes that programs commonly read from Dask's in-process scheduler
 
     @property
     def ip(self) -> str:
-        """The host of the address."""
+        """The host part of the scheduler's address."""
         return str(get_address_host_port(str(self.address))[0])
 
     @property
     def port(self) -> int:
-        """The port of the address."""
+        """The port that the scheduler listens on."""
         return int(get_address_host_port(str(self.address))[1])
 
     @property
     def workers(self) -> dict[str, SimpleNamespace]:
-        """The workers by address, with what the cluster knows of them."""
+        """The cluster's information about each worker, keyed by address."""
         return {address: _worker(address, info) for address, info in self._info()["workers"].items()}
 
     @property
     def total_nthreads(self) -> int:
-        """The threads of all workers."""
+        """The total number of threads across all workers."""
         return sum(info["nthreads"] for info in self._info()["workers"].values())
 
     @property
     def services(self) -> dict[str, SimpleNamespace]:
-        """The dashboard, with its port."""
+        """The scheduler's services, such as the dashboard, with their ports."""
         return {name: SimpleNamespace(port=port) for name, port in self._info().get("services", {}).items()}
 
     def _info(self) -> dict[str, Any]:
@@ -179,12 +186,12 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         return cluster.scheduler_info if cluster else {"workers": {}}
 
     def get_logs(self, *_: Any, **__: Any) -> list[tuple[str, str]]:
-        """What the process has printed, newest first and with levels as in Dask. It is there after the end of the process, too."""
+        """Return the output as (level, line) pairs, newest first. It remains available after the process exits."""
         lines = reversed(list(self.process.lines)) if self.process else []
         return [(message[1] if (message := _MESSAGE.match(line)) else "INFO", line) for line in lines]
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("_") or name in ("address", "external_address"):  # which are missing before the start
+        if name.startswith("_") or name in ("address", "external_address"):  # not set until the scheduler starts
             raise AttributeError(name)
         raise AttributeError(
             f"gdask's scheduler runs in a process of its own, so this object has no {name!r}: "
@@ -192,7 +199,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
 
 
 def _interpreter() -> dict[str, str]:
-    """The variables that have the scheduler read graphs with this Python, and tell the versions of its packages."""
+    """Return environment variables that make the scheduler use this Python and report its package versions."""
     if os.environ.get("GDASK_PYTHON"):
         return {}
     return {"GDASK_PYTHON": sys.executable, "GDASK_PYTHON_PACKAGES": json.dumps(versions.get_versions()["packages"])}
@@ -204,9 +211,10 @@ def _worker(address: str, info: Mapping[str, Any]) -> SimpleNamespace:
 
 
 async def _without_scheduler(cluster: SpecCluster, why: str) -> None:
-    """End what needs a scheduler that has ended.
+    """Clean up a cluster and its clients after the scheduler has exited.
 
-    A cluster whose scheduler had nothing to do for its idle_timeout closes, and one whose scheduler has died fails.
+    The cluster closes if the scheduler exited cleanly, as after `idle_timeout`, and fails if the
+    scheduler crashed.
     """
     if cluster.status != Status.running:
         return
@@ -215,7 +223,7 @@ async def _without_scheduler(cluster: SpecCluster, why: str) -> None:
         if client.cluster is cluster and client.loop is not None:
             client.loop.add_callback(_close_client, client, why)
     if cluster.scheduler_comm:
-        await cluster.scheduler_comm.close_rpc()  # else requests would wait for another scheduler at the address
+        await cluster.scheduler_comm.close_rpc()  # otherwise requests would wait for a new scheduler at this address
     if failed:
         cluster.status = Status.failed
     else:
@@ -223,8 +231,8 @@ async def _without_scheduler(cluster: SpecCluster, why: str) -> None:
 
 
 async def _close_client(client: distributed.Client, why: str) -> None:
-    """Tell those who wait for futures why there will be no results. The client itself would wait for another scheduler at the address."""
+    """Cancel a client's futures with a reason and close it, instead of letting it wait to reconnect."""
     for future in list(client.futures.values()):
         future.cancel(reason="scheduler-connection-lost", msg=why)
-    client.futures.clear()  # else the client cancels them again as it closes, without the reason
+    client.futures.clear()  # otherwise closing cancels them again, without the reason
     await client._close(fast=True)

@@ -1,4 +1,4 @@
-"""Says the keywords of Dask's scheduler in the words of the command `gdask scheduler`."""
+"""Translate the keyword arguments of Dask's Scheduler for the `gdask scheduler` command."""
 
 from __future__ import annotations
 
@@ -8,18 +8,19 @@ from typing import Any
 
 from gdask import commandline, security
 
-# Keywords for which there are flags of the same name. Those that need more than their text have functions below.
+# Keywords that map directly to a flag of the same name. Keywords that need conversion
+# are handled by the functions below.
 _FLAGS = {
     "idle_timeout", "interface", "preload", "preload_argv", "scheduler_file",
-    # of gdask alone
+    # gdask only
     "config", "dashboard_allow_other_users", "dashboard_prefix", "log_file", "log_level", "pid_file", "plugin_dir", "tls_ca_file",
     "tls_cert", "tls_key", "worker_saturation",
 }
 
-# Keywords for which there are only keys of the configuration, below distributed.scheduler.
+# Keywords that have no flag and map to a configuration key under distributed.scheduler.
 _KEYS = {"allowed_failures", "blocked_handlers", "validate", "worker_ttl"}
 
-# Keywords that the scheduler can do nothing with. Each says what to do instead.
+# Unsupported keywords, each with the advice to include in the warning.
 _UNSUPPORTED = {
     "extensions": "register a SchedulerPlugin with the client",
     "jupyter": "start `jupyter server` beside the cluster",
@@ -27,7 +28,7 @@ _UNSUPPORTED = {
     "transition_counter_max": "leave it out",
 }
 
-# Keywords about how Dask's scheduler works inside. gdask's does without them.
+# Keywords that control internals of Dask's scheduler and are silently ignored.
 _WITHOUT_EFFECT = {
     "connection_args", "connection_limit", "deserialize", "deserializers", "io_loop", "local_directory", "loop", "needs_workdir",
     "serializers", "timeout",
@@ -35,14 +36,14 @@ _WITHOUT_EFFECT = {
 
 _ADDRESS = {"host", "port", "protocol", "dashboard", "dashboard_address", "http_prefix", "service_kwargs", "security"}
 
-# What Python does with the running scheduler.
+# Keywords that are applied from Python once the scheduler is running.
 _AFTER_START = {"contact_address", "plugins"}
 
 _KNOWN = _FLAGS | _KEYS | set(_UNSUPPORTED) | _WITHOUT_EFFECT | _ADDRESS | _AFTER_START
 
 
 def check(options: Mapping[str, Any]) -> None:
-    """Raise an error for a keyword that does not exist, and warn of each one that gdask can do nothing with."""
+    """Raise TypeError for unknown keywords, and warn about unsupported ones."""
     for name, value in options.items():
         commandline.check_keyword("gdask's scheduler", name, _KNOWN)
         if name in _UNSUPPORTED and value:
@@ -50,12 +51,12 @@ def check(options: Mapping[str, Any]) -> None:
 
 
 def arguments(options: Mapping[str, Any]) -> list[str]:
-    """The arguments of `gdask scheduler`."""
+    """Return the arguments for `gdask scheduler`."""
     host, protocol = _one("host", options.get("host")), _one("protocol", options.get("protocol"))
     if host and "://" in host:
         protocol, host = host.split("://", 1)
     protocol = (protocol or "").removesuffix("://")
-    if protocol == "inproc":  # which ends at the border of a process
+    if protocol == "inproc":  # cannot cross process boundaries
         protocol = "tcp"
     flags = {
         "host": host, "protocol": protocol, "port": _one("port", options.get("port")) or 0,
@@ -66,13 +67,17 @@ def arguments(options: Mapping[str, Any]) -> list[str]:
 
 
 def environment(options: Mapping[str, Any]) -> dict[str, str]:
-    """The variables of `gdask scheduler` for what has no flag, or must not stand where other users can read it."""
+    """Return environment variables for settings that have no flag or must be hidden from other users."""
     values = {"distributed.scheduler." + name.replace("_", "-"): options.get(name) for name in _KEYS}
     return commandline.variables(values) | security.scheduler_environment(options["security"])
 
 
 def _dashboard_address(options: Mapping[str, Any], host: str | None) -> str:
-    """Where the dashboard listens. A port alone is one at the scheduler's host, and without an address there is a dashboard, too."""
+    """Return the dashboard's listen address.
+
+    A bare port is relative to the scheduler's host. The dashboard is enabled even if no address is
+    given.
+    """
     address = options.get("dashboard_address")
     if isinstance(address, str):
         address = address.split(",")
@@ -88,7 +93,11 @@ def _dashboard_address(options: Mapping[str, Any], host: str | None) -> str:
 
 
 def _dashboard_prefix(options: Mapping[str, Any]) -> str | None:
-    """The path of the pages. Dask's page of LocalCluster has it in service_kwargs, and its newer scheduler in http_prefix."""
+    """Return the dashboard's URL prefix.
+
+    Dask's LocalCluster documentation sets it in `service_kwargs`, and newer schedulers take
+    `http_prefix`.
+    """
     services = options.get("service_kwargs") or {}
     for name, keywords in services.items():
         others = sorted(set(keywords) - {"prefix"}) if name == "dashboard" else [name]
@@ -99,7 +108,7 @@ def _dashboard_prefix(options: Mapping[str, Any]) -> str | None:
 
 
 def _one(name: str, value: Any) -> Any:
-    """The value, also when it is the only one of a list."""
+    """Return the value, unwrapping it if it is a one-element list."""
     if not isinstance(value, (list, tuple)):
         return value
     if len(value) != 1:

@@ -1,4 +1,4 @@
-"""Certificates for clusters that other machines can reach, without work for their users."""
+"""Automatic TLS certificates for clusters that are reachable from other machines."""
 
 from __future__ import annotations
 
@@ -21,10 +21,12 @@ _ROLES = ("client", "scheduler", "worker")
 def for_cluster(
     security: Security | bool | None = None, host: str | None = None, interface: str | None = None, protocol: str | None = None
 ) -> Security:
-    """The certificates of a cluster that begins, given the arguments of a cluster manager.
+    """Return the TLS configuration for a new cluster, given the cluster manager's arguments.
 
-    Without `security`, a cluster that only this machine can reach needs none. One that others can reach gets those of Dask's configuration,
-    or new ones, unless its address or `protocol` asks for another protocol than `tls`. With `True`, there are always new ones.
+    If `security` is not set, a cluster that is only reachable locally needs no certificates. Any
+    other cluster uses the certificates in Dask's configuration, or newly generated ones, unless its
+    address or `protocol` selects a protocol other than `tls`. `security=True` always generates new
+    certificates.
     """
     if isinstance(security, Security):
         return security
@@ -43,12 +45,12 @@ def for_cluster(
     if not all(configured.get_tls_config_for_role(role)["cert"] for role in _ROLES):
         return temporary()
     configured = copy.copy(configured)
-    configured.require_encryption = True  # so that cluster managers choose the protocol tls
+    configured.require_encryption = True  # makes cluster managers choose the tls protocol
     return configured
 
 
 def temporary() -> Security:
-    """New certificates for the scheduler, the workers and the clients of one cluster. They are valid for 30 days, and in memory alone."""
+    """Generate in-memory certificates for a cluster's scheduler, workers and clients, valid for 30 days."""
     printed = subprocess.run([command.find(), "certificates"], stdout=subprocess.PIPE, check=True).stdout
     made = json.loads(printed)
     files = {f"tls_{role}_{part}": made[role][part] for role in _ROLES for part in ("cert", "key")}
@@ -56,9 +58,9 @@ def temporary() -> Security:
 
 
 def scheduler_environment(security: Any) -> dict[str, str]:
-    """The variables that give the command `gdask scheduler` the certificates of a Security object.
+    """Return environment variables that pass a Security object's certificates to `gdask scheduler`.
 
-    Other users of the machine could read the arguments of a command, and could not read its variables.
+    Other users on the machine can read a command's arguments, but not its environment.
     """
     values = {"CA_FILE": security.tls_ca_file, "CIPHERS": security.tls_ciphers}
     for role in _ROLES:
@@ -74,14 +76,14 @@ def scheduler_environment(security: Any) -> dict[str, str]:
 
 
 def _is_reachable(host: str | None, interface: str | None) -> bool:
-    """Whether other machines can connect to a server that listens there."""
+    """Return whether other machines can connect to a server on this host or interface."""
     if interface:
         host = get_ip_interface(interface)
-    elif host is None:  # the default of cluster managers for this machine
+    elif host is None:  # local cluster managers default to loopback
         return False
-    if host.count(":") < 2 or host.startswith("["):  # else an IPv6 address alone
+    if host.count(":") < 2 or host.startswith("["):  # otherwise it is a bare IPv6 address
         host, _ = parse_host_port(host, 0)
     try:
         return not host or not ipaddress.ip_address(ensure_ip(host)).is_loopback
-    except (OSError, ValueError):  # a name that this machine does not know
+    except (OSError, ValueError):  # the name does not resolve
         return True

@@ -1,4 +1,4 @@
-"""What a client has sent to its scheduler, as far as it may have to send it again."""
+"""Track the messages that a client may have to resend to its scheduler."""
 
 from __future__ import annotations
 
@@ -10,46 +10,47 @@ from typing import Any
 Key = Hashable
 Message = dict[str, Any]
 
-GRAPHS = ("update-graph",)  # operations that make tasks, and name those that the client wants in the field keys
+GRAPHS = ("update-graph",)  # operations that create tasks; their "keys" field lists the keys the client wants
 RELEASES = ("client-releases-keys", "cancel-keys")
-OVERHEAD = 500  # bytes that a message takes beside its data
+OVERHEAD = 500  # approximate bytes per message, excluding its payload
 
 
 @dataclass(eq=False)
 class Graph:
-    """A message that has made tasks."""
+    """A message that created tasks."""
 
     message: Message
     size: int
-    keys: set[Key]  # whose definition the scheduler may still need
+    keys: set[Key]  # keys whose definitions the scheduler may still need
 
     def again(self, without: Collection[Key] = ()) -> Message:
-        """The message for the tasks that are still needed."""
+        """Return a copy of the message that requests only the keys still needed."""
         return {**self.message, "keys": list(self.keys.difference(without))}
 
 
 class SentMessages:
-    """Numbers the messages of a client, and keeps them for as long as they may be needed again.
+    """Number a client's messages and keep them for as long as they may need to be resent.
 
-    A message that was on its way when the connection broke is sent again on the next one. The graphs of futures are kept until the
-    scheduler has forgotten their tasks, so that another one, which does not know them, can have them computed again.
+    Messages that were in flight when the connection broke are resent on the next connection. The
+    graph behind a future is kept until the scheduler forgets its tasks, so that a new scheduler can
+    recompute them.
     """
 
     def __init__(self, limit: int) -> None:
-        self.limit = limit  # for the size of all graphs, in bytes
+        self.limit = limit  # maximum total size of the graphs, in bytes
         self.size = 0
-        self.confirmed = 0  # number of messages that have surely arrived
-        self.unconfirmed: deque[tuple[Message, int]] = deque()  # with their sizes
+        self.confirmed = 0  # number of messages known to have arrived
+        self.unconfirmed: deque[tuple[Message, int]] = deque()  # (message, size)
         self.unconfirmed_size = 0
-        self.graphs: dict[Graph, None] = {}  # in the order in which they were sent
-        self.wanted: dict[Key, Graph | None] = {}  # None: somebody else has made the task, or its graph was too large to keep
-        self.released: list[tuple[Key, Graph]] = []  # other tasks may still need them
-        self.asked: deque[list[tuple[Key, Graph]]] = deque()  # the same, and the scheduler was asked
-        self.in_background: set[Key] = set()  # of fire_and_forget
+        self.graphs: dict[Graph, None] = {}  # in the order sent
+        self.wanted: dict[Key, Graph | None] = {}  # None if created elsewhere, or if the graph was too large to keep
+        self.released: list[tuple[Key, Graph]] = []  # released keys that other tasks may still need
+        self.asked: deque[list[tuple[Key, Graph]]] = deque()  # released keys awaiting the scheduler's reply
+        self.in_background: set[Key] = set()  # keys passed to fire_and_forget
         self.topics: dict[str, Message] = {}
 
     def add(self, message: Message) -> Message:
-        """Return the message as it is to be sent."""
+        """Record a message and return the version to send."""
         operation, size = message["op"], OVERHEAD
         if operation in GRAPHS:
             size = data_size(message)
@@ -77,8 +78,8 @@ class SentMessages:
     def _add_graph(self, message: Message, size: int) -> Message:
         keys = set(message["keys"])
         if all(self.wanted.get(key) for key in keys):
-            return message  # the scheduler keeps the tasks as they are
-        if self.size + size > self.limit or makes_actors(message):  # an actor that starts anew would have lost its state
+            return message  # the scheduler keeps the existing tasks
+        if self.size + size > self.limit or makes_actors(message):  # a recreated actor would have lost its state
             self.wanted.update(dict.fromkeys(keys - self.wanted.keys()))
             return message
         message = with_own_data(message)
@@ -92,7 +93,7 @@ class SentMessages:
         return message
 
     def forget_tasks(self) -> None:
-        """Forget all graphs, since somebody has restarted the cluster."""
+        """Drop all graphs after a cluster restart."""
         self.size = 0
         for kept in (self.graphs, self.wanted, self.released, self.in_background):
             kept.clear()
@@ -102,7 +103,7 @@ class SentMessages:
     # While connected
 
     def question(self) -> Message | None:
-        """Return the message that asks what the scheduler has got and still needs, or None if there is nothing to ask."""
+        """Return a request for what the scheduler has received and still needs, or None if nothing is pending."""
         if not self.unconfirmed and not self.released:
             return None
         self.asked.append(self.released)
@@ -110,7 +111,7 @@ class SentMessages:
         return {"op": "confirm-messages", "released": [key for key, _ in self.asked[-1]]}
 
     def answered(self, received: int, needed: Collection[Key]) -> None:
-        """Forget what the answer to the oldest question confirms."""
+        """Drop the messages and graphs confirmed by the reply to the oldest request."""
         self._forget_until(received)
         still = set(needed)
         for key, graph in self.asked.popleft() if self.asked else ():
@@ -131,18 +132,21 @@ class SentMessages:
     # After a reconnect
 
     def connection_lost(self) -> None:
-        """Take back the questions, which nobody will answer."""
+        """Withdraw the pending requests, which will never be answered."""
         for asked in self.asked:
             self.released.extend(asked)
         self.asked.clear()
 
     def not_received(self, received: int) -> list[Message]:
-        """Return the messages that the scheduler has not got, though it has got so many."""
+        """Return the messages that the scheduler is missing, given the number it received."""
         self._forget_until(received)
         return [message for message, _ in self.unconfirmed]
 
     def start_again(self, done: Collection[Key]) -> list[Message]:
-        """Return the messages for a scheduler that knows nothing of the client, and number them anew. Tasks in done do not run again."""
+        """Return the messages for a scheduler that does not know this client.
+
+        Numbering restarts at zero. Keys in `done` are not resubmitted.
+        """
         recent = {id(message) for message, _ in self.unconfirmed}
         graphs = {id(graph.message): graph for graph in self.graphs}
         messages = list(self.topics.values())
@@ -163,7 +167,7 @@ class SentMessages:
         return messages
 
     def remove(self, unsendable: Message) -> None:
-        """Forget a message that the scheduler will never get."""
+        """Drop a message that can never be sent."""
         self.unconfirmed = deque((message, size) for message, size in self.unconfirmed if message is not unsendable)
         self.unconfirmed_size = sum(size for _, size in self.unconfirmed)
         for graph in [graph for graph in self.graphs if graph.message is unsendable]:
@@ -173,17 +177,17 @@ class SentMessages:
 
     @staticmethod
     def keys_of(messages: Collection[Message]) -> Iterator[Key]:
-        """The keys of all tasks that the messages make."""
+        """Return the keys of all tasks that the messages create."""
         return (key for message in messages if message["op"] in GRAPHS for key in message["keys"])
 
 
 def makes_actors(message: Message) -> bool:
-    """Whether any of the tasks is an actor."""
+    """Return whether the message creates an actor."""
     return bool(message.get("actors")) or any(task.get("actor") for task in message.get("gdask_tasks", ()))
 
 
 def data_size(message: Message) -> int:
-    """Roughly the memory that a message takes."""
+    """Estimate the memory used by a message, in bytes."""
     size = OVERHEAD
     if graph := message.get("expr_ser"):
         size += sum(map(frame_size, graph.frames))
@@ -194,12 +198,12 @@ def data_size(message: Message) -> int:
 
 
 def frame_size(frame: Any) -> int:
-    """The number of bytes of a part of a serialized value."""
+    """Return the size of a frame in bytes."""
     return len(frame) if isinstance(frame, bytes) else memoryview(frame).nbytes
 
 
 def with_own_data(message: Message) -> Message:
-    """Return the message with copies of the buffers that the program may change later, such as those of arrays."""
+    """Return the message with copies of any buffers that the program could modify later, such as arrays."""
     if graph := message.get("expr_ser"):
         message = {**message, "expr_ser": copied(graph)}
     if any(task["run_spec"].frames for task in message.get("gdask_tasks", ())):
@@ -208,5 +212,5 @@ def with_own_data(message: Message) -> Message:
 
 
 def copied(value: Any) -> Any:
-    """Return a serialized value whose frames nobody can change."""
+    """Return a copy of a serialized value with immutable frames."""
     return type(value)(value.header, [frame if isinstance(frame, bytes) else bytes(frame) for frame in value.frames])

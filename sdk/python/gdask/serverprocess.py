@@ -1,4 +1,4 @@
-"""What schedulers and workers that run in processes of their own have in common."""
+"""The base class for schedulers and workers that run in a separate process."""
 
 from __future__ import annotations
 
@@ -12,11 +12,14 @@ from distributed.deploy.spec import ProcessInterface
 
 from gdask.childprocess import ChildProcess
 
-_END = 20  # seconds after which a process that was asked to end is killed
+_END = 20  # seconds to wait for a graceful exit before killing the process
 
 
 class ServerProcess(ProcessInterface):
-    """A scheduler or worker for a SpecCluster. Subclasses start its process, and set `_loop`, and `_ended` when the process has ended."""
+    """A scheduler or worker process for a SpecCluster.
+
+    Subclasses start the process, set `_loop`, and complete `_ended` when the process exits.
+    """
 
     _loop: asyncio.AbstractEventLoop
     _ended: asyncio.Future[int]
@@ -26,7 +29,7 @@ class ServerProcess(ProcessInterface):
         super().__init__()
 
     async def close(self, *_: Any, **__: Any) -> None:
-        """End the process."""
+        """Stop the process."""
         if self.process and self.status != Status.closed:
             self.status = Status.closing
             self.process.end()
@@ -37,7 +40,7 @@ class ServerProcess(ProcessInterface):
         await super().close()
 
     def _in_loop(self, function: Callable[[Any], None]) -> Callable[[Any], None]:
-        """The function for another thread, as one that the event loop calls, unless that has ended."""
+        """Wrap a function so that other threads can schedule it on the event loop, unless the loop is closed."""
 
         def call_soon(argument: Any) -> None:
             with suppress(RuntimeError):

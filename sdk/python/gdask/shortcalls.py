@@ -1,4 +1,4 @@
-"""A client whose calls do not wait."""
+"""A client with low-latency task submission."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from gdask.stream import RELEASE_DELAY, Stream
 
 logger = logging.getLogger(__name__)
 
-# What this module replaces in distributed.Client, with the arguments that it knows.
+# The methods of distributed.Client that this module overrides, with their expected parameters.
 REPLACED = {
     "_ensure_connected": ["timeout"],
     "_graph_to_futures": ["expr", "keys", "span_metadata", "workers", "allow_other_workers", "internal_priority", "user_priority",
@@ -33,11 +33,11 @@ REPLACED = {
     "_gather": ["futures", "errors", "direct", "local_worker"],
 }  # fmt: skip
 
-SUBMIT_OPTIONS = frozenset(inspect.signature(distributed.Client.submit).parameters)  # all others are arguments of the function
+SUBMIT_OPTIONS = frozenset(inspect.signature(distributed.Client.submit).parameters)  # all other keywords go to the function
 
 
 def check_distributed() -> None:
-    """Raise ImportError if the installed release of distributed differs from those that this module knows."""
+    """Raise ImportError if the installed distributed has different signatures than this module expects."""
     for name, known in REPLACED.items():
         method = getattr(distributed.Client, name, None)
         if method is None or list(inspect.signature(method).parameters)[1:] != known:
@@ -49,7 +49,7 @@ check_distributed()
 
 @contextmanager
 def _without_collections() -> Iterator[None]:
-    """Keep Python from looking for garbage again and again among thousands of new futures."""
+    """Pause the garbage collector, which would otherwise run repeatedly while thousands of futures are created."""
     enabled = gc.isenabled()
     gc.disable()
     try:
@@ -60,15 +60,16 @@ def _without_collections() -> Iterator[None]:
 
 
 class ShortCalls(distributed.Client):
-    """Sends the calls of `submit`, `map` and `delayed` in the form in which workers take them, and gets small results without asking.
+    """A client that pre-encodes calls for the workers and has small results pushed to it.
 
-    What cannot be said so goes as a graph, as with `distributed.Client`; with a scheduler of Dask, all does.
+    This applies to `submit`, `map` and `delayed`. Anything that cannot be encoded this way is sent
+    as a graph, as `distributed.Client` does. With a Dask scheduler, everything is sent as a graph.
     """
 
-    _takes_tasks = False  # the scheduler is one of gdask that understands what only this class sends
+    _takes_tasks = False  # the scheduler accepts this class's encoded tasks
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        self._released: deque[Any] = deque()  # keys of futures that their owners have let go
+        self._released: deque[Any] = deque()  # keys of released futures, not yet processed
         self._release_planned = False
         super().__init__(*args, **options)
 
@@ -81,28 +82,28 @@ class ShortCalls(distributed.Client):
         comm: Any = stream.comm
         self._takes_tasks = bool(comm.remote_info.get("gdask-takes-tasks"))
         if self._takes_tasks:
-            stream.please_stop = True  # it has not begun yet
+            stream.please_stop = True  # it has not started sending yet
             self.scheduler_comm: Any = Stream(comm)
-            if getattr(self.cluster, "processes", True):  # else the client takes results of its own process as they are
+            if getattr(self.cluster, "processes", True):  # otherwise results are read directly from in-process workers
                 self.scheduler_comm.send({"op": "send-small-results"})
 
     def _hurry(self) -> None:
-        """Have all messages sent without delay, since somebody waits."""
+        """Flush pending messages because a caller is blocked on them."""
         if isinstance(self.scheduler_comm, Stream):
             self.scheduler_comm.hurry()
 
     def _wake_receiver(self) -> None:
-        """Have the thread that reads messages of the scheduler look whether it has what it waits for."""
+        """Make the thread that is reading scheduler messages check whether its result has arrived."""
         if isinstance(comm := getattr(self.scheduler_comm, "comm", None), DirectTCP):
             comm.wake_receiver()
 
     def _receive_until(self, done: Callable[[], bool], deadline: float | None) -> None:
-        """Read messages of the scheduler until done() is true. This may return earlier."""
+        """Read scheduler messages until `done()` returns true. May return early."""
         if isinstance(comm := getattr(self.scheduler_comm, "comm", None), DirectTCP):
             comm.receive_until(done, self._handle_results, deadline)
 
     def _handle_results(self, messages: Any) -> bool:
-        """Handle messages if they only say that tasks have finished. False if only the event loop may handle them."""
+        """Handle a batch that only reports finished tasks. Return False to leave it to the event loop."""
         if any(message["op"] != "key-in-memory" for message in messages):
             return False
         handle: Any = self._stream_handlers["key-in-memory"]
@@ -115,7 +116,7 @@ class ShortCalls(distributed.Client):
         return True
 
     def submit(self, func: Any, *args: Any, **options: Any) -> Any:
-        """Submit a call: see `distributed.Client.submit`."""
+        """Submit a function call. See `distributed.Client.submit`."""
         if self._takes_tasks and (function := functions.pickled(func)):
             if SUBMIT_OPTIONS.isdisjoint(options):
                 return self._submit_call(func, function, args, options)
@@ -125,12 +126,12 @@ class ShortCalls(distributed.Client):
         return super().submit(func, *args, **options)
 
     def map(self, func: Any, *iterables: Any, **options: Any) -> Any:
-        """Submit a call for each element: see `distributed.Client.map`."""
+        """Submit a function call for each element. See `distributed.Client.map`."""
         with _without_collections():
             return super().map(func, *iterables, **options)
 
     def _submit_call(self, func: Any, function: functions.Pickled, args: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
-        """Submit a call without options, as most are, by a shorter way than that of distributed.Client."""
+        """Submit a call without options. This is the fast path for the most common case."""
         key = function.key(args, keywords)
         with self._refcount_lock:
             if key in self.futures:
@@ -164,17 +165,18 @@ class ShortCalls(distributed.Client):
         return super()._graph_to_futures(expr, keys, *args, **options)
 
     def _describe_graph(self, expr: Any, keys: Any, options: dict[str, Any]) -> dict[str, Any] | None:
-        if options.get("internal_priority") is not None:  # of submit and map
+        if options.get("internal_priority") is not None:  # called from submit or map
             return self._describe_calls(getattr(expr, "_layer", None), keys, options)
-        if delayedgraphs.is_delayed(expr) and not dask.config.get("distributed.diagnostics.computations.nframes"):  # only graphs have code
+        # Only graphs can carry the source code that is recorded for computations.
+        if delayedgraphs.is_delayed(expr) and not dask.config.get("distributed.diagnostics.computations.nframes"):
             return self._describe_calls(lambda: delayedgraphs.read(expr), keys, options)
         return None
 
     def _describe_calls(self, nodes: Any, keys: Any, options: dict[str, Any]) -> dict[str, Any] | None:
-        """The message that submits calls, or None if they have to go as a graph."""
+        """Return the message that submits the calls, or None if they must be sent as a graph."""
         try:
             return tasks.message(nodes, keys, options)
-        except Exception:  # a graph has the error that users know
+        except Exception:  # the graph path raises the familiar error
             logger.debug("Calls are sent as a graph", exc_info=True)
             return None
 
@@ -183,17 +185,17 @@ class ShortCalls(distributed.Client):
             if key not in self.futures:
                 self.futures[key] = State(key, self)
         futures = {key: Future(key, self) for key in message["keys"]}
-        self._release_now()  # so that the scheduler gets that with the same batch
+        self._release_now()  # send pending releases in the same batch
         self._send_to_scheduler(message)
         return futures
 
     def _release_soon(self, key: Any) -> None:
-        """Release a key together with the next call, or in a moment. distributed wakes the event loop for each key."""
+        """Release a key with the next call or after a short delay, to avoid waking the event loop for each key."""
         self._released.append(key)
         if not self._release_planned:
             self._release_planned = True
             loop: Any = self.loop
-            with suppress(TypeError):  # as distributed, when Python ends
+            with suppress(TypeError):  # raised during interpreter shutdown; distributed ignores it too
                 loop.add_callback(loop.call_later, RELEASE_DELAY, self._release_planned_keys)
 
     def _release_planned_keys(self) -> None:
@@ -202,7 +204,7 @@ class ShortCalls(distributed.Client):
 
     def _release_now(self) -> None:
         while self._released:
-            with suppress(IndexError):  # another thread does the same
+            with suppress(IndexError):  # another thread took the last key
                 self._dec_ref(self._released.popleft())
 
     def _handle_key_in_memory(self, key: Any = None, type: Any = None, workers: Any = None, gdask_value: bytes | None = None) -> None:

@@ -1,4 +1,4 @@
-"""Clusters on machines with SSH."""
+"""Deploy a cluster over SSH."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ from distributed.security import Security
 from gdask import daskconfig, scheduleroptions, security
 from gdask.scheduler import ClosesWithCluster
 
-logger = logging.getLogger("distributed.deploy.ssh")  # for which people have settings
+logger = logging.getLogger("distributed.deploy.ssh")  # so that existing logging configuration applies
 
-# Runs a worker of Dask as the command `dask spec` does, until the connection ends. Machines with workers need no gdask.
-# One that looks for a scheduler which is gone does not end by itself, so it is killed.
+# Runs a Dask worker like `dask spec` does, until the SSH connection closes, so worker
+# machines do not need gdask installed. A worker that is waiting for a lost scheduler
+# does not exit by itself, so it is killed.
 _WORKER = (
     "import json, os, sys, threading, time; given = json.loads(sys.stdin.readline()); os.environ.update(given['environment']); "
     "end = lambda: [os.read(0, 1), os.kill(os.getpid(), 15), time.sleep(20), os.kill(os.getpid(), 9)]; "
@@ -32,9 +33,10 @@ _WORKER = (
 
 
 class Scheduler(ClosesWithCluster, ssh.Scheduler):
-    """A scheduler of gdask on another machine. `kwargs` are the keywords of `gdask.Scheduler`.
+    """A gdask scheduler on a remote machine. `kwargs` are the keyword arguments of `gdask.Scheduler`.
 
-    It uses the gdask of the Python environment there. The cluster gets certificates unless it has some.
+    It runs the gdask installed in the remote Python environment. Certificates are generated unless
+    the cluster already has them.
     """
 
     def __init__(self, address: str, connect_options: dict[str, Any], kwargs: dict[str, Any], remote_python: str | None = None) -> None:
@@ -42,7 +44,7 @@ class Scheduler(ClosesWithCluster, ssh.Scheduler):
         super().__init__(address=address, connect_options=connect_options, kwargs=kwargs, remote_python=remote_python)
 
     async def start(self) -> None:
-        """Start the scheduler, and return when workers and clients can connect."""
+        """Start the scheduler and wait until workers and clients can connect."""
         host = str(self.address)
         options = {"host": None if self.kwargs.get("interface") else "0.0.0.0", **self.kwargs}
         cluster = _cluster_of(self)
@@ -60,10 +62,10 @@ class Scheduler(ClosesWithCluster, ssh.Scheduler):
 
 
 class Worker(ssh.Worker):
-    """A worker of Dask on another machine, which gets the certificates of its cluster."""
+    """A Dask worker on a remote machine that uses its cluster's certificates."""
 
     async def start(self) -> None:
-        """Start the worker's processes, and return when they have joined the scheduler."""
+        """Start the worker processes and wait until they have registered with the scheduler."""
         cluster = _cluster_of(self)
         config = dask.config.merge(dask.config.global_config, _certificates(cluster.security if cluster else Security()))
         spec = {i: {"cls": self.worker_class, "opts": self.kwargs} for i in range(self.n_workers)}
@@ -82,7 +84,10 @@ _from_dask = types.FunctionType(
 
 @functools.wraps(ssh.SSHCluster)
 def SSHCluster(*arguments: Any, **keywords: Any) -> SpecCluster:
-    """Start a scheduler of gdask on the first of some machines, and workers on the others. It takes the keywords of Dask's `SSHCluster`."""
+    """Start a gdask scheduler on the first host and workers on the others.
+
+    Accepts the same arguments as Dask's `SSHCluster`.
+    """
     if old := sorted(ssh.old_cluster_kwargs.intersection(keywords) - {"remote_python"}):
         raise TypeError(f"gdask's SSHCluster has no keywords {old}: use hosts, connect_options, worker_options and scheduler_options")
     return _from_dask(*arguments, **keywords)  # type: ignore[no-any-return]
@@ -93,7 +98,7 @@ def _cluster_of(process: ssh.Process) -> SpecCluster | None:
 
 
 def _certificates(given: Security) -> dict[str, Any]:
-    """The configuration of Dask that gives a worker these certificates: not the names of files, which the other machine does not have."""
+    """Return Dask configuration with the certificates inlined, because the files do not exist remotely."""
 
     def text(value: str | None) -> str | None:
         if value is None or "\n" in value:
@@ -110,7 +115,7 @@ def _certificates(given: Security) -> dict[str, Any]:
 
 
 async def _run(process: Any, program: str, given: dict[str, Any]) -> None:
-    """Run a Python program on the machine of a process. What it is given is not in its arguments, which others could read there."""
+    """Run Python on the process's host, passing `given` on stdin because other users can read arguments."""
     try:
         import asyncssh
     except ImportError:
@@ -121,7 +126,7 @@ async def _run(process: Any, program: str, given: dict[str, Any]) -> None:
 
 
 async def _wait_for(process: Any, sign: str, host: str) -> str:
-    """The first line of the output with this sign."""
+    """Return the first line of output that contains `sign`."""
     last: collections.deque[str] = collections.deque(maxlen=20)
     async for line in process.proc.stdout:
         logger.info(line.rstrip())
@@ -132,6 +137,6 @@ async def _wait_for(process: Any, sign: str, host: str) -> str:
 
 
 async def _log(process: Any) -> None:
-    """Read the output for as long as there is some. Else the process would wait with its next line for ever."""
+    """Log the output until EOF. If it were not read, the process would eventually block on a write."""
     async for line in process.proc.stdout:
         logger.info(line.rstrip())

@@ -1,4 +1,4 @@
-"""Messages from the client to the scheduler."""
+"""The message stream from the client to the scheduler."""
 
 from __future__ import annotations
 
@@ -15,37 +15,38 @@ from gdask.directtcp import DirectTCP, take_over
 
 logger = logging.getLogger(__name__)
 
-LONGEST_DELAY = 0.002  # seconds that messages wait for others while nobody waits for their effect
-CLOSE_TIMEOUT = 5  # seconds in which a scheduler must take the last messages, since it may be frozen
-RELEASE_DELAY = 0.02  # the same for those that nobody ever waits for
+LONGEST_DELAY = 0.002  # maximum seconds to batch messages while no caller is blocked on them
+CLOSE_TIMEOUT = 5  # seconds to flush on close; the scheduler may be unresponsive
+RELEASE_DELAY = 0.02  # batching delay for releases, which no caller ever waits for
 
 
 class Stream:
-    """Sends messages at once, except that those of a loop which submits one call after the other travel together.
+    """Send messages immediately, but batch those that are submitted in a tight loop.
 
-    It takes the place of distributed's BatchedSend, for which each message waits up to 10 ms. All threads may send.
+    This replaces distributed's BatchedSend, which delays each message by up to 10 ms. Any thread
+    may send.
     """
 
     def __init__(self, comm: Comm) -> None:
         self.comm = comm = take_over(comm)
-        comm.allow_offload = False  # else distributed measures each message; what is large in them is pickled already
+        comm.allow_offload = False  # skip distributed's size check; large payloads are already pickled
         self._unsent: deque[Any] = deque()
-        self._writing = threading.Lock()  # never waited for: who has it writes the messages of all
+        self._writing = threading.Lock()  # never waited on: the holder writes for all threads
         self._loop = asyncio.get_running_loop()
-        self._next_batch = 0.0  # the time from which messages do not wait for others
-        self._flush_at = math.inf  # when the event loop sends what there is
+        self._next_batch = 0.0  # messages sent after this time are not batched
+        self._flush_at = math.inf  # time of the next scheduled flush
         self._hurried = False
-        self._broken = False  # a message is missing, so that the next ones must not arrive
+        self._broken = False  # a message was lost, so later ones must not be sent
 
     def __repr__(self) -> str:
         return f"<Stream to {self.comm.peer_address}: {len(self._unsent)} messages wait>"
 
     def closed(self) -> bool:
-        """Whether the connection is closed."""
+        """Return whether the connection is closed."""
         return self._broken or bool(self.comm.closed())
 
     def send(self, *messages: Any) -> None:
-        """Send messages soon."""
+        """Send messages now or with the next batch."""
         if self.closed():
             raise CommClosedError(f"{self.comm!r} is closed already")
         self._unsent.extend(messages)
@@ -59,7 +60,7 @@ class Stream:
             self._flush_until(now + LONGEST_DELAY)
 
     def hurry(self) -> None:
-        """Send what there is without delay, since somebody waits. So he probably will after the next message, too."""
+        """Flush now and after the next message: a caller is blocked, and will probably block again."""
         self._hurried = True
         self._flush()
 
@@ -82,7 +83,7 @@ class Stream:
                 done = unwritten == []
                 if not done:
                     self._loop.call_soon_threadsafe(self._start_to_write, batch, unwritten)
-            except BaseException as error:  # half a message may have been sent
+            except BaseException as error:  # a partial message may have been sent
                 self._broken = done = True
                 self._loop.call_soon_threadsafe(self._fail, error)
                 if not isinstance(error, Exception):
@@ -94,10 +95,10 @@ class Stream:
                 return
 
     def _start_to_write(self, batch: list[Any], unwritten: list[Any] | None) -> None:
-        self._writer = self._loop.create_task(self._write(batch, unwritten))  # the loop itself does not keep it
+        self._writer = self._loop.create_task(self._write(batch, unwritten))  # the loop holds only a weak reference
 
     async def _write(self, batch: list[Any], unwritten: list[Any] | None) -> None:
-        """Write what a thread could not write itself, either all messages or some bytes."""
+        """Write what the sending thread could not: the remaining bytes, or else the whole batch."""
         try:
             if unwritten and isinstance(self.comm, DirectTCP):
                 await self.comm.write_rest(unwritten)
@@ -110,7 +111,7 @@ class Stream:
         self._flush()
 
     def break_off(self) -> None:
-        """Send nothing more, and have the event loop close the connection."""
+        """Stop sending, and have the event loop close the connection."""
         self._broken = True
         self._loop.call_soon_threadsafe(self.abort)
 
@@ -123,7 +124,7 @@ class Stream:
         self.abort()
 
     async def close(self, timeout: Any = None) -> None:
-        """Send what there is, and close the connection."""
+        """Flush pending messages and close the connection."""
         self._flush()
         deadline = self._loop.time() + (CLOSE_TIMEOUT if timeout is None else timeout)
         while self._writing.locked() and self._loop.time() < deadline:
@@ -133,6 +134,6 @@ class Stream:
         await self.comm.close()
 
     def abort(self) -> None:
-        """Close the connection, whatever waits to be sent."""
+        """Close the connection and discard pending messages."""
         self._unsent.clear()
         self.comm.abort()

@@ -1,4 +1,4 @@
-"""A cluster on this machine with nothing in the process of the program."""
+"""A local cluster that runs entirely in subprocesses."""
 
 from __future__ import annotations
 
@@ -19,33 +19,35 @@ logger = logging.getLogger("distributed.deploy.subprocess")
 
 
 class SubprocessCluster(ClusterWithScheduler):
-    """Starts a scheduler of gdask and workers in processes of their own. It takes the keywords of Dask's `SubprocessCluster`.
+    """Start a gdask scheduler and workers in separate processes.
 
-    Workers that end give their results to others first, and those that die are replaced.
+    Accepts the same keyword arguments as Dask's `SubprocessCluster`. Workers hand their results to
+    other workers before shutting down, and workers that die are replaced.
 
     Parameters
     ----------
     host:
-        Address on which the scheduler and the workers listen, by default that of this machine alone
+        Address that the scheduler and workers listen on. Defaults to 127.0.0.1.
     scheduler_port:
-        Port of the scheduler, by default a free one
+        Port of the scheduler. Defaults to a free port.
     scheduler_kwargs:
-        Keywords for `gdask.Scheduler`
+        Keyword arguments for `gdask.Scheduler`.
     dashboard_address:
-        Address of the dashboard, such as 'localhost:8787' or ':0' for a free port; `None` for no dashboard
+        Address of the dashboard, such as 'localhost:8787', or ':0' for a free port. Use `None` to
+        disable the dashboard.
     worker_class:
-        Where to import a class of Dask's workers, or the name of a worker class or plugin of gdask. By default it is `"python"`,
-        or Dask's Nanny where `worker_kwargs` ask for something that only Dask's workers have
+        Import path of a Dask worker class, or the name of a gdask worker class or plugin. Defaults
+        to `"python"`, or to Dask's Nanny if `worker_kwargs` require a Dask worker.
     n_workers:
-        Number of workers
+        Number of workers to start.
     threads_per_worker:
-        Number of threads of each worker
+        Number of threads per worker.
     worker_kwargs:
-        Keywords for the class of the workers
+        Keyword arguments for the worker class.
     silence_logs:
-        Level of the messages that workers print
+        Minimum level of the log messages that workers print.
     **kwargs:
-        Keywords for `distributed.SpecCluster`
+        Keyword arguments for `distributed.SpecCluster`.
     """
 
     def __init__(
@@ -87,7 +89,7 @@ class SubprocessCluster(ClusterWithScheduler):
 
 
 def _worker(worker_class: str | type | None, options: dict[str, Any]) -> dict[str, Any]:
-    if isinstance(worker_class, str) and "." in worker_class:  # the worker's process imports it
+    if isinstance(worker_class, str) and "." in worker_class:  # imported in the worker process
         found: str | type = worker_class
     else:
         found = workerchoice.choose(worker_class, options, PythonWorkerWithoutMain)
@@ -97,7 +99,7 @@ def _worker(worker_class: str | type | None, options: dict[str, Any]) -> dict[st
 
 
 def _counts(n_workers: int | None, threads: int | None) -> tuple[int, int]:
-    """The numbers of workers and of their threads, by the rules of Dask."""
+    """Return the number of workers and threads per worker, using Dask's defaults."""
     if n_workers is not None:
         return n_workers, threads or max(1, math.ceil(CPU_COUNT / max(1, n_workers)))
     if threads is not None:

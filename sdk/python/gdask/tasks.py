@@ -1,4 +1,4 @@
-"""Calls in the form in which workers take them, so that the scheduler need not have Python read them."""
+"""Encode calls in the workers' format, so that the scheduler does not need Python to read them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ def _texts(values: Any) -> list[str]:
     return [str(v) for v in (values if isinstance(values, Iterable) and not isinstance(values, str) else [values])]
 
 
-# How the scheduler reads annotations. It passes others on to the worker.
+# Converters for the annotations that the scheduler interprets. Other annotations are
+# passed through to the worker.
 CONVERSIONS: dict[str, Callable[[Any], Any]] = {
     "priority": float,
     "retries": int,
@@ -35,9 +36,9 @@ CONVERSIONS: dict[str, Callable[[Any], Any]] = {
 
 
 def message(nodes: Callable[[], Mapping[Any, GraphNode]], keys: Iterable[Any], options: Mapping[str, Any]) -> dict[str, Any] | None:
-    """The message that submits calls in this order, or None if only a graph can say what they mean.
+    """Return a message that submits the calls in order, or None if they must be sent as a graph.
 
-    The options are those of `distributed.Client._graph_to_futures`.
+    `options` holds the keyword arguments of `distributed.Client._graph_to_futures`.
     """
     actor = options.get("actors") or False
     annotations = merge_annotations(options)
@@ -62,7 +63,7 @@ def message(nodes: Callable[[], Mapping[Any, GraphNode]], keys: Iterable[Any], o
 
 
 def short_message(key: str, function: functions.Pickled, args: tuple[Any, ...]) -> dict[str, Any] | None:
-    """The same for a call without options, or None if it has arguments that need more thought."""
+    """Like `message`, for a single call without options. Return None unless all arguments are plain values."""
     if get_annotations() or not functions.PLAIN.issuperset(map(type, args)):
         return None
     pickled = pickle.dumps(_Call(key, function.in_calls, args, {}), 5)
@@ -79,12 +80,12 @@ def short_message(key: str, function: functions.Pickled, args: tuple[Any, ...]) 
 
 
 def size_to_warn_of() -> int:
-    """Bytes of calls that have to go as a graph, since Dask then warns of them."""
+    """Return the size in bytes above which calls are sent as a graph, so that Dask issues its usual warning."""
     return _bytes(dask.config.get("distributed.admin.large-graph-warning-threshold"))
 
 
 def merge_annotations(options: Mapping[str, Any]) -> dict[str, Any]:
-    """The annotations of `dask.annotate` and those that are arguments of the call, which win."""
+    """Merge the annotations from `dask.annotate` with the call's options, which take precedence."""
     annotations = dict(get_annotations())
     for option, kind in (("user_priority", "priority"), ("workers", "workers"), ("retries", "retries"), ("resources", "resources")):
         if options.get(option):
@@ -95,7 +96,7 @@ def merge_annotations(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def describe(nodes: Mapping[Any, GraphNode], common: Mapping[str, Any]) -> list[dict[str, Any]] | None:
-    """The tasks as the scheduler reads them, with the common fields. None means that they are so large that Dask warns of them."""
+    """Encode tasks for the scheduler, adding the `common` fields. Return None if they exceed `size_to_warn_of()`."""
     largest = size_to_warn_of()
     pickler = TaskPickler()
     tasks = []
@@ -112,14 +113,14 @@ def describe(nodes: Mapping[Any, GraphNode], common: Mapping[str, Any]) -> list[
 
 
 class TaskPickler:
-    """Pickles tasks. A function that has to travel with its code is pickled once, and not for each of its calls."""
+    """Pickle tasks, serializing each by-value function once instead of once per call."""
 
     def __init__(self) -> None:
-        self.size = 0  # bytes of all tasks
+        self.size = 0  # total bytes pickled so far
         self._functions: dict[int, tuple[Any, Any, int]] = {}
 
     def pickle(self, node: GraphNode) -> Pickled:
-        """The part of a message that has the task."""
+        """Return the serialized form of a task."""
         buffers: list[Any] = []
 
         def keep(buffer: Any) -> None:
@@ -133,28 +134,28 @@ class TaskPickler:
         return Pickled({"pickled-obj": pickled, "compression": [None] * len(buffers)}, buffers)
 
     def _pickle_call(self, task: Task, keep: Callable[[Any], None]) -> bytes | None:
-        """The pickle of a task, or None if its arguments need more than Python's pickle."""
+        """Pickle a task with the standard pickler, or return None if its arguments require cloudpickle."""
         function, mentions = self._prepare(task.func)
         try:
             pickled = pickle.dumps(_Call(task.key, function, task.args, task.kwargs), 5, buffer_callback=keep)
         except Exception:
             return None
-        return pickled if pickled.count(b"__main__") == mentions else None  # workers have another __main__
+        return pickled if pickled.count(b"__main__") == mentions else None  # workers have a different __main__
 
     def _prepare(self, function: Any) -> tuple[Any, int]:
-        """What to pickle in the place of a function, and how often that mentions __main__."""
+        """Return the object to pickle for a function, and how often its pickle mentions __main__."""
         known = self._functions.get(id(function))
         if known is None:
             lasting = functions.pickled(function)
             pickled = lasting.data if lasting else dask_dumps(function)
             in_calls = lasting.in_calls if lasting else functions.in_calls(function, pickled)
-            # The function is kept, too, so that no other one gets its identity.
+            # Keep a reference to the function so that its id is not reused.
             known = self._functions[id(function)] = (function, in_calls, pickled.count(b"__main__"))
         return known[1:]
 
 
 class _Call:
-    """Is unpickled as a task. Its pickle is shorter than that of the task itself, and takes less time."""
+    """A wrapper that unpickles to a Task. It is smaller and faster to pickle than the Task itself."""
 
     def __init__(self, key: Any, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         self.key, self.function, self.args, self.kwargs = key, function, args, kwargs

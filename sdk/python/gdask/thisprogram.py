@@ -1,4 +1,4 @@
-"""Describes this program to the processes that run its tasks, where gdask_tasks/localprogram.py reads it."""
+"""Describe this program to the processes that run its tasks. See gdask_tasks/localprogram.py."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from contextlib import contextmanager, suppress
 from multiprocessing import spawn
 from typing import Any
 
-_FIRST_FILE = 100  # the processes on the way use low numbers for the files that they hand on themselves
+_FIRST_FILE = 100  # intermediate processes use low descriptor numbers for the files they pass on
 
 
 @contextmanager
 def handed_on(files: Mapping[str, int]) -> Iterator[dict[str, int]]:
-    """Copies of file descriptors that a process can inherit through those between. One that is closed has none."""
+    """Duplicate file descriptors so they can be inherited through intermediate processes, skipping closed ones."""
     copies = {}
     try:
         for name, number in files.items():
@@ -31,7 +31,7 @@ def handed_on(files: Mapping[str, int]) -> Iterator[dict[str, int]]:
 
 
 def variables(files: Mapping[str, int], config: Mapping[str, Any], pythonpath: str | None, with_main: bool) -> dict[str, str]:
-    """The variables with the description. `pythonpath` is the PYTHONPATH that tasks are to see."""
+    """Return environment variables that describe the program. `pythonpath` is the PYTHONPATH for tasks."""
     path = [directory or os.getcwd() for directory in sys.path if isinstance(directory, str)]
     for_worker = os.pathsep.join(path)  # for the process that runs nanny plugins
     described = {
@@ -42,15 +42,18 @@ def variables(files: Mapping[str, int], config: Mapping[str, Any], pythonpath: s
 
 
 def _main() -> dict[str, Any]:
-    """What multiprocessing needs to import the main module in another process. It raises an error during such an import."""
+    """Return the data that multiprocessing needs to import the main module in another process.
+
+    Raises RuntimeError if called during such an import.
+    """
     data = spawn.get_preparation_data("Dask Worker process (from Nanny)")
-    if not os.path.exists(data.get("init_main_from_path", "")):  # such as <stdin>
+    if not os.path.exists(data.get("init_main_from_path", "")):  # for example, <stdin>
         data.pop("init_main_from_path", None)
     return {name: data[name] for name in ("name", "sys_argv", "init_main_from_name", "init_main_from_path") if name in data}
 
 
 def _pickled(config: Mapping[str, Any]) -> Iterator[str]:
-    """The sections of the configuration, without those that have a meaning in this process alone."""
+    """Pickle each section of the configuration, skipping those that cannot be pickled."""
     for name, section in config.items():
         with suppress(pickle.PicklingError, TypeError, AttributeError):
             yield base64.b64encode(pickle.dumps({name: section})).decode()

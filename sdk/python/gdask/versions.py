@@ -1,4 +1,4 @@
-"""Finds a Python that cannot work with the workers of a cluster."""
+"""Detect a Python version mismatch between a client and the cluster's workers."""
 
 from __future__ import annotations
 
@@ -7,14 +7,18 @@ from typing import Any
 
 
 class PythonVersionError(ImportError):
-    """The workers of a cluster run other releases of Python than this program. An ImportError is what Dask raises for versions."""
+    """The cluster's workers run a different Python version than this program.
+
+    This is an ImportError because Dask raises that for version mismatches.
+    """
 
 
 async def check(client: Any) -> None:
-    """Close a client that has just connected, and raise an error, if no worker can run functions that this program defines.
+    """Close a newly connected client and raise PythonVersionError if no worker can run its functions.
 
-    Functions travel as compiled code, which differs from Python 3.x to 3.y. Schedulers of Dask do not say which one their workers have.
-    Of other differences, the scheduler has warned.
+    Functions are serialized as bytecode, which differs between minor versions of Python. Dask
+    schedulers do not report their workers' Python versions. The scheduler has already warned about
+    any other mismatches.
     """
     here, there = f"{sys.version_info.major}.{sys.version_info.minor}", client._scheduler_identity.get("gdask_python")
     if there and here not in there:

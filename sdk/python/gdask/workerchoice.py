@@ -1,4 +1,4 @@
-"""Chooses the class of a cluster's workers."""
+"""Choose the worker class for a cluster."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from gdask import pythonoptions, pythonworker, workerclass
 
 
 def choose(wanted: str | type | None, options: dict[str, Any], python: type = pythonworker.PythonWorker) -> type:
-    """The class of workers with these keywords. Unless the program wants one, it is `python` if that can follow them, else Dask's."""
+    """Return the worker class to use. The default is `python` if it supports the options, or else Dask's Nanny."""
     if wanted is None:
         return distributed.Nanny if pythonoptions.only_for_dask(options) else python
     if wanted == "python":

@@ -1,4 +1,4 @@
-"""Workers in processes of their own, for the cluster managers of Dask: those of gdask's classes and plugins, and those of Dask."""
+"""Subprocess workers for Dask's cluster managers: gdask worker classes, plugins and Dask workers."""
 
 from __future__ import annotations
 
@@ -19,35 +19,36 @@ from gdask import command, commandline, daskconfig, security, workerprocess
 from gdask.childprocess import ChildProcess
 from gdask.serverprocess import ServerProcess
 
-LIST_TIMEOUT = 60  # seconds for `gdask plugin list`
+LIST_TIMEOUT = 60  # seconds to wait for `gdask plugin list`
 
-# Keywords of Dask's workers, and the flags of `gdask worker`.
+# Maps the keyword arguments of Dask workers to the flags of `gdask worker`.
 _FLAGS = {
     name: name.replace("_", "-")
     for name in (
         "contact_address", "death_timeout", "host", "interface", "lifetime", "lifetime_restart", "lifetime_stagger", "local_directory",
         "memory_limit", "name", "nthreads", "preload", "preload_argv", "preload_nanny",
-        # of gdask alone
+        # gdask only
         "config", "listen_address", "log_file", "log_level", "nanny_port", "plugin_dir", "worker_port")
 }
 
-# Keywords that LocalCluster gives to all workers, and that are said otherwise or mean nothing here.
+# Keywords that LocalCluster passes to every worker, and that are either translated
+# separately or ignored.
 _OTHERS = {"dashboard", "dashboard_address", "env", "protocol", "resources", "security", "services", "silence_logs"}
 
 
 class ProcessWorker(ServerProcess):
-    """A worker in a process of its own, which is replaced when it dies."""
+    """A worker that runs in a separate process and is replaced if it dies."""
 
     def __init__(self, scheduler: str, name: Any = None, **options: Any) -> None:
         self.scheduler, self.name, self.options = scheduler, name, options
         super().__init__()
 
     def command(self) -> tuple[list[str], dict[str, str]]:
-        """What to run: the arguments, and the variables in addition to those of this process."""
+        """Return the command line, and the environment variables to add to the inherited ones."""
         raise NotImplementedError
 
     async def start(self) -> None:
-        """Start the process, and return when the worker has joined the scheduler."""
+        """Start the process and wait until the worker has registered with the scheduler."""
         self._loop = asyncio.get_running_loop()
         self._started: asyncio.Future[str] = self._loop.create_future()
         self._ended = self._loop.create_future()
@@ -73,12 +74,12 @@ class ProcessWorker(ServerProcess):
         return ChildProcess(arguments, daskconfig.environment() | variables, on_line, on_end)
 
     async def _own_address(self, worker_address: str) -> str:
-        """What `address` is, once the worker has joined."""
+        """Return the value for `address` once the worker has registered."""
         return worker_address
 
     def _shows(self, line: str) -> bool:
-        """Whether a line that the process has printed is for the user."""
-        return self._started.done() and (self._is_wanted() or "[WARN]" not in line)  # one that ends misses its scheduler
+        """Return whether to show a line of the process's output to the user."""
+        return self._started.done() and (self._is_wanted() or "[WARN]" not in line)  # a stopping worker warns about its scheduler
 
     def _join(self, address: str) -> None:
         if not self._started.done():
@@ -96,16 +97,16 @@ class ProcessWorker(ServerProcess):
                 self._replace()
 
     def _cluster(self) -> SpecCluster | None:
-        """The cluster that this worker belongs to."""
+        """Return the cluster that owns this worker."""
         return next((c for c in list(SpecCluster._instances) if c.workers.get(self.name) is self), None)
 
     def _is_wanted(self) -> bool:
-        """Whether the cluster has not asked for the end of this worker."""
+        """Return whether the cluster still wants this worker to run."""
         cluster = self._cluster()
         return cluster is not None and self.name in cluster.worker_spec
 
     def _replace(self) -> None:
-        """Have the cluster start another worker in the place of this one."""
+        """Make the cluster start a replacement for this worker."""
         cluster = self._cluster()
         if cluster and cluster.status == Status.running and cluster.scheduler is not None and cluster.scheduler.status == Status.running:
             del cluster.workers[self.name]
@@ -113,12 +114,12 @@ class ProcessWorker(ServerProcess):
 
 
 class GdaskWorker(ProcessWorker):
-    """A worker of one of gdask's classes, or of a plugin, which `gdask worker` runs."""
+    """A worker of a built-in or plugin worker class, run by `gdask worker`."""
 
     worker_class: ClassVar[str]
 
     def command(self) -> tuple[list[str], dict[str, str]]:
-        """The arguments and variables of `gdask worker`."""
+        """Return the command line and environment variables for `gdask worker`."""
         options = self.options
         for name in options:
             commandline.check_keyword(f"the worker class {self.worker_class}", name, [*_FLAGS, *_OTHERS])
@@ -129,12 +130,12 @@ class GdaskWorker(ProcessWorker):
         }
         variables = {name: str(value) for name, value in (options.get("env") or {}).items()}
         if options.get("security"):
-            variables |= security.scheduler_environment(options["security"])  # which has those of all roles
+            variables |= security.scheduler_environment(options["security"])  # includes the certificates for all roles
         return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], {"GDASK_PYTHON": sys.executable} | variables
 
 
 class DaskWorker(ProcessWorker):
-    """A worker of Dask with everything that belongs to it, such as its nanny. `worker_class` is a class, or says where to import it."""
+    """A Dask worker in a subprocess, including its nanny if any. `worker_class` is a class or an import path."""
 
     def __init__(
         self, scheduler: str, worker_class: str | type = "distributed.Nanny", name: Any = None, worker_kwargs: dict[str, Any] | None = None
@@ -143,14 +144,14 @@ class DaskWorker(ProcessWorker):
         self.worker_class = worker_class
 
     def command(self) -> tuple[list[str], dict[str, str]]:
-        """The arguments and variables of `python -m gdask.workerprocess`."""
+        """Return the command line and environment variables for `python -m gdask.workerprocess`."""
         options = {"name": self.name} | self.options
         return [sys.executable, "-m", "gdask.workerprocess"], workerprocess.encode(self.worker_class, self.scheduler, **options)
 
 
 def is_plugin(name: str, options: dict[str, Any]) -> bool:
-    """Whether workers with these keywords find an installed plugin with the name."""
-    file = None if isinstance(options.get("config"), Mapping) else options.get("config")  # a mapping is Dask's configuration
+    """Return whether a worker started with these options would find an installed plugin called `name`."""
+    file = None if isinstance(options.get("config"), Mapping) else options.get("config")  # a mapping is Dask configuration
     where = commandline.flags({"plugin-dir": options.get("plugin_dir"), "config": file})
     listed = subprocess.run([command.find(), "plugin", "list", "--json", *where], capture_output=True, check=False, timeout=LIST_TIMEOUT)
     classes = json.loads(listed.stdout or "[]")
@@ -158,7 +159,7 @@ def is_plugin(name: str, options: dict[str, Any]) -> bool:
 
 
 def find(name: str, options: dict[str, Any]) -> type:
-    """The class of workers with that name: where to import one of Dask's, or a class or plugin of gdask."""
+    """Resolve a worker class name: the import path of a Dask class, or a gdask worker class or plugin."""
     if name == "Nanny" or name == "dask" and not is_plugin(name, options):
         return distributed.Nanny
     if name == "Worker":

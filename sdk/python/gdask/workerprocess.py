@@ -1,4 +1,4 @@
-"""Runs a worker of Dask in a process of its own, for a `gdask.SubprocessCluster`."""
+"""Run a Dask worker in a subprocess of a `gdask.SubprocessCluster`."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from typing import Any
 
 from distributed.utils import import_term, silence_logging_cmgr
 
-OPTIONS = "GDASK_PROCESS_OPTIONS"  # a variable with the class of the worker, and its arguments
+OPTIONS = "GDASK_PROCESS_OPTIONS"  # environment variable that holds the worker class and its arguments
 
 
 def encode(worker_class: str | type, *arguments: Any, **keywords: Any) -> dict[str, str]:
-    """The variable that tells the process what to run."""
+    """Return the environment variable that specifies the worker to run."""
     return {OPTIONS: base64.b64encode(pickle.dumps((worker_class, arguments, keywords))).decode()}
 
 
 async def run() -> None:
-    """Run the worker until it has ended, or the process that has started this one."""
+    """Run the worker until it finishes or the parent process exits."""
     lifeline = int(os.environ.pop("GDASK_LIFELINE"))
     worker_class, arguments, keywords = pickle.loads(base64.b64decode(os.environ.pop(OPTIONS)))
     if isinstance(worker_class, str):
         worker_class = import_term(worker_class)
     is_alone = asyncio.Event()
-    asyncio.get_running_loop().add_reader(lifeline, is_alone.set)  # nobody writes there
+    asyncio.get_running_loop().add_reader(lifeline, is_alone.set)  # only becomes readable at EOF
     level = keywords.get("silence_logs")
     with silence_logging_cmgr(level) if level else nullcontext():
         async with worker_class(*arguments, **keywords) as worker:

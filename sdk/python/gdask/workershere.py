@@ -1,4 +1,4 @@
-"""Workers that are threads of this process."""
+"""Access to workers that run as threads in this process."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import distributed
 
 
 class WorkersHere:
-    """Stands for all workers of a cluster in this process, as a `distributed.Client` knows the worker that it runs in.
+    """Present all in-process workers of a cluster as the local worker of a `distributed.Client`.
 
-    The client takes results from there as they are, and brings scattered data so. That needs no copy, and some objects cannot have one,
-    such as locks and open files.
+    The client then gathers and scatters objects by reference. This avoids a copy, and supports
+    objects that cannot be copied, such as locks and open files.
     """
 
     def __init__(self, workers: list[distributed.Worker]) -> None:
@@ -22,12 +22,12 @@ class WorkersHere:
         self.data: Mapping[Any, Any] = ChainMap(*(worker.data for worker in workers))
 
     def update_data(self, data: dict[Any, object]) -> Any:
-        """Give one worker the data."""
+        """Store the data on the worker that holds the fewest keys."""
         return self._emptiest.update_data(data=data)
 
 
 def find(cluster: Any) -> WorkersHere | None:
-    """The workers of a client's cluster that are in this process."""
+    """Return a cluster's running in-process workers, or None if there are none."""
     if getattr(cluster, "processes", True):
         return None
     workers = [w for w in cluster.workers.values() if isinstance(w, distributed.Worker) and w.status == distributed.core.Status.running]

@@ -1,5 +1,5 @@
-// Package gdaskgraph carries the source of the Python package gdask_graph, the
-// graph reader, so that one binary can start it with any interpreter.
+// Package gdaskgraph embeds the source of the Python package gdask_graph, the graph
+// reader, so that a single binary can run it with any interpreter.
 package gdaskgraph
 
 import "embed"
@@ -7,7 +7,7 @@ import "embed"
 // Name is the name of the Python package.
 const Name = "gdask_graph"
 
-// Source is the package's files.
+// Source holds the files of the Python package.
 //
 //go:embed *.py
 var Source embed.FS

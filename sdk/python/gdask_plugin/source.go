@@ -1,4 +1,5 @@
-// Package gdaskplugin carries the source of the Python package gdask_plugin, which plugins in Python have in common.
+// Package gdaskplugin embeds the source of the Python package gdask_plugin, the code
+// shared by plugins written in Python.
 package gdaskplugin
 
 import "embed"
@@ -6,7 +7,7 @@ import "embed"
 // Name is the name of the Python package.
 const Name = "gdask_plugin"
 
-// Source is the package's files.
+// Source holds the files of the Python package.
 //
 //go:embed *.py
 var Source embed.FS

@@ -26,8 +26,9 @@ var (
 	})
 )
 
-// BenchmarkArrays measures the way of 100 MB from one function to another one in Python, which reads each page. The first one is in Python
-// on another worker, or in Go on the same one.
+// BenchmarkArrays measures passing 100 MB to a Python function that reads every page. The
+// producer is either a Python function on another worker or a Go function on the same
+// worker.
 func BenchmarkArrays(b *testing.B) {
 	const length = 100_000_000 / 8
 	ctx, cancel := context.WithTimeout(b.Context(), 10*time.Minute)

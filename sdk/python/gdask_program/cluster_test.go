@@ -21,7 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// TestMain calls cluster.Main, since the worker processes are this test binary again.
+// TestMain calls cluster.Main because the worker processes re-execute this test binary.
 func TestMain(m *testing.M) {
 	remove := testdirs.Use()
 	cluster.Main(func(context.Context) error {
@@ -58,7 +58,7 @@ var (
 	half = gdask.Func[[]float64]("half", func(x []float64) []float64 { return x[:len(x)/2] })
 )
 
-// noPrices is the exception of that name in cluster.py.
+// noPrices corresponds to the exception of the same name in cluster.py.
 type noPrices struct {
 	Day string `msgpack:"day"`
 }
@@ -83,11 +83,11 @@ func newCluster(t *testing.T, workers, threads int) (context.Context, *gdask.Cli
 	return ctx, c
 }
 
-// One interpreter uses one core, so each thread of a worker has a process.
+// A Python interpreter can use only one core, so each worker thread gets its own process.
 func TestEachThreadOfAWorkerHasAProcess(t *testing.T) {
 	ctx, c := newCluster(t, 1, 3)
 	seen := map[int]bool{}
-	for calls := 0; len(seen) < 3; calls += 100 { // the second and third process start meanwhile
+	for calls := 0; len(seen) < 3; calls += 100 { // keep going while the other two processes start
 		pids, err := gdask.Gather(ctx, process.With(gdask.Options{Impure: true}).Map(c, make([]int, 100)))
 		if err != nil {
 			t.Fatalf("after %d calls in %d processes: %v", calls, len(seen), err)
@@ -104,7 +104,7 @@ func TestEachThreadOfAWorkerHasAProcess(t *testing.T) {
 func TestValuesGoFromPythonToGoAndBack(t *testing.T) {
 	ctx, c := newCluster(t, 2, 1)
 	parts := []*gdask.Future[[]float64]{ramp.Submit(c, 100_000), ramp.Submit(c, 10), ramp.Submit(c, 200_000)}
-	all := join.Submit(c, parts) // some have to come from the other worker
+	all := join.Submit(c, parts) // some parts must be fetched from the other worker
 	sum, err := total.Submit(c, half.Submit(c, all)).Result(ctx)
 	if want := 100_000.0*99_999/2 + 45 + 49_995.0*49_994/2; err != nil || sum != want {
 		t.Errorf("got %v, %v, want %v", sum, err, want)
@@ -140,7 +140,8 @@ func TestTablesAndArraysGoFromPythonToGoAndBack(t *testing.T) {
 	}
 }
 
-// newSpillingCluster starts a worker that has up to 10 MB of results in memory, and returns its directory.
+// newSpillingCluster starts a worker that spills results beyond 10 MB, and returns its
+// directory.
 func newSpillingCluster(t *testing.T) (context.Context, *gdask.Client, string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
@@ -157,7 +158,8 @@ func newSpillingCluster(t *testing.T) (context.Context, *gdask.Client, string) {
 	return ctx, c, o.Worker.LocalDirectory
 }
 
-// waitForFiles waits until a worker has written n results to disk. Files send no event.
+// waitForFiles polls until a worker has spilled n results to disk. There is no event to
+// wait for.
 func waitForFiles(t *testing.T, ctx context.Context, directory string, n int) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -174,7 +176,8 @@ func waitForFiles(t *testing.T, ctx context.Context, directory string, n int) {
 	}
 }
 
-// The system ends a Python process that reads a part of a file that is not there, as if the disk had an error.
+// Reading a truncated part of a mapped file kills the Python process, just as a disk
+// error would.
 func TestValuesWhoseDiskFailsUnderPythonAreComputedAgain(t *testing.T) {
 	ctx, c, directory := newSpillingCluster(t)
 	const n = 2_000_000
@@ -198,10 +201,10 @@ func TestValuesWhoseDiskFailsUnderPythonAreComputedAgain(t *testing.T) {
 	}
 }
 
-// Objects that only Python can read are written to disk, too.
+// Objects that only Python can decode are spilled too.
 func TestMoreObjectsThanMemory(t *testing.T) {
 	ctx, c, directory := newSpillingCluster(t)
-	const tables, rows = 30, 100_000 // 24 MB; 10 tables fit into memory
+	const tables, rows = 30, 100_000 // 24 MB in total; 10 tables fit in memory
 	all := table.Map(c, slices.Repeat([]int{rows}, tables), numbers(tables))
 	sums, err := gdask.Gather(ctx, sumOf.Map(c, all))
 	if err != nil {
@@ -222,7 +225,7 @@ func numbers(n int) []int {
 	return all
 }
 
-// A function that opens too many files must not end the program with the results in it.
+// A function that runs out of file descriptors must not crash the program and lose its results.
 func TestAProgramWithoutFreeFilesGoesOn(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	const n = 100_000
@@ -231,7 +234,7 @@ func TestAProgramWithoutFreeFilesGoesOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	busy := processAfter.Submit(c, 0.3) // has the only connection, so the process needs another one to send the result
+	busy := processAfter.Submit(c, 0.3) // occupies the only connection, so sending the result needs a new one
 	if x, err := kept.Result(ctx); len(x) != n || err != nil {
 		t.Errorf("got %d numbers, %v", len(x), err)
 	}
@@ -282,10 +285,10 @@ func TestFailuresInPythonReachTheClient(t *testing.T) {
 	}
 }
 
-// Python code cannot interrupt the function, and nothing else runs in its process meanwhile.
+// The function cannot be interrupted from Python, and blocks everything else in its process.
 func TestATimeoutEndsAFunctionThatPythonCannotInterrupt(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
-	held := ramp.Submit(c, 10_000) // in the process that will be killed
+	held := ramp.Submit(c, 10_000) // held by the process that will be killed
 	if _, err := held.Result(ctx); err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 //go:build python
 
-// These tests need a Python with NumPy, which GDASK_PYTHON names: see make interop.
+// These tests require GDASK_PYTHON to point to a Python with NumPy. See "make interop".
 
 package gdaskprogram_test
 
@@ -24,10 +24,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// testTimeout ends a test whose program does not answer.
+// testTimeout fails a test whose program is unresponsive.
 const testTimeout = time.Minute
 
-// program is a running program host. The test is its worker.
+// program is a running program host. The test acts as its worker.
 type program struct {
 	*testing.T
 	hello   *programhost.Hello
@@ -38,16 +38,16 @@ type program struct {
 	lastID  atomic.Uint64
 
 	directory string // on the program's PYTHONPATH
-	sends     bool   // large frames, as workers did before they could share memory
+	sends     bool   // send large frames over the socket, like workers that predate shared memory
 }
 
-// start makes a program of a file and starts it.
+// start builds a program from a Python file and starts it.
 func start(t *testing.T, file string) *program {
 	t.Helper()
 	return startOf(t, file, false)
 }
 
-// startOf is start. With sends, the worker cannot share memory.
+// startOf is like start, but disables shared memory on the worker side if sends is true.
 func startOf(t *testing.T, file string, sends bool) *program {
 	t.Helper()
 	path := executable(t, file)
@@ -71,7 +71,7 @@ func startOf(t *testing.T, file string, sends bool) *program {
 	}
 	go func() {
 		err := cmd.Wait()
-		_, _ = in.CloseWithError(io.EOF), socket.Close() // nobody will connect
+		_, _ = in.CloseWithError(io.EOF), socket.Close() // the program can no longer connect
 		p.ended <- err
 	}()
 	p.control = p.accept(socket)
@@ -84,7 +84,7 @@ func startOf(t *testing.T, file string, sends bool) *program {
 	return p
 }
 
-// executable makes a program of a file and returns its path.
+// executable builds a program from a Python file and returns its path.
 func executable(t *testing.T, file string) string {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -96,7 +96,7 @@ func executable(t *testing.T, file string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, err := os.MkdirTemp("", "gdask") // t.TempDir is too long for a socket
+	dir, err := os.MkdirTemp("", "gdask") // t.TempDir is too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func (p *program) send(c *wire.Conn, m *programhost.ToHost) {
 	}
 }
 
-// call returns the run of a call. The signature in it means nothing to Python.
+// call returns a run that calls the named function. Python ignores the call's signature.
 func (p *program) call(name string, args ...any) programhost.Run {
 	p.Helper()
 	c := &task.Call{Name: name}
@@ -175,7 +175,7 @@ func (p *program) call(name string, args ...any) programhost.Run {
 	return programhost.Run{ID: p.lastID.Add(1), Key: wire.StrKey(name), Call: o}
 }
 
-// run has the runs done and returns their results in the order in which they came.
+// run executes the runs and returns their results in order of arrival.
 func (p *program) run(runs ...programhost.Run) []programhost.Result {
 	p.Helper()
 	p.send(p.work, &programhost.ToHost{Runs: runs})
@@ -191,7 +191,7 @@ func (p *program) results(n int) []programhost.Result {
 	return all
 }
 
-// value returns the value of a result, which may be in the program.
+// value returns the value of a result, fetching it from the program if necessary.
 func (p *program) value(r programhost.Result, t reflect.Type) any {
 	p.Helper()
 	if r.Outcome != "" {
@@ -208,7 +208,7 @@ func (p *program) value(r programhost.Result, t reflect.Type) any {
 	return v
 }
 
-// encoded fetches a value from the program.
+// encoded fetches a value from the program without decoding it.
 func (p *program) encoded(handle uint64) wire.Opaque {
 	p.Helper()
 	p.send(p.work, &programhost.ToHost{Get: []uint64{handle}})
@@ -226,7 +226,7 @@ func of[R any](p *program, name string, args ...any) R {
 	return v
 }
 
-// printed waits until the program has printed a line with that text.
+// printed waits until the program prints a line containing text.
 func (p *program) printed(text string) {
 	p.Helper()
 	for {

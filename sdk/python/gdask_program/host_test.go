@@ -48,13 +48,13 @@ func TestValuesArriveAndComeBack(t *testing.T) {
 		slices.Repeat([]string{"many", strings.Repeat("x", 1000)}, 300), append(slices.Repeat([]string{"many"}, 100_000), strings.Repeat("x", 70_000))} {
 		as := reflect.TypeOf(v)
 		if _, ok := v.([]any); ok {
-			as = nil // with a type, numbers inside have other types
+			as = nil // decoding with a type would change the types of nested numbers
 		}
 		if got := p.value(p.run(p.call("echo", v))[0], as); !reflect.DeepEqual(got, v) {
 			t.Errorf("%T: got a %T, which is not equal", v, got)
 		}
 	}
-	for _, n := range []int{2, 100_000} { // of any size
+	for _, n := range []int{2, 100_000} { // regardless of size
 		if k := of[string](p, "kind", make([]float64, n)); k != "list" {
 			t.Errorf("%d numbers arrive as %s", n, k)
 		}
@@ -97,7 +97,7 @@ func TestArraysStayInTheProgramAndAreRead(t *testing.T) {
 	}
 	p.send(p.control, &programhost.ToHost{Release: []uint64{r.Run}})
 	p.send(p.control, &programhost.ToHost{Request: &programhost.Request{ID: 1, Op: programhost.OpCallStack}})
-	p.receive(p.control) // the answer comes after the release
+	p.receive(p.control) // the reply confirms that the release was handled
 	p.send(p.work, &programhost.ToHost{Get: []uint64{r.Run}})
 	if v := p.receive(p.work).Values[0]; !strings.Contains(v.Error, "no value") {
 		t.Errorf("the value is there after its release: %v", v.Error)
@@ -110,7 +110,7 @@ func TestValuesAreTheSameInAnotherProcess(t *testing.T) {
 		{"matrix", "kind_of_array", "ndarray int64 (2, 3)"}, {"parts", "kind", "dict"}, {"matrix", "is_writeable", "false"}, {"large_matrix", "kind_of_array", "ndarray float32 (300, 200)"}, {"large_matrix", "is_writeable", "false"},
 	} {
 		r := a.run(a.call(c.function))[0]
-		moved := r.Value // small ones travel with the result
+		moved := r.Value // small values are sent with the result
 		if r.Kept {
 			moved = a.encoded(r.Run)
 		}
@@ -184,7 +184,8 @@ func TestErrorsSayWhatHappened(t *testing.T) {
 	}
 }
 
-// What a worker's Python lacks can be installed while the program runs.
+// A library that is missing from the worker's Python can be installed while the program
+// is running.
 func TestMissingLibrariesAreNamed(t *testing.T) {
 	p := start(t, "testdata/lacking.py")
 	r := p.run(p.call("table"))[0]
@@ -212,10 +213,10 @@ func TestAnOldPythonIsNamed(t *testing.T) {
 	}
 }
 
-// A worker would give up a program that does not connect in time.
+// The program must connect before importing, or the worker would time out waiting for it.
 func TestProgramsThatTakeLongToImport(t *testing.T) {
 	t.Parallel()
-	p := start(t, "testdata/slow.py") // it has connected although it cannot do anything yet
+	p := start(t, "testdata/slow.py") // connected, but still importing
 	if len(p.hello.Functions) > 0 {
 		t.Errorf("it says that it has %v", p.hello.Functions)
 	}

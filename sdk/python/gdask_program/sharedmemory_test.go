@@ -40,7 +40,7 @@ func numbersFrom(t *testing.T, first float64) wire.Opaque {
 	return o
 }
 
-// use calls a function with a value.
+// use calls a function with v as its input.
 func (p *program) use(function string, v wire.Opaque) programhost.Result {
 	p.Helper()
 	run := p.call(function, wire.StrKey("x"))
@@ -48,7 +48,7 @@ func (p *program) use(function string, v wire.Opaque) programhost.Result {
 	return p.run(run)[0]
 }
 
-// fileOf returns the number of the file that is mapped where b is; "0" if there is none.
+// fileOf returns the inode of the file mapped at b, or "0" if there is none.
 func fileOf(t *testing.T, b []byte) string {
 	t.Helper()
 	maps, err := os.Open("/proc/self/maps")
@@ -68,7 +68,7 @@ func fileOf(t *testing.T, b []byte) string {
 }
 
 func TestArraysAreOnTheSamePages(t *testing.T) {
-	for _, sends := range []bool{false, true} { // as an older worker
+	for _, sends := range []bool{false, true} { // true simulates an older worker
 		p := startOf(t, "testdata/functions.py", sends)
 		in := numbersFrom(t, 1)
 		if got, want := p.value(p.use("file_of", in), reflect.TypeFor[string]()), fileOf(t, in.Frames[1]); (got == want) == sends {
@@ -78,7 +78,7 @@ func TestArraysAreOnTheSamePages(t *testing.T) {
 			t.Errorf("writing into the argument gives %+v", r.Failure)
 		}
 		back := p.use("second_half", in)
-		for range 2 { // the second time, nothing is copied
+		for range 2 { // the second fetch copies nothing
 			got := p.encoded(back.Run).Frames[1]
 			if want := in.Frames[1][len(in.Frames[1])/2:]; !slices.Equal(got, want) {
 				t.Error("a part of the argument comes back with another content")
@@ -99,9 +99,8 @@ func TestArraysAreOnTheSamePages(t *testing.T) {
 	}
 }
 
-// A value that a worker has on disk is not copied either.
 func TestSharingCanBeSwitchedOff(t *testing.T) {
-	shares := sharedmemory.CanShare() // this process keeps to it
+	shares := sharedmemory.CanShare() // fixed for the lifetime of this process
 	if p := start(t, "testdata/functions.py"); p.hello.SharedMemory != shares {
 		t.Errorf("a program shares memory: %v, want %v", p.hello.SharedMemory, shares)
 	}
@@ -111,6 +110,7 @@ func TestSharingCanBeSwitchedOff(t *testing.T) {
 	}
 }
 
+// A value that the worker has spilled to disk is not copied either.
 func TestValuesOnDiskAreReadInTheirFile(t *testing.T) {
 	in := numbersFrom(t, 1)
 	path := filepath.Join(t.TempDir(), "value")
@@ -135,7 +135,8 @@ func TestValuesOnDiskAreReadInTheirFile(t *testing.T) {
 	}
 }
 
-// The second process that needs a value gets the memory of the first, and functions of the program still get the value.
+// A second process that needs a value shares the first one's memory, and the program's
+// functions can still use the value.
 func TestObjectsAreCopiedOnce(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	for description, call := range map[string]programhost.Run{
@@ -162,7 +163,8 @@ func TestObjectsAreCopiedOnce(t *testing.T) {
 	}
 }
 
-// A value that nobody needs any more must not wait for Python's garbage collection, which may not come for minutes.
+// Freeing a released value must not depend on Python's garbage collector, which may not
+// run for minutes.
 func TestReleasedValuesAreFreedAtOnce(t *testing.T) {
 	for _, sends := range []bool{false, true} {
 		p := startOf(t, "testdata/functions.py", sends)
@@ -177,7 +179,7 @@ func TestReleasedValuesAreFreedAtOnce(t *testing.T) {
 	}
 }
 
-// Memory is used again when nobody reads it.
+// Shared memory is reused once it has no readers.
 func TestManyTransfersLeaveNoFiles(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	before := of[int](p, "open_files")
@@ -193,7 +195,7 @@ func TestManyTransfersLeaveNoFiles(t *testing.T) {
 			if len(frame) != 1<<20 || frame[0] != byte(i) || frame[1<<20-1] != byte(i) {
 				t.Fatalf("%s: got %d bytes", function, len(frame))
 			}
-			p.send(p.control, &programhost.ToHost{Release: []uint64{r.Run}}) // where the request below follows it
+			p.send(p.control, &programhost.ToHost{Release: []uint64{r.Run}}) // same connection as the request below, to keep them in order
 		}
 		runtime.GC()
 	}
@@ -204,7 +206,7 @@ func TestManyTransfersLeaveNoFiles(t *testing.T) {
 	}
 }
 
-// A process can only open so many files. What is beyond that is copied.
+// Values beyond the process's open file limit are copied instead of shared.
 func TestMoreValuesThanFiles(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	of[any](p, "limit_files", 64)
@@ -226,7 +228,7 @@ func TestMoreValuesThanFiles(t *testing.T) {
 	}
 }
 
-// After a function has opened too many files, others get large values by the socket.
+// After a function has used up all file descriptors, large values are sent over the socket.
 func TestValuesForAProgramWithoutFreeFiles(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	of[any](p, "open_all_files")
@@ -261,11 +263,11 @@ func TestValuesOutliveTheProgram(t *testing.T) {
 	}
 }
 
-// The copy of an array of more than half of the memory limit would end the process. It is sent
-// without one.
+// Copying an array larger than half the memory limit would get the process killed, so the
+// array is sent without a copy.
 func TestWithoutRoomAnArrayIsSent(t *testing.T) {
 	p := startOf(t, "testdata/functions.py", false)
-	for files, limit := range []int64{1, 1 << 40} { // memory that is there already could be used again
+	for files, limit := range []int64{1, 1 << 40} { // low limit first: existing shared memory could be reused
 		p.send(p.work, &programhost.ToHost{HeapLimit: limit})
 		r := p.run(p.call("ramp", 1_000_000))[0]
 		if x, ok := p.value(r, reflect.TypeFor[[]float64]()).([]float64); !ok || len(x) != 1_000_000 || x[999_999] != 999_999 {

@@ -1,5 +1,5 @@
-// Package gdaskprogram makes programs whose functions are in Python. It carries the source of
-// the Python package gdask_program, which runs them on workers.
+// Package gdaskprogram builds programs whose functions are written in Python. It embeds
+// the source of the Python package gdask_program, which runs those functions on workers.
 package gdaskprogram
 
 import (
@@ -17,15 +17,15 @@ import (
 // Name is the name of the Python package.
 const Name = "gdask_program"
 
-// defaultInterpreter starts programs unless another one is named. The worker can name another
-// one, see start.
+// defaultInterpreter runs programs that do not specify an interpreter. The worker can
+// override it; see start.
 const defaultInterpreter = "/usr/bin/env python3"
 
-// OldestPython is the oldest Python that runs programs.
+// OldestPython is the minimum Python version that can run programs.
 const OldestPython = "3.8"
 
-// start is the beginning of programs without an interpreter of their own. Python 2 and the first releases of Python 3 must be
-// able to read it, and check.
+// start is the preamble of programs that do not specify an interpreter. Both it and the
+// output of check must parse in Python 2 and early versions of Python 3.
 const start = `import os, sys
 
 python = os.environ.pop("GDASK_PYTHON", "")
@@ -36,7 +36,8 @@ if python and python != sys.executable:
         sys.exit("GDASK_PYTHON is %s, which cannot be started: %s" % (python, e.strerror))
 `
 
-// check ends a program whose interpreter is too old to read the rest.
+// check returns Python code that exits if the interpreter is too old to parse the rest of
+// the program.
 func check() string {
 	return fmt.Sprintf(`import sys
 
@@ -46,24 +47,25 @@ if sys.version_info < (%s):
 `, strings.ReplaceAll(OldestPython, ".", ", "), OldestPython)
 }
 
-// maxInterpreter is how long the first line of a script may be on every system.
+// maxInterpreter is the longest interpreter line that every system supports.
 const maxInterpreter = 125
 
-// Source is the package's files.
+// Source holds the files of the Python package.
 //
 //go:embed *.py
 var Source embed.FS
 
-// moduleName is what Python can import.
+// moduleName matches importable Python module names.
 var moduleName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// Executable returns a zip application: one file that starts by itself and has all that it
-// needs but the libraries of others. files are its modules by path, such as stats/tables.py.
-// Tasks can call the functions of the module main, which is a file without ".py". The same
-// arguments always make the same bytes, so that the program keeps its hash.
+// Executable returns a Python zip application: a single executable file that contains
+// everything except third-party libraries. The files map holds its modules by path, such
+// as stats/tables.py. Tasks can call the functions of the module named by main, which is
+// a file name without ".py". The output is deterministic, so the same arguments always
+// yield the same program hash.
 //
-// The interpreter is what follows "#!" in the first line. With "" it is what the variable
-// GDASK_PYTHON names where the program is started, or else python3 on PATH.
+// The interpreter is the text after "#!" in the first line. If it is empty, the program
+// uses the GDASK_PYTHON environment variable at startup, or else python3 from PATH.
 func Executable(interpreter, main string, files map[string][]byte) ([]byte, error) {
 	begin := ""
 	if interpreter == "" {
@@ -94,8 +96,8 @@ func Executable(interpreter, main string, files map[string][]byte) ([]byte, erro
 	return archive("#!"+interpreter+"\n", all)
 }
 
-// archive returns a zip archive behind a first line. The files are not compressed, which
-// makes starting faster.
+// archive returns a zip archive preceded by the line first. Files are stored uncompressed
+// for faster startup.
 func archive(first string, files map[string][]byte) ([]byte, error) {
 	var names []string
 	for name := range files {

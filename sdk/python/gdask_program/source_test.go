@@ -10,7 +10,7 @@ import (
 	gdaskprogram "github.com/gdask/gdask/sdk/python/gdask_program"
 )
 
-// A program is known by its hash, so the same files must always make the same bytes.
+// Programs are identified by their hash, so the same files must always produce the same bytes.
 func TestProgramsAreOneFileThatIsAlwaysTheSame(t *testing.T) {
 	files := map[string][]byte{"stats.py": []byte("def f(): pass\n"), "data/table.csv": []byte("1,2\n"), "a.py": nil}
 	first, err := gdaskprogram.Executable("/opt/python", "stats", files)

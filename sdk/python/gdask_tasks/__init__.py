@@ -1,38 +1,49 @@
-"""The Python process of a worker in Go, which runs the tasks of Dask's clients.
+"""The Python process that runs tasks from Dask clients for a Go worker.
 
-The worker starts it with the first such task, and talks to it as CONTRACT.md in sdk/programhost describes. It has as
-many threads as the worker, so that tasks share values without a copy.
+The worker starts this process for its first Python task, and communicates with it as specified in
+sdk/programhost/CONTRACT.md. The process has as many threads as the worker, so tasks share values
+without copying them.
 
-gdask_tasks.process is the Process, once the worker has answered its hello. What tasks see of their worker, such as
-distributed.get_worker, is in taskworker.py, which uses these:
+gdask_tasks.process is set to the Process once the worker has replied to its hello message.
+taskworker.py implements the worker API that tasks see, such as distributed.get_worker, on top of
+the following:
 
-    process.welcome: dict
-        What CONTRACT.md says of welcome: worker (the address), name, scheduler (the address), local_directory,
-        threads, log_level, profile_interval, and security (JSON as bytes, or missing).
+    process.welcome: Welcome
+        The welcome message from CONTRACT.md: worker (address), name, scheduler (address), local_directory,
+        threads, log_level, profile_interval, and optionally security (JSON bytes).
+
     process.current_run() -> Run | None
-        The run that the calling thread is busy with. A Run has id (a number), key, priority (a list), annotations
-        (a dict), start (seconds since 1970), and seceded.
-    process.values: Mapping[key, value]
-        The results that are here, by the keys of their tasks, and the inputs that came from elsewhere. A value that
-        is on disk, or was never needed here, is missing.
-    process.request(op: str, body: Any = None, run: int | None = None) -> Any
-        Asks the worker, from any thread, and waits for the answer. Operations are those of "Requests of the program
-        host" in CONTRACT.md, such as rejoin, with the id of the run. An answer with an error raises a RuntimeError.
-    process.secede() -> None
-        Tells the worker that the run of the calling thread goes on without occupying one of its threads.
+        Return the run that the calling thread is executing. A Run has an id (int), key, priority (list),
+        annotations (dict), start (Unix time), and seceded flag.
 
-taskworker.py has these functions for the process:
+    process.values: Mapping[key, value]
+        The task results in this process by key, including inputs fetched from other workers. Values that were
+        spilled to disk or never needed here are absent.
+
+    process.request(op: str, body: Any = None, run: int | None = None) -> Any
+        Send a request to the worker from any thread and wait for the reply. The operations are listed under
+        "Requests of the program host" in CONTRACT.md; some, such as rejoin, take the ID of the run. An error
+        reply raises RuntimeError.
+
+    process.secede() -> None
+        Notify the worker that the calling thread's run continues without occupying a worker thread.
+
+In turn, the process calls these functions in taskworker.py:
 
     started(process: Process) -> None
         Called once, before the first task.
+
     begin(process: Process, run: Run) -> None
-        Called before each task, in its thread. It has to be quick.
+        Called before each task, in the task's thread. It must be fast.
+
     end(process: Process, run: Run) -> None
         Called after each task, in the same thread.
+
     forward(process: Process, frames: list[bytes]) -> list[bytes]
-        Answers an operation of Dask's protocol that the worker does not know, in a thread of its own. Both lists are
-        what distributed.protocol.loads and dumps use: the message as it came from a client, a scheduler or another
-        worker, with the frames of its large values. An exception becomes the answer that Dask's workers give then.
+        Handle a Dask protocol operation that the Go worker does not implement, in a dedicated thread. Both lists
+        are frames as used by distributed.protocol.loads and dumps. The argument is the message as received from a
+        client, scheduler or other worker, including the frames of its large values. An exception is converted to
+        the error response that a Dask worker would send.
 """
 
 from __future__ import annotations
@@ -48,8 +59,8 @@ process: Process | None = None
 
 
 def main() -> None:
-    """Run tasks until the worker stops this process. This does not return."""
-    # Processes that tasks start must not have these.
+    """Run tasks until the worker stops this process. Never returns."""
+    # Remove these from the environment so that subprocesses of tasks do not inherit them.
     path, token = os.environ.pop("GDASK_PROGRAM_SOCKET"), os.environ.pop("GDASK_PROGRAM_TOKEN")
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(line_buffering=True)
@@ -57,7 +68,7 @@ def main() -> None:
 
     if program := localprogram.find():
         program.imitate()
-    from . import host  # imports Dask, which takes most of a second
+    from . import host  # imports Dask, which takes almost a second
 
     global process
     process = host.Process(path, token, program)

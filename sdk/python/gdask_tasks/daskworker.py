@@ -1,6 +1,7 @@
-"""The distributed.Worker that stands for the worker in Go.
+"""A distributed.Worker that acts as a proxy for the Go worker.
 
-It never joins the scheduler and does not listen: the worker in Go does both, and passes on what only Python can answer.
+It neither registers with the scheduler nor listens for connections. The Go worker does both, and
+forwards the requests that only Python can handle.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ METRICS_INTERVAL = 1000  # milliseconds
 
 
 def start_worker(process: Any, preload: list[str], preload_argv: list[Any]) -> Worker:
-    """Make a worker, in the event loop in which tasks run that are coroutines."""
+    """Create and start a Worker on the event loop that runs coroutine tasks."""
 
     async def start() -> Worker:
         return await Worker(process, preload, preload_argv)
@@ -45,16 +46,16 @@ def start_worker(process: Any, preload: list[str], preload_argv: list[Any]) -> W
 
 
 class Worker(distributed.Worker):
-    """What get_worker returns."""
+    """The worker object returned by `get_worker`."""
 
     ending = False
-    follows_tasks = False  # a plugin wants to know their transitions
+    follows_tasks = False  # a plugin subscribes to task transitions
 
     def __init__(self, process: Any, preload: list[str], preload_argv: list[Any]) -> None:
         self.process = process
         worker = process.request("identity")
         directory = process.welcome["local_directory"]
-        IOLoop.current().profile = deque()  # else Dask starts a thread that watches the event loop
+        IOLoop.current().profile = deque()  # keeps Dask from starting a thread to profile the event loop
         super().__init__(
             process.welcome["scheduler"], name=process.welcome["name"], nthreads=process.welcome["threads"],
             contact_address=process.welcome["worker"], data={}, memory_limit=worker["memory_limit"], nanny=worker["nanny"] or None,
@@ -67,10 +68,10 @@ class Worker(distributed.Worker):
         self.show_tasks()
 
     def show_tasks(self) -> None:
-        """Have views of the process where Dask's workers keep results and tasks."""
+        """Replace the Dask worker's data and task collections with views of the process."""
         process = self.process
         self.memory_manager.data = self.state.data = Data(process, self.connection_args, self.transitions.ending)
-        this: Any = self  # the views have other types than what Dask keeps there
+        this: Any = self  # the views do not match the types of Dask's attributes
         this.active_threads = ChainMap(process.actor_calls, Transformed(process.running, lambda thread, run: run.key))
         this.state.tasks = ChainMap({}, TaskStates(process, self.transitions.tasks))
         this.state.available_resources = FreeResources(process, self.state.total_resources)
@@ -79,7 +80,7 @@ class Worker(distributed.Worker):
         this.state.executing, this.state.long_running = Running(process, seceded=False), Running(process, seceded=True)
 
     def use_directory(self, directory: str) -> None:
-        """Use the directory of the worker itself, and not one below it."""
+        """Use the Go worker's directory instead of the subdirectory that Dask created."""
         if self.local_directory != directory:
             with suppress(OSError):
                 os.rmdir(self.local_directory)
@@ -91,7 +92,7 @@ class Worker(distributed.Worker):
         self.ip = get_address_host(self.address)
         self.state.address = self.address
         setproctitle(f"dask worker [{self.address}]")
-        self.periodic_callbacks.clear()  # the worker in Go does what these are for
+        self.periodic_callbacks.clear()  # the Go worker does this work
         self.periodic_callbacks["metrics"] = PeriodicCallback(self.send_metrics, METRICS_INTERVAL)
         await self.preloads.start()
         await self.plugin_add(ShufflePlugin(), name="shuffle")
@@ -99,11 +100,11 @@ class Worker(distributed.Worker):
         return self
 
     def registration(self) -> dict[str, Any]:
-        """Return what preloads may have changed of the registration."""
+        """Return the registration fields that preloads may have changed."""
         return {"resources": self.state.total_resources, "extra": self.wait_for(self.get_startup_information())}
 
     def wait_for(self, coroutine: Coroutine[Any, Any, Any], timeout: float | None = None) -> Any:
-        """Return the result of a coroutine, in another thread than that of the event loop."""
+        """Run a coroutine on the event loop and return its result. Do not call this from the event loop."""
         return asyncio.run_coroutine_threadsafe(coroutine, self.loop.asyncio_loop).result(timeout)
 
     @property
@@ -112,12 +113,12 @@ class Worker(distributed.Worker):
 
     @property
     def listener(self) -> Any:
-        """The addresses of the listener in Go."""
+        """The addresses of the Go worker's listener."""
         return SimpleNamespace(listen_address=self.listen_address, contact_address=self.address)
 
     @property
     def status(self) -> Status:
-        """That of the worker in Go, between the start and the end of this one."""
+        """The status of the Go worker while this object is running, and its own status otherwise."""
         return Status[self.process.status] if self._status == Status.running and not self.ending else self._status
 
     @status.setter
@@ -128,7 +129,7 @@ class Worker(distributed.Worker):
             self._status = status
 
     def update_data(self, data: dict[Any, object], stimulus_id: str | None = None) -> dict[str, Any]:
-        """Store what a task scatters."""
+        """Store data scattered by a task."""
         return {"nbytes": {key: self.process.scatter(key, value) for key, value in data.items()}, "status": "OK"}
 
     async def set_resources(self, **resources: float) -> None:
@@ -137,7 +138,7 @@ class Worker(distributed.Worker):
         await self.scheduler.set_resources(resources=self.state.total_resources, worker=self.address)
 
     async def send_metrics(self) -> None:
-        """Give the worker in Go the results of the functions that plugins and preloads have added to metrics."""
+        """Evaluate the custom metrics added by plugins and preloads, and send them to the Go worker."""
         figures = {}
         for name, metric in list(self.metrics.items()):
             with suppress(Exception):  # as in Dask
@@ -152,31 +153,31 @@ class Worker(distributed.Worker):
         return dict(self.process.profile.counts(start, stop))
 
     def log_event(self, topic: str | Collection[str], msg: Any) -> None:
-        """Publish an event. Clients get it before the result of the task that calls this."""
-        if self.ending:  # the process no longer reads answers
+        """Publish an event. Clients receive it before the result of the calling task."""
+        if self.ending:  # the process no longer reads replies
             return
         try:
             msgpack.packb(msg)
         except Exception:
             raise TypeError(f"Message must be msgpack serializable. Got {type(msg)=} instead.") from None
-        if isinstance(msg, dict) and topic != self.address:  # as Dask's scheduler does it
+        if isinstance(msg, dict) and topic != self.address:  # Dask's scheduler adds this field too
             msg = {**msg, "worker": self.address}
-        with suppress(RuntimeError):  # like Dask when there is no scheduler at the moment
+        with suppress(RuntimeError):  # like Dask, drop the event while the scheduler is unreachable
             self.process.request("log-event", {"topic": topic if isinstance(topic, str) else list(topic), "msg": msg})
 
     def batched_send(self, msg: dict[str, Any]) -> None:
-        """Send a message about the state of tasks or of the worker to the scheduler. The worker in Go does that."""
+        """Do nothing: the Go worker reports task and worker state to the scheduler."""
 
     def handle_stimulus(self, *stims: Any) -> None:
-        """Change the state of tasks. The worker in Go knows already which ones have seceded."""
+        """Handle state machine events, except SecedeEvent, which the Go worker already knows about."""
         super().handle_stimulus(*(s for s in stims if not isinstance(s, SecedeEvent)))
 
     def execute_in(self, name: str, key: Any, task: Any, inputs: dict[Any, Any]) -> Any:
-        """Run a task in one of the executors, and return its result."""
+        """Run a task in the named executor and return its result."""
         if name not in self.executors:
             raise ValueError(f"Invalid executor {name!r}; expected one of: {sorted(self.executors)}")
         executor = self.executors[name]
-        if "ThreadPoolExecutor" not in str(type(executor)):  # by which Dask knows that the task stays in this process
+        if "ThreadPoolExecutor" not in str(type(executor)):  # Dask's test for whether the task stays in this process
             return executor.submit(task, inputs).result()
 
         def call() -> Any:
@@ -196,7 +197,7 @@ class Worker(distributed.Worker):
         return answer
 
     def find_followers(self) -> None:
-        """Have the worker in Go report the transitions of tasks as long as a plugin wants to know them."""
+        """Subscribe to the Go worker's task transitions only while a plugin needs them."""
         follows = any(map(wants_transitions, self.plugins.values()))
         if follows != self.follows_tasks and not self.ending:
             self.follows_tasks = follows
@@ -204,15 +205,15 @@ class Worker(distributed.Worker):
             self.process.request("change-worker", {"transitions": follows})
 
     async def close(self, *args: Any, nanny: bool = True, reason: str = "worker-close", **kwargs: Any) -> str | None:
-        """End the worker in Go, which then ends this process."""
-        with suppress(OSError):  # the worker may end before it answers
+        """Shut down the Go worker, which in turn stops this process."""
+        with suppress(OSError):  # the worker may exit before it replies
             if nanny and self.nanny:
                 await self.rpc(self.nanny).close_gracefully(reason=reason)
             await self.rpc(self.address).terminate(reason=reason)
         return "OK"
 
     def end(self, timeout: float) -> None:
-        """Tear down the plugins, and close the client of tasks."""
+        """Tear down the plugins and close the client used by tasks."""
         self.ending = True
         with suppress(TimeoutError, FutureTimeout):
             self.wait_for(super().close(timeout=timeout, executor_wait=False, nanny=False, reason="the process ends"), timeout)

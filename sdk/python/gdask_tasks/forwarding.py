@@ -1,4 +1,4 @@
-"""Answers messages of Dask's protocol that the worker in Go has passed on."""
+"""Handle Dask protocol messages forwarded by the Go worker."""
 
 from __future__ import annotations
 
@@ -14,24 +14,24 @@ from distributed.versions import get_versions
 
 from gdask_tasks import startup
 
-UNCOMPRESSED = {"compression": None}  # messages stay on this machine until the worker sends them
+UNCOMPRESSED = {"compression": None}  # replies only go to the local Go worker, which sends them on
 
-# Messages without an answer, which matter only if there is a distributed.Worker.
+# One-way messages, which are ignored unless the distributed.Worker has been created.
 NOTICES: dict[str, Callable[[Any, dict[str, Any]], None]] = {
     "shuffle-fail": lambda worker, message: worker.stream_handlers["shuffle-fail"](**message),
-    "remove-worker": lambda worker, message: worker.rpc.remove(message["worker"]),  # else shards for it would wait for a timeout
+    "remove-worker": lambda worker, message: worker.rpc.remove(message["worker"]),  # otherwise shard transfers to it would time out
     "gdask-scheduler-lost": lambda worker, message: worker.extensions["shuffle"].shuffle_runs.fail_all(),
 }
 
 
 class PassedOn(Comm):
-    """A connection with a single message, to which the answer is kept."""
+    """An in-memory comm that delivers one message and captures the reply."""
 
     def __init__(self, message: dict[str, Any], peer: str) -> None:
         super().__init__()
         self.message: dict[str, Any] | None = message
         self.peer = peer
-        self.answer: Future[tuple[Any, Any]] = Future()  # with the serializers for it
+        self.answer: Future[tuple[Any, Any]] = Future()  # (reply, serializers)
 
     async def read(self, deserializers: Any = None) -> dict[str, Any]:
         message, self.message = self.message, None
@@ -69,9 +69,9 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
         return encode(error_message(e, status="uncaught-error"))
     if message["op"] == "gdask-start":
         return encode(startup.start(worker, list(message["preload"] or ()), list(message["preload_argv"] or ())))
-    if message["op"] == "versions":  # needs no worker
+    if message["op"] == "versions":  # does not need the distributed.Worker
         return encode(get_versions(message.get("packages")))
-    if message["op"] == "gdask-ping":  # is for the event loop, which refreshes the leases of locks
+    if message["op"] == "gdask-ping":  # probes the event loop, which refreshes lock leases
         worker.process.trimmer.look()
         return encode(worker.made and worker.made.wait_for(asyncio.sleep(0)))
     if message["op"] == "worker-status-change":

@@ -1,4 +1,4 @@
-"""The process that runs the tasks of Dask's clients for a worker in Go."""
+"""The process that runs tasks from Dask clients for a Go worker."""
 
 from __future__ import annotations
 
@@ -31,28 +31,28 @@ from .profiles import Profile, call_stacks
 from .runs import Run, TaskThread
 from .values import Actors, Values
 
-LOST_PATIENCE = 2.0  # seconds for tasks to end when the worker has ended
+LOST_PATIENCE = 2.0  # seconds to let running tasks finish after the worker exits
 
-FORWARDED = ("forward", "plugin-add", "plugin-remove")  # requests whose body is a message of Dask's protocol
+FORWARDED = ("forward", "plugin-add", "plugin-remove")  # requests whose body is a Dask protocol message
 
-MOST_CANCELLED = 10_000  # runs to remember that were cancelled before they arrived
+MOST_CANCELLED = 10_000  # limit on remembered runs that were cancelled before they arrived
 
 
 class Process:
-    """Has the threads that run tasks, and the values that stay here."""
+    """The task threads of this process, and the values they keep in memory."""
 
     def __init__(self, path: str, token: str, program: LocalProgram | None = None) -> None:
         self.path, self.token, self.program = path, token, program
         self.welcome: dict[str, Any] = {}
         self.values = Values()
         self.actors = Actors(self.values)
-        self.shares_memory = False  # the worker can read it
-        self.running: dict[int, Run] = {}  # by thread
-        self.cancelled: dict[int, str] = {}  # causes of runs that have not begun
-        self.groups: queue.SimpleQueue = queue.SimpleQueue()  # messages with several runs, see watch_groups
-        self.actor_calls: dict[int, str] = {}  # names of the methods that run, by thread
+        self.shares_memory = False  # the worker can read this process's shared memory
+        self.running: dict[int, Run] = {}  # by thread ID
+        self.cancelled: dict[int, str] = {}  # cancellation causes of runs that have not started
+        self.groups: queue.SimpleQueue = queue.SimpleQueue()  # batches of several runs; see watch_groups
+        self.actor_calls: dict[int, str] = {}  # names of running actor methods, by thread ID
         self.trimmer = memory.Trimmer()
-        self.status = "running"  # of the worker
+        self.status = "running"  # status of the Go worker
         self.profile = Profile(self.work)
         self.operations = {
             "call_stack": lambda request: call_stacks(self.work(), request or {}),
@@ -60,19 +60,19 @@ class Process:
             "collect-garbage": collect_garbage,
             "transitions": lambda changes: taskworker.transitions(self, changes),
         }
-        self.own_handles = itertools.count(1 << 62)  # which the worker never reaches
+        self.own_handles = itertools.count(1 << 62)  # far above any handle that the worker assigns
         self.request_ids = itertools.count(1)
         self.answers: dict[int, concurrent.futures.Future] = {}
         self.loop_lock = threading.Lock()
         self.loop: asyncio.AbstractEventLoop | None = None
 
-    # What tasks and taskworker.py use, see the package's own description.
+    # API for tasks and taskworker.py, documented in the package docstring
 
     def current_run(self) -> Run | None:
         return self.running.get(threading.get_ident())
 
     def work(self) -> dict[int, Any]:
-        """Return the keys of the tasks, and the names of the actors' methods, that threads are busy with."""
+        """Return the task key or actor method name that each busy thread is running."""
         return {thread: run.key for thread, run in list(self.running.items())} | self.actor_calls
 
     def request(self, op: str, body: Any = None, run: int | None = None) -> Any:
@@ -94,17 +94,17 @@ class Process:
         run.thread.give_back()
 
     def event_loop(self) -> asyncio.AbstractEventLoop:
-        """Return the loop in which tasks run that are coroutines. It is in a thread of its own."""
+        """Return the event loop for coroutine tasks, which runs in a dedicated thread."""
         with self.loop_lock:
             if self.loop is None:
                 self.loop = asyncio.new_event_loop()
                 start_thread(self.loop.run_forever)
             return self.loop
 
-    # Messages of the worker.
+    # Messages from the worker
 
     def serve(self) -> None:
-        """Serve the worker until it stops this process or is gone."""
+        """Serve the worker until it stops this process or disconnects."""
         self.control = self.connect({
             "connection": "control", "version": VERSION, "oldest_version": VERSION, "pid": os.getpid(), "language": "python",
             "functions": [{"name": "dask", "signature": "all functions of Dask's clients"}], "max_runs": 0,
@@ -128,7 +128,7 @@ class Process:
         if self.program:
             self.program.started(welcome)
         else:
-            for name in ("distributed", "tornado", "bokeh"):  # their own handlers write text
+            for name in ("distributed", "tornado", "bokeh"):  # their default handlers write unstructured text
                 logging.getLogger(name).handlers.clear()
                 logging.getLogger(name).propagate = True
             log_to_worker(welcome.get("log_level") or "info")
@@ -150,11 +150,11 @@ class Process:
             start_thread(TaskThread(self).serve)
 
     def handle(self, connection: messages.Connection, message: dict) -> None:
-        """Do what may come over any connection."""
+        """Handle the message fields that are valid on any connection."""
         for handle in message.get("release") or ():
             self.values.release(handle)
         for cancel in message.get("cancel") or ():
-            self.cancelled[cancel["run"]] = cancel["cause"]  # functions that have begun go on, as with Dask's workers
+            self.cancelled[cancel["run"]] = cancel["cause"]  # as in Dask, running tasks are not interrupted
             if len(self.cancelled) > MOST_CANCELLED:
                 self.cancelled.pop(next(iter(self.cancelled)), None)
         if message.get("no_files"):
@@ -167,12 +167,12 @@ class Process:
             arguments = request, message["frames"], message.get("files_lost")
             if request["id"]:
                 start_thread(self.answer, *arguments)
-            else:  # it gets no answer and is done before what comes next
+            else:  # one-way request: handle it before the next message
                 self.answer(*arguments)
         if message.get("answer"):
             self.receive_answer(message["answer"])
         if message.get("stop"):
-            start_thread(self.stop, message["stop"]["patience"])  # which may have questions for the worker
+            start_thread(self.stop, message["stop"]["patience"])  # shutdown may send requests to the worker
 
     def receive_answer(self, answer: dict) -> None:
         future = self.answers.pop(answer["id"], None)
@@ -182,7 +182,7 @@ class Process:
             future.set_result(answer.get("body"))
 
     def answer(self, request: dict, frames: list, files_lost: bool) -> None:
-        """Answer a request of the worker, in a thread of its own: some take long."""
+        """Handle a request from the worker. Some are slow, so those that expect a reply get their own thread."""
         message = messages.Message()
         try:
             if files_lost:
@@ -200,7 +200,7 @@ class Process:
             self.control.send_encoded(message)
 
     def answer_forwarded(self, message: messages.Message, request: dict, frames: list) -> Any:
-        """Return the answer to a message of Dask's protocol: its frames, or a map for the worker to read."""
+        """Return the reply to a Dask protocol message, either as frames or as a map that the worker can read."""
         place = request["body"][messages.SERIALIZED]
         answer = taskworker.forward(self, frames[place + 1 :])
         if request["op"] == "forward":
@@ -209,60 +209,61 @@ class Process:
         return messages.unpack(answer[0])
 
     def watch_groups(self) -> None:
-        """Have runs given back that wait for long behind others of the same message."""
+        """Return runs to the worker when they have waited too long behind others in their batch."""
         while True:
             thread, group, deadline = self.groups.get()
             time.sleep(max(0.0, deadline - time.monotonic()))
             thread.give_back(group)
 
     def stop(self, patience: float) -> None:
-        """End the process when no task runs, or after so many seconds."""
+        """Exit once no tasks are running, or after `patience` seconds."""
         deadline = time.monotonic() + patience
         while self.running and time.monotonic() < deadline:
             time.sleep(0.01)
         taskworker.stop(self, max(0.1, deadline - time.monotonic()))
-        # Python would now free its memory piece by piece, for which large libraries take a third of a second.
+        # Skip interpreter finalization, which takes a third of a second with large
+        # libraries loaded.
         atexit._run_exitfuncs()
         sys.stdout.flush()
         sys.stderr.flush()
         os._exit(0)
 
-    # Values.
+    # Values
 
     def keep_inputs(self, runs: tuple, frames: list) -> None:
-        """Keep the values that came for several runs, also if the first of these does not begin."""
+        """Store the inputs of a batch up front, because later runs need them even if the first never starts."""
         for run in runs:
             for i in run.get("inputs") or ():
                 if i.get("handle") and "value" in i:
                     self.values.add(i["handle"], i["key"], messages.Arrived(i["value"], frames))
 
     def keep(self, run: Run, value: Any) -> None:
-        """Keep the result of a run until the worker releases it."""
+        """Store the result of a run until the worker releases it."""
         self.values.add(run.id, run.key, value)
         if run.is_actor:
             self.values.actors.add(run.id)
 
     def scatter(self, key: Any, value: Any) -> int:
-        """Give the worker a value that stays here, and return its size."""
+        """Register a value in this process with the worker, and return its size."""
         handle, nbytes = next(self.own_handles), safe_sizeof(value)
         self.values.add(handle, key, value)
         self.request("scatter", {"key": key, "type": typename(type(value)), "nbytes": nbytes}, run=handle)
         return nbytes
 
     def input_of(self, handle: int) -> Any:
-        """Return a value as other tasks and clients get it. Actors stay here, and their methods are called by messages."""
+        """Return a value as other tasks and clients see it. Actors stay here and are represented by a proxy."""
         value = self.values.get_handle(handle)
         return taskworker.actor(self, self.values.keys_of[handle], value) if handle in self.values.actors else value
 
     def encode_values(self, get: dict) -> messages.Message:
-        """Return the answer to a message that asks for values."""
+        """Return the reply to a request for values."""
         context = {"sender": {"address": self.welcome["worker"]}, "recipient": {"address": get.get("recipient")}}
         message = messages.Message(get.get("serializers"), context)
         exact, encoded = get.get("exact", False), []
         for handle in get["get"]:
             count = len(message.frames)
             try:
-                moves = self.shares_memory and not exact and handle not in self.values.actors  # exact ones go to disk
+                moves = self.shares_memory and not exact and handle not in self.values.actors  # exact values are being spilled
                 replace = functools.partial(self.values.replace, handle) if moves else None
                 encoded.append({"value": message.value(self.input_of(handle), exact, replace)})
             except Exception as e:
@@ -270,17 +271,17 @@ class Process:
                 encoded.append({"error": text_of(e)})
         return message.pack({"values": encoded})
 
-    # Tasks.
+    # Tasks
 
     def call(self, run: Run) -> Any:
-        """Call the function of a task and return its result."""
+        """Call a task's function and return its result."""
         task = messages.load_value(run._message["call"], run._frames)
         inputs = {}
         for i in run._message.get("inputs") or ():
             handle = i.get("handle")
             inputs[i["key"]] = self.input_of(handle) if handle else messages.load_value(i.get("value"), run._frames)
         annotations = run.annotations if run._message.get("annotations") else None
-        if annotations and "span" in annotations:  # tasks that this one submits belong to the same span
+        if annotations and "span" in annotations:  # tasks submitted by this one join its span
             with dask.annotate(span=annotations["span"]):
                 return self.execute(task, inputs, annotations)
         return self.execute(task, inputs, annotations)

@@ -1,6 +1,7 @@
-"""Makes this process like one that Dask's nannies start for a program on this machine.
+"""Set up this process like a worker process that a Dask nanny spawns for a local program.
 
-The cluster managers of the Python package ask for that; gdask/pythonworker.py writes what is read here.
+The cluster managers in the gdask package request this. gdask/pythonworker.py writes the description
+that this module reads.
 """
 
 from __future__ import annotations
@@ -21,15 +22,18 @@ VARIABLE = "GDASK_PYTHON_WORKER_PROGRAM"
 
 
 class LocalProgram:
-    """The program whose cluster has started the worker."""
+    """The program whose cluster started the worker."""
 
     def __init__(self, description: str) -> None:
         self.described = json.loads(description)
         self.files = {name: file[0] for name, file in self.described["files"].items() if is_inherited(*file)}
-        self.log = os.fdopen(os.dup(2), "w", encoding="utf-8")  # which the worker reads
+        self.log = os.fdopen(os.dup(2), "w", encoding="utf-8")  # read by the Go worker
 
     def imitate(self) -> None:
-        """Take the output, the modules and the configuration of the program. Its main module runs, so this is for the main thread."""
+        """Adopt the program's output streams, module path and configuration.
+
+        This runs the program's main module, so it must be called from the main thread.
+        """
         for name, number in (("stdout", 1), ("stderr", 2)):
             if name in self.files:
                 os.dup2(self.files[name], number)
@@ -39,40 +43,42 @@ class LocalProgram:
             self.import_main()
             self.take_config()
         except BaseException:
-            os.dup2(self.log.fileno(), 2)  # so that the worker can say why it has not started
+            os.dup2(self.log.fileno(), 2)  # lets the worker report why it failed to start
             raise
 
     def take_path(self) -> None:
-        """Search modules where the program does. Processes that tasks start get the program's own PYTHONPATH."""
+        """Use the program's `sys.path`, and restore its PYTHONPATH for subprocesses of tasks."""
         path = self.described["path"]
         sys.path[:] = [*(directory for directory in sys.path if directory not in path), *path]
         for_worker, of_program = self.described["pythonpath"]
-        if os.environ.get("PYTHONPATH") == for_worker:  # else a nanny plugin has set it
+        if os.environ.get("PYTHONPATH") == for_worker:  # otherwise a nanny plugin changed it
             del os.environ["PYTHONPATH"]
             os.environ.update({} if of_program is None else {"PYTHONPATH": of_program})
 
     def import_main(self) -> None:
-        """Run the top of the program's main module: tasks may rely on what it imports and sets, such as accessors of pandas."""
+        """Import the program's main module. Tasks may rely on its side effects, such as pandas accessors."""
         if not self.described["main"]:
             return
         from multiprocessing import process, spawn
 
         this: Any = process.current_process()
-        this._inheriting = True  # a program without `if __name__ == "__main__"` gets Python's error, and starts no clusters without end
+        # A program without an `if __name__ == "__main__"` guard gets the usual
+        # multiprocessing error instead of starting clusters recursively.
+        this._inheriting = True
         try:
             spawn.prepare(self.described["main"])
         finally:
             del this._inheriting
 
     def take_config(self) -> None:
-        """Set what dask.config has in the program."""
+        """Apply the program's `dask.config`."""
         import dask.config
 
         for pickled in self.described["config"]:
             dask.config.update(dask.config.config, pickle.loads(base64.b64decode(pickled)))
 
     def started(self, welcome: Mapping[str, Any]) -> None:
-        """Send Dask's log to the worker, and tell the program where its tasks run now. Other loggers are the program's own affair."""
+        """Route Dask's logs to the worker, and report this process to the program. Other loggers are left alone."""
         handler = logging.StreamHandler(self.log)
         handler.setFormatter(WorkerFormat())
         for name in ("distributed", "tornado", "bokeh"):
@@ -86,7 +92,10 @@ class LocalProgram:
 
 
 def is_inherited(number: int, device: int, inode: int) -> bool:
-    """Whether a file descriptor is still the one that the program has handed on. A script that starts Python may have closed it."""
+    """Return whether a descriptor still refers to the file that the program passed.
+
+    A wrapper script that starts Python may have closed it.
+    """
     with suppress(OSError):
         found = os.fstat(number)
         return (found.st_dev, found.st_ino) == (device, inode)
@@ -94,6 +103,6 @@ def is_inherited(number: int, device: int, inode: int) -> bool:
 
 
 def find() -> LocalProgram | None:
-    """Return the program, if the worker has one."""
+    """Return the program that started the worker, if any."""
     description = os.environ.pop(VARIABLE, "")
     return LocalProgram(description) if description else None

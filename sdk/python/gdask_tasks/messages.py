@@ -1,7 +1,7 @@
-"""Messages between this process and its worker, and the values in them.
+"""Messages between this process and its worker, and the values they carry.
 
-They have the form of gdask_program's. Values are in the frames of Dask's own serialization, which all of Dask's clients
-and workers read.
+The message format is the same as in gdask_program. Values use Dask's serialization, so any Dask
+client or worker can read them.
 """
 
 from __future__ import annotations
@@ -22,20 +22,21 @@ from .serializing import as_bytes, frames_of, move
 
 SERIALIZED, PICKLED = "__Serialized__", "__Pickled__"
 
-PLAIN = frozenset((type(None), bool, int, float, str, bytes))  # that msgpack says wholly
-LONGEST_PLAIN = 1000  # characters or bytes; longer ones are not copied with each message
+PLAIN = frozenset((type(None), bool, int, float, str, bytes))  # types that msgpack represents exactly
+LONGEST_PLAIN = 1000  # characters or bytes; longer values are not inlined in messages
 
 
-# Held while a task or a value is decoded, which may import modules. Modules that import each other fail when two threads begin
-# with them at the same time. Dask's workers decode everything in one thread.
+# Held while decoding a task or value, which may import modules. Circular imports fail if
+# two threads start them concurrently. Dask workers avoid this by decoding everything in
+# one thread.
 decoding = threading.RLock()
 
 
 class Message:
-    """A message to the worker: what frame 0 says, and the frames behind it."""
+    """A message to the worker: the encoded frame 0, followed by payload frames."""
 
     def __init__(self, serializers: tuple[str, ...] | None = None, context: dict | None = None) -> None:
-        self.serializers, self.context = serializers, context  # for Dask's serialization of values
+        self.serializers, self.context = serializers, context  # passed to Dask's serialize
         self.out = b""
         self.frames: list = []
 
@@ -44,10 +45,11 @@ class Message:
         return self
 
     def value(self, value: Any, exact: bool = True, replace: Callable[[Any], None] | None = None) -> Any:
-        """Return what stands for a value in frame 0, and keep the frames that it needs.
+        """Add a value's frames to the message, and return its representation in frame 0.
 
-        Without exact, a value that cannot be sent is replaced by what raises an error where it is read, as in Dask.
-        With replace, the value may move to shared memory, and that function gets the new one.
+        If `exact` is false, a value that cannot be serialized is replaced by one that raises an
+        error when it is deserialized, as in Dask. If `replace` is given, the value may be moved to
+        shared memory, and `replace` is called with the moved value.
         """
         if is_plain(value):
             return value
@@ -67,7 +69,7 @@ class Message:
 
 
 def is_plain(value: Any) -> bool:
-    """Report whether a value travels as plain msgpack, which programs in all languages read."""
+    """Return whether a value is sent as plain msgpack, which programs in any language can read."""
     kind = type(value)
     if kind is int:
         return -1 << 63 <= value < 1 << 63
@@ -77,17 +79,17 @@ def is_plain(value: Any) -> bool:
 
 
 def unpack(data: bytes) -> Any:
-    """Return what msgpack says. Lists are tuples, since keys of tasks are."""
+    """Decode msgpack data. Arrays become tuples, because task keys are tuples."""
     return msgpack.unpackb(data, use_list=False, strict_map_key=False, unicode_errors="surrogateescape", timestamp=3)
 
 
 class Connection(frames.Connection):
-    """A connection of gdask_program whose messages are read by Dask's packages."""
+    """A gdask_program connection that decodes messages with msgpack and Dask."""
 
-    maps_privately = True  # Dask's tasks may write into their inputs
+    maps_privately = True  # Dask tasks may modify their inputs
 
     def receive(self) -> dict | None:
-        """Return the next message, or None at the end. Its field "frames" has what its placeholders point to."""
+        """Return the next message, or None at EOF. Its placeholders refer to the frames in its "frames" field."""
         parts = self.receive_frames()
         if parts is None:
             return None
@@ -99,7 +101,7 @@ class Connection(frames.Connection):
 
 
 class Arrived:
-    """A value that came in a message. It is decoded when a task needs it."""
+    """A received value that is not decoded until a task needs it."""
 
     def __init__(self, value: Any, parts: list) -> None:
         self.value, self.parts = value, parts
@@ -109,9 +111,9 @@ class Arrived:
 
 
 def load_value(value: Any, parts: list) -> Any:
-    """Return a value of a message with all that is in frames decoded."""
+    """Return a value from a message, with its placeholders replaced by the decoded frames."""
     kind = type(value)
-    if kind is tuple:  # a list: Python's own tuples are in frames
+    if kind is tuple:  # a list; real tuples are sent in frames
         return [load_value(item, parts) for item in value]
     if kind is not dict:
         return value
@@ -127,7 +129,7 @@ def load_value(value: Any, parts: list) -> Any:
 def load_serialized(parts: list, place: int) -> Any:
     header = msgpack.unpackb(parts[place], object_hook=msgpack_decode_default, use_list=False, strict_map_key=False)
     own = parts[place + 1 : place + 1 + header["num-sub-frames"]]
-    if header.get("serializer") == "gdask":  # of a function of a program
+    if header.get("serializer") == "gdask":  # produced by a program's function
         if header["type"] == "msgpack":
             return load_value(unpack(own[0]), own[1:])
         value = Framed(parts, place).load()
@@ -139,7 +141,7 @@ def load_serialized(parts: list, place: int) -> Any:
 
 
 def load_pickled(parts: list, place: int) -> Any:
-    """Return what a scheduler or client of Dask has pickled, such as a task."""
+    """Unpickle an object, such as a task, that a Dask scheduler or client pickled."""
     header = msgpack.unpackb(parts[place])
     count = header["num-sub-frames"]
     if not count:
@@ -148,6 +150,6 @@ def load_pickled(parts: list, place: int) -> Any:
     own = parts[place + 1 : place + 1 + count]
     if any(header.get("compression") or ()):
         own = decompress(header, own)
-    buffers = [bytearray(part) for part in own]  # functions may write into their arguments
+    buffers = [bytearray(part) for part in own]  # functions may modify their arguments
     with decoding:
         return pickle.loads(header["pickled-obj"], buffers=buffers)

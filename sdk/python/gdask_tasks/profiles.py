@@ -1,4 +1,4 @@
-"""Where the tasks of all threads are, at the moment and over time."""
+"""Call stacks and statistical profiles of the running tasks."""
 
 from __future__ import annotations
 
@@ -14,31 +14,31 @@ from gdask_program import profile
 
 from .results import of_task
 
-IDLE = 0.25  # seconds between two looks while no task runs
+IDLE = 0.25  # seconds between samples while no task is running
 
 
 class Profile(profile.Profile):
-    """Samples of what all threads do while they run tasks or methods of actors."""
+    """Stack samples of all threads that are running tasks or actor methods."""
 
     def __init__(self, work: Callable[[], dict[int, Any]]) -> None:
         super().__init__(lambda: None)
-        self.work = work  # returns keys by thread
+        self.work = work  # returns task keys by thread ID
 
     def record(self, interval: float) -> None:
-        """Take samples for ever."""
+        """Take a sample every `interval` seconds. Never returns."""
         while True:
             time.sleep(interval if self.work() else IDLE)
             self.sample()
 
     def sample(self) -> None:
-        """Look at the threads once. Their frames, which refer to values, are gone after the call."""
+        """Take one sample. Stack frames keep values alive, so none are retained after the call."""
         work = self.work()
         for thread, frame in sys._current_frames().items():
             if thread in work:
                 self.add(profile.prefix_of(work[thread]), frame)
 
     def counts(self, start: float, stop: float | None) -> dict[str, Any]:
-        """Answer the operation profile_metadata of Dask: how many samples each second has, in all and by kind of task."""
+        """Handle Dask's profile_metadata operation: samples per second, in total and by task prefix."""
         seconds: defaultdict[int, Counter[str]] = defaultdict(Counter)
         for at, prefix, _ in list(self.samples):
             if start < at < (stop or math.inf):
@@ -52,7 +52,7 @@ class Profile(profile.Profile):
 
 
 def call_stacks(work: dict[int, Any], request: dict[str, Any]) -> dict[Any, list[str]]:
-    """Answer the operation call_stack of Dask."""
+    """Handle Dask's call_stack operation."""
     keys = request.get("keys")
     frames = sys._current_frames()
     stacks = {}

@@ -1,4 +1,4 @@
-"""Tells the worker how far a thread has come, for when this process has died or a task holds the interpreter lock."""
+"""Record a thread's progress where the worker can read it even if this process dies or a task holds the GIL."""
 
 from __future__ import annotations
 
@@ -9,16 +9,17 @@ from typing import Any
 
 import msgpack
 
-# The layout of the file, which CONTRACT.md in sdk/programhost describes. It begins with three numbers.
+# The file layout is specified in sdk/programhost/CONTRACT.md. The file starts with three
+# integers.
 BEGUN, WITHDRAWN, RESULTS_SIZE = range(3)
 KEY_AT, RESULTS_AT, SIZE = 24, 4096, 32768
 
 NO_TASK = msgpack.packb(None)
-UNKNOWN = b"\xc1"  # which msgpack never uses: the worker then blames all of its tasks
+UNKNOWN = b"\xc1"  # invalid in msgpack; makes the worker suspect all of its tasks
 
 
 class ProgressFile:
-    """The file of one thread. It is mapped, so that writing takes no system call."""
+    """The progress file of one thread. It is memory-mapped so that writes need no system call."""
 
     def __init__(self, local_directory: str) -> None:
         self.pack = msgpack.Packer(unicode_errors="surrogateescape").pack
@@ -29,15 +30,15 @@ class ProgressFile:
             os.makedirs(directory, exist_ok=True)
             descriptor, path = tempfile.mkstemp(dir=directory)
             with open(descriptor, "r+b") as f:
-                f.write(bytes(KEY_AT).ljust(SIZE, NO_TASK))  # on a full disk, the first write to an empty page would end the process
+                f.write(bytes(KEY_AT).ljust(SIZE, NO_TASK))  # on a full disk, writing to a sparse page would crash the process
                 f.flush()
                 self.memory, self.path = mmap.mmap(f.fileno(), SIZE), path
         except OSError:
-            pass  # tasks can run without it
+            pass  # tasks can run without the file
         self.numbers = memoryview(self.memory)[:KEY_AT].cast("Q")
 
     def begin(self, run: int, key: Any) -> bool:
-        """Note that a run begins. False if it must not, because the worker has withdrawn it."""
+        """Record that a run is starting. Return False if the worker has withdrawn it."""
         self.numbers[BEGUN] = run
         packed = self.pack(key)
         if len(packed) > RESULTS_AT - KEY_AT:
@@ -51,7 +52,7 @@ class ProgressFile:
         self.memory[KEY_AT : KEY_AT + 1] = NO_TASK
 
     def add_result(self, packed: bytes) -> bool:
-        """Keep a result that is not sent yet. False if there is no room for it."""
+        """Record a result that has not been sent yet. Return False if it does not fit."""
         at = RESULTS_AT + self.numbers[RESULTS_SIZE]
         if at + len(packed) > SIZE:
             return False

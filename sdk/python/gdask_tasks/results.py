@@ -1,4 +1,4 @@
-"""What the worker is told of a task that has ended."""
+"""Build the results that are reported to the worker when a task finishes or fails."""
 
 from __future__ import annotations
 
@@ -29,26 +29,26 @@ from . import messages
 if TYPE_CHECKING:
     from .runs import Run
 
-_classes: dict[type, tuple[str, bytes]] = {}  # names and pickles of the classes that results have
+_classes: dict[type, tuple[str, bytes]] = {}  # cached names and pickles of result types
 
 
 def class_of(value: Any) -> tuple[str, bytes]:
-    """Return the name of a value's class, and its pickle, for clients that show them."""
+    """Return the name and the pickle of a value's type, which clients display."""
     kind = type(value)
     found = _classes.get(kind)
     if found is None:
         try:
             pickled = dask_pickle.dumps(kind)
-        except Exception:  # of a class that exists in this process alone
+        except Exception:  # the class exists only in this process
             pickled = dask_pickle.dumps(object)
         found = typename(kind), pickled
-        if "__main__" not in kind.__module__:  # classes of clients come anew with each function
+        if "__main__" not in kind.__module__:  # classes from a client's __main__ are recreated with each function
             _classes[kind] = found
     return found
 
 
 def describe(run: Run, value: Any, start: int, memory_target: float) -> dict:
-    """Return the result of a run that has returned a value. It is kept here unless it is in the result."""
+    """Return the result of a successful run. The value is either included or marked as kept in this process."""
     stop = time.time_ns()
     name, pickled_class = class_of(value)
     result = {"run": run.id, "type": name, "class": pickled_class, "start": start, "stop": stop, "nbytes": safe_sizeof(value)}
@@ -68,7 +68,7 @@ def describe(run: Run, value: Any, start: int, memory_target: float) -> dict:
 
 
 def check_spillable(key: Any, value: Any) -> None:
-    """Raise Dask's error if a value cannot go to disk."""
+    """Raise Dask's PickleError if a value cannot be spilled to disk."""
     try:
         serialize(value, on_error="raise")
     except Exception as e:
@@ -79,29 +79,29 @@ OWN_FILES = (os.path.dirname(__file__) + os.sep, os.path.join("dask", "_task_spe
 
 
 def of_task(stack: list, file_of: Any) -> list:
-    """Return the part of a stack, with the outermost call first, that begins with the function of a task.
+    """Trim a stack, ordered outermost call first, so that it starts at the task's function.
 
-    That is the call of the function if it is not in Python.
+    If the function is not written in Python, return the frame that calls it.
     """
 
     def leads_to_task(call: Any) -> bool:
-        return is_internal(file_of(call)) or file_of(call) == distributed.worker.__file__  # which calls the methods of actors
+        return is_internal(file_of(call)) or file_of(call) == distributed.worker.__file__  # calls actor methods
 
     first = next((i for i, call in enumerate(stack) if leads_to_task(call)), 0)
     return list(dropwhile(leads_to_task, stack[first:])) or stack[-1:]
 
 
 def is_internal(file: str) -> bool:
-    """Report whether a file leads to the function of a task, and is not a part of it."""
+    """Return whether a file belongs to the machinery that calls a task's function."""
     return file.startswith(OWN_FILES[0]) or OWN_FILES[1] in file
 
 
 def describe_error(run: int, error: BaseException, start: int) -> dict:
-    """Return the result of a run that has raised an exception. This must be called where that is handled."""
+    """Return the result of a run that raised an exception. Must be called from the except block."""
     result: dict = {"run": run, "start": start, "stop": time.time_ns()}
     if isinstance(error, Reschedule):
         return {**result, "outcome": "reschedule"}
-    if isinstance(error, (SystemExit, KeyboardInterrupt)):  # which would end the client
+    if isinstance(error, (SystemExit, KeyboardInterrupt)):  # re-raising these would exit the client
         error = RuntimeError(f"the task has raised {error!r}").with_traceback(error.__traceback__)
     message = error_message(error)
     traceback = error.__traceback__
@@ -111,7 +111,7 @@ def describe_error(run: int, error: BaseException, start: int) -> dict:
     try:
         if len(pickled := dask_pickle.dumps(traceback)) <= dask.config.get("distributed.admin.max-error-length"):
             failure["pickled_traceback"] = pickled
-    except Exception:  # the text says where it happened
+    except Exception:  # the formatted traceback is still sent
         pass
     failure["traceback"] = "".join(format_tb(traceback))
     return {**result, "outcome": "failed", "failure": failure}

@@ -1,4 +1,4 @@
-"""Runs of tasks, in one thread for each work connection."""
+"""Run tasks, using one thread per work connection."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ from .progressfile import ProgressFile
 if TYPE_CHECKING:
     from .host import Process
 
-SHORT = 0.002  # seconds that a task may take if others are to wait behind it
-GIVE_BACK = 0.01  # seconds after which runs that have not begun are given back, since other threads or workers may be free
+SHORT = 0.002  # maximum seconds that a task may take for others to be queued behind it
+GIVE_BACK = 0.01  # seconds before unstarted runs are returned, since other threads or workers may be idle
 
-CONNECT_PAUSE = 0.1  # seconds between two attempts to connect while this process has too many open files
+CONNECT_PAUSE = 0.1  # seconds between connection attempts while this process is out of file descriptors
 
-RESULTS = msgpack.packb({"results": None})[:-1]  # how a message with results begins
-ARRAY = b"\xdd"  # msgpack's mark of a list whose length follows in four bytes
+RESULTS = msgpack.packb({"results": None})[:-1]  # encoded prefix of a results message
+ARRAY = b"\xdd"  # msgpack array32 marker, followed by a four-byte length
 
-MOST_KINDS = 10_000  # of short tasks that a thread remembers
+MOST_KINDS = 10_000  # limit on the short task prefixes that a thread remembers
 
 
 class Run:
-    """One run of a task."""
+    """One execution of a task."""
 
     __slots__ = ("id", "key", "start", "seceded", "thread", "_message", "_frames")
 
     def __init__(self, message: dict, frames: list, thread: TaskThread) -> None:
         self.id, self.key, self.thread = message["id"], message["key"], thread
-        self.start = 0.0  # seconds since 1970
+        self.start = 0.0  # Unix time
         self.seceded = False
         self._message, self._frames = message, frames
 
@@ -55,22 +55,22 @@ class Run:
 
 
 class TaskThread:
-    """Reads a work connection, and runs the tasks that come, one after the other."""
+    """A thread that reads tasks from a work connection and runs them sequentially."""
 
     def __init__(self, process: Process) -> None:
         self.process = process
-        self.group = 0  # number of the message whose runs are under way
-        self.waiting: deque = deque()  # runs of the message that have not begun
-        self.results: deque[bytes] = deque()  # that are ready and not sent
-        self.at_once = False  # whether each result is sent by itself, and not with those after it
+        self.group = 0  # sequence number of the current batch
+        self.waiting: deque = deque()  # runs in the batch that have not started
+        self.results: deque[bytes] = deque()  # encoded results not yet sent
+        self.at_once = False  # send each result immediately instead of batching
         self.sending = threading.Lock()
-        self.short_kinds: set[Any] = set()  # of tasks whose last run here was short
+        self.short_kinds: set[Any] = set()  # task prefixes whose last run on this thread was short
         self.memory_target = process.welcome.get("memory_target") or math.inf
         self.progress = ProgressFile(process.welcome["local_directory"])
-        self.pack = msgpack.Packer(unicode_errors="surrogatepass").pack  # only for this thread
+        self.pack = msgpack.Packer(unicode_errors="surrogatepass").pack  # not thread-safe
 
     def serve(self) -> None:
-        """Do what the worker asks, until it closes the connection."""
+        """Handle messages until the worker closes the connection."""
         threading.current_thread().name = f"{self.process.welcome['name']}-Dask-Default-Threads-{threading.get_native_id()}"
         self.connection = self.connect()
         while self.handle_next():
@@ -83,10 +83,10 @@ class TaskThread:
             except OSError as e:
                 if e.errno not in (errno.EMFILE, errno.ENFILE):
                     raise
-                time.sleep(CONNECT_PAUSE)  # the worker waits for the connection, and a task may close files
+                time.sleep(CONNECT_PAUSE)  # the worker keeps waiting, and a task may close files
 
     def handle_next(self) -> bool:
-        """Do what the next message says. Nothing refers to its values while the one after it is awaited."""
+        """Handle one message. This is a separate method so that its values are freed before the next receive."""
         message = self.connection.receive()
         if message is None:
             return False
@@ -108,11 +108,11 @@ class TaskThread:
         self.connection.send_encoded(message)
 
     def report(self, run: int, outcome: str) -> None:
-        """Add a result without a value to those that are ready. Another thread may call this."""
+        """Queue a result that has no value. Safe to call from any thread."""
         self.results.append(msgpack.packb({"run": run, "outcome": outcome}))
 
     def flush(self) -> None:
-        """Send the results that are ready."""
+        """Send the queued results."""
         with self.sending:
             ready = []
             while self.results:
@@ -131,12 +131,12 @@ class TaskThread:
             try:
                 message = self.waiting.popleft()
             except IndexError:
-                break  # it was given back just now
+                break  # another thread just returned it to the worker
             kind = kind_of(message["key"])
             if kind not in self.short_kinds:
-                self.give_back()  # it may hold the interpreter lock for long, and then no other thread could do this
+                self.give_back()  # the task may hold the GIL and keep other threads from doing this
             elif message.get("timeout"):
-                self.flush()  # the worker takes the first run without a result for the one that is under way
+                self.flush()  # the worker assumes that the first run without a result is the current one
             result = self.result_of(Run(message, frames, self))
             packed = self.pack(result)
             self.results.append(packed)
@@ -156,7 +156,7 @@ class TaskThread:
             self.short_kinds.add(kind)
 
     def give_back(self, group: int | None = None) -> None:
-        """Return the runs that have not begun, and send the results that are ready. Another thread may call this."""
+        """Return unstarted runs to the worker and send the queued results. Safe to call from any thread."""
         if group not in (None, self.group):
             return
         self.at_once = True
@@ -187,7 +187,7 @@ class TaskThread:
             if "kept" in result:
                 process.keep(run, value)
             taskworker.finished(run, result, value)
-        except BaseException as e:  # SystemExit, too: only the task ends
+        except BaseException as e:  # includes SystemExit, which must only fail the task
             result = results.describe_error(run.id, e, start)
             taskworker.finished(run, result, e)
         self.progress.end()
@@ -195,7 +195,7 @@ class TaskThread:
 
 
 def kind_of(key: Any) -> Any:
-    """Return the first word of a key, which is mostly the name of the function. Dask's key_split takes longer than a short task."""
+    """Return the first word of a key, usually the function name. Dask's key_split is slower than a short task."""
     if type(key) is tuple and key:
         key = key[0]
     return key.partition("-")[0] if type(key) is str else None

@@ -1,4 +1,4 @@
-"""Lets the functions of Dask by which a task leaves its thread, and comes back, work in the threads of this process."""
+"""Make Dask's `secede` and `rejoin` work in the task threads of this process."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from typing import Any
 
 
 class ThreadState(threading.local):
-    """Has the place of distributed.threadpoolexecutor.thread_state.
+    """A replacement for distributed.threadpoolexecutor.thread_state.
 
-    The threads of Dask's own executors set their executor. Those that run tasks here have a Slots.
+    Threads of Dask's executors set `executor` themselves. In task threads, it is a Slots.
     """
 
     def __init__(self, process: Any) -> None:
@@ -23,7 +23,7 @@ class ThreadState(threading.local):
 
 
 class Slots:
-    """The threads of the worker in Go, as Dask's secede and rejoin use an executor."""
+    """The Go worker's threads, exposed through the executor internals that `secede` and `rejoin` use."""
 
     def __init__(self, process: Any) -> None:
         self.process = process
@@ -31,16 +31,16 @@ class Slots:
         self._rejoin_lock = nullcontext()
 
     def remove(self, thread: threading.Thread) -> None:
-        """Leave: the worker may run another task."""
+        """Secede, so that the worker can run another task."""
         if self.process.current_run().seceded:
-            raise KeyError(thread)  # which tells Dask that it has left already
+            raise KeyError(thread)  # signals to Dask that the task already seceded
         self.process.secede()
 
     def _adjust_thread_count(self) -> None:
-        pass  # the worker does that
+        pass  # handled by the Go worker
 
     def append(self, waiting: tuple[threading.Thread, threading.Event]) -> None:
-        """Come back as soon as the worker has room."""
+        """Rejoin as soon as the worker has a free thread."""
         run = self.process.current_run()
         if run.seceded:
             self.process.request("rejoin", run=run.id)
@@ -48,4 +48,4 @@ class Slots:
         waiting[1].set()
 
     def submit(self, function: Any) -> None:
-        pass  # Dask wakes a thread by that
+        pass  # Dask calls this only to wake a thread

@@ -1,7 +1,7 @@
-"""The frames of results that leave this process.
+"""Serialize the results that leave this process.
 
-A large array or table moves to shared memory when another process first asks for it. So the machine has it once, however many
-processes use it.
+A large array or table is moved to shared memory when another process first requests it, so the
+machine holds one copy no matter how many processes use it.
 """
 
 from __future__ import annotations
@@ -16,17 +16,19 @@ from gdask_program.values import type_name
 
 CONTAINERS = (list, tuple, dict)
 
-MOVABLE = ("numpy.ndarray", "pandas.DataFrame", "pandas.Series")  # and Arrow data; other objects may lose something in a pickle
+MOVABLE = ("numpy.ndarray", "pandas.DataFrame", "pandas.Series")  # plus Arrow data; other types may not survive a pickle round trip
 
-# The header and frames of Arrow data that has moved, by its id. It never changes, and writing it again would copy it.
+# The header and frames of Arrow data that was moved to shared memory, keyed by id. The
+# data is immutable, and serializing it again would copy it.
 _streams: dict[int, tuple[dict, list]] = {}
 
 
 def frames_of(value: Any, exact: bool, serializers: tuple[str, ...] | None, context: dict | None) -> tuple[dict, list]:
-    """Return the header and the frames of a value, which Dask reads, and Go if it has such values.
+    """Serialize a value to a header and frames that Dask can read, as can Go if it supports the type.
 
-    Without exact, a value that cannot be sent is replaced by what raises an error where it is read, as in Dask. serializers are the only
-    ones that the recipient reads, if it has named any.
+    If `exact` is false, a value that cannot be serialized is replaced by one that raises an error
+    when it is deserialized, as in Dask. `serializers`, if given, lists the only serializers that
+    the recipient accepts.
     """
     if not serializers and (known := _streams.get(id(value))):
         return dict(known[0]), known[1]
@@ -39,7 +41,7 @@ def frames_of(value: Any, exact: bool, serializers: tuple[str, ...] | None, cont
 
 def as_bytes(part: Any) -> memoryview:
     view = memoryview(part)
-    if not view.nbytes:  # which Python does not cast
+    if not view.nbytes:  # empty views cannot be cast
         return memoryview(b"")
     return view.cast("B") if view.c_contiguous else memoryview(view.tobytes("A"))
 
@@ -56,12 +58,12 @@ def has_pickled_arrow(header: dict, parts: list) -> bool:
 
 
 def move(value: Any, header: dict, parts: list) -> tuple[Any, list]:
-    """Return a value and its frames with the large ones in shared memory, or the same ones if that would save nothing."""
+    """Move a value's large frames to shared memory, if that saves memory. Return the value and its frames."""
     large = [i for i, part in enumerate(parts) if len(part) >= sharedmemory.SMALLEST]
     if not large or not (type_name(value) in MOVABLE or tables.is_arrow(value)):
         return value, parts
     if large[0] == 0 and (header["serializer"] != "dask" or header["sub-header"].get("pickle")):
-        return value, parts  # it has many Python objects, which stay in this process
+        return value, parts  # mostly Python objects, which cannot be shared
     shared = list(parts)
     for i in large:
         if sharedmemory.place_of(parts[i]) is None:
@@ -70,7 +72,7 @@ def move(value: Any, header: dict, parts: list) -> tuple[Any, list]:
         return value, parts
     try:
         moved = deserialize(header, shared)
-    except Exception:  # whoever has asked for the value is told
+    except Exception:  # the recipient will get the same error
         return value, shared
     if tables.is_arrow(moved):
         _streams[id(moved)] = dict(header), shared

@@ -1,4 +1,4 @@
-"""Faster versions of Dask's code that splits the inputs of a P2P shuffle into shards, sends these, and joins them."""
+"""Faster versions of Dask's code for splitting, sending and joining the shards of a P2P shuffle."""
 
 from __future__ import annotations
 
@@ -13,18 +13,19 @@ from distributed.shuffle._rechunk import ArrayRechunkRun
 from distributed.shuffle._shuffle import DataFrameShuffleRun
 from distributed.sizeof import sizeof
 
-BATCH = 4 << 20  # bytes of shards that are sent together
-SMALL_OUTPUT = 16 << 20  # bytes of an output that may be in memory once more for a moment
+BATCH = 4 << 20  # bytes of shards to send in one batch
+SMALL_OUTPUT = 16 << 20  # size in bytes below which an output may be copied temporarily
 
 
 class BatchingRun(ShuffleRun[Any, Any]):
-    """Sends small shards together, and hands those for this worker over without the network.
+    """A shuffle run that batches small shards and delivers local ones without using the network.
 
-    The receiver of a message splits it by output and appends to the file of each, which takes much the same time for few rows as for many.
-    Nobody reads these files before the barrier, which has all workers send the rest.
+    The receiver splits each message by output partition and appends to each partition's file, which
+    takes about as long for a few rows as for many. The files are not read until the barrier, which
+    makes every worker flush its batch.
     """
 
-    batch: list[dict[str, Any]]  # for each input its shards by worker
+    batch: list[dict[str, Any]]  # for each input partition, its shards by worker
     batch_bytes = 0
 
     async def _write_to_comm(self, data: dict[str, Any]) -> None:
@@ -40,7 +41,7 @@ class BatchingRun(ShuffleRun[Any, Any]):
 
     async def send_batch(self) -> None:
         self.batch_bytes = 0
-        while self.batch:  # the rest stays there while this waits, so that the barrier finds it
+        while self.batch:  # pop one at a time so that the barrier sees the rest during the await
             await super()._write_to_comm(self.batch.pop())
 
     async def send(self, address: str, shards: list[tuple[Any, Any]]) -> Any:
@@ -54,13 +55,13 @@ class BatchingRun(ShuffleRun[Any, Any]):
 
 
 class ArrayRun(BatchingRun, ArrayRechunkRun):
-    """A run of a rechunk."""
+    """A batching run for array rechunking."""
 
 
 class DataFrameRun(BatchingRun, DataFrameShuffleRun):
-    """Does without the calls of pandas that take most of the time for small partitions."""
+    """A batching DataFrame run that avoids the pandas calls that dominate for small partitions."""
 
-    keeps_types = True  # outputs have come back from Arrow with the types of the columns
+    keeps_types = True  # column dtypes have survived the Arrow round trip so far
 
     @functools.cached_property
     def empty_output(self) -> Any:
@@ -68,7 +69,10 @@ class DataFrameRun(BatchingRun, DataFrameShuffleRun):
 
     @functools.cached_property
     def worker_numbers(self) -> Any:
-        """For each output the number of its worker, or -1 if nobody needs it. The last one stands for all outputs after it."""
+        """The worker index for each output partition, or -1 if unneeded.
+
+        The last entry covers all later partitions.
+        """
         import numpy
 
         numbers = numpy.full(self.worker_for.index.max() + 2, -1, "int32")
@@ -80,7 +84,7 @@ class DataFrameRun(BatchingRun, DataFrameShuffleRun):
         import pandas
         from dask.dataframe.dispatch import to_pyarrow_table_dispatch
 
-        outputs = data[self.column].to_numpy() if type(data) is pandas.DataFrame and len(data) else None  # not so on GPUs
+        outputs = data[self.column].to_numpy() if type(data) is pandas.DataFrame and len(data) else None  # excludes GPU data frames
         if outputs is None or outputs.ndim != 1 or outputs.dtype.kind not in "iu" or outputs.min() < 0:
             return super()._shard_partition(data, partition_id, **kwargs)
         numbers = self.worker_numbers.take(outputs.astype("intp"), mode="clip")
@@ -110,11 +114,11 @@ class DataFrameRun(BatchingRun, DataFrameShuffleRun):
         return convert_shards(tables, self.meta, self.column, self.drop_column)
 
 
-SUBCLASSES: dict[type, type] = {DataFrameShuffleRun: DataFrameRun, ArrayRechunkRun: ArrayRun}  # runs of other libraries stay as they are
+SUBCLASSES: dict[type, type] = {DataFrameShuffleRun: DataFrameRun, ArrayRechunkRun: ArrayRun}  # other libraries' runs are unchanged
 
 
 def speed_up(run: Any) -> None:
-    """Give a new run one of the classes here. Its own is named in the pickle that the scheduler sends."""
+    """Switch a new run to its faster subclass. The original class is fixed by the scheduler's pickle."""
     if subclass := SUBCLASSES.get(type(run)):
         run.__class__, run.batch = subclass, []
         run._comm_buffer.send = run.send

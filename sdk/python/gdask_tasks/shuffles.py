@@ -1,6 +1,7 @@
-"""What P2P shuffles and rechunks need on each worker.
+"""Worker-side support for P2P shuffles and rechunks.
 
-Messages and files are those of Dask, so workers of both classes can take part in one shuffle.
+The messages and files are the same as Dask's, so Dask and gdask workers can take part in the same
+shuffle.
 """
 
 from __future__ import annotations
@@ -11,42 +12,42 @@ from distributed.shuffle._worker_plugin import ShuffleWorkerPlugin, _ShuffleRunM
 
 try:
     from gdask_tasks.shards import speed_up
-except ImportError:  # a release of distributed that gdask does not know yet
+except ImportError:  # unsupported version of distributed
 
     def speed_up(run: Any) -> None:
-        """Leave a run as Dask has made it."""
+        """Leave the run unchanged."""
 
 
 COMM_BUFFER, STORAGE_BUFFER = 1 << 30, 100 << 20  # Dask's defaults in distributed.p2p
-BUFFER_SHARE = 16  # each of these takes one part in so many of the memory limit at most
+BUFFER_SHARE = 16  # each buffer may use at most 1/BUFFER_SHARE of the memory limit
 
 
 class ShufflePlugin(ShuffleWorkerPlugin):
-    """Dask's plugin, for a process that does not get the messages of the scheduler itself."""
+    """Dask's shuffle plugin, adapted for a process that receives scheduler messages indirectly."""
 
     def setup(self, worker: Any) -> None:
         super().setup(worker)
         self.shuffle_runs = RunManager(self)
         if limit := worker.memory_manager.memory_limit:
             for limiter, default in (self.memory_limiter_comms, COMM_BUFFER), (self.memory_limiter_disk, STORAGE_BUFFER):
-                if limiter.limit == default:  # which may be more than the worker has, and cannot go to disk
+                if limiter.limit == default:  # the default may exceed the memory limit, and cannot be spilled
                     limiter.limit = min(default, limit // BUFFER_SHARE)
 
     def get_or_create_shuffle(self, *args: Any, **kwargs: Any) -> Any:
-        """Return the shuffle to which a task adds its partition.
+        """Return the shuffle run to which a task adds its partition.
 
-        The same shuffle may have run before. The end of that run was sent before the task, but by another connection. The answer to a
-        request comes after it.
+        The same shuffle may have run before. The message that closed that run was sent before this
+        task, but on a different connection. A round trip to the worker ensures that it has arrived.
         """
         self.worker.process.request("identity")
         return super().get_or_create_shuffle(*args, **kwargs)
 
 
 class RunManager(_ShuffleRunManager):
-    """Knows the runs of shuffles on a worker that may outlive its scheduler."""
+    """A shuffle run manager for a worker that may outlive its scheduler."""
 
     def fail_all(self) -> None:
-        """End all runs, as the scheduler does when it loses a worker. Another scheduler would number its runs from the start."""
+        """Fail all runs, as the scheduler does when it loses a worker. A new scheduler would reuse their IDs."""
         for run in list(self._active_runs.values()):
             self.fail(run.id, run.run_id, "the worker has lost its connection to the scheduler")
         self._stale_run_ids.clear()

@@ -1,5 +1,5 @@
-// Package gdasktasks carries the source of the Python package gdask_tasks, the process in which workers in Go run the tasks
-// of Dask's clients.
+// Package gdasktasks embeds the source of the Python package gdask_tasks, which runs
+// tasks from Dask clients on behalf of Go workers.
 package gdasktasks
 
 import "embed"
@@ -7,7 +7,7 @@ import "embed"
 // Name is the name of the Python package.
 const Name = "gdask_tasks"
 
-// Source is the package's files.
+// Source holds the files of the Python package.
 //
 //go:embed *.py
 var Source embed.FS

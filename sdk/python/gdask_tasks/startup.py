@@ -1,4 +1,4 @@
-"""What this process does before its worker joins the scheduler."""
+"""Startup steps that run before the worker registers with the scheduler."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from gdask_worker.options import NUMBERED, StartRequest
 
 
 def start(worker: Any, preload: list[str], preload_argv: list[Any]) -> dict[str, Any]:
-    """Run the preloads, and return what the worker registers with."""
+    """Run the preloads and return the data that the worker registers with."""
     welcome = worker.process.welcome
     if os.environ.pop(NUMBERED, "") and welcome["name"].isdecimal():
         welcome["name"] = int(welcome["name"])
@@ -25,15 +25,15 @@ def start(worker: Any, preload: list[str], preload_argv: list[Any]) -> dict[str,
     answer = {"status": "OK", "name": welcome["name"]}
     preload = preload or dask.config.get("distributed.worker.preload")
     worker.preloads = preload, preload_argv
-    if set(preload) - {gdask_token.__name__}:  # that has been imported, and needs no worker
+    if set(preload) - {gdask_token.__name__}:  # gdask_token is already imported and needs no worker
         try:
             answer |= worker.get().registration()
         except Exception as e:
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
-    versions = distributed.worker.get_versions()  # as Dask's workers call it
+    versions = distributed.worker.get_versions()  # looked up the same way as in Dask workers
     return answer | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
 
 
 def options_of(welcome: Mapping[str, Any]) -> StartRequest:
-    """Return the options with the worker's certificates and token."""
+    """Return the options that hold the worker's certificates and token."""
     return StartRequest(options={"security": json.loads(welcome.get("security") or "{}")})

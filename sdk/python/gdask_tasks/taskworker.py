@@ -1,9 +1,9 @@
-"""What tasks see of their worker: distributed.get_worker, get_client, secede and all that is made of them.
+"""The worker API for tasks: distributed.get_worker, get_client, secede and everything built on them.
 
-The worker is in Go. Whoever asks for it in Python gets a distributed.Worker that stands for it, see daskworker.py. It is made when somebody
-asks for the first time, since most tasks never do.
+The real worker is written in Go. Python code gets a distributed.Worker proxy instead; see
+daskworker.py. The proxy is created on first use, because most tasks never need it.
 
-The process uses the other functions here, too.
+This module also contains the hooks that the process calls.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
 
 
 class LazyWorker:
-    """The distributed.Worker of this process, which is made when it is needed."""
+    """Holds this process's distributed.Worker, and creates it on first use."""
 
     def __init__(self, process: Any) -> None:
         self.process = process
         self.lock = threading.Lock()
         self.made: Worker | None = None
-        self.preloads: tuple[list[str], list[Any]] = [], []  # names and arguments
+        self.preloads: tuple[list[str], list[Any]] = [], []  # (names, arguments)
 
     def get(self) -> Worker:
         with self.lock:
@@ -46,16 +46,16 @@ class LazyWorker:
 
 
 class WorkerVariable:
-    """Has the place of the context variable in which Dask keeps the worker of a task.
+    """A replacement for the context variable in which Dask stores the current task's worker.
 
-    It has no worker outside of tasks, such as in functions of Client.run, like Dask's.
+    Like Dask's, it is unset outside of tasks, for example in functions called by Client.run.
     """
 
     def __init__(self, variable: ContextVar[Any], worker: LazyWorker) -> None:
         self.variable, self.worker = variable, worker
 
     def get(self) -> Any:
-        if (worker := self.variable.get(None)) is not None:  # of a cluster that a task has started in this process
+        if (worker := self.variable.get(None)) is not None:  # set by an in-process cluster that a task started
             return worker
         if not _in_task.get():
             raise LookupError("no task runs here")
@@ -69,7 +69,7 @@ class WorkerVariable:
 
 
 class ExecutionState(Mapping[str, Any]):
-    """What Dask has in the thread_state of tasks, where libraries look for the worker."""
+    """A lazy `thread_state.execution_state`, which libraries use to find the worker."""
 
     def __getitem__(self, name: str) -> Any:
         return _worker.get().execution_state[name]
@@ -83,13 +83,13 @@ class ExecutionState(Mapping[str, Any]):
 
 _execution_state = ExecutionState()
 
-_in_task: ContextVar[bool] = ContextVar("_in_task", default=False)  # goes along to other threads where tasks copy their context
+_in_task: ContextVar[bool] = ContextVar("_in_task", default=False)  # propagates to other threads when a task copies its context
 
 _worker: LazyWorker
 
 
 def started(process: Any) -> None:
-    """Prepare Dask for tasks in this process. It is called once, before the first task."""
+    """Set up Dask to run tasks in this process. Called once, before the first task."""
     global _worker
     changes.apply()
     _worker = LazyWorker(process)
@@ -99,7 +99,7 @@ def started(process: Any) -> None:
 
 
 def stop(process: Any, timeout: float) -> None:
-    """End what plugins and clients of tasks have begun. It is called before the process ends."""
+    """Tear down plugins and the client used by tasks. Called before the process exits."""
     if _worker.made is not None:
         _worker.made.end(timeout)
 
@@ -113,44 +113,44 @@ def begin(process: Any, run: Any) -> None:
 
 
 def end(process: Any, run: Any) -> None:
-    """Undo what begin has done."""
+    """Undo the effects of `begin`."""
     _in_task.set(False)
     del thread_state.key, thread_state.start_time, thread_state.execution_state
 
 
 def finished(run: Any, result: dict[str, Any], outcome: Any) -> None:
-    """Tell the plugins that follow tasks of a value or an exception, and add the metadata that they have written to the result."""
+    """Report a task's value or exception to subscribed plugins, and add their metadata to the result."""
     worker = _worker.made
     if worker is not None and worker.follows_tasks and (metadata := worker.wait_for(worker.transitions.end(run, result, outcome))):
-        with suppress(TypeError, ValueError):  # only msgpack reaches the scheduler
+        with suppress(TypeError, ValueError):  # metadata must be msgpack serializable to reach the scheduler
             result["metadata"] = msgpack.unpackb(msgpack.packb(metadata, default=msgpack_encode_default), strict_map_key=False)
 
 
 def make_worker() -> None:
-    """Make the worker before a coroutine runs. That happens in the event loop, which would wait for itself if the coroutine asked."""
+    """Create the worker before a coroutine task runs. Creating it from within the event loop would deadlock."""
     _worker.get()
 
 
 def execute(executor: str, task: Any, inputs: dict[Any, Any]) -> Any:
-    """Run a task in the executor that its annotation names."""
+    """Run a task in the executor named by its annotation."""
     return _worker.get().execute_in(executor, thread_state.key, task, inputs)
 
 
 def forward(process: Any, frames: list[bytes]) -> list[bytes]:
-    """Answer a message of Dask's protocol."""
+    """Handle a forwarded Dask protocol message."""
     from gdask_tasks.forwarding import answer
 
     return answer(_worker, frames)
 
 
 def actor(process: Any, key: Any, value: Any) -> Any:
-    """Return what other tasks and clients get of an actor: Dask's Actor, which calls its methods."""
+    """Return the Dask Actor proxy through which other tasks and clients call an actor's methods."""
     from distributed.actor import Actor
 
     return Actor(type(value), process.welcome["worker"], key, _worker.get())
 
 
 def transitions(process: Any, transitions: list[Any]) -> None:
-    """Tell the plugins of users how tasks of the worker have changed."""
+    """Pass the worker's task transitions to user plugins."""
     if _worker.made is not None:
         _worker.made.loop.add_callback(_worker.made.transitions.tell, transitions)

@@ -1,4 +1,4 @@
-"""Tells worker plugins what becomes of tasks."""
+"""Report task transitions to worker plugins."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from distributed.worker_state_machine import TaskState
 
 from gdask_tasks.views import state_of
 
-PATIENCE = 1.0  # seconds that a task waits for its transition to executing. One that began before the plugin came has none
+PATIENCE = 1.0  # Seconds that a task waits for its transition to executing. A task that started before the plugin was added never gets one.
 
 RUNNING = ("executing", "long-running")
 
@@ -23,29 +23,31 @@ def wants_transitions(plugin: Any) -> bool:
 
 
 class Transitions:
-    """The worker in Go reports transitions a moment later. Plugins then look at the task, so its state is kept until it is forgotten.
+    """The task states that plugins see.
 
-    Plugins take times and write metadata when a task begins and ends. So the task waits for these two calls, as in Dask.
+    The Go worker reports transitions with a short delay. Plugins then inspect the task, so its
+    state is kept until the task is forgotten. Plugins also record times and metadata when a task
+    starts and finishes, so the task waits for those two calls, as in Dask.
     """
 
     def __init__(self, plugins: Iterable[Any]) -> None:
-        self.plugins = plugins  # a view, which has later ones, too
+        self.plugins = plugins  # a live view that includes plugins added later
         self.tasks: dict[Any, TaskState] = {}
-        self.ending: dict[Any, Any] = {}  # results of which the worker in Go does not know yet
+        self.ending: dict[Any, Any] = {}  # results not yet reported to the Go worker
         self.told = threading.Condition()
 
     def await_beginning(self, run: Any) -> None:
-        """Return when plugins know that a task runs. This is called in its thread."""
+        """Block the task's thread until plugins have seen the task start."""
         with self.told:
             self.told.wait_for(lambda: run.key in self.tasks and self.tasks[run.key].state in RUNNING, PATIENCE)
 
     async def end(self, run: Any, result: dict[str, Any], outcome: Any) -> dict[Any, Any]:
-        """Tell plugins that a task has ended with a value or an exception, and return its metadata."""
+        """Notify plugins that a task finished or failed, and return its metadata."""
         task = self.tasks.setdefault(run.key, state_of(run))
         task.annotations, task.priority = dict(run.annotations), tuple(run.priority)
         task.start_time, task.stop_time, task.nbytes = run.start, result["stop"] / 1e9, result.get("nbytes")
         task.startstops.append({"action": "compute", "start": task.start_time, "stop": task.stop_time})
-        if task.state not in RUNNING or result.get("outcome") == "reschedule":  # the worker in Go knows what comes next
+        if task.state not in RUNNING or result.get("outcome") == "reschedule":  # the Go worker decides the next state
             return {}
         if failure := result.get("failure"):
             task.exception, task.traceback = to_serialize(outcome), to_serialize(outcome.__traceback__)
@@ -57,12 +59,12 @@ class Transitions:
         return task.metadata
 
     def tell(self, changes: list[tuple[Any, Any, Any]]) -> None:
-        """Call the plugins, in the event loop."""
+        """Pass transitions to the plugins. Must be called from the event loop."""
         plugins = list(filter(wants_transitions, self.plugins))
         for key, start, finish in changes if plugins else ():
             task = self.tasks.setdefault(key, TaskState(key))
             if start in RUNNING and task.state == finish:
-                continue  # end has said it
+                continue  # already reported by end()
             with self.told:
                 task.state = finish
                 call_plugins(plugins, key, start, finish)

@@ -1,4 +1,4 @@
-"""The results and inputs that are in this process."""
+"""The task results and inputs held in this process."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from . import messages
 
 
 class Values(Mapping):
-    """The values that are here, by the keys of their tasks."""
+    """The values held in this process, by task key."""
 
     def __init__(self) -> None:
         self.by_handle: dict[int, Any] = {}
         self.handles: dict[Any, int] = {}  # by key
         self.keys_of: dict[int, Any] = {}  # by handle
-        self.actors: set[int] = set()  # handles of objects that stay here
+        self.actors: set[int] = set()  # handles of actors, which never leave this process
 
     def add(self, handle: int, key: Any, value: Any) -> None:
         self.by_handle[handle], self.handles[key], self.keys_of[handle] = value, handle, key
@@ -35,7 +35,7 @@ class Values(Mapping):
         return value
 
     def replace(self, handle: int, value: Any) -> None:
-        """Keep a value in another form, unless it was released meanwhile."""
+        """Replace a value with another representation, unless it has been released in the meantime."""
         if handle in self.by_handle:
             self.by_handle[handle] = value
 
@@ -50,7 +50,7 @@ class Values(Mapping):
 
 
 class Actors(Mapping):
-    """Those of the values that are actors."""
+    """A view of the values that are actors."""
 
     def __init__(self, values: Values) -> None:
         self.values_here = values

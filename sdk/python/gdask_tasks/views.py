@@ -1,4 +1,4 @@
-"""What the process knows, in the form that Dask's workers have for it."""
+"""Views that present this process's state like the attributes of a Dask worker."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from distributed.worker_state_machine import TaskState
 
 
 def rows_of(process: Any, key: Any) -> list[Any]:
-    """Return what the worker in Go knows of a task: a row with key, state, size, priority and resources, or none."""
+    """Return the Go worker's (key, state, size, priority, resources) row for a task, in a list that may be empty."""
     try:
         return list(process.request("tasks", {"key": key}))
-    except TypeError:  # it cannot be a key
+    except TypeError:  # not a valid key
         return []
 
 
 class Transformed(Mapping[Any, Any]):
-    """A mapping that has something else in place of the values of another one."""
+    """A view of a mapping that applies a function to each value."""
 
     def __init__(self, mapping: Mapping[Any, Any], transform: Callable[[Any, Any], Any]) -> None:
         self.mapping, self.transform = mapping, transform
@@ -40,11 +40,11 @@ class Transformed(Mapping[Any, Any]):
 
 
 class Data(MutableMapping[Any, Any]):
-    """All results that the worker has: those in this process, and those that it has elsewhere, such as on disk."""
+    """All of the worker's results, whether they are in this process or elsewhere, such as on disk."""
 
     def __init__(self, process: Any, connection_args: dict[str, Any], ending: dict[Any, Any]) -> None:
         self.process, self.connection_args = process, connection_args
-        self.set_here = ChainMap({}, ending)  # by functions of users, and by tasks of whose end plugins are being told
+        self.set_here = ChainMap({}, ending)  # set by user code, or results being reported to plugins
 
     def __getitem__(self, key: Any) -> Any:
         if key in self.set_here:
@@ -53,7 +53,7 @@ class Data(MutableMapping[Any, Any]):
             raise KeyError(key)
         with suppress(KeyError):
             return self.process.values[key]
-        with ThreadPoolExecutor(1) as thread:  # the caller may be in an event loop
+        with ThreadPoolExecutor(1) as thread:  # the caller may be running an event loop
             return thread.submit(asyncio.run, self.copy_from_worker(key)).result()
 
     async def copy_from_worker(self, key: Any) -> Any:
@@ -70,7 +70,7 @@ class Data(MutableMapping[Any, Any]):
         self.set_here[key] = value
 
     def clear(self) -> None:
-        self.set_here.clear()  # results belong to the worker in Go
+        self.set_here.clear()  # task results belong to the Go worker
 
     def __delitem__(self, key: Any) -> None:
         del self.set_here[key]
@@ -86,7 +86,7 @@ class Data(MutableMapping[Any, Any]):
 
 
 def state_of(run: Any) -> TaskState:
-    """Return a task that runs as Dask's workers describe it."""
+    """Return the Dask TaskState for a running task."""
     return TaskState(
         run.key, state="long-running" if run.seceded else "executing", priority=tuple(run.priority), annotations=dict(run.annotations),
         start_time=run.start,
@@ -94,7 +94,7 @@ def state_of(run: Any) -> TaskState:
 
 
 class TaskStates(Mapping[Any, TaskState]):
-    """The tasks of the worker. Those that plugins follow have the state of which the plugins were told last."""
+    """The worker's tasks. Tasks that plugins follow are in the state last reported to the plugins."""
 
     def __init__(self, process: Any, followed: Mapping[Any, TaskState]) -> None:
         self.process, self.followed = process, followed
@@ -108,8 +108,8 @@ class TaskStates(Mapping[Any, TaskState]):
         for _, state, nbytes, priority, resources in rows_of(self.process, key):
             task = state_of(run) if run else TaskState(key, priority=priority, nbytes=nbytes if state == "memory" else None)
             task.resource_restrictions = resources or {}
-            if not (run and state == "executing"):  # this process knows first that a task has seceded
-                task.state = "ready" if state == "executing" and self.is_busy() else state  # it was sent in advance
+            if not (run and state == "executing"):  # this process learns first that a task seceded
+                task.state = "ready" if state == "executing" and self.is_busy() else state  # sent ahead, but not started
             return task
         raise KeyError(key)
 
@@ -124,7 +124,7 @@ class TaskStates(Mapping[Any, TaskState]):
 
 
 class Running(Set[TaskState]):
-    """The tasks that occupy a thread, or those that have seceded."""
+    """The set of executing tasks, or of seceded tasks."""
 
     def __init__(self, process: Any, seceded: bool) -> None:
         self.process, self.seceded = process, seceded
@@ -144,7 +144,7 @@ class Running(Set[TaskState]):
 
 
 class ExecutorThreads(set[threading.Thread]):
-    """The threads of Dask's default executor. Those that run tasks here belong to them, until they secede."""
+    """The threads of Dask's default executor. Task threads count as members until they secede."""
 
     def __init__(self, process: Any) -> None:
         super().__init__()
@@ -156,7 +156,7 @@ class ExecutorThreads(set[threading.Thread]):
 
 
 class FreeResources(Mapping[str, float]):
-    """The amounts of the worker's resources that no task uses."""
+    """The amount of each worker resource that is not in use by a task."""
 
     def __init__(self, process: Any, total: Mapping[str, float]) -> None:
         self.process, self.total = process, total

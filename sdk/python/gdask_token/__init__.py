@@ -1,8 +1,9 @@
-"""The token of a cluster, for clients and workers of Dask that its scheduler does not know, such as those on other machines.
+"""Token authentication for Dask clients and workers, such as those on other machines.
 
-A scheduler of gdask asks them for a proof that they know the token. Connections of Dask do not answer that. In a process that has imported
-this package they do, and its workers ask strangers, too. So the package is a preload of Dask. Package wire of gdask describes the messages.
-The token itself is never sent.
+A gdask scheduler requires peers that it cannot identify to prove that they know the cluster's
+token. Dask's comms cannot respond to that challenge. Importing this package adds support for it,
+and makes the workers in the process challenge unknown peers too, so the package is installed as a
+Dask preload. The messages are documented in gdask's wire package. The token itself is never sent.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Lets the connections that clients and workers of Dask open prove that they know the token."""
+"""Authenticate the outgoing connections of Dask clients and workers with the token."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from gdask_token.tokens import TokenError
 
 
 def use() -> None:
-    """Change the connections that this process will open and accept."""
-    for scheme in ("tcp", "ws", "wss"):  # peers at tls have certificates
+    """Enable token authentication for the connections that this process opens and accepts from now on."""
+    for scheme in ("tcp", "ws", "wss"):  # tls peers authenticate with certificates
         backend: Any = backends.get(scheme)
         if backend and not issubclass(backend._connector_class, _ProvingConnector):
             backend._connector_class = type("Connector", (_ProvingConnector, backend._connector_class), {})
@@ -27,14 +27,14 @@ def use() -> None:
 
 
 class _ProvingConnector:
-    """Comes before a connector of Dask in the order of classes."""
+    """A mixin that precedes a Dask connector in the method resolution order."""
 
     async def connect(self, address: str, *args: Any, **options: Any) -> Any:
         comm = await super().connect(address, *args, **options)  # type: ignore[misc]
         read: Callable[..., Any] = comm.read
 
         async def read_handshake(*args: Any, **options: Any) -> Any:
-            del comm.read  # which is that of its class again
+            del comm.read  # restore the class's method
             handshake = await read(*args, **options)
             try:
                 if challenge := handshake.get("gdask-challenge"):
@@ -51,7 +51,7 @@ class _ProvingConnector:
 
 
 async def _prove(comm: Comm, challenge: bytes) -> None:
-    """Answer the challenge of a server, and check that it knows the token, too."""
+    """Respond to a server's challenge, and verify that the server also knows the token."""
     token = _token_for(comm)
     if len(challenge) != tokens.RANDOM_BYTES:
         raise _refusal(comm, "it does not speak gdask's protocol")
@@ -73,7 +73,8 @@ def _token_for(comm: Any) -> str:
         raise _refusal(comm, str(error)) from None
     stream = comm.stream if hasattr(comm, "stream") else comm.sock.stream
     user = peers.user_of(stream.socket)
-    if user is not None and not peers.is_own(user) and token == tokens.own():  # he could pass the proof on to a cluster of this user
+    # Another user's server could relay the proof to one of this user's clusters.
+    if user is not None and not peers.is_own(user) and token == tokens.own():
         raise _refusal(comm, f"it belongs to the user with the id {user}, for whom the token of this user is not meant")
     return token
 

@@ -1,7 +1,7 @@
-"""The command `dask gdask`.
+"""The `dask gdask` command.
 
-Dask imports all commands that packages add to `dask` when that starts. So the nannies of `dask worker` have this package, too: they take no
-preloads from Dask's configuration.
+The `dask` CLI imports all third-party commands at startup. This also loads the package into the
+nannies of `dask worker`, which ignore the preloads in Dask's configuration.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import click
 @click.command("gdask", add_help_option=False, context_settings={"ignore_unknown_options": True})
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
 def main(arguments: tuple[str, ...]) -> None:
-    """Run the command gdask with these arguments."""
+    """Run the gdask command with the given arguments."""
     from gdask import command
 
     path = command.find()

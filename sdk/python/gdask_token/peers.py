@@ -1,4 +1,4 @@
-"""Whose program is at the other end of a connection on this machine."""
+"""Identify the user at the other end of a local connection."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import struct
 
 
 def user_of(connection: socket.socket) -> int | None:
-    """The id of the user of the other end. None if that is on another machine, and -1 if it is on this one and the system does not tell."""
+    """Return the peer's user ID, None if the peer is remote, or -1 if it is local but cannot be identified."""
     if connection.getsockname()[0] != connection.getpeername()[0] and not _is_loopback(connection.getpeername()[0]):
         return None
     if not os.path.exists("/proc/net/tcp"):
@@ -20,27 +20,27 @@ def user_of(connection: socket.socket) -> int | None:
             with open(table, encoding="ascii") as f:
                 for line in f:
                     _, local, remote, state, _, _, _, user, _, inode, *_ = line.split()
-                    if local.endswith(peer) and remote.endswith(own) and state == "01" and inode != "0":  # connected, and open in a process
+                    if local.endswith(peer) and remote.endswith(own) and state == "01" and inode != "0":  # established and still open
                         return int(user)
-        except OSError:  # there may be no IPv6
+        except OSError:  # IPv6 may be unavailable
             continue
     return None
 
 
 def is_own(user: int | None) -> bool:
-    """Whether an id that `user_of` has returned is that of this user or of root."""
+    """Return whether a result of `user_of` is the current user or root."""
     return user is not None and (user <= 0 or user == os.getuid() and not _stands_for_many(user))
 
 
 def _stands_for_many(user: int) -> bool:
-    """Whether this is the id of all users who have none in the user namespace of this process."""
+    """Return whether this is the overflow ID, shared by all users not mapped in this user namespace."""
     try:
         with open("/proc/sys/kernel/overflowuid", encoding="ascii") as f:
             if user != int(f.read()):
                 return False
         with open("/proc/self/uid_map", encoding="ascii") as f:
             return sum(int(line.split()[2]) for line in f) < 2**32 - 1
-    except OSError:  # a system without user namespaces
+    except OSError:  # no user namespaces on this system
         return False
 
 
@@ -54,6 +54,6 @@ def _plain(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
 
 
 def _as_in_proc(host: str, port: int) -> str:
-    """An address as in these tables. What they have for one of IPv4 can begin with a prefix of IPv6."""
+    """Format an address as in /proc/net/tcp. IPv4 addresses may appear there with an IPv6 prefix."""
     packed = _plain(host).packed
     return "".join(f"{word:08X}" for word in struct.unpack(f"={len(packed) // 4}I", packed)) + f":{port:04X}"

@@ -1,4 +1,4 @@
-"""Lets workers of Dask accept only programs that know the token, as those of gdask do."""
+"""Make Dask workers require the token on incoming connections, as gdask workers do."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from tornado.iostream import StreamClosedError
 
 from gdask_token import peers, tokens
 
-_MOST_BYTES = 2**20  # of a message of somebody who is not known yet
+_MOST_BYTES = 2**20  # size limit for messages from unauthenticated peers
 
 
 class CheckingListener:
-    """Comes before the listener for tcp of Dask in the order of classes."""
+    """A mixin that precedes Dask's TCP listener in the method resolution order."""
 
     async def on_connection(self, comm: Any, handshake_overrides: dict[str, Any] | None = None) -> None:
         accept = super().on_connection  # type: ignore[misc]
@@ -35,23 +35,23 @@ class CheckingListener:
         except BaseException:
             await comm.close()
             raise
-        del comm.read  # which is that of its class again
+        del comm.read  # restore the class's method
 
     def _scheduler(self) -> str | None:
-        """The address of the scheduler of the worker or nanny that listens."""
+        """Return the scheduler address of the worker or nanny that owns this listener."""
         server = getattr(self.comm_handler, "__self__", None)  # type: ignore[attr-defined]
         return getattr(getattr(server, "scheduler", None), "address", None)
 
 
 async def _check(comm: Comm, scheduler: str, challenge: bytes) -> None:
-    """Read the proof that the other side knows the token, and answer."""
+    """Verify the peer's proof that it knows the token, and reply."""
     message = await comm.read()
     try:
         token = tokens.find(scheduler)
     except (OSError, ValueError) as error:
         await comm.write({"gdask-verdict": "the server cannot check tokens; its log says why", "gdask-proof": None})
         raise CommClosedError(f"there is no token here to compare that of the other side with: {error}") from None
-    if "gdask-proof" not in message:  # it is a request: Dask does not know of proofs
+    if "gdask-proof" not in message:  # an ordinary request from a peer without token support
         await comm.write(error_message(PermissionError(_REFUSAL), status="uncaught-error"))
         raise CommClosedError("the other side has not proved that it knows the token")
     random, proof = (value if isinstance(value, bytes) else b"" for value in (message.get("gdask-random"), message["gdask-proof"]))
@@ -68,7 +68,7 @@ _REFUSAL = (
 
 
 async def _read_plain(comm: Any) -> dict[str, Any]:
-    """Read a message of somebody who is not known yet. Dask's own function would also run what is pickled in it."""
+    """Read a message from an unauthenticated peer. Unlike Dask's reader, this never unpickles anything."""
     try:
         (size,) = struct.unpack("Q", await comm.stream.read_bytes(8))
         if size > _MOST_BYTES:

@@ -1,4 +1,5 @@
-// Package gdasktoken carries the source of the Python package gdask_token, by which clients and workers of Dask show the token of a cluster.
+// Package gdasktoken embeds the source of the Python package gdask_token, which adds
+// token authentication to Dask clients and workers.
 package gdasktoken
 
 import "embed"
@@ -6,7 +7,7 @@ import "embed"
 // Name is the name of the Python package.
 const Name = "gdask_token"
 
-// Source is the package's files.
+// Source holds the files of the Python package.
 //
 //go:embed *.py
 var Source embed.FS

@@ -1,4 +1,4 @@
-"""Where the token is, and what it proves."""
+"""Locate the cluster token, and compute proofs from it."""
 
 from __future__ import annotations
 
@@ -7,44 +7,45 @@ import hmac
 import os
 import stat
 
-RANDOM_BYTES = 32  # that each side of a connection chooses
+RANDOM_BYTES = 32  # length of the nonce that each side of a connection chooses
 
 _LEAST_CHARACTERS = 20
 _MOST_CHARACTERS = 4096
 
-_remembered: dict[str, str] = {}  # by the address of the scheduler
+_remembered: dict[str, str] = {}  # by scheduler address
 
-asking: set[str] = set()  # addresses of schedulers that ask strangers for a proof. Their workers do so, too
+asking: set[str] = set()  # addresses of schedulers that challenge unknown peers; their workers do the same
 
 
 class TokenError(ImportError):
-    """A cluster does not accept this program.
+    """The cluster rejected this program.
 
-    Dask's clients and workers try again after most errors. An ImportError is what they take for final when a scheduler refuses them.
+    Dask clients and workers retry after most errors, but treat an ImportError as a final rejection
+    by the scheduler.
     """
 
 
 def remember(scheduler: str, token: str) -> None:
-    """Use a token for a scheduler and its workers."""
+    """Set the token to use for a scheduler and its workers."""
     _remembered.pop(scheduler, None)
     _remembered[scheduler] = token
 
 
 def find(address: str) -> str:
-    """The token for a server. Programs in Go look at the same places."""
+    """Return the token for a server, looking in the same places as Go programs do."""
     if token := _remembered.get(address):
         return token
     if token := os.environ.get("GDASK_TOKEN", "").strip():
         return token
     if path := os.environ.get("GDASK_TOKEN_FILE"):
         return _read(path)
-    if _remembered:  # the server may be a worker of the last scheduler
+    if _remembered:  # the server may be a worker of the most recent scheduler
         return next(reversed(_remembered.values()))
     return _read(_own_path())
 
 
 def own() -> str | None:
-    """The token that gdask has made for the clusters of this user."""
+    """Return the token that gdask generated for the current user's clusters, if any."""
     try:
         return _read(_own_path())
     except (OSError, ValueError):
@@ -66,12 +67,12 @@ def _read(path: str) -> str:
 
 
 def proof(token: str, challenge: bytes, random: bytes) -> bytes:
-    """What shows a server that the other side knows the token. It is worth nothing on another connection."""
+    """Return the client's proof that it knows the token. The proof is valid only for this connection."""
     return _authenticate(token, b"gdask: connect to a server\n", challenge, random)
 
 
 def confirmation(token: str, challenge: bytes, random: bytes) -> bytes:
-    """What shows the other side that the server knows the token, too."""
+    """Return the server's proof that it also knows the token."""
     return _authenticate(token, b"gdask: accept a connection\n", challenge, random)
 
 

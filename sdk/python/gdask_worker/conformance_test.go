@@ -1,6 +1,6 @@
 //go:build python
 
-// This test needs a Python with distributed, which GDASK_PYTHON names: see make interop.
+// This test requires GDASK_PYTHON to point to a Python with distributed. See "make interop".
 
 package gdaskworker_test
 
@@ -14,8 +14,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// withoutTasks leaves out the cases about tasks, which need pickles of Dask, and the one about encryption, which hosts
-// want only of others' plugins.
+// withoutTasks skips the task cases, which need Dask pickles, and the encryption case,
+// which applies only to third-party plugins.
 type withoutTasks struct{ *testing.T }
 
 func (t withoutTasks) Run(name string, f func(withoutTasks)) bool {

@@ -1,4 +1,5 @@
-// Package gdaskworker carries the source of the Python package gdask_worker, the worker class dask.
+// Package gdaskworker embeds the source of the Python package gdask_worker, which
+// implements the "dask" worker class.
 package gdaskworker
 
 import "embed"
@@ -6,18 +7,19 @@ import "embed"
 // Name is the name of the Python package.
 const Name = "gdask_worker"
 
-// Source is the package's files.
+// Source holds the files of the Python package.
 //
 //go:embed *.py
 var Source embed.FS
 
-// SmallResults is the source text of a worker plugin in Python. Schedulers send it to each of Dask's workers, which then report small
-// results together with the end of their tasks.
+// SmallResults is the source of a Python worker plugin that the scheduler sends to every
+// Dask worker. It makes the worker include small results when it reports a finished task.
 //
 //go:embed smallresults.py
 var SmallResults string
 
-// Returning is the source text of another such plugin. With it, Dask's workers connect again when their connection breaks.
+// Returning is the source of a Python worker plugin that makes Dask workers reconnect
+// after losing their connection to the scheduler.
 //
 //go:embed returning.py
 var Returning string
