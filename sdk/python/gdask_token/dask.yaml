@@ -1,4 +1,4 @@
-# Installed as etc/dask/gdask.yaml of the environment, where Dask reads it. So workers of Dask can show the token of a cluster.
+# Installed as etc/dask/gdask.yaml in the Python environment, where Dask reads it. Enables token authentication for Dask workers.
 distributed:
   nanny: {preload: [gdask_token]}
   worker: {preload: [gdask_token]}
