@@ -1,4 +1,4 @@
-// Builds src into ../web/assets, which Go embeds, and the tests into a folder that node runs them from.
+// Bundles src into ../web/assets, which Go embeds, and the tests into node_modules/.tests.
 import { readdirSync, readFileSync } from "node:fs";
 import { build } from "esbuild";
 

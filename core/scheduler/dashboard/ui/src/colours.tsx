@@ -1,4 +1,4 @@
-// The colours are those of style.css. A name such as "kind-3" or "disk" is both a class and a variable there.
+// Colors are defined in style.css, where a name such as "kind-3" or "disk" is both a class and a custom property.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
@@ -8,7 +8,7 @@ export function Swatch({ colour }: { colour: string }): JSX.Element {
   return <i class={`swatch ${colour}`} />;
 }
 
-/** A bar of parts, which together may be less than the whole. The text beside it must say the same. */
+/** A stacked bar whose parts may add up to less than the whole. For accessibility, pair it with equivalent text. */
 export function Bar({ parts, whole }: { parts: [colour: string, amount: number][]; whole: number }): JSX.Element {
   return (
     <span class="bar">
@@ -25,7 +25,10 @@ export function cssColour(name: string): string {
   return getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
 }
 
-/** Returns what a canvas is filled with. Transfers and failures have stripes and disks dots, so that they need no colours. */
+/**
+ * Returns a lookup function for canvas fill styles. Transfers and failures are striped and disk I/O is dotted, so they
+ * can be identified without relying on color.
+ */
 export function paintsFor(context: CanvasRenderingContext2D): Paints {
   const known = new Map<string, string | CanvasPattern>();
   return (name) => {
@@ -48,7 +51,7 @@ function pattern(context: CanvasRenderingContext2D, name: string): CanvasPattern
   return context.createPattern(tile.canvas, "repeat");
 }
 
-/** Returns what a canvas depends on beside its data: the width of its place, and whether the page is dark. */
+/** Tracks the container width and the color scheme. A canvas must be redrawn when either changes. */
 export function useAppearance(place: { current: HTMLElement | null }): { width: number; dark: boolean } {
   const [appearance, set] = useState({ width: 0, dark: false });
   useEffect(() => {

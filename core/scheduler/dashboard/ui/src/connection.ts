@@ -1,16 +1,16 @@
-// Gets the snapshots of the scheduler: pushed by a websocket, or asked for each second where none gets through.
+// Receives scheduler snapshots over a WebSocket, falling back to polling once per second if it is blocked.
 import type { Snapshot } from "./types";
 
 export interface Listener {
   snapshot(snapshot: Snapshot): void;
-  /** Says whether the scheduler answers. */
+  /** Reports whether the scheduler is responding. */
   answers(yes: boolean): void;
 }
 
 const second = 1000;
-/** The scheduler sends something every two or three seconds. */
+/** Consecutive checks without a message before timing out. The scheduler sends one every two or three seconds. */
 const silentChecks = 7;
-/** After so many requests the websocket is tried again. */
+/** Number of polls before the WebSocket is retried. */
 const pollsBetweenTries = 30;
 
 export async function getJSON<T>(path: string): Promise<T> {
@@ -21,7 +21,7 @@ export async function getJSON<T>(path: string): Promise<T> {
 
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** Follows the scheduler for ever, also through its restarts. A hidden tab costs it nothing. */
+/** Streams snapshots indefinitely, reconnecting after scheduler restarts. Pauses while the tab is hidden. */
 export async function follow(listener: Listener): Promise<never> {
   for (;;) {
     await untilVisible();
@@ -36,11 +36,11 @@ async function untilVisible(): Promise<void> {
   }
 }
 
-/** Returns when the websocket has ended, with whether it had brought anything. */
+/** Resolves when the WebSocket closes. The result is true if it delivered at least one message. */
 function listen(listener: Listener): Promise<boolean> {
   const socket = new WebSocket(new URL("json/live", document.baseURI).href.replace(/^http/, "ws"));
   let worked = false;
-  // Checks are counted, and not the time: while this page is busy, messages wait just as checks do.
+  // Count checks instead of elapsed time: a busy page delays both messages and checks, which is not a timeout.
   let silent = 0;
   return new Promise((resolve) => {
     const end = (): void => {
@@ -64,7 +64,10 @@ function listen(listener: Listener): Promise<boolean> {
   });
 }
 
-/** Asks so many times. After a failure it asks until the scheduler is back, whose websocket may work then. */
+/**
+ * Polls the given number of times. After a failure, it polls until the scheduler is back and then returns so that the
+ * WebSocket is retried.
+ */
 async function poll(listener: Listener, times: number): Promise<void> {
   for (let left = times; left > 0 && !document.hidden; left--) {
     const snapshot = await getJSON<Snapshot>("json/snapshot.json").catch(() => undefined);

@@ -11,7 +11,7 @@ const isDeath = (e: Event): boolean => ["worker-died", "worker-lost", "program-d
 export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
   const secondsOf = (e: Event): number => Date.parse(e.time) / 1000;
   const ago = (e: Event): number => Math.max(Math.round(cluster.time_seconds - secondsOf(e)), 0);
-  // The workers that are started in their place must not push deaths out of sight.
+  // Keep recent crashes visible even after the events of replacement workers have filled the list.
   const shown = cluster.events.filter((e, i) => i < shownEvents || (isDeath(e) && ago(e) <= 600));
   return (
     <Panel id="events" title={<Link to="info/main/events.html">What happened</Link>}>

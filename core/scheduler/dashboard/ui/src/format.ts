@@ -1,4 +1,4 @@
-// Numbers as the sentences of the scheduler have them.
+// Formatting helpers. The output matches the number formats in the scheduler's messages.
 
 export function count(n: number): string {
   return Math.round(n).toLocaleString("en-US");
@@ -34,7 +34,7 @@ export function duration(seconds: number): string {
 
 const twoDigits = (n: number): string => String(n).padStart(2, "0");
 
-/** The time of day in the reader's zone, with so many decimals of a second. */
+/** Formats a timestamp as local time of day, with the given number of fractional digits. */
 export function clock(unixSeconds: number, decimals = 0): string {
   const scale = 10 ** decimals;
   const units = decimals ? Math.round(unixSeconds * scale) : Math.floor(unixSeconds);
@@ -48,7 +48,7 @@ export function day(unixSeconds: number): string {
   return `${t.getFullYear()}-${twoDigits(t.getMonth() + 1)}-${twoDigits(t.getDate())}`;
 }
 
-/** Puts worker-10 after worker-9. */
+/** Compares names in natural order, so that worker-10 sorts after worker-9. */
 export const compareNames: (a: string, b: string) => number = new Intl.Collator("en-US", { numeric: true }).compare;
 
 export function sum<T>(items: readonly T[], value: (item: T) => number): number {

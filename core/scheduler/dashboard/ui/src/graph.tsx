@@ -48,9 +48,9 @@ function Node({ kind, at }: { kind: Prefix; at: Point }): JSX.Element {
   );
 }
 
-/** One box for each kind keeps the graph as small for a million tasks as for ten. */
+/** Draws one node per task prefix, so the size of the graph does not depend on the number of tasks. */
 export function Graph({ kinds: all }: { kinds: Prefix[] }): JSX.Element {
-  // While tasks run, the graph is that of their computation. After that it has all of the latest work.
+  // Show only the current computation while tasks are running, and all recent work otherwise.
   const working = all.some((k) => k.tasks.processing);
   const kinds = all
     .filter((k) => Object.values(k.tasks).some((n) => n > 0) || (!working && k.share > 0))

@@ -1,4 +1,4 @@
-// Lays out kinds of tasks from the top down, each below those that it needs.
+// Lays out the task prefix graph from top to bottom, with each prefix below its dependencies.
 import { sum } from "./format";
 
 export const nodeWidth = 230;
@@ -16,7 +16,7 @@ export interface Point {
   y: number;
 }
 
-/** A kind, or a gap in a row through which edges from one kind pass. x is its middle, and y its top. */
+/** A node, or a placeholder that routes a node's outgoing edges through a row. (x, y) is its top center. */
 interface Slot extends Point {
   width: number;
   above: Slot[];
@@ -24,15 +24,15 @@ interface Slot extends Point {
 
 export interface GraphLayout {
   nodes: Map<string, Point>;
-  /** Each has the slots that it connects, from the input on. */
+  /** The points along each edge, starting at the dependency. */
   edges: Point[][];
-  /** Edges that lead upwards, from an input to a kind. */
+  /** Back edges, which point upward from a dependency to its dependent. */
   loops: [Point, Point][];
   width: number;
   height: number;
 }
 
-/** Kinds may need each other, as in loops. The edge that closes a cycle does not count here. */
+/** Assigns a row to each task prefix. Prefixes can form cycles; the edge that closes a cycle is ignored. */
 function rowsOf(kinds: Kind[]): Map<string, number> {
   const inputs = new Map(kinds.map((k) => [k.name, k.inputs]));
   const rows = new Map<string, number>();
@@ -81,7 +81,7 @@ export function layOutGraph(kinds: Kind[]): GraphLayout {
   return { nodes, edges, loops, width, height: Math.max(rows.length * (nodeHeight + rowGap) - rowGap, 0) };
 }
 
-/** Orders slots by where their inputs are, so that few edges cross. */
+/** Orders slots by the mean position of their dependencies to reduce edge crossings. */
 function place(slots: Slot[], left: number): void {
   const wanted = (s: Slot): number => sum(s.above, (a) => a.x) / Math.max(s.above.length, 1);
   let x = left;

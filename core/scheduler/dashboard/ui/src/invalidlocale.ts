@@ -1,4 +1,5 @@
-// Where the system has no locale, Chromium reports "en-US@posix". uPlot gives that to Intl when it is loaded, which throws.
+// On systems without a locale, Chromium reports "en-US@posix". uPlot passes this value to Intl at load time, which
+// throws an exception.
 try {
   Intl.getCanonicalLocales(navigator.language);
 } catch {

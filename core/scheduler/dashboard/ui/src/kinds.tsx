@@ -12,7 +12,7 @@ const inState = (kind: Prefix, state: string): number => kind.tasks[state] ?? 0;
 
 export const unfinished = (kind: Prefix): number => sum(unfinishedStates, (state) => inState(kind, state));
 
-/** Counts since the start of the scheduler, so that tasks stay done when their results are released. */
+/** Returns progress since the scheduler started. Tasks still count as finished after their results are released. */
 export function progress(kind: Prefix): { parts: [string, number][]; whole: number } {
   const parts: [string, number][] = [
     ["done", kind.finished],
@@ -22,7 +22,7 @@ export function progress(kind: Prefix): { parts: [string, number][]; whole: numb
   return { parts, whole: kind.finished + inState(kind, "erred") + unfinished(kind) };
 }
 
-/** The states that its tasks are in, without those that have a result or need none. */
+/** Returns the task count for each unfinished or erred state, omitting empty states. */
 export function openStates(kind: Prefix): [state: string, tasks: number][] {
   return [...unfinishedStates, "erred"]
     .map((state): [string, number] => [state, inState(kind, state)])

@@ -1,8 +1,8 @@
-// Addresses of other pages. They are relative to the root of the dashboard, which the element <base> names.
+// Links to other pages. URLs are relative to the dashboard root, which is set by the <base> element.
 import { type ComponentChildren, type Context, createContext, type JSX } from "preact";
 import { useContext } from "preact/hooks";
 
-/** False in a report, which has no other pages. */
+/** Whether links are enabled. False in reports, which are standalone files. */
 export const Linked: Context<boolean> = createContext(true);
 
 export function Link({ to, children }: { to: string; children: ComponentChildren }): JSX.Element {

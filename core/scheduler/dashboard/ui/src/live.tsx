@@ -7,12 +7,12 @@ import type { View } from "./views";
 
 interface Props {
   view: View;
-  /** The snapshot that came with the page. */
+  /** The initial snapshot embedded in the page. */
   first: Snapshot | undefined;
   withStream: boolean;
 }
 
-/** Shows a view of the latest snapshot. */
+/** Renders a view and updates it with each new snapshot. */
 export function Live({ view: Content, first, withStream }: Props): JSX.Element {
   const [snapshot, setSnapshot] = useState(first);
   const [answers, setAnswers] = useState(true);
@@ -27,7 +27,7 @@ export function Live({ view: Content, first, withStream }: Props): JSX.Element {
     follow({ answers: setAnswers, snapshot: show });
   }, []);
   const shown = snapshot !== undefined;
-  // The browser has looked for the place that a bookmark names before there was any.
+  // The browser tried to scroll to the URL fragment before its target was rendered, so scroll again.
   useEffect(() => document.getElementById(location.hash.slice(1))?.scrollIntoView(), [shown]);
   return (
     <>

@@ -8,7 +8,7 @@ import type { Cluster, Worker } from "./types";
 
 type Part = [colour: string, bytes: number];
 
-/** Without a limit, the bar is as long as what is used. */
+/** Returns the segments of a memory bar. Without a memory limit, current usage fills the bar. */
 export function memoryOf(workers: Worker[]): { parts: [Part, Part, Part]; whole: number } {
   const parts: [Part, Part, Part] = [
     ["managed", sum(workers, (w) => w.managed_bytes)],

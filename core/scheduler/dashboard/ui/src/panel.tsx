@@ -7,7 +7,7 @@ interface Props {
   children: ComponentChildren;
 }
 
-/** A part of a page with a heading. It stands still while text in it is selected, so that numbers can be copied. */
+/** A page section with a heading. Updates pause while any of its text is selected, so that values can be copied. */
 export class Panel extends Component<Props> {
   private readonly element = createRef<HTMLElement>();
 

@@ -5,12 +5,12 @@ import type { Cluster, Reason } from "./types";
 
 const levelNames: Record<string, string> = { problem: "Problem", slow: "Slow", note: "Note" };
 
-/** The advice has commands between backticks. */
+/** Renders text between backticks as inline code. */
 function withCode(text: string): ComponentChildren {
   return text.split("`").map((piece, i) => (i % 2 ? <code key={piece}>{piece}</code> : piece));
 }
 
-/** Tells reasons apart from one second to the next, while their numbers change. */
+/** Returns a key for each reason that stays stable across updates, even as the numbers in its text change. */
 function keysOf(reasons: Reason[]): string[] {
   const seen: Record<string, number> = {};
   return reasons.map(({ code }) => {

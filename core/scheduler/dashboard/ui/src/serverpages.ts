@@ -1,7 +1,7 @@
-// What the script does for pages that the server makes from templates.
+// Enhancements for server-rendered pages.
 import { clock, day } from "./format";
 
-/** Puts times into the reader's zone, as the live pages have them. */
+/** Converts timestamps to the local time zone to match the live pages. */
 export function showLocalTimes(): void {
   for (const time of document.querySelectorAll("time")) {
     const seconds = Date.parse(time.dateTime) / 1000;
@@ -10,7 +10,7 @@ export function showLocalTimes(): void {
   }
 }
 
-/** A click on a function gives it the full width, and a second one shows all again. */
+/** Adds click-to-zoom to flame graphs. Clicking the same function again resets the zoom. */
 export function addFlameGraphZoom(): void {
   for (const graph of document.querySelectorAll<HTMLElement>(".calls")) {
     graph.onclick = (event) => {

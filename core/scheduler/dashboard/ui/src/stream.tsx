@@ -11,12 +11,12 @@ import type { StreamRun, TaskStream } from "./types";
 
 interface Props {
   stream: TaskStream;
-  /** How much of the latest work is shown at first. */
+  /** Maximum length of the initial time range. */
   seconds: number;
   maxHeight: number;
 }
 
-/** A period that somebody has chosen, with the runs of that moment: the stream stands still meanwhile. */
+/** A user-selected time range and the runs at the time of selection. The stream is paused while zoomed. */
 interface Zoom {
   period: Period;
   stream: TaskStream;
@@ -109,7 +109,7 @@ function describe({ run, running }: PlacedRun): string {
   return `${run.key || run.kind} on ${run.worker} at ${clock(run.compute[0], 3)}${took(what, run.compute)}${took("transfer", run.transfer)}${took("disk", run.disk)}`;
 }
 
-/** Returns the run that an arrow key leads to. */
+/** Returns the nearest run in the direction of an arrow key. */
 function neighbour(runs: PlacedRun[], from: PlacedRun | undefined, key: string): PlacedRun | undefined {
   if (!from) return runs[0];
   const distance = (r: PlacedRun): number => 1e6 * Math.abs(r.y - from.y) + Math.abs(r.period[0] - from.period[0]);
@@ -168,7 +168,7 @@ function Drawing({ layout, period, choose }: DrawingProps): JSX.Element {
   );
 }
 
-/** Follows the pointer and the keys. */
+/** Handles pointer and keyboard input. */
 function useInput(drawing: StreamCanvas, choose: DrawingProps["choose"]) {
   const [run, mark] = useState<StreamRun | undefined>(undefined);
   const [drag, setDrag] = useState<[number, number] | undefined>(undefined);
@@ -190,11 +190,11 @@ function useInput(drawing: StreamCanvas, choose: DrawingProps["choose"]) {
       if (Math.abs(to - from) > 5)
         choose(scaled([drawing.time(Math.min(from, to)), drawing.time(Math.max(from, to)) + 1e-6], 1));
       else if (pointed !== run && e.pointerType === "touch")
-        mark(pointed); // a finger has not hovered before
+        mark(pointed); // touch has no hover, so the first tap only selects
       else if (e.button === 0) open(pointed);
     },
     onWheel: (e: WheelEvent) => {
-      if (!e.ctrlKey) return; // the page scrolls
+      if (!e.ctrlKey) return; // let the page scroll
       e.preventDefault();
       choose(scaled(drawing.period, e.deltaY > 0 ? 1.25 : 0.8, drawing.time(e.offsetX)));
     },

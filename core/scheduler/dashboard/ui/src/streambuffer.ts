@@ -1,11 +1,11 @@
 import type { StreamRun, TaskStream } from "./types";
 
-/** As many as the scheduler keeps. */
+/** Matches the number of runs that the scheduler retains. */
 const keptRuns = 5000;
-/** A snapshot with so many runs has left out some. More come in each second than are worth asking for. */
+/** A snapshot with this many runs was truncated. At that rate, runs arrive too quickly to be worth backfilling. */
 const fullSnapshot = 1000;
 
-/** Joins the runs that snapshots bring, each those since the one before, and asks for what it has missed. */
+/** Accumulates the new runs from each snapshot and fetches any that were missed. */
 export class StreamBuffer {
   runs: StreamRun[] = [];
   private total = 0;
@@ -15,7 +15,7 @@ export class StreamBuffer {
 
   constructor(private readonly ask: (after: number) => Promise<TaskStream>) {}
 
-  /** Calls changed if more runs come later. */
+  /** Adds the runs of a snapshot. If missed runs are fetched later, changed is called when they arrive. */
   add(scheduler: number, stream: TaskStream, changed: () => void): void {
     if (scheduler !== this.scheduler) [this.scheduler, this.runs, this.total] = [scheduler, [], 0];
     this.join(stream);
@@ -29,7 +29,7 @@ export class StreamBuffer {
         this.join(later);
         changed();
       })
-      .catch(() => undefined) // the next snapshot tries again
+      .catch(() => undefined) // retried on the next snapshot
       .finally(() => {
         this.asking = false;
       });

@@ -1,4 +1,4 @@
-// Draws the task stream, and finds what is where in the drawing.
+// Canvas rendering and hit testing for the task stream.
 import { kindColour, type Paints, paintsFor } from "./colours";
 import { clock } from "./format";
 import { type Layout, type Period, type PlacedRun, transferLane } from "./streamlayout";
@@ -8,7 +8,7 @@ const font = "11px system-ui, sans-serif";
 const textHeight = 11;
 
 export class StreamCanvas {
-  /** The width of the names of the workers. */
+  /** Width of the column of worker names. */
   readonly left: number;
 
   constructor(
@@ -50,13 +50,13 @@ export class StreamCanvas {
     const paints = paintsFor(c);
     this.drawNames(c, paints);
     this.drawAxis(c, paints);
-    // Failures come last, so that their neighbours do not hide them.
+    // Draw failures last so that adjacent runs do not cover them.
     for (const run of this.layout.runs) if (!run.run.failed) this.drawRun(c, paints, run);
     for (const run of this.layout.runs) if (run.run.failed) this.drawRun(c, paints, run);
   }
 
   private drawNames(c: CanvasRenderingContext2D, paints: Paints): void {
-    let free = 0; // with hundreds of workers only some have room for their names
+    let free = 0; // next free y position; names that would overlap are skipped
     for (const { name, y, height } of this.layout.workers) {
       if (y < free) continue;
       c.fillStyle = paints("ink");
@@ -110,7 +110,7 @@ export class StreamCanvas {
     if (stop < this.period[0] || start > this.period[1]) return [0, 0];
     const x = Math.max(this.x(start), this.left);
     const full = Math.min(this.x(stop), this.width) - x;
-    const width = Math.max(full > 4 ? full - 1 : full, least); // a gap shows where the next one begins
+    const width = Math.max(full > 4 ? full - 1 : full, least); // leave a gap between adjacent bars
     c.fillStyle = paint;
     c.fillRect(x, y, width, height);
     return [x, width];

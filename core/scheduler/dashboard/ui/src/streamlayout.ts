@@ -1,4 +1,4 @@
-// Where the runs of the task stream are drawn.
+// Computes the position of each run in the task stream.
 import { compareNames, sum } from "./format";
 import type { StreamRun } from "./types";
 
@@ -7,10 +7,10 @@ export type Period = [start: number, stop: number];
 export interface PlacedRun {
   run: StreamRun;
   running: boolean;
-  /** From the reading of its inputs to its end. */
+  /** Time range of the run, including reading its inputs from disk. */
   period: Period;
   y: number;
-  /** The lane of its worker's transfers. */
+  /** Vertical position of the worker's transfer lane. */
   transferY: number;
 }
 
@@ -22,16 +22,16 @@ export interface Layout {
 }
 
 const maxLaneHeight = 16;
-/** The part of a lane that each worker has below its threads, for transfers. */
+/** Height of the transfer lane below each worker's threads, as a fraction of a thread lane. */
 export const transferLane = 0.5;
-/** Runs that follow each other overlap by this much when their times were rounded or estimated. */
+/** Allowed overlap between consecutive runs, in seconds. Their times may be rounded or estimated. */
 const tolerance = 1e-5;
 
 export function periodOf({ compute, disk }: StreamRun): Period {
   return disk ? [Math.min(disk[0], compute[0]), Math.max(disk[1], compute[1])] : compute;
 }
 
-/** Returns the lane of each period, which are sorted by their starts. Workers do not name their threads. */
+/** Assigns a lane to each period, since workers do not report thread IDs. Periods must be sorted by start time. */
 function lanesOf(periods: Period[]): number[] {
   const ends: number[] = [];
   return periods.map(([start, stop]) => {
@@ -53,7 +53,7 @@ export function layOut(ended: StreamRun[], running: StreamRun[], maxHeight: numb
     .sort(([a], [b]) => compareNames(a, b))
     .map(([name, runs]) => {
       runs.sort((a, b) => a.period[0] - b.period[0]);
-      // When a task that still runs has begun is known only roughly, and before the end of the one before it.
+      // The start time of a running task is approximate and can precede the end of the previous run.
       const lanes = lanesOf(runs.map((r): Period => (r.running ? [r.period[0] + 0.05, r.period[1]] : r.period)));
       return { name, runs, lanes, count: lanes.reduce((most, lane) => Math.max(most, lane + 1), 1) };
     });
@@ -71,10 +71,10 @@ export function layOut(ended: StreamRun[], running: StreamRun[], maxHeight: numb
   return layout;
 }
 
-/** Work that is apart by so many seconds is another job. */
+/** Minimum idle gap, in seconds, that separates two jobs. */
 const pause = 30;
 
-/** Returns the time of the latest job, or its last seconds if there are more. */
+/** Returns the time range of the latest job, limited to the given number of seconds before its end. */
 export function latestPeriod(runs: StreamRun[], seconds: number): Period {
   const periods = runs.map(periodOf).sort((a, b) => b[1] - a[1]);
   const stop = periods[0]?.[1] ?? 0;

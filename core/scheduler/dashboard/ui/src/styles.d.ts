@@ -1,2 +1,2 @@
-// esbuild collects imported style sheets into one file.
+// esbuild bundles imported stylesheets into one file.
 declare module "*.css";

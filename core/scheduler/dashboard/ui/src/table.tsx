@@ -4,21 +4,21 @@ import { compareNames, count } from "./format";
 
 export interface Column<Row> {
   title: string;
-  /** Says more than the title. */
+  /** Tooltip for the column header. */
   hint?: string;
-  /** What the column is sorted by. Numbers are sorted with the largest first. */
+  /** Returns the sort key. Numbers sort in descending order by default. */
   value(row: Row): number | string;
   cell(row: Row): ComponentChildren;
   class?: string;
 }
 
 interface Props<Row> {
-  /** What the rows are, in the plural. */
+  /** Plural noun for the rows, such as "workers". */
   name: string;
   columns: Column<Row>[];
   rows: Row[];
   id(row: Row): string;
-  /** How many rows are shown until somebody asks for all. */
+  /** Number of rows shown until the user expands the table. */
   limit: number;
 }
 
@@ -36,7 +36,7 @@ function sorted<Row>(rows: Row[], column: Column<Row> | undefined, reversed: boo
   });
 }
 
-/** Keeps rows in their places while the pointer or the focus is on one. A row that moves would lose the focus. */
+/** Freezes the row order while the table is hovered or focused, because moving a row would make it lose focus. */
 function useSteadyOrder<Row>(rows: Row[], id: (row: Row) => string, body: HTMLElement | null): Row[] {
   const places = useRef(new Map<string, number>());
   const place = (row: Row): number => places.current.get(id(row)) ?? places.current.size;
@@ -46,7 +46,7 @@ function useSteadyOrder<Row>(rows: Row[], id: (row: Row) => string, body: HTMLEl
   return steady;
 }
 
-/** A table that can be sorted, and searched if it is long. */
+/** A sortable table. Long tables also get a filter box. */
 export function Table<Row>({ name, columns, rows, id, limit }: Props<Row>): JSX.Element {
   const [order, setOrder] = useState<Order>({ column: "", reversed: false });
   const [filter, setFilter] = useState("");

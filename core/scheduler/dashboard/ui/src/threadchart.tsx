@@ -15,7 +15,7 @@ interface Series {
   threads: number[];
 }
 
-/** From the bottom to the top. */
+/** Returns the chart's series in stacking order, from bottom to top. */
 function seriesOf(chart: ThreadChart): Series[] {
   return [
     ...chart.kinds.map((k) => ({ ...k, colour: kindColour(k.colour), page: k.colour < 0 ? "" : kindPage(k.name) })),
@@ -25,7 +25,10 @@ function seriesOf(chart: ThreadChart): Series[] {
   ];
 }
 
-/** Each series includes those below it, and is drawn before them. The last value is there twice, for the end of its period. */
+/**
+ * Returns cumulative series, topmost first, so that lower series are painted over higher ones. The last value is
+ * repeated to give the final step its full width.
+ */
 function stacked(chart: ThreadChart, series: Series[]): uPlot.AlignedData {
   const times = [...chart.idle, 0].map((_, i) => chart.start + i * chart.step);
   let below = times.map(() => 0);

@@ -1,4 +1,4 @@
-// The panels of each page. A new page is a view here, and a line with live.page in routes.go.
+// Defines the panels of each live page. To add a page, add a view here and a live.page route in routes.go.
 import type { JSX } from "preact";
 import { Events } from "./events";
 import { Graph } from "./graph";
@@ -13,7 +13,7 @@ import { Pools, Workers } from "./workers";
 
 export type View = (props: { snapshot: Snapshot }) => JSX.Element;
 
-/** What the status page and the report have in common. */
+/** Panels shared by the status page and the report. */
 function Work({ snapshot: { cluster, chart, stream }, seconds }: { snapshot: Snapshot; seconds: number }): JSX.Element {
   return (
     <>

@@ -13,7 +13,7 @@ function stateOf(w: Worker): string {
   return w.status + (w.unresponsive ? `, silent for ${duration(w.silent_seconds)}` : "");
 }
 
-/** Small differences are chance, and would have the rows change places each second. */
+/** Quantizes a worker's slowdown so that random variation does not reorder the rows on every update. */
 const noticeable = (w: Worker): number => (w.slowdown >= 1.3 ? Math.round(5 * w.slowdown) : 0);
 
 function worstFirst(a: Worker, b: Worker): number {

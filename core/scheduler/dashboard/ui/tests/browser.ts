@@ -1,4 +1,4 @@
-// Opens pages in Chromium, and notes what goes wrong in them.
+// Helpers that open pages in Chromium and collect their errors.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import axe from "axe-core";
@@ -8,14 +8,14 @@ import { patience } from "./cluster";
 export function launch(): Promise<Browser> {
   return chromium.launch({
     executablePath: process.env.CHROMIUM ?? execFileSync("which", ["chromium"], { encoding: "utf8" }).trim(),
-    chromiumSandbox: false, // containers do not allow it, and all pages are our own
+    chromiumSandbox: false, // unavailable in containers; the tests only load our own pages
     args: ["--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
   });
 }
 
-/** The tabs of one user. */
+/** A browser session, which may have several tabs. */
 export class Visitor {
-  /** Errors of scripts, and those in the console. */
+  /** Uncaught exceptions and console errors. */
   readonly errors: string[] = [];
 
   private constructor(readonly context: BrowserContext) {
@@ -34,7 +34,7 @@ export class Visitor {
     return page;
   }
 
-  /** Fails if a page has had errors, but for expected ones. */
+  /** Closes the session and fails if any page reported an unexpected error. */
   async leave(expected?: RegExp): Promise<void> {
     const errors = this.errors.filter((e) => !expected?.test(e));
     await this.context.close();
@@ -42,7 +42,7 @@ export class Visitor {
   }
 }
 
-/** Returns when a live page has its first snapshot. */
+/** Navigates to a URL. On live pages, it also waits for the first snapshot to render. */
 export async function visit(page: Page, address: string): Promise<void> {
   assert.equal((await page.goto(address))?.status(), 200, address);
   if (await page.locator("[data-view]").count()) await page.locator(".panel").first().waitFor();
@@ -56,7 +56,7 @@ export async function seriousFindings(page: Page): Promise<string[]> {
     .map((v) => `${page.url()}: ${v.id}: ${v.nodes[0]?.html}: ${v.nodes[0]?.failureSummary}`);
 }
 
-/** Returns the rows of the table in a panel, each with its cells by their titles. */
+/** Returns the rows of a panel's table as records keyed by column header. */
 export async function rowsOf(page: Page, panel: string): Promise<Record<string, string>[]> {
   return page.locator(`#${panel} table`).evaluate((table: HTMLTableElement) => {
     const [titles = [], ...rows] = [...table.rows].map((row) => [...row.cells].map((c) => c.textContent.trim()));
@@ -64,7 +64,7 @@ export async function rowsOf(page: Page, panel: string): Promise<Record<string, 
   });
 }
 
-/** Returns how many pixels of a canvas have the colour of a kind of task. */
+/** Counts the canvas pixels that have the given task prefix color. */
 export function pixelsOf(page: Page, panel: string, colour: number): Promise<number> {
   return page.locator(`#${panel} canvas`).evaluate((canvas: HTMLCanvasElement, n) => {
     const wanted = Number.parseInt(getComputedStyle(canvas).getPropertyValue(`--kind-${n}`).trim().slice(1), 16);

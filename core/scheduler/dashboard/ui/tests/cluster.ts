@@ -1,4 +1,4 @@
-// Starts the parts of a cluster for tests, as users do: by the command gdask.
+// Helpers that start test clusters with the gdask command, as a user would.
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -9,10 +9,10 @@ import { promisify } from "node:util";
 
 const gdask = process.env.GDASK_BIN ?? "gdask";
 
-/** Bounds each wait of the tests. */
+/** Timeout for every wait in the tests, in milliseconds. */
 export const patience = 90_000;
 
-/** Repeats a check until it no longer throws. */
+/** Retries a check until it stops throwing or the timeout expires. */
 export async function eventually<T>(check: () => Promise<T>): Promise<T> {
   const end = Date.now() + patience;
   for (;;) {
@@ -25,7 +25,7 @@ export async function eventually<T>(check: () => Promise<T>): Promise<T> {
   }
 }
 
-/** A process, and what it has printed. */
+/** A child process and its captured output. */
 export class Part {
   private output = "";
 
@@ -37,7 +37,7 @@ export class Part {
     }
   }
 
-  /** Waits for a text, and returns its first group. */
+  /** Waits for output that matches the pattern and returns the first capture group. */
   says(pattern: RegExp): Promise<string> {
     return eventually(async () => {
       const found = pattern.exec(this.output);
@@ -59,7 +59,7 @@ export class Part {
   }
 }
 
-/** Has the processes and files of one test. */
+/** Owns the processes and temporary files of one test. */
 export class Machine {
   readonly home = mkdtempSync(join(tmpdir(), "gdask-pages-"));
   private readonly parts: Part[] = [];
@@ -71,7 +71,7 @@ export class Machine {
     return part;
   }
 
-  /** Starts a scheduler, perhaps with workers, and returns the root of its pages. */
+  /** Starts a scheduler, optionally with workers, and returns its process, address and dashboard root URL. */
   async startCluster(args: string[], env: Record<string, string> = {}) {
     const part = this.start(args, env);
     const address = await part.says(/Scheduler at: +(\S+)\n/);
@@ -83,7 +83,7 @@ export class Machine {
     return this.start(args, { DASK_SCHEDULER_ADDRESS: address }, this.built("slow-job"));
   }
 
-  /** Returns the path of something that make has built. */
+  /** Returns the path of a build artifact in the same directory as the gdask binary. */
   built(name: string): string {
     return join(dirname(gdask), name);
   }
@@ -98,7 +98,7 @@ export class Machine {
   }
 }
 
-/** Returns a port below those that the system hands out, so that nobody gets it while a scheduler restarts. */
+/** Returns a free port below the ephemeral range, so that the OS does not reassign it while a scheduler restarts. */
 export async function freePort(): Promise<number> {
   return eventually(async () => {
     const server = createServer().listen(20_000 + Math.floor(10_000 * Math.random()), "127.0.0.1");

@@ -1,4 +1,4 @@
-// Pages whose way to the scheduler is not the plain one, and a large cluster.
+// Tests the dashboard with scheduler restarts, TLS, a reverse proxy and a large cluster.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { request } from "node:http";

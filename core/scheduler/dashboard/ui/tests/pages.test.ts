@@ -1,4 +1,4 @@
-// The pages of a cluster that runs examples/slow-job, and then stands still with its results.
+// Tests the dashboard on a cluster that runs examples/slow-job and then sits idle, holding the results.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";

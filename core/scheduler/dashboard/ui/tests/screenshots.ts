@@ -1,4 +1,4 @@
-// Takes the pictures of the manual, into the folder that the command line names.
+// Takes the screenshots for the manual and saves them in the directory given as the first argument.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { Cluster } from "../src/types";

@@ -1,4 +1,4 @@
-// What needs no browser.
+// Unit tests that do not need a browser.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytes, duration } from "../src/format";
@@ -11,7 +11,7 @@ function run(worker: string, start: number, stop: number): StreamRun {
   return { key: `x-${start}`, kind: "x", colour: 0, worker, address: worker, compute: [start, stop] };
 }
 
-/** Has the runs with the numbers from first to total. */
+/** Returns a stream with runs numbered from first up to, but not including, total. */
 function stream(first: number, total: number): TaskStream {
   return {
     total,
@@ -41,7 +41,7 @@ test("runs that were missed are asked for, and none is there twice", async () =>
   });
   buffer.add(1, stream(10, 13), assert.fail);
   assert.deepEqual(starts(), [...Array(13).keys()]);
-  buffer.add(2, stream(0, 2), assert.fail); // of the next scheduler
+  buffer.add(2, stream(0, 2), assert.fail); // the scheduler restarted
   assert.deepEqual(starts(), [0, 1]);
 });
 
