@@ -28,7 +28,7 @@ func coordinate(ctx context.Context) (err error) {
 		address = os.Args[1]
 	}
 	if address == "" {
-		return errors.Join(err, errors.New("coordinate: give the address of a scheduler, such as tcp://127.0.0.1:8786"))
+		return errors.Join(err, errors.New("coordinate: missing scheduler address; pass one such as tcp://127.0.0.1:8786"))
 	}
 	c, err := gdask.NewClient(ctx, address)
 	if err != nil {

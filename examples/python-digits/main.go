@@ -61,7 +61,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Println("\nThe digits below are read as", found)
+	fmt.Println("\nPredictions for the digits below:", found)
 	fmt.Println(drawings)
 	return nil
 }
@@ -88,11 +88,11 @@ func search(ctx context.Context, client *gdask.Client) (settings, error) {
 		work += verdicts[i].Seconds
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(verdicts[b].Right, verdicts[a].Right) })
-	fmt.Println("penalty   gamma   read rightly")
+	fmt.Println("penalty   gamma   accuracy")
 	for _, i := range order[:5] {
-		fmt.Printf("%7g %7g   %.1f %%\n", tried[i].penalty, tried[i].gamma, 100*verdicts[i].Right)
+		fmt.Printf("%7g %7g   %.1f%%\n", tried[i].penalty, tried[i].gamma, 100*verdicts[i].Right)
 	}
-	fmt.Printf("%d models took %.1f s of work and %.1f s of time\n", len(tried), work, took.Seconds())
+	fmt.Printf("Evaluated %d models: %.1f s of task time, %.1f s elapsed\n", len(tried), work, took.Seconds())
 	return tried[order[0]], nil
 }
 

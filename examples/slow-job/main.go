@@ -66,9 +66,9 @@ var (
 func main() { cluster.Main(run) }
 
 func run(ctx context.Context) error {
-	days := flag.Int("days", 600, "number of days, each of which makes three tasks")
-	snapshots := flag.Int("snapshots", 48, "number of results of 16 MiB")
-	training := flag.Duration("training", 20*time.Second, "time of the last task")
+	days := flag.Int("days", 600, "number of days to process, with three tasks per day")
+	snapshots := flag.Int("snapshots", 48, "number of 16 MiB results to create")
+	training := flag.Duration("training", 20*time.Second, "duration of the final task")
 	flag.Parse()
 	client, err := gdask.NewClient(ctx)
 	if err != nil {
@@ -92,7 +92,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("trained on %d days; see %s, and end this with Ctrl-C\n", n, client.DashboardLink())
+	fmt.Printf("trained on %d days; open %s to view the dashboard, or press Ctrl-C to exit\n", n, client.DashboardLink())
 	<-ctx.Done()
 	gdask.Release(kept...)
 	return nil

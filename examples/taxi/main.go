@@ -64,7 +64,7 @@ func connect(ctx context.Context, files []string) (*gdask.Client, error) {
 // in a loop and on the cluster, and prints the timings and the result.
 func compare(ctx context.Context, client *gdask.Client, dir string, files, rides int) error {
 	fmt.Println("Connected to", client)
-	fmt.Printf("Writing %d compressed CSV files with %d taxi rides each\n", files, rides)
+	fmt.Printf("Generating %d compressed CSV files with %d taxi rides each\n", files, rides)
 	var written []*gdask.Future[string]
 	for i := range files {
 		written = append(written, writeTask.Submit(client, dir, i, rides))
@@ -80,7 +80,7 @@ func compare(ctx context.Context, client *gdask.Client, dir string, files, rides
 		return err
 	}
 	loop := time.Since(start)
-	fmt.Printf("%5.1f s to read them in a plain loop\n", loop.Seconds())
+	fmt.Printf("Plain loop: %5.1f s\n", loop.Seconds())
 
 	start = time.Now()
 	week, err := countOnCluster(ctx, client, paths)
@@ -88,11 +88,11 @@ func compare(ctx context.Context, client *gdask.Client, dir string, files, rides
 		return err
 	}
 	took := time.Since(start)
-	fmt.Printf("%5.1f s to read them on the cluster\n", took.Seconds())
+	fmt.Printf("Cluster:    %5.1f s\n", took.Seconds())
 	if week != inLoop {
-		return errors.New("the cluster and the loop have different results")
+		return errors.New("cluster result does not match loop result")
 	}
-	fmt.Printf("Same result, %.1f times as fast:\n\n%v", loop.Seconds()/took.Seconds(), week)
+	fmt.Printf("Results match. Speedup: %.1fx\n\n%v", loop.Seconds()/took.Seconds(), week)
 	return nil
 }
 

@@ -112,10 +112,11 @@ func (d Day) within(part float64) int {
 
 func (w Week) String() string {
 	var table strings.Builder
-	fmt.Fprintln(&table, "            rides  mean fare  half within  95 % within")
+	fmt.Fprintln(&table, "Day         Rides  Mean fare  Median time  95th percentile")
 	for i, day := range w {
-		fmt.Fprintf(&table, "%-9s %7d %9.2f $ %8d min %8d min\n",
-			time.Weekday(i), day.Rides, float64(day.Cents)/100/float64(day.Rides), day.within(0.5), day.within(0.95))
+		fare := fmt.Sprintf("$%.2f", float64(day.Cents)/100/float64(day.Rides))
+		fmt.Fprintf(&table, "%-9s %7d %10s %8d min %12d min\n",
+			time.Weekday(i), day.Rides, fare, day.within(0.5), day.within(0.95))
 	}
 	return table.String()
 }
