@@ -19,7 +19,7 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 )
 
-// account is a type that would lose its balance on the way to a worker.
+// account has an unexported field that would be lost in serialization.
 type account struct {
 	Name    string
 	balance int
@@ -34,7 +34,8 @@ func TestTheErrorOfARefusedValueNamesTheField(t *testing.T) {
 	if errors.As(err, &lost) {
 		fmt.Println(lost.Type, lost.Why)
 	}
-	if lost == nil || !strings.Contains(err.Error(), "a docs_test.account would not reach another process as it is: field balance of docs_test.account is not exported") {
+	const want = "cannot send a docs_test.account to another process: field balance of docs_test.account is not exported"
+	if lost == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("the error is %v", err)
 	}
 }
@@ -50,8 +51,8 @@ func TestNumbersOfAnotherTypeBecomeArgumentsIfTheyFitExactly(t *testing.T) {
 	large := uint64(1) << 63
 	march, err := monthOf.Submit(client, halve.Submit(client, 6)).Result(ctx) // 3.0 becomes 3
 	_, wrong := monthOf.Submit(client, halve.Submit(client, 7)).Result(ctx)   // 3.5 is an error
-	_, tooLarge := monthOf.Submit(client, large).Result(ctx)                  // so is what an int cannot hold
-	if march != time.March || err != nil || !strings.Contains(fmt.Sprint(wrong), "the value is 3.5, which int cannot hold") || tooLarge == nil {
+	_, tooLarge := monthOf.Submit(client, large).Result(ctx)                  // overflows int
+	if march != time.March || err != nil || !strings.Contains(fmt.Sprint(wrong), "is 3.5, which does not fit in int") || tooLarge == nil {
 		t.Errorf("got %v, %v; %v; %v", march, err, wrong, tooLarge)
 	}
 }
@@ -88,7 +89,8 @@ func TestLargeArgumentsAreReadOnly(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		return
 	}
-	if _, err := overwrite.With(on(1)).Submit(client, noise).Result(ctx); err == nil || !strings.Contains(err.Error(), "the function has written into an argument") {
+	_, err = overwrite.With(on(1)).Submit(client, noise).Result(ctx)
+	if err == nil || !strings.Contains(err.Error(), "function modified an argument") {
 		t.Errorf("writing into the argument: %v", err)
 	}
 }
@@ -113,13 +115,13 @@ func TestScatteredValuesAreSentOnce(t *testing.T) {
 	}
 }
 
-// countLines reads a file where the task runs: nothing of it passes through the client.
+// countLines reads the file on the worker, so its contents never pass through the client.
 var countLines = gdask.Func[int]("count-lines", func(file string) (int, error) {
 	text, err := os.ReadFile(file)
 	return bytes.Count(text, []byte("\n")), err
 })
 
-// countAll adds up what countLines returns.
+// countAll returns the total number of lines in files.
 func countAll(ctx context.Context, client *gdask.Client, files []string) (total int, err error) {
 	for done, err := range gdask.AsCompleted(countLines.Map(client, files)...).All(ctx) {
 		if err != nil {

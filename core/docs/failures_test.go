@@ -25,7 +25,7 @@ var (
 		}
 		return n / 2, nil
 	})
-	// thirdAttempt counts its calls by the size of a file, and fails until the third.
+	// thirdAttempt fails on its first two calls. It counts calls by appending to a file.
 	thirdAttempt = gdask.Func[string]("failures.third", func(file string) (string, error) {
 		f, err := os.OpenFile(file, os.O_APPEND|os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
@@ -46,7 +46,7 @@ var (
 	processID    = gdask.Func[int]("failures.process", os.Getpid)
 )
 
-// The pieces of the page can stand in one function after the other.
+// This example runs the snippets from failures.md in order, in a single function.
 func Example_failures() {
 	if err := runFailures(context.Background()); err != nil {
 		fmt.Println(err)
@@ -75,7 +75,7 @@ func runFailures(ctx context.Context) error {
 
 	quick := half.With(gdask.Options{Timeout: time.Minute})
 	_, err = quick.Submit(client, 10).Result(ctx)
-	fmt.Println(errors.Is(err, context.DeadlineExceeded)) // true if it took longer
+	fmt.Println(errors.Is(err, context.DeadlineExceeded)) // true if the task timed out
 
 	fmt.Println(seven.RecreateError(ctx)) // half-of-7 half of 7: the number is odd
 

@@ -1,4 +1,4 @@
-// The race detector takes more memory than the worker may have.
+// The race detector's overhead would exceed the worker's memory limit.
 
 //go:build !race
 
@@ -35,7 +35,7 @@ func TestResultsMayTakeMoreThanTheMemoryLimit(t *testing.T) {
 	if err := gdask.Wait(ctx, tables...); err != nil {
 		t.Fatal(err)
 	}
-	sizes, err := client.Admin().NBytesByPrefix(ctx) // such as map[table:160000000]
+	sizes, err := client.Admin().NBytesByPrefix(ctx) // for example, map[table:160000000]
 	if err != nil || sizes["table"] < n*size {
 		t.Errorf("the results take %v, %v", sizes, err)
 	}

@@ -1,6 +1,7 @@
 //go:build manual
 
-// These tests need a Python with pandas, which GDASK_PYTHON names: see make manual.
+// These tests require GDASK_PYTHON to point to a Python with pandas. Run them with "make
+// manual".
 
 package docs_test
 
@@ -52,7 +53,7 @@ func TestProgramsHaveTheirFiles(t *testing.T) {
 	}
 }
 
-// SoldOut is the exception of that name in shop.py.
+// SoldOut corresponds to the SoldOut exception in shop.py.
 type SoldOut struct {
 	Article string `msgpack:"article"`
 }

@@ -15,18 +15,18 @@ func TestAQueuePassesItemsOn(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	next, err := func() (string, error) {
-		orders := gdask.NewQueue[string](client, "orders", 100) // Put waits while it has 100 items
+		orders := gdask.NewQueue[string](client, "orders", 100) // Put blocks while the queue holds 100 items
 		if err := orders.Put(ctx, "bolts"); err != nil {
 			return "", err
 		}
-		return orders.Get(ctx) // waits until there is an item
+		return orders.Get(ctx) // blocks until an item is available
 	}()
 	if next != "bolts" || err != nil {
 		t.Errorf("got %q, %v", next, err)
 	}
 }
 
-// appendLine is a task that needs a file for itself.
+// appendLine is a task that needs exclusive access to a file.
 var appendLine = gdask.Func[int]("append-line", func(ctx context.Context, line string) (lines int, err error) {
 	client, err := gdask.TaskClient(ctx)
 	if err != nil {
@@ -140,10 +140,10 @@ func TestDatasetsOutliveTheirClient(t *testing.T) {
 	}
 }
 
-// Stock is an actor: it lives on one worker.
+// Stock is an actor that tracks inventory.
 type Stock struct{ Pieces map[string]int }
 
-// Add changes the stock. Calls run one at a time.
+// Add adds n pieces of an article and returns the new count.
 func (s *Stock) Add(article string, n int) int {
 	s.Pieces[article] += n
 	return s.Pieces[article]
@@ -159,7 +159,7 @@ func TestActorsKeepTheirState(t *testing.T) {
 		if err != nil {
 			return 0, nil, err
 		}
-		first := gdask.Call[int](ctx, stock, "Add", "bolts", 5) // does not wait
+		first := gdask.Call[int](ctx, stock, "Add", "bolts", 5) // does not block
 		second := gdask.Call[int](ctx, stock, "Add", "bolts", 2)
 		bolts, err := second.Result(ctx) // 7
 		if _, firstErr := first.Result(ctx); firstErr != nil {

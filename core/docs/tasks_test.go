@@ -19,7 +19,7 @@ var (
 	squareOf = gdask.Func[int]("tasks.square", func(x int) int { return x * x })
 	joinAll  = gdask.Func[string]("tasks.join", strings.Join)
 	upperOf  = gdask.Func[string]("tasks.upper", strings.ToUpper)
-	// untilCancelled writes a file when it starts, and another one when its context has ended.
+	// untilCancelled writes one file when it starts and another when its context is cancelled.
 	untilCancelled = gdask.Func[int]("tasks.until-cancelled", func(ctx context.Context, file string) (int, error) {
 		if err := os.WriteFile(file+".started", nil, 0o600); err != nil {
 			return 0, err
@@ -29,7 +29,7 @@ var (
 	})
 )
 
-// connectTo starts a cluster for one test: a process with two threads, with these options.
+// connectTo starts a cluster for one test, using o with one worker process and two threads.
 func connectTo(t *testing.T, o cluster.LocalOptions) *gdask.Client {
 	t.Helper()
 	o.Workers, o.Threads = 1, 2
@@ -45,7 +45,7 @@ func connectTo(t *testing.T, o cluster.LocalOptions) *gdask.Client {
 	return client
 }
 
-// The pieces of the page can stand in one function after the other.
+// This example runs the snippets from tasks.md in order, in a single function.
 func Example_tasks() {
 	if err := runTasks(context.Background()); err != nil {
 		fmt.Println(err)
@@ -70,14 +70,14 @@ func runTasks(ctx context.Context) error {
 
 	for word, err := range gdask.AsCompleted(words...).All(ctx) {
 		if err != nil {
-			return err // ctx has ended
+			return err // ctx is done
 		}
 		text, err := word.Result(ctx)
 		if err != nil {
-			return err // the task has failed
+			return err // the task failed
 		}
 		fmt.Println(text)
-		word.Release() // the cluster can delete the result
+		word.Release() // lets the cluster delete the result
 	}
 
 	letters := []any{upper.Delay("d"), upper.Delay("e")}

@@ -22,7 +22,7 @@ var (
 	titles  = gdask.FuncOf[[]string](program, "titles")
 )
 
-// TestFunctionsInJavaScriptRunAsTasks needs Node.js.
+// TestFunctionsInJavaScriptRunAsTasks requires Node.js.
 func TestFunctionsInJavaScriptRunAsTasks(t *testing.T) {
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{Workers: 1})
 	if err != nil {
@@ -39,7 +39,7 @@ func TestFunctionsInJavaScriptRunAsTasks(t *testing.T) {
 	}
 }
 
-// functions are those of the conformance suite, see conformance.ProgramHost.
+// functions defines the functions that the conformance suite calls. See conformance.ProgramHost.
 const functions = `const functions = {
   "gdask.conformance.echo": (n) => n,
   "gdask.conformance.fail": (text) => { throw new Error(text); },

@@ -8,12 +8,12 @@ rates = pandas.read_csv(io.BytesIO(pkgutil.get_data(__name__, "rates.csv")), nam
 
 
 def revenue(orders: pandas.DataFrame) -> dict:
-    """Return the revenue of each country."""
+    """Return the total revenue per country."""
     return (orders["Price"] * orders["Pieces"]).groupby(orders["Country"]).sum().to_dict()
 
 
 def changes(prices: numpy.ndarray) -> numpy.ndarray:
-    """Return by how much each price differs from the one before."""
+    """Return the differences between consecutive prices."""
     return numpy.diff(prices)
 
 
