@@ -16,7 +16,7 @@ func TestAClusterIsScaledFromGo(t *testing.T) {
 	}
 }
 
-// scaleFromGo has the lines of clusters.md.
+// scaleFromGo runs the Go snippet in clusters.md.
 func scaleFromGo(ctx context.Context) error {
 	c, err := cluster.Local(ctx, cluster.LocalOptions{Workers: 2, MemoryLimit: "1GiB"})
 	if err != nil {
@@ -41,7 +41,7 @@ func scaleFromGo(ctx context.Context) error {
 		return fmt.Errorf("there are %d workers after Scale(3)", n)
 	}
 
-	err = c.Adapt("", &scaling.Adaptive{Minimum: 1, Maximum: 10}) // "" is the only pool
+	err = c.Adapt("", &scaling.Adaptive{Minimum: 1, Maximum: 10}) // "" selects the only pool
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func connectWithOtherBuild(ctx context.Context) error {
 	return client.Close()
 }
 
-// writeExecutable writes what is enough of an executable to tell for which processor it was built.
+// writeExecutable writes a bare ELF header, which is enough to identify the target architecture.
 func writeExecutable(t *testing.T, path string, machine elf.Machine) {
 	t.Helper()
 	header := elf.Header64{Type: uint16(elf.ET_EXEC), Machine: uint16(machine), Version: uint32(elf.EV_CURRENT), Ehsize: 64}

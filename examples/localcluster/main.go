@@ -1,9 +1,10 @@
-// Localcluster is a tour of clusters on one machine, in the order of the page on which Dask's documentation describes
-// LocalCluster. Each step prints what it shows, and ends the program with an error if that is not so. Run it in this folder:
+// Localcluster is a tour of single-machine clusters that follows Dask's documentation of
+// LocalCluster. Each step prints what it demonstrates and verifies the result; the
+// program exits with an error if a check fails. Run it from this directory:
 //
 //	go run .
 //
-// The script commands.sh shows the same with the command gdask.
+// The commands.sh script gives the same tour using the gdask command.
 package main
 
 import (
@@ -27,10 +28,10 @@ import (
 
 var (
 	square  = gdask.Func[int]("square", func(x int) int { return x * x })
-	process = gdask.Func[int]("process", os.Getpid) // where a task runs
+	process = gdask.Func[int]("process", os.Getpid) // identifies the process that runs the task
 )
 
-// main also runs in the worker processes, which are this same program.
+// main also runs in the worker processes, which re-execute this program.
 func main() { cluster.Main(tour) }
 
 func tour(ctx context.Context) error {
@@ -59,19 +60,19 @@ func tour(ctx context.Context) error {
 	return nil
 }
 
-// Client() of Dask.
+// clientAlone corresponds to Dask's Client().
 func clientAlone(ctx context.Context) (err error) {
 	client, err := gdask.NewClient(ctx)
 	if err != nil {
 		return err
 	}
-	defer closeAfter(&err, client) // also closes the cluster, since the client has started it
+	defer closeAfter(&err, client) // also closes the cluster that the client started
 	pid, err := process.Submit(client).Result(ctx)
 	fmt.Printf("  %s\n  this is process %d, and a task ran in process %d\n  dashboard: %s\n", client, os.Getpid(), pid, client.DashboardLink())
 	return errors.Join(err, check(pid != os.Getpid(), "the task ran in this process"))
 }
 
-// Client(processes=False)
+// threads corresponds to Dask's Client(processes=False).
 func threads(ctx context.Context) (err error) {
 	client, err := gdask.NewClient(ctx, cluster.LocalOptions{WorkerClass: worker.Threadpool})
 	if err != nil {
@@ -83,7 +84,8 @@ func threads(ctx context.Context) (err error) {
 	return errors.Join(err, check(pid == os.Getpid(), "the task ran in process %d", pid))
 }
 
-// cluster = LocalCluster(); client = Client(cluster); cluster.dashboard_link; cluster.get_logs()
+// clusterThenClient corresponds to Dask's Client(LocalCluster()), cluster.dashboard_link
+// and cluster.get_logs().
 func clusterThenClient(ctx context.Context) (err error) {
 	c, err := cluster.Local(ctx, cluster.LocalOptions{Workers: 2, Threads: 1})
 	if err != nil {
@@ -111,7 +113,7 @@ func clusterThenClient(ctx context.Context) (err error) {
 	)
 }
 
-// SubprocessCluster()
+// subprocesses corresponds to Dask's SubprocessCluster().
 func subprocesses(ctx context.Context) (err error) {
 	c, err := cluster.Subprocess(ctx, cluster.LocalOptions{Workers: 2, Threads: 1})
 	if err != nil {
@@ -122,7 +124,7 @@ func subprocesses(ctx context.Context) (err error) {
 	return check(len(c.Workers()) == 2, "there are %d workers", len(c.Workers()))
 }
 
-// cluster.scale(4)
+// scale corresponds to Dask's cluster.scale(4).
 func scale(ctx context.Context) (err error) {
 	c, err := cluster.Local(ctx, cluster.LocalOptions{Workers: 1, Threads: 1})
 	if err != nil {
@@ -146,7 +148,7 @@ func scale(ctx context.Context) (err error) {
 	return errors.Join(err, check(len(c.Workers()) == 2, "there are %d workers", len(c.Workers())))
 }
 
-// cluster.adapt(minimum=1, maximum=3)
+// adapt corresponds to Dask's cluster.adapt(minimum=1, maximum=3).
 func adapt(ctx context.Context) (err error) {
 	c, err := cluster.Local(ctx, cluster.LocalOptions{Workers: 3, Threads: 1})
 	if err != nil {
@@ -169,7 +171,7 @@ func adapt(ctx context.Context) (err error) {
 	return nil
 }
 
-// LocalCluster(service_kwargs={'dashboard': {'prefix': '/foo'}})
+// prefix corresponds to Dask's LocalCluster(service_kwargs={'dashboard': {'prefix': '/foo'}}).
 func prefix(ctx context.Context) (err error) {
 	c, err := cluster.Local(ctx, cluster.LocalOptions{WorkerClass: worker.Threadpool, Scheduler: scheduler.Options{DashboardPrefix: "/foo"}})
 	if err != nil {
@@ -180,7 +182,7 @@ func prefix(ctx context.Context) (err error) {
 	return errors.Join(check(strings.HasSuffix(c.DashboardLink(), "/foo/status"), "the link has no prefix"), checkPage(ctx, c.DashboardLink()))
 }
 
-// LocalCluster(security=True)
+// encryption corresponds to Dask's LocalCluster(security=True).
 func encryption(ctx context.Context) (err error) {
 	certificates, err := security.Temporary()
 	if err != nil {
@@ -191,7 +193,7 @@ func encryption(ctx context.Context) (err error) {
 		return err
 	}
 	defer closeAfter(&err, c)
-	client, err := gdask.NewClient(ctx, c) // gets the certificates from the cluster
+	client, err := gdask.NewClient(ctx, c) // uses the cluster's certificates
 	if err != nil {
 		return err
 	}
@@ -200,7 +202,7 @@ func encryption(ctx context.Context) (err error) {
 	return check(strings.HasPrefix(c.SchedulerAddress(), "tls://"), "the scheduler is at %s", c.SchedulerAddress())
 }
 
-// LocalCluster(memory_limit=...)
+// memoryLimits corresponds to Dask's LocalCluster(memory_limit=...).
 func memoryLimits(ctx context.Context) error {
 	for _, limit := range []string{"auto", "0.25", "512MiB", "0"} {
 		c, err := cluster.Local(ctx, cluster.LocalOptions{Workers: 2, Threads: 1, WorkerClass: worker.Threadpool, MemoryLimit: limit})
@@ -216,7 +218,7 @@ func memoryLimits(ctx context.Context) error {
 	return nil
 }
 
-// check returns an error with that text unless ok is true.
+// check returns a formatted error if ok is false.
 func check(ok bool, format string, args ...any) error {
 	if ok {
 		return nil
@@ -224,10 +226,10 @@ func check(ok bool, format string, args ...any) error {
 	return fmt.Errorf(format, args...)
 }
 
-// closeAfter closes something at the end of a function, whose error is at err.
+// closeAfter closes c and joins any error into *err. It is meant to be deferred.
 func closeAfter(err *error, c io.Closer) { *err = errors.Join(*err, c.Close()) }
 
-// checkPage returns an error unless the address has a page.
+// checkPage returns an error unless a GET request for address returns 200 OK.
 func checkPage(ctx context.Context, address string) (err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
