@@ -1,17 +1,18 @@
 #!/usr/bin/env node
-// Functions in JavaScript that tasks of gdask call. Write yours into this table. They may be async, and this.signal is aborted when
-// nobody wants the result any more.
+// JavaScript functions that gdask tasks can call. Add your own to this object. Functions may be async.
+// this.signal is aborted when the result is no longer needed.
 const functions = {
   add: (a, b) => a + b,
   titles: (pages) => pages.map((page) => /<title>(.*?)<\/title>/.exec(page)?.[1] ?? ""),
 };
 
-// The rest is the program host, as sdk/programhost/CONTRACT.md describes it. It needs no packages, since a program is one file.
+// The rest of this file implements the program host protocol described in sdk/programhost/CONTRACT.md.
+// It uses no npm packages because a program must be a single file.
 const net = require("node:net");
 
 const { GDASK_PROGRAM_SOCKET: path, GDASK_PROGRAM_TOKEN: token } = process.env;
 if (!path) {
-  console.error("Workers of gdask start this program. Name it in yours by gdask.ProgramFile.");
+  console.error("This program must be started by a gdask worker. Pass its path to gdask.ProgramFile in your Go program.");
   process.exit(2);
 }
 delete process.env.GDASK_PROGRAM_SOCKET;
@@ -19,9 +20,9 @@ delete process.env.GDASK_PROGRAM_TOKEN;
 
 const now = () => BigInt(Date.now()) * 1000000n; // in nanoseconds
 
-const kept = new Map(); // values that runs need again, by their handles
-const running = new Map(); // what aborts each run
-const cancelled = new Set(); // runs that were cancelled, perhaps before they arrived
+const kept = new Map(); // values retained for later runs, keyed by handle
+const running = new Map(); // AbortController for each active run
+const cancelled = new Set(); // IDs of cancelled runs, which may not have arrived yet
 
 const control = connect({
   connection: "control", token, version: 1, oldest_version: 1, pid: process.pid, language: "javascript", max_runs: 1,
@@ -38,8 +39,8 @@ function connect(hello) {
     for (; (end = lengthOf(received)) <= received.length; received = received.subarray(end)) handle(socket, messageOf(received));
     [chunks, missing] = [[received], end === Infinity ? 1 : end - received.length];
   });
-  socket.on("error", () => {}); // the event close follows
-  socket.on("close", () => process.exit(0)); // the worker does not need this process any more
+  socket.on("error", () => {}); // a "close" event follows
+  socket.on("close", () => process.exit(0)); // the worker no longer needs this process
   send(socket, { hello });
   return socket;
 }
@@ -86,7 +87,7 @@ async function call(run) {
   try {
     const inputs = new Map((run.inputs ?? []).map((input) => [JSON.stringify(input.key), valueOf(input)]));
     const [name, , ...args] = run.call;
-    if (!Object.hasOwn(functions, name)) throw new Error(`there is no function ${name}, only ${Object.keys(functions).join(", ")}`);
+    if (!Object.hasOwn(functions, name)) throw new Error(`unknown function ${name}; available functions: ${Object.keys(functions).join(", ")}`);
     const aborted = new Promise((_, reject) => controller.signal.addEventListener("abort", () => reject(controller.signal.reason)));
     const value = await Promise.race([functions[name].apply(controller, args.map((a) => argument(a, inputs))), aborted]);
     const result = { type: value?.constructor?.name ?? "null", nbytes: encode(value).length, start, stop: now() };
@@ -105,11 +106,11 @@ async function call(run) {
 
 function valueOf(input) {
   if ("value" in input) return input.value;
-  if (!kept.has(input.handle)) throw new Error("the worker has released the input " + input.handle);
+  if (!kept.has(input.handle)) throw new Error(`input ${input.handle} was already released by the worker`);
   return kept.get(input.handle);
 }
 
-// argument returns what a function gets for an argument of a call.
+// argument resolves an encoded call argument to the value passed to the function.
 function argument(a, inputs) {
   if (!Array.isArray(a)) return a;
   const [kind, first, ...more] = a;
@@ -121,10 +122,10 @@ function argument(a, inputs) {
     case 3: return pairs(a.slice(1));
     case 4: return { ...first, ...pairs(more) };
   }
-  throw new Error("an argument of a kind that this program does not know: " + kind);
+  throw new Error("unsupported argument kind: " + kind);
 }
 
-// lengthOf returns how long the first message is, or more than there is when its frames have not all arrived.
+// lengthOf returns the length of the first message in b. The result exceeds b.length if the message is incomplete.
 function lengthOf(b) {
   if (b.length < 16) return Infinity;
   const count = Number(b.readBigUInt64LE(8));
@@ -153,19 +154,19 @@ const arrays = {
   "[]int": BigInt64Array, "[]uint16": Uint16Array, "[]uint32": Uint32Array, "[]uint64": BigUint64Array, "[]uint": BigUint64Array,
 };
 
-// large returns a value that has frames of its own.
+// large decodes a value that was sent in separate frames.
 function large(index, frames) {
   const header = decode(frames[index], []);
   const count = header["num-sub-frames"] ?? 1;
-  const data = Buffer.concat(frames.slice(index + 1, index + 1 + count)); // a copy, which begins where numbers may begin
-  if (header.serializer !== "gdask") throw new Error("a value for another language: " + header.serializer);
+  const data = Buffer.concat(frames.slice(index + 1, index + 1 + count)); // copied so that the numbers are aligned
+  if (header.serializer !== "gdask") throw new Error("unsupported serializer: " + header.serializer);
   const type = arrays[header.type];
   return type ? Array.from(new type(new Uint8Array(data).buffer), plain) : data;
 }
 
 const plain = (n) => (typeof n === "bigint" && Number.isSafeInteger(Number(n)) ? Number(n) : n);
 
-// decode reads a value in msgpack.
+// decode parses a MessagePack value.
 function decode(b, frames) {
   let at = 0;
   const number = (name, size) => plain(b["read" + name]((at += size) - size));
@@ -193,7 +194,10 @@ function decode(b, frames) {
     if (t >= 0xe0) return t - 256;
     if (t >= 0xc4 && t <= 0xc6) return Buffer.from(bytes(length(t - 0xc4)));
     if (t >= 0xc7 && t <= 0xc9) return extension(length(t - 0xc7));
-    if (t >= 0xcc && t <= 0xd3) return number(["UInt8", "UInt16BE", "UInt32BE", "BigUInt64BE", "Int8", "Int16BE", "Int32BE", "BigInt64BE"][t - 0xcc], 1 << (t & 3));
+    if (t >= 0xcc && t <= 0xd3) {
+      const names = ["UInt8", "UInt16BE", "UInt32BE", "BigUInt64BE", "Int8", "Int16BE", "Int32BE", "BigInt64BE"];
+      return number(names[t - 0xcc], 1 << (t & 3));
+    }
     if (t >= 0xd4 && t <= 0xd8) return extension(1 << (t - 0xd4));
     if (t >= 0xd9 && t <= 0xdb) return bytes(length(t - 0xd9)).toString();
     switch (t) {
@@ -207,12 +211,12 @@ function decode(b, frames) {
       case 0xde: return map(length(1));
       case 0xdf: return map(length(2));
     }
-    throw new Error("not msgpack: byte " + t);
+    throw new Error("invalid MessagePack type byte: " + t);
   }
   return value();
 }
 
-// encode writes a value in msgpack. Fields that are undefined are left out.
+// encode serializes a value as MessagePack, omitting undefined fields.
 function encode(value) {
   const parts = [];
   const number = (type, name, size, n) => {

@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=../gdask.schema.json
 #
-# Workers of the class that the plugin in ../worker-minimal has. Without the first line, they would be of gdask's own class.
-# The program reads this file, and so does gdask --config.
+# Runs workers of the class provided by the plugin in ../worker-minimal. Remove worker-class to use the
+# built-in class instead. Both the taxi program and "gdask --config" accept this file.
 
 worker-class: mycustom
 
