@@ -1,6 +1,16 @@
 // Package graphplugin runs the plugin that reads graphs from Dask's Python clients and
 // executes the Python code they send to the scheduler. The plugin process is started by
 // Prepare or on first use, and is restarted if it dies.
+//
+// # Python code on the scheduler
+//
+// Functions, scheduler plugins and preloads written in Python see a copy of the
+// scheduler's state, and request changes over a single gRPC stream (calls.go). The two
+// ends are core/scheduler/requests/usercode/python.go and
+// sdk/python/gdask_graph/scheduler.py. Preloads are treated as plugins, and a restarted
+// process reinstalls all plugins before it reads any graph.
+//
+// Large graphs are sent in parts, because gRPC copies whole messages (messageparts.go).
 package graphplugin
 
 import (

@@ -1,16 +1,3 @@
-// Package nanny implements the server for Dask's Nanny operations, such as kill and
-// restart. The worker advertises the nanny's address to the scheduler. The nanny does not
-// supervise the worker process itself; it forwards operations to the supervisor through
-// [Control].
-//
-// gdask runs one nanny for each worker that has its own process:
-//
-//  1. Start opens the listener.
-//  2. Register announces the nanny to the scheduler, and Install installs the scheduler's
-//     nanny plugins. Both run before each worker process starts, and Environ applies the
-//     plugins' changes to that process's environment.
-//  3. Supervise attaches the supervisor once the first process is running.
-//  4. Close tears down the plugins after the worker has permanently exited.
 package nanny
 
 import (

@@ -3,6 +3,12 @@
 //
 // A pool is a pure state machine: it takes timestamped events and returns actions, such
 // as calls to the manager.
+//
+// Package cluster drives it. start.go picks the pool's manager and initial size, scale.go
+// and adapt.go change the size, and workerpool.go carries out the actions. The
+// scheduler's reports of workers joining and leaving come back as events, until the pool
+// matches its target. A failed [List] changes nothing, so a job whose state is unknown is
+// never started twice.
 package pool
 
 import (

@@ -1,9 +1,3 @@
-// Package dashboard serves the scheduler's web UI, JSON endpoints and Prometheus metrics.
-// It also generates the performance report.
-//
-// Live pages are rendered by the script in the ui directory from one snapshot per second.
-// Detail pages for a task, worker or task prefix are rendered from the templates in the
-// web directory.
 package dashboard
 
 import (

@@ -3,4 +3,8 @@
 //
 // A program is requested from the clients when a worker needs it. The messages are
 // defined in the SDK's delivery package.
+//
+// Only the scheduler knows which programs it has accepted, so a worker asks every time it
+// starts a program, even if it already has the file. As with all code in Dask, an
+// accepted program can be run by any client.
 package programs

@@ -1,6 +1,27 @@
 // Package state implements the scheduler as a pure state machine that consumes events and
 // produces instructions. It performs no I/O, never reads the clock and starts no
 // goroutines. A Machine must be owned by a single goroutine.
+//
+// # Lost workers
+//
+// A worker that loses its connection may return with its results. It counts as having
+// exited only once its supervisor reports the exit, a process with the same name or nanny
+// replaces it, or it fails to reconnect (workerexits.go). It is forgotten when it can no
+// longer return and no report from its supervisor is expected.
+//
+// # Prefetching
+//
+// Workers receive short tasks before their inputs have arrived. A thread does not wait
+// for a transfer while it has other tasks, so transfer time counts for little in the work
+// that a worker is assigned in advance.
+//
+// # Further reading
+//
+//   - operations.go: replicate, rebalance and retire, which span many events
+//   - neighbours.go: placing tasks that feed the same dependent on one worker
+//   - stalledtasks.go: tasks waiting for results from a process that holds the GIL
+//   - unreadable.go: inputs that a Dask worker cannot unpickle
+//   - shuffles.go: P2P shuffles
 package state
 
 import (

@@ -20,6 +20,32 @@
 // The implementation maps files over memory allocated by the Go runtime. This works with
 // the Go releases we test, but is not guaranteed for later ones. [SwitchOff] and the
 // [Env] environment variable are escape hatches in case it breaks.
+//
+// # Garbage collection
+//
+// Go frees only memory that it allocated, which is why files are mapped over heap pages.
+// The garbage collector tracks the uses of a value within a process, and the kernel
+// counts the processes.
+//
+// # When values are shared
+//
+// A large result stays on the Go heap until another process needs it. It then moves to
+// shared memory, where its owner also reads it. Large frames from the network are read
+// directly into shared memory, so they can be passed on without a copy. If that memory is
+// new, they are written to its file instead, because faulting in each page takes longer
+// than the transfer.
+//
+// # Low memory
+//
+// A worker may hold a value larger than half its memory limit, so reading a value must
+// not require a second copy; see [Copy]. A process has room for up to 25% more than the
+// Go memory limit, which workers set for themselves and their program hosts.
+//
+// Received or decompressed data that does not fit goes to a file in the worker's
+// directory and, like spilled values, does not count as memory. So does data that would
+// leave no room for a second value of its size, since a task may produce one while others
+// still read the first. If the disk is also full, the transfer waits a few seconds and
+// then fails with an error that reports the sizes.
 package sharedmemory
 
 import (

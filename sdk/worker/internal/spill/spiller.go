@@ -3,6 +3,11 @@
 //
 // The worker's state machine (package state) chooses which values to spill. A [Spiller]
 // writes them and replaces each with a [Value].
+//
+// Large spilled values are used in place: their files are memory-mapped and passed to
+// other processes like shared memory. Such a value stays on disk while tasks use it,
+// since the kernel can evict its pages. If the disk fails while a function is reading it,
+// the value is recomputed.
 package spill
 
 import (
