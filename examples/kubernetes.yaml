@@ -1,19 +1,19 @@
 # yaml-language-server: $schema=gdask.schema.json
 #
-# Workers on Kubernetes, in pools with and without GPUs. Start it in a pod of the cluster, or on a machine to which pods can connect, with
+# Workers on Kubernetes, in a CPU pool and a GPU pool. Run this in a pod, or on a machine that pods can connect to:
 #   gdask --config kubernetes.yaml
-# It needs kubectl there. kubernetes/autoscaling.yaml runs such a cluster in a pod, with the rights that it needs, and Containerfile makes an
-# image for it.
+# Requires kubectl. kubernetes/autoscaling.yaml runs this type of cluster in a pod with the necessary permissions,
+# and Containerfile builds the base image.
 
 cluster:
   manager: kubernetes
-  host: 0.0.0.0 # so that the workers can connect to the scheduler
+  host: 0.0.0.0 # accept connections from workers
   threads-per-worker: 4
   memory-limit: 8GiB
 
 pools:
   cpu:
-    adapt: 1:20 # as many workers as the work needs
+    adapt: 1:20 # scale with the workload
   gpu:
     adapt: 0:2
     resources:
@@ -23,18 +23,18 @@ plugins:
   cluster:
     kubernetes:
       config:
-        image: registry.example.org/gdask:1.0 # has gdask in its PATH
+        image: registry.example.org/gdask:1.0 # must have gdask in its PATH
         namespace: default
-        pod: # what pods have beyond what gdask sets, as in a manifest
+        pod: # additional pod settings, in manifest syntax
           spec:
             nodeSelector:
               kubernetes.io/arch: amd64
-        pools: # what is different for a pool
+        pools: # per-pool overrides
           gpu:
             pod:
               spec:
                 tolerations: [{key: nvidia.com/gpu, operator: Exists}]
-                containers: # that of gdask is called worker
+                containers: # gdask's container is named "worker"
                   - name: worker
                     resources:
                       limits:

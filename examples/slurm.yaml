@@ -1,19 +1,19 @@
 # yaml-language-server: $schema=gdask.schema.json
 #
-# Workers on a cluster with Slurm. Start it on a login node, or in a job, with
+# Workers as Slurm jobs. Run this on a login node or inside a job:
 #   gdask --config slurm.yaml
-# The nodes need gdask at the same path, as in a home directory that they share.
+# gdask must be available at the same path on the compute nodes, for example in a shared home directory.
 
 cluster:
   manager: slurm
-  host: 0.0.0.0 # so that the workers can connect to the scheduler
+  host: 0.0.0.0 # accept connections from workers
   threads-per-worker: 4
   memory-limit: 8GiB
 
 pools:
   cpu:
-    adapt: 1:20 # as many workers as the work needs
-    time-limit: 4h # workers hand their results to others before that, and are replaced
+    adapt: 1:20 # scale with the workload
+    time-limit: 4h # workers hand off their results and are replaced before the limit
   gpu:
     adapt: 0:2
     resources:
@@ -25,7 +25,7 @@ plugins:
       config:
         partition: main
         # account: physics
-        pools: # what is different for a pool
+        pools: # per-pool overrides
           gpu:
             partition: gpu
             options: [--gres=gpu:1]

@@ -1,20 +1,20 @@
 # yaml-language-server: $schema=gdask.schema.json
 #
-# Workers on machines that you reach by SSH. Start it with
+# Workers on SSH hosts. To start the cluster, run:
 #   gdask --config ssh.yaml
-# `ssh node1` must log in without a question; gdask copies itself to the machines.
+# `ssh node1` must log in without a prompt. gdask copies itself to each host.
 
 cluster:
   manager: ssh
-  host: 0.0.0.0 # so that the workers can connect to the scheduler
-  n-workers: 2 # each has a thread for every core of its machine, unless threads-per-worker says something else
+  host: 0.0.0.0 # accept connections from workers
+  n-workers: 2 # one thread per CPU core of the host, unless threads-per-worker is set
 
 plugins:
   cluster:
     ssh:
       config:
-        hosts: [node1, me@node2] # each worker starts where the fewest are
-        # connect-options: # for all hosts, if they are not in ~/.ssh/config
+        hosts: [node1, me@node2] # each worker starts on the host with the fewest workers
+        # connect-options: # apply to all hosts, in addition to ~/.ssh/config
         #   Port: 2222
         #   IdentityFile: ~/.ssh/cluster
-        # builds: [gdask-linux-arm64] # for machines with another platform than this one
+        # builds: [gdask-linux-arm64] # for hosts with a different OS or architecture

@@ -1,17 +1,17 @@
 # yaml-language-server: $schema=gdask.schema.json
 #
-# Two groups of workers, encrypted connections, and as many workers as the work needs. Start it with
+# Two worker pools with adaptive scaling and encrypted connections. To start the cluster, run:
 #   gdask --config two-pools.yaml
 
 cluster:
   name: two-pools
-  manager: subprocess # or ssh, slurm, kubernetes or a plugin, which start workers elsewhere
-  memory-limit: 1GiB # of each worker, unless its pool says something else
+  manager: subprocess # use ssh, slurm, kubernetes or a plugin to start workers on other machines
+  memory-limit: 1GiB # per worker; a pool can override it
 
-# All connections have TLS with certificates that are made at the start. Programs of this user find them by themselves.
+# Use TLS with certificates generated at startup. Programs run by the same user find them automatically.
 security: true
 
-# With your own certificates, remove the line above and write:
+# To use your own certificates, replace the line above with:
 # distributed:
 #   comm:
 #     tls:
@@ -21,16 +21,16 @@ security: true
 #       client: {cert: /etc/gdask/client.pem, key: /etc/gdask/client.key}
 
 pools:
-  # Workers for most tasks: one at least, and up to eight when there is much to do.
+  # General-purpose workers: at least one, and up to eight under load.
   general:
     n-workers: 1
     threads-per-worker: 2
     adapt:
       minimum: 1
       maximum: 8
-      target-duration: 10s # start so many workers that the current work takes this time
+      target-duration: 10s # start enough workers to finish the current workload in this time
 
-  # Workers for tasks that ask for the resource GPU. There are none while no task needs them.
+  # Workers for tasks that require the GPU resource. The pool scales to zero when no task needs it.
   gpu:
     n-workers: 0
     threads-per-worker: 1

@@ -39,15 +39,15 @@ func tour(ctx context.Context) error {
 		title string
 		show  func(ctx context.Context) error
 	}{
-		{"A client without arguments starts a cluster of processes", clientAlone},
-		{"Workers can also be threads of this process", threads},
-		{"The same, written out: first the cluster, then its client", clusterThenClient},
-		{"Scheduler and workers can all have processes of their own", subprocesses},
-		{"A cluster is made larger and smaller by hand", scale},
-		{"Or it follows the work", adapt},
-		{"The dashboard can be below another path", prefix},
-		{"Connections can be encrypted", encryption},
-		{"Workers have a limit for their memory", memoryLimits},
+		{"A client with no arguments starts a cluster of worker processes", clientAlone},
+		{"Run workers as threads in this process", threads},
+		{"Create the cluster explicitly, then connect a client", clusterThenClient},
+		{"Run the scheduler and each worker in a separate process", subprocesses},
+		{"Scale the cluster manually", scale},
+		{"Scale the cluster adaptively", adapt},
+		{"Serve the dashboard under a URL prefix", prefix},
+		{"Encrypt connections with TLS", encryption},
+		{"Limit the memory of each worker", memoryLimits},
 	} {
 		fmt.Printf("\n%s\n", step.title)
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
@@ -68,8 +68,8 @@ func clientAlone(ctx context.Context) (err error) {
 	}
 	defer closeAfter(&err, client) // also closes the cluster that the client started
 	pid, err := process.Submit(client).Result(ctx)
-	fmt.Printf("  %s\n  this is process %d, and a task ran in process %d\n  dashboard: %s\n", client, os.Getpid(), pid, client.DashboardLink())
-	return errors.Join(err, check(pid != os.Getpid(), "the task ran in this process"))
+	fmt.Printf("  %s\n  client PID: %d, task PID: %d\n  dashboard: %s\n", client, os.Getpid(), pid, client.DashboardLink())
+	return errors.Join(err, check(pid != os.Getpid(), "task ran in the client process, want a worker process"))
 }
 
 // threads corresponds to Dask's Client(processes=False).
@@ -81,7 +81,7 @@ func threads(ctx context.Context) (err error) {
 	defer closeAfter(&err, client)
 	pid, err := process.Submit(client).Result(ctx)
 	fmt.Printf("  %s\n", client)
-	return errors.Join(err, check(pid == os.Getpid(), "the task ran in process %d", pid))
+	return errors.Join(err, check(pid == os.Getpid(), "task ran in process %d, want the client process", pid))
 }
 
 // clusterThenClient corresponds to Dask's Client(LocalCluster()), cluster.dashboard_link
@@ -104,11 +104,11 @@ func clusterThenClient(ctx context.Context) (err error) {
 	logs := c.Logs()
 	fmt.Printf("  %s\n  squares: %v\n  dashboard: %s\n", c, squares, c.DashboardLink())
 	for part, lines := range logs {
-		fmt.Printf("  log of %s: %d lines\n", part, len(lines))
+		fmt.Printf("  %s log: %d lines\n", part, len(lines))
 	}
 	return errors.Join(
-		check(slices.Equal(squares, []int{1, 4, 9}), "the squares are wrong"),
-		check(len(logs) == 4, "there are %d logs; want those of the cluster, the scheduler and two workers", len(logs)),
+		check(slices.Equal(squares, []int{1, 4, 9}), "incorrect squares, want [1 4 9]"),
+		check(len(logs) == 4, "got %d logs, want 4 (cluster, scheduler and two workers)", len(logs)),
 		checkPage(ctx, c.DashboardLink()),
 	)
 }
@@ -121,7 +121,7 @@ func subprocesses(ctx context.Context) (err error) {
 	}
 	defer closeAfter(&err, c)
 	fmt.Printf("  %s\n", c)
-	return check(len(c.Workers()) == 2, "there are %d workers", len(c.Workers()))
+	return check(len(c.Workers()) == 2, "got %d workers, want 2", len(c.Workers()))
 }
 
 // scale corresponds to Dask's cluster.scale(4).
@@ -144,8 +144,8 @@ func scale(ctx context.Context) (err error) {
 		fmt.Printf("  %s\n", c)
 	}
 	squares, err := gdask.Gather(ctx, results)
-	fmt.Printf("  results survive the end of their workers: %v\n", squares)
-	return errors.Join(err, check(len(c.Workers()) == 2, "there are %d workers", len(c.Workers())))
+	fmt.Printf("  results are preserved after scaling down: %v\n", squares)
+	return errors.Join(err, check(len(c.Workers()) == 2, "got %d workers, want 2", len(c.Workers())))
 }
 
 // adapt corresponds to Dask's cluster.adapt(minimum=1, maximum=3).
@@ -162,11 +162,11 @@ func adapt(ctx context.Context) (err error) {
 		select {
 		case <-time.After(50 * time.Millisecond):
 		case <-ctx.Done():
-			return fmt.Errorf("there are still %d workers, and nothing to do", len(c.Workers()))
+			return fmt.Errorf("idle cluster still has %d workers, want 1", len(c.Workers()))
 		}
 	}
 	for _, d := range c.Pools()[0].Decisions {
-		fmt.Printf("  from %d workers to %d: %s\n", d.From, d.To, d.Reason)
+		fmt.Printf("  scaled from %d to %d workers: %s\n", d.From, d.To, d.Reason)
 	}
 	return nil
 }
@@ -179,7 +179,7 @@ func prefix(ctx context.Context) (err error) {
 	}
 	defer closeAfter(&err, c)
 	fmt.Printf("  dashboard: %s\n", c.DashboardLink())
-	return errors.Join(check(strings.HasSuffix(c.DashboardLink(), "/foo/status"), "the link has no prefix"), checkPage(ctx, c.DashboardLink()))
+	return errors.Join(check(strings.HasSuffix(c.DashboardLink(), "/foo/status"), "dashboard URL is missing the prefix"), checkPage(ctx, c.DashboardLink()))
 }
 
 // encryption corresponds to Dask's LocalCluster(security=True).
@@ -199,7 +199,7 @@ func encryption(ctx context.Context) (err error) {
 	}
 	defer closeAfter(&err, client)
 	fmt.Printf("  %s\n", client)
-	return check(strings.HasPrefix(c.SchedulerAddress(), "tls://"), "the scheduler is at %s", c.SchedulerAddress())
+	return check(strings.HasPrefix(c.SchedulerAddress(), "tls://"), "scheduler address is %s, want a tls:// address", c.SchedulerAddress())
 }
 
 // memoryLimits corresponds to Dask's LocalCluster(memory_limit=...).
@@ -211,7 +211,8 @@ func memoryLimits(ctx context.Context) error {
 		}
 		text := c.String()
 		fmt.Printf("  %-7s %s\n", limit, text)
-		if err := errors.Join(c.Close(), check(strings.Contains(text, "memory=") == (limit != "0"), "the limit %s gives %s", limit, text)); err != nil {
+		ok := strings.Contains(text, "memory=") == (limit != "0")
+		if err := errors.Join(c.Close(), check(ok, "unexpected cluster for memory limit %s: %s", limit, text)); err != nil {
 			return err
 		}
 	}
@@ -241,5 +242,5 @@ func checkPage(ctx context.Context, address string) (err error) {
 	}
 	defer closeAfter(&err, answer.Body)
 	_, err = io.Copy(io.Discard, answer.Body)
-	return errors.Join(err, check(answer.StatusCode == http.StatusOK, "%s answers %s", address, answer.Status))
+	return errors.Join(err, check(answer.StatusCode == http.StatusOK, "GET %s: unexpected status %s", address, answer.Status))
 }
