@@ -1,5 +1,5 @@
-# A cluster that starts and deletes its workers itself, as many as the work needs. It needs the Secret of scheduler.yaml, and an image with kubectl.
-# Its session ends with its pod.
+# A cluster that creates and deletes worker pods to match the workload. It requires the Secret described in
+# scheduler.yaml and an image that includes kubectl. Tasks and results do not survive a restart of this pod.
 #   kubectl apply -f autoscaling.yaml
 
 apiVersion: v1

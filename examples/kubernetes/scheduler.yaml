@@ -1,5 +1,5 @@
-# A scheduler that keeps its session when it is restarted, moved or updated. Programs and workers connect to tcp://gdask-scheduler:8786
-# with the token in the Secret gdask, which you make once:
+# A scheduler that keeps its state when it is restarted, rescheduled or upgraded. Programs and workers connect to
+# tcp://gdask-scheduler:8786 using the token in the "gdask" Secret. Create the Secret once, then apply the manifests:
 #   kubectl create secret generic gdask --from-literal=GDASK_TOKEN=$(openssl rand -hex 32)
 #   kubectl apply -f scheduler.yaml -f workers.yaml
 
@@ -15,7 +15,7 @@ spec:
     - {name: dashboard, port: 8787}
 ---
 apiVersion: apps/v1
-kind: StatefulSet # which never runs two schedulers at the same time
+kind: StatefulSet # guarantees that at most one scheduler runs at a time
 metadata:
   name: gdask-scheduler
   labels: {app.kubernetes.io/name: gdask, app.kubernetes.io/component: scheduler}
@@ -28,16 +28,16 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: gdask, app.kubernetes.io/component: scheduler}
     spec:
-      automountServiceAccountToken: false # functions of users run here
-      terminationGracePeriodSeconds: 120 # the scheduler saves its tasks
+      automountServiceAccountToken: false # this pod runs user code
+      terminationGracePeriodSeconds: 120 # time for the scheduler to save its state
       securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000}
       containers:
         - name: scheduler
-          image: registry.example.org/gdask:1.0 # made with examples/Containerfile
+          image: registry.example.org/gdask:1.0 # built from examples/Containerfile
           command: [gdask, scheduler, --host=0.0.0.0, --port=8786, "--dashboard-address=0.0.0.0:8787"]
           env:
-            - {name: GDASK_SCHEDULER__STATE_DIRECTORY, value: /var/lib/gdask} # its tasks, while it restarts
-            - {name: GDASK_CLUSTER__DASHBOARD_HOSTS, value: gdask-scheduler} # the dashboard refuses other names than its own
+            - {name: GDASK_SCHEDULER__STATE_DIRECTORY, value: /var/lib/gdask} # persists across restarts
+            - {name: GDASK_CLUSTER__DASHBOARD_HOSTS, value: gdask-scheduler} # allow the Service's host name
             - {name: TMPDIR, value: /tmp}
           envFrom:
             - secretRef: {name: gdask}

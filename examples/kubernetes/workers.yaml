@@ -1,4 +1,4 @@
-# Workers for the scheduler of scheduler.yaml. Change their number with
+# Workers for the scheduler in scheduler.yaml. To scale them, run:
 #   kubectl scale deployment gdask-workers --replicas=10
 
 apiVersion: apps/v1
@@ -14,18 +14,18 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: gdask, app.kubernetes.io/component: worker}
     spec:
-      automountServiceAccountToken: false # functions of users run here
-      terminationGracePeriodSeconds: 120 # a worker hands its results to others first
+      automountServiceAccountToken: false # this pod runs user code
+      terminationGracePeriodSeconds: 120 # time to move results to other workers
       securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000}
       containers:
         - name: worker
-          image: registry.example.org/gdask:1.0 # made with examples/Containerfile
+          image: registry.example.org/gdask:1.0 # built from examples/Containerfile
           command: [gdask, worker, "tcp://gdask-scheduler:8786", --nthreads=2]
           env:
-            - {name: TMPDIR, value: /tmp} # for values that do not fit into memory, too
+            - {name: TMPDIR, value: /tmp} # also holds spilled values
           envFrom:
             - secretRef: {name: gdask}
-          resources: # the worker stays below the limit by itself
+          resources: # the worker detects the memory limit and stays below it
             requests: {cpu: "2", memory: 4Gi}
             limits: {memory: 4Gi}
           securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
