@@ -87,16 +87,16 @@ def python_version(text: str) -> str:
 def check_go() -> None:
     """Exit with a one-line message unless a suitable Go toolchain is available."""
     if not (MODULE / "go.mod").exists():
-        sys.exit(f"gdask's command is built from the whole repository, and {HERE} is not in it: install from a clone or its address.")
+        sys.exit(f"Building gdask requires the whole repository, but {HERE} is not inside it; install from a clone or a Git URL.")
     needed = release_of_go((MODULE / "go.mod").read_text())
-    problem = "there is none on the PATH"
+    problem = "go was not found on PATH"
     if shutil.which("go"):
         if release_of_go(go_version(MODULE)) >= needed:  # inside the module, an older Go may download the required toolchain
             return
-        problem = f"that on the PATH is {go_version(pathlib.Path(tempfile.gettempdir()))}"
+        problem = f"the version on PATH is {go_version(pathlib.Path(tempfile.gettempdir()))}"
     sys.exit(
-        f"gdask's command is built with Go {needed[0]}.{needed[1]} or newer, and {problem}: "
-        "install it from https://go.dev/dl, or install a wheel of gdask, which needs no Go."
+        f"Building gdask requires Go {needed[0]}.{needed[1]} or newer, but {problem}; "
+        "install it from https://go.dev/dl, or install a prebuilt gdask wheel, which does not need Go."
     )
 
 
@@ -126,7 +126,7 @@ def build(system: str, command: pathlib.Path) -> None:
         env["CGO_ENABLED"] = "0"
     flags = ["-trimpath", "-ldflags", f"-s -w -X main.version={release()}"]
     if subprocess.run(["go", "build", *flags, "-o", str(command), "./cmd/gdask"], cwd=MODULE, env=env, check=False).returncode:
-        sys.exit("gdask's command was not built, for the reason that Go gives above.")
+        sys.exit("Failed to build the gdask executable; see the Go output above.")
 
 
 def source_text(work: pathlib.Path) -> dict[str, str]:

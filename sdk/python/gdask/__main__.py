@@ -14,12 +14,13 @@ from types import ModuleType, TracebackType
 from gdask.patch import patch_dask
 
 USAGE = """\
-Run a program that uses Dask, unchanged, with gdask's scheduler:
+Run an unmodified Dask program on the gdask scheduler:
 
     python -m gdask program.py [arguments ...]
     python -m gdask -m module [arguments ...]
 
-Wherever the program would start Dask's scheduler, as Client() and LocalCluster() do, it starts gdask's.
+Calls that would start a Dask scheduler, such as Client() and LocalCluster(),
+start a gdask scheduler instead.
 """
 
 
@@ -31,7 +32,7 @@ def main() -> None:
         sys.exit(0 if arguments else 2)
     is_module = arguments[0] == "-m" and len(arguments) > 1
     if arguments[0].startswith("-") and not is_module:
-        sys.exit(f"python -m gdask: {arguments[0]!r} is not a valid option: name a program, or -m and a module")
+        sys.exit(f"python -m gdask: invalid option {arguments[0]!r}; specify a script, or -m and a module name")
     patch_dask()
     sys.modules["__main__"] = ModuleType("__main__")
     sys.modules["__main__"].__dict__["__builtins__"] = builtins

@@ -50,9 +50,9 @@ class ChildProcess:
         self._lifeline = kept
         _running.add(self)
         assert self._process.stdout and self._process.stderr
-        errors = threading.Thread(target=self._read, args=(self._process.stderr, 2), name=f"errors of {self.pid}", daemon=True)
+        errors = threading.Thread(target=self._read, args=(self._process.stderr, 2), name=f"stderr of {self.pid}", daemon=True)
         errors.start()
-        threading.Thread(target=self._read_to_end, args=(self._process.stdout, errors), name=f"output of {self.pid}", daemon=True).start()
+        threading.Thread(target=self._read_to_end, args=(self._process.stdout, errors), name=f"stdout of {self.pid}", daemon=True).start()
 
     @property
     def pid(self) -> int:

@@ -17,5 +17,5 @@ def find() -> str:
     if found := shutil.which("gdask"):
         return found
     raise FileNotFoundError(
-        "there is no gdask command in this Python's environment or on the PATH: install gdask again, or name its path with GDASK_BIN"
+        "gdask executable not found in this Python environment or on PATH; reinstall gdask, or set GDASK_BIN to its path"
     )

@@ -27,7 +27,7 @@ def check_keyword(owner: str, name: str, known: Iterable[str]) -> None:
     known = list(known)
     if name not in known:
         near = difflib.get_close_matches(name, known, 1)
-        raise TypeError(f"{owner} has no keyword {name!r}" + (f"; did you mean {near[0]!r}?" if near else ""))
+        raise TypeError(f"{owner} got an unexpected keyword argument {name!r}" + (f"; did you mean {near[0]!r}?" if near else ""))
 
 
 def _texts(value: Any) -> Iterable[str]:

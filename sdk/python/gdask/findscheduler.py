@@ -30,9 +30,9 @@ async def complete(client: Any) -> None:
         if found is None:
             await client._close()
             raise ValueError(
-                f"the cluster at {client._start_arg} wants a certificate, and there is none for it: set the variables that "
-                "`gdask env` prints on the cluster's machine, or distributed.comm.tls.ca-file, client.cert and client.key in Dask's "
-                "configuration"
+                f"the cluster at {client._start_arg} requires a client certificate, but none was found; set the environment variables "
+                "that `gdask env` prints on the cluster's machine, or set distributed.comm.tls.ca-file, client.cert and client.key "
+                "in the Dask configuration"
             )
     if found is not None and client.connection_args["ssl_context"] is None:
         client.security = found

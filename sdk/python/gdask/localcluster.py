@@ -91,11 +91,11 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
 def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     """Adapt keyword arguments so that Dask's LocalCluster works with an out-of-process scheduler."""
     if (port := given.pop("diagnostics_port", None)) is not None:
-        warnings.warn("The `diagnostics_port` parameter is deprecated: use `dashboard_address`", DeprecationWarning, stacklevel=3)
+        warnings.warn("The `diagnostics_port` parameter is deprecated; use `dashboard_address`", DeprecationWarning, stacklevel=3)
         given.setdefault("dashboard_address", port)
     for name, least in (("n_workers", 0), ("threads_per_worker", 1)):
         if (number := given.get(name)) is not None and number < least:
-            raise ValueError(f"{name} is {number}; give {least} or more")
+            raise ValueError(f"{name} must be at least {least}, got {number}")
     if given.get("worker_class") in _KNOWN_CLASSES:  # custom classes may accept any keyword
         known = _keywords()
         for name in given:

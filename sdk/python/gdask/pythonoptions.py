@@ -49,9 +49,9 @@ def _values_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
             yield f"{name}={options[name]!r}"
     for name in options.get("resources") or ():
         if not (isinstance(name, str) and re.fullmatch(r"[^\s,=]+", name)):
-            yield f"resources with the name {name!r}"
+            yield f"resource name {name!r}"
     if type(given := security(options)) is not Security or given.extra_conn_args:
-        yield "security with a class of its own or extra_conn_args"
+        yield "a Security subclass or extra_conn_args"
 
 
 def _settings_for_dask(options: Mapping[str, Any]) -> Iterator[str]:

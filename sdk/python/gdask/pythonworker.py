@@ -189,4 +189,4 @@ def check(options: dict[str, Any]) -> None:
     """Raise TypeError for keywords and settings that the python worker class does not support."""
     if found := pythonoptions.only_for_dask(options):
         raise TypeError(
-            f"workers of the class python cannot use {', '.join(found)}: leave that out, or give worker_class=\"dask\" for Dask's workers")
+            f"the python worker class does not support {', '.join(found)}; omit it, or pass worker_class=\"dask\" to use Dask workers")

@@ -105,7 +105,7 @@ class ReconnectingClient(distributed.Client):
 
     def _why_cluster_ends(self) -> str:
         assert self.cluster
-        return getattr(self.cluster.scheduler, "why_ended", "") or f"The scheduler of {self.cluster.name} has ended"
+        return getattr(self.cluster.scheduler, "why_ended", "") or f"The scheduler of cluster {self.cluster.name} exited"
 
     # Sending
 
@@ -180,14 +180,14 @@ class ReconnectingClient(distributed.Client):
             self._ask_what_arrived()
         self._silent += 1
         if self._silent > MISSED_HEARTBEATS:
-            logger.warning("The scheduler %s does not answer; closing the connection", self._address)
+            logger.warning("Scheduler %s is unresponsive; closing the connection", self._address)
             self._comm.abort()
 
     def _adjust_heartbeat_intervals(self, interval: float) -> None:
         self._silent = 0
         if self._sent and not self._answers:  # older schedulers do not support resume-client
             if self._resuming:
-                self._cancel_futures(f"The scheduler {self._address} is of an older release now, which does not know the futures.")
+                self._cancel_futures(f"The scheduler at {self._address} now runs an older version that cannot resume futures.")
             self._sent, self._resuming = None, False
         super()._adjust_heartbeat_intervals(interval)
 
@@ -259,12 +259,12 @@ class ReconnectingClient(distributed.Client):
                 self._handle_retried_key(key)
         lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status != "cancelled"]
         for key in lost:
-            self.futures[key].cancel(reason="lost-data", msg="The scheduler has lost it, and it cannot be computed again.")
+            self.futures[key].cancel(reason="lost-data", msg="The scheduler lost the data, and it cannot be recomputed.")
         self._resuming = False
         self._send(*again)
         log = logger.warning if lost else logger.info
         seconds = time.monotonic() - self._lost_at
-        text = "Connected to the scheduler %s again after %.1f s: %d futures go on, %d of them from the start, and %d are lost"
+        text = "Reconnected to scheduler %s after %.1f s: %d futures resumed (%d resubmitted), %d lost"
         log(text, self._address, seconds, len(self._kept_keys()), len(computed.intersection(unknown)), len(lost))
 
     def _without_unsendable(self, messages: list[Message]) -> list[Message]:
@@ -279,7 +279,7 @@ class ReconnectingClient(distributed.Client):
                 dumps([message], on_error="raise")
                 sendable.append(message)
             except Exception as error:
-                logger.error("A message for the scheduler cannot be sent: %s", error)
+                logger.error("Failed to send a message to the scheduler: %s", error)
                 self._sent.remove(message)
                 for key in self._sent.keys_of([message]):
                     if key in self.futures:
@@ -321,14 +321,12 @@ class ReconnectingClient(distributed.Client):
         self._resuming = True  # set before other threads can see the new connection
         limit = max(self._timeout, RESTART_TIMEOUT) if self._restarted == self._connections else self._timeout
         address = self._address
-        logger.warning("Lost the connection to the scheduler %s. The futures wait for it for %g s", address, limit)
+        logger.warning("Lost connection to scheduler %s; keeping futures and trying to reconnect for %g s", address, limit)
         self.scheduler_comm = None
-        self.rpc.remove(address, reason="the connection to the scheduler broke")
+        self.rpc.remove(address, reason="lost connection to the scheduler")
         if error := await self._connect_until(self._lost_at + limit):
             tried = time.monotonic() - self._lost_at
-            message = (
-                f"The client has lost the connection to the scheduler {address}, and could not connect again within {tried:.1f} s: {error}"
-            )
+            message = f"Lost connection to scheduler {address} and could not reconnect within {tried:.1f} s: {error}"
             logger.error(message)
             self._cancel_futures(message)
             await self._close()

@@ -72,7 +72,7 @@ def _subprocess_worker(scheduler: str, worker_class: Any = None, name: Any = Non
 
 def _old_ssh_cluster(*args: Any, **kwargs: Any) -> object:
     warnings.warn(
-        "SSHCluster with its old keywords, such as scheduler_addr and nthreads, starts Dask's scheduler and not gdask's: "
+        "SSHCluster starts a Dask scheduler instead of gdask when given legacy arguments such as scheduler_addr and nthreads; "
         "use hosts, connect_options, worker_options and scheduler_options",
         stacklevel=4)
     return object.__new__(old_ssh.SSHCluster)
@@ -81,6 +81,6 @@ def _old_ssh_cluster(*args: Any, **kwargs: Any) -> object:
 @functools.cache  # warn once per class
 def _warn_of_subclass(cls: type) -> None:
     warnings.warn(
-        f"{cls.__module__}.{cls.__qualname__} extends Dask's scheduler, so that one runs and not gdask's: "
-        "move what it adds to a SchedulerPlugin, which gdask runs, too",
+        f"{cls.__module__}.{cls.__qualname__} is a subclass of Dask's scheduler, so it runs instead of the gdask scheduler; "
+        "move its customizations to a SchedulerPlugin, which gdask supports",
         stacklevel=3)

@@ -134,11 +134,11 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self._ended.set_result(status)
         self._event_finished.set()  # wakes programs that wait for the scheduler to exit, such as dask-mpi's
         if not self._started.done():
-            self._started.set_exception(RuntimeError(f"gdask's scheduler has not started: {self._last_words(status)}"))
+            self._started.set_exception(RuntimeError(f"the gdask scheduler failed to start: {self._last_words(status)}"))
             return
         if self.status != Status.running:
             return  # requested shutdown
-        self.why_ended = f"The scheduler at {self.address} has ended: {self._last_words(status)}"
+        self.why_ended = f"The scheduler at {self.address} exited: {self._last_words(status)}"
         self.status = Status.failed if status else Status.closed
         if status:
             logger.error(self.why_ended)
@@ -151,7 +151,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         lines = [line for line in self.process.lines if not line.startswith(("Scheduler at:", "Dashboard at:"))]
         errors = [i for i, line in enumerate(lines) if line.startswith(("Error: ", "panic: ", "fatal error: "))]
         said = "\n".join(lines[errors[-1]:][:20] if errors else lines[-5:]).removeprefix("Error: ")
-        how = f"signal {-status} has ended its process" if status < 0 else f"its exit status is {status}"
+        how = f"killed by signal {-status}" if status < 0 else f"exit code {status}"
         return said if errors else ": ".join(filter(None, [how, said]))
 
     # Attributes that programs commonly read from Dask's in-process scheduler
@@ -194,8 +194,8 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         if name.startswith("_") or name in ("address", "external_address"):  # not set until the scheduler starts
             raise AttributeError(name)
         raise AttributeError(
-            f"gdask's scheduler runs in a process of its own, so this object has no {name!r}: "
-            f"use client.run_on_scheduler(lambda dask_scheduler: dask_scheduler.{name}), or client.scheduler_info()")
+            f"the gdask scheduler runs in a separate process, so this object has no attribute {name!r}; "
+            f"use client.run_on_scheduler(lambda dask_scheduler: dask_scheduler.{name}) or client.scheduler_info()")
 
 
 def _interpreter() -> dict[str, str]:

@@ -23,9 +23,9 @@ _KEYS = {"allowed_failures", "blocked_handlers", "validate", "worker_ttl"}
 # Unsupported keywords, each with the advice to include in the warning.
 _UNSUPPORTED = {
     "extensions": "register a SchedulerPlugin with the client",
-    "jupyter": "start `jupyter server` beside the cluster",
+    "jupyter": "start `jupyter server` separately",
     "services": "register a SchedulerPlugin with the client",
-    "transition_counter_max": "leave it out",
+    "transition_counter_max": "remove the argument",
 }
 
 # Keywords that control internals of Dask's scheduler and are silently ignored.
@@ -45,9 +45,9 @@ _KNOWN = _FLAGS | _KEYS | set(_UNSUPPORTED) | _WITHOUT_EFFECT | _ADDRESS | _AFTE
 def check(options: Mapping[str, Any]) -> None:
     """Raise TypeError for unknown keywords, and warn about unsupported ones."""
     for name, value in options.items():
-        commandline.check_keyword("gdask's scheduler", name, _KNOWN)
+        commandline.check_keyword("the gdask scheduler", name, _KNOWN)
         if name in _UNSUPPORTED and value:
-            warnings.warn(f"gdask's scheduler ignores {name}={value!r}: {_UNSUPPORTED[name]}", stacklevel=4)
+            warnings.warn(f"the gdask scheduler ignores {name}={value!r}; {_UNSUPPORTED[name]}", stacklevel=4)
 
 
 def arguments(options: Mapping[str, Any]) -> list[str]:
@@ -82,7 +82,7 @@ def _dashboard_address(options: Mapping[str, Any], host: str | None) -> str:
     if isinstance(address, str):
         address = address.split(",")
     if isinstance(address, (list, tuple)) and len(address) > 1:
-        warnings.warn(f"gdask's dashboard listens only at the first one of the addresses {address}", stacklevel=5)
+        warnings.warn(f"the gdask dashboard supports only one address; using the first of {address}", stacklevel=5)
     if isinstance(address, (list, tuple)):
         address = address[0]
     if address is None:
@@ -102,7 +102,7 @@ def _dashboard_prefix(options: Mapping[str, Any]) -> str | None:
     for name, keywords in services.items():
         others = sorted(set(keywords) - {"prefix"}) if name == "dashboard" else [name]
         if others:
-            warnings.warn(f"gdask's scheduler ignores {others} in service_kwargs; it knows the prefix of the dashboard", stacklevel=5)
+            warnings.warn(f"the gdask scheduler ignores {others} in service_kwargs; only the dashboard prefix is supported", stacklevel=5)
     prefix = (services.get("dashboard") or {}).get("prefix") or options.get("http_prefix")
     return None if not prefix or not prefix.strip("/") else "/" + prefix.strip("/")
 
@@ -112,5 +112,5 @@ def _one(name: str, value: Any) -> Any:
     if not isinstance(value, (list, tuple)):
         return value
     if len(value) != 1:
-        raise ValueError(f"gdask's scheduler listens at one address, and {name} is {value!r}: give a single value")
+        raise ValueError(f"{name} must be a single value, got {value!r}: the gdask scheduler listens on only one address")
     return value[0]

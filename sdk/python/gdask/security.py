@@ -33,7 +33,7 @@ def for_cluster(
     if security is True:
         return temporary()
     if security:
-        raise TypeError(f"security is {security!r}; give True, or a Security object of dask.distributed")
+        raise TypeError(f"security must be True or a distributed.Security object, got {security!r}")
     configured = Security()
     if host and "://" in host:
         scheme, host = host.split("://", 1)

@@ -41,7 +41,7 @@ def check_distributed() -> None:
     for name, known in REPLACED.items():
         method = getattr(distributed.Client, name, None)
         if method is None or list(inspect.signature(method).parameters)[1:] != known:
-            raise ImportError(f"distributed {version('distributed')} has another Client.{name} than gdask knows")
+            raise ImportError(f"Client.{name} has an unsupported signature in distributed {version('distributed')}")
 
 
 check_distributed()
@@ -112,7 +112,7 @@ class ShortCalls(distributed.Client):
             try:
                 handle(**message)
             except Exception:
-                logger.exception("A result could not be handled")
+                logger.exception("Failed to handle a task result")
         return True
 
     def submit(self, func: Any, *args: Any, **options: Any) -> Any:
@@ -177,7 +177,7 @@ class ShortCalls(distributed.Client):
         try:
             return tasks.message(nodes, keys, options)
         except Exception:  # the graph path raises the familiar error
-            logger.debug("Calls are sent as a graph", exc_info=True)
+            logger.debug("Falling back to sending calls as a graph", exc_info=True)
             return None
 
     def _send_calls(self, message: dict[str, Any]) -> dict[Any, Future]:

@@ -89,7 +89,7 @@ def SSHCluster(*arguments: Any, **keywords: Any) -> SpecCluster:
     Accepts the same arguments as Dask's `SSHCluster`.
     """
     if old := sorted(ssh.old_cluster_kwargs.intersection(keywords) - {"remote_python"}):
-        raise TypeError(f"gdask's SSHCluster has no keywords {old}: use hosts, connect_options, worker_options and scheduler_options")
+        raise TypeError(f"gdask.SSHCluster does not support {old}; use hosts, connect_options, worker_options and scheduler_options")
     return _from_dask(*arguments, **keywords)  # type: ignore[no-any-return]
 
 
@@ -119,7 +119,7 @@ async def _run(process: Any, program: str, given: dict[str, Any]) -> None:
     try:
         import asyncssh
     except ImportError:
-        raise ImportError("SSHCluster needs the package asyncssh: run `pip install asyncssh`") from None
+        raise ImportError("SSHCluster requires the asyncssh package; run `pip install asyncssh`") from None
     process.connection = await asyncssh.connect(process.address, **process.connect_options)
     process.proc = await process.connection.create_process(f"{process.remote_python or sys.executable} {program}", stderr=asyncssh.STDOUT)
     process.proc.stdin.write(json.dumps(given) + "\n")
@@ -133,7 +133,7 @@ async def _wait_for(process: Any, sign: str, host: str) -> str:
         last.append(line)
         if sign in line:
             return str(line)
-    raise RuntimeError(f"the process on {host} has ended before it was ready:\n{''.join(last)}")
+    raise RuntimeError(f"the process on {host} exited before it was ready:\n{''.join(last)}")
 
 
 async def _log(process: Any) -> None:

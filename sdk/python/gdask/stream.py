@@ -39,7 +39,7 @@ class Stream:
         self._broken = False  # a message was lost, so later ones must not be sent
 
     def __repr__(self) -> str:
-        return f"<Stream to {self.comm.peer_address}: {len(self._unsent)} messages wait>"
+        return f"<Stream to {self.comm.peer_address}: {len(self._unsent)} pending messages>"
 
     def closed(self) -> bool:
         """Return whether the connection is closed."""
@@ -48,7 +48,7 @@ class Stream:
     def send(self, *messages: Any) -> None:
         """Send messages now or with the next batch."""
         if self.closed():
-            raise CommClosedError(f"{self.comm!r} is closed already")
+            raise CommClosedError(f"{self.comm!r} is already closed")
         self._unsent.extend(messages)
         now = self._loop.time()
         if all(message["op"] == "client-releases-keys" for message in messages):
@@ -118,9 +118,9 @@ class Stream:
     def _fail(self, error: BaseException) -> None:
         self._broken = True
         if isinstance(error, (CommClosedError, OSError)) or self.comm.closed():
-            logger.info("The connection to the scheduler was closed: %r", self.comm)
+            logger.info("Connection to scheduler closed: %r", self.comm)
         else:
-            logger.error("A message could not be sent to the scheduler", exc_info=error)
+            logger.error("Failed to send a message to the scheduler", exc_info=error)
         self.abort()
 
     async def close(self, timeout: Any = None) -> None:

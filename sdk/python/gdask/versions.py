@@ -25,6 +25,6 @@ async def check(client: Any) -> None:
         address = client.scheduler.address
         await client._close()
         raise PythonVersionError(
-            f"this program runs Python {here}, and the workers of the cluster at {address} run Python {' and '.join(there)}, "
-            f"which cannot run its functions: start this program with Python {there[-1]}, or the workers with Python {here}"
+            f"this program runs Python {here}, but the workers of the cluster at {address} run Python {' and '.join(there)} "
+            f"and cannot run its functions; start this program with Python {there[-1]}, or the workers with Python {here}"
         )

@@ -90,7 +90,7 @@ class ProcessWorker(ServerProcess):
         if not self._started.done():
             assert self.process
             said = "\n".join(list(self.process.lines)[-20:]).removeprefix("Error: ")
-            self._started.set_exception(RuntimeError(f"worker {self.name} has not started: {said or f'its exit status is {status}'}"))
+            self._started.set_exception(RuntimeError(f"worker {self.name} failed to start: {said or f'exit code {status}'}"))
         elif self.status == Status.running:
             self.status = Status.failed if status else Status.closed
             if status:
@@ -122,7 +122,7 @@ class GdaskWorker(ProcessWorker):
         """Return the command line and environment variables for `gdask worker`."""
         options = self.options
         for name in options:
-            commandline.check_keyword(f"the worker class {self.worker_class}", name, [*_FLAGS, *_OTHERS])
+            commandline.check_keyword(f"worker class {self.worker_class}", name, [*_FLAGS, *_OTHERS])
         flags = {flag: options.get(name) for name, flag in _FLAGS.items()} | {
             "worker-class": self.worker_class, "name": self.name, "worker-dashboard-address": options.get("dashboard_address"),
             "protocol": (options.get("protocol") or "").removesuffix("://"), "memory-limit": options.get("memory_limit") or 0,

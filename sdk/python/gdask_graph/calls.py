@@ -60,7 +60,7 @@ class Calls:
                 elif future := self.waiting.pop(number, None):
                     future.set_result(frames)
         except Exception as e:
-            log.debug("the stream of the scheduler has ended: %r", e)
+            log.debug("scheduler stream closed: %r", e)
         self.close()
 
     def close(self) -> None:
@@ -68,7 +68,7 @@ class Calls:
             self.closed = True
             waiting, self.waiting = self.waiting, {}
         for future in waiting.values():
-            future.set_exception(SchedulerClosedError("the scheduler has closed"))
+            future.set_exception(SchedulerClosedError("the scheduler is closed"))
         self.out.put(None)
 
     def start(self, number: int, frames: list) -> None:
@@ -97,7 +97,7 @@ class Calls:
         frames = encode({"op": op, **fields})
         with self.lock:
             if self.closed:
-                raise SchedulerClosedError("the scheduler has closed")
+                raise SchedulerClosedError("the scheduler is closed")
             self.waiting[number] = future
         self.out.put((number, False, frames))
         return future
@@ -132,6 +132,6 @@ def result(frames: list):
 
         _, error, traceback = clean_exception(**answer)
         if error is None:
-            error = RuntimeError(answer.get("exception_text") or "the scheduler did not say why")
+            error = RuntimeError(answer.get("exception_text") or "the scheduler returned an error without a message")
         raise error.with_traceback(traceback)
     return answer

@@ -50,7 +50,7 @@ class Joiner:
             self.frames[-1][: len(begun)] = begun
             self.rest = rest
         if self.rest != rest:
-            raise ValueError(f"a part announces {rest} more bytes of its last frame, where {self.rest} can come")
+            raise ValueError(f"invalid message part: declares {rest} remaining bytes for its last frame, expected {self.rest}")
 
 
 def read_request(parts: Iterable[bytes]) -> list[memoryview]:

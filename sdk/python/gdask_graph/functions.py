@@ -58,5 +58,5 @@ class _Pickler(pickle.Pickler):
         if by_value(obj):
             return pickle.loads, (self.cache.bytes_of(obj),)
         if isinstance(obj, type) and obj.__module__ == "__main__":
-            raise pickle.PicklingError(f"{obj!r} needs cloudpickle")
+            raise pickle.PicklingError(f"{obj!r} requires cloudpickle")
         return NotImplemented

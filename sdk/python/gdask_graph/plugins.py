@@ -68,13 +68,13 @@ class Plugins(dict):
         results = [self.call(p, method, *arguments, **fields) for p in self.having[method]]
         for error in await asyncio.gather(*filter(inspect.isawaitable, results), return_exceptions=True):
             if isinstance(error, BaseException):
-                log.error("%s of a scheduler plugin failed", method, exc_info=error)
+                log.error("scheduler plugin method %s failed", method, exc_info=error)
 
     def call(self, plugin, method: str, *args, **kwargs):
         try:
             return getattr(plugin, method)(*args, **kwargs)
         except Exception:
-            log.exception("%s of the scheduler plugin %r failed", method, plugin)
+            log.exception("method %s of scheduler plugin %r failed", method, plugin)
 
     def transition(self, transitions: list) -> None:
         snapshot = self.scheduler.snapshot
@@ -155,7 +155,7 @@ class Extensions(Mapping):
     def __getitem__(self, name: str):
         if name == "spans":  # progress bars take None for a scheduler without spans
             return None
-        raise KeyError(f"gdask's scheduler has no extension {name!r} for Python code")
+        raise KeyError(f"the gdask scheduler does not expose extension {name!r} to Python")
 
     def __iter__(self):
         return iter(("spans",))

@@ -44,12 +44,12 @@ def what_to_do(error: Exception) -> str:
     """Say how a client can have its graph read after an error."""
     if isinstance(error, ModuleNotFoundError):
         return (
-            f"The scheduler finds no module {error.name!r}. If it is a file of yours, send it with Client.upload_file; "
-            "else start the scheduler with GDASK_PYTHON set to an interpreter that has it."
+            f"The scheduler cannot import module {error.name!r}. If it is a local file, send it with Client.upload_file. "
+            "Otherwise, start the scheduler with GDASK_PYTHON set to an interpreter that has the module installed."
         )
     return (
-        "This frequently occurs if the scheduler's graph reader and the client have different environments: "
-        "start the scheduler with GDASK_PYTHON set to the client's interpreter."
+        "This frequently occurs if the scheduler's graph reader and the client have different environments. "
+        "Start the scheduler with GDASK_PYTHON set to the client's interpreter."
     )
 
 
@@ -197,5 +197,5 @@ def rebase(value):
 def number(kind: str, value) -> float:
     result = float(value)
     if not math.isfinite(result):
-        raise ValueError(f"annotation {kind}: {value!r} is no finite number")
+        raise ValueError(f"annotation {kind} must be a finite number, got {value!r}")
     return result

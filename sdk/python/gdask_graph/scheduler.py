@@ -88,14 +88,14 @@ OPERATIONS = {
 
 # What to use in place of attributes that cannot be there.
 INSTEAD = {
-    "client_comms": "log_event sends something to the clients that have subscribed to the topic",
-    "client_send": "log_event sends something to the clients that have subscribed to the topic",
-    "http_application": "pages are added to the dashboard by the program that starts the scheduler",
-    "http_server": "pages are added to the dashboard by the program that starts the scheduler",
-    "stream_comms": "broadcast sends a request to workers",
+    "client_comms": "use log_event to send messages to clients that subscribe to a topic",
+    "client_send": "use log_event to send messages to clients that subscribe to a topic",
+    "http_application": "dashboard routes can only be added by the program that starts the scheduler",
+    "http_server": "dashboard routes can only be added by the program that starts the scheduler",
+    "stream_comms": "use broadcast to send a request to workers",
     "transition": "use stimulus_retry, stimulus_cancel or client_releases_keys",
     "transitions": "use stimulus_retry, stimulus_cancel or client_releases_keys",
-    "worker_send": "broadcast sends a request to workers",
+    "worker_send": "use broadcast to send a request to workers",
 }
 
 
@@ -140,7 +140,7 @@ class Scheduler:
                       "feed_start", "feed_next", "feed_stop", "group_workers", "ping"):
             if op in self.handlers:
                 return await self.handlers.handle(op, message)
-            raise ValueError(f"the scheduler's Python process has no operation {op!r}")
+            raise ValueError(f"the scheduler's Python process does not support operation {op!r}")
         result = getattr(self, op)(**message)
         return await result if inspect.isawaitable(result) else result
 
@@ -156,14 +156,14 @@ class Scheduler:
         try:
             await preload.start()
         except Exception:
-            log.exception("dask_setup of the preload %s failed", name)
+            log.exception("dask_setup failed in preload %s", name)
 
     async def end_preloads(self) -> None:
         for name, preload in reversed(self.preloads.items()):
             try:
                 await preload.teardown()
             except Exception:
-                log.exception("dask_teardown of the preload %s failed", name)
+                log.exception("dask_teardown failed in preload %s", name)
 
     async def plugin_event(self, method: str, **fields):
         return await self.plugins.handle(method, **fields)
@@ -199,7 +199,7 @@ class Scheduler:
         if not isinstance(plugin, SchedulerPlugin):
             plugin = loads(plugin)
             if not isinstance(plugin, SchedulerPlugin):
-                raise TypeError(f"a scheduler plugin is a SchedulerPlugin, not a {type(plugin).__name__}")
+                raise TypeError(f"a scheduler plugin must be a SchedulerPlugin, not {type(plugin).__name__}")
         name = name or _get_plugin_name(plugin)
         if name in self.plugins and idempotent:
             return True
@@ -312,9 +312,9 @@ class Scheduler:
             return types.MethodType(getattr(distributed.scheduler.Scheduler, name), self)
         if name in OPERATIONS and (method := getattr(distributed.scheduler.Scheduler, name, None)):
             return functools.wraps(method)(functools.partial(self.operate, method, OPERATIONS[name]))
-        readable = "its state can be read (workers, tasks, clients, task_groups ...) and changed by methods such as retire_workers"
+        readable = "read its state from workers, tasks, clients, task_groups, etc., and change it with methods such as retire_workers"
         reason = INSTEAD.get(name, readable)
-        raise AttributeError(f"gdask's scheduler has no attribute {name!r} for Python code: {reason}")
+        raise AttributeError(f"the gdask scheduler does not expose attribute {name!r} to Python; {reason}")
 
     def operate(self, method: Callable, op: str, *args, **kwargs):
         """Have the scheduler do what method does in Dask's."""

@@ -48,7 +48,7 @@ class Graph(server.Plugin):
 
             yield from codec.read_responses(reader.read(codec.read_request(requests)), size)
         except Exception as e:
-            log.info("a graph could not be read: %r", e)
+            log.info("failed to read graph: %r", e)
             yield codec.read_error(
                 f"{type(e).__name__}: {e}", *pickled(e), "".join(traceback.format_exception(e))
             )
@@ -73,7 +73,7 @@ class Graph(server.Plugin):
 
             return shuffle.new_run(request)
         except Exception as e:
-            log.info("a shuffle could not be prepared: %r", e, exc_info=True)
+            log.info("failed to prepare shuffle: %r", e, exc_info=True)
             return Message().bytes(4, Message().text(1, f"{type(e).__name__}: {e}").encode()).encode()
 
 
@@ -94,7 +94,7 @@ def warm() -> None:
     try:
         from gdask_graph import reader  # noqa: F401
     except Exception as e:
-        log.warning("importing dask and distributed failed: %r", e)
+        log.warning("failed to import dask and distributed: %r", e)
 
 
 def main() -> None:

@@ -30,7 +30,7 @@ def new_run(request: bytes) -> bytes:
             mappings.append(pickle.loads(value))
     spec = getattr(unpickle(barrier), "spec", None)
     if spec is None:
-        raise TypeError("the barrier task has no specification of the shuffle")
+        raise TypeError("the barrier task has no shuffle spec")
     mapping = partition_workers(spec, workers, mappings)
     run = spec.create_new_run(worker_for=mapping, span_id=None).run_spec
     object.__setattr__(run, "run_id", run_id)  # frozen, and counted by the scheduler

@@ -27,17 +27,17 @@ class ReadOnly:
     __slots__ = ()
     lazy: dict[str, Callable] = {}
     pickled: tuple[str, ...] = ()
-    instead = "use the methods of the scheduler"
+    instead = "use the scheduler's methods"
 
     def __setattr__(self, name: str, value) -> None:
         raise AttributeError(
-            f"{type(self).__name__}.{name} cannot be set, since this is a copy of what the scheduler knows: {self.instead}"
+            f"cannot set {type(self).__name__}.{name} on a read-only copy of the scheduler's state; {self.instead}"
         )
 
     def __getattr__(self, name: str):
         function = self.lazy.get(name)
         if function is None:
-            raise AttributeError(f"gdask's scheduler does not tell Python code the {name} of a {type(self).__name__}")
+            raise AttributeError(f"the gdask scheduler does not expose {type(self).__name__}.{name} to Python")
         value = function(self)
         put(self, name, value)
         return value

@@ -25,7 +25,7 @@ def read_varint(data: memoryview, at: int) -> tuple[int, int]:
     result = shift = 0
     while True:
         if at >= len(data) or shift > 63:
-            raise ValueError(f"varint at byte {at} does not end")
+            raise ValueError(f"unterminated varint at byte {at}")
         b = data[at]
         at += 1
         result |= (b & 0x7F) << shift
@@ -49,9 +49,9 @@ def fields(message: bytes | memoryview) -> Iterator[tuple[int, Any]]:
         elif kind in (1, 5):
             size = 8 if kind == 1 else 4
         else:
-            raise ValueError(f"field {number} has the unknown wire type {kind}")
+            raise ValueError(f"field {number} has unknown wire type {kind}")
         if at + size > len(data):
-            raise ValueError(f"field {number} has {size} bytes, {len(data) - at} are left")
+            raise ValueError(f"field {number} is truncated: expected {size} bytes, got {len(data) - at}")
         yield number, data[at : at + size]
         at += size
 

@@ -246,7 +246,7 @@ def socket_path(kind: str) -> str:
     path = os.path.join(directory, f"{kind}{os.getpid()}")
     limit = 107 if sys.platform == "linux" else 103
     if len(os.fsencode(path)) > limit:
-        sys.exit(f"the socket path {path!r} is longer than {limit} bytes; use a shorter directory")
+        sys.exit(f"socket path {path!r} is longer than {limit} bytes; use a shorter directory")
     return path
 
 
@@ -293,7 +293,7 @@ def main(plugin: Plugin) -> None:
     saved = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)
     if os.environ.get("GDASK_PLUGIN") != plugin.kind:
-        sys.exit(f"This is a {plugin.kind} plugin of gdask, which starts it; people do not.")
+        sys.exit(f"This is a gdask {plugin.kind} plugin. It is started by gdask and is not meant to be run directly.")
     for name in plugin.packages:
         if importlib.util.find_spec(name) is None:
             print(f"No module named {name!r}", file=sys.stderr)

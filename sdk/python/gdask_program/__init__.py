@@ -53,7 +53,7 @@ def current_task() -> Task:
     run = _host.run if _host is not None and threading.current_thread() is threading.main_thread() else None
     if run is None:
         raise ValueError(
-            "there is no current task: current_task is for functions that run as tasks, in the thread in which they are called")
+            "no current task: current_task must be called from the thread that runs the task's function")
     return task_of(run)
 
 
@@ -69,7 +69,7 @@ def main(module: str = "__main__") -> None:
         stream.reconfigure(line_buffering=True)
     if path is None:
         _functions.load(module)
-        print("This program has functions for the workers of gdask, which start it themselves:", file=sys.stderr)
+        print("This program is started by gdask workers and is not meant to be run directly. Its functions are:", file=sys.stderr)
         print(*("  " + f["signature"] for f in _functions.described()), sep="\n", file=sys.stderr)
         raise SystemExit(explain(_functions.error, module) if _functions.error else 2)
     global _host

@@ -275,7 +275,8 @@ func TestFailuresInPythonReachTheClient(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	_, err = die.Submit(c).Result(ctx)
-	if killed, ok := errors.AsType[*gdask.KilledWorkerError](err); !ok || !strings.Contains(killed.Error(), "exit code 3") || !strings.Contains(killed.Error(), "about to leave") {
+	if killed, ok := errors.AsType[*gdask.KilledWorkerError](err); !ok ||
+		!strings.Contains(killed.Error(), "exit code 3") || !strings.Contains(killed.Error(), "about to leave") {
 		t.Errorf("got %v", err)
 	}
 	waits := sleep.Submit(c)

@@ -83,7 +83,7 @@ class Encoder:
                 self.value(x)
         elif t is dict:
             if len(v) == 1 and any(k == PLACEHOLDER or type(k) is str and k.startswith(NOTE) for k in v):
-                raise Unencodable("a map with the only key " + next(iter(v)))
+                raise Unencodable("a map whose only key is " + next(iter(v)))
             self.map(len(v))
             for k, x in v.items():
                 self.value(k)
@@ -117,7 +117,7 @@ class Encoder:
             if v >> bits == (0 if v >= 0 else -1):
                 self.out += form.pack(code, v)
                 return
-        raise Unencodable("an int of more than 64 bits")
+        raise Unencodable("an int larger than 64 bits")
 
     def array(self, n: int) -> None:
         self.length(n, 0x90, 16, (None, 0xDC, 0xDD))
@@ -164,11 +164,11 @@ def decode(data: bytes, placeholder: Callable[[int], Any]) -> Any:
     try:
         value, end = _read(data, 0, placeholder)
     except (IndexError, struct.error):
-        raise ValueError(f"msgpack of {len(data)} bytes is cut off") from None
+        raise ValueError(f"msgpack data is truncated after {len(data)} bytes") from None
     except RecursionError:
-        raise ValueError("a msgpack value nests too deeply") from None
+        raise ValueError("msgpack value is nested too deeply") from None
     if end != len(data):
-        raise ValueError(f"{len(data) - end} bytes are behind a msgpack value of {end}")
+        raise ValueError(f"{len(data) - end} trailing bytes after a msgpack value of {end} bytes")
     return value
 
 
@@ -207,7 +207,7 @@ def _read(data: bytes, at: int, placeholder: Callable[[int], Any]) -> tuple:
     if 0xD4 <= code <= 0xD8:
         n = 1 << (code - 0xD4)
         return _extension(data[at], _cut(data, at + 1, at + 1 + n)), at + 1 + n
-    raise ValueError(f"0x{code:02x} begins no msgpack value")
+    raise ValueError(f"invalid msgpack type byte 0x{code:02x}")
 
 
 def _cut(data: bytes, start: int, end: int) -> bytes:
@@ -246,7 +246,7 @@ def hashable(v: Any) -> Any:
 
 def _extension(kind: int, data: bytes) -> Any:
     if kind != 0xFF:
-        raise ValueError(f"the msgpack extension {kind} is unknown")
+        raise ValueError(f"unknown msgpack extension type {kind}")
     if len(data) == 4:
         nanoseconds, seconds = 0, int.from_bytes(data, "big")
     elif len(data) == 8:

@@ -34,7 +34,7 @@ PLACE = struct.Struct("<QQ")  # where it begins there, and its length
 
 SENDING_TIME = 60.0  # seconds in which the worker gets no files after it could not open some
 
-FILES_LOST = "a large value did not arrive, because this process has too many open files; close files, or raise the limit (ulimit -n)"
+FILES_LOST = "failed to receive a large value: this process has too many open files; close some files or raise the limit (ulimit -n)"
 
 
 class Input(io.RawIOBase):
@@ -89,7 +89,7 @@ class Connection:
             return None
         message = decode(frames[0], lambda i: in_frames(frames, i))
         if type(message) is not dict:
-            raise ValueError(f"a message is a {type(message).__name__}, wants a map")
+            raise ValueError(f"invalid message: expected a map, got {type(message).__name__}")
         if any(f is None for f in frames):
             message["files_lost"] = True
         return message
@@ -101,7 +101,7 @@ class Connection:
             return None
         count = struct.unpack("<QQ", head)[1]
         if not 0 < count <= MOST_FRAMES:
-            raise ValueError(f"a message has {count} frames, wants 1 to {MOST_FRAMES}")
+            raise ValueError(f"invalid message: expected 1 to {MOST_FRAMES} frames, got {count}")
         frames = [self.read_frame(n) for n in struct.unpack(f"<{count}Q", self.read(8 * count))]
         if any(f is None for f in frames):
             self.received.files.popleft()  # the mark
@@ -117,7 +117,7 @@ class Connection:
     def read(self, n: int) -> bytes:
         data = self.input.read(n)
         if len(data) < n:
-            raise ConnectionError(f"the worker closed the connection inside of a message, {n - len(data)} bytes before the end of a part")
+            raise ConnectionError(f"the worker closed the connection in the middle of a message: {n - len(data)} more bytes expected")
         return data
 
     def readable_within(self, seconds: float) -> bool:

@@ -53,7 +53,7 @@ class Function:
             return convert(v)
         if type(v) is Framed and v.is_list() and v.loaded is None and len(v.frames[0]) > LARGE_LIST and numpy_if_loaded():
             log.warning(
-                "%s gets %d MB of numbers as a list; annotate its parameter %s as numpy.ndarray to get them at once, without a copy",
+                "%s receives %d MB of numbers as a list; annotate parameter %s as numpy.ndarray to avoid the conversion and the copy",
                 self.name, len(v.frames[0]) >> 20, name)
         return load(v)
 
@@ -75,7 +75,7 @@ def bind(a: Any, inputs: dict) -> Any:
         fields = dict(bind(rest[0], inputs) or {})
         fields.update((rest[i], bind(rest[i + 1], inputs)) for i in range(1, len(rest), 2))
         return fields
-    raise ValueError(f"an argument has the unknown kind {kind!r}; the client is newer than this program")
+    raise ValueError(f"unknown argument kind {kind!r}; the client is newer than this program")
 
 
 def converter(hint: Any) -> Optional[Callable[[Any], Any]]:
@@ -143,7 +143,7 @@ class Functions:
 
     def add(self, name: str, call: Callable) -> None:
         if name in self.by_name:
-            raise ValueError(f"two functions have the name {name!r}; give one of them another name: @function(\"name\")")
+            raise ValueError(f"duplicate function name {name!r}; rename one of the functions with @function(\"name\")")
         self.by_name[name] = Function(name, call)
 
     def load(self, module: str) -> None:
@@ -175,7 +175,7 @@ class Functions:
 
         near = difflib.get_close_matches(name, self.by_name, 1)
         meant = f"; did you mean {near[0]!r}?" if near else ";"
-        raise ProgramError(f"the Python program has no function {name!r}{meant} it has: {', '.join(sorted(self.by_name)) or 'none'}")
+        raise ProgramError(f"the Python program has no function {name!r}{meant} available: {', '.join(sorted(self.by_name)) or 'none'}")
 
     def described(self) -> list[dict[str, str]]:
         return [{"name": f.name, "signature": f.name + f.signature} for _, f in sorted(self.by_name.items())]
@@ -185,10 +185,10 @@ def explain(e: BaseException, module: str) -> str:
     """Say why a program cannot be imported, and what to do about it."""
     if isinstance(e, ModuleNotFoundError) and e.name:
         missing = missing_packages(module) or [e.name.partition(".")[0]]
-        return (f"the Python of this worker, {sys.executable}, does not have {' and '.join(missing)}; install what is missing there: "
+        return (f"the worker's Python, {sys.executable}, is missing {' and '.join(missing)}; run "
                 f"{sys.executable} -m pip install {' '.join(PACKAGES.get(m, m) for m in missing)}, "
-                "or set GDASK_PYTHON for the worker to a Python that has it")
-    return f"the Python program cannot be imported: {type(e).__name__}: {e}"
+                "or set GDASK_PYTHON on the worker to another interpreter")
+    return f"failed to import the Python program: {type(e).__name__}: {e}"
 
 
 def missing_packages(module: str) -> list[str]:

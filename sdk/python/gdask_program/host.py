@@ -158,7 +158,7 @@ class Host:
         try:
             message = c.receive()
             if message is None:
-                exit_now("the worker refused it; the worker's log says why")
+                exit_now("the worker rejected the connection; see the worker's log for details")
             self.welcome(message["welcome"])
             c.shares_memory = self.shares_memory
             while message is not None:
@@ -170,8 +170,8 @@ class Host:
 
     def welcome(self, worker: dict) -> None:
         if worker["version"] != VERSION:
-            exit_now(f"the worker speaks version {worker['version']} of the contract, this program speaks {VERSION}; "
-                     "make the program with the gdask that the worker has")
+            exit_now(f"protocol version mismatch: the worker uses version {worker['version']}, this program uses {VERSION}; "
+                     "rebuild the program with the worker's version of gdask")
         self.shares_memory = AVAILABLE and worker.get("shared_memory", False)
         self.log_level.put(worker.get("log_level") or "info")
         if worker.get("profile_interval"):
@@ -202,7 +202,7 @@ class Host:
         self.handle(c, message)
         runs = message.get("runs")
         if runs and message.get("files_lost"):
-            log.warning("inputs of tasks are sent again: %s", FILES_LOST)
+            log.warning("task inputs must be resent: %s", FILES_LOST)
             c.send({"results": [{"run": r["id"], "outcome": "not-received", "failure": {"text": FILES_LOST}} for r in runs]})
         elif runs:
             for i in (i for r in runs for i in r.get("inputs") or ()):
@@ -239,7 +239,7 @@ class Host:
 
     def stop(self, patience: float) -> None:
         """End the function that runs, and the main thread. Kill the process if that takes long."""
-        timer = threading.Timer(patience, exit_now, [f"a function did not end within {patience:g} s"])
+        timer = threading.Timer(patience, exit_now, [f"a function did not return within {patience:g} s"])
         timer.daemon = True
         timer.start()
         self.groups.put(None)
@@ -273,7 +273,7 @@ class Host:
         answer = {"id": request["id"]}
         try:
             if operation is None:
-                raise ProgramError(f"a Python program does not have the operation {request['op']}")
+                raise ProgramError(f"Python programs do not support operation {request['op']}")
             if files_lost:
                 raise ProgramError(FILES_LOST)
             answer["body"] = operation(request.get("body") or {})
@@ -289,7 +289,7 @@ class Host:
         """Call a function for gdask.Run."""
         packed = request.get("gdask_call")
         if packed is None:
-            return {"status": "error", "exception_text": "this program runs its own functions only"}
+            return {"status": "error", "exception_text": "this program can only run its own functions"}
         call, *frames = decode(load(packed), lambda i: None)
         call = decode(call, lambda i: Framed([None, *frames], i + 1))
         if request.get("wait") is False:
@@ -302,7 +302,7 @@ class Host:
             function = self.functions.get(call[0])
             return {"status": "OK", "result": settle(function.call(*function.arguments(call[2:], {})))}
         except BaseException as e:
-            log.warning("%s failed outside of tasks: %s", call[0], text_of(e))
+            log.warning("%s failed outside of a task: %s", call[0], text_of(e))
             return {"status": "error", "exception_text": text_of(e), "traceback_text": traceback_of(e), "gdask_errors": errors_for_go(e)}
 
     def call_stacks(self, request: dict) -> dict:
@@ -390,12 +390,12 @@ class Host:
     def prepare(self, run: dict) -> tuple:
         """Return the function of a run and its arguments."""
         if run.get("actor"):
-            raise ProgramError("a Python program has no actors; return the object from a function, and pass its future to others")
+            raise ProgramError("Python programs do not support actors; return the object from a function and pass its future instead")
         inputs = {}
         for i in run.get("inputs") or ():
             handle = i.get("handle")
             if handle and handle not in self.values:
-                raise ProgramError(f"the program does not have the value {handle}, which is the result of {i['key']}")
+                raise ProgramError(f"the program has no value {handle} (the result of {i['key']})")
             inputs[hashable(i["key"])] = self.values[handle] if handle else i.get("value")
         name, _, *arguments = run["call"]
         function = self.functions.get(name)
@@ -432,7 +432,7 @@ def guarded(f: Any, *args: Any) -> None:
 
 def exit_now(why: str) -> NoReturn:
     """End the process, whatever the main thread does."""
-    print("gdask: the program ends:", why, file=sys.stderr)
+    print("gdask: program is exiting:", why, file=sys.stderr)
     sys.stdout.flush()
     sys.stderr.flush()
     os._exit(1)

@@ -107,7 +107,8 @@ func TestArraysStayInTheProgramAndAreRead(t *testing.T) {
 func TestValuesAreTheSameInAnotherProcess(t *testing.T) {
 	a, b := start(t, "testdata/functions.py"), start(t, "testdata/functions.py")
 	for _, c := range []struct{ function, then, want string }{
-		{"matrix", "kind_of_array", "ndarray int64 (2, 3)"}, {"parts", "kind", "dict"}, {"matrix", "is_writeable", "false"}, {"large_matrix", "kind_of_array", "ndarray float32 (300, 200)"}, {"large_matrix", "is_writeable", "false"},
+		{"matrix", "kind_of_array", "ndarray int64 (2, 3)"}, {"parts", "kind", "dict"}, {"matrix", "is_writeable", "false"},
+		{"large_matrix", "kind_of_array", "ndarray float32 (300, 200)"}, {"large_matrix", "is_writeable", "false"},
 	} {
 		r := a.run(a.call(c.function))[0]
 		moved := r.Value // small values are sent with the result
@@ -176,7 +177,8 @@ func TestErrorsSayWhatHappened(t *testing.T) {
 		t.Errorf("got %+v", r)
 	}
 	r := p.run(p.call("fail", "x"))[0]
-	if tb := r.Failure.Traceback; !strings.Contains(tb, `File "functions.py", line`) || !strings.Contains(tb, "raise ValueError(text)") || strings.Contains(tb, "host.py") {
+	if tb := r.Failure.Traceback; !strings.Contains(tb, `File "functions.py", line`) ||
+		!strings.Contains(tb, "raise ValueError(text)") || strings.Contains(tb, "host.py") {
 		t.Errorf("the traceback is %s", tb)
 	}
 	if r := p.run(p.call("again"))[0]; r.Outcome != programhost.Reschedule {

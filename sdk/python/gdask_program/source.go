@@ -27,22 +27,21 @@ const OldestPython = "3.8"
 // start is the preamble of programs that do not specify an interpreter. Both it and the
 // output of check must parse in Python 2 and early versions of Python 3.
 const start = `import os, sys
-
 python = os.environ.pop("GDASK_PYTHON", "")
 if python and python != sys.executable:
     try:
         os.execvp(python, [python] + sys.argv)
     except OSError as e:
-        sys.exit("GDASK_PYTHON is %s, which cannot be started: %s" % (python, e.strerror))
+        sys.exit("failed to start GDASK_PYTHON=%s: %s" % (python, e.strerror))
 `
 
 // check returns Python code that exits if the interpreter is too old to parse the rest of
 // the program.
 func check() string {
 	return fmt.Sprintf(`import sys
-
 if sys.version_info < (%s):
-    sys.exit("functions in Python need Python %s or newer, and %%s is %%d.%%d; name a newer one on the worker's machine by the variable GDASK_PYTHON"
+    sys.exit("Python functions require Python %s or newer, but %%s is %%d.%%d; "
+             "set GDASK_PYTHON to a newer interpreter on the worker's machine"
              %% ((sys.executable,) + sys.version_info[:2]))
 `, strings.ReplaceAll(OldestPython, ".", ", "), OldestPython)
 }
@@ -72,15 +71,15 @@ func Executable(interpreter, main string, files map[string][]byte) ([]byte, erro
 		interpreter, begin = defaultInterpreter, start
 	}
 	if len(interpreter) > maxInterpreter || strings.ContainsAny(interpreter, "\r\n") {
-		return nil, fmt.Errorf("python: %q cannot stand in the first line of a program: it must be one line of at most %d bytes", interpreter, maxInterpreter)
+		return nil, fmt.Errorf("python: invalid interpreter %q: must be a single line of at most %d bytes", interpreter, maxInterpreter)
 	}
 	if !moduleName.MatchString(main) {
-		return nil, fmt.Errorf("python: %s.py cannot be imported; name the file with letters, digits and underscores only", main)
+		return nil, fmt.Errorf("python: cannot import %s.py: file name must contain only letters, digits and underscores", main)
 	}
 	all := map[string][]byte{"__main__.py": fmt.Appendf(nil, "%s%sfrom %s import main\n\nmain(%q)\n", begin, check(), Name, main)}
 	for name, text := range files {
 		if _, taken := all[name]; taken || !fs.ValidPath(name) || strings.HasPrefix(name, Name+"/") || name == Name+".py" {
-			return nil, fmt.Errorf("python: a program cannot have a file %s; rename it", name)
+			return nil, fmt.Errorf("python: file name %s is reserved or invalid; rename the file", name)
 		}
 		all[name] = text
 	}

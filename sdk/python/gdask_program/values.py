@@ -53,7 +53,7 @@ def _settle(v: Any) -> Any:
         return [_settle(x) for x in v]
     if t is dict:
         if not SCALARS.issuperset(map(type, v)):
-            raise Unencodable("a dict whose keys are neither numbers nor texts")
+            raise Unencodable("a dict whose keys are neither numbers nor strings")
         if SCALARS.issuperset(map(type, v.values())):
             return v
         return {k: _settle(x) for k, x in v.items()}
@@ -134,7 +134,7 @@ class Framed:
 
     def __init__(self, frames: list, i: int) -> None:
         if not 0 < i < len(frames):
-            raise ValueError(f"a value points to frame {i} of {len(frames)}")
+            raise ValueError(f"value refers to frame {i}, but the message has only {len(frames)} frames")
         self.header = decode(frames[i], lambda i: None)
         self.frames = frames[i + 1 : i + 1 + self.header["num-sub-frames"]]
         self.loaded: Optional[list] = None  # of the value
@@ -149,7 +149,7 @@ class Framed:
         if self.header.get("serializer") == "gdask" and number not in ("bytes", "binary", "string"):
             number = GO_ONLY.get(number[2:], number[2:])
             if number not in NUMBERS:
-                raise ValueError(f"a value has the unknown frame type {self.header['type']}; the sender is newer than this program")
+                raise ValueError(f"unknown frame type {self.header['type']}; the sender is newer than this program")
             if as_array or "shape" in self.header:
                 import numpy as np
 
@@ -161,14 +161,14 @@ class Framed:
     def decode(self, number: Optional[str]) -> Any:
         serializer = self.header.get("serializer")
         if any(self.header.get("compression") or ()):
-            raise ValueError("a value is compressed, which this program cannot undo; set distributed.comm.compression to None")
+            raise ValueError("this program cannot read compressed values; set distributed.comm.compression to None")
         if serializer == "pickle":
             return pickle.loads(self.frames[0], buffers=self.frames[1:])
         if serializer == "dask" and (self.header["type"] == "pyarrow.lib.Table" or self.is_array_of_dask()):
             return self.decode_as_dask()
         if serializer != "gdask":
-            raise ValueError(f"a value was written by the serializer {serializer!r}, which this program does not have; "
-                             "return plain numbers, texts, lists or dicts from that task")
+            raise ValueError(f"this program cannot read values written by serializer {serializer!r}; "
+                             "return plain numbers, strings, lists or dicts from that task")
         if number in NUMBERS:
             return memoryview(self.frames[0]).cast(NUMBERS[number]).tolist()  # type: ignore[call-overload]
         if number == "string":

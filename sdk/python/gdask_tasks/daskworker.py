@@ -216,4 +216,4 @@ class Worker(distributed.Worker):
         """Tear down the plugins and close the client used by tasks."""
         self.ending = True
         with suppress(TimeoutError, FutureTimeout):
-            self.wait_for(super().close(timeout=timeout, executor_wait=False, nanny=False, reason="the process ends"), timeout)
+            self.wait_for(super().close(timeout=timeout, executor_wait=False, nanny=False, reason="process shutdown"), timeout)

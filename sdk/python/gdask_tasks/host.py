@@ -88,7 +88,7 @@ class Process:
     def secede(self) -> None:
         run = self.current_run()
         if run is None:
-            raise ValueError("only a task can secede, in the thread in which it runs")
+            raise ValueError("secede must be called from the thread that runs a task")
         run.seceded = True
         run.thread.report(run.id, "seceded")
         run.thread.give_back()
@@ -107,12 +107,12 @@ class Process:
         """Serve the worker until it stops this process or disconnects."""
         self.control = self.connect({
             "connection": "control", "version": VERSION, "oldest_version": VERSION, "pid": os.getpid(), "language": "python",
-            "functions": [{"name": "dask", "signature": "all functions of Dask's clients"}], "max_runs": 0,
+            "functions": [{"name": "dask", "signature": "any function from a Dask client"}], "max_runs": 0,
             "operations": [*self.operations, *FORWARDED],
         })
         message = self.control.receive()
         if message is None:
-            exit_now("the worker refused it; the worker's log says why")
+            exit_now("the worker rejected the connection; see the worker's log for details")
         self.start(message["welcome"])
         try:
             while message is not None:
@@ -192,7 +192,7 @@ class Process:
             elif request["op"] in self.operations:
                 body = self.operations[request["op"]](request.get("body"))
             else:
-                raise RuntimeError(f"the process for Python tasks does not have the operation {request['op']}")
+                raise RuntimeError(f"the Python task process does not support operation {request['op']}")
             message.pack({"answer": {"id": request["id"], "body": body}})
         except Exception as e:
             message = messages.Message().pack({"answer": {"id": request["id"], "error": text_of(e)}})

@@ -102,7 +102,7 @@ def describe_error(run: int, error: BaseException, start: int) -> dict:
     if isinstance(error, Reschedule):
         return {**result, "outcome": "reschedule"}
     if isinstance(error, (SystemExit, KeyboardInterrupt)):  # re-raising these would exit the client
-        error = RuntimeError(f"the task has raised {error!r}").with_traceback(error.__traceback__)
+        error = RuntimeError(f"the task raised {error!r}").with_traceback(error.__traceback__)
     message = error_message(error)
     traceback = error.__traceback__
     while traceback is not None and is_internal(traceback.tb_frame.f_code.co_filename):

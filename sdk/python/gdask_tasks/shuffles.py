@@ -49,7 +49,7 @@ class RunManager(_ShuffleRunManager):
     def fail_all(self) -> None:
         """Fail all runs, as the scheduler does when it loses a worker. A new scheduler would reuse their IDs."""
         for run in list(self._active_runs.values()):
-            self.fail(run.id, run.run_id, "the worker has lost its connection to the scheduler")
+            self.fail(run.id, run.run_id, "the worker lost its connection to the scheduler")
         self._stale_run_ids.clear()
 
     async def _refresh(self, *args: Any, **kwargs: Any) -> Any:

@@ -58,7 +58,7 @@ class WorkerVariable:
         if (worker := self.variable.get(None)) is not None:  # set by an in-process cluster that a task started
             return worker
         if not _in_task.get():
-            raise LookupError("no task runs here")
+            raise LookupError("not running in a task")
         return self.worker.get()
 
     def set(self, worker: Any) -> Token[Any]:

@@ -54,34 +54,34 @@ async def _prove(comm: Comm, challenge: bytes) -> None:
     """Respond to a server's challenge, and verify that the server also knows the token."""
     token = _token_for(comm)
     if len(challenge) != tokens.RANDOM_BYTES:
-        raise _refusal(comm, "it does not speak gdask's protocol")
+        raise _refusal(comm, "the server sent an invalid challenge")
     random = secrets.token_bytes(tokens.RANDOM_BYTES)
     await comm.write({"gdask-random": random, "gdask-proof": tokens.proof(token, challenge, random)})
     answer = await comm.read()
     if verdict := answer["gdask-verdict"]:
         raise _refusal(comm, verdict)
     if not hmac.compare_digest(answer["gdask-proof"] or b"", tokens.confirmation(token, challenge, random)):
-        raise _refusal(comm, "it has not shown that it knows the token, too, so it may not be your cluster")
+        raise _refusal(comm, "the server did not prove that it knows the token, so it may not be your cluster")
 
 
 def _token_for(comm: Any) -> str:
     try:
         token = tokens.find(comm.peer_address)
     except FileNotFoundError:
-        raise _refusal(comm, "this program has none") from None
+        raise _refusal(comm, "no token found") from None
     except (OSError, ValueError) as error:
         raise _refusal(comm, str(error)) from None
     stream = comm.stream if hasattr(comm, "stream") else comm.sock.stream
     user = peers.user_of(stream.socket)
     # Another user's server could relay the proof to one of this user's clusters.
     if user is not None and not peers.is_own(user) and token == tokens.own():
-        raise _refusal(comm, f"it belongs to the user with the id {user}, for whom the token of this user is not meant")
+        raise _refusal(comm, f"the server belongs to another user (UID {user}), so your default token is not used")
     return token
 
 
 def _refusal(comm: Comm, problem: str) -> TokenError:
     return TokenError(
-        f"the cluster at {comm.peer_address} accepts only programs that know its token ({problem}): "
-        "set GDASK_TOKEN to the token that the cluster has printed, or GDASK_TOKEN_FILE to the path of a copy of "
-        "~/.config/gdask/token of its user"
+        f"the cluster at {comm.peer_address} requires a token ({problem}); "
+        "set GDASK_TOKEN to the token that the cluster printed, or GDASK_TOKEN_FILE to a copy of "
+        "the cluster owner's ~/.config/gdask/token"
     )

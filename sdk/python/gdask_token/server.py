@@ -49,21 +49,21 @@ async def _check(comm: Comm, scheduler: str, challenge: bytes) -> None:
     try:
         token = tokens.find(scheduler)
     except (OSError, ValueError) as error:
-        await comm.write({"gdask-verdict": "the server cannot check tokens; its log says why", "gdask-proof": None})
-        raise CommClosedError(f"there is no token here to compare that of the other side with: {error}") from None
+        await comm.write({"gdask-verdict": "the server cannot verify tokens; see its log for details", "gdask-proof": None})
+        raise CommClosedError(f"cannot verify the peer's token: {error}") from None
     if "gdask-proof" not in message:  # an ordinary request from a peer without token support
         await comm.write(error_message(PermissionError(_REFUSAL), status="uncaught-error"))
-        raise CommClosedError("the other side has not proved that it knows the token")
+        raise CommClosedError("the peer did not authenticate with the token")
     random, proof = (value if isinstance(value, bytes) else b"" for value in (message.get("gdask-random"), message["gdask-proof"]))
     if len(random) != tokens.RANDOM_BYTES or not hmac.compare_digest(proof, tokens.proof(token, challenge, random)):
-        await comm.write({"gdask-verdict": "this program has another token", "gdask-proof": None})
-        raise CommClosedError("the other side has another token")
+        await comm.write({"gdask-verdict": "this program uses a different token", "gdask-proof": None})
+        raise CommClosedError("the peer uses a different token")
     await comm.write({"gdask-verdict": "", "gdask-proof": tokens.confirmation(token, challenge, random)})
 
 
 _REFUSAL = (
-    "this worker accepts only programs that know the token of its cluster: install gdask in the environment of this program, and set "
-    "GDASK_TOKEN to the token that the cluster has printed"
+    "this worker requires the cluster's token; install gdask in this program's environment and set "
+    "GDASK_TOKEN to the token that the cluster printed"
 )
 
 
@@ -72,11 +72,11 @@ async def _read_plain(comm: Any) -> dict[str, Any]:
     try:
         (size,) = struct.unpack("Q", await comm.stream.read_bytes(8))
         if size > _MOST_BYTES:
-            raise ValueError(f"it has {size} bytes")
+            raise ValueError(f"message is too large ({size} bytes)")
         frames, _ = unpack_frames(await comm.stream.read_bytes(size), partial=True)
         message = msgpack.loads(frames[0], use_list=False, strict_map_key=False)
         if not isinstance(message, dict):
-            raise ValueError("it is neither a handshake nor a request")
+            raise ValueError("expected a handshake or a request")
     except (StreamClosedError, ValueError, LookupError, struct.error, msgpack.UnpackException) as error:
-        raise CommClosedError(f"the first message of {comm.peer_address} cannot be read: {error}") from None
+        raise CommClosedError(f"failed to read the first message from {comm.peer_address}: {error}") from None
     return message

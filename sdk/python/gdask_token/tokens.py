@@ -59,10 +59,10 @@ def _own_path() -> str:
 def _read(path: str) -> str:
     with open(path, encoding="utf-8") as f:
         if os.name == "posix" and stat.S_IMODE(os.fstat(f.fileno()).st_mode) & 0o077:
-            raise ValueError(f"the token file {path} may be read by others; run chmod 600 on it")
+            raise ValueError(f"token file {path} is accessible to other users; run chmod 600 on it")
         token = f.read(_MOST_CHARACTERS).strip()
     if len(token) < _LEAST_CHARACTERS:
-        raise ValueError(f"the token file {path} has {len(token)} characters, and a token has {_LEAST_CHARACTERS} or more")
+        raise ValueError(f"invalid token in {path}: got {len(token)} characters, expected at least {_LEAST_CHARACTERS}")
     return token
 
 

@@ -26,7 +26,7 @@ class LocalDirectory:
             if self.lock():
                 break
         else:
-            raise OSError(f"there is no free name for a directory in {parent}")
+            raise OSError(f"no unused directory name found in {parent}")
         os.mkdir(self.path, 0o700)
 
     def lock(self) -> bool:

@@ -61,7 +61,7 @@ class Returning(WorkerPlugin):
             worker.periodic_callbacks[name].stop()
         limit = worker.death_timeout or WAIT
         logger.warning(
-            "Lost the connection to the scheduler %s. The worker keeps its results, and waits for it for %g s",
+            "Lost connection to scheduler %s; keeping results and trying to reconnect for %g s",
             worker.scheduler.address,
             limit,
         )
@@ -80,7 +80,7 @@ class Returning(WorkerPlugin):
             await comm.close()
             if refusal != answer.get("message"):
                 refusal = answer.get("message")
-                logger.warning("The scheduler does not take the worker: %s", refusal)
+                logger.warning("The scheduler rejected the worker: %s", refusal)
             await asyncio.sleep(1)
         return False
 
@@ -125,4 +125,4 @@ class Returning(WorkerPlugin):
         for name in ("keep-alive", "heartbeat"):
             worker.periodic_callbacks[name].start()
         worker.loop.add_callback(worker.handle_scheduler, comm)
-        logger.warning("Connected to the scheduler %s again", worker.scheduler.address)
+        logger.warning("Reconnected to scheduler %s", worker.scheduler.address)

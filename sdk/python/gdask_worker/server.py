@@ -27,8 +27,8 @@ class Python(server.Plugin):
     runtimes = ("python",)
     packages = ("dask", "distributed")
     config_schema = """{"type": "object", "additionalProperties": false, "properties": {
-        "class": {"type": "string", "description": "import path of a class that extends distributed.Worker"},
-        "options": {"type": "object", "description": "further arguments of the class by their names"}}}"""
+        "class": {"type": "string", "description": "import path of a subclass of distributed.Worker"},
+        "options": {"type": "object", "description": "additional keyword arguments for the class"}}}"""
 
     def __init__(self) -> None:
         super().__init__(log)
@@ -51,18 +51,18 @@ class Python(server.Plugin):
         found = []
         for name, value in config.items():
             if name == "class" and not isinstance(value, str):
-                found.append((name, f"{value!r} is no text; give the import path of a class, such as package.Worker"))
+                found.append((name, f"{value!r} is not a string; expected the import path of a class, such as package.Worker"))
             elif name == "options" and not isinstance(value, dict):
-                found.append((name, f"{value!r} is no object; give arguments of the class by their names"))
+                found.append((name, f"{value!r} is not an object; expected keyword arguments for the class"))
             elif name not in ("class", "options"):
-                found.append((name, "there is no such field, only class and options"))
+                found.append((name, "unknown field; valid fields are class and options"))
         return found
 
     def run(self) -> None:
         try:
             self.workers.changes = changes.apply()
         except Exception:
-            log.exception("the worker starts without what its nanny plugins have changed")
+            log.exception("failed to apply changes from nanny plugins; starting the worker without them")
         # Imports take most of a second: done after the host knows that the process is there.
         import distributed  # noqa: F401
 
@@ -107,7 +107,7 @@ class Python(server.Plugin):
         try:
             info = self.call(self.workers.start(r, self.config), context)
         except Exception as e:
-            log.debug("a worker did not start", exc_info=True)
+            log.debug("failed to start worker", exc_info=True)
             context.abort(grpc.StatusCode.FAILED_PRECONDITION, f"{type(e).__name__}: {e.__cause__ or e}")
         return codec.Message().text(1, info.id).text(2, info.address).text(3, info.name).encode()
 
@@ -139,7 +139,7 @@ class Python(server.Plugin):
 
     def stop_worker(self, request: bytes, context) -> bytes:
         r = dict(codec.fields(request))
-        reason = bytes(r.get(3, b"")).decode() or "the host stops it"
+        reason = bytes(r.get(3, b"")).decode() or "stopped by the host"
         self.call(self.workers.stop(bytes(r.get(1, b"")).decode(), r.get(2, 0) / 1000, reason), context)
         return b""
 

@@ -76,7 +76,7 @@ class Workers:
     async def start(self, request: StartRequest, config: dict) -> Info:
         """Start a worker and return when it has joined the scheduler."""
         if self.closing:
-            raise RuntimeError("the plugin ends and starts no more workers")
+            raise RuntimeError("cannot start a worker: the plugin is shutting down")
         id = str(next(self.ids))
         self.infos[id] = Info(id, request.name)
         directory = LocalDirectory(request.local_directory)
@@ -119,7 +119,7 @@ class Workers:
                 try:
                     await asyncio.wait((starting, registered), timeout=request.death_timeout, return_when=asyncio.FIRST_COMPLETED)
                     if not starting.done() and not registered.done():
-                        raise TimeoutError(f"the scheduler {request.scheduler} did not answer within {request.death_timeout} s")
+                        raise TimeoutError(f"scheduler {request.scheduler} did not respond within {request.death_timeout} s")
                     return await starting
                 finally:
                     starting.cancel()
@@ -132,7 +132,7 @@ class Workers:
             async def close(self, *args, reason: str = "worker-close", **kwargs):
                 if reason == LOST_SCHEDULER and self.status.name in STATES:
                     # Dask ends the nanny as well. Without that, gdask starts another worker, which waits for the scheduler.
-                    workers.change(id, error=f"the connection to the scheduler {request.scheduler} broke")
+                    workers.change(id, error=f"lost connection to scheduler {request.scheduler}")
                     kwargs["nanny"] = False
                 return await super().close(*args, reason=reason, **kwargs)
 
@@ -161,11 +161,11 @@ class Workers:
         """Retire a worker: the scheduler moves its results to others. False when nobody knows the worker."""
         if not (joined := self.joined.get(id)):
             return False
-        await joined.worker.close_gracefully(reason="the host retires it")
+        await joined.worker.close_gracefully(reason="retired by the host")
         await asyncio.shield(joined.end)
         return True
 
     async def stop_all(self, timeout: float) -> None:
         """End all workers, and start no more."""
         self.closing = True
-        await asyncio.gather(*(self.stop(id, timeout, "the plugin ends") for id in list(self.joined)), return_exceptions=True)
+        await asyncio.gather(*(self.stop(id, timeout, "plugin shutdown") for id in list(self.joined)), return_exceptions=True)
