@@ -10,12 +10,12 @@ import (
 	"github.com/gdask/gdask/sdk/conformance"
 )
 
-// TestManagerOfTmuxConforms needs tmux.
+// TestManagerOfTmuxConforms requires tmux.
 func TestManagerOfTmuxConforms(t *testing.T) {
 	sockets := t.TempDir()
 	t.Cleanup(func() {
 		servers, _ := filepath.Glob(filepath.Join(sockets, "*", "*"))
-		for _, socket := range servers { // those of cases that kill the plugin
+		for _, socket := range servers { // left over from cases that kill the plugin
 			_ = exec.Command("tmux", "-S", socket, "kill-server").Run()
 		}
 	})

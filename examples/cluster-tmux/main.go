@@ -1,6 +1,7 @@
 //go:build unix
 
-// Command gdask-plugin-cluster-tmux is a cluster manager that starts each worker in a session of tmux, where people can watch it.
+// Command gdask-plugin-cluster-tmux is a cluster manager that runs each worker in a tmux
+// session, so that users can attach and watch it.
 package main
 
 import (
@@ -20,13 +21,14 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-// manager has a server of tmux for each pool, with a session for each job. These are what it knows of jobs, so a later process
-// of the plugin finds them, too.
+// manager runs one tmux server per pool and one session per job. All job state lives in
+// tmux, so it survives a plugin restart.
 type manager struct {
-	pools sync.Map // by ID
+	pools sync.Map // set of pool IDs
 }
 
-// Submit starts jobs. The first one of a pool starts its server, whose variables all sessions get: so none stands in a command line.
+// Submit starts jobs. A pool's first job starts the tmux server. Sessions inherit the
+// server's environment, which keeps the pool's secrets off the command line.
 func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	m.pools.Store(pool.ID, true)
 	for _, job := range jobs {
@@ -36,7 +38,7 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 		cmd.Env = append(os.Environ(), variables(pool.Env)...)
 		out, err := cmd.CombinedOutput()
 		switch {
-		case strings.Contains(string(out), "duplicate session"): // gdask has missed the answer to an earlier call
+		case strings.Contains(string(out), "duplicate session"): // gdask retried an earlier call
 		case err != nil:
 			return fmt.Errorf("tmux starts no session: %w: %s", err, out)
 		default:
@@ -46,12 +48,13 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	return nil
 }
 
-// List returns all jobs of a pool, since sessions stay when their processes have ended.
+// List returns all jobs in a pool. It includes finished jobs, because sessions remain
+// after their processes exit.
 func (m *manager) List(ctx context.Context, pool string) (jobs []clustermanager.JobStatus, err error) {
 	const format = "#{session_name} #{pane_pid} #{pane_dead} #{pane_dead_signal}-#{pane_dead_status}"
 	out, err := tmux(ctx, pool, "list-panes", "-a", "-F", format).Output()
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && isGone(failed.Stderr) {
-		return nil, nil // so all jobs have ended
+		return nil, nil // no server means no running jobs
 	}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Split(strings.TrimSpace(line), " ")
@@ -61,7 +64,7 @@ func (m *manager) List(ctx context.Context, pool string) (jobs []clustermanager.
 			job.State = clustermanager.Ended
 		}
 		switch signal, code, _ := strings.Cut(fields[3], "-"); {
-		case signal == "" && code == "": // tmux does not know how the process has ended
+		case signal == "" && code == "": // exit status unknown
 		case signal == "" && code == "0":
 			job.Cause = clustermanager.Succeeded
 		default:
@@ -73,22 +76,22 @@ func (m *manager) List(ctx context.Context, pool string) (jobs []clustermanager.
 	return jobs, err
 }
 
-// isGone reports whether tmux failed because its server does not run, and so no session either.
+// isGone reports whether a tmux error message means that the server is not running.
 func isGone(message []byte) bool {
 	return strings.Contains(string(message), "no server running") || strings.Contains(string(message), "No such file")
 }
 
-// Cancel asks jobs to end, and kills them after the grace.
+// Cancel sends SIGTERM to jobs and kills them after the grace period.
 func (m *manager) Cancel(ctx context.Context, pool string, ids []string, grace time.Duration) error {
 	time.AfterFunc(grace, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		_ = m.signal(ctx, pool, ids, syscall.SIGKILL) // gdask cancels again what still runs
+		_ = m.signal(ctx, pool, ids, syscall.SIGKILL) // gdask retries Cancel if a job survives
 	})
 	return m.signal(ctx, pool, ids, syscall.SIGTERM)
 }
 
-// signal sends a signal to those of the jobs that run.
+// signal sends a signal to each of the given jobs that is still running.
 func (m *manager) signal(ctx context.Context, pool string, ids []string, signal syscall.Signal) error {
 	jobs, err := m.List(ctx, pool)
 	for _, job := range jobs {
@@ -99,14 +102,14 @@ func (m *manager) signal(ctx context.Context, pool string, ids []string, signal 
 	return err
 }
 
-// Logs returns the last lines of a job.
+// Logs returns the last lines of a job's output.
 func (m *manager) Logs(ctx context.Context, pool, id string, lines int) ([]string, error) {
 	out, err := tmux(ctx, pool, "capture-pane", "-p", "-J", "-S", "-", "-t", id).Output()
 	all := strings.Split(strings.TrimRight(string(out), "\n"), "\n")
 	return all[max(0, len(all)-lines):], err
 }
 
-// Close ends the servers when all jobs have ended.
+// Close stops the tmux servers. It is called after all jobs have been cancelled.
 func (m *manager) Close(ctx context.Context) error {
 	var errs []error
 	for pool := range m.pools.Range {

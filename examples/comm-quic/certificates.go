@@ -15,8 +15,9 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// certificatesOf returns the certificates of the cluster. QUIC always encrypts: without certificates
-// it uses one that nobody checks, and the token of the cluster says who may connect.
+// certificatesOf returns the cluster's TLS configuration. QUIC requires TLS, so a cluster
+// without certificates uses an unverified self-signed certificate and relies on its token
+// for authentication.
 func certificatesOf(ctx context.Context) (*security.TLS, error) {
 	c := comm.Certificates(ctx)
 	if c == nil {
@@ -32,7 +33,7 @@ func certificatesOf(ctx context.Context) (*security.TLS, error) {
 	return c.WithProtocols("gdask"), c.Check()
 }
 
-// ownCertificate returns a certificate that this process has signed itself.
+// ownCertificate returns this process's self-signed certificate.
 var ownCertificate = sync.OnceValues(func() (tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

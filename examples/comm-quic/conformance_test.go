@@ -14,7 +14,7 @@ import (
 
 var square = gdask.Func[int]("square", func(x int) int { return x * x })
 
-// TestMain makes this program the workers of TestCluster.
+// TestMain lets the test binary act as the workers for TestCluster.
 func TestMain(m *testing.M) {
 	cluster.Main(func(context.Context) error {
 		m.Run()

@@ -11,16 +11,17 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// lingerTimeout is how long a closed connection waits for the other side to receive everything and to close.
+// lingerTimeout is how long a closed connection waits for the peer to receive all data
+// and close its side.
 const lingerTimeout = 30 * time.Second
 
-// connection is a net.Conn: a QUIC connection with one stream.
+// connection implements net.Conn using a single stream of a QUIC connection.
 type connection struct {
 	stream *quic.Stream
 	quic   *quic.Conn
 	closed atomic.Bool
 
-	reading, writing sync.Mutex // held during a Read and a Write
+	reading, writing sync.Mutex // held during Read and Write, respectively
 }
 
 // Read implements net.Conn.
@@ -51,26 +52,27 @@ func (c *connection) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// CloseWrite tells the other side that nothing more comes.
+// CloseWrite shuts down the writing side of the connection.
 func (c *connection) CloseWrite() error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	return c.stream.Close()
 }
 
-// Close implements net.Conn. What was written before still arrives.
+// Close implements net.Conn. Data that was already written is still delivered.
 func (c *connection) Close() error {
 	if c.closed.Swap(true) {
 		return net.ErrClosed
 	}
-	_ = c.stream.SetDeadline(time.Unix(1, 0)) // ends the calls of Read and Write
+	_ = c.stream.SetDeadline(time.Unix(1, 0)) // unblock pending Read and Write calls
 	err := c.CloseWrite()
 	go c.linger()
 	return err
 }
 
-// linger ends the QUIC connection when both sides have received everything, which each says by another
-// stream. An earlier end would drop bytes that are still on their way.
+// linger closes the QUIC connection once both sides have received all data. Each side
+// acknowledges this by opening a unidirectional stream. Closing earlier would drop data
+// in flight.
 func (c *connection) linger() {
 	c.reading.Lock()
 	defer c.reading.Unlock()
@@ -87,8 +89,8 @@ func (c *connection) linger() {
 	_ = c.quic.CloseWithError(0, "")
 }
 
-// PeerAuthenticated reports whether the other side has shown a certificate of the cluster. Others must know
-// the cluster's token.
+// PeerAuthenticated reports whether the peer presented a cluster certificate. Peers
+// without one must authenticate with the cluster's token.
 func (c *connection) PeerAuthenticated() bool {
 	return len(c.quic.ConnectionState().TLS.PeerCertificates) > 0
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// openTimeout is how long the other side of a new connection may take to open its stream.
+// openTimeout is how long the peer has to open its stream on a new connection.
 const openTimeout = 10 * time.Second
 
-// listener accepts QUIC connections and waits for the stream of each.
+// listener accepts QUIC connections and waits for each one to open its stream.
 type listener struct {
 	quic    *quic.Listener
 	ready   chan *connection
-	ctx     context.Context // ends with Close
+	ctx     context.Context // cancelled by Close
 	cancel  context.CancelFunc
 	opening sync.WaitGroup
 }
@@ -40,8 +40,8 @@ func (l *listener) acceptConnections() {
 	}
 }
 
-// open waits for the stream of a connection. The other side sends a byte first, since QUIC tells
-// nobody of a stream without data.
+// open waits for the peer to open a stream on q. The peer sends an initial byte, because
+// QUIC does not announce a stream until it carries data.
 func (l *listener) open(q *quic.Conn) {
 	ctx, cancel := context.WithTimeout(l.ctx, openTimeout)
 	defer cancel()
@@ -71,7 +71,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close implements net.Listener. Connections that were accepted live on.
+// Close implements net.Listener. Accepted connections stay open.
 func (l *listener) Close() error {
 	l.cancel()
 	err := l.quic.Close()

@@ -1,5 +1,5 @@
-// Command gdask-plugin-comm-quic is a comm protocol in a module of its own: the connections of a
-// cluster go over QUIC.
+// Command gdask-plugin-comm-quic is a comm protocol that carries a cluster's connections
+// over QUIC. It is a separate Go module.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// protocol is the configuration of the plugin, and makes its connections.
+// protocol holds the plugin's configuration and implements comm.Protocol.
 type protocol struct {
 	IdleTimeout time.Duration `json:"idle_timeout" default:"30s" doc:"time without an answer after which a connection is lost"`
 }
@@ -22,7 +22,7 @@ func (p *protocol) config() *quic.Config {
 	return &quic.Config{MaxIdleTimeout: p.IdleTimeout, KeepAlivePeriod: p.IdleTimeout / 3}
 }
 
-// Encrypted says that a cluster which requires encryption may use the protocol.
+// Encrypted returns true, which allows the protocol in clusters that require encryption.
 func (p *protocol) Encrypted() bool { return true }
 
 // Listen implements comm.Protocol.
@@ -50,7 +50,7 @@ func (p *protocol) Dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	stream, err := q.OpenStreamSync(ctx)
 	if err == nil {
-		_, err = stream.Write([]byte{0}) // listener.open waits for it
+		_, err = stream.Write([]byte{0}) // see listener.open
 	}
 	if err != nil {
 		_ = q.CloseWithError(0, "")

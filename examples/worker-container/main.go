@@ -1,4 +1,5 @@
-// Command gdask-plugin-worker-container is a worker class whose workers run the functions of users in containers.
+// Command gdask-plugin-worker-container is a worker class that runs user functions in
+// Docker containers.
 package main
 
 import (
@@ -13,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// container is one worker. Each program whose functions it runs has a container of its own.
+// container holds the configuration of one worker. Each program runs in a separate container.
 type container struct {
 	Image   string   `json:"image" default:"debian:stable-slim" doc:"image with what the functions need beside their program"`
 	Options []string `json:"options" doc:"further options of docker run, such as --memory=8g"`
@@ -24,8 +25,8 @@ func (c *container) Execute(ctx context.Context, t worker.Task) (worker.Result, 
 	return t.Run(ctx)
 }
 
-// ProgramCommand changes how the worker starts a program of users: by docker run. The container sees the program's file and
-// the directory of the socket by which it gets its tasks.
+// ProgramCommand wraps a program's command in docker run. It mounts the program's
+// executable and the directory of the socket on which the program receives tasks.
 func (c *container) ProgramCommand(cmd *exec.Cmd) error {
 	docker, err := exec.LookPath("docker")
 	if err != nil {
@@ -37,7 +38,7 @@ func (c *container) ProgramCommand(cmd *exec.Cmd) error {
 		if !strings.HasPrefix(name, "GDASK_PROGRAM_") {
 			continue
 		}
-		args = append(args, "--env="+name) // docker takes the value from its own environment
+		args = append(args, "--env="+name) // docker reads the value from its environment
 		if filepath.IsAbs(value) {
 			args = append(args, "--volume="+filepath.Dir(value)+":"+filepath.Dir(value))
 		}

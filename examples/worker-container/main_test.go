@@ -15,8 +15,9 @@ import (
 
 func TestMain(m *testing.M) { cluster.RunTests(m) }
 
-// docker stands in for Docker. As there, the command gets the variables that the options name and no others, and it fails when the
-// options do not give it the socket and its own file.
+// docker is a fake Docker CLI. Like the real one, it passes the command only the
+// environment variables named in the options. It fails unless the socket and the
+// executable are mounted.
 const docker = `#!/bin/sh
 test "$1" = run || exit 125
 shift

@@ -1,5 +1,5 @@
-// Command gdask-plugin-worker-mycustom is a worker class in a module of its own. It runs the
-// functions of any program.
+// Command gdask-plugin-worker-mycustom is a minimal worker class in a separate Go module.
+// It runs functions from any program.
 package main
 
 import (
@@ -12,7 +12,7 @@ import (
 type custom struct{}
 
 func (custom) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
-	return t.Run(ctx) // or run the task in another way
+	return t.Run(ctx) // add custom logic around this call
 }
 
 func main() {

@@ -1,6 +1,7 @@
 //go:build python
 
-// These tests need a Python with the packages of the plugin, which GDASK_PYTHON names: see make interop.
+// These tests require GDASK_PYTHON to point to a Python with the plugin's dependencies;
+// see make interop.
 
 package workerpython_test
 
@@ -25,7 +26,8 @@ func TestMain(m *testing.M) { cluster.RunTests(m) }
 
 const plugin = "gdask-plugin-worker-warm"
 
-// install makes a plugin directory as the plugin's text says, and returns it.
+// install creates a plugin directory as described in the plugin's docstring and returns
+// its path.
 func install(t *testing.T) string {
 	t.Helper()
 	python, dir := os.Getenv("GDASK_PYTHON"), t.TempDir()
@@ -45,7 +47,7 @@ func install(t *testing.T) string {
 	return dir
 }
 
-// gRPC in Python is its C core, as in C++, Ruby and others.
+// Python's gRPC package wraps the same C core as the C++ and Ruby libraries.
 func TestAPluginOnGRPCsCCoreStartsWithTheDefaults(t *testing.T) { startWorker(t, security.Options{}) }
 
 func TestItsWorkersGetTheCertificatesOfTheCluster(t *testing.T) {
@@ -72,7 +74,7 @@ func startWorker(t *testing.T, certificates security.Options) {
 	}
 }
 
-// host starts the plugin that its argument names, as gdask does, and prints what it says it is.
+// host is a script that starts the given plugin the way gdask does and prints the plugin's name.
 const host = `
 import datetime, os, ssl, subprocess, sys, tempfile
 import grpc
@@ -110,7 +112,7 @@ func TestAHostOnGRPCsCCoreCanUseAPluginInGo(t *testing.T) {
 	}
 }
 
-// checked runs the cases of the suite but for those that take long, and those that have nothing to check for a class in Python.
+// checked skips conformance cases that are slow or do not apply to a Python worker class.
 type checked struct{ *testing.T }
 
 var leftOut = regexp.MustCompile("^(bench/.*|lifecycle/cycles|worker/(tasks|error|cancel|result|dependency|large))$")

@@ -1,4 +1,5 @@
-// Command gdask-plugin-worker-retry is a worker class that runs functions again after errors which may pass.
+// Command gdask-plugin-worker-retry is a worker class that retries functions after
+// transient errors.
 package main
 
 import (
@@ -14,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// retry is one worker.
+// retry holds the configuration and state of one worker.
 type retry struct {
 	Errors   []string      `json:"errors" default:"[\"connection refused\"]" doc:"texts in errors that may pass"`
 	Attempts int           `json:"attempts" default:"3" doc:"how often a function runs at most"`
@@ -30,7 +31,7 @@ func build(r *retry) (worker.Executor, error) {
 	return r, nil
 }
 
-// Execute runs one task.
+// Execute runs a task, retrying it after transient errors.
 func (r *retry) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
 	for attempt := 1; ; attempt++ {
 		result, err := t.Run(ctx)
@@ -47,20 +48,21 @@ func (r *retry) Execute(ctx context.Context, t worker.Task) (worker.Result, erro
 }
 
 func (r *retry) mayPass(err error) bool {
-	if errors.Is(err, worker.ErrCalledLater) { // the function was not called, and Execute gets the task again
+	if errors.Is(err, worker.ErrCalledLater) { // not a failure: Execute receives the task again later
 		return false
 	}
 	return slices.ContainsFunc(r.Errors, func(text string) bool { return strings.Contains(err.Error(), text) })
 }
 
-// Metrics are on the page /metrics of the worker and of the scheduler.
+// Metrics returns the retry count, which is served at the worker's and the scheduler's
+// /metrics endpoints.
 func (r *retry) Metrics(context.Context) []worker.Metric {
 	return []worker.Metric{{Name: "retries_total", Help: "Functions that ran again.", Value: float64(r.again.Load())}}
 }
 
 var _ worker.Page = (*retry)(nil)
 
-// Page is on the scheduler's dashboard, below the name of the class.
+// Page returns the HTML that the scheduler's dashboard shows under the class name.
 func (r *retry) Page(context.Context) (string, error) {
 	return fmt.Sprintf("<p>Functions ran again %d times. Each has %d attempts.</p>", r.again.Load(), r.Attempts), nil
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker/workertest"
 )
 
-// failing returns a function that fails a number of times before it succeeds, and counts its calls.
+// failing returns a function that fails the given number of times before it succeeds, and
+// a counter of its calls.
 func failing(times int64, text string) (f func() (string, error), calls *atomic.Int64) {
 	calls = new(atomic.Int64)
 	return func() (string, error) {
