@@ -12,13 +12,15 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/pages"
 )
 
-// featuresFile says what becomes here of what Dask does.
+// featuresFile is the feature comparison of gdask and Dask.
 const featuresFile = "core/docs/testdata/dask-features.yaml"
 
-// keywords are those of Dask's LocalCluster, which people look for.
-var keywords = strings.Fields(`name n_workers threads_per_worker processes loop start host ip scheduler_port silence_logs dashboard_address worker_dashboard_address
-	diagnostics_port services worker_services service_kwargs asynchronous security protocol blocked_handlers interface worker_class scheduler_kwargs
-	scheduler_sync_interval worker_kwargs dashboard start_worker`)
+// keywords lists the arguments of Dask's LocalCluster. Each must be documented.
+var keywords = strings.Fields(`
+	name n_workers threads_per_worker processes loop start host ip scheduler_port silence_logs dashboard_address
+	worker_dashboard_address diagnostics_port services worker_services service_kwargs asynchronous security
+	protocol blocked_handlers interface worker_class scheduler_kwargs scheduler_sync_interval worker_kwargs
+	dashboard start_worker`)
 
 func readFeatures(t *testing.T) pages.Features {
 	t.Helper()
@@ -33,7 +35,8 @@ func readFeatures(t *testing.T) pages.Features {
 	return features
 }
 
-// TestFeaturesHaveTheirTests keeps the list of features from going stale: what it calls done names tests, and these exist.
+// TestFeaturesHaveTheirTests checks that every implemented feature lists at least one
+// test and that the listed tests exist.
 func TestFeaturesHaveTheirTests(t *testing.T) {
 	known, count := knownTests(t), 0
 	for _, s := range readFeatures(t).Sections {
@@ -54,7 +57,7 @@ func TestFeaturesHaveTheirTests(t *testing.T) {
 	}
 }
 
-// problemOf finds a status that the rest of a feature contradicts.
+// problemOf describes how f's status conflicts with its other fields, or returns "".
 func problemOf(f pages.Feature) string {
 	switch f.Status {
 	case pages.Same, pages.OnlyInGdask, pages.Differs, pages.FaultOfDask:
@@ -77,7 +80,7 @@ func problemOf(f pages.Feature) string {
 func TestFeaturesNameEveryKeywordOfLocalCluster(t *testing.T) {
 	var named []string
 	for _, s := range readFeatures(t).Sections {
-		if s.Section != "Keywords of LocalCluster" {
+		if s.Section != "LocalCluster arguments" {
 			continue
 		}
 		for _, f := range s.Features {
@@ -93,8 +96,8 @@ func TestFeaturesNameEveryKeywordOfLocalCluster(t *testing.T) {
 
 var pythonTest = regexp.MustCompile(`(?m)^(?:async )?def (test_\w+)`)
 
-// knownTests are the names of all tests: folder and function of Go tests, those
-// of the Go API (sdk/gdask) without a folder; file and function of Python's.
+// knownTests returns the set of all test names. Go tests are named directory.Function,
+// or just Function in sdk/gdask. Python tests are named file::function.
 func knownTests(t *testing.T) map[string]bool {
 	t.Helper()
 	known := map[string]bool{}

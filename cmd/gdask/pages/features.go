@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -40,7 +41,19 @@ const (
 )
 
 // statusOrder is the sort order of features within a section.
-var statusOrder = []string{Differs, Missing, FaultOfDask, Same, OnlyInGdask}
+var statusOrder = []string{Differs, FaultOfDask, Missing, OnlyInGdask, Same}
+
+// statusLabels maps each status to its label on the page.
+var statusLabels = map[string]string{
+	Same:        "supported",
+	Differs:     "differs",
+	FaultOfDask: "differs",
+	Missing:     "missing",
+	OnlyInGdask: "gdask only",
+}
+
+// apiNames matches a feature name that is only a comma-separated list of code spans.
+var apiNames = regexp.MustCompile("^`[^`]+`(, `[^`]+`)*$")
 
 // ReadFeatures parses the feature list.
 func ReadFeatures(text []byte) (f Features, err error) {
@@ -50,14 +63,18 @@ func ReadFeatures(text []byte) (f Features, err error) {
 	return f, err
 }
 
-const aboutFeatures = `gdask replaces the Dask scheduler and speaks its protocol. See [dask.md](dask.md) for how to use it from Python.
-This page compares gdask with Dask's client, scheduler, workers and clusters, using Dask's terminology.`
+const aboutFeatures = `gdask replaces the Dask scheduler and speaks its protocol. This page compares gdask with Dask's
+client, scheduler, workers and clusters, using Dask's terminology.
+
+A feature is **supported** if it works as in Dask, **differs** if its behavior or API is different, **missing** if gdask
+does not have it, and **gdask only** if Dask does not have it. The sections on clusters map Dask's cluster API to the Go API
+and the command line. For the cluster classes in the Python package, see [Use gdask from Python](dask.md).`
 
 // FeaturesPage returns the page that lists the differences from Dask.
 func FeaturesPage(f Features) string {
 	p := newPage("Differences from Dask")
 	p.paragraph(aboutFeatures)
-	p.heading(2, fmt.Sprintf("The %d main differences", len(f.Differences)))
+	p.heading(2, "Main differences")
 	p.WriteString("\n")
 	for _, d := range f.Differences {
 		p.item(d)
@@ -69,35 +86,27 @@ func FeaturesPage(f Features) string {
 	return p.String()
 }
 
-// features lists the features that match Dask in one paragraph, followed by an item for
-// each remaining feature.
+// features adds a table of features, sorted by status. API names that work as in Dask and
+// have no note share the last row.
 func (p *page) features(all []Feature) {
-	var same []string
-	for _, f := range all {
-		if f.Status == Same && f.Note == "" {
-			same = append(same, f.Name)
-		}
-	}
-	if len(same) > 0 {
-		p.paragraph("Same as Dask: " + strings.Join(same, "; ") + ".")
-	}
-	if len(same) < len(all) {
-		p.WriteString("\n")
-	}
+	p.WriteString("\n| Feature | Status | Notes |\n| --- | --- | --- |\n")
 	all = slices.SortedStableFunc(slices.Values(all), func(a, b Feature) int {
 		return cmp.Compare(slices.Index(statusOrder, a.Status), slices.Index(statusOrder, b.Status))
 	})
+	var shared []string
 	for _, f := range all {
-		if f.Status == Same && f.Note == "" {
+		if f.Status == Same && f.Note == "" && apiNames.MatchString(f.Name) {
+			shared = append(shared, f.Name)
 			continue
 		}
-		text := "**" + f.Name + "**"
-		if f.Status != Same && f.Status != FaultOfDask {
-			text += " (" + f.Status + ")"
-		}
-		if f.Note != "" {
-			text += ": " + f.Note
-		}
-		p.item(text)
+		p.featureRow(f)
 	}
+	if len(shared) > 0 {
+		p.featureRow(Feature{Name: strings.Join(shared, ", "), Status: Same})
+	}
+}
+
+func (p *page) featureRow(f Feature) {
+	escape := strings.NewReplacer("|", `\|`).Replace
+	_, _ = fmt.Fprintf(p, "| %s | %s | %s |\n", escape(f.Name), statusLabels[f.Status], escape(f.Note))
 }

@@ -54,20 +54,40 @@ func TestEveryKeyHasItsPlace(t *testing.T) {
 }
 
 func TestFeaturesThatDifferComeFirst(t *testing.T) {
-	f, err := ReadFeatures([]byte(`
+	// A raw string cannot contain backquotes, so ~ stands in for them.
+	f, err := ReadFeatures([]byte(strings.ReplaceAll(`
 differences: [one]
 sections:
 - section: Tasks
   features:
-    - {name: a, status: same, tests: TestA}
+    - {name: "~a~", status: same, tests: TestA}
     - {name: b, status: only in gdask, tests: TestB}
-    - {name: c, status: differs, note: how, tests: TestC}
-    - {name: d, status: same, tests: TestD}
-`))
+    - {name: c, status: differs, note: x|y, tests: TestC}
+    - {name: "~d~, ~e~", status: same, tests: TestD}
+    - {name: f, status: same, tests: TestF}
+    - {name: "~g~", status: same, note: also, tests: TestG}
+    - {name: h, status: missing, note: why}
+    - {name: i, status: fault of Dask, note: fixed, tests: TestI}
+`, "~", "`")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "## The 1 main differences\n\n- one\n\n## Tasks\n\nSame as Dask: a; d.\n\n- **c** (differs): how\n- **b** (only in gdask)\n"
+	want := strings.ReplaceAll(`## Main differences
+
+- one
+
+## Tasks
+
+| Feature | Status | Notes |
+| --- | --- | --- |
+| c | differs | x\|y |
+| i | differs | fixed |
+| h | missing | why |
+| b | gdask only |  |
+| f | supported |  |
+| ~g~ | supported | also |
+| ~a~, ~d~, ~e~ | supported |  |
+`, "~", "`")
 	if got := FeaturesPage(f); !strings.HasSuffix(got, want) {
 		t.Errorf("the page is\n%s", got)
 	}

@@ -1,69 +1,71 @@
-# What Dask does, and what becomes of it in gdask. `make pages` writes core/docs/dask-features.md from this file.
+# Feature comparison of gdask and Dask. `make pages` generates core/docs/dask-features.md from this file.
 #
-# status is same, differs, missing, "only in gdask", or "fault of Dask" for one that gdask does not have. What differs or is missing needs a note. Tests are named by folder and function, those of
-# sdk/gdask by function alone, those of Python by file and function; a test checks that all of them exist.
+# status is one of: same, differs, missing, "only in gdask", or "fault of Dask" (a Dask bug that gdask does not have).
+# note is required unless the status is same or "only in gdask". Write it as complete sentences.
+# tests lists Go tests as directory.Function (just Function for sdk/gdask) and Python tests as file::function.
+# core/features_test.go checks that every listed test exists.
 
-# The most important differences, for somebody who switches. Each fits on a line of the page.
+# The main differences for users who migrate from Dask. Keep each to one line on the page.
 differences:
-- Only you can connect, from the same machine. Others need a certificate or the cluster's [token](security.md).
-- Python functions run on [workers in Go with a Python process](python-workers.md), or on Dask's own.
-- Releases of Dask before 2025.4.0 are refused.
-- A Go program [registers its functions](first-program.md) at its start, and travels to the workers as a whole.
-- Values of Go travel as MessagePack, not as pickles. One that [would lose data](data.md) is refused.
-- '[Scaling](clusters.md) down keeps all results, and every kind of cluster replaces workers that die.'
-- 'A scheduler can [restart](restarts.md): programs wait, and go on. Those with Dask''s own client lose their futures.'
-- After a lost connection, Go programs keep their futures; Dask cancels them.
-- The error of a task whose workers have died says [how each one died](failures.md), with its last log lines.
-- A Go task that no worker can run fails, with the reason. One in Python waits, as in Dask.
-- A task that waits for a [resource](tasks.md) never keeps others from running.
-- Copies made by `replicate` and `scatter(broadcast=True)` stay; Dask removes them after a while.
-- Locks, queues and semaphores serve whoever came [first](shared-state.md), and a lock never has two holders.
-- Python functions and plugins for the scheduler run beside it. They see a copy of its state and cannot change it.
-- The [dashboard](operating.md) has pages of its own, without Bokeh, and `:8787` is for this machine only.
-- '`performance_report` writes a page that loads nothing from other sites.'
-- '`dump_cluster_state` on the scheduler writes only into `scheduler.dump-directory`.'
-- '`adapt(minimum=5, maximum=2)`, negative numbers and unknown options are errors that say what to do.'
-- Dask's configuration files and `DASK_*` variables count, below those of [gdask](configuration.md).
-- On Windows, workers run only in the program itself (`--worker-class=threadpool`).
+- By default, only your user on the same machine can connect. Others need a [token or certificate](security.md).
+- Python tasks run on [Go workers with a Python subprocess](python-workers.md), or on Dask workers.
+- Clients and workers from [unsupported Dask releases](dask.md) are rejected.
+- A Go program [registers its functions](first-program.md) at startup, and the whole executable is sent to the workers.
+- Go values are encoded as MessagePack instead of pickled. A value that [would lose data](data.md) is rejected.
+- '[Scaling down](clusters.md) preserves all results, and every cluster type replaces dead workers.'
+- Programs continue after a [scheduler restart](restarts.md). Programs that use Dask's client lose their futures.
+- Go programs keep their futures after a lost connection. Dask cancels them.
+- When a task kills its workers, the error reports [how each worker died](failures.md) and its last log lines.
+- A Go task that no worker can run fails with the reason. A Python task waits, as in Dask.
+- A task that is waiting for a [resource](tasks.md) never blocks other tasks.
+- Replicas created by `replicate` and `scatter(broadcast=True)` are kept. Dask eventually drops them.
+- '[Locks, queues and semaphores](shared-state.md) serve waiters in FIFO order, and a lock never has two holders.'
+- Python functions and plugins on the scheduler run in a subprocess, with a read-only copy of the scheduler state.
+- The [dashboard](dashboard.md) has its own pages and does not use Bokeh. `:8787` listens on loopback only.
+- '`performance_report` writes a self-contained page that loads no external resources.'
+- On the scheduler, `dump_cluster_state` writes only to `scheduler.dump-directory`.
+- '`adapt(minimum=5, maximum=2)`, negative numbers and unknown options are errors that explain the fix.'
+- Dask configuration files and `DASK_*` environment variables apply. [gdask settings](configuration.md) override them.
+- On Windows, only in-process workers are supported (`--worker-class=threadpool`).
 
 sections:
 
 - section: Clients
   features:
-    - name: arguments of `Client`
+    - name: '`Client` arguments'
       status: differs
-      note: in Go, `NewClient` takes an address, a cluster or options; a scheduler file is `ClientOptions.SchedulerFile`
+      note: In Go, `NewClient` takes an address, a cluster or options. Set `ClientOptions.SchedulerFile` to use a scheduler file.
       tests: TestWhatNewClientConnectsTo
-    - name: id of a client
+    - name: Client IDs
       status: same
       tests: TestDefaultClient
-    - name: check of versions
+    - name: Version checks
       status: differs
-      note: gdask refuses peers whose protocols do not go together, and releases of Dask before 2025.4.0; Dask only warns
+      note: gdask rejects peers with an incompatible protocol version or an [unsupported Dask release](dask.md). Dask only warns.
       tests: sdk/wire.TestVersionsAgreeOrRefuse sdk/wire.TestPeersOfOtherVersionsAreRefusedInASentence test_versions.py::test_an_old_client_is_refused_with_the_reason
-    - name: heartbeats of clients
+    - name: Client heartbeats
       status: same
       tests: core/scheduler.TestHeartbeats sdk/internal/client.TestClientReconnectsToASilentScheduler
-    - name: lost connections
+    - name: Lost connections
       status: differs
-      note: futures go on when the client is back within 30 s (`scheduler.client-grace`), and what was on its way is sent again, also with `gdask.Client` in Python; Dask's own client cancels them
+      note: Go clients and `gdask.Client` keep their futures and resend in-flight messages if they reconnect within 30 s (`scheduler.client-grace`). Dask's client cancels its futures.
       tests: TestClientResumesAfterALostConnection TestFuturesFailWhenTheClientCannotReconnect sdk/internal/client.TestUnconfirmedGraphsAreSentAgain test_lost_connections.py::test_whoever_waits_goes_on_after_the_connection_is_back
-    - name: restart of the scheduler
+    - name: Scheduler restarts
       status: differs
-      note: when `gdask scheduler` ends by a signal, the next one at its address goes on with tasks, results, queues, locks and datasets. Clients in Go and `gdask.Client` in Python keep their futures, and Dask's own client loses them
+      note: If `gdask scheduler` is stopped by a signal, the next scheduler at the same address restores its tasks, results, queues, locks and datasets. Go clients and `gdask.Client` keep their futures; Dask's client loses them.
       tests: cmd/gdask.TestAPlannedRestartOfTheSchedulerLosesNothing cmd/gdask.TestWorkersEndWhenNoSchedulerFollows core/scheduler/state.TestRestartedSchedulersGoOn test_restarted_schedulers.py::test_nothing_is_lost_when_a_scheduler_restarts
     - name: '`close`'
       status: same
       tests: sdk/internal/client.TestCloseFailsFutures test_interop.py::test_clean_close
     - name: '`shutdown`'
       status: same
-      note: '`gdask stop` does the same'
+      note: Also available as `gdask stop`.
       tests: TestShutdownEndsTheClusterForEverybody core/scheduler.TestTerminateCloses cmd/gdask.TestStopEndsSchedulerAndWorkers
     - name: '`default_client`, `as_current`'
       status: differs
-      note: Go programs pass their client on; in a task, `gdask.TaskClient` returns one
+      note: Go programs pass the client explicitly. Inside a task, use `gdask.TaskClient`.
       tests: TestDefaultClient
-    - name: '`dashboard_link`, `scheduler_info`, the client as text'
+    - name: '`dashboard_link`, `scheduler_info`, `repr(client)`'
       status: same
       tests: TestEndToEnd core/scheduler.TestIdentityHasDasksFields test_interop.py::test_scheduler_info
     - name: '`wait_for_workers`'
@@ -78,9 +80,9 @@ sections:
     - name: '`submit`'
       status: same
       tests: TestEndToEnd test_interop.py::test_submit test_interop.py::test_a_future_is_an_argument
-    - name: keys of tasks
+    - name: Task keys
       status: differs
-      note: 'in Go, a key follows from the program, the function and its arguments: after a rebuild, the same call is another task'
+      note: In Go, the key is derived from the program, the function and the arguments, so the same call gets a new key after a rebuild.
       tests: sdk/task.TestHashesAreTheSameInEveryVersion sdk/task.TestHashDependsOnEveryField sdk/task.TestHashDependsOnTheProgram TestTasksNameTheirProgram test_interop.py::test_keys_of_every_type
     - name: '`map`'
       status: same
@@ -90,7 +92,7 @@ sections:
       tests: TestGraphs test_interop.py::test_delayed
     - name: '`compute`, `persist`'
       status: differs
-      note: Go programs build graphs of delayed calls; arrays, bags and data frames are for Python
+      note: Go programs build graphs from delayed calls. Arrays, bags and dataframes are Python only.
       tests: TestGraphs test_interop.py::test_dask_array test_interop.py::test_dask_bag
     - name: '`fifo_timeout`'
       status: same
@@ -107,19 +109,19 @@ sections:
     - name: '`resources`'
       status: same
       tests: core/scheduler/state.TestTasksWaitForResources sdk/worker/state.TestTasksWaitForTheirOwnResourcesOnly TestTasksRunInTheRightProcesses
-    - name: annotations
+    - name: Annotations
       status: same
       tests: ExampleClient_Annotate TestTasks test_annotations.py::test_annotations_nest_and_reach_the_worker test_annotations.py::test_values_that_are_functions_of_the_key
     - name: '`actor=True`'
       status: same
       tests: TestActors TestActorsAreArgumentsOfDelayedCalls test_actors.py::test_an_actor_keeps_its_state
-    - name: warning of large graphs
+    - name: Large graph warning
       status: differs
-      note: it names the largest argument
+      note: The warning names the largest argument.
       tests: TestLargeGraphsCauseAWarning
-    - name: graphs with cycles
+    - name: Cyclic graphs
       status: differs
-      note: they are refused, with the keys on the cycle
+      note: The graph is rejected with an error that lists the keys in the cycle.
       tests: core/scheduler/state.TestTasksThatCanNeverRunAreCancelledWithTheReason core/scheduler/state.TestAKeyWithOtherDependenciesCausesAWarning
 
 - section: Futures
@@ -129,7 +131,7 @@ sections:
       tests: TestEndToEnd sdk/internal/client.TestSubmitAndResult
     - name: '`result`, `exception`, `traceback`'
       status: same
-      note: in Go, `errors.Is` and `errors.As` find what the function returned
+      note: In Go, `errors.Is` and `errors.As` match the error that the function returned.
       tests: TestEndToEnd sdk/internal/client.TestErrorsHaveTypes TestErrorsOfTasksAreFoundByErrorsIs test_interop.py::test_errors_arrive_as_they_are
     - name: '`done`, `cancelled`, `cancel`, `retry`, `release`'
       status: same
@@ -140,18 +142,18 @@ sections:
     - name: '`type`, `key`, `client`'
       status: same
       tests: TestTasks
-    - name: several futures of one task
+    - name: Multiple futures for one task
       status: same
       tests: sdk/internal/client.TestFuturesOfOneKeyAreReleasedTogether
-    - name: futures in arguments, queues and datasets
+    - name: Futures in arguments, queues and datasets
       status: same
       tests: TestTasks TestCoordination test_coordination.py::test_queue_of_futures
-    - name: futures as text
+    - name: '`repr(future)`'
       status: same
       tests: TestEndToEnd
     - name: '`wait`'
       status: same
-      note: in Go, `return_when="FIRST_COMPLETED"` is `AsCompleted(…).Next`
+      note: In Go, use `AsCompleted(…).Next` for `return_when="FIRST_COMPLETED"`.
       tests: TestTasks sdk/internal/client.TestWaiting
     - name: '`as_completed`'
       status: same
@@ -169,26 +171,26 @@ sections:
       status: same
       tests: sdk/worker/internal/engine.TestTaskCanAskToRunElsewhere core/scheduler/state.TestARescheduledTaskRunsAgain
 
-- section: Data
+- section: Data management
   features:
     - name: '`gather`'
       status: same
-      note: in Go, `errors="skip"` is `Gather` with `SkipErrors`
+      note: In Go, use `Gather` with `SkipErrors` for `errors="skip"`.
       tests: TestEndToEnd core/scheduler.TestGatherForwardsFramesAndAsksAgainWhenBusy test_interop.py::test_big_results TestValuesAreLargerThanMessages sdk/internal/client.TestResultThatCannotBeSentIsAnError
     - name: '`direct`'
       status: differs
-      note: Go clients always fetch results from the workers themselves, and by the scheduler only if they cannot
+      note: Go clients always fetch results directly from workers, and fall back to the scheduler if that fails.
       tests: sdk/internal/client.TestResultOfAFrozenWorkerComesFromTheScheduler core/scheduler.TestGatherEndsWhenTheWorkerCannotBeReached
     - name: '`scatter`'
       status: same
       tests: TestEndToEnd core/scheduler.TestScatterDistributesValuesAndKeepsTheirFrames core/scheduler.TestScatterWithoutWorkersTimesOut test_interop.py::test_scatter
     - name: '`scatter(broadcast=True)`'
       status: differs
-      note: the copies stay; Dask's memory manager removes them
+      note: The replicas are kept. Dask's active memory manager drops them.
       tests: TestTheMemoryManagerKeepsRequestedCopies test_data.py::test_broadcast_sticks
     - name: '`replicate`'
       status: differs
-      note: the number of copies is kept, also when a worker with one dies; Dask's memory manager removes them
+      note: The replica count is maintained, even if a worker that holds a replica dies. Dask's active memory manager drops the replicas.
       tests: core/scheduler/state.TestReplicateCopiesFromEachHolderAndSetsTheTarget TestTheMemoryManagerKeepsRequestedCopies core/scheduler/state.TestLostReplicasAreReplaced test_data.py::test_replicate_sticks_until_fewer_are_asked_for
     - name: '`rebalance`'
       status: same
@@ -196,52 +198,52 @@ sections:
     - name: '`who_has`, `has_what`, `nthreads`, `processing`, `nbytes`'
       status: same
       tests: TestInspection core/scheduler.TestLookups test_data.py::test_inspection
-    - name: values in arguments and results
+    - name: Serialization of arguments and results
       status: differs
-      note: those of Go travel as MessagePack, not as pickles. A value that would lose data on the way is refused, also inside one process
+      note: Go values are encoded as MessagePack instead of pickled. A value that would lose data is rejected, even within a single process.
       tests: TestValuesThatWouldLoseDataAreRefusedEverywhere sdk/task.TestValuesThatArriveWhole TestRandomValuesPassThroughAWorkerProcess TestTimesAreTheSameInWorkersOfAnotherTimeZone
-    - name: published datasets
+    - name: Published datasets
       status: same
       tests: ExamplePublish TestSharedState core/scheduler.TestPublishedDataStaysWithoutItsClient test_coordination.py::test_datasets
-    - name: 'shuffles between workers (P2P): `merge`, `set_index`, `groupby`, `rechunk`'
+    - name: P2P shuffles (`merge`, `set_index`, `groupby`, `rechunk`)
       status: same
-      note: for Python workers
+      note: Requires Python workers.
       tests: core/scheduler/state.TestALostWorkerRestartsItsShuffles test_shuffle.py::test_what_shuffles test_shuffle.py::test_a_worker_killed_in_the_middle
 
-- section: Queues, locks, actors and other shared state
+- section: Coordination primitives and actors
   features:
     - name: '`Queue`'
       status: differs
-      note: first come, first served. In Go, lists stay lists. When a connection is lost at the wrong moment, an item may come twice, where Dask loses it
+      note: Waiters are served in FIFO order. In Go, lists are returned as lists. If a connection drops mid-request, an item may be delivered twice; Dask loses the item.
       tests: ExampleQueue TestCoordination core/scheduler/coord.TestQueueIsFair core/scheduler.TestQueueOfFutures TestCancelledGetLosesNoItem test_coordination.py::test_queue_of_values
     - name: '`Variable`'
       status: same
       tests: TestCoordination core/scheduler/coord.TestVariable test_coordination.py::test_variable
     - name: '`Lock`'
       status: differs
-      note: nobody else gets it while a Go program that holds it lives, or while a Python one is too busy to answer
+      note: The lock does not expire while the Go program that holds it is alive, or while a Python holder is too busy to respond.
       tests: ExampleLock TestCoordination TestLockOfAKilledWorkerIsReleased core/scheduler/coord.TestLeaseLivesWithItsHolder core/scheduler/coord.TestLeasesOfSilentHostsDoNotExpire test_coordination.py::test_a_killed_worker_gives_its_lock_on
     - name: '`Semaphore`'
       status: differs
-      note: first come, first served
+      note: Waiters are served in FIFO order.
       tests: TestCoordination core/scheduler/coord.TestSemaphoreIsFair core/scheduler.TestSemaphoresUseTheLeaseTimeoutOfTheScheduler test_coordination.py::test_semaphore
     - name: '`Event`'
       status: same
       tests: ExampleNewEvent TestCoordination core/scheduler/coord.TestEvent test_coordination.py::test_event
     - name: '`MultiLock`'
       status: differs
-      note: it is released when its holder dies
+      note: The lock is released if its holder dies.
       tests: TestCoordination core/scheduler/coord.TestMultiLock test_coordination.py::test_multi_lock
     - name: '`Actor`, `ActorFuture`'
       status: differs
-      note: each actor in Go has a goroutine of its own; Dask has one thread for all actors of a worker
+      note: Each Go actor has a dedicated goroutine. Dask runs all actors on a worker in one thread.
       tests: TestActors TestLostActors sdk/worker/internal/engine.TestActorsAnswerCalls test_actors.py::test_a_lost_actor_is_an_error
 
-- section: Looking into a cluster and controlling it
+- section: Cluster inspection and administration
   features:
     - name: '`cancel`'
       status: differs
-      note: the context of a Go function that runs ends; `force=True` is `Admin.Cancel`
+      note: Cancels the context of a running Go function. Use `Admin.Cancel` for `force=True`.
       tests: TestEndToEnd sdk/worker/internal/engine.TestCancelEndsTheTasksContext test_interop.py::test_cancel_and_release
     - name: '`retry`'
       status: same
@@ -254,27 +256,27 @@ sections:
       tests: ExampleAdmin_RestartWorkers TestRestartWorkersKillsAFrozenOne core/scheduler.TestRestartWorkersReturnsTheResultForEachWorker test_lifecycle.py::test_restart_workers_by_name_and_address
     - name: '`retire_workers`'
       status: differs
-      note: a worker that must stay, since no other can take its results, is named with the reason
+      note: If a worker cannot retire because no other worker can take its results, gdask reports the worker and the reason.
       tests: TestRetiringWorkersKeepsResults core/scheduler/state.TestAWorkerStaysIfItsDataCannotBeCopied test_data.py::test_retired_workers_leave_their_data_behind
     - name: '`run`'
       status: differs
-      note: in Go, it runs registered functions, and returns results together with errors
+      note: In Go, it calls registered functions and returns both results and errors.
       tests: ExampleRun TestRunReachesWorkersNanniesAndScheduler TestRunReturnsResultsAndErrors test_lifecycle.py::test_run test_nannies.py::test_functions_run_in_the_nanny
     - name: '`run_on_scheduler`'
       status: differs
-      note: Python functions run in a process beside the scheduler. They see a copy of its state, which they cannot change
+      note: Python functions run in the scheduler's Python subprocess, with a read-only copy of the scheduler state.
       tests: TestRunReachesWorkersNanniesAndScheduler test_scheduler_plugins.py::test_a_function_sees_the_scheduler test_scheduler_plugins.py::test_a_function_sees_limits_and_what_workers_run
     - name: '`upload_file`'
       status: differs
-      note: for the scheduler, the file goes to the Python process beside it
+      note: On the scheduler, the file is uploaded to the Python subprocess.
       tests: TestUploadFileReachesPresentAndFutureWorkers test_operations.py::test_upload_file_reaches_workers_and_the_reader_of_graphs
     - name: '`register_plugin`, `unregister_*`'
       status: differs
-      note: plugins in Go are registered functions. Python's scheduler plugins run in a process beside the scheduler; they may add to `handlers`, but not to `stream_handlers` or to the pages of the dashboard
+      note: Go plugins are registered functions. Python scheduler plugins run in the scheduler's Python subprocess. They can add `handlers`, but not `stream_handlers` or dashboard pages.
       tests: TestWorkerPlugins TestSchedulerPlugins TestNannyPluginRestartsItsWorker test_interop.py::test_worker_plugins test_interop.py::test_nanny_plugins test_scheduler_plugins.py::test_a_plugin_is_told_what_happens test_scheduler_plugins.py::test_a_plugin_answers_requests
     - name: '`get_versions`'
       status: differs
-      note: Python clients are not told of Go workers, which have no packages to compare
+      note: Python clients do not see Go workers in the result, because Go workers have no packages to compare.
       tests: TestOperations test_interop.py::test_versions test_operations.py::test_logs_and_versions test_operations.py::test_everything_works_with_a_go_worker_in_the_cluster
     - name: '`get_scheduler_logs`, `get_worker_logs`'
       status: same
@@ -293,18 +295,18 @@ sections:
       tests: ExampleAdmin_Story TestOperations sdk/worker/state.TestStoryHasEveryTransition test_operations.py::test_story_of_scheduler_and_workers
     - name: '`dump_cluster_state`'
       status: differs
-      note: the scheduler writes a dump only into `scheduler.dump-directory`; clients write it anywhere
+      note: The scheduler writes dumps only to `scheduler.dump-directory`. Clients can write them anywhere.
       tests: TestOperations core/scheduler.TestDumpIsWrittenOnlyWhereAllowed test_operations.py::test_dump_is_read_by_dasks_own_tools
     - name: '`call_stack`'
       status: differs
-      note: for a Go task, it shows its goroutines
+      note: Shows the goroutines of a Go task.
       tests: TestOperations sdk/worker/internal/engine.TestCallStackShowsTheTaskAndItsGoroutines test_operations.py::test_call_stack_shows_where_a_task_is
     - name: '`get_task_stream`'
       status: same
       tests: TestOperations core/scheduler.TestTaskStream test_operations.py::test_task_stream
     - name: '`performance_report`'
       status: differs
-      note: it is a page of gdask's own, which loads nothing from other sites
+      note: The report uses gdask's own layout and loads no external resources.
       tests: TestOperations core/scheduler.TestPerformanceReportStandsAlone test_operations.py::test_performance_report test_progress.py::test_performance_report
     - name: '`amm.start`, `amm.stop`, `amm.run_once`, `amm.running`'
       status: same
@@ -314,11 +316,11 @@ sections:
       tests: TestTasks test_recreate.py::test_recreate_task_locally test_recreate.py::test_recreate_error_locally
     - name: '`profile`'
       status: same
-      note: one profile has workers of Go and Python
+      note: A single profile covers both Go and Python workers.
       tests: TestProfileNamesTheFunctionsOfTasks core/scheduler.TestProfilesOfWorkersAreAddedUp test_measurements.py::test_profile_of_workers
     - name: '`benchmark_hardware`'
       status: differs
-      note: it measures Python workers only
+      note: Measures only Python workers.
       tests: test_measurements.py::test_benchmark_hardware
     - name: '`get_task_metadata`'
       status: same
@@ -326,9 +328,9 @@ sections:
     - name: '`MemorySampler`'
       status: same
       tests: core/scheduler.TestMemorySamplersKnowAllMeasures test_measurements.py::test_memory_sampler
-    - name: what tasks print
+    - name: Task output
       status: differs
-      note: whole lines appear on standard error after the name of the worker, also at a client whose cluster is elsewhere
+      note: Complete lines are written to stderr, prefixed with the worker name. Clients of a remote cluster also receive them.
       tests: TestWhatTasksPrintIsShownWhereTheClusterRuns sdk/helper/printer.TestLinesOfWorkersAreWholeAndInOrder sdk/helper/printer.TestATerminalThatTakesNothingHoldsWorkersUpOnlyOnce sdk/worker/internal/engine.TestTheOutputOfTasksIsSentBeforeTheirResults TestClientsOfAClusterElsewhereShowTheOutputOfTheirTasks
     - name: '`print`, `warn`'
       status: same
@@ -337,184 +339,184 @@ sections:
       status: same
       tests: test_scheduler_plugins.py::test_pip_install test_scheduler_plugins.py::test_upload_directory test_nannies.py::test_variables_are_there_before_the_process_starts test_nannies.py::test_uploaded_directories_can_be_imported test_nannies.py::test_packages_are_installed_before_a_restart TestSetEnviron TestForwardOutput TestUploadFileReachesPresentAndFutureWorkers
 
-- section: Which worker runs a task, and when
+- section: Scheduling
   features:
-    - name: 'the states of tasks: released, waiting, queued, no-worker, processing, memory, erred, forgotten'
+    - name: Task states (released, waiting, queued, no-worker, processing, memory, erred, forgotten)
       status: same
       tests: core/scheduler/state.TestTransitionsHaveTheEffectsOfDasks core/scheduler/state.TestEveryTransition
-    - name: what is known of each task
+    - name: Per-task information
       status: same
       tests: core/scheduler/state.TestTaskInfo core/scheduler/state.TestTheEndOfAnEarlierRunOnTheSameWorkerStartsTheTaskAgain core/scheduler/state.TestTypesAreShared
-    - name: '`TaskPrefix` and `TaskGroup`'
+    - name: '`TaskPrefix`, `TaskGroup`'
       status: same
       tests: core/scheduler/state.TestGroupsAndPrefixes sdk/wire.TestNamesOfKeys
-    - name: order by priority, then by age of the graph
+    - name: Ordering by priority, then by submission time
       status: same
       tests: core/scheduler/state.TestWorkersGetThePriority core/scheduler/state.TestQueuedTasksRunInTheOrderOfTheGraph
-    - name: '`fifo_timeout` of graphs that come together'
+    - name: Equal priority for graphs submitted within `fifo_timeout`
       status: same
       tests: core/scheduler/state.TestGraphsWithinFifoTimeoutHaveTheSamePriority core/scheduler/state.TestGraphsSubmittedByTasksRunFirst
-    - name: order on a worker
+    - name: Task order on a worker
       status: differs
-      note: tasks with equal priority run in the order in which they came
+      note: Tasks with equal priority run in arrival order.
       tests: sdk/worker/state.TestTasksRunByPriority
-    - name: priority of copies for the memory manager
+    - name: Priority of memory manager transfers
       status: same
       tests: sdk/worker/state.TestTransitionsOfDasksWorkers core/scheduler/state.TestReplicateCopiesFromEachHolderAndSetsTheTarget
-    - name: order inside a graph (`dask.order`)
+    - name: Task order within a graph (`dask.order`)
       status: same
       tests: sdk/internal/client.TestPlanOrdersDepthFirst sdk/internal/client.TestPlanKeepsFewResultsInMemory test_reader.py::test_a_chain_is_culled_ordered_and_runs
-    - name: graphs are culled, ordered and added in one step
+    - name: Culling, ordering and adding a graph in one step
       status: same
       tests: core/scheduler.TestGraphsAreReadInOrderWithoutDelayingOtherClients core/scheduler.TestKeysOfUnreadableGraphsFail test_reader.py::test_an_unreadable_graph_is_a_clear_error
-    - name: tasks without inputs ("root-ish")
+    - name: Root ("root-ish") tasks
       status: differs
-      note: 'they are not recognised by names: whatever task finds no free thread waits in the queue'
+      note: gdask does not detect root tasks by name. Any task is queued if no thread is free.
       tests: core/scheduler/state.TestEqualWorkersGetEqualShares
-    - name: queue for tasks that no worker has room for
+    - name: Queuing on the scheduler when all workers are full
       status: same
       tests: core/scheduler/state.TestTheWorkerWithTheFreeSlotGetsTheNextTask core/scheduler/state.TestANewWorkerGetsQueuedTasks
     - name: '`worker-saturation: inf`'
       status: differs
-      note: a worker gets neighbours in the graph, and not a share of a group
+      note: Each worker receives neighboring tasks in the graph instead of a share of a task group.
       tests: core/scheduler/state.TestEqualWorkersGetEqualShares core/scheduler/state.TestSlotsOfAWorker
     - name: '`worker-saturation`'
       status: same
       tests: core/scheduler/state.TestSlotsOfAWorker
-    - name: placement near the inputs
+    - name: Data locality
       status: same
       tests: core/scheduler/state.TestTasksRunWhereTheirDependenciesAre core/scheduler/state.TestTheHolderOfInputsIsFoundAmongManyWorkers
-    - name: placement on the least busy worker
+    - name: Placement on the least busy worker
       status: same
       tests: core/scheduler/state.TestIdleWorkersArePreferred core/scheduler/state.TestManyWorkersShareTheTasks
-    - name: inputs that a worker cannot read, such as those of Go in Python
+    - name: Dependencies that a worker cannot deserialize, such as Go values in Python
       status: differs
-      note: their tasks run where the input is held, or fail with the error if they may not; in Dask they wait for ever
+      note: The task runs on the worker that holds the dependency, or fails with the error if it cannot run there. In Dask, it waits indefinitely.
       tests: core/scheduler/state.TestAnInputThatCannotBeReadFailsItsTasks core/scheduler/state.TestTasksRunWhereTheirInputCanBeRead core/scheduler/state.TestGoodInputsOutliveTheFailureOfOthers test_unreadable.py::test_only_the_tasks_fail_that_need_them
-    - name: estimate of when a task could start
+    - name: Start time estimates
       status: same
       tests: core/scheduler/state.TestTheWorkerWithMoreBytesOfInputIsChosen core/scheduler/state.TestOfEqualWorkersTheOneWithFewerBytesIsChosen core/scheduler/state.TestActorsGoToTheWorkerWithTheFewest
-    - name: measured bandwidth
+    - name: Bandwidth measurement
       status: same
       tests: core/scheduler/state.TestBandwidthIsTheMeanOfMeasurements core/scheduler/state.TestPlacementDependsOnTheBandwidth sdk/worker/internal/engine.TestBandwidthIsMeasuredOnLargeTransfers
-    - name: idle and saturated workers
+    - name: Tracking of idle and saturated workers
       status: same
       tests: core/scheduler/state.TestIdleAndSaturated
-    - name: neighbours in a graph run on one worker
+    - name: Co-assignment of neighboring tasks
       status: differs
-      note: 'also while tasks are queued; Dask does so only with `worker-saturation: inf`'
+      note: 'Also applies to queued tasks. Dask co-assigns tasks only with `worker-saturation: inf`.'
       tests: core/scheduler/state.TestNeighboursRunOnOneWorker
-    - name: work stealing
+    - name: Work stealing
       status: same
       tests: core/scheduler/state.TestStealLevels core/scheduler/state.TestAnIdleWorkerGetsTheLastTaskOfABusyOne core/scheduler/state.TestTasksThatAreNotStolen
-    - name: no task runs twice because it was stolen
+    - name: Stolen tasks run only once
       status: same
       tests: core/scheduler/state.TestWhatHappensAfterEachAnswerToAStealRequest core/scheduler/state.TestEventsBetweenStealRequestAndAnswer sdk/worker/state.TestAnswersToStealRequests test_stealing.py::test_an_idle_worker_gets_what_a_busy_one_has_not_begun
-    - name: '`workers` and `resources` of a task together'
+    - name: Combined `workers` and `resources` restrictions
       status: same
       tests: core/scheduler/state.TestAWorkerMustBeNamedAndHaveTheResources core/scheduler/state.TestOnlyRunningWorkersGetTasks
-    - name: tasks that wait for a resource
+    - name: Tasks waiting for a resource
       status: differs
-      note: they never keep others from running
+      note: They never block other tasks.
       tests: core/scheduler/state.TestWorkersWithFreeResourcesArePreferred core/scheduler/state.TestOneTaskMayWaitAtTheWorkerForResources sdk/worker/state.TestTasksWaitForTheirOwnResourcesOnly
     - name: '`allow_other_workers`'
       status: same
       tests: core/scheduler/state.TestLooseRestrictionsDoNotApplyToResources
-    - name: tasks that no worker can run
+    - name: Tasks that no worker can run
       status: differs
-      note: those of Go clients fail with the reason, unless `scheduler.unsatisfiable` is `wait`; those of Python clients wait, as in Dask
+      note: Tasks from Go clients fail with the reason, unless `scheduler.unsatisfiable` is `wait`. Tasks from Python clients wait, as in Dask.
       tests: core/scheduler/state.TestUnsatisfiableTasksFailWithTheReason cmd/gdask.TestUnsatisfiableTasksFailOrWait
     - name: '`set_resources`'
       status: same
       tests: core/scheduler/state.TestWorkersResourcesMayChange core/scheduler.TestClientsCanChangeRestrictions
 
-- section: Memory
+- section: Memory management
   features:
-    - name: '`target`'
+    - name: '`target` threshold'
       status: same
       tests: sdk/worker/state.TestOldestValuesGoToDiskBeyondTheTarget sdk/worker/internal/engine.TestValuesGoToDiskAndComeBack TestMoreDataThanMemory test_spill.py::test_spilled_values_come_back
-    - name: '`spill`'
+    - name: '`spill` threshold'
       status: same
-      note: tasks use large values in their files, without a copy. Pages of files do not count, so a worker's memory is a little less than what `top` shows
+      note: Tasks use large spilled values directly from their files, without copying. File-backed pages are not counted, so a worker reports slightly less memory than `top`.
       tests: sdk/worker/state.TestValuesGoToDiskUntilTheProcessIsSmallEnough sdk/worker/internal/engine.TestValuesGoToDiskWhenTheProcessIsTooLarge sdk/worker/internal/engine.TestUnmanagedMemoryIsLoggedSometimes sdk/worker/internal/engine.TestLargeValueStaysOnDiskWhenATaskHasReadIt
-    - name: '`pause`'
+    - name: '`pause` threshold'
       status: differs
-      note: before it, tasks with large results wait for the disk, and garbage is collected; the worker goes on a little below the threshold
+      note: Before a worker pauses, it collects garbage and holds back tasks with large results until spilling catches up. It resumes slightly below the threshold.
       tests: sdk/worker/state.TestPausesWhenACollectionDoesNotHelp sdk/worker/internal/engine.TestWorkerPausesWhileMemoryIsShort sdk/worker/state.TestTasksWaitUntilValuesHaveLeftTheMemory
-    - name: '`terminate`'
+    - name: '`terminate` threshold'
       status: same
       tests: TestWorkerOverItsMemoryLimitIsReplaced TestMemoryPolicy core/memorywatch.TestAProcessOverItsLimitIsAskedToEndAndThenKilled
-    - name: '`transfer`'
+    - name: '`transfer` limit'
       status: same
       tests: sdk/worker/internal/engine.TestCopiesTakeATenthOfTheMemory
-    - name: values of more than half of the memory limit
+    - name: Values larger than half the memory limit
       status: only in gdask
-      note: tasks read them in shared memory without a copy, or from disk
+      note: Tasks read them from shared memory without copying, or from disk.
       tests: core/cluster.TestReadingLargeValuesCostsNoWorker sdk/helper/sharedmemory.TestWithoutRoomForACopyTheValueMoves sdk/helper/sharedmemory.TestWithoutRoomAReceivedValueIsOnDisk sdk/python/gdask_program.TestWithoutRoomAnArrayIsSent
-    - name: managed, unmanaged and spilled memory of each worker
+    - name: Managed, unmanaged and spilled memory per worker
       status: same
       tests: core/scheduler/state.TestMemoryUseIsDividedAsInDask
-    - name: active memory manager
+    - name: Active memory manager
       status: same
-      note: a copy stays when all others are on workers that do not answer
+      note: A replica is kept if all other replicas are on unresponsive workers.
       tests: core/scheduler/state.TestTheMemoryManagerKeepsReplicasThatTasksUse core/scheduler/state.TestActorsAreNeitherCopiedNorDropped core/scheduler/state.TestReplicasThatNeverArriveTimeOut core/scheduler/state.TestTheLastReplicaOnAResponsiveWorkerStays
     - name: '`ReduceReplicas`'
       status: differs
-      note: copies that somebody asked for stay
+      note: Explicitly requested replicas are kept.
       tests: core/scheduler/state.TestTheMemoryManagerDropsUnneededReplicas core/scheduler/state.TestTheMemoryManagerDropsNothingThatItWouldCopyAgain
     - name: '`RetireWorker`'
       status: same
       tests: core/scheduler/state.TestRetiringMovesDataAndTasksAway core/scheduler/state.TestAWorkerStaysIfTheRecipientsOfItsDataDie
-    - name: '`retire_workers` without losing results'
+    - name: '`retire_workers` without data loss'
       status: same
       tests: core/scheduler/state.TestTwoWorkersCanRetireAtOnce core/scheduler/state.TestRetiringAFrozenWorkerEnds TestRetiringWorkersKeepsResults
-    - name: '`rebalance` by measures of memory'
+    - name: Memory measures for `rebalance`
       status: same
       tests: core/scheduler/state.TestRebalanceLimits core/scheduler/state.TestRebalanceReportsKeysThatDidNotMove
-    - name: '`rebalance` and `replicate` at the same time'
+    - name: Concurrent `rebalance` and `replicate`
       status: same
       tests: core/scheduler/state.TestExclusiveOperationsRunAlone
 
-- section: Failures
+- section: Failure handling
   features:
-    - name: errors of tasks
+    - name: Task errors
       status: same
       tests: core/scheduler/state.TestDependentsBlameTheTaskThatFailed core/scheduler/state.TestRetriesRunTheTaskAgain
-    - name: tasks whose workers die (`KilledWorker`)
+    - name: '`KilledWorker`'
       status: differs
-      note: 'the error tells of each death: worker, host, exit code or signal, memory, last log lines'
+      note: The error lists the worker, host, exit code or signal, memory use and last log lines for each death.
       tests: core/scheduler/state.TestATaskFailsAfterItsFourthWorkerDeath core/scheduler/state.TestKilledWorkerErrorsContainTheDeathsAsData TestTaskThatKillsWorkersIsBlamed test_interop.py::test_a_task_that_kills_workers_is_blamed
-    - name: workers that leave on purpose
+    - name: Graceful worker exits
       status: same
       tests: core/scheduler/state.TestExpectedDeathsAreNotHeldAgainstTasks TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask sdk/helper/supervise.TestExpectedExitsAreReportedFirst sdk/helper/supervise.TestExitCodeZeroIsRestarted
-    - name: detection of lost workers
+    - name: Detection of lost workers
       status: same
       tests: TestFrozenWorkerIsReplaced core/scheduler.TestASilentWorkerIsRemovedAndOthersStay core/scheduler.TestASilentWorkerIsReplacedByItsNanny test_busy_workers.py::test_worker_ttl_replaces_a_silent_worker
-    - name: workers that are too busy to answer
+    - name: Workers too busy to respond
       status: same
-      note: they stay. One is replaced at once only if the system has kept it stopped for 30 s
+      note: They stay in the cluster. A worker is replaced immediately only if the operating system has suspended it for 30 s.
       tests: test_busy_workers.py::test_busy_and_stopped_workers_keep_their_results sdk/helper/supervise.TestAProcessThatGoesOnIsNotFrozen
-    - name: two workers with one name
+    - name: Rejection of duplicate worker names
       status: same
       tests: core/scheduler.TestASecondWorkerOfTheSameNameIsRefused test_lifecycle.py::test_duplicate_names_are_refused
-    - name: two workers at one address
+    - name: Rejection of duplicate worker addresses
       status: same
       tests: core/scheduler/state.TestAddressesAndNamesAreUnique test_lifecycle.py::test_duplicate_addresses_are_refused
-    - name: workers that the scheduler does not know
+    - name: Workers unknown to the scheduler
       status: differs
-      note: workers of gdask join again, with their data
+      note: gdask workers register again and keep their data.
       tests: core/scheduler.TestHeartbeatOfAnUnknownWorkerAnswersMissing sdk/worker/internal/engine.TestWorkerRejoinsWithItsData
-    - name: death of the scheduler
+    - name: Scheduler failure
       status: differs
-      note: workers and Go clients wait for the next one at its address
+      note: Workers and Go clients wait for a new scheduler at the same address.
       tests: TestWorkerRejoinsWithItsResults sdk/worker/internal/engine.TestWorkerEndsWhenItsSchedulerStaysAway sdk/internal/client.TestFuturesFailWhenTheClientCannotReconnect
-    - name: errors inside the scheduler
+    - name: Internal scheduler errors
       status: same
       tests: core/scheduler/state.TestAnImpossibleTransitionIsADefect core/scheduler/loop.TestBrokenInvariantsAreLoggedAndRecordedAsEvents
 
-- section: Timers and limits
+- section: Timeouts and limits
   features:
-    - name: interval of heartbeats
+    - name: Heartbeat interval
       status: same
       tests: core/scheduler/loop.TestHeartbeatsGrowRarerWithMorePeers
     - name: '`scheduler.worker-ttl`'
@@ -543,62 +545,62 @@ sections:
       tests: core/scheduler/state.TestChecksFindDamage
     - name: '`admin.tick.*`'
       status: differs
-      note: metrics say how busy the scheduler is; there is no warning of slow ticks
+      note: Scheduler load is reported in metrics. There is no warning for slow ticks.
       tests: core/scheduler/loop.TestLoadReportsBusyTime core/scheduler/loop.TestTheLongestBatchIsRememberedForAWhile sdk/worker/internal/engine.TestTicksHaveTheLongestInterval
     - name: '`admin.log-length`, `low-level-log-length`, `max-error-length`'
       status: differs
-      note: the length of errors is bounded by that of messages
+      note: Errors are limited only by the maximum message size.
       tests: core/scheduler.TestLogsAreNewestFirst core/scheduler/loop.TestTopicsAreBounded sdk/worker/state.TestStoryHasAMaximumLength
     - name: '`diagnostics.erred-tasks.max-history`'
       status: same
-      note: also bounded in bytes
+      note: The history is also limited by size in bytes.
       tests: core/scheduler/state.TestNumberOfRememberedFailuresCanBeSet core/scheduler/state/failure.TestHistoryIsBoundedInBytes
-    - name: failed tasks in the log of the scheduler
+    - name: Task failures in the scheduler log
       status: differs
-      note: many equal ones stand there together
+      note: Repeated identical failures are logged together.
       tests: core/scheduler.TestManyEqualFailuresMakeFewLinesAndAreAllCounted core/scheduler/state/failure.TestEqualFailuresAreLoggedTogether
-    - name: messages to workers
+    - name: Batching of messages to workers
       status: differs
-      note: none waits for a timer
+      note: Messages never wait for a batching timer.
       tests: sdk/wire.TestStreamCoalescesWhatPilesUpWhileItWrites
     - name: '`admin.system-monitor.*`'
       status: differs
-      note: heartbeats and metrics have the present figures; no history is kept
+      note: Heartbeats and metrics report current values. No history is kept.
       tests: sdk/worker/internal/engine.TestHostRatesFollowTheCounters sdk/worker/internal/engine.TestDashboardServesHealthAndMetrics
 
 - section: Plugins and preloads
   features:
     - name: '`SchedulerPlugin`'
       status: differs
-      note: its methods are called in order, while the scheduler goes on; their errors are in the log and in events
+      note: Hooks are called in order, without blocking the scheduler. Their errors are logged and recorded as events.
       tests: TestSchedulerPlugins TestSchedulerPluginsAreCalledForEveryEvent core/scheduler/loop.TestAPluginThatHangsDelaysNothingElse core/scheduler.TestPluginsAreInstalledOnConnectedWorkers
     - name: '`WorkerPlugin`'
       status: same
       tests: TestWorkerPlugins sdk/worker/internal/engine.TestPluginsAreSetUpReplacedAndTornDown core/scheduler.TestPluginsTakeAsLongAsTheyNeed sdk/helper/supervise.TestAProcessMayWaitForOthers test_interop.py::test_worker_plugins test_nannies.py::test_other_requests_wait_for_a_plugin_that_holds_the_interpreter
     - name: '`NannyPlugin`'
       status: same
-      note: those in Python work for workers of the classes `python` and `dask`
+      note: Python nanny plugins work with the `python` and `dask` worker classes.
       tests: TestNannyPluginRestartsItsWorker TestUnregisteringANannyPluginUndoesIt core/scheduler.TestAStartingNannyGetsNewPlugins plugins/nanny.TestPluginsChangeTheEnvironmentAndRestart test_interop.py::test_nanny_plugins test_nannies.py::test_plugins_come_and_go test_nannies.py::test_later_workers_get_the_plugins test_nannies.py::test_the_next_python_process_of_a_nanny_has_the_same_plugins
-    - name: preloads of the scheduler
+    - name: Scheduler preloads
       status: same
-      note: executables, registered functions and Python modules, which run in a process beside it
+      note: A preload can be an executable, a registered function or a Python module. Modules run in the scheduler's Python subprocess.
       tests: test_graph_reader.py::test_preloads_run_in_each_reader test_graph_reader.py::test_a_preload_that_cannot_be_imported_is_an_error
-    - name: figures that workers report of themselves
+    - name: Custom worker metrics
       status: same
-      note: numbers are in `/metrics`, too
+      note: Numeric values are also exported at `/metrics`.
       tests: TestMetricsOfTheProgramAreInTheSchedulersInfo sdk/worker/internal/engine.TestHangingMetricDoesNotDelayHeartbeats core/scheduler.TestMetricsOfWorkerClassesAreOnTheSchedulersPage
 
 - section: Dashboard and metrics
   features:
-    - name: '`/` leads to the status page'
+    - name: Redirect from `/` to the status page
       status: same
       tests: core/scheduler.TestEveryPageShowsItsSubject
     - name: '`/health`'
       status: same
       tests: core/scheduler.TestEveryPageShowsItsSubject
-    - name: what other users of the machine see
+    - name: Access control for other local users
       status: only in gdask
-      note: they get `/health`, `/ready` and `/metrics` alone; `--dashboard-allow-other-users` opens the rest
+      note: Other users can access only `/health`, `/ready` and `/metrics`, unless `--dashboard-allow-other-users` is set.
       tests: core/scheduler.TestOtherUsersReadNoPages
     - name: '`/metrics`'
       status: same
@@ -614,30 +616,30 @@ sections:
       tests: core/scheduler.TestPagesOfWorkersAndTasks
     - name: '`/info/main/exceptions.html`, `/info/main/logs.html`'
       status: same
-      note: failed tasks stay there when their program has ended; `/json/exceptions.json` has the same
+      note: Failed tasks remain listed after their program exits. The same data is available at `/json/exceptions.json`.
       tests: core/scheduler.TestPagesOfWorkersAndTasks core/scheduler.TestFailuresLeaveATraceWhenTheirProgramHasEnded
-    - name: pages of workers, tasks, logs and call stacks
+    - name: Worker, task, log and call stack pages
       status: same
       tests: core/scheduler.TestPagesOfWorkersAndTasks core/scheduler.TestTextsOfUsersAreEscapedOnPages
     - name: '`/tasks`'
       status: same
-      note: also on the status page; it is recorded before anybody looks, and has attempts that failed
+      note: The task stream is also on the status page. It is recorded even when no page is open, and includes failed attempts.
       tests: core/scheduler.TestTheTaskStreamShowsTheLatestTasks core/scheduler.TestSnapshotsArePushedUntilTheSchedulerCloses
     - name: '`/graph`, `/groups`'
       status: differs
-      note: both lead to a graph of the kinds of tasks; single tasks are in lists
+      note: Both open a graph of task prefixes. Individual tasks are shown in lists.
       tests: core/scheduler.TestEveryPageShowsItsSubject
     - name: '`/system`, `/hardware`, `/stealing`, `/events`, `/individual-…`'
       status: differs
-      note: they lead to the page that comes closest; figures of the scheduler's process over time are in `/metrics`
+      note: Each opens the closest equivalent page. Use `/metrics` to monitor the scheduler process over time.
       tests: core/scheduler.TestEveryPageShowsItsSubject
-    - name: why the work is not faster
+    - name: Bottleneck diagnosis
       status: only in gdask
       tests: core/scheduler/diagnosis.TestASlowWorkerIsNamedWithItsCause core/scheduler/diagnosis.TestOneTaskRunsAlone core/scheduler/diagnosis.TestAHealthyClusterHasOnlyNotes
-    - name: history of runs, failures, workers and changes
+    - name: History of runs, failures, workers and changes
       status: only in gdask
       tests: core/scheduler.TestWhoComesLateSeesWhatHappened cmd/gdask.TestHistoryErrorsAndCheckOfARunningCluster
-    - name: search, `/ready`, traces for OpenTelemetry
+    - name: Search, `/ready` and OpenTelemetry traces
       status: only in gdask
       tests: core/scheduler.TestSearchFindsTasksKindsWorkersAndPrograms core/scheduler.TestReadyNeedsWorkers core/scheduler.TestAGraphIsOneTrace
     - name: '`/profile`, `/profile-server`'
@@ -645,7 +647,7 @@ sections:
       tests: core/scheduler.TestProfilesAreShownOnAPage
     - name: '`/eventstream`'
       status: missing
-      note: scheduler plugins and topics tell the same events
+      note: Scheduler plugins and event topics provide the same events.
     - name: '`/individual-plots.json`, `/sitemap.json`'
       status: same
       tests: core/scheduler.TestTheSitemapListsPagesThatExist
@@ -654,49 +656,49 @@ sections:
       tests: core/scheduler.TestDashboardsOfWorkersAreReachedThroughTheScheduler
     - name: '`/statics/*`'
       status: differs
-      note: the style and the script of the pages are below `/info/assets`
+      note: The stylesheet and script are served under `/info/assets`.
       tests: core/scheduler.TestEveryPageShowsItsSubject
     - name: '`/api/v1`'
       status: same
       tests: core/scheduler.TestTheHTTPAPIListsAndRetiresWorkers
-    - name: '`/health` and `/metrics` of workers'
+    - name: Worker `/health` and `/metrics` endpoints
       status: same
       tests: sdk/worker/internal/engine.TestDashboardServesHealthAndMetrics
-    - name: gauges of the scheduler
+    - name: Scheduler gauges
       status: same
       tests: core/scheduler.TestAllOfDasksSchedulerMetrics core/scheduler.TestMetricsHaveDasksNames
-    - name: counters of the scheduler
+    - name: Scheduler counters
       status: differs
-      note: there is no `gil_contention`, since Go has no such lock
+      note: There is no `gil_contention` counter, because Go has no GIL.
       tests: core/scheduler.TestAllOfDasksSchedulerMetrics core/scheduler.TestMetricsCountFailuresAndDeaths
-    - name: metrics of semaphores
+    - name: Semaphore metrics
       status: same
       tests: core/scheduler.TestSemaphoreMetrics
-    - name: metric of workers that have ended unexpectedly
+    - name: Counter of unexpected worker exits
       status: only in gdask
-      note: by reason
+      note: Labeled by reason.
       tests: core/scheduler.TestUnexpectedEndsOfWorkersAreCounted
-    - name: metrics of work stealing
+    - name: Work stealing metrics
       status: same
       tests: core/scheduler/state.TestStealRequestsAreCountedByLevel core/scheduler.TestAllOfDasksSchedulerMetrics
-    - name: gauges of workers
+    - name: Worker gauges
       status: differs
-      note: without the optional medians
+      note: The optional medians are not exported.
       tests: sdk/worker/internal/engine.TestDashboardServesHealthAndMetrics
-    - name: counters of workers
+    - name: Worker counters
       status: same
       tests: sdk/worker/internal/engine.TestDashboardServesHealthAndMetrics
 
 - section: Workers
   features:
-    - name: what workers tell the scheduler of themselves
+    - name: Worker registration
       status: same
       tests: sdk/worker/internal/engine.TestRegistrationDescribesTheWorker
-    - name: workers that lose the scheduler
+    - name: Lost scheduler connection
       status: differs
-      note: they come back with their results
+      note: Workers reconnect and keep their results.
       tests: TestWorkerRejoinsWithItsResults sdk/worker/internal/engine.TestWorkerRejoinsWithItsData
-    - name: heartbeats of workers
+    - name: Worker heartbeats
       status: same
       tests: sdk/worker/internal/engine.TestBusySlotsDoNotDelayHeartbeats sdk/worker/internal/engine.TestHeartbeatsHaveTheMeasuredBandwidth
     - name: '`death_timeout`'
@@ -705,157 +707,157 @@ sections:
     - name: '`lifetime`, `lifetime-stagger`, `lifetime-restart`'
       status: same
       tests: TestLifetimeRestartsAWorker TestWorkerKeepsResultsAtTheEndOfItsLifetime TestLifetimeEndsWorkersInThisProcess plugins.TestLifetimesAreStaggered plugins.TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther
-    - name: '`resources` of workers'
+    - name: '`resources`'
       status: same
       tests: TestTasksRunInTheRightProcesses cmd/gdask.TestFlagsOfTheWorkerCommandBecomeOptions
     - name: '`preload`'
       status: differs
-      note: an executable or a registered function; for workers of the classes `python` and `dask`, a module
+      note: A preload is an executable or a registered function. For the `python` and `dask` worker classes, it is a module.
       tests: test_worker_class.py::test_preloads_run_before_the_worker_joins TestPreloads sdk/hook.TestPreloadsThatFailAreLogged
     - name: '`local_directory`'
       status: differs
-      note: workers use a folder of their own there, below `gdask-<uid>`
+      note: Each worker creates its own directory under `gdask-<uid>` in this directory.
       tests: sdk/worker/internal/localdir.TestDirectoriesOfDeadWorkersAreRemoved sdk/helper/lockeddir.TestDirectoriesCanBeMadeWhileAbandonedOnesAreRemoved
     - name: '`contact_address`, `listen_address`'
       status: same
       tests: cmd/gdask.TestFlagsOfTheWorkerCommandBecomeOptions sdk/comm.TestTCPWildcardContact
-    - name: ranges of ports
+    - name: Port ranges
       status: same
       tests: cmd/gdask.TestWorkersAndNanniesShareRangesOfPorts sdk/comm.TestTCPPortRange
     - name: '`close`'
       status: same
       tests: sdk/worker/internal/engine.TestStopEndsInTime sdk/worker/internal/engine.TestStopReportsTasksThatIgnoreTheirContext
-    - name: profiles
+    - name: Profiling
       status: differs
-      note: Go workers look every 100 ms, and also at goroutines that tasks start; those of Dask every 10 ms
+      note: Go workers sample every 100 ms and include goroutines started by tasks. Dask workers sample every 10 ms.
       tests: sdk/worker/internal/engine.TestProfileShowsWhatTasksDo sdk/worker/internal/engine.TestProfileHasTasksOfOtherPrograms sdk/python/gdask_program.TestProfileShowsWhereFunctionsAre sdk/worker/internal/engine.TestProfilesCanBeSwitchedOff
     - name: '`close_gracefully`'
       status: same
       tests: sdk/worker/internal/engine.TestDrainHandsDataOnBeforeTheWorkerLeaves core/scheduler/state.TestAWorkerThatEndsAnywaySavesWhatItCan
-    - name: functions of any program
+    - name: Running functions from any program
       status: only in gdask
-      note: a worker runs them in a child process, which is a copy of the program
+      note: The worker runs a copy of the program as a subprocess (the program host).
       tests: TestFunctionsRunUnderAClassOfOthers TestFunctionsOfARebuiltProgram TestFunctionsOfTheWorkersOwnClass sdk/worker/internal/engine.TestTasksOfAnotherProgram sdk/worker/internal/engine.TestFunctionsOfAnotherProgramAreCalledThere sdk/worker/internal/engine.TestPluginsOfAnotherProgram sdk/worker/internal/programhost/parent.TestMaxRuns sdk/worker/internal/programhost/parent.TestAWorkerClassChangesHowProgramsAreStarted sdk/worker/internal/engine.TestAnIdleProgramEndsAfterTheConfiguredTime
-    - name: programs travel to the workers
+    - name: Automatic program distribution
       status: only in gdask
-      note: once to each machine; their hash is checked at every start
+      note: A program is sent to each machine once. Its checksum is verified every time it starts.
       tests: core/scheduler.TestProgramTravelsFromClientToWorker core/scheduler/programs.TestProgramReachesWorkers core/scheduler/programs.TestInterruptedUploadContinues sdk/program.TestLeastRecentlyUsedIsRemovedUnlessInUse
-    - name: workers of other platforms than the program
+    - name: Workers on a different platform than the client
       status: only in gdask
-      note: '`ClientOptions.Executables` names builds for them'
+      note: List the builds for other platforms in `ClientOptions.Executables`.
       tests: core/scheduler/programs.TestProgramForAnotherPlatform core/scheduler/state.TestTasksRunWhereTheirProgramWasBuiltFor sdk/worker/internal/engine.TestSchedulerSaysWhichProgramsRun
-    - name: who may send programs
+    - name: Disabling program uploads
       status: only in gdask
-      note: all who may connect, or nobody
+      note: Uploads are either allowed for everyone who can connect, or disabled.
       tests: core/scheduler/programs.TestAConfigurationMayForbidPrograms core/scheduler/programs.TestHostileUploads
-    - name: programs that die
+    - name: Program host crashes
       status: only in gdask
-      note: they count like deaths of workers
+      note: A crash counts as a worker death.
       tests: core/scheduler/state.TestTasksAreBlamedForTheDeathOfTheirProgram sdk/worker/internal/programhost/parent.TestAFrozenProgramHostIsKilled sdk/worker/internal/programhost/parent.TestTheLargestProgramHostIsEndedForMemory sdk/worker/internal/engine.TestGarbageIsCollectedBeforeAProgramIsEndedForMemory core/memorywatch.TestChildrenCountAfterSomeSeconds sdk/worker/internal/programhost/parent.TestManyRunsWhileProgramHostsAreKilled
-    - name: functions in Python, called from Go
+    - name: Calling Python functions from Go
       status: only in gdask
-      note: with libraries such as NumPy, pandas and scikit-learn
+      note: The functions can use libraries such as NumPy, pandas and scikit-learn.
       tests: sdk/python/gdask_program.TestConformance sdk/python/gdask_program.TestEachThreadOfAWorkerHasAProcess sdk/python/gdask_program.TestValuesGoFromPythonToGoAndBack sdk/python/gdask_program.TestFailuresInPythonReachTheClient TestPythonProgramsHaveTheFilesThatTheyNeed
-    - name: list and removal of programs
+    - name: Listing and removing programs
       status: only in gdask
       tests: cmd/gdask.TestAnyProgramRunsOnACluster core/scheduler/programs.TestRemove core/scheduler.TestPagesAboutPrograms
-    - name: results in the processes of programs
+    - name: Results held in program hosts
       status: only in gdask
-      note: they are not copied until somebody needs them elsewhere
+      note: A result is not copied until it is needed elsewhere.
       tests: sdk/worker/internal/engine.TestResultsStayInTheirProgramHost sdk/worker/internal/engine.TestHostedValuesGoToDiskAndComeBack sdk/worker/internal/engine.TestActorInAProgramHost
-    - name: workers in Go that run Python tasks
+    - name: Go workers that run Python tasks
       status: only in gdask
-      note: the worker class `python`, also under Dask's scheduler
+      note: Use the `python` worker class. It also works with Dask's scheduler.
       tests: test_task_worker.py::test_tasks_and_functions_see_their_worker test_task_faults.py::test_only_the_task_that_crashes_fails test_dask_scheduler.py::test_workers_for_python_tasks_join
-    - name: workers of Dask that gdask starts and supervises
+    - name: Dask workers supervised by gdask
       status: only in gdask
-      note: the worker class `dask`
+      note: Use the `dask` worker class.
       tests: test_worker_class.py::test_the_options_of_workers_reach_them test_worker_class.py::test_killed_workers_are_replaced test_worker_class.py::test_workers_find_a_scheduler_that_has_restarted sdk/python/gdask_worker.TestConformance
-    - name: worker classes of others run functions of any program
+    - name: Running any program's functions on a third-party worker class
       status: only in gdask
-      note: see `worker.OneCallPerThread`
+      note: See `worker.OneCallPerThread`.
       tests: sdk/worker/internal/programhost/calls.TestExecuteIsCalledForAGroup TestExecutorSeesTasksOfAnotherProgram
-    - name: worker classes that give functions what each thread has, such as a GPU
+    - name: Passing per-thread state, such as a GPU, from a worker class to functions
       status: only in gdask
-      note: see `worker.Task.RunWith`
+      note: See `worker.Task.RunWith`.
       tests: TestFunctionsGetWhatTheirWorkerClassHasForThem sdk/python/gdask_program.TestFunctionsSeeTheirTaskAndWhatTheWorkerClassHasForIt
-    - name: plugins in tests and debuggers
+    - name: Running plugins in tests and debuggers
       status: only in gdask
       tests: sdk/worker/workertest.TestFunctionsRunAsIfInAnotherProgram TestAPluginThatRunsInADebuggerIsUsed
-    - name: inputs that no worker can send
+    - name: Dependencies that no worker can send
       status: differs
-      note: the tasks that need them fail; in Dask they wait
+      note: The dependent tasks fail. In Dask, they wait.
       tests: sdk/worker/state.TestTransitionsOfDasksWorkers sdk/worker/state.TestTaskFailsWhenNobodyCanSendItsInput sdk/worker/internal/engine.TestInputThatNoPeerCanSendFailsItsTask
-    - name: running tasks
+    - name: Task execution
       status: same
       tests: sdk/worker/state.TestTransitionsOfDasksWorkers
-    - name: tasks that are cancelled while they run
+    - name: Cancelling a running task
       status: differs
-      note: the context of a Go function ends. When the task is needed again, it runs anew unless it has succeeded all the same
+      note: A Go function's context is cancelled. If the task is needed again, it is rerun, unless it succeeded despite the cancellation.
       tests: sdk/worker/state.TestTransitionsOfDasksWorkers sdk/worker/state.TestCancelledRunsCanBeNeededAgain
-    - name: end of tasks
+    - name: Task completion
       status: same
       tests: sdk/worker/state.TestTransitionsOfDasksWorkers
-    - name: which task a worker runs next
+    - name: Selection of the next task
       status: differs
-      note: one that waits for a resource blocks no other
+      note: A task that is waiting for a resource does not block other tasks.
       tests: sdk/worker/state.TestTasksRunByPriority sdk/worker/state.TestTasksWaitForTheirOwnResourcesOnly
-    - name: executors
+    - name: Executors
       status: differs
-      note: a worker has threads, and a goroutine for each actor; there are no named executors
+      note: Go tasks run on the worker's threads, and each actor has a goroutine. Named executors are not available for Go tasks.
       tests: sdk/worker/internal/engine.TestNoMoreTasksRunThanThereAreSlots sdk/worker/internal/engine.TestActorsAnswerCalls
-    - name: order in which inputs are fetched
+    - name: Dependency fetch order
       status: same
       tests: sdk/worker/internal/engine.TestLargeInputsComeInSeveralRequests sdk/worker/internal/engine.TestCopiesTakeATenthOfTheMemory sdk/worker/state.TestInputsAreCopiedInBatches
-    - name: limit of workers that fetch data at the same time
+    - name: Limit on concurrent transfers
       status: same
       tests: sdk/worker/internal/engine.TestLimitOfPeersServedAtOnce sdk/worker/internal/engine.TestPeersBeyondTheLimitAreAnsweredBusy
-    - name: inputs come from elsewhere when a worker fails
+    - name: Fetching from another replica when a peer fails
       status: same
       tests: sdk/worker/internal/engine.TestInputComesFromElsewhereWhenAPeerFails sdk/worker/state.TestLostPeerMakesItsKeysMissing
-    - name: inputs that cannot be read
+    - name: Deserialization errors in dependencies
       status: same
       tests: sdk/worker/internal/engine.TestInputThatCannotBeDecodedFailsItsTask
-    - name: events that a worker does not expect
+    - name: Unexpected events
       status: differs
-      note: they are logged and change nothing
+      note: The worker logs and ignores them.
       tests: sdk/worker/internal/engine.TestRepeatedAndUnknownMessagesDoNoHarm
 
 - section: Nannies
   features:
-    - name: nannies
+    - name: Nanny process
       status: differs
-      note: the process that has started a worker process is its nanny, whatever the class of the worker
+      note: The process that starts a worker process acts as its nanny, for every worker class.
       tests: plugins/nanny.TestOperationsReachTheSupervisor test_lifecycle.py::test_both_kinds_have_a_nanny
-    - name: errors at the start of a worker
+    - name: Worker startup errors
       status: same
       tests: sdk/helper/supervise.TestFirstStartIsNotRetried plugins.TestStartErrorsSayWhatToDo
-    - name: workers that end are started again
+    - name: Automatic worker restarts
       status: same
       tests: TestKilledWorkerIsReplaced TestWorkerRestartsAfterExitCodeZero sdk/helper/supervise.TestExitCodeZeroIsRestarted
-    - name: number of restarts and their causes
+    - name: Restart counts and causes
       status: only in gdask
-      note: in `gdask status`, `gdask workers`, on the page of workers and in metrics
+      note: Shown in `gdask status`, `gdask workers`, the dashboard's worker list and metrics.
       tests: core/cluster.TestTheStatusShowsHowOftenWorkersWereStartedAgain core/scheduler/state.TestRestartsAreCountedForEachWorker core/scheduler/state.TestAWorkerThatReconnectsHasNotRestarted
-    - name: workers that fail again and again
+    - name: Workers that crash repeatedly
       status: differs
-      note: the pauses between restarts grow, and there is a limit
+      note: The nanny backs off between restarts and gives up after a limit.
       tests: sdk/helper/supervise.TestRestartsWithBackOff sdk/helper/supervise.TestGivesUpAfterTooManyExits
     - name: '`kill`'
       status: same
       tests: sdk/helper/supervise.TestEachStepToEndAProcessFollowsOnlyWhenNecessary sdk/helper/supervise.TestKillEndsAFrozenProcessInTime
-    - name: environment of workers
+    - name: Worker environment variables
       status: same
       tests: TestNannyEnvironment plugins/nanny.TestPluginsChangeTheEnvironmentAndRestart
-    - name: configuration of workers
+    - name: Worker configuration
       status: differs
-      note: a worker gets its options when it is started, and reads no files
+      note: A worker receives its options at startup and does not read configuration files.
       tests: sdk/proto/gdask/worker/v1.TestEveryOptionOfAWorkerReachesItsProcess cmd/gdask/settings.TestTheDefaultConfigurationHasTheDefaultsOfEachPart TestTuningReachesWorkers sdk/worker/internal/engine.TestTuningHasItsEffects
-    - name: configurations of plugins
+    - name: Plugin configuration
       status: only in gdask
-      note: checked in any language, by the JSON schema of the plugin
+      note: Validated against the plugin's JSON schema, for plugins in any language.
       tests: plugins/configjson.TestAValueGetsTheTypeThatTheSchemaWants cmd/gdask.TestConfigurationsOfPluginsAreReadLikeGdasksOwnKeys cmd/gdask.TestAllMistakesInTheConfigurationOfAPluginHaveALine cmd/gdask/settings.TestTheSchemaHasTheConfigurationsOfPlugins
-    - name: requests to nannies
+    - name: Nanny requests
       status: same
       tests: plugins/nanny.TestOperationsReachTheSupervisor plugins/nanny.TestBlockedOperationsAreRefusedAsInDask test_lifecycle.py::test_logs_of_nannies
 
@@ -864,13 +866,13 @@ sections:
     - name: '`tcp://`'
       status: same
       tests: sdk/comm.TestTCPConformance
-    - name: '`tls://`, certificates of each role'
+    - name: '`tls://` with per-role certificates'
       status: same
       tests: sdk/comm.TestTLSConformance TestEncryptedClusters cmd/gdask.TestCommandsConnectWithCertificates test_tls.py::test_dask_connects_with_the_same_certificates
     - name: '`ws://`, `wss://`'
       status: same
       tests: sdk/comm/websocket.TestWSConformance sdk/comm/websocket.TestWSSConformance sdk/comm/websocket.TestMessagesOfDaskPeersAreReadAsBytes test_websockets.py::test_client_and_worker_share_the_port_of_the_dashboard
-    - name: websockets at the port of the dashboard
+    - name: WebSocket connections on the dashboard port
       status: same
       tests: cmd/gdask.TestAClusterIsReachableThroughOnePortAndAProxy core/scheduler.TestPagesShareThePortOfTheScheduler
     - name: '`inproc://`'
@@ -879,304 +881,304 @@ sections:
     - name: '`unix://`'
       status: only in gdask
       tests: sdk/comm.TestUnixConformance
-    - name: protocols as plugins
+    - name: Comm protocol plugins
       status: only in gdask
-      note: executables in any language; those of Dask are Python classes
+      note: Plugins are executables written in any language. Dask's comm backends are Python classes.
       tests: TestAClusterOverAProtocolOfOthers cmd/gdask.TestNewPluginsBuildAndConform plugins/commplugin.TestProgramsShareAProcess plugins/commplugin.TestConnectionsOutliveTheProcess core/cluster.TestBuiltinProtocolsInAProcessOfTheirOwn
-    - name: checks of plugin files
+    - name: Verification of plugin executables
       status: only in gdask
       tests: plugins.TestAFileThatAnotherUserHasExchangedIsNotExecutedAtARestart plugins.TestAFileWithTheNameOfAnotherPluginIsRefused
     - name: '`Security`'
       status: differs
-      note: it also has a token; each part of a cluster gets only its own keys
+      note: Also holds a token. Each cluster component receives only its own keys.
       tests: sdk/security.TestWrongOptionsAreExplained sdk/security.TestEachPartGetsItsOwnKeysAlone cmd/gdask/settings.TestKeysSetTheCertificates
     - name: '`security=True`, `Security.temporary()`'
       status: same
-      note: with an ECDSA key and a certificate for each role; valid for 30 days
+      note: Generates an ECDSA key and a certificate for each role, valid for 30 days.
       tests: TestEncryptedClustersSendNothingReadable cmd/gdask.TestClientsOfTheSameUserFindTheTemporaryCertificates
-    - name: new certificates without a restart
+    - name: Certificate rotation without a restart
       status: only in gdask
       tests: sdk/security.TestCertificatesFollowTheirFiles
     - name: '`require-encryption`'
       status: differs
-      note: holds for websockets, too
+      note: Also applies to WebSocket connections.
       tests: sdk/comm.TestRequiredEncryptionRefusesReadableProtocols cmd/gdask/settings.TestEncryptionMakesTLSTheDefaultProtocol
-    - name: errors of certificates
+    - name: Certificate errors
       status: differs
-      note: they come at the start, and say what to do
+      note: They are reported at startup, with instructions for fixing them.
       tests: sdk/comm.TestRefusedConnectionsSayWhatToDo sdk/security.TestCertificatesThatOthersWouldRefuseAreFoundAtTheStart
-    - name: who may connect
+    - name: Authentication by default
       status: only in gdask
-      note: processes of the same user, and peers with a certificate or the cluster's token
+      note: Only the same user's processes, and peers with a certificate or the cluster token, can connect.
       tests: sdk/wire.TestWhoMayConnect sdk/wire.TestReplayedBytesAreRefused cmd/gdask.TestOtherUsersOfTheMachineCannotUseACluster core/cluster.TestAClusterSurvivesAttacks
-    - name: limits of connections
+    - name: Connection limits
       status: same
       tests: sdk/wire.TestTheLongestIdleConnectionIsClosed
-    - name: dashboard with TLS
+    - name: HTTPS for the dashboard
       status: same
       tests: core/scheduler.TestDashboardWithHTTPS
-    - name: protection of pages from other sites
+    - name: Protection against cross-site requests
       status: only in gdask
       tests: sdk/helper/httpserver.TestForeignPagesAreRefused core/scheduler.TestActionsByHTTPNeedAuthentication
 
 - section: LocalCluster
   features:
-    - name: '`Client()` with no arguments creates a scheduler'
+    - name: '`Client()` without arguments starts a scheduler'
       status: same
-      note: '`NewClient`; an address in the environment comes first'
+      note: In Go, use `NewClient`. A scheduler address in the environment takes precedence.
       tests: TestWhatNewClientConnectsTo Example
-    - name: the newest client is the default
+    - name: The most recent client is the default
       status: same
       tests: TestDefaultClient
-    - name: the dashboard is at `http://localhost:8787/status`
+    - name: Dashboard at `http://localhost:8787/status`
       status: same
-      note: nothing else must be installed; when the port is taken, another one is used and named
+      note: Needs no extra packages. If the port is in use, gdask picks another and reports it.
       tests: core/scheduler/dashboard.TestAnotherPortIsUsedWhenTheFirstIsTaken core/scheduler.TestEveryPageShowsItsSubject
-    - name: a cluster in one line
+    - name: Implicit cluster created by the client
       status: same
-      note: it closes with the client
+      note: The cluster closes with the client.
       tests: TestClosingAClientClosesOnlyItsOwnCluster
-    - name: the scheduler is in this process, workers and threads follow the number of cores
+    - name: In-process scheduler, with worker and thread counts based on the CPU count
       status: same
       tests: TestTasksRunInTheRightProcesses core/machine.TestProcessesShareTheCores
-    - name: how many cores there are
+    - name: CPU count detection
       status: same
-      note: affinity and control groups count
+      note: Respects CPU affinity and cgroup limits.
       tests: core/machine.TestCoresByQuota
-    - name: '`Client(processes=False)` keeps workers in the same process'
+    - name: In-process workers with `Client(processes=False)`
       status: same
-      note: the worker class `threadpool`
+      note: In Go, use the `threadpool` worker class.
       tests: core/cluster.TestAClusterFitsTheMachine TestTasksRunInTheRightProcesses
-    - name: values are not copied between tasks then
+    - name: Passing values by reference between in-process tasks
       status: same
       tests: TestValuesPassByReferenceInProcess
-    - name: '`LocalCluster()`, then `Client(cluster)`'
+    - name: '`Client(cluster)`'
       status: same
-      note: any value with a method `SchedulerAddress` is a cluster; one that is closed is refused
+      note: In Go, any value with a `SchedulerAddress` method is a cluster. A closed cluster is rejected.
       tests: TestWhatNewClientConnectsTo TestClosingAClientClosesOnlyItsOwnCluster
-    - name: keywords choose threads, processes and ports
+    - name: Arguments for threads, processes and ports
       status: same
       tests: core/machine.TestGivenNumbersOfWorkersAndThreadsAreKept core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions
-    - name: '`SubprocessCluster` runs all workers in dedicated subprocesses'
+    - name: '`SubprocessCluster`'
       status: same
-      note: '`cluster.Subprocess`, or `gdask --cluster=subprocess`'
+      note: Use `cluster.Subprocess` or `gdask --cluster=subprocess`.
       tests: core/cluster.TestSubprocessCluster
-    - name: all kinds of clusters have the same methods
+    - name: Common interface for all cluster types
       status: same
-      note: they are the same for every manager, because the manager only starts and ends jobs
+      note: The methods are the same for every cluster manager, because a manager only starts and stops jobs.
       tests: TestClientsScaleThePoolsOfACluster core/cluster.TestJobsBringWorkers
     - name: '`cluster.dashboard_link`'
       status: same
-      note: '`distributed.dashboard.link`; an unknown name in braces is an error at the start'
+      note: Set the template with `distributed.dashboard.link`. An unknown placeholder is an error at startup.
       tests: core/scheduler.TestTheLinkToTheDashboardFollowsItsTemplate TestAClientByAddressKnowsTheClusterAndItsDashboard
     - name: '`cluster.get_logs()`'
       status: same
-      note: '`Logs`, or `gdask logs`'
+      note: Use `Logs` or `gdask logs`.
       tests: core/cluster.TestAClusterStartsScalesAndCloses core/scheduler.TestLogsAreNewestFirst core/scheduler.TestWorkersLogsAreCollected
-    - name: clusters are scaled by hand or by load
+    - name: Manual and adaptive scaling
       status: same
       tests: TestClientsScaleThePoolsOfACluster TestASchedulerAloneSaysWhoStartsWorkers
     - name: '`cluster.scale(10)`'
       status: same
-      note: results survive
+      note: Scaling down preserves results.
       tests: core/cluster.TestAClusterStartsScalesAndCloses TestFewerWorkersKeepAllResults TestScalingDownKeepsScatteredData
     - name: '`cluster.adapt(minimum=1, maximum=10)`'
       status: same
       tests: core/cluster.TestAdaptAndScale core/cluster.TestWorkersFollowTheLoad
-    - name: a cluster as text
+    - name: '`repr(cluster)`'
       status: same
-      note: the name appears once
+      note: The cluster name appears only once.
       tests: core/cluster.TestAClusterStartsScalesAndCloses
-    - name: a client as text
+    - name: '`repr(client)`'
       status: same
       tests: TestAClientByAddressKnowsTheClusterAndItsDashboard
 
-- section: Keywords of LocalCluster
+- section: LocalCluster arguments
   features:
     - name: '`name`'
       status: same
       tests: core/cluster.TestEachClusterHasAName
     - name: '`n_workers`'
       status: same
-      note: '`Workers`; a negative number is an error. In Go, a cluster without workers is `NoWorkers`'
+      note: Use `Workers`. A negative number is an error. In Go, use `NoWorkers` for a cluster without workers.
       tests: core/machine.TestGivenNumbersOfWorkersAndThreadsAreKept core/cluster.TestOptionsThatCannotWorkAreRefused cmd/gdask/settings.TestAClusterWithoutWorkersIsWritten0
     - name: '`threads_per_worker`'
       status: same
-      note: '`Threads`'
+      note: Use `Threads`.
       tests: core/machine.TestGivenNumbersOfWorkersAndThreadsAreKept cmd/gdask/settings.TestWrongValuesAreExplained
     - name: '`processes`'
       status: differs
-      note: without it, it follows from `WorkerClass`
+      note: If unset, it is derived from `WorkerClass`.
       tests: core/cluster.TestAClusterFitsTheMachine core/cluster.TestOptionsThatCannotWorkAreRefused
     - name: '`loop`'
       status: missing
-      note: Go has no event loop to choose
+      note: Go has no event loop.
     - name: '`start`'
       status: differs
-      note: 'deprecated: a cluster always starts'
+      note: Deprecated. A cluster always starts when it is created.
       tests: core/cluster.TestDeprecatedOptionsWorkAndWarn cmd/gdask.TestDeprecatedKeysWorkAndWarn
     - name: '`host`'
       status: same
-      note: for `0.0.0.0`, others are told an address at which they can connect
+      note: With `0.0.0.0`, the cluster advertises a reachable address.
       tests: core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions sdk/comm.TestTCPWildcardContact
     - name: '`ip`'
       status: same
-      note: 'deprecated: use host'
+      note: Deprecated. Use `host`.
       tests: core/cluster.TestDeprecatedOptionsWorkAndWarn cmd/gdask.TestDeprecatedFlagsWorkAndWarn
     - name: '`scheduler_port`'
       status: same
       tests: core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions TestBusyPortIsAClearError
     - name: '`silence_logs`'
       status: differs
-      note: '`Logger`, or the flag `--log-level`: warnings are shown by default, and nothing global is changed'
+      note: Use `Logger` or `--log-level`. Warnings are shown by default, and no global logging state is changed.
       tests: TestClosingAClusterLogsNoWarnings
     - name: '`dashboard_address`'
       status: differs
-      note: '`Scheduler.DashboardAddress`; a port alone is for this machine only, and `none` is no server at all'
+      note: Use `Scheduler.DashboardAddress`. A port without a host listens on loopback only, and `none` disables the server.
       tests: core/scheduler/options.TestDashboardAddressesAreCompleted core/scheduler.TestThereIsNoDashboardUnlessAskedFor
     - name: '`worker_dashboard_address`'
       status: same
-      note: '`Worker.DashboardAddress`'
+      note: Use `Worker.DashboardAddress`.
       tests: sdk/worker/internal/engine.TestDashboardServesHealthAndMetrics
     - name: '`diagnostics_port`'
       status: same
-      note: 'deprecated: use dashboard_address'
+      note: Deprecated. Use `dashboard_address`.
       tests: core/cluster.TestDeprecatedOptionsWorkAndWarn cmd/gdask.TestDeprecatedFlagsWorkAndWarn
     - name: '`services`'
       status: differs
-      note: '`Scheduler.DashboardHandlers` has handlers of HTTP, in Go alone'
+      note: Add HTTP handlers with `Scheduler.DashboardHandlers` (Go only).
       tests: core/scheduler.TestAllPagesAreBelowThePrefix core/scheduler.TestAWrongDashboardKeepsTheSchedulerFromStarting
     - name: '`worker_services`'
       status: differs
-      note: a worker plugin or a function of `preload` starts what a worker should serve
+      note: Start services from a worker plugin or a `preload` function.
       tests: TestPreloads TestWorkerPlugins
     - name: '`service_kwargs`'
       status: same
-      note: '`Scheduler.DashboardPrefix` and `distributed.scheduler.http.prefix`: routes and links have the prefix'
+      note: Use `Scheduler.DashboardPrefix` or `distributed.scheduler.http.prefix`. The prefix applies to both routes and links.
       tests: core/scheduler.TestAllPagesAreBelowThePrefix cmd/gdask/settings.TestKeysOfTheDashboardAndTheNetwork
     - name: '`asynchronous`'
       status: differs
-      note: every call that waits takes a context; call it in a goroutine to go on meanwhile
+      note: In Go, every blocking call takes a context. Run it in a goroutine to continue without waiting.
       tests: core/cluster.TestWaitingForWorkersEndsWithItsContext
     - name: '`security`'
       status: same
-      note: '`True` is the result of `security.Temporary`'
+      note: For `security=True`, pass the result of `security.Temporary`.
       tests: TestEncryptedClusters cmd/gdask.TestClientsOfTheSameUserFindTheTemporaryCertificates
     - name: '`protocol`'
       status: same
       tests: core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions cmd/gdask/settings.TestEncryptionMakesTLSTheDefaultProtocol
     - name: '`blocked_handlers`'
       status: same
-      note: unknown names are errors
+      note: Unknown handler names are an error.
       tests: TestBlockedHandlers core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions core/scheduler/requests.TestEveryRequestCanBeBlocked
     - name: '`interface`'
       status: same
-      note: an interface without IPv4 gives its IPv6 address
+      note: If the interface has no IPv4 address, its IPv6 address is used.
       tests: core/cluster.TestTheNetworkInterfaceGivesTheAddress core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions
     - name: '`worker_class`'
       status: same
-      note: the name of a builtin class or a plugin
+      note: Takes the name of a built-in worker class or a plugin.
       tests: TestFunctionsRunUnderAClassOfOthers core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions
     - name: '`scheduler_kwargs`'
       status: differs
-      note: '`Scheduler` has the scheduler''s options; an address there and another in `Host` is an error'
+      note: Set scheduler options in `Scheduler`. An address there that conflicts with `Host` is an error.
       tests: cmd/gdask/settings.TestEveryOptionHasAKey
     - name: '`scheduler_sync_interval`'
       status: differs
-      note: the metadata `cluster-manager-info` are made when somebody reads them, so they are never old
+      note: The `cluster-manager-info` metadata is computed on request, so it is never stale.
       tests: TestMetadataDescribeTheCluster test_speccluster.py::test_what_dask_tells_of_its_cluster
     - name: '`worker_kwargs`'
       status: same
-      note: '`Worker`; an unknown key is an error that names it'
+      note: Use `Worker`. An unknown key is reported as an error.
       tests: cmd/gdask/settings.TestEveryOptionHasAKey core/cluster.TestEveryOptionOfAWorkerReachesItsJob
     - name: '`dashboard`'
       status: same
-      note: 'deprecated: use dashboard_address or worker_dashboard_address'
+      note: Deprecated. Use `dashboard_address` or `worker_dashboard_address`.
       tests: core/cluster.TestDeprecatedOptionsWorkAndWarn
     - name: '`start_worker`'
       status: missing
-      note: 'deprecated in Dask, too: use scale'
+      note: Deprecated in Dask. Use `scale`.
 
-- section: '`memory_limit` of LocalCluster'
+- section: LocalCluster memory limit
   features:
     - name: '`None` or `0`'
       status: same
-      note: no limit
+      note: Disables the limit.
       tests: core/machine.TestMemoryLimit
     - name: '`"auto"`'
       status: same
-      note: an even share of the memory
+      note: Divides the available memory evenly.
       tests: core/machine.TestMemoryLimit core/machine.TestMemoryLimitOfThreads core/cluster.TestAClusterFitsTheMachine
-    - name: a number with a point
+    - name: Float
       status: same
-      note: a fraction of the machine up to 1
+      note: A value up to 1 is a fraction of the machine's memory.
       tests: core/machine.TestMemoryLimit
-    - name: a text such as `"1GiB"`
+    - name: String, such as `"1GiB"`
       status: same
       tests: core/machine.TestMemoryLimit
-    - name: a whole number
+    - name: Integer
       status: same
-      note: bytes. More than the machine has becomes that, with a warning; less than 64 MiB is an error
+      note: A number of bytes. A value above the machine's memory is capped, with a warning. A value below 64 MiB is an error.
       tests: core/machine.TestMemoryLimit
-    - name: how much memory there is
+    - name: Detection of available memory
       status: same
-      note: control groups and resource limits count
+      note: Respects cgroup limits and resource limits.
       tests: core/machine.TestMemoryOfMachine
-    - name: only processes are ended when they take too much
+    - name: Terminating workers that exceed the limit
       status: same
-      note: workers in the program itself still write results to disk and pause
+      note: Applies only to worker processes. In-process workers still spill and pause.
       tests: TestWorkerOverItsMemoryLimitIsReplaced TestMemoryPolicy
 
 - section: SubprocessCluster
   features:
-    - name: the scheduler has a process of its own
+    - name: Scheduler in a separate process
       status: same
-      note: the options are those of `cluster.Local`
+      note: Takes the same options as `cluster.Local`.
       tests: core/cluster.TestSubprocessCluster core/cluster.TestEveryOptionReachesTheSchedulersProcess
-    - name: failures at the start
+    - name: Startup errors
       status: same
       tests: core/cluster.TestAProcessThatFreezesAsItStarts core/cluster.TestTheSchedulersProcessDies
-    - name: when the call returns
+    - name: Waiting for startup
       status: differs
-      note: when the workers are ready
+      note: The call returns once the workers are ready.
       tests: core/cluster.TestSubprocessCluster
-    - name: names of workers
+    - name: Worker names
       status: differs
-      note: workers know theirs, so that the right ones end
+      note: Each worker is given its name, so scaling down stops the intended workers.
       tests: core/cluster.TestJobsBringWorkers
-    - name: '`scale` down'
+    - name: Scaling down with `scale`
       status: differs
-      note: results are kept
+      note: Results are preserved.
       tests: TestFewerWorkersKeepAllResults
     - name: '`adapt`'
       status: differs
-      note: results are kept
+      note: Results are preserved.
       tests: core/cluster.TestWorkersFollowTheLoad
-    - name: workers that die
+    - name: Worker failures
       status: differs
-      note: they are replaced
+      note: Dead workers are replaced.
       tests: TestAKilledJobIsReplaced core/cluster/pool.TestWhatHappensAfterTheEndOfAWorker
-    - name: nothing is left when the program dies
+    - name: Cleanup when the program dies
       status: same
-      note: all processes end
+      note: All cluster processes exit.
       tests: core/cluster.TestNothingIsLeftWhenTheProgramIsKilled
     - name: Windows
       status: missing
-      note: worker processes need unix sockets there; the class `threadpool` works
+      note: Worker processes require Unix sockets. Use the `threadpool` worker class.
 
-- section: Methods of every cluster
+- section: Common cluster methods
   features:
-    - name: status
+    - name: '`status`'
       status: same
       tests: core/cluster.TestAClusterStartsScalesAndCloses
-    - name: failures at the start
+    - name: Startup errors
       status: same
-      note: the first one is the error
+      note: The first failure is returned.
       tests: core/cluster.TestAFailedStartClosesWhatHasStarted core/cluster.TestABusyPortFailsTheStart
-    - name: '`scheduler_info` follows the workers'
+    - name: Live worker list in `scheduler_info`
       status: same
       tests: core/scheduler.TestStatusWatchersFollowWorkers TestClientsDescribeTheirCluster
-    - name: metadata of a cluster (`cluster-manager-info`)
+    - name: Cluster metadata (`cluster-manager-info`)
       status: same
       tests: TestMetadataDescribeTheCluster
     - name: '`wait_for_workers`'
@@ -1184,116 +1186,116 @@ sections:
       tests: core/cluster.TestWaitingForWorkersEndsWithItsContext
     - name: '`get_client`'
       status: differs
-      note: '`gdask.NewClient(ctx, cluster)`'
+      note: In Go, use `gdask.NewClient(ctx, cluster)`.
       tests: TestWhatNewClientConnectsTo
-    - name: close
+    - name: '`close`'
       status: same
       tests: core/cluster.TestAClusterStartsScalesAndCloses core/cluster.TestClosingDuringTheStartEndsTheStart
-    - name: '`with`'
+    - name: '`with` statement'
       status: differs
-      note: '`defer cluster.Close()`'
+      note: In Go, use `defer cluster.Close()`.
       tests: Example
-    - name: clusters that are not closed
+    - name: Unclosed clusters
       status: differs
-      note: 'there is no `ResourceWarning`: worker processes end with the program, however it ends'
+      note: There is no `ResourceWarning`. Worker processes always exit with the program.
       tests: core/cluster.TestJobsEndWithTheirScheduler
-    - name: equality
+    - name: Equality
       status: missing
-      note: Go compares pointers
-    - name: log of the cluster
+      note: In Go, compare pointers.
+    - name: Cluster log
       status: same
       tests: core/cluster.TestAClusterStartsScalesAndCloses
-    - name: widget for notebooks
+    - name: Notebook widget
       status: missing
-      note: there are no notebooks of Go; the dashboard shows the same
+      note: Not available in Go. The dashboard shows the same information.
     - name: '`plan`, `requested`, `observed`'
       status: differs
-      note: '`Pools` has how many workers there should be, and each worker with its state'
+      note: '`Pools` returns the target number of workers and the state of each worker.'
       tests: TestClientsScaleThePoolsOfACluster core/cluster/pool.TestAPoolReachesItsTarget
 
 - section: SpecCluster
   features:
     - name: '`worker_spec`'
       status: differs
-      note: pools are groups of workers that are alike
+      note: Use pools, which are groups of identical workers.
       tests: TestPoolsDiffer cmd/gdask/settings.TestAPoolHasWhatItsKeysLeaveOutFromTheCluster
-    - name: several workers from one job
+    - name: Multiple workers per job
       status: missing
-      note: a job brings one worker
+      note: Each job runs one worker.
     - name: '`ProcessInterface`'
       status: differs
-      note: '`sdk/clustermanager`; a manager can be a plugin'
+      note: Implement a cluster manager with `sdk/clustermanager`, optionally as a plugin.
       tests: core/cluster.TestJobsBringWorkers
-    - name: names of workers
+    - name: Worker names
       status: same
       tests: core/cluster/pool.TestNamesAreTheLowestFreeNumbers
-    - name: workers that do not start
+    - name: Workers that fail to start
       status: same
-      note: a pool waits longer after each failure in a row
+      note: The pool backs off after consecutive failures.
       tests: core/cluster/pool.TestAPoolReachesItsTarget core/cluster/pool.TestAPoolPausesAfterFailuresInARow
-    - name: scale(n, memory, cores)
+    - name: '`scale(n, memory, cores)`'
       status: same
-      note: '`ScaleTo`'
+      note: Use `ScaleTo`.
       tests: core/cluster/pool.TestTargetsInCoresAndMemory
-    - name: which workers end first
+    - name: Scale-down order
       status: differs
-      note: those that have not joined, then those that are cheapest to close
+      note: Workers that have not joined yet are stopped first, followed by the workers that are cheapest to close.
       tests: core/cluster/pool.TestQueuedJobsEndFirst
-    - name: results of workers that end
+    - name: Results on stopped workers
       status: differs
-      note: they go to others first, also under Dask's own `SpecCluster`
+      note: Results are moved to other workers first. This also applies to Dask's `SpecCluster`.
       tests: core/cluster.TestWorkersRetireBeforeTheyEnd TestFewerWorkersKeepAllResults test_speccluster.py::test_scaling_down_keeps_all_results
-    - name: workers that die
+    - name: Worker failures
       status: differs
-      note: they are replaced
+      note: Dead workers are replaced.
       tests: core/cluster/pool.TestWhatHappensAfterTheEndOfAWorker core/cluster.TestAWorkerThatCrashesIsReplaced
     - name: '`scale_down`'
       status: differs
-      note: '`Admin.RetireWorkers`, or `gdask retire`'
+      note: Use `Admin.RetireWorkers` or `gdask retire`.
       tests: TestRetiringWorkersKeepsResults core/cluster/pool.TestWorkersRetiredByAClientLowerTheTarget
     - name: '`shutdown_on_close=False`'
       status: missing
-      note: use `gdask scheduler` for a scheduler that outlives its workers
-    - name: order in which a cluster closes
+      note: Use `gdask scheduler` to run a scheduler that outlives its workers.
+    - name: Shutdown order
       status: same
       tests: core/cluster.TestCloseSaysWhatItWaitsFor core/cluster.TestCloseDoesNotBlameTasksThatDoNotExist
-    - name: workers that a client retires
+    - name: Workers retired by a client
       status: differs
-      note: the cluster knows, and starts no others in their place
+      note: The cluster lowers its target and does not replace them.
       tests: core/cluster/pool.TestWorkersRetiredByAClientLowerTheTarget
 
 - section: Adaptive scaling
   features:
-    - name: options of `adapt`
+    - name: '`adapt` options'
       status: differs
-      note: a minimum above the maximum is an error, and an error changes nothing
+      note: A minimum above the maximum is an error. An invalid call leaves the settings unchanged.
       tests: core/cluster/adaptive.TestLimits core/cluster/adaptive.TestWrongOptionsChangeNothing cmd/gdask/settings.TestWaysToWriteAutomaticScaling
-    - name: switching it on and off
+    - name: Enabling and disabling adaptive scaling
       status: same
       tests: core/cluster.TestAdaptAndScale
-    - name: regular decisions
+    - name: Periodic scaling decisions
       status: same
       tests: core/cluster/adaptive.TestDecisions
-    - name: more workers when there is work
+    - name: Scaling up under load
       status: same
       tests: core/cluster/adaptive.TestWorkersFollowTheWork
-    - name: no change while the load is steady
+    - name: Stable worker count under steady load
       status: same
       tests: core/cluster/adaptive.TestASteadyLoadDoesNotFlap
-    - name: fewer workers when there is none
+    - name: Scaling down when idle
       status: same
-      note: busy workers stay while others are idle
+      note: Idle workers are stopped before busy ones.
       tests: core/cluster/adaptive.TestWorkersFollowTheWork core/scheduler/state.TestClosableWorkersOfPools
-    - name: workers hand their results on before they end
+    - name: Moving results off workers before they stop
       status: same
       tests: core/cluster.TestWorkersFollowTheLoad test_speccluster.py::test_adaptive_scaling_of_dask
-    - name: log of decisions
+    - name: Decision log
       status: same
-      note: with reasons, which `gdask explain` prints
+      note: Includes the reason for each decision, which `gdask explain` prints.
       tests: core/cluster/adaptive.TestReasonsAreNews
     - name: '`scale` after `adapt`'
       status: differs
-      note: it ends automatic scaling
+      note: Calling `scale` disables adaptive scaling.
       tests: core/cluster.TestAdaptAndScale
     - name: '`adaptive_target`'
       status: same
@@ -1306,124 +1308,124 @@ sections:
   features:
     - name: '`hosts`'
       status: differs
-      note: '`--cluster=ssh`; the scheduler runs here, not on the first host'
+      note: Use `--cluster=ssh`. The scheduler runs locally instead of on the first host.
       tests: core/cluster.TestWorkersRunOnHostsThatAreReachedBySSH
     - name: '`connect_options`'
       status: same
-      note: options of ssh_config, and everything in `~/.ssh/config`
+      note: Takes `ssh_config` options. Settings in `~/.ssh/config` also apply.
       tests: builtin/cluster/ssh.TestMistakesOfUsersAreExplained
     - name: '`worker_class`, `worker_options`'
       status: same
-      note: those of every cluster
+      note: Use the same worker options as for any other cluster.
       tests: core/cluster.TestEveryOptionOfAWorkerReachesItsJob
     - name: '`remote_python`'
       status: differs
-      note: the program is copied to the hosts; `plugins.worker.python.cmd` names the Python of the workers
+      note: gdask copies the program to the hosts. Set the workers' interpreter with `plugins.worker.python.cmd`.
       tests: builtin/cluster/ssh.TestHostsGetTheBuildForTheirPlatform
     - name: '`dask ssh`'
       status: same
-      note: '`gdask ssh`'
+      note: Use `gdask ssh`.
       tests: cmd/gdask.TestHostsBecomeWorkers
-    - name: nothing is left on the hosts when the program dies
+    - name: Cleanup on the hosts when the program dies
       status: same
       tests: core/cluster.TestNothingIsLeftOnHostsWhenTheProgramIsKilled
 
-- section: SLURMCluster of dask-jobqueue
+- section: SLURMCluster (dask-jobqueue)
   features:
-    - name: jobs
+    - name: Slurm jobs
       status: same
-      note: '`--cluster=slurm`; each worker is a job'
+      note: Use `--cluster=slurm`. Each worker is one job.
       tests: core/cluster.TestSlurmStartsAndEndsWorkers builtin/cluster/slurm.TestHowJobsEnd
     - name: '`cores`, `memory`, `walltime`'
       status: same
-      note: threads, memory limit and `time-limit` of the pool
+      note: Use the pool's thread count, memory limit and `time-limit`.
       tests: builtin/cluster/slurm.TestWhatIsSubmitted
     - name: '`queue`, `account`'
       status: same
-      note: '`partition` and `account`'
+      note: Use `partition` and `account`.
       tests: builtin/cluster/slurm.TestWhatIsSubmitted
     - name: '`job_extra_directives`, `job_script_prologue`'
       status: same
-      note: '`options` and `prologue`'
+      note: Use `options` and `prologue`.
       tests: builtin/cluster/slurm.TestWhatIsSubmitted
     - name: '`job_script()`'
       status: differs
-      note: it is in the log at the level debug
+      note: The job script is logged at debug level.
       tests: builtin/cluster/slurm.TestWhatIsSubmitted
-    - name: why jobs wait
+    - name: Reasons for pending jobs
       status: differs
-      note: in `gdask status` and `gdask explain`
+      note: Shown by `gdask status` and `gdask explain`.
       tests: core/cluster.TestUsersSeeWhyWorkersWaitInSlurm
 
-- section: KubeCluster of dask-kubernetes
+- section: KubeCluster (dask-kubernetes)
   features:
-    - name: pods
+    - name: Worker pods
       status: same
-      note: '`--cluster=kubernetes`'
+      note: Use `--cluster=kubernetes`.
       tests: core/cluster.TestKubernetesStartsAndEndsWorkers
-    - name: image, env, resources, custom spec
+    - name: Image, environment, resources and custom pod spec
       status: same
-      note: '`image` and `pod`'
+      note: Use `image` and `pod`.
       tests: builtin/cluster/kubernetes.TestWhatIsSubmitted
-    - name: worker groups
+    - name: Worker groups
       status: same
-      note: pools
+      note: Use pools.
       tests: builtin/cluster/kubernetes.TestWhatIsSubmitted
-    - name: why pods wait
+    - name: Reasons for pending pods
       status: differs
-      note: in `gdask status` and `gdask explain`
+      note: Shown by `gdask status` and `gdask explain`.
       tests: cmd/gdask.TestWorkersThatWaitInKubernetesAreShown
-    - name: the operator and its resources `DaskCluster`
+    - name: Operator and `DaskCluster` resources
       status: missing
-      note: gdask creates the pods itself
+      note: gdask creates the pods directly.
 
-- section: Faults of Dask's clusters that gdask does not have
+- section: Dask cluster bugs that gdask avoids
   features:
-    - name: '`scale()` down loses results and scattered data'
+    - name: Scaling down with `scale()`
       status: fault of Dask
-      note: workers retire first
+      note: Dask loses results and scattered data. gdask retires the workers first.
       tests: TestFewerWorkersKeepAllResults TestScalingDownKeepsScatteredData
-    - name: SubprocessCluster does not tell workers their names, and so ends busy ones
+    - name: Worker names in `SubprocessCluster`
       status: fault of Dask
-      note: each has its name
+      note: Dask does not pass names to the workers, so it can stop busy ones. gdask names every worker.
       tests: core/cluster.TestJobsBringWorkers
-    - name: SubprocessCluster does not replace dead workers
+    - name: Dead workers in `SubprocessCluster`
       status: fault of Dask
-      note: it does
+      note: Dask does not replace them. gdask does.
       tests: TestAKilledJobIsReplaced
-    - name: '`service_kwargs` has no effect'
+    - name: '`service_kwargs`'
       status: fault of Dask
-      note: the prefix holds everywhere
+      note: Dask ignores it. gdask applies the dashboard prefix everywhere.
       tests: core/scheduler.TestAllPagesAreBelowThePrefix
-    - name: the dashboard's link ignores the prefix
+    - name: Dashboard link
       status: fault of Dask
-      note: it has the prefix
+      note: Dask omits the prefix. gdask includes it.
       tests: core/scheduler.TestAllPagesAreBelowThePrefix
-    - name: '`:8787` listens on all interfaces'
+    - name: Dashboard address `:8787`
       status: fault of Dask
-      note: on loopback
+      note: Dask listens on all interfaces. gdask listens on loopback.
       tests: core/scheduler/options.TestDashboardAddressesAreCompleted
-    - name: without a dashboard address there is a server all the same
+    - name: Disabling the dashboard
       status: fault of Dask
-      note: '`none` is none'
+      note: Dask starts an HTTP server even without a dashboard address. With `none`, gdask starts no server.
       tests: core/scheduler.TestThereIsNoDashboardUnlessAskedFor
-    - name: a named cluster prints its name twice
+    - name: Printing a named cluster
       status: fault of Dask
-      note: once
+      note: Dask prints the name twice. gdask prints it once.
       tests: core/cluster.TestAClusterStartsScalesAndCloses
-    - name: negative numbers, 0 threads and unknown options are accepted or fail without a reason
+    - name: Negative numbers, zero threads and unknown options
       status: fault of Dask
-      note: errors name the option, the value and the remedy
+      note: Dask accepts them or fails without an explanation. gdask reports the option, the value and the fix.
       tests: core/cluster.TestOptionsThatCannotWorkAreRefused cmd/gdask/settings.TestWrongValuesAreExplained
-    - name: cluster and scheduler disagree after `client.retire_workers`
+    - name: '`client.retire_workers`'
       status: fault of Dask
-      note: the cluster is told
+      note: In Dask, the cluster and the scheduler disagree afterward. gdask notifies the cluster.
       tests: core/cluster/pool.TestWorkersRetiredByAClientLowerTheTarget
-    - name: '`adapt(minimum=5, maximum=2)` is accepted, and a wrong call ends automatic scaling'
+    - name: '`adapt(minimum=5, maximum=2)`'
       status: fault of Dask
-      note: it is an error that changes nothing
+      note: Dask accepts it, and an invalid call disables adaptive scaling. gdask returns an error and changes nothing.
       tests: core/cluster/adaptive.TestWrongOptionsChangeNothing
-    - name: websockets ignore host and encryption
+    - name: WebSocket host and encryption settings
       status: fault of Dask
-      note: they heed both
+      note: Dask ignores them. gdask applies both.
       tests: core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions core/scheduler.TestPagesShareThePortOfTheScheduler
