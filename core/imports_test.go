@@ -13,43 +13,48 @@ import (
 	"testing"
 )
 
-// importRule forbids packages below one of ours to reach others, by any path.
+// importRule forbids the packages under a directory from importing certain packages,
+// directly or transitively.
 type importRule struct {
 	below  string
-	except string // folders that the rule leaves out
+	except string // space-separated directories exempt from the rule
 	deny   []string
-	// direct limits the rule to imports written in the package itself, for what
-	// arrives through a permitted package.
+	// direct limits the rule to direct imports. Use it when a permitted dependency
+	// imports a denied package.
 	direct bool
 	why    string
 }
 
 var importRules = []importRule{
 	{below: "sdk", deny: []string{"/core", "/plugins", "/builtin", "/cmd", "/examples"},
-		why: "plugin authors import the sdk; it must bring nothing of the host"},
+		why: "plugin authors import the sdk, so it must not depend on host code"},
 	{below: "builtin", deny: []string{"/core", "/plugins", "/cmd", "/examples"},
-		why: "builtins are written with what third parties have: the sdk"},
+		why: "built-in plugins must use only the sdk, like third-party plugins"},
 	{below: "builtin", deny: []string{"github.com/hashicorp/go-plugin", "google.golang.org/grpc"}, direct: true,
-		why: "the sdk speaks to the host"},
+		why: "the sdk handles communication with the host"},
 	{below: "plugins", deny: []string{"/core", "/builtin", "/cmd", "/examples"},
-		why: "the host side knows implementations by the list that it is given"},
-	{below: "core", except: "core/cluster", deny: []string{"/core/cluster", "/plugins", "/builtin", "/cmd", "/examples", "github.com/hashicorp/go-plugin", "google.golang.org/grpc"},
-		why: "core declares the small interfaces that it needs; core/cluster alone joins all parts"},
+		why: "the plugin host receives its implementations from the caller"},
+	{below: "core", except: "core/cluster",
+		deny: []string{"/core/cluster", "/plugins", "/builtin", "/cmd", "/examples",
+			"github.com/hashicorp/go-plugin", "google.golang.org/grpc"},
+		why: "core declares the interfaces it needs; only core/cluster wires the components together"},
 	{below: "core/cluster", deny: []string{"/cmd", "/examples"},
-		why: "the commands use what a Go program uses"},
-	{below: "core/scheduler", except: "core/scheduler/dashboard core/scheduler/tracing", deny: []string{"net/http", "html/template", "github.com/prometheus/client_golang"}, direct: true,
-		why: "pages and metrics are made in core/scheduler/dashboard"},
+		why: "the commands must use the same API as any Go program"},
+	{below: "core/scheduler", except: "core/scheduler/dashboard core/scheduler/tracing",
+		deny: []string{"net/http", "html/template", "github.com/prometheus/client_golang"}, direct: true,
+		why: "pages and metrics belong in core/scheduler/dashboard"},
 	{below: "core/scheduler/state", deny: []string{"net", "net/http", "os/exec"}, direct: true,
-		why: "the machine is pure: no sockets, no processes"},
+		why: "the state machine must not use sockets or processes"},
 	{below: "core/scheduler/coord", deny: []string{"net", "net/http", "os", "os/exec", "sync"}, direct: true,
-		why: "the machine is pure: no sockets, no processes, no locks"},
-	{below: "", except: testHelpers, deny: []string{"/" + testHelpers, "/sdk/worker/internal/fakescheduler", "/plugins/internal/fakeclass"},
-		why: "these are for tests alone"},
+		why: "the state machine must not use sockets, processes or locks"},
+	{below: "", except: testHelpers,
+		deny: []string{"/" + testHelpers, "/sdk/worker/internal/fakescheduler", "/plugins/internal/fakeclass"},
+		why:  "these packages are only for tests"},
 	{below: "", deny: []string{"math/rand", "log", "github.com/pkg/errors"}, direct: true,
 		why: "use math/rand/v2, hclog and the errors package"},
 }
 
-// testHelpers are packages that the tests of several packages share.
+// testHelpers is the directory of shared test helper packages.
 const testHelpers = "sdk/helper/testing"
 
 type listedPackage struct {
@@ -62,7 +67,8 @@ func TestImportRule(t *testing.T) {
 	packages := listPackages(t)
 	for _, p := range packages {
 		for _, r := range importRules {
-			if !below(p.ImportPath, r.below) || slices.ContainsFunc(strings.Fields(r.except), func(dir string) bool { return below(p.ImportPath, dir) }) {
+			if !below(p.ImportPath, r.below) ||
+				slices.ContainsFunc(strings.Fields(r.except), func(dir string) bool { return below(p.ImportPath, dir) }) {
 				continue
 			}
 			reached := p.Deps
@@ -112,8 +118,8 @@ func below(path, dir string) bool {
 	return dir == "" || path == prefix || strings.HasPrefix(path, prefix+"/")
 }
 
-// denied says whether the import falls under an entry: "/x" is ours below x, others
-// are whole paths or, with a domain, their subpackages.
+// denied reports whether dep matches a deny entry. "/x" matches this module's packages
+// under x. Other entries match exactly, and also match subpackages if they have a domain.
 func denied(dep, entry string) bool {
 	switch {
 	case strings.HasPrefix(entry, "/"):
@@ -139,8 +145,8 @@ func TestDenied(t *testing.T) {
 	}
 }
 
-// TestLibrariesLeaveTheProcessAlone: only commands print and exit, nothing
-// registers itself by being imported.
+// TestLibrariesLeaveTheProcessAlone checks that library packages do not print, exit,
+// panic or define init functions.
 func TestLibrariesLeaveTheProcessAlone(t *testing.T) {
 	for _, f := range goFiles(t) {
 		if f.test() || f.generated || strings.HasPrefix(f.path, "cmd/") || strings.HasPrefix(f.path, "examples/") {
@@ -182,7 +188,8 @@ func callee(c *ast.CallExpr) string {
 	return ""
 }
 
-// TestTestsDoNotSkip keeps a check from passing by not running. Only make test, which is short, may leave out what make ci runs.
+// TestTestsDoNotSkip checks that tests do not skip or sleep, since a skipped test passes
+// silently. Skipping is allowed in short mode, which make test uses and make ci does not.
 func TestTestsDoNotSkip(t *testing.T) {
 	for _, f := range goFiles(t) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
@@ -201,7 +208,7 @@ func TestTestsDoNotSkip(t *testing.T) {
 	}
 }
 
-// onlyIfShort says that a condition is testing.Short(), alone or together with others.
+// onlyIfShort reports whether condition is testing.Short() or a conjunction that includes it.
 func onlyIfShort(condition ast.Expr) bool {
 	switch c := condition.(type) {
 	case *ast.CallExpr:

@@ -20,7 +20,7 @@ const (
 	modulePath       = "github.com/gdask/gdask"
 )
 
-// TestMain has the tests of this folder look at the whole tree.
+// TestMain runs the tests from the repository root, because they inspect the whole tree.
 func TestMain(m *testing.M) {
 	if err := os.Chdir(".."); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// goFile is one parsed Go file of the tree, with its path from the root.
+// goFile is a parsed Go file. Its path is relative to the repository root.
 type goFile struct {
 	path      string
 	text      string
@@ -42,7 +42,8 @@ func (f goFile) test() bool { return strings.HasSuffix(f.path, "_test.go") }
 
 func (f goFile) line(p token.Pos) int { return f.fset.Position(p).Line }
 
-// goFiles are all Go files but those in directories that Go itself leaves out.
+// goFiles parses every Go file in the repository, skipping hidden directories, testdata,
+// bin and node_modules.
 func goFiles(t *testing.T) []goFile {
 	t.Helper()
 	var files []goFile
@@ -98,7 +99,7 @@ func TestLengthOfFilesAndFunctions(t *testing.T) {
 	}
 }
 
-// TestNumberOfFiles keeps folders small enough to find something in them.
+// TestNumberOfFiles keeps directories small enough to navigate.
 func TestNumberOfFiles(t *testing.T) {
 	files := map[string]int{}
 	for _, f := range goFiles(t) {
@@ -147,7 +148,8 @@ func TestEveryExportedNameIsDocumented(t *testing.T) {
 	}
 }
 
-// conventional methods say what they do by the interface that they satisfy.
+// conventional reports whether d implements a well-known interface method, which needs
+// no doc comment.
 func conventional(d *ast.FuncDecl) bool {
 	if d.Recv == nil {
 		return false
@@ -199,7 +201,7 @@ func checkSpecs(t *testing.T, f goFile, d *ast.GenDecl) {
 	}
 }
 
-// topLevel is all that may stand at the top of the tree.
+// topLevel matches the entries allowed in the repository root.
 var topLevel = regexp.MustCompile(`^(core|plugins|sdk|builtin|cmd|examples|go\.mod|go\.sum|Makefile|README\.md|CHANGELOG\.md|LICENSE|\..+)$`)
 
 func TestTopLevel(t *testing.T) {
@@ -208,7 +210,7 @@ func TestTopLevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		// What make builds and Git ignores is not part of the tree.
+		// bin and dist are build output that Git ignores.
 		if n := e.Name(); !topLevel.MatchString(n) && n != "bin" && n != "dist" {
 			t.Errorf("%s has no place at the top level", n)
 		}
@@ -226,8 +228,8 @@ func TestTopLevel(t *testing.T) {
 
 var architecturePath = regexp.MustCompile("`((?:core|plugins|sdk|builtin|cmd|examples)(?:/[\\w.*-]+)+)`")
 
-// TestArchitectureNamesWhatExists keeps core/ARCHITECTURE.md from leading readers to files
-// that have moved.
+// TestArchitectureNamesWhatExists checks that every path mentioned in
+// core/ARCHITECTURE.md exists.
 func TestArchitectureNamesWhatExists(t *testing.T) {
 	text, err := os.ReadFile("core/ARCHITECTURE.md")
 	if err != nil {
