@@ -95,7 +95,7 @@ func TestPagesShowThatAWorkerIsSilent(t *testing.T) {
 		if err := json.Unmarshal([]byte(body), &status); err != nil || status.Workers[0].Unresponsive != unresponsive {
 			t.Errorf("after %v: %v, %s", silence, err, body)
 		}
-		if _, body = get(t, s, "/info/main/workers.html"); strings.Contains(body, "running, silent for 36") != unresponsive {
+		if _, body = get(t, s, "/info/main/workers.html"); strings.Contains(body, "running, unresponsive for 36") != unresponsive {
 			t.Errorf("after %v:\n%s", silence, body)
 		}
 	}
@@ -247,7 +247,7 @@ func TestPagesOfWorkersAndTasks(t *testing.T) {
 		info("logs", address):        {"<td>INFO</td><td>started</td>"},
 		info("call-stacks", address): {"goroutine 7 [running]:\nmain.&lt;work&gt;()", info("task", "x")},
 		info("call-stack", "y"):      {"goroutine 7"},
-		info("call-stack", "bad"):    {"Not running at this moment"},
+		info("call-stack", "bad"):    {"No call stacks"},
 	} {
 		code, body := get(t, s, path)
 		if code != http.StatusOK {

@@ -80,7 +80,7 @@ func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
 		}
 	}
 	for path, wants := range map[string][]string{
-		"/info/main/exceptions.html":     {"bad-1", "(&#39;read-1a2b&#39;, 0)", "submitted by prog, which has left", "bad input 0", "line 7", address},
+		"/info/main/exceptions.html":     {"bad-1", "(&#39;read-1a2b&#39;, 0)", "submitted by prog (disconnected)", "bad input 0", "line 7", address},
 		info("task", "bad-1"):            {"its program exited", "line 7"},
 		info("task", "('read-1a2b', 0)"): {"its program exited", "line 7"},
 	} {
@@ -140,7 +140,7 @@ func TestUnexpectedEndsOfWorkersAreCounted(t *testing.T) {
 	if _, body := get(t, s, "/metrics"); !strings.Contains(body, counted) || !strings.Contains(body, `{reason="frozen"} 0`) {
 		t.Errorf("no %s in\n%s", counted, body)
 	}
-	if _, body := get(t, s, "/info/main/workers.html"); !strings.Contains(body, "Unexpected ends of workers (1)") || !strings.Contains(body, "exit code 3") {
+	if _, body := get(t, s, "/info/main/workers.html"); !strings.Contains(body, "Unexpected worker exits (1)") || !strings.Contains(body, "exit code 3") {
 		t.Error(body)
 	}
 }

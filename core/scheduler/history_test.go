@@ -57,12 +57,12 @@ func TestWhoComesLateSeesWhatHappened(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	for path, wants := range map[string][]string{
-		"/status":                    {`<li>tasks of <a href="info/kind/load.html">load</a> take the most time`},
-		info("kind", "sum"):          {"1 failure", "no luck", "info/kind/load.html", "By minute"},
-		info("task", "sum-1"):        {"was forgotten", "1, tried again", "succeeded"},
+		"/status":                    {`<li><a href="info/kind/load.html">load</a> tasks take the most time`},
+		info("kind", "sum"):          {"1 failure", "no luck", "info/kind/load.html", "Runs by minute"},
+		info("task", "sum-1"):        {"was forgotten", "1 (retried)", "succeeded"},
 		info("worker", firstWorker):  {"info/kind/load.html", "joined with 1 thread"},
 		"/info/main/events.html":     {"joined with 1 thread"},
-		"/info/main/exceptions.html": {"1 tried again", "which has left"},
+		"/info/main/exceptions.html": {"1 retried", "(disconnected)"},
 	} {
 		code, body := get(t, s, path)
 		for _, want := range wants {
@@ -85,7 +85,7 @@ func TestSearchFindsTasksKindsWorkersAndPrograms(t *testing.T) {
 	for text, want := range map[string]string{
 		// Exact matches.
 		"('read-1a2b', 0)": "is processing on", "load-1": "<h1>Task load-1", "SUM": "<h1>Task prefix sum", firstWorker: "<h1>Worker ",
-		"1a2b": "(&#39;read-1a2b&#39;, 0)</a>", "oa": "info/kind/load.html", ":1001": "<h2>Workers", "nightly": "<h2>Programs", "nowhere": "Nothing was found",
+		"1a2b": "(&#39;read-1a2b&#39;, 0)</a>", "oa": "info/kind/load.html", ":1001": "<h2>Workers", "nightly": "<h2>Programs", "nowhere": "No results",
 	} {
 		if code, body := get(t, s, "/info/main/search.html?q="+url.QueryEscape(text)); code != http.StatusOK || !strings.Contains(body, want) {
 			t.Errorf("%s: %d, no %q in\n%s", text, code, want, body)
@@ -112,7 +112,7 @@ func TestAWorkerThatIsGoneHasAPageAndWhoRetiredItIsKnown(t *testing.T) {
 	}
 	// Jupyter's proxy unescapes slashes.
 	if code, body := get(t, s, "/info/worker/"+firstWorker+".html"); code != http.StatusOK ||
-		!strings.Contains(body, "is gone") || !strings.Contains(body, `<base href="./../../">`) {
+		!strings.Contains(body, "is no longer connected") || !strings.Contains(body, `<base href="./../../">`) {
 		t.Errorf("%d %s", code, body)
 	}
 }

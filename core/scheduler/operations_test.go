@@ -233,7 +233,7 @@ func TestPerformanceReportStandsAlone(t *testing.T) {
 	}
 	html, _ := mustRequest(t, s, "performance_report", "start", began-60, "last_count", 0, "code", "x = <script>", "mode", nil).(string)
 	for _, want := range []string{
-		"3 runs of tasks, of which <span class=\"bad\">1 failed</span>", "Compute time</th><td>7s", "Transfer time</th><td>2s", `"code":"most-time"`,
+		"3 task runs (<span class=\"bad\">1 failed</span>)", "Compute time</th><td>7s", "Transfer time</th><td>2s", `"code":"most-time"`,
 		"dec: 1 failure", "<rect x=", "inc-1: compute, 2s",
 		"x = &lt;script&gt;", "&lt;b&gt;bold&lt;/b&gt;", "scheduler started", "tcp://127.0.0.1:1001", "all workers",
 	} {

@@ -38,7 +38,7 @@ func TestSchedulerPluginsHavePages(t *testing.T) {
 	}{
 		"costs":  {func() (string, error) { return "<p>7 euros</p>", nil }, "<p>7 euros</p>"},
 		"fails":  {func() (string, error) { return "", errors.New("no <prices>") }, "no &lt;prices&gt;"},
-		"panics": {func() (string, error) { panic("oh") }, "has not made its page"},
+		"panics": {func() (string, error) { panic("oh") }, "failed to render its page"},
 	} {
 		if err := s.loop.AddSchedulerPlugin(t.Context(), name, test.page, nil); err != nil {
 			t.Fatal(err)

@@ -21,7 +21,7 @@ func TestPagesAboutPrograms(t *testing.T) {
 		o.DashboardAddress, o.HTTPAPI = "127.0.0.1:0", true
 		o.Programs = Programs{Store: program.StoreOptions{Directory: filepath.Join(dir, "programs")}}
 	})
-	if code, body := get(t, s, "/info/main/programs.html"); code != http.StatusOK || !strings.Contains(body, "None yet") {
+	if code, body := get(t, s, "/info/main/programs.html"); code != http.StatusOK || !strings.Contains(body, "No programs yet") {
 		t.Errorf("%d\n%s", code, body)
 	}
 	id := strings.Repeat("ab", 32)
@@ -30,7 +30,7 @@ func TestPagesAboutPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, body := get(t, s, "/info/main/programs.html")
-	for _, part := range []string{"&lt;b&gt;app", ">abababababab<", "linux/amd64", "3.00 MiB", "with its client"} {
+	for _, part := range []string{"&lt;b&gt;app", ">abababababab<", "linux/amd64", "3.00 MiB", "held by the client"} {
 		if !strings.Contains(body, part) {
 			t.Errorf("the page lacks %q:\n%s", part, body)
 		}

@@ -14,7 +14,7 @@ export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
   // Keep recent crashes visible even after the events of replacement workers have filled the list.
   const shown = cluster.events.filter((e, i) => i < shownEvents || (isDeath(e) && ago(e) <= 600));
   return (
-    <Panel id="events" title={<Link to="info/main/events.html">What happened</Link>}>
+    <Panel id="events" title={<Link to="info/main/events.html">Recent events</Link>}>
       <ul class="events">
         {shown.map((e) => (
           <li key={e.time + e.address + e.by + e.type}>
@@ -27,7 +27,7 @@ export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
           </li>
         ))}
       </ul>
-      {shown.length === 0 && <p class="dim">No worker has come or gone.</p>}
+      {shown.length === 0 && <p class="dim">No events yet.</p>}
     </Panel>
   );
 }

@@ -9,7 +9,7 @@ export function counted(n: number, noun: string): string {
 }
 
 export function percent(share: number): string {
-  return `${Math.round(100 * share)} %`;
+  return `${Math.round(100 * share)}%`;
 }
 
 export function bytes(n: number): string {

@@ -35,7 +35,7 @@ function Node({ kind, at }: { kind: Prefix; at: Point }): JSX.Element {
   return (
     <li style={place}>
       <KindName kind={kind} />
-      {kind.inputs.length > 0 && <span class="unseen">needs {kind.inputs.join(", ")}</span>}
+      {kind.inputs.length > 0 && <span class="unseen">depends on {kind.inputs.join(", ")}</span>}
       <span class="gauge">
         <Bar {...progress(kind)} /> {`${count(kind.finished)} of ${count(progress(kind).whole)}`}
       </span>
@@ -60,8 +60,8 @@ export function Graph({ kinds: all }: { kinds: Prefix[] }): JSX.Element {
   return (
     <Panel
       id="graph"
-      title="Which kind needs which"
-      note={`results flow downwards${loops.length ? ", and upwards along dashed lines" : ""}`}
+      title="Task prefix dependencies"
+      note={`data flows from top to bottom${loops.length ? "; dashed edges point upward" : ""}`}
     >
       {kinds.length === 0 && <p class="dim">No tasks yet.</p>}
       <div class="wide" tabIndex={0}>

@@ -45,10 +45,10 @@ function figure(title: string, value: (k: Prefix) => number, text: (n: number) =
 }
 
 const columns: Column<Prefix>[] = [
-  { title: "Kind", value: (k) => k.name, cell: (k) => <KindName kind={k} /> },
+  { title: "Task prefix", value: (k) => k.name, cell: (k) => <KindName kind={k} /> },
   {
-    title: "Share of computing",
-    hint: "Of all compute time in the chart",
+    title: "Compute share",
+    hint: "Share of total compute time during the period shown in the thread activity chart",
     value: (k) => k.share,
     cell: (k) => (
       <span class="gauge">
@@ -66,7 +66,7 @@ const columns: Column<Prefix>[] = [
     ),
   },
   {
-    title: "Not done",
+    title: "Remaining",
     class: "states",
     value: unfinished,
     cell: (k) =>
@@ -77,12 +77,12 @@ const columns: Column<Prefix>[] = [
   figure("Runs", (k) => k.runs.count, count),
   figure("Mean", mean, duration),
   figure("Longest", (k) => k.runs.longest_seconds, duration),
-  figure("Results", (k) => k.runs.bytes, bytes, "The size of all that its runs have returned"),
+  figure("Results", (k) => k.runs.bytes, bytes, "Total size of the results of all runs"),
   {
-    ...figure("Failed", (k) => k.runs.failed, count, "Runs, also those that were tried again"),
+    ...figure("Failed", (k) => k.runs.failed, count, "Failed runs, including attempts that were retried"),
     cell: (k) => k.runs.failed > 0 && <Link to={kindPage(k.name)}>{count(k.runs.failed)}</Link>,
   },
-  figure("Time left", (k) => k.seconds_left ?? 0, duration, "If it goes on as in the last 30 seconds"),
+  figure("Time left", (k) => k.seconds_left ?? 0, duration, "Estimate based on the last 30 seconds"),
 ];
 
 export function Kinds({ kinds }: { kinds: Prefix[] }): JSX.Element {
@@ -90,9 +90,9 @@ export function Kinds({ kinds }: { kinds: Prefix[] }): JSX.Element {
     .filter((k) => k.runs.count > 0 || progress(k).whole > 0)
     .sort((a, b) => b.share - a.share || unfinished(b) - unfinished(a));
   return (
-    <Panel id="kinds" title="Kinds of tasks" note="those that take the most time first">
+    <Panel id="kinds" title="Progress" note="by task prefix, sorted by compute time">
       {rows.length ? (
-        <Table name="kinds" columns={columns} rows={rows} id={(k) => k.name} limit={12} />
+        <Table name="task prefixes" columns={columns} rows={rows} id={(k) => k.name} limit={12} />
       ) : (
         <p class="dim">No tasks yet.</p>
       )}

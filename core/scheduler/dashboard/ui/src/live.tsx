@@ -31,7 +31,7 @@ export function Live({ view: Content, first, withStream }: Props): JSX.Element {
   useEffect(() => document.getElementById(location.hash.slice(1))?.scrollIntoView(), [shown]);
   return (
     <>
-      <div role="status">{!answers && <p class="banner">The scheduler does not answer. Trying again…</p>}</div>
+      <div role="status">{!answers && <p class="banner">The scheduler is not responding. Reconnecting…</p>}</div>
       {snapshot && <Content snapshot={snapshot} />}
     </>
   );

@@ -26,13 +26,13 @@ export function Memory({ cluster }: { cluster: Cluster }): JSX.Element {
   const limit = sum(cluster.workers, (w) => w.memory_limit_bytes);
   const kinds = cluster.prefixes.filter((k) => k.result_bytes > 0).sort((a, b) => b.result_bytes - a.result_bytes);
   return (
-    <Panel id="memory" title="What fills the memory" note={limit > 0 && `limit ${bytes(limit)}`}>
+    <Panel id="memory" title="Cluster memory" note={limit > 0 && `limit ${bytes(limit)}`}>
       <Bar {...memory} />
       <ul class="legend">
         {memory.parts.map(([name, size]) => (
           <li key={name}>
             <Swatch colour={name} />
-            {name === "disk" ? "on disk" : name} <span class="dim">{bytes(size)}</span>
+            {name === "disk" ? "spilled" : name} <span class="dim">{bytes(size)}</span>
           </li>
         ))}
       </ul>
@@ -45,7 +45,7 @@ export function Memory({ cluster }: { cluster: Cluster }): JSX.Element {
           </li>
         ))}
       </ul>
-      {kinds.length === 0 && <p class="dim">Workers hold no results.</p>}
+      {kinds.length === 0 && <p class="dim">No results are stored on workers.</p>}
     </Panel>
   );
 }

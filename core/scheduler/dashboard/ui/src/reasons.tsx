@@ -24,7 +24,7 @@ export function Reasons({ cluster }: { cluster: Cluster }): JSX.Element {
   const keys = keysOf(reasons);
   const problems = reasons.filter((r) => r.level === "problem").length;
   return (
-    <Panel id="reasons" title="Why it is not faster">
+    <Panel id="reasons" title="Bottlenecks">
       <ul class="reasons">
         {reasons.map((reason, i) => (
           <li key={keys[i]} class={reason.level} data-code={reason.code}>
@@ -38,7 +38,7 @@ export function Reasons({ cluster }: { cluster: Cluster }): JSX.Element {
           </li>
         ))}
       </ul>
-      {reasons.length === 0 && <p class="dim">No task has run yet.</p>}
+      {reasons.length === 0 && <p class="dim">No tasks have run yet.</p>}
       <p class="unseen" aria-live="polite">
         {problems === 1 ? "1 problem" : `${problems} problems`}
       </p>

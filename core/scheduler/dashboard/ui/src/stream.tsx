@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { kindColour, Swatch, useAppearance } from "./colours";
-import { clock, count, duration } from "./format";
+import { clock, counted, duration } from "./format";
 import { kindPage, Link, Linked, taskPage } from "./links";
 import { Panel } from "./panel";
 import { axisHeight, StreamCanvas } from "./streamcanvas";
@@ -57,14 +57,14 @@ export function Stream({ stream: latest, seconds, maxHeight }: Props): JSX.Eleme
   );
   if (stream.runs.length + stream.running.length === 0) {
     return (
-      <Panel id="stream" title="When tasks ran">
-        <p class="dim">{stream.total > 0 ? "No runs to show." : "No task has run yet."}</p>
+      <Panel id="stream" title="Task stream">
+        <p class="dim">{stream.total > 0 ? "No runs to show." : "No tasks have run yet."}</p>
       </Panel>
     );
   }
-  const note = `${count(layout.runs.length)} runs on ${count(workers)} workers; drag to zoom`;
+  const note = `${counted(layout.runs.length, "run")} on ${counted(workers, "worker")}; drag to zoom`;
   return (
-    <Panel id="stream" title="When tasks ran" note={note}>
+    <Panel id="stream" title="Task stream" note={note}>
       <Drawing layout={layout} period={period} choose={choose} />
       <Legend runs={layout.runs} />
       <div class="controls">
@@ -72,8 +72,8 @@ export function Stream({ stream: latest, seconds, maxHeight }: Props): JSX.Eleme
         {button("Zoom out", scaled(period, 2))}
         {button("Earlier", shifted(period, -0.5))}
         {button("Later", shifted(period, 0.5))}
-        {zoom ? button("Reset", undefined) : button("Hold", period)}
-        <Filter name="by worker or kind" onChange={setFilter} />
+        {zoom ? button("Reset", undefined) : button("Pause", period)}
+        <Filter name="by worker or prefix" onChange={setFilter} />
       </div>
     </Panel>
   );
@@ -105,7 +105,7 @@ function Legend({ runs }: { runs: PlacedRun[] }): JSX.Element {
 
 function describe({ run, running }: PlacedRun): string {
   const took = (name: string, p: Period | undefined): string => (p ? `, ${name} ${duration(p[1] - p[0])}` : "");
-  const what = running ? "has run for" : run.failed ? "failed after" : "took";
+  const what = running ? "running for" : run.failed ? "failed after" : "took";
   return `${run.key || run.kind} on ${run.worker} at ${clock(run.compute[0], 3)}${took(what, run.compute)}${took("transfer", run.transfer)}${took("disk", run.disk)}`;
 }
 
@@ -150,7 +150,7 @@ function Drawing({ layout, period, choose }: DrawingProps): JSX.Element {
           ref={canvas}
           style={{ height: `${layout.height + axisHeight}px`, cursor: marked ? "pointer" : "crosshair" }}
           tabIndex={0}
-          aria-label="Runs of tasks over time, by worker. Arrow keys go from run to run, and Enter opens one."
+          aria-label="Timeline of task runs by worker. Use the arrow keys to select a run and press Enter to open it."
           {...handlers}
         />
         {marked && (

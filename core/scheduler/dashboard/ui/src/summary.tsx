@@ -12,7 +12,7 @@ export function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
   ];
   const figures: [string, string, string][] = [
     [count(cluster.workers.length), `workers, ${counted(cluster.threads, "thread")}`, workersPage],
-    [count(cluster.tasks_per_second), "tasks a second", "tasks"],
+    [count(cluster.tasks_per_second), "tasks/s", "tasks"],
     [count(cluster.finished), "finished", "info/main/graph.html"],
     inState("processing"),
     inState("queued"),
@@ -23,7 +23,7 @@ export function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
     [percent(cluster.saturation), "scheduler load", "profile?worker=scheduler"],
   ];
   return (
-    <Panel id="summary" title="Now" note={cluster.address}>
+    <Panel id="summary" title="Summary" note={cluster.address}>
       <div class="figures">
         {figures.map(([value, label, page]) => (
           <a key={page} href={page}>

@@ -80,7 +80,7 @@ export function Table<Row>({ name, columns, rows, id, limit }: Props<Row>): JSX.
       {(rows.length > limit || filter) && (
         <div class="controls">
           <button type="button" onClick={() => setAll(!all)}>
-            {all ? `Show the first ${limit}` : `Show all ${count(matching.length)} ${name}`}
+            {all ? `Show first ${limit}` : `Show all ${count(matching.length)} ${name}`}
           </button>
           <Filter name={name} onChange={setFilter} />
         </div>

@@ -84,7 +84,14 @@ function Plot({ chart, series, point }: { chart: ThreadChart; series: Series[]; 
     return () => made.destroy();
   }, [width, dark, series.map((s) => s.colour).join()]);
   useEffect(() => plot.current?.setData(stacked(chart, series)), [chart]);
-  return <div class="plot" ref={place} role="img" aria-label="Threads over time; the list below has their shares" />;
+  return (
+    <div
+      class="plot"
+      ref={place}
+      role="img"
+      aria-label="Chart of thread activity over time. The legend below lists the share of each series."
+    />
+  );
 }
 
 export function ThreadTime({ chart }: { chart: ThreadChart }): JSX.Element {
@@ -96,9 +103,9 @@ export function ThreadTime({ chart }: { chart: ThreadChart }): JSX.Element {
   const all = sum(series, amount);
   const at = (i: number): string => clock(chart.start + i * chart.step);
   return (
-    <Panel id="threads" title="What the threads did" note={end > 0 && `${at(first)} to ${at(end)}`}>
+    <Panel id="threads" title="Thread activity" note={end > 0 && `${at(first)} to ${at(end)}`}>
       {end === 0 ? (
-        <p class="dim">No task has run yet.</p>
+        <p class="dim">No tasks have run yet.</p>
       ) : (
         <>
           <Plot chart={chart} series={series} point={point} />

@@ -10,7 +10,7 @@ import type { Cluster, Pool, Worker } from "./types";
 const isWell = (w: Worker): boolean => w.status === "running" && !w.unresponsive;
 
 function stateOf(w: Worker): string {
-  return w.status + (w.unresponsive ? `, silent for ${duration(w.silent_seconds)}` : "");
+  return w.status + (w.unresponsive ? `, unresponsive for ${duration(w.silent_seconds)}` : "");
 }
 
 /** Quantizes a worker's slowdown so that random variation does not reorder the rows on every update. */
@@ -47,7 +47,7 @@ const columns: Column<Worker>[] = [
   { title: "Status", value: stateOf, cell: (w) => <span class={isWell(w) ? "" : "bad"}>{stateOf(w)}</span> },
   {
     title: "Time per task",
-    hint: "How many times as long as the others it takes for the same kinds of tasks",
+    hint: "Run time relative to other workers for the same task prefixes",
     class: "n",
     value: (w) => w.slowdown,
     cell: (w) =>
@@ -58,7 +58,7 @@ const columns: Column<Worker>[] = [
   { title: "Threads", class: "n", value: (w) => w.threads, cell: (w) => w.threads },
   {
     title: "CPU",
-    hint: "Of one core",
+    hint: "CPU usage, where 100% is one core",
     class: "n",
     value: (w) => w.cpu_percent,
     cell: (w) => percent(w.cpu_percent / 100),
@@ -73,9 +73,9 @@ const columns: Column<Worker>[] = [
       </span>
     ),
   },
-  size("Managed", (w) => w.managed_bytes, "Results in memory"),
-  size("Unmanaged", (w) => w.unmanaged_bytes, "Memory that is not results"),
-  size("On disk", (w) => w.spilled_bytes, "Results for which there was no memory"),
+  size("Managed", (w) => w.managed_bytes, "Managed memory: task results held in memory"),
+  size("Unmanaged", (w) => w.unmanaged_bytes, "Unmanaged memory: process memory not used by task results"),
+  size("Spilled", (w) => w.spilled_bytes, "Task results spilled to disk"),
   tasks("Processing", "processing", (w) => w.processing),
   tasks("Results", "memory", (w) => w.in_memory),
 ];
@@ -94,7 +94,7 @@ const nameWithAddress: Column<Worker> = {
 const moreColumns: Column<Worker>[] = [
   {
     title: "Occupancy",
-    hint: "How long its tasks are expected to take, together",
+    hint: "Total expected run time of the assigned tasks",
     class: "n",
     value: (w) => w.occupancy_seconds,
     cell: (w) => duration(w.occupancy_seconds),
@@ -111,9 +111,9 @@ export function Workers({ cluster, detailed }: { cluster: Cluster; detailed?: bo
   const { workers } = cluster;
   const slow = workers.filter((w) => w.slow).length;
   const unwell = workers.filter((w) => !isWell(w)).length;
-  const note = `${count(workers.length)}, the slowest first; ${slow} slow, ${unwell} not running`;
+  const note = `${count(workers.length)} total, ${slow} slow, ${unwell} not running; slowest first`;
   return (
-    <Panel id="workers" title={detailed ? "Connected" : "Workers"} note={workers.length > 0 && note}>
+    <Panel id="workers" title={detailed ? "Connected workers" : "Workers"} note={workers.length > 0 && note}>
       {workers.length ? (
         <Table
           name="workers"
@@ -136,10 +136,10 @@ function text(title: string, value: (p: Pool) => string): Column<Pool> {
 const poolColumns: Column<Pool>[] = [
   text("Name", (p) => p.name || "-"),
   text("Workers", (p) => `${p.running} of ${p.desired}`),
-  text("Scaling", ({ adaptive: a }) => (a ? `automatic, ${a.minimum} to ${a.maximum || "any number"}` : "by hand")),
+  text("Scaling", ({ adaptive: a }) => (a ? `adaptive, ${a.minimum} to ${a.maximum || "unlimited"}` : "manual")),
   text("Manager", (p) => p.manager),
   text("Worker class", (p) => p.worker_class),
-  text("Why", (p) => p.reason || (p.decisions.at(-1)?.reason ?? "")),
+  text("Reason", (p) => p.reason || (p.decisions.at(-1)?.reason ?? "")),
 ];
 
 export function Pools({ pools }: { pools: Pool[] }): JSX.Element | null {

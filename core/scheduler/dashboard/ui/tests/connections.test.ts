@@ -39,13 +39,13 @@ async function followsNewWorker(page: Page, machine: Machine, address: string): 
   await page.locator("#workers").waitFor();
 }
 
-test("a page says when the scheduler is frozen or gone, and goes on with the next one", async (t) => {
+test("a page reports a frozen or stopped scheduler and reconnects after a restart", async (t) => {
   const machine = newMachine(t);
   const args = ["scheduler", `--port=${await freePort()}`, `--dashboard-address=127.0.0.1:${await freePort()}`];
   const { part, address, root } = await machine.startCluster(args);
   const visitor = await Visitor.of(browser);
   const page = await visitor.open(`${root}status`);
-  const banner = page.getByText("The scheduler does not answer");
+  const banner = page.getByText("The scheduler is not responding");
   part.signal("SIGSTOP");
   await banner.waitFor();
   part.signal("SIGCONT");
@@ -58,7 +58,7 @@ test("a page says when the scheduler is frozen or gone, and goes on with the nex
   await visitor.leave(/ERR_|WebSocket|503/);
 });
 
-test("pages work below a prefix with TLS", async (t) => {
+test("pages work under a path prefix with TLS", async (t) => {
   const machine = newMachine(t);
   const { cert, key } = await certificate(machine);
   const tls = "DASK_DISTRIBUTED__SCHEDULER__DASHBOARD__TLS__";
@@ -72,7 +72,7 @@ test("pages work below a prefix with TLS", async (t) => {
   await visitor.leave();
 });
 
-test("pages work behind a proxy with another name and path, which decodes addresses and has no websockets", async (t) => {
+test("pages work behind a proxy that changes the host and path, decodes URLs and blocks WebSockets", async (t) => {
   const machine = newMachine(t);
   const { address, root } = await machine.startCluster(alone);
   const context = "/user/ada/proxy/8787";
@@ -94,7 +94,7 @@ test("pages work behind a proxy with another name and path, which decodes addres
   await visitor.leave(/WebSocket/);
 });
 
-test("200 workers take no more room than eight, and can be searched and sorted", async (t) => {
+test("a table of 200 workers stays compact and can be filtered and sorted", async (t) => {
   const machine = newMachine(t);
   const many = [
     "--n-workers=200",

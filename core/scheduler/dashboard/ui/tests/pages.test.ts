@@ -17,7 +17,7 @@ let report: Part;
 const status = (): Promise<Cluster> => getJSON(`${root}json/status.json`);
 
 async function kind(name: string): Promise<Prefix> {
-  return (await status()).prefixes.find((p) => p.name === name) ?? assert.fail(`no kind ${name}`);
+  return (await status()).prefixes.find((p) => p.name === name) ?? assert.fail(`no task prefix ${name}`);
 }
 
 before(async () => {
@@ -38,7 +38,7 @@ after(async () => {
   await machine.close();
 });
 
-test("the focus and selected text survive updates", async () => {
+test("focus and text selection survive updates", async () => {
   const visitor = await Visitor.of(browser);
   const page = await visitor.open(`${root}status`);
   const link = page.locator("#workers tbody a").first();
@@ -59,7 +59,7 @@ test("the focus and selected text survive updates", async () => {
   await visitor.leave();
 });
 
-test("the status page has the sentences and numbers of the JSON", async () => {
+test("the status page matches the JSON status", async () => {
   const visitor = await Visitor.of(browser);
   const page = await visitor.open(`${root}status`);
   const timeless = (text: string): string => text.replace(/\w+ ago/, "").replace(/\.$/, "");
@@ -78,7 +78,7 @@ test("the status page has the sentences and numbers of the JSON", async () => {
     }
     const kinds = await rowsOf(page, "kinds");
     assert.deepEqual(
-      kinds.map((r) => [r.Kind, r.Runs, r.Longest, r.Failed]).sort(),
+      kinds.map((r) => [r["Task prefix"], r.Runs, r.Longest, r.Failed]).sort(),
       s.prefixes
         .map(({ name, runs }) => [
           name,
@@ -88,7 +88,7 @@ test("the status page has the sentences and numbers of the JSON", async () => {
         ])
         .sort(),
     );
-    assert.equal(kinds[0]?.Kind, "features");
+    assert.equal(kinds[0]?.["Task prefix"], "features");
     const workers = await rowsOf(page, "workers");
     assert.deepEqual(
       workers.map((r) => [r.Name, r.Managed, r.Results]).sort(),
@@ -98,14 +98,14 @@ test("the status page has the sentences and numbers of the JSON", async () => {
     assert.match(await page.locator("#summary").innerText(), new RegExp(`\\b${count(s.finished)}\\s+finished`));
   });
   assert.match(await page.locator("#memory .sizes li").first().innerText(), /snapshot\s+64\.00 MiB/);
-  assert.match(await page.locator("#events").innerText(), /program slow-job died on worker \d while it ran crash/);
+  assert.match(await page.locator("#events").innerText(), /program slow-job died on worker \d while running crash/);
   const { colour } = await kind("features");
   for (const panel of ["threads", "stream"])
     await eventually(async () => assert.ok((await pixelsOf(page, panel, colour)) > 1000, panel));
   await visitor.leave();
 });
 
-test("the other pages have the numbers of the JSON", async () => {
+test("the other pages match the JSON status", async () => {
   const visitor = await Visitor.of(browser);
   const [s, validate] = [await status(), await kind("validate")];
   const page = await visitor.open(`${root}groups`);
@@ -121,7 +121,7 @@ test("the other pages have the numbers of the JSON", async () => {
     s.workers.map((w) => w.name + w.address),
   );
   await visit(page, `${root}exceptions`);
-  await page.getByRole("heading", { name: `validate: ${validate.runs.failed} failures (6 tried again)` }).waitFor();
+  await page.getByRole("heading", { name: `validate: ${validate.runs.failed} failures (6 retried)` }).waitFor();
   await visit(page, `${root}info/kind/validate.html`);
   assert.match(
     await page.locator("tr.sum").innerText(),
@@ -132,15 +132,15 @@ test("the other pages have the numbers of the JSON", async () => {
   await visitor.leave();
 });
 
-test("counts, the search and the task stream lead to tasks", async () => {
+test("counts, search results and the task stream link to tasks", async () => {
   const visitor = await Visitor.of(browser);
   const page = await visitor.open(`${root}status`);
   await page.locator("#kinds").getByRole("link", { name: "6 erred" }).click();
-  await page.getByRole("heading", { name: "Tasks of validate in the state erred" }).waitFor();
+  await page.getByRole("heading", { name: "Tasks with prefix validate in state erred" }).waitFor();
   const key = await page.locator("td a").first().innerText();
   await page.getByRole("searchbox").fill(key);
   await page.keyboard.press("Enter");
-  await page.getByRole("heading", { name: "Attempts that failed" }).waitFor();
+  await page.getByRole("heading", { name: "Failed attempts" }).waitFor();
 
   await visit(page, `${root}tasks`);
   const note = page.locator("#stream .heading span");
@@ -164,9 +164,9 @@ test("counts, the search and the task stream lead to tasks", async () => {
 });
 
 for (const [name, options] of [
-  ["in the light", {}],
+  ["in light mode", {}],
   [
-    "in the dark on a phone",
+    "in dark mode on a phone",
     { colorScheme: "dark", viewport: { width: 375, height: 700 }, isMobile: true, hasTouch: true },
   ],
 ] as const) {
@@ -196,7 +196,7 @@ for (const [name, options] of [
   });
 }
 
-test("ten tabs are live at once", async () => {
+test("ten tabs receive updates concurrently", async () => {
   const visitor = await Visitor.of(browser);
   const pushed: Promise<unknown>[] = [];
   for (let i = 0; i < 10; i++) {
@@ -208,14 +208,14 @@ test("ten tabs are live at once", async () => {
   await visitor.leave();
 });
 
-test("the report opens offline with the same reasons, charts and tables", async () => {
+test("the report opens offline with the same bottlenecks, charts and tables", async () => {
   report.signal("SIGINT");
   await report.says(/report\.html\n/);
   const visitor = await Visitor.of(browser, { offline: true });
   const page = await visitor.open(`file://${join(machine.home, "report.html")}`);
   const features = await kind("features");
   assert.match(await page.locator("#reasons").innerText(), /orker 3 takes \d\.\d times as long as the others/);
-  assert.deepEqual((await rowsOf(page, "kinds")).map((r) => [r.Kind, r.Runs])[0], [
+  assert.deepEqual((await rowsOf(page, "kinds")).map((r) => [r["Task prefix"], r.Runs])[0], [
     "features",
     count(features.runs.count),
   ]);

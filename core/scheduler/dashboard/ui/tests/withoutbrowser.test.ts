@@ -20,7 +20,7 @@ function stream(first: number, total: number): TaskStream {
   };
 }
 
-test("numbers are written as the scheduler writes them", () => {
+test("number formats match the scheduler's", () => {
   assert.deepEqual([0, 0.00003249, 0.9996, 45.2, 59.7, 7300].map(duration), [
     "0s",
     "32µs",
@@ -32,7 +32,7 @@ test("numbers are written as the scheduler writes them", () => {
   assert.deepEqual([28, 1000, 64 << 20].map(bytes), ["28 B", "0.98 kiB", "64.00 MiB"]);
 });
 
-test("runs that were missed are asked for, and none is there twice", async () => {
+test("missed runs are fetched without duplicates", async () => {
   const buffer = new StreamBuffer(async () => stream(0, 12));
   const starts = () => buffer.runs.map((r) => r.compute[0]);
   await new Promise<void>((changed) => {
@@ -45,7 +45,7 @@ test("runs that were missed are asked for, and none is there twice", async () =>
   assert.deepEqual(starts(), [0, 1]);
 });
 
-test("runs that overlap have lanes of their own, and many workers fit", () => {
+test("overlapping runs get separate lanes, and many workers fit", () => {
   const { runs, workers } = layOut([run("w10", 1, 3), run("w10", 2, 4), run("w10", 3, 5), run("w9", 0, 9)], [], 400);
   assert.deepEqual(
     workers.map((w) => w.name),
@@ -56,12 +56,12 @@ test("runs that overlap have lanes of their own, and many workers fit", () => {
   assert.ok(layOut(many, [], 400).height < 400.1);
 });
 
-test("the stream begins with the latest job", () => {
+test("the stream initially shows the latest job", () => {
   assert.deepEqual(latestPeriod([run("a", 0, 5), run("a", 100, 110), run("a", 112, 120)], 900), [100, 120]);
   assert.deepEqual(latestPeriod([run("a", 0, 500)], 60), [440, 500]);
 });
 
-test("kinds stand below their inputs, also with a loop, and edges pass beside other kinds", () => {
+test("prefixes are placed below their dependencies despite cycles, and edges avoid other nodes", () => {
   const needs = { load: [], step: ["load", "update"], update: ["step"], save: ["update", "load", "gone"] };
   const { nodes, edges, loops } = layOutGraph(Object.entries(needs).map(([name, inputs]) => ({ name, inputs })));
   assert.deepEqual(
