@@ -92,6 +92,6 @@ def test_performance_report(client, tmp_path, options):
     text = path.read_text()
     assert text.lstrip().lower().startswith("<!doctype html") and text.rstrip().endswith("</html>")
     assert "client.map(slow" in text, "the calling code"
-    for title in ("Summary", "Task stream", "Workers", "Scheduler log", "Worker profile (compute)", "Bandwidth"):
-        assert title in text
+    for title in ("Summary", "Worker profile", "Scheduler profile", "Scheduler log", "Bandwidth"):
+        assert f"<h2>{title}</h2>" in text
     assert "slow" in text and "test_progress.py" in text, "the profile"

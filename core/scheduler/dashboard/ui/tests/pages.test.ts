@@ -128,7 +128,7 @@ test("the other pages match the JSON status", async () => {
     new RegExp(`^All\\s+${validate.runs.count}\\s+${validate.runs.failed}\\s`),
   );
   await page.getByRole("link", { name: "retry" }).click();
-  await page.getByText("Functions ran again 0 times").waitFor();
+  await page.getByText("Retried 0 times").waitFor();
   await visitor.leave();
 });
 
