@@ -22,7 +22,7 @@ the following:
 
     process.request(op: str, body: Any = None, run: int | None = None) -> Any
         Send a request to the worker from any thread and wait for the reply. The operations are listed under
-        "Requests of the program host" in CONTRACT.md; some, such as rejoin, take the ID of the run. An error
+        "Requests from the program host" in CONTRACT.md; some, such as rejoin, take the ID of the run. An error
         reply raises RuntimeError.
 
     process.secede() -> None
@@ -50,7 +50,7 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from .host import Process
@@ -62,6 +62,7 @@ def main() -> None:
     """Run tasks until the worker stops this process. Never returns."""
     # Remove these from the environment so that subprocesses of tasks do not inherit them.
     path, token = os.environ.pop("GDASK_PROGRAM_SOCKET"), os.environ.pop("GDASK_PROGRAM_TOKEN")
+    stream: Any  # an io.TextIOWrapper, which typeshed declares as TextIO
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(line_buffering=True)
     from . import localprogram

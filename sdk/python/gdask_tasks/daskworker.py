@@ -16,11 +16,11 @@ from concurrent.futures import TimeoutError as FutureTimeout
 from contextlib import suppress
 from inspect import isawaitable
 from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import distributed
 import msgpack
-from distributed.comm import get_address_host, get_address_host_port
+from distributed.comm.addressing import get_address_host, get_address_host_port
 from distributed.core import Server, Status
 from distributed.diagnostics.plugin import WorkerPlugin
 from distributed.proctitle import setproctitle
@@ -33,14 +33,18 @@ from gdask_tasks.startup import options_of
 from gdask_tasks.transitions import Transitions, wants_transitions
 from gdask_tasks.views import Data, ExecutorThreads, FreeResources, Running, TaskStates, Transformed
 
+if TYPE_CHECKING:
+    from gdask_tasks.host import Process
+
 METRICS_INTERVAL = 1000  # milliseconds
 
 
-def start_worker(process: Any, preload: list[str], preload_argv: list[Any]) -> Worker:
+def start_worker(process: Process, preload: list[str], preload_argv: list[Any]) -> Worker:
     """Create and start a Worker on the event loop that runs coroutine tasks."""
 
     async def start() -> Worker:
-        return await Worker(process, preload, preload_argv)
+        worker: Worker = await Worker(process, preload, preload_argv)
+        return worker
 
     return asyncio.run_coroutine_threadsafe(start(), process.event_loop()).result()
 
@@ -51,11 +55,12 @@ class Worker(distributed.Worker):
     ending = False
     follows_tasks = False  # a plugin subscribes to task transitions
 
-    def __init__(self, process: Any, preload: list[str], preload_argv: list[Any]) -> None:
+    def __init__(self, process: Process, preload: list[str], preload_argv: list[Any]) -> None:
         self.process = process
         worker = process.request("identity")
         directory = process.welcome["local_directory"]
-        IOLoop.current().profile = deque()  # keeps Dask from starting a thread to profile the event loop
+        loop: Any = IOLoop.current()
+        loop.profile = deque()  # keeps Dask from starting a thread to profile the event loop
         super().__init__(
             process.welcome["scheduler"], name=process.welcome["name"], nthreads=process.welcome["threads"],
             contact_address=process.welcome["worker"], data={}, memory_limit=worker["memory_limit"], nanny=worker["nanny"] or None,
@@ -72,8 +77,11 @@ class Worker(distributed.Worker):
         process = self.process
         self.memory_manager.data = self.state.data = Data(process, self.connection_args, self.transitions.ending)
         this: Any = self  # the views do not match the types of Dask's attributes
-        this.active_threads = ChainMap(process.actor_calls, Transformed(process.running, lambda thread, run: run.key))
-        this.state.tasks = ChainMap({}, TaskStates(process, self.transitions.tasks))
+        # The views are read-only, which is safe because a ChainMap writes only to its first mapping.
+        running: Any = Transformed(process.running, lambda thread, run: run.key)
+        tasks: Any = TaskStates(process, self.transitions.tasks)
+        this.active_threads = ChainMap(process.actor_calls, running)
+        this.state.tasks = ChainMap({}, tasks)
         this.state.available_resources = FreeResources(process, self.state.total_resources)
         this.executor._threads = ExecutorThreads(process)
         this.state.actors = process.actors
@@ -105,7 +113,7 @@ class Worker(distributed.Worker):
 
     def wait_for(self, coroutine: Coroutine[Any, Any, Any], timeout: float | None = None) -> Any:
         """Run a coroutine on the event loop and return its result. Do not call this from the event loop."""
-        return asyncio.run_coroutine_threadsafe(coroutine, self.loop.asyncio_loop).result(timeout)
+        return asyncio.run_coroutine_threadsafe(coroutine, self.loop.asyncio_loop).result(timeout)  # type: ignore[attr-defined]
 
     @property
     def port(self) -> int:
@@ -204,11 +212,11 @@ class Worker(distributed.Worker):
             self.transitions.tasks.clear()
             self.process.request("change-worker", {"transitions": follows})
 
-    async def close(self, *args: Any, nanny: bool = True, reason: str = "worker-close", **kwargs: Any) -> str | None:
+    async def close(self, *args: Any, nanny: bool = True, reason: str = "worker-close", **kwargs: Any) -> str | None:  # type: ignore[override]
         """Shut down the Go worker, which in turn stops this process."""
         with suppress(OSError):  # the worker may exit before it replies
             if nanny and self.nanny:
-                await self.rpc(self.nanny).close_gracefully(reason=reason)
+                await self.rpc(self.nanny).close_gracefully(reason=reason)  # type: ignore[arg-type]  # an address, despite Dask's annotation
             await self.rpc(self.address).terminate(reason=reason)
         return "OK"
 

@@ -13,9 +13,9 @@ import queue
 import sys
 import threading
 import time
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-import dask
+from dask.base import annotate
 from dask.utils import typename
 from distributed.sizeof import safe_sizeof
 
@@ -31,6 +31,9 @@ from .profiles import Profile, call_stacks
 from .runs import Run, TaskThread
 from .values import Actors, Values
 
+if TYPE_CHECKING:
+    from .contract import Answer, Request, RunSpec, ToHost, Welcome
+
 LOST_PATIENCE = 2.0  # seconds to let running tasks finish after the worker exits
 
 FORWARDED = ("forward", "plugin-add", "plugin-remove")  # requests whose body is a Dask protocol message
@@ -43,13 +46,13 @@ class Process:
 
     def __init__(self, path: str, token: str, program: LocalProgram | None = None) -> None:
         self.path, self.token, self.program = path, token, program
-        self.welcome: dict[str, Any] = {}
+        self.welcome: Welcome = {}
         self.values = Values()
         self.actors = Actors(self.values)
         self.shares_memory = False  # the worker can read this process's shared memory
         self.running: dict[int, Run] = {}  # by thread ID
         self.cancelled: dict[int, str] = {}  # cancellation causes of runs that have not started
-        self.groups: queue.SimpleQueue = queue.SimpleQueue()  # batches of several runs; see watch_groups
+        self.groups: queue.SimpleQueue[tuple[TaskThread, int, float]] = queue.SimpleQueue()  # batches of several runs; see watch_groups
         self.actor_calls: dict[int, str] = {}  # names of running actor methods, by thread ID
         self.trimmer = memory.Trimmer()
         self.status = "running"  # status of the Go worker
@@ -62,7 +65,7 @@ class Process:
         }
         self.own_handles = itertools.count(1 << 62)  # far above any handle that the worker assigns
         self.request_ids = itertools.count(1)
-        self.answers: dict[int, concurrent.futures.Future] = {}
+        self.answers: dict[int, concurrent.futures.Future[Any]] = {}
         self.loop_lock = threading.Lock()
         self.loop: asyncio.AbstractEventLoop | None = None
 
@@ -79,7 +82,7 @@ class Process:
         number = next(self.request_ids)
         answer = self.answers[number] = concurrent.futures.Future()
         message = messages.Message()
-        request = {"id": number, "op": op, "body": body if body is None or type(body) in (dict, list) else message.value(body)}
+        request: Request = {"id": number, "op": op, "body": body if body is None or type(body) in (dict, list) else message.value(body)}
         if run is not None:
             request["run"] = run
         self.control.send_encoded(message.pack({"request": request}))
@@ -122,7 +125,7 @@ class Process:
             pass  # the worker was killed
         self.stop(LOST_PATIENCE)
 
-    def start(self, welcome: dict) -> None:
+    def start(self, welcome: Welcome) -> None:
         self.welcome = welcome
         self.shares_memory = self.control.shares_memory = AVAILABLE and welcome.get("shared_memory", False)
         if self.program:
@@ -139,7 +142,7 @@ class Process:
         memory.tune()
         self.add_threads(welcome["connections"])
 
-    def connect(self, hello: dict) -> messages.Connection:
+    def connect(self, hello: dict[str, Any]) -> messages.Connection:
         connection = messages.Connection(self.path)
         connection.send({"hello": {"token": self.token, "shared_memory": AVAILABLE, "large_values": True, **hello}})
         connection.shares_memory = self.shares_memory
@@ -149,7 +152,7 @@ class Process:
         for _ in range(count):
             start_thread(TaskThread(self).serve)
 
-    def handle(self, connection: messages.Connection, message: dict) -> None:
+    def handle(self, connection: messages.Connection, message: ToHost) -> None:
         """Handle the message fields that are valid on any connection."""
         for handle in message.get("release") or ():
             self.values.release(handle)
@@ -164,7 +167,7 @@ class Process:
         if message.get("connect"):
             self.add_threads(message["connect"])
         if request := message.get("request"):
-            arguments = request, message["frames"], message.get("files_lost")
+            arguments = request, message["frames"], message.get("files_lost", False)
             if request["id"]:
                 start_thread(self.answer, *arguments)
             else:  # one-way request: handle it before the next message
@@ -174,14 +177,14 @@ class Process:
         if message.get("stop"):
             start_thread(self.stop, message["stop"]["patience"])  # shutdown may send requests to the worker
 
-    def receive_answer(self, answer: dict) -> None:
+    def receive_answer(self, answer: Answer) -> None:
         future = self.answers.pop(answer["id"], None)
         if future is not None and answer.get("error"):
             future.set_exception(RuntimeError(answer["error"]))
         elif future is not None:
             future.set_result(answer.get("body"))
 
-    def answer(self, request: dict, frames: list, files_lost: bool) -> None:
+    def answer(self, request: Request, frames: list[Any], files_lost: bool) -> None:
         """Handle a request from the worker. Some are slow, so those that expect a reply get their own thread."""
         message = messages.Message()
         try:
@@ -199,7 +202,7 @@ class Process:
         if request["id"]:
             self.control.send_encoded(message)
 
-    def answer_forwarded(self, message: messages.Message, request: dict, frames: list) -> Any:
+    def answer_forwarded(self, message: messages.Message, request: Request, frames: list[Any]) -> Any:
         """Return the reply to a Dask protocol message, either as frames or as a map that the worker can read."""
         place = request["body"][messages.SERIALIZED]
         answer = taskworker.forward(self, frames[place + 1 :])
@@ -230,7 +233,7 @@ class Process:
 
     # Values
 
-    def keep_inputs(self, runs: tuple, frames: list) -> None:
+    def keep_inputs(self, runs: tuple[RunSpec, ...], frames: list[Any]) -> None:
         """Store the inputs of a batch up front, because later runs need them even if the first never starts."""
         for run in runs:
             for i in run.get("inputs") or ():
@@ -255,7 +258,7 @@ class Process:
         value = self.values.get_handle(handle)
         return taskworker.actor(self, self.values.keys_of[handle], value) if handle in self.values.actors else value
 
-    def encode_values(self, get: dict) -> messages.Message:
+    def encode_values(self, get: ToHost) -> messages.Message:
         """Return the reply to a request for values."""
         context = {"sender": {"address": self.welcome["worker"]}, "recipient": {"address": get.get("recipient")}}
         message = messages.Message(get.get("serializers"), context)
@@ -282,7 +285,7 @@ class Process:
             inputs[i["key"]] = self.input_of(handle) if handle else messages.load_value(i.get("value"), run._frames)
         annotations = run.annotations if run._message.get("annotations") else None
         if annotations and "span" in annotations:  # tasks submitted by this one join its span
-            with dask.annotate(span=annotations["span"]):
+            with annotate(span=annotations["span"]):
                 return self.execute(task, inputs, annotations)
         return self.execute(task, inputs, annotations)
 

@@ -12,11 +12,13 @@ import logging
 import os
 import pickle
 import sys
-from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from gdask_program.logs import WorkerFormat
+
+if TYPE_CHECKING:
+    from .contract import Welcome
 
 VARIABLE = "GDASK_PYTHON_WORKER_PROGRAM"
 
@@ -77,7 +79,7 @@ class LocalProgram:
         for pickled in self.described["config"]:
             dask.config.update(dask.config.config, pickle.loads(base64.b64decode(pickled)))
 
-    def started(self, welcome: Mapping[str, Any]) -> None:
+    def started(self, welcome: Welcome) -> None:
         """Route Dask's logs to the worker, and report this process to the program. Other loggers are left alone."""
         handler = logging.StreamHandler(self.log)
         handler.setFormatter(WorkerFormat())

@@ -9,7 +9,7 @@ from __future__ import annotations
 import pickle
 import threading
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgpack
 from distributed.protocol.compression import decompress
@@ -19,6 +19,11 @@ from gdask_program import frames
 from gdask_program.values import Framed
 
 from .serializing import as_bytes, frames_of, move
+
+if TYPE_CHECKING:
+    from gdask_program.values import MessageEncoder
+
+    from .contract import ToHost
 
 SERIALIZED, PICKLED = "__Serialized__", "__Pickled__"
 
@@ -35,12 +40,12 @@ decoding = threading.RLock()
 class Message:
     """A message to the worker: the encoded frame 0, followed by payload frames."""
 
-    def __init__(self, serializers: tuple[str, ...] | None = None, context: dict | None = None) -> None:
+    def __init__(self, serializers: tuple[str, ...] | None = None, context: dict[str, Any] | None = None) -> None:
         self.serializers, self.context = serializers, context  # passed to Dask's serialize
         self.out = b""
-        self.frames: list = []
+        self.frames: list[Any] = []
 
-    def pack(self, fields: dict) -> Message:
+    def pack(self, fields: dict[str, Any]) -> Message:
         self.out = msgpack.packb(fields, use_bin_type=True, unicode_errors="surrogatepass")
         return self
 
@@ -59,7 +64,7 @@ class Message:
             replace(value)
         return self.framed(header, parts)
 
-    def framed(self, header: dict, parts: list) -> dict:
+    def framed(self, header: dict[str, Any], parts: list[Any]) -> dict[str, int]:
         header["num-sub-frames"] = len(parts)
         header.setdefault("compression", [None] * len(parts))
         place = 1 + len(self.frames)
@@ -72,7 +77,7 @@ def is_plain(value: Any) -> bool:
     """Return whether a value is sent as plain msgpack, which programs in any language can read."""
     kind = type(value)
     if kind is int:
-        return -1 << 63 <= value < 1 << 63
+        return -1 << 63 <= value < 1 << 63  # type: ignore[no-any-return]  # mypy does not narrow value through kind
     if kind is str:
         return len(value) <= LONGEST_PLAIN and value.isascii()
     return kind in PLAIN and (kind is not bytes or len(value) <= LONGEST_PLAIN)
@@ -88,12 +93,16 @@ class Connection(frames.Connection):
 
     maps_privately = True  # Dask tasks may modify their inputs
 
-    def receive(self) -> dict | None:
+    if TYPE_CHECKING:  # the base class uses only `out` and `frames`, which a Message also has
+
+        def send_encoded(self, e: MessageEncoder | Message) -> None: ...
+
+    def receive(self) -> ToHost | None:  # type: ignore[override]  # a TypedDict is not a subtype of dict
         """Return the next message, or None at EOF. Its placeholders refer to the frames in its "frames" field."""
         parts = self.receive_frames()
         if parts is None:
             return None
-        message = unpack(parts[0])
+        message: ToHost = unpack(parts[0])
         message["frames"] = parts
         if len(parts) > 1 and any(part is None for part in parts):
             message["files_lost"] = True
@@ -103,14 +112,14 @@ class Connection(frames.Connection):
 class Arrived:
     """A received value that is not decoded until a task needs it."""
 
-    def __init__(self, value: Any, parts: list) -> None:
+    def __init__(self, value: Any, parts: list[Any]) -> None:
         self.value, self.parts = value, parts
 
     def load(self) -> Any:
         return load_value(self.value, self.parts)
 
 
-def load_value(value: Any, parts: list) -> Any:
+def load_value(value: Any, parts: list[Any]) -> Any:
     """Return a value from a message, with its placeholders replaced by the decoded frames."""
     kind = type(value)
     if kind is tuple:  # a list; real tuples are sent in frames
@@ -126,7 +135,7 @@ def load_value(value: Any, parts: list) -> Any:
     return {key: load_value(item, parts) for key, item in value.items()}
 
 
-def load_serialized(parts: list, place: int) -> Any:
+def load_serialized(parts: list[Any], place: int) -> Any:
     header = msgpack.unpackb(parts[place], object_hook=msgpack_decode_default, use_list=False, strict_map_key=False)
     own = parts[place + 1 : place + 1 + header["num-sub-frames"]]
     if header.get("serializer") == "gdask":  # produced by a program's function
@@ -140,7 +149,7 @@ def load_serialized(parts: list, place: int) -> Any:
         return merge_and_deserialize(header, own)
 
 
-def load_pickled(parts: list, place: int) -> Any:
+def load_pickled(parts: list[Any], place: int) -> Any:
     """Unpickle an object, such as a task, that a Dask scheduler or client pickled."""
     header = msgpack.unpackb(parts[place])
     count = header["num-sub-frames"]

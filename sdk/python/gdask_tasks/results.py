@@ -16,7 +16,7 @@ from dask.utils import typename
 from distributed.core import error_message
 from distributed.exceptions import Reschedule
 from distributed.protocol import pickle as dask_pickle
-from distributed.protocol import serialize
+from distributed.protocol.serialize import serialize
 from distributed.sizeof import safe_sizeof
 from distributed.spill import PickleError
 
@@ -27,6 +27,9 @@ from gdask_worker.smallresults import is_plain as pickles_wholly
 from . import messages
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from .contract import Failure, Result
     from .runs import Run
 
 _classes: dict[type, tuple[str, bytes]] = {}  # cached names and pickles of result types
@@ -47,11 +50,11 @@ def class_of(value: Any) -> tuple[str, bytes]:
     return found
 
 
-def describe(run: Run, value: Any, start: int, memory_target: float) -> dict:
+def describe(run: Run, value: Any, start: int, memory_target: float) -> Result:
     """Return the result of a successful run. The value is either included or marked as kept in this process."""
     stop = time.time_ns()
     name, pickled_class = class_of(value)
-    result = {"run": run.id, "type": name, "class": pickled_class, "start": start, "stop": stop, "nbytes": safe_sizeof(value)}
+    result: Result = {"run": run.id, "type": name, "class": pickled_class, "start": start, "stop": stop, "nbytes": safe_sizeof(value)}
     result["thread"] = threading.get_ident()
     if run.is_actor:
         result["kept"] = True
@@ -78,7 +81,7 @@ def check_spillable(key: Any, value: Any) -> None:
 OWN_FILES = (os.path.dirname(__file__) + os.sep, os.path.join("dask", "_task_spec"))
 
 
-def of_task(stack: list, file_of: Any) -> list:
+def of_task(stack: list[Any], file_of: Callable[[Any], str]) -> list[Any]:
     """Trim a stack, ordered outermost call first, so that it starts at the task's function.
 
     If the function is not written in Python, return the frame that calls it.
@@ -96,9 +99,9 @@ def is_internal(file: str) -> bool:
     return file.startswith(OWN_FILES[0]) or OWN_FILES[1] in file
 
 
-def describe_error(run: int, error: BaseException, start: int) -> dict:
+def describe_error(run: int, error: BaseException, start: int) -> Result:
     """Return the result of a run that raised an exception. Must be called from the except block."""
-    result: dict = {"run": run, "start": start, "stop": time.time_ns()}
+    result: Result = {"run": run, "start": start, "stop": time.time_ns()}
     if isinstance(error, Reschedule):
         return {**result, "outcome": "reschedule"}
     if isinstance(error, (SystemExit, KeyboardInterrupt)):  # re-raising these would exit the client
@@ -107,7 +110,7 @@ def describe_error(run: int, error: BaseException, start: int) -> dict:
     traceback = error.__traceback__
     while traceback is not None and is_internal(traceback.tb_frame.f_code.co_filename):
         traceback = traceback.tb_next
-    failure = {"text": message["exception_text"], "exception": message["exception"].data, "errors": errors_for_go(error)}
+    failure: Failure = {"text": message["exception_text"], "exception": message["exception"].data, "errors": errors_for_go(error)}
     try:
         if len(pickled := dask_pickle.dumps(traceback)) <= dask.config.get("distributed.admin.max-error-length"):
             failure["pickled_traceback"] = pickled

@@ -17,6 +17,7 @@ from . import messages, results, taskworker
 from .progressfile import ProgressFile
 
 if TYPE_CHECKING:
+    from .contract import Result, RunSpec
     from .host import Process
 
 SHORT = 0.002  # maximum seconds that a task may take for others to be queued behind it
@@ -35,7 +36,7 @@ class Run:
 
     __slots__ = ("id", "key", "start", "seceded", "thread", "_message", "_frames")
 
-    def __init__(self, message: dict, frames: list, thread: TaskThread) -> None:
+    def __init__(self, message: RunSpec, frames: list[Any], thread: TaskThread) -> None:
         self.id, self.key, self.thread = message["id"], message["key"], thread
         self.start = 0.0  # Unix time
         self.seceded = False
@@ -46,11 +47,11 @@ class Run:
         return bool(self._message.get("actor"))
 
     @property
-    def priority(self) -> list:
+    def priority(self) -> list[Any]:  # floats, although Dask annotates priorities as ints
         return list(self._message.get("priority") or ())
 
     @property
-    def annotations(self) -> dict:
+    def annotations(self) -> dict[str, Any]:
         return messages.load_value(self._message.get("annotations"), self._frames) or {}
 
 
@@ -60,7 +61,7 @@ class TaskThread:
     def __init__(self, process: Process) -> None:
         self.process = process
         self.group = 0  # sequence number of the current batch
-        self.waiting: deque = deque()  # runs in the batch that have not started
+        self.waiting: deque[RunSpec] = deque()  # runs in the batch that have not started
         self.results: deque[bytes] = deque()  # encoded results not yet sent
         self.at_once = False  # send each result immediately instead of batching
         self.sending = threading.Lock()
@@ -120,7 +121,7 @@ class TaskThread:
             if ready:
                 self.send(ready)
 
-    def run_all(self, runs: tuple, frames: list) -> None:
+    def run_all(self, runs: tuple[RunSpec, ...], frames: list[Any]) -> None:
         self.group += 1
         self.at_once = False
         self.progress.clear_results()
@@ -145,7 +146,7 @@ class TaskThread:
                 self.flush()
         self.flush()
 
-    def note_duration(self, kind: Any, result: dict) -> None:
+    def note_duration(self, kind: Any, result: Result) -> None:
         if "stop" not in result:
             return
         if result["stop"] - result["start"] > SHORT * 1e9:
@@ -167,10 +168,10 @@ class TaskThread:
                 break
         self.flush()
 
-    def result_of(self, run: Run) -> dict:
+    def result_of(self, run: Run) -> Result:
         """Run a task and return its result."""
         process = self.process
-        if process.cancelled and process.cancelled.pop(run.id, None) or not self.progress.begin(run.id, run.key):
+        if process.cancelled and process.cancelled.pop(run.id, "") or not self.progress.begin(run.id, run.key):
             return {"run": run.id, "outcome": "not-begun"}
         start = time.time_ns()
         run.start = start / 1e9

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import threading
 from contextlib import nullcontext
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from gdask_tasks.host import Process
 
 
 class ThreadState(threading.local):
@@ -13,7 +16,7 @@ class ThreadState(threading.local):
     Threads of Dask's executors set `executor` themselves. In task threads, it is a Slots.
     """
 
-    def __init__(self, process: Any) -> None:
+    def __init__(self, process: Process) -> None:
         self.slots = Slots(process)
 
     def __getattr__(self, name: str) -> Any:
@@ -25,14 +28,16 @@ class ThreadState(threading.local):
 class Slots:
     """The Go worker's threads, exposed through the executor internals that `secede` and `rejoin` use."""
 
-    def __init__(self, process: Any) -> None:
+    def __init__(self, process: Process) -> None:
         self.process = process
         self._threads = self._rejoin_list = self
         self._rejoin_lock = nullcontext()
 
     def remove(self, thread: threading.Thread) -> None:
         """Secede, so that the worker can run another task."""
-        if self.process.current_run().seceded:
+        run = self.process.current_run()
+        assert run is not None  # ThreadState returns the Slots only during a run
+        if run.seceded:
             raise KeyError(thread)  # signals to Dask that the task already seceded
         self.process.secede()
 
@@ -42,6 +47,7 @@ class Slots:
     def append(self, waiting: tuple[threading.Thread, threading.Event]) -> None:
         """Rejoin as soon as the worker has a free thread."""
         run = self.process.current_run()
+        assert run is not None
         if run.seceded:
             self.process.request("rejoin", run=run.id)
             run.seceded = False

@@ -20,10 +20,12 @@ MOVABLE = ("numpy.ndarray", "pandas.DataFrame", "pandas.Series")  # plus Arrow d
 
 # The header and frames of Arrow data that was moved to shared memory, keyed by id. The
 # data is immutable, and serializing it again would copy it.
-_streams: dict[int, tuple[dict, list]] = {}
+_streams: dict[int, tuple[dict[str, Any], list[Any]]] = {}
 
 
-def frames_of(value: Any, exact: bool, serializers: tuple[str, ...] | None, context: dict | None) -> tuple[dict, list]:
+def frames_of(
+    value: Any, exact: bool, serializers: tuple[str, ...] | None, context: dict[str, Any] | None
+) -> tuple[dict[str, Any], list[Any]]:
     """Serialize a value to a header and frames that Dask can read, as can Go if it supports the type.
 
     If `exact` is false, a value that cannot be serialized is replaced by one that raises an error
@@ -46,7 +48,7 @@ def as_bytes(part: Any) -> memoryview:
     return view.cast("B") if view.c_contiguous else memoryview(view.tobytes("A"))
 
 
-def has_pickled_arrow(header: dict, parts: list) -> bool:
+def has_pickled_arrow(header: dict[str, Any], parts: list[Any]) -> bool:
     if not header.get("is-collection"):
         return header.get("serializer") == "pickle" and tables.has_arrow(parts[0])
     start = 0
@@ -57,7 +59,7 @@ def has_pickled_arrow(header: dict, parts: list) -> bool:
     return False
 
 
-def move(value: Any, header: dict, parts: list) -> tuple[Any, list]:
+def move(value: Any, header: dict[str, Any], parts: list[Any]) -> tuple[Any, list[Any]]:
     """Move a value's large frames to shared memory, if that saves memory. Return the value and its frames."""
     large = [i for i, part in enumerate(parts) if len(part) >= sharedmemory.SMALLEST]
     if not large or not (type_name(value) in MOVABLE or tables.is_arrow(value)):

@@ -5,13 +5,13 @@ from __future__ import annotations
 import functools
 from typing import Any
 
+from dask.sizeof import sizeof
 from distributed.shuffle._arrow import _INPUT_PARTITION_ID_COLUMN as INPUT_COLUMN
 from distributed.shuffle._arrow import concat_tables, convert_shards, serialize_table
 from distributed.shuffle._core import ShuffleRun
 from distributed.shuffle._exceptions import DataUnavailable
 from distributed.shuffle._rechunk import ArrayRechunkRun
 from distributed.shuffle._shuffle import DataFrameShuffleRun
-from distributed.sizeof import sizeof
 
 BATCH = 4 << 20  # bytes of shards to send in one batch
 SMALL_OUTPUT = 16 << 20  # size in bytes below which an output may be copied temporarily

@@ -6,9 +6,12 @@ shuffle.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from distributed.shuffle._worker_plugin import ShuffleWorkerPlugin, _ShuffleRunManager
+
+if TYPE_CHECKING:
+    from gdask_tasks.daskworker import Worker
 
 try:
     from gdask_tasks.shards import speed_up
@@ -24,6 +27,8 @@ BUFFER_SHARE = 16  # each buffer may use at most 1/BUFFER_SHARE of the memory li
 
 class ShufflePlugin(ShuffleWorkerPlugin):
     """Dask's shuffle plugin, adapted for a process that receives scheduler messages indirectly."""
+
+    worker: Worker
 
     def setup(self, worker: Any) -> None:
         super().setup(worker)

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import dask.config
 import distributed.worker
@@ -14,8 +13,12 @@ from distributed.core import error_message
 import gdask_token
 from gdask_worker.options import NUMBERED, StartRequest
 
+if TYPE_CHECKING:
+    from gdask_tasks.contract import Welcome
+    from gdask_tasks.taskworker import LazyWorker
 
-def start(worker: Any, preload: list[str], preload_argv: list[Any]) -> dict[str, Any]:
+
+def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> dict[str, Any]:
     """Run the preloads and return the data that the worker registers with."""
     welcome = worker.process.welcome
     if os.environ.pop(NUMBERED, "") and welcome["name"].isdecimal():
@@ -30,10 +33,10 @@ def start(worker: Any, preload: list[str], preload_argv: list[Any]) -> dict[str,
             answer |= worker.get().registration()
         except Exception as e:
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
-    versions = distributed.worker.get_versions()  # looked up the same way as in Dask workers
+    versions = distributed.worker.get_versions()  # type: ignore[attr-defined]  # looked up the same way as in Dask workers
     return answer | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
 
 
-def options_of(welcome: Mapping[str, Any]) -> StartRequest:
+def options_of(welcome: Welcome) -> StartRequest:
     """Return the options that hold the worker's certificates and token."""
     return StartRequest(options={"security": json.loads(welcome.get("security") or "{}")})

@@ -24,13 +24,16 @@ from gdask_tasks.seceding import ThreadState
 from gdask_worker import changes
 
 if TYPE_CHECKING:
+    from gdask_tasks.contract import Result
     from gdask_tasks.daskworker import Worker
+    from gdask_tasks.host import Process
+    from gdask_tasks.runs import Run
 
 
 class LazyWorker:
     """Holds this process's distributed.Worker, and creates it on first use."""
 
-    def __init__(self, process: Any) -> None:
+    def __init__(self, process: Process) -> None:
         self.process = process
         self.lock = threading.Lock()
         self.made: Worker | None = None
@@ -88,7 +91,7 @@ _in_task: ContextVar[bool] = ContextVar("_in_task", default=False)  # propagates
 _worker: LazyWorker
 
 
-def started(process: Any) -> None:
+def started(process: Process) -> None:
     """Set up Dask to run tasks in this process. Called once, before the first task."""
     global _worker
     changes.apply()
@@ -98,13 +101,13 @@ def started(process: Any) -> None:
     threadpoolexecutor.thread_state = ThreadState(process)
 
 
-def stop(process: Any, timeout: float) -> None:
+def stop(process: Process, timeout: float) -> None:
     """Tear down plugins and the client used by tasks. Called before the process exits."""
     if _worker.made is not None:
         _worker.made.end(timeout)
 
 
-def begin(process: Any, run: Any) -> None:
+def begin(process: Process, run: Run) -> None:
     """Prepare the calling thread for a task."""
     thread_state.key, thread_state.start_time, thread_state.execution_state = run.key, run.start, _execution_state
     _in_task.set(True)
@@ -112,13 +115,13 @@ def begin(process: Any, run: Any) -> None:
         _worker.made.transitions.await_beginning(run)
 
 
-def end(process: Any, run: Any) -> None:
+def end(process: Process, run: Run) -> None:
     """Undo the effects of `begin`."""
     _in_task.set(False)
     del thread_state.key, thread_state.start_time, thread_state.execution_state
 
 
-def finished(run: Any, result: dict[str, Any], outcome: Any) -> None:
+def finished(run: Run, result: Result, outcome: Any) -> None:
     """Report a task's value or exception to subscribed plugins, and add their metadata to the result."""
     worker = _worker.made
     if worker is not None and worker.follows_tasks and (metadata := worker.wait_for(worker.transitions.end(run, result, outcome))):
@@ -136,21 +139,21 @@ def execute(executor: str, task: Any, inputs: dict[Any, Any]) -> Any:
     return _worker.get().execute_in(executor, thread_state.key, task, inputs)
 
 
-def forward(process: Any, frames: list[bytes]) -> list[bytes]:
+def forward(process: Process, frames: list[bytes]) -> list[bytes]:
     """Handle a forwarded Dask protocol message."""
     from gdask_tasks.forwarding import answer
 
     return answer(_worker, frames)
 
 
-def actor(process: Any, key: Any, value: Any) -> Any:
+def actor(process: Process, key: Any, value: Any) -> Any:
     """Return the Dask Actor proxy through which other tasks and clients call an actor's methods."""
     from distributed.actor import Actor
 
     return Actor(type(value), process.welcome["worker"], key, _worker.get())
 
 
-def transitions(process: Any, transitions: list[Any]) -> None:
+def transitions(process: Process, transitions: list[Any]) -> None:
     """Pass the worker's task transitions to user plugins."""
     if _worker.made is not None:
         _worker.made.loop.add_callback(_worker.made.transitions.tell, transitions)

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from distributed.diagnostics.plugin import WorkerPlugin
-from distributed.protocol import to_serialize
+from distributed.protocol.serialize import to_serialize
 from distributed.worker import logger
 from distributed.worker_state_machine import TaskState
 
 from gdask_tasks.views import state_of
+
+if TYPE_CHECKING:
+    from gdask_tasks.contract import Result
+    from gdask_tasks.runs import Run
 
 PATIENCE = 1.0  # Seconds that a task waits for its transition to executing. A task that started before the plugin was added never gets one.
 
@@ -36,12 +40,12 @@ class Transitions:
         self.ending: dict[Any, Any] = {}  # results not yet reported to the Go worker
         self.told = threading.Condition()
 
-    def await_beginning(self, run: Any) -> None:
+    def await_beginning(self, run: Run) -> None:
         """Block the task's thread until plugins have seen the task start."""
         with self.told:
             self.told.wait_for(lambda: run.key in self.tasks and self.tasks[run.key].state in RUNNING, PATIENCE)
 
-    async def end(self, run: Any, result: dict[str, Any], outcome: Any) -> dict[Any, Any]:
+    async def end(self, run: Run, result: Result, outcome: Any) -> dict[Any, Any]:
         """Notify plugins that a task finished or failed, and return its metadata."""
         task = self.tasks.setdefault(run.key, state_of(run))
         task.annotations, task.priority = dict(run.annotations), tuple(run.priority)

@@ -8,7 +8,7 @@ from typing import Any
 from . import messages
 
 
-class Values(Mapping):
+class Values(Mapping[Any, Any]):
     """The values held in this process, by task key."""
 
     def __init__(self) -> None:
@@ -42,14 +42,14 @@ class Values(Mapping):
     def __getitem__(self, key: Any) -> Any:
         return self.get_handle(self.handles[key])
 
-    def __iter__(self) -> Iterator:
+    def __iter__(self) -> Iterator[Any]:
         return iter(list(self.handles))
 
     def __len__(self) -> int:
         return len(self.handles)
 
 
-class Actors(Mapping):
+class Actors(Mapping[Any, Any]):
     """A view of the values that are actors."""
 
     def __init__(self, values: Values) -> None:
@@ -60,7 +60,7 @@ class Actors(Mapping):
             raise KeyError(key)
         return self.values_here[key]
 
-    def __iter__(self) -> Iterator:
+    def __iter__(self) -> Iterator[Any]:
         return iter([self.values_here.keys_of[handle] for handle in list(self.values_here.actors)])
 
     def __len__(self) -> int:

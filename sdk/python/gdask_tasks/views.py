@@ -8,14 +8,18 @@ from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Set
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from distributed.core import ConnectionPool
 from distributed.worker import get_data_from_worker
 from distributed.worker_state_machine import TaskState
 
+if TYPE_CHECKING:
+    from gdask_tasks.host import Process
+    from gdask_tasks.runs import Run
 
-def rows_of(process: Any, key: Any) -> list[Any]:
+
+def rows_of(process: Process, key: Any) -> list[Any]:
     """Return the Go worker's (key, state, size, priority, resources) row for a task, in a list that may be empty."""
     try:
         return list(process.request("tasks", {"key": key}))
@@ -42,7 +46,7 @@ class Transformed(Mapping[Any, Any]):
 class Data(MutableMapping[Any, Any]):
     """All of the worker's results, whether they are in this process or elsewhere, such as on disk."""
 
-    def __init__(self, process: Any, connection_args: dict[str, Any], ending: dict[Any, Any]) -> None:
+    def __init__(self, process: Process, connection_args: dict[str, Any], ending: dict[Any, Any]) -> None:
         self.process, self.connection_args = process, connection_args
         self.set_here = ChainMap({}, ending)  # set by user code, or results being reported to plugins
 
@@ -85,7 +89,7 @@ class Data(MutableMapping[Any, Any]):
         return len(list(iter(self)))
 
 
-def state_of(run: Any) -> TaskState:
+def state_of(run: Run) -> TaskState:
     """Return the Dask TaskState for a running task."""
     return TaskState(
         run.key, state="long-running" if run.seceded else "executing", priority=tuple(run.priority), annotations=dict(run.annotations),
@@ -96,7 +100,7 @@ def state_of(run: Any) -> TaskState:
 class TaskStates(Mapping[Any, TaskState]):
     """The worker's tasks. Tasks that plugins follow are in the state last reported to the plugins."""
 
-    def __init__(self, process: Any, followed: Mapping[Any, TaskState]) -> None:
+    def __init__(self, process: Process, followed: Mapping[Any, TaskState]) -> None:
         self.process, self.followed = process, followed
 
     def __getitem__(self, key: Any) -> TaskState:
@@ -126,7 +130,7 @@ class TaskStates(Mapping[Any, TaskState]):
 class Running(Set[TaskState]):
     """The set of executing tasks, or of seceded tasks."""
 
-    def __init__(self, process: Any, seceded: bool) -> None:
+    def __init__(self, process: Process, seceded: bool) -> None:
         self.process, self.seceded = process, seceded
 
     def __iter__(self) -> Iterator[TaskState]:
@@ -146,7 +150,7 @@ class Running(Set[TaskState]):
 class ExecutorThreads(set[threading.Thread]):
     """The threads of Dask's default executor. Task threads count as members until they secede."""
 
-    def __init__(self, process: Any) -> None:
+    def __init__(self, process: Process) -> None:
         super().__init__()
         self.process = process
 
@@ -158,7 +162,7 @@ class ExecutorThreads(set[threading.Thread]):
 class FreeResources(Mapping[str, float]):
     """The amount of each worker resource that is not in use by a task."""
 
-    def __init__(self, process: Any, total: Mapping[str, float]) -> None:
+    def __init__(self, process: Process, total: Mapping[str, float]) -> None:
         self.process, self.total = process, total
 
     def __getitem__(self, name: str) -> float:

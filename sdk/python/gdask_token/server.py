@@ -7,7 +7,7 @@ import secrets
 import struct
 from typing import Any
 
-import msgpack  # type: ignore[import-untyped]
+import msgpack
 from distributed.comm.core import Comm, CommClosedError
 from distributed.core import error_message
 from distributed.protocol.utils import unpack_frames
