@@ -40,9 +40,9 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 		switch {
 		case strings.Contains(string(out), "duplicate session"): // gdask retried an earlier call
 		case err != nil:
-			return fmt.Errorf("tmux starts no session: %w: %s", err, out)
+			return fmt.Errorf("failed to start tmux session: %w: %s", err, out)
 		default:
-			fmt.Fprintf(os.Stderr, "watch worker %s by: tmux -L %s attach -t %s\n", job.Worker, pool.ID, job.ID)
+			fmt.Fprintf(os.Stderr, "to watch worker %s, run: tmux -L %s attach -t %s\n", job.Worker, pool.ID, job.ID)
 		}
 	}
 	return nil

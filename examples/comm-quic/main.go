@@ -15,7 +15,7 @@ import (
 
 // protocol holds the plugin's configuration and implements comm.Protocol.
 type protocol struct {
-	IdleTimeout time.Duration `json:"idle_timeout" default:"30s" doc:"time without an answer after which a connection is lost"`
+	IdleTimeout time.Duration `json:"idle_timeout" default:"30s" doc:"how long a peer may be unresponsive before the connection is closed"`
 }
 
 func (p *protocol) config() *quic.Config {

@@ -16,8 +16,8 @@ import (
 
 // container holds the configuration of one worker. Each program runs in a separate container.
 type container struct {
-	Image   string   `json:"image" default:"debian:stable-slim" doc:"image with what the functions need beside their program"`
-	Options []string `json:"options" doc:"further options of docker run, such as --memory=8g"`
+	Image   string   `json:"image" default:"debian:stable-slim" doc:"container image with the program's runtime dependencies"`
+	Options []string `json:"options" doc:"additional options for docker run, such as --memory=8g"`
 }
 
 // Execute runs one task.

@@ -85,8 +85,11 @@ from gdask.plugin.v1 import plugin_pb2, plugin_pb2_grpc
 
 key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.timezone.utc)
 name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "localhost")])
-certificate = x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key()).serial_number(1).not_valid_before(now).not_valid_after(
-    now + datetime.timedelta(days=1)).add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True).sign(key, hashes.SHA256())
+certificate = (
+    x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key()).serial_number(1)
+    .not_valid_before(now).not_valid_after(now + datetime.timedelta(days=1))
+    .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True).sign(key, hashes.SHA256())
+)
 pem = certificate.public_bytes(serialization.Encoding.PEM)
 private = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 with tempfile.TemporaryDirectory(dir="/tmp") as sockets:

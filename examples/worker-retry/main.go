@@ -17,16 +17,16 @@ import (
 
 // retry holds the configuration and state of one worker.
 type retry struct {
-	Errors   []string      `json:"errors" default:"[\"connection refused\"]" doc:"texts in errors that may pass"`
-	Attempts int           `json:"attempts" default:"3" doc:"how often a function runs at most"`
-	Wait     time.Duration `json:"wait" default:"1s" doc:"time until the next attempt"`
+	Errors   []string      `json:"errors" default:"[\"connection refused\"]" doc:"substrings that identify transient errors"`
+	Attempts int           `json:"attempts" default:"3" doc:"maximum number of attempts per task"`
+	Wait     time.Duration `json:"wait" default:"1s" doc:"delay between attempts"`
 
 	again atomic.Int64
 }
 
 func build(r *retry) (worker.Executor, error) {
 	if r.Attempts < 1 {
-		return nil, sdk.FieldErrorf("attempts", "%d is less than 1, the first attempt", r.Attempts)
+		return nil, sdk.FieldErrorf("attempts", "must be at least 1, got %d", r.Attempts)
 	}
 	return r, nil
 }
@@ -57,14 +57,14 @@ func (r *retry) mayPass(err error) bool {
 // Metrics returns the retry count, which is served at the worker's and the scheduler's
 // /metrics endpoints.
 func (r *retry) Metrics(context.Context) []worker.Metric {
-	return []worker.Metric{{Name: "retries_total", Help: "Functions that ran again.", Value: float64(r.again.Load())}}
+	return []worker.Metric{{Name: "retries_total", Help: "Total number of task retries.", Value: float64(r.again.Load())}}
 }
 
 var _ worker.Page = (*retry)(nil)
 
 // Page returns the HTML that the scheduler's dashboard shows under the class name.
 func (r *retry) Page(context.Context) (string, error) {
-	return fmt.Sprintf("<p>Functions ran again %d times. Each has %d attempts.</p>", r.again.Load(), r.Attempts), nil
+	return fmt.Sprintf("<p>Retried %d times, with up to %d attempts per task.</p>", r.again.Load(), r.Attempts), nil
 }
 
 var class = worker.New("retry", build, worker.Version("0.1.0"))
