@@ -326,7 +326,7 @@ class ReconnectingClient(distributed.Client):
         self.rpc.remove(address, reason="lost connection to the scheduler")
         if error := await self._connect_until(self._lost_at + limit):
             tried = time.monotonic() - self._lost_at
-            message = f"Lost connection to scheduler {address} and could not reconnect within {tried:.1f} s: {error}"
+            message = f"The client lost its connection to scheduler {address} and could not reconnect within {tried:.1f} s: {error}"
             logger.error(message)
             self._cancel_futures(message)
             await self._close()

@@ -27,7 +27,7 @@ func TestFunctionsSeeTheirTaskAndWhatTheWorkerClassHasForIt(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	if got := of[string](p, "current_elsewhere"); !strings.Contains(got, "there is no current task") {
+	if got := of[string](p, "current_elsewhere"); !strings.Contains(got, "no current task") {
 		t.Errorf("got %q", got)
 	}
 }

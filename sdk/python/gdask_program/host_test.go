@@ -162,7 +162,7 @@ func TestErrorsSayWhatHappened(t *testing.T) {
 		{p.call("fail", "no such file"), "ValueError: no such file"},
 		{p.call("fail_strangely"), "ValueError: ?"},
 		{p.call("leave"), "SystemExit: no more"},
-		{p.call("ad", 1, 2), `no function 'ad'; did you mean 'add'? it has: Model, add`},
+		{p.call("ad", 1, 2), `no function 'ad'; did you mean 'add'? available: Model, add`},
 		{p.call("add", 1), "missing 1 required positional argument"},
 		{p.call("add", wire.StrKey("gone")), "gone"},
 	} {
@@ -173,7 +173,7 @@ func TestErrorsSayWhatHappened(t *testing.T) {
 	}
 	actor := p.call("train", 1)
 	actor.Actor = true
-	if r := p.run(actor)[0]; r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, "has no actors") {
+	if r := p.run(actor)[0]; r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, "do not support actors") {
 		t.Errorf("got %+v", r)
 	}
 	r := p.run(p.call("fail", "x"))[0]
@@ -191,7 +191,7 @@ func TestErrorsSayWhatHappened(t *testing.T) {
 func TestMissingLibrariesAreNamed(t *testing.T) {
 	p := start(t, "testdata/lacking.py")
 	r := p.run(p.call("table"))[0]
-	if r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, "does not have a_missing_library and another; install") {
+	if r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, "is missing a_missing_library and another; run") {
 		t.Errorf("got %+v", r.Failure)
 	}
 	if err := os.MkdirAll(filepath.Join(p.directory, "another/missing/one"), 0o700); err != nil {
@@ -210,7 +210,8 @@ func TestAnOldPythonIsNamed(t *testing.T) {
 	t.Setenv("GDASK_PYTHON", "")
 	const asIfOld = `import runpy, sys; sys.version_info = (3, 6, 8); runpy.run_path(sys.argv[1], run_name="__main__")`
 	out, err := exec.Command(python, "-c", asIfOld, executable(t, "testdata/functions.py")).CombinedOutput()
-	if text := string(out); err == nil || !strings.Contains(text, "need Python "+gdaskprogram.OldestPython+" or newer") || !strings.Contains(text, "is 3.6") {
+	if text := string(out); err == nil || !strings.Contains(text, "require Python "+gdaskprogram.OldestPython+" or newer") ||
+		!strings.Contains(text, "is 3.6") {
 		t.Errorf("%v: %s", err, out)
 	}
 }

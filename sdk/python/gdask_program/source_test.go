@@ -45,11 +45,11 @@ func TestProgramsAreOneFileThatIsAlwaysTheSame(t *testing.T) {
 
 func TestProgramsThatPythonCouldNotStart(t *testing.T) {
 	for _, c := range []struct{ interpreter, main, file, want string }{
-		{"", "my-stats", "a.py", "my-stats.py cannot be imported"},
-		{"", "stats", "__main__.py", "cannot have a file __main__.py"},
-		{"", "stats", "gdask_program/x.py", "cannot have a file gdask_program/x.py"},
-		{"", "stats", "../x.py", "cannot have a file ../x.py"},
-		{"python\n", "stats", "a.py", "one line"},
+		{"", "my-stats", "a.py", "cannot import my-stats.py"},
+		{"", "stats", "__main__.py", "__main__.py is reserved or invalid"},
+		{"", "stats", "gdask_program/x.py", "gdask_program/x.py is reserved or invalid"},
+		{"", "stats", "../x.py", "../x.py is reserved or invalid"},
+		{"python\n", "stats", "a.py", "a single line"},
 		{strings.Repeat("x", 200), "stats", "a.py", "at most 125 bytes"},
 	} {
 		_, err := gdaskprogram.Executable(c.interpreter, c.main, map[string][]byte{c.file: nil})

@@ -62,7 +62,7 @@ def _read(path: str) -> str:
             raise ValueError(f"token file {path} is accessible to other users; run chmod 600 on it")
         token = f.read(_MOST_CHARACTERS).strip()
     if len(token) < _LEAST_CHARACTERS:
-        raise ValueError(f"invalid token in {path}: got {len(token)} characters, expected at least {_LEAST_CHARACTERS}")
+        raise ValueError(f"token file {path} is invalid: got {len(token)} characters, expected at least {_LEAST_CHARACTERS}")
     return token
 
 

@@ -67,7 +67,7 @@ def test_busy_and_stopped_workers_keep_their_results(starved):
         assert tasks[0].result() == BUSY and tasks[1].result() > 0
         assert [client.submit(os.getpid, workers=[str(i)], pure=False).result(timeout=LIMIT) for i in range(3)] == pids
         assert [len(f.result(timeout=LIMIT)) for f in held] == [1000] * 3
-        assert "ended unexpectedly" not in p.text() and "worker lost" not in p.text()
+        assert "exited unexpectedly" not in p.text() and "worker lost" not in p.text()
     finally:
         client.close(timeout=START)
         assert p.stop(60) == 0, p.text()
@@ -80,7 +80,7 @@ def test_worker_ttl_replaces_a_silent_worker():
         pid = client.submit(os.getpid, pure=False).result(timeout=LIMIT)
         with pytest.raises(KilledWorker) as error:
             client.submit(hold, 1000, pure=False).result(timeout=LIMIT)
-        assert any("it has sent nothing for" in note and "worker-ttl" in note for note in error.value.__notes__)
+        assert any("no messages received for" in note and "worker-ttl" in note for note in error.value.__notes__)
         assert client.submit(os.getpid, pure=False).result(timeout=LIMIT) != pid
         with pytest.raises(ProcessLookupError):
             os.kill(pid, 0)

@@ -28,7 +28,7 @@ def test_workers_for_go_functions_refuse_to_join(scheduler, option):
     worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--host", "127.0.0.1", option)
     try:
         assert worker.popen.wait(START) == 1, worker.text()
-        worker.wait_for("the scheduler is Dask's own, .*gdask worker --worker-class=python")
+        worker.wait_for("the scheduler is a Dask scheduler, .*gdask worker --worker-class=python")
         assert "Register worker" not in scheduler.text()
     finally:
         worker.stop()

@@ -69,7 +69,7 @@ def test_tasks_for_other_threads_go_to_another_worker_and_run_once(scheduler, tm
             assert client.gather(short) == [*range(400)] and not holder.done()
             if scheduler == "gdask":
                 command = [BINARY, "status", client.scheduler.address]
-                said = "worker a is paused, because a task has held Python's interpreter lock"
+                said = "worker a is paused because a task has held the GIL"
                 until(lambda: said in subprocess.run(command, capture_output=True, text=True, check=False).stdout, what="the reason")
         assert holder.result(timeout=LIMIT) == -1
         assert client.gather(client.map(call, range(400, 410), workers="a")) == [*range(400, 410)]

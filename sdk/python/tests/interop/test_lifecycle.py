@@ -88,7 +88,7 @@ def test_run(mixed, old):
     (error,) = mixed.run(jobs.divide, 1, 0, workers=python, on_error="return").values()
     assert isinstance(error, ZeroDivisionError)
     assert mixed.run(jobs.divide, 1, 0, workers=python, on_error="ignore") == {}
-    with pytest.raises(Exception, match="runs registered functions only"):
+    with pytest.raises(Exception, match="can only run registered functions"):
         mixed.run(jobs.pid, workers=[old["golang"]])
 
 
@@ -114,7 +114,7 @@ def test_logs_of_nannies(mixed, old):
     until(lambda: len(info(mixed)) == 2, what="two workers")
     address = addresses(mixed)["golang"]
     lines = mixed.get_worker_logs(nanny=True, workers=[address])[address]
-    assert any("asked to kill" in text for _, text in lines)
+    assert any("received request to kill" in text for _, text in lines)
 
 
 @pytest.mark.skipif(ALL_HAVE_NANNIES, reason="all workers of the tested class have one")

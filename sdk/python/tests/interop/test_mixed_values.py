@@ -211,30 +211,30 @@ def test_values_come_back_from_disk(mixed):
 REFUSED = [
     ("any", pd.DataFrame({"a": [1]}), "DataFrame; return pyarrow.Table.from_pandas(df)"),
     ("any", {"n": 1, "column": pd.Series([1])}, "Series; return pyarrow.Table.from_pandas(df)"),
-    ("any", np.array(["2026-03-07"], "M8[D]"), "(datetime64); convert it"),
-    ("any", [1, np.array([1], "m8[s]")], "(timedelta64); convert it"),
-    ("any", np.array([{}]), "(Python objects); convert it"),
-    ("any", [1, np.array([None])], "(Python objects); convert it"),
-    ("any", np.ones(2, "f2"), "(float16); convert it"),
-    ("any", np.ones(2, "c16"), "(complex); convert it"),
-    ("any", np.complex64(1), "(complex); convert it"),
-    ("any", np.zeros(2, "i4,f8"), "(records); convert it"),
+    ("any", np.array(["2026-03-07"], "M8[D]"), "(datetime64); use astype"),
+    ("any", [1, np.array([1], "m8[s]")], "(timedelta64); use astype"),
+    ("any", np.array([{}]), "(Python objects); use astype"),
+    ("any", [1, np.array([None])], "(Python objects); use astype"),
+    ("any", np.ones(2, "f2"), "(float16); use astype"),
+    ("any", np.ones(2, "c16"), "(complex); use astype"),
+    ("any", np.complex64(1), "(complex); use astype"),
+    ("any", np.zeros(2, "i4,f8"), "(records); use astype"),
     ("any", np.ma.array([1, 2], mask=[0, 1]), "MaskedArray; return"),
     ("any", [1, np.ma.array([1, 2], mask=[0, 1])], "MaskedArray; return"),
-    ("float32", np.array([0.1]), "0.1, which float32 cannot hold"),
-    ("float64", varied(), "is a table of Arrow, wants task.Array[float64]; take it as a gdask.Table"),
-    ("table", np.ones(3, "u1"), "has the type []uint8, wants a table of Arrow"),
-    ("table", [1, 2], "wants a table of Arrow"),
-    ("open", as_stream(varied())[:-20], "is damaged or cut off; write it with a writer for streams"),
-    ("misfit", [1, 2, 3], "shape [2 2] cannot have 3 numbers"),
+    ("float32", np.array([0.1]), "0.1, which does not fit in float32"),
+    ("float64", varied(), "is an Arrow table, expected task.Array[float64]; receive it as a gdask.Table"),
+    ("table", np.ones(3, "u1"), "has type []uint8, expected an Arrow table"),
+    ("table", [1, 2], "expected an Arrow table"),
+    ("open", as_stream(varied())[:-20], "is corrupt or truncated; write it with a stream writer"),
+    ("misfit", [1, 2, 3], "shape [2 2] does not match its 3 elements"),
 ]
 
 
 @both_classes
 def test_errors_name_what_cannot_be_converted(mixed, worker):
     only_dask = [
-        ("table", pa.array([1]), "pyarrow.Array; return a pyarrow.Table by itself"),
-        ("any", [[1, varied()]], "pyarrow.Table inside of a pickle; return a pyarrow.Table by itself"),
+        ("table", pa.array([1]), "pyarrow.Array; return a top-level pyarrow.Table"),
+        ("any", [[1, varied()]], "pyarrow.Table nested in a pickle; return a top-level pyarrow.Table"),
     ]
     for command, value, text in REFUSED + (only_dask if worker == OF_DASK else []):
         with pytest.raises(Exception, match=re.escape(text)):

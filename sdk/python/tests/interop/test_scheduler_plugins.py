@@ -82,7 +82,7 @@ def test_what_a_function_returns_and_raises(client):
         scheduler(client, lambda: 1 / 0)
     with pytest.raises(AttributeError, match="stream_comms.*broadcast"):
         scheduler(client, lambda dask_scheduler: dask_scheduler.stream_comms)
-    with pytest.raises(AttributeError, match="cannot be set"):
+    with pytest.raises(AttributeError, match="cannot set .* on a read-only copy"):
 
         def change(dask_scheduler):
             next(iter(dask_scheduler.workers.values())).nthreads = 5
@@ -227,7 +227,7 @@ def test_the_death_of_the_process_is_told_and_mended(client, tmp_path):
     client.register_plugin(Recorder())
     try:
         first = scheduler(client, os.getpid)
-        with pytest.raises(Exception, match="the process has ended: .*3"):
+        with pytest.raises(Exception, match="process exited: .*3"):
             scheduler(client, os._exit, 3)
         assert client.submit(lambda: 5, pure=False).result(START) == 5  # graphs are read again
 

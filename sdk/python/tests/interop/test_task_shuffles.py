@@ -137,7 +137,7 @@ def test_a_shuffle_begins_again_when_a_worker_loses_only_its_connection(client, 
         result = client.compute(shuffled.map_partitions(gate, "output", meta=table[:0]), workers=[phase])
         until((tmp_path / "reached").exists, what="the middle of the shuffle")
         relay.cut()
-        worker.wait_for("connection to the scheduler ended")
+        worker.wait_for("lost connection to scheduler")
         (tmp_path / "open").touch()
         assert sorted(result.result(timeout=START).x) == [*NUMBERS]
     finally:

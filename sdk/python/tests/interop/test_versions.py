@@ -35,7 +35,7 @@ def test_an_old_client_is_refused_with_the_reason(cluster, pretend):
     pretend("distributed", "2024.12.1")
     with pytest.raises(ImportError, match="2024.12.1.*2025.4.0 or newer.*pip install"):
         Client(cluster.address, timeout=START, set_as_default=False)
-    cluster.scheduler.wait_for("client refused.*2024.12.1.*2025.4.0")
+    cluster.scheduler.wait_for("client rejected.*2024.12.1.*2025.4.0")
 
 
 @pytest.mark.parametrize("nanny", ["--no-nanny", "--nanny"])
@@ -45,7 +45,7 @@ def test_an_old_worker_is_refused_with_the_reason(cluster, tmp_path, nanny):
     worker = start_worker(cluster.address, f"old{nanny}", nanny, "--preload", preload)
     try:
         worker.wait_for("2024.12.1.*2025.4.0 or newer.*pip install")
-        cluster.scheduler.wait_for(f"worker refused.*old{nanny}.*2024.12.1")
+        cluster.scheduler.wait_for(f"worker rejected.*old{nanny}.*2024.12.1")
         assert worker.popen.wait(START) != 0
     finally:
         worker.stop()

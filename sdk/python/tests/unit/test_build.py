@@ -44,7 +44,7 @@ def test_wheels_are_for_the_system_that_go_builds_for(monkeypatch: pytest.Monkey
     assert hatch_build.target() == (system, tag)
 
 
-@pytest.mark.parametrize(("version", "problem"), [(None, "there is none on the PATH"), ("go1.24.1", "that on the PATH is go1.24.1")])
+@pytest.mark.parametrize(("version", "problem"), [(None, "go was not found on PATH"), ("go1.24.1", "the version on PATH is go1.24.1")])
 def test_one_sentence_says_which_go_is_needed(
     monkeypatch: pytest.MonkeyPatch, tmp_path: pathlib.Path, version: str | None, problem: str
 ) -> None:
@@ -52,7 +52,7 @@ def test_one_sentence_says_which_go_is_needed(
         (tmp_path / "go").write_text(f"#!/bin/sh\necho {version}\n")
         (tmp_path / "go").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(SystemExit, match=rf"^gdask's command is built with Go 1\.\d+ or newer, and {problem}: install it from [^\n]*$"):
+    with pytest.raises(SystemExit, match=rf"^Building gdask requires Go 1\.\d+ or newer, but {problem}; install it from [^\n]*$"):
         hatch_build.check_go()
 
 

@@ -52,7 +52,7 @@ def test_configured_certificates_are_used_before_new_ones(tmp_path: Path) -> Non
 
 
 def test_something_else_in_place_of_a_security_object_is_refused() -> None:
-    with pytest.raises(TypeError, match="give True, or a Security object"):
+    with pytest.raises(TypeError, match="must be True or a distributed.Security object"):
         security.for_cluster("cert.pem")  # type: ignore[arg-type]
 
 

@@ -57,7 +57,7 @@ def plain(cell: nbformat.NotebookNode) -> str:
             texts.append(re.sub(r"\x1b\[[\d;]*m", "", "\n".join(output.traceback)))
         else:
             texts.append(output.text if output.output_type == "stream" else output.data.get("text/plain", ""))
-    taken = r"(?m)^\d.* dashboard address is taken, .*\n?"  # by another program of this machine
+    taken = r"(?m)^\d.* dashboard address already in use, .*\n?"  # by another program of this machine
     return re.sub(taken, "", "\n".join(texts)).strip()
 
 

@@ -171,12 +171,12 @@ def test_a_client_gives_up_after_its_timeout(network: Network, gate: Gate, caplo
     client._timeout = 0.5
     network.down()
     with pytest.raises(
-        FutureCancelledError, match=f"lost the connection to the scheduler {network.address}, and could not connect again within 0\\..* s: "
+        FutureCancelledError, match=f"lost its connection to scheduler {network.address} and could not reconnect within 0\\..* s: "
     ):
         future.result(WAIT)
     until(lambda: client.status == "closed", what="the end of the client")
     assert [record.message for record in caplog.records if record.message.startswith("Lost")] == [
-        f"Lost the connection to the scheduler {network.address}. The futures wait for it for 0.5 s"
+        f"Lost connection to scheduler {network.address}; keeping futures and trying to reconnect for 0.5 s"
     ]
 
 

@@ -86,10 +86,10 @@ def test_a_client_shows_the_token(start: Start, home: Path, tmp_path: Path, monk
 
 def test_a_client_without_the_token_learns_what_to_do(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     address = start()
-    with pytest.raises(gdask_token.TokenError, match="this program has none.*set GDASK_TOKEN to the token that the cluster has printed"):
+    with pytest.raises(gdask_token.TokenError, match="no token found.*set GDASK_TOKEN to the token that the cluster printed"):
         gdask.Client(address)
     monkeypatch.setenv("GDASK_TOKEN", "x" * 32)
-    with pytest.raises(gdask_token.TokenError, match="this program has another token") as refused:
+    with pytest.raises(gdask_token.TokenError, match="this program uses a different token") as refused:
         gdask.Client(address)
     assert "xxx" not in str(refused.value)
 
@@ -164,7 +164,7 @@ def test_dask_on_two_machines_needs_only_the_token(
     try:
         assert run([*there, sys.executable, "-c", PROGRAM, address], env=environment, timeout=WAIT).stdout == "[13, 13]\n"
         stranger = run([*there, sys.executable, "-c", STRANGER, worker_here])
-        assert "programs that know its token: set GDASK_TOKEN" in stranger.stderr
+        assert "a certificate or its token; set GDASK_TOKEN" in stranger.stderr
         assert stranger.stdout == ""
     finally:
         worker.terminate()
@@ -239,7 +239,7 @@ def test_a_worker_asks_strangers_for_the_token(monkeypatch: pytest.MonkeyPatch, 
     if first == "proof":
         assert asyncio.run(connect()) == {"op": "identity"}
     elif first == "other token":
-        with pytest.raises(gdask_token.TokenError, match="this program has another token"):
+        with pytest.raises(gdask_token.TokenError, match="this program uses a different token"):
             asyncio.run(connect())
     elif first == "request":
         assert "install gdask" in asyncio.run(connect())["exception_text"]
@@ -262,7 +262,7 @@ class Explosive:
 def test_a_worker_without_the_token_ends_and_says_why(start: Start, installed: None) -> None:
     worker = dask_worker(start(), "--no-nanny")
     _, log = worker.communicate()
-    assert "set GDASK_TOKEN to the token that the cluster has printed" in log
+    assert "set GDASK_TOKEN to the token that the cluster printed" in log
     assert worker.returncode != 0
 
 
@@ -272,7 +272,7 @@ def test_a_client_finds_the_certificates_of_a_cluster_of_its_user(start: Start) 
     with gdask.Client(address) as client:
         assert client.scheduler_info()["address"] == address
         assert "PRIVATE KEY" not in repr(client.security)
-    with pytest.raises(ValueError, match="wants a certificate"):
+    with pytest.raises(ValueError, match="requires a client certificate"):
         gdask.Client("tls://127.0.0.1:1")
 
 
@@ -302,7 +302,7 @@ def test_a_server_of_another_user_gets_no_proof_by_the_token_of_this_one(start: 
     with gdask.Client(address):  # the token is that of the other user
         pass
     monkeypatch.setenv("HOME", str(home))
-    with pytest.raises(gdask_token.TokenError, match=f"belongs to the user with the id {os.getuid() + 1}"):
+    with pytest.raises(gdask_token.TokenError, match=f"belongs to another user \\(UID {os.getuid() + 1}\\)"):
         gdask.Client(address)
 
 
@@ -315,7 +315,9 @@ def test_the_system_tells_whose_server_it_is(host: str) -> None:
             assert peers.user_of(connection) == peers.user_of(accepted) == os.getuid()
 
 
-@pytest.mark.parametrize(("text", "mode", "problem"), [("short", 0o600, "has 5 characters"), ("x" * 32, 0o644, "may be read by others")])
+@pytest.mark.parametrize(("text", "mode", "problem"), [
+    ("short", 0o600, "is invalid: got 5 characters"), ("x" * 32, 0o644, "is accessible to other users"),
+])
 def test_a_token_file_that_cannot_be_right_is_named(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, mode: int, problem: str
 ) -> None:

@@ -94,7 +94,7 @@ def test_one_warning_says_that_a_scheduler_of_the_user_runs_in_place_of_gdask(pa
     class OwnScheduler(Scheduler):  # type: ignore[misc]
         pass
 
-    with pytest.warns(UserWarning, match="OwnScheduler extends Dask's scheduler, so that one runs and not gdask's") as warned:
+    with pytest.warns(UserWarning, match="OwnScheduler is a subclass of Dask's scheduler, so it runs instead of the gdask") as warned:
         for _ in range(2):
             asyncio.run(start_and_close(OwnScheduler))
     assert [w.filename for w in warned if "OwnScheduler" in str(w.message)] == [__file__]

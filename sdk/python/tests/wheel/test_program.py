@@ -120,7 +120,9 @@ def test_without_a_program_it_says_what_it_does(tmp_path: Path) -> None:
     assert "python -m gdask program.py" in out
 
 
-@pytest.mark.parametrize(("argument", "words"), [("no.py", "can't open file"), ("-x", "'-x' is not a valid option"), ("-m", "'-m' is")])
+@pytest.mark.parametrize(("argument", "words"), [
+    ("no.py", "can't open file"), ("-x", "invalid option '-x'"), ("-m", "invalid option '-m'"),
+])
 def test_what_cannot_be_run_is_named(tmp_path: Path, argument: str, words: str) -> None:
     code, _, err = run(tmp_path, "-m", "gdask", argument)
     assert code != 0

@@ -133,7 +133,7 @@ ONLY_OF_DASK = [
 def test_what_only_dasks_workers_have_gets_them_or_is_named(keywords: dict[str, Any]) -> None:
     with LocalCluster(**EMPTY, **keywords) as cluster:
         assert cluster.new_spec["cls"] is (distributed.Worker if "processes" in keywords else distributed.Nanny)
-    with pytest.raises(TypeError, match=f'class python cannot use {next(iter(keywords))}.*worker_class="dask"'):
+    with pytest.raises(TypeError, match=f'python worker class does not support {next(iter(keywords))}.*worker_class="dask"'):
         LocalCluster(**EMPTY, **keywords, worker_class="python")
 
 
@@ -153,7 +153,7 @@ def test_the_class_follows_the_keywords_and_settings(keywords: dict[str, Any], s
 def test_a_subprocess_cluster_chooses_in_the_same_way() -> None:
     with SubprocessCluster(**EMPTY, worker_kwargs={"validate": True}) as cluster:
         assert cluster.new_spec["options"]["worker_class"] is distributed.Nanny
-    with pytest.raises(TypeError, match="class python cannot use validate"):
+    with pytest.raises(TypeError, match="python worker class does not support validate"):
         SubprocessCluster(**EMPTY, worker_kwargs={"validate": True}, worker_class="python")
 
 

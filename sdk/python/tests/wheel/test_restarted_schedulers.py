@@ -139,7 +139,7 @@ def test_the_death_of_a_local_scheduler_is_an_error_soon() -> None:
     with gdask.LocalCluster(n_workers=1, dashboard_address=None) as cluster, gdask.Client(cluster, timeout=10 * WAIT) as client:
         future = client.submit(time.sleep, 10 * WAIT)
         os.kill(cluster.scheduler.process.pid, signal.SIGKILL)
-        with pytest.raises(FutureCancelledError, match="(?i)the scheduler .* has ended"):
+        with pytest.raises(FutureCancelledError, match="(?i)the scheduler .* exited"):
             future.result(WAIT)
 
 

@@ -136,7 +136,7 @@ def test_options_become_flags_and_variables() -> None:
         "host": "tcp://127.0.0.1", "port": 8786, "dashboard_address": "8787,8788", "http_prefix": "/a", "preload": ["a", "b"],
         "idle_timeout": 3, "worker_saturation": float("inf"), "allowed_failures": 0, "security": None,
     }  # fmt: skip
-    with pytest.warns(UserWarning, match="first one"):
+    with pytest.warns(UserWarning, match="using the first of"):
         assert scheduleroptions.arguments(options) == [
             "--host=127.0.0.1", "--protocol=tcp", "--port=8786", "--dashboard-address=127.0.0.1:8787", "--dashboard-prefix=/a",
             "--idle-timeout=3", "--preload=a", "--preload=b", "--worker-saturation=inf",

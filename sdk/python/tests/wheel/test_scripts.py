@@ -64,7 +64,7 @@ def test_tasks_have_the_imports_and_the_output_of_the_script(tmp_path: Path, wor
 
 def test_a_script_that_would_start_clusters_without_end_is_told_why_not(tmp_path: Path) -> None:
     done = run(tmp_path, "import gdask\ngdask.LocalCluster(n_workers=1, dashboard_address=None)\n")
-    assert done.returncode == 1 and "worker 0 has not started" in done.stderr and "if __name__ == '__main__':" in done.stderr
+    assert done.returncode == 1 and "worker 0 failed to start" in done.stderr and "if __name__ == '__main__':" in done.stderr
 
 
 def runs(process: psutil.Process) -> bool:

@@ -62,7 +62,7 @@ def test_a_host_without_gdask_is_named(login: dict[str, Any], tmp_path: Path) ->
     python = tmp_path / "python"
     python.write_text("#!/bin/sh\necho No module named gdask >&2\nexit 1\n")
     python.chmod(0o700)
-    with pytest.raises(RuntimeError, match=r"the process on 127\.0\.0\.1 has ended before it was ready:\nNo module named gdask"):
+    with pytest.raises(RuntimeError, match=r"the process on 127\.0\.0\.1 exited before it was ready:\nNo module named gdask"):
         gdask.SSHCluster(HOSTS, connect_options=login, remote_python=str(python), **OPTIONS)
 
 
@@ -87,9 +87,9 @@ def test_workers_end_with_their_connection_when_the_scheduler_is_gone(login: dic
 
 
 def test_unknown_keywords_are_named(login: dict[str, Any]) -> None:
-    with pytest.raises(TypeError, match="has no keywords \\['nthreads'\\]"):
+    with pytest.raises(TypeError, match="does not support \\['nthreads'\\]"):
         gdask.SSHCluster(HOSTS, connect_options=login, nthreads=2)
-    with pytest.raises(RuntimeError, match="no keyword 'prot'; did you mean 'port'"):
+    with pytest.raises(RuntimeError, match="unexpected keyword argument 'prot'; did you mean 'port'"):
         gdask.SSHCluster(HOSTS, connect_options=login, scheduler_options={"prot": 0})
 
 

@@ -69,5 +69,5 @@ def test_workers_can_be_of_a_class_of_gdask(start: Any, worker_class: str, gdask
 
 
 def test_options_of_gdasks_workers_are_checked() -> None:
-    with pytest.raises(TypeError, match="no keyword 'resource'; did you mean 'resources'"):
+    with pytest.raises(TypeError, match="unexpected keyword argument 'resource'; did you mean 'resources'"):
         LocalCluster(n_workers=1, worker_class="threadpool", resource={"GPU": 1}, dashboard_address=":0")

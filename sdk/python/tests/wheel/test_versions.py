@@ -21,7 +21,7 @@ def test_a_client_with_another_python_than_the_workers_is_refused(monkeypatch: p
         cluster.wait_for_workers(1, timeout=WAIT)
         with monkeypatch.context() as m:
             m.setattr(versions, "sys", SimpleNamespace(version_info=SimpleNamespace(major=3, minor=99)))
-            with pytest.raises(ImportError, match=f"this program runs Python 3.99, and the workers .* run Python {here}, which cannot"):
+            with pytest.raises(ImportError, match=f"this program runs Python 3.99, but the workers .* run Python {here} and cannot"):
                 gdask.Client(cluster.scheduler_address)
         with gdask.Client(cluster) as client:
             assert client.submit(pow, 3, 2).result() == 9
@@ -34,6 +34,6 @@ def test_another_release_of_dask_is_explained_in_one_sentence(monkeypatch: pytes
     with gdask.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=":0") as cluster:
         cluster.wait_for_workers(1, timeout=WAIT)
         monkeypatch.setattr(distributed.versions, "get_versions", lambda *_, **__: other)
-        sentence = f"this client has distributed 2031.5.0, and the workers {distributed.__version__}: an older .* install the same release"
+        sentence = f"this client has distributed 2031.5.0, but the workers have {distributed.__version__}; older .* the same version"
         with pytest.warns(VersionMismatchWarning, match=sentence), gdask.Client(cluster.scheduler_address):
             pass

@@ -100,7 +100,7 @@ async def ask(address: str, op: str, **fields):
 async def serves(address: str, op: str) -> bool:
     answer = await ask(address, op)
     text = str(answer.get("exception_text") or answer.get("text") or "") if isinstance(answer, dict) else ""
-    return re.search(r"(no|unknown) operation|is for Python workers", text) is None
+    return re.search(r"(no|unknown) operation|requires a Python worker", text) is None
 
 
 async def unserved(address: str, ops) -> set[str]:
@@ -138,7 +138,7 @@ async def unserved_on_streams(address: str, ops) -> set[str]:
     await asyncio.gather(*(send_on_streams(address, op) for op in probes))
     lines = [str(line) for line in await ask(address, "get_logs")]
     ignored = {
-        who: {op for op in probes if any(f"unknown message of a {who}" in x and re.search(rf"op=\W*{op}\b(?!-)", x) for x in lines)}
+        who: {op for op in probes if any(f"unknown message from {who}" in x and re.search(rf"op=\W*{op}\b(?!-)", x) for x in lines)}
         for who in ("client", "worker")
     }
     missing = ignored["client"] & ignored["worker"]
