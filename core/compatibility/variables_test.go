@@ -11,12 +11,12 @@ import (
 
 var (
 	variableName = regexp.MustCompile(`["'](G?DASK_[A-Z_]+[A-Z])["']`)
-	// notShipped matches directories of tests, examples and build output.
-	notShipped = regexp.MustCompile(`^(bin|examples|interop|wirecheck|golden|.*tests?|\..+)$`)
+	// notShipped matches directories of tests, examples and build output, in any release.
+	notShipped = regexp.MustCompile(`(^|/)(bin|examples|[^/]*tests?|\.[^/]+)$|^sdk/python/(bench|golden|interop|wirecheck)$`)
 )
 
-// variables lists the environment variables that the code of a source tree names, without tests. Those of configuration keys
-// follow from the keys.
+// variables lists the environment variables that the shipped code in tree names. The
+// variables for configuration keys are derived from the keys, which have their own list.
 func variables(t *testing.T, tree string) list {
 	t.Helper()
 	l := list{}
@@ -26,7 +26,7 @@ func variables(t *testing.T, tree string) list {
 			return err
 		}
 		name := d.Name()
-		if d.IsDir() && notShipped.MatchString(name) {
+		if d.IsDir() && notShipped.MatchString(file) {
 			return fs.SkipDir
 		}
 		if ext := path.Ext(name); d.IsDir() || ext != ".go" && ext != ".py" || strings.HasSuffix(name, "_test.go") {
