@@ -20,8 +20,9 @@ import (
 
 const modulePath = "github.com/gdask/gdask"
 
-// goAPI lists what Go programs can use of the public packages in a source tree. Types have the names that they have in
-// released, which differ from those in the tree where a type has moved and left an alias.
+// goAPI lists the exported API of the public packages in a source tree. Types are listed
+// under their released names, which differ from the current ones if a type has moved and
+// left an alias behind.
 func goAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
 	packages, released := loadPackages(t, tree), against.list
@@ -42,7 +43,8 @@ type loadedPackages struct {
 	load   func(path string) (*types.Package, error)
 }
 
-// loadPackages reads the types that the compiler exports, so nothing depends on the Go version of an earlier run.
+// loadPackages loads types from the compiler's export data, so the result does not depend
+// on the Go version used by an earlier run.
 func loadPackages(t *testing.T, tree string) loadedPackages {
 	t.Helper()
 	args := []string{"list", "-trimpath", "-export", "-deps", "-json=ImportPath,Export,DepOnly"}
@@ -88,7 +90,8 @@ func ours(p *types.Package) bool {
 	return p != nil && (p.Path() == modulePath || strings.HasPrefix(p.Path(), modulePath+"/"))
 }
 
-// releasedNames finds the types of the list by their names. A type that has moved is found by the alias at its old place.
+// releasedNames maps types to their names in the released list. A type that has moved is
+// found through the alias at its old location.
 func releasedNames(packages loadedPackages, released list) map[*types.TypeName]string {
 	names := map[*types.TypeName]string{}
 	for name, is := range released {
@@ -116,8 +119,9 @@ func releasedNames(packages loadedPackages, released list) map[*types.TypeName]s
 
 var typeName = regexp.MustCompile(`\w[\w./-]*\.\w+`)
 
-// findRenamed finds new names of types that nobody outside can name: those of packages that are not public, and unexported ones.
-// Whatever has such a type tells its new name. It reports whether there are some that names did not have.
+// findRenamed detects renames of types that user code cannot refer to by name: unexported
+// types and types in non-public packages. It infers the new name from the declarations
+// that use the type, and reports whether it added anything to api.names.
 func findRenamed(t *testing.T, released list, api *apiPrinter) (found bool) {
 	t.Helper()
 	known := map[string]bool{}
@@ -143,7 +147,7 @@ func findRenamed(t *testing.T, released list, api *apiPrinter) (found bool) {
 	return found
 }
 
-// apiPrinter writes down packages and all types of ours that can be reached from them.
+// apiPrinter lists packages and every gdask type reachable from them.
 type apiPrinter struct {
 	names     map[*types.TypeName]string
 	entries   list
@@ -167,7 +171,7 @@ func (a *apiPrinter) describePackage(p *types.Package) {
 		switch obj := obj.(type) {
 		case *types.Const:
 			a.entries[key] = "const " + a.typ(obj.Type())
-			if ident != "Version" { // which each release changes
+			if ident != "Version" { // changes with every release
 				a.entries[key] += " = " + obj.Val().ExactString()
 			}
 		case *types.Var:
@@ -182,7 +186,7 @@ func (a *apiPrinter) describePackage(p *types.Package) {
 	}
 }
 
-// describe writes down a type with its exported fields and methods.
+// describe lists a type with its exported fields and methods.
 func (a *apiPrinter) describe(t *types.Named) {
 	if a.described[t.Obj()] {
 		return
@@ -210,8 +214,8 @@ func (a *apiPrinter) describe(t *types.Named) {
 	a.describeMethods(key, t)
 }
 
-// interfaceKind names all methods, since one more breaks the types that implement the interface. With an unexported one, nobody
-// outside can implement it.
+// interfaceKind lists all methods, because adding one breaks existing implementations. An
+// interface with an unexported method cannot be implemented outside its package.
 func (a *apiPrinter) interfaceKind(u *types.Interface) string {
 	var names []string
 	for m := range u.Methods() {

@@ -13,7 +13,8 @@ const cobraPath = "github.com/spf13/cobra"
 
 var listingBinaries = map[string]string{} // by source tree
 
-// listingBinary builds the gdask of a source tree. With the variable COBRA_LIST_COMMANDS it prints its commands and flags.
+// listingBinary builds the gdask binary from a source tree. The binary prints its
+// commands and flags if COBRA_LIST_COMMANDS is set.
 func listingBinary(t *testing.T, tree string) string {
 	t.Helper()
 	if listingBinaries[tree] == "" {
@@ -74,13 +75,14 @@ func replaceIn(t *testing.T, file, old, with string) {
 	if !strings.Contains(string(text), old) {
 		t.Fatalf("%s does not have %q", file, old)
 	}
-	if err := os.Chmod(file, 0o600); err != nil { // those of the module cache are read-only
+	if err := os.Chmod(file, 0o600); err != nil { // files in the module cache are read-only
 		t.Fatal(err)
 	}
 	writeFile(t, file, strings.Replace(string(text), old, with, 1))
 }
 
-// privateEnv gives a command directories of its own, and not those of the user who runs the tests.
+// privateEnv returns an environment that points a command at temporary directories
+// instead of the user's.
 func privateEnv(t *testing.T, more ...string) []string {
 	t.Helper()
 	dir := t.TempDir()

@@ -12,10 +12,10 @@ import (
 	"testing"
 )
 
-// A clusterCase is a way in which users say what a cluster should be like.
+// A clusterCase is one way to configure a cluster.
 type clusterCase struct {
 	name      string
-	example   string // file of the released commit
+	example   string // example file in the released commit
 	args, env []string
 	workers   int
 }
@@ -33,7 +33,8 @@ var clusterCases = []clusterCase{
 	}},
 }
 
-// clusters lists what starts with the files, flags and variables of the released commit.
+// clusters lists the clusters that result from the released commit's config files, flags
+// and environment variables.
 func clusters(t *testing.T, tree string, against release) list {
 	t.Helper()
 	l, binary := list{}, listingBinary(t, tree)

@@ -17,7 +17,8 @@ func TestBrokenEntriesAreFound(t *testing.T) {
 	}
 }
 
-// apiBefore and apiAfter are files of a source tree. What they have in common is in apiStubs.
+// apiBefore and apiAfter hold the files of two source trees. apiStubs holds the files
+// common to both.
 var (
 	apiStubs = map[string]string{
 		"go.mod": "module " + modulePath + "\n\ngo 1.26\n", "core/scheduler/a.go": "package scheduler", "sdk/helper/process/a.go": "package process",

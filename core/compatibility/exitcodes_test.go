@@ -10,20 +10,22 @@ import (
 	"testing"
 )
 
-// endings are command lines that end at once, or with a cluster of their own. All others name an address, since the commands
-// find the clusters of this user by themselves. Where an argument has spaces, it has tabs here.
+// endings holds the command lines whose exit codes are checked. Each one exits
+// immediately, runs its own cluster, or specifies an address, because it would otherwise
+// discover the user's running clusters. A tab stands for a space within an argument.
 var endings = []string{
 	"version", "help", "config print", "config check", "plugin list", "run COMMON -- sh -c true", "run COMMON -- sh -c exit\t7", "run COMMON -- sh -c kill\t-TERM\t$$", "run COMMON -- /nothing/there",
 	"--nothing", "nothing", "status --nothing", "worker", "config nothing", "--n-workers=many", "--log-level=nothing", "--config=/nothing/there config print", "plugin inspect nothing",
 	"plugin verify nothing", "plugin test nothing", "plugin new", "status NOBODY", "workers NOBODY", "scale NOBODY 1", "worker NOBODY --death-timeout=1",
 }
 
-// Nobody listens on port 1 of this machine.
+// Nothing listens on local port 1.
 var placeholders = strings.NewReplacer("COMMON", "--n-workers=0 --port=0 --dashboard-address=none", "NOBODY", "tcp://127.0.0.1:1")
 
 var documentedCode = regexp.MustCompile(`(?m)^ +(\d+) +.*$`)
 
-// exitCodes lists the documented codes, and those of commands that end at once.
+// exitCodes lists the documented exit codes and the actual exit codes of the commands in
+// endings.
 func exitCodes(t *testing.T, tree string) list {
 	t.Helper()
 	binary, l := listingBinary(t, tree), list{}

@@ -14,23 +14,24 @@ import (
 	"testing"
 )
 
-// oneWorker is a cluster with everything that answers requests.
+// oneWorker configures a cluster with every HTTP endpoint enabled.
 const oneWorker = `
 cluster:
   {name: compatible, n-workers: 1, threads-per-worker: 1, memory-limit: 256MiB, dashboard-address: "127.0.0.1:0", worker-dashboard-address: "127.0.0.1:0"}
 distributed: {scheduler: {http: {routes: [distributed.http.scheduler.api]}}}
 `
 
-// requests are those of the released commit besides the pages that the dashboard lists itself.
+// requests holds the requests that the released commit serves, in addition to the routes
+// that the dashboard lists itself.
 var requests = []string{
 	"GET /info/", "GET /json/", "GET /workers", "GET /graph", "GET /system", "GET /groups", "GET /exceptions",
 	"GET /info/call-stack/none.html", "GET /info/task/none.html", "GET /nothing", "GET /api/v1/retire_workers", "POST /api/v1/retire_workers", "POST /api/v1/remove_program",
 }
 
-// jsonCommands print JSON about a running cluster.
+// jsonCommands holds the commands that print JSON about a running cluster.
 var jsonCommands = []string{"status", "workers", "explain", "programs", "logs", "scale 1", "adapt --off", "history", "errors"}
 
-// httpAPI lists the pages of a cluster with one worker, the fields of its JSON and the names of its metrics.
+// httpAPI lists the endpoints, JSON fields and metric names of a cluster with one worker.
 func httpAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
 	env, file, binary := privateEnv(t), filepath.Join(t.TempDir(), "cluster.yaml"), listingBinary(t, tree)
@@ -38,10 +39,10 @@ func httpAPI(t *testing.T, tree string, against release) list {
 	c := start(t, env, binary, "--config", file, "--port=0")
 	address := c.says(t, "Scheduler at:")
 	old := releasedTree(t, against.commit)
-	runProgram(t, env, buildGuests(t, old, old), address) // so that there are programs and groups of tasks
+	runProgram(t, env, buildGuests(t, old, old), address) // populates programs and task groups
 	dashboard := strings.TrimSuffix(c.says(t, "Dashboard at:"), "/status")
 	l, rounds, exceptions := list{}, 0, readList(t, against.commit, "exceptions")
-	eventually(t, c.ended, func() bool { // some fields come with heartbeats
+	eventually(t, c.ended, func() bool { // some fields appear only after a heartbeat
 		l, rounds = list{}, rounds+1
 		var index struct{ Paths []string }
 		if err := json.Unmarshal(get(t, http.MethodGet, dashboard+"/sitemap.json", "sitemap", list{}), &index); err != nil {
@@ -82,7 +83,7 @@ func httpAPI(t *testing.T, tree string, against release) list {
 	return l
 }
 
-// get adds how a request is answered and returns the body.
+// get sends a request, records the response in l, and returns the body.
 func get(t *testing.T, method, address, name string, l list) []byte {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, address, strings.NewReader("{}"))
@@ -126,7 +127,7 @@ func addJSON(t *testing.T, text []byte, name string, l list) {
 	addFields(v, name+" ", l)
 }
 
-// addFields adds the types of all values by their paths.
+// addFields records the type of every JSON value in l, keyed by path.
 func addFields(v any, path string, l list) {
 	switch v := v.(type) {
 	case map[string]any:

@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// schema is what the command prints about the keys of configuration files.
+// schema is the JSON Schema that gdask prints for its config files.
 type schema struct {
 	Type                 any
 	Default              any
@@ -25,10 +25,10 @@ type schema struct {
 	AdditionalProperties json.RawMessage
 }
 
-// leaves calls f for all keys that have values, by their paths. In place of names that users choose there is "any".
+// leaves calls f with the path of each leaf key. User-chosen names appear in the path as "any".
 func (s schema) leaves(path string, f func(path string, s schema)) {
 	var below schema
-	_ = json.Unmarshal(s.AdditionalProperties, &below) // false is for keys that take no others
+	_ = json.Unmarshal(s.AdditionalProperties, &below) // false if no additional keys are allowed
 	if below.Properties != nil {
 		below.leaves(join(path, "any"), f)
 	}
@@ -42,7 +42,8 @@ func (s schema) leaves(path string, f func(path string, s schema)) {
 
 func join(path, name string) string { return strings.TrimPrefix(path+"."+name, ".") }
 
-// configKeys lists keys with their types and defaults, and how each is printed after it got values of many kinds.
+// configKeys lists the config keys with their types and defaults, and how each key is
+// printed after being set to various kinds of values.
 func configKeys(t *testing.T, tree string) list {
 	t.Helper()
 	binary, l := listingBinary(t, tree), list{}
@@ -52,7 +53,7 @@ func configKeys(t *testing.T, tree string) list {
 	}
 	var paths []string
 	root.leaves("", func(path string, s schema) {
-		if path != "cluster.interface" { // nobody gives it together with cluster.host
+		if path != "cluster.interface" { // mutually exclusive with cluster.host
 			paths = append(paths, path)
 		}
 		l[path] = fmt.Sprintf("%s, default %s", asJSON(t, s.Type), asJSON(t, s.Default))
@@ -81,7 +82,8 @@ func asJSON(t *testing.T, v any) string {
 
 var mistakeLine = regexp.MustCompile(`keys\.yaml:(\d+):`)
 
-// accepted gives a value to all keys but those that refuse it. It returns what the others are then.
+// accepted sets every key to value, drops the keys that reject it, and returns the
+// resulting values of the rest.
 func accepted(t *testing.T, binary string, paths []string, value string) map[string]string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "keys.yaml")
@@ -94,7 +96,7 @@ func accepted(t *testing.T, binary string, paths []string, value string) map[str
 		}
 		before := len(paths)
 		for _, m := range mistakeLine.FindAllStringSubmatch(err.Error(), -1) {
-			line, _ := strconv.Atoi(m[1]) // has digits only
+			line, _ := strconv.Atoi(m[1]) // the pattern matches only digits
 			paths = slices.DeleteFunc(paths, func(p string) bool { return p == pathOf[line] })
 		}
 		if len(paths) == before {
@@ -103,7 +105,8 @@ func accepted(t *testing.T, binary string, paths []string, value string) map[str
 	}
 }
 
-// yamlFile gives all keys one value, and tells the key of each line.
+// yamlFile returns a YAML document that sets every key to value, and a map from line
+// number to key.
 func yamlFile(paths []string, value string) (text string, pathOf map[int]string) {
 	var b strings.Builder
 	var last []string

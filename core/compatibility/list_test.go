@@ -1,4 +1,5 @@
-// Package compatibility_test compares what users of gdask see with what they had in the last released commit.
+// Package compatibility_test checks that gdask's user-facing interfaces stay compatible
+// with earlier releases.
 package compatibility_test
 
 import (
@@ -17,13 +18,13 @@ import (
 
 var released = flag.String("released", "", "`commit` to write the lists for")
 
-// thisTree is the source that the tests are a part of.
+// thisTree is the root of the source tree that contains these tests.
 const thisTree = "../.."
 
-// list has what users can rely on by name, such as a flag, and what it is.
+// list maps the name of each item that users can rely on, such as a flag, to its definition.
 type list map[string]string
 
-// String has one entry a line.
+// String formats the list with one entry per line.
 func (l list) String() string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(l)) {
@@ -51,7 +52,7 @@ func readList(t *testing.T, commit, name string) list {
 	return parseList(string(text))
 }
 
-// broken says which entries are gone or mean something else. New ones are welcome.
+// broken returns the entries that were removed or changed. New entries are allowed.
 func (l list) broken(today, exceptions list) []string {
 	var found []string
 	for _, name := range slices.Sorted(maps.Keys(l)) {
@@ -67,7 +68,8 @@ func (l list) broken(today, exceptions list) []string {
 	return found
 }
 
-// acceptsMore reports whether a key has all types that it had, and others, as in ["array","string"], default null.
+// acceptsMore reports whether a key accepts a superset of its former types. Entries have
+// the form ["array","string"], default null.
 func acceptsMore(was, is string) bool {
 	types, rest, ok := strings.Cut(was, "]")
 	typesNow, restNow, okNow := strings.Cut(is, "]")
@@ -115,7 +117,7 @@ func checkList(t *testing.T, name string, read lister) {
 	}
 }
 
-// run returns what a command prints.
+// run runs a command and returns its output.
 func run(t *testing.T, dir string, env []string, name string, args ...string) []byte {
 	t.Helper()
 	out, err := tryRun(t.Context(), dir, env, name, args...)

@@ -12,18 +12,20 @@ import (
 	"time"
 )
 
-// patience is how long a test waits for what should happen soon, on a machine that is busy with other tests, too.
+// patience is the timeout for events that should happen promptly. It allows for a machine
+// that is busy with other tests.
 const patience = 2 * time.Minute
 
-// process is a program that runs beside a test.
+// process is a subprocess that runs in the background during a test.
 type process struct {
-	output string        // file with what it prints
-	ended  chan struct{} // closed at its end
-	err    error         // how it has ended
+	output string        // file that captures the output
+	ended  chan struct{} // closed when the process exits
+	err    error         // result of Wait
 	stop   context.CancelFunc
 }
 
-// start runs a program until the end of the test at the latest. It is interrupted as by Ctrl-C.
+// start starts a process. If it is still running when the test finishes, it is
+// interrupted as if by Ctrl-C.
 func start(t *testing.T, env []string, name string, args ...string) *process {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -41,7 +43,7 @@ func start(t *testing.T, env []string, name string, args ...string) *process {
 	go func() {
 		defer close(p.ended)
 		p.err = cmd.Wait()
-		_ = file.Close() // only the process writes
+		_ = file.Close() // only the subprocess writes to it
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -61,7 +63,7 @@ func (p *process) text() string {
 	return string(text)
 }
 
-// says waits for a text and returns the rest of its line.
+// says waits for text to appear in the output and returns the rest of that line.
 func (p *process) says(t *testing.T, text string) string {
 	t.Helper()
 	var rest string
@@ -74,7 +76,8 @@ func (p *process) says(t *testing.T, text string) string {
 	return rest
 }
 
-// eventually waits until something is true. It gives up at the end of what should bring that about.
+// eventually polls until isTrue returns true. It fails the test on timeout or when ended
+// is closed.
 func eventually(t *testing.T, ended <-chan struct{}, isTrue func() bool) {
 	t.Helper()
 	tick, tooLate := time.NewTicker(50*time.Millisecond), time.After(patience)

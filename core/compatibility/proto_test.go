@@ -16,7 +16,8 @@ var (
 	protoMethod  = regexp.MustCompile(`^rpc (\w+) ?(\(.*)$`)
 )
 
-// protoFiles lists what the .proto files of a source tree say: plugins in all languages are made from them.
+// protoFiles lists the declarations in a source tree's .proto files, from which plugins
+// in every language are generated.
 func protoFiles(t *testing.T, tree string) list {
 	t.Helper()
 	l := list{}
@@ -35,7 +36,8 @@ func protoFiles(t *testing.T, tree string) list {
 	return l
 }
 
-// readProto adds the fields, values and methods of a file by their full names.
+// readProto adds a file's fields, enum values and methods to l under their fully
+// qualified names.
 func readProto(t *testing.T, text string, l list) {
 	t.Helper()
 	text = protoComment.ReplaceAllString(text, "")
@@ -54,7 +56,7 @@ func readProto(t *testing.T, text string, l list) {
 		switch {
 		case method != nil:
 			l[name(method[1])] = "rpc " + method[2]
-			if mark == '{' { // options
+			if mark == '{' { // skip the method's options
 				text = text[strings.Index(text, "}")+1:]
 			}
 		case mark == '}':

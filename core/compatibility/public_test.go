@@ -25,8 +25,8 @@ func readLines(t *testing.T, name string) []string {
 	return lines
 }
 
-// publicPackages returns the public packages that exist in tree, as arguments for go list.
-// Older releases lack some of them.
+// publicPackages returns the public packages that exist in tree, as arguments for go
+// list. Some of them are missing from older releases.
 func publicPackages(t *testing.T, tree string) []string {
 	t.Helper()
 	var found []string

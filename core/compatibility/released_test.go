@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// releasedTree returns the source of a commit, and takes it from git the first time.
+// releasedTree returns the source directory of a commit, extracting it from git on first use.
 func releasedTree(t *testing.T, commit string) string {
 	t.Helper()
 	dir, err := filepath.Abs(filepath.Join(thisTree, "bin", "released", commit))
@@ -30,7 +30,7 @@ func releasedTree(t *testing.T, commit string) string {
 	return dir
 }
 
-// A release is what a tree is compared against.
+// A release is the baseline that a tree is compared against.
 type release struct {
 	commit string
 	list   list // nil while the list is being written

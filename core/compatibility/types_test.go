@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// typ writes a type without the names of aliases, parameters and type parameters, which callers do not depend on.
+// typ formats a type without the names of aliases, parameters and type parameters, which
+// callers do not depend on.
 func (a *apiPrinter) typ(t types.Type) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Basic:

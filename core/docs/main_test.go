@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
-// TestMain lets the examples of all pages start clusters, which stay out of the user's directories.
+// TestMain lets the examples start clusters without touching the user's directories.
 func TestMain(m *testing.M) {
 	cluster.RunTests(examples{m, testdirs.Use()})
 }

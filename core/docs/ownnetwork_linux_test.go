@@ -12,12 +12,13 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 )
 
-// useOwnNetwork gives the processes that the calling goroutine starts from now on a network of their own, and an own directory in which
-// clusters are found. So the ports that pages name are free, and commands see no other cluster of this machine. Only root may do that. For
-// others it does nothing, and returns false.
+// useOwnNetwork isolates the processes subsequently started by the calling goroutine,
+// giving them a private network namespace and cluster discovery directory. This keeps the
+// ports used in the manual free and hides other clusters on the host. It requires root;
+// for other users it does nothing and returns false.
 func useOwnNetwork(t *testing.T) bool {
 	t.Helper()
-	runtime.LockOSThread() // until the goroutine ends, and the thread with it
+	runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 	if unix.Unshare(unix.CLONE_NEWNET|unix.CLONE_NEWNS) != nil {
 		return false
 	}
@@ -36,7 +37,7 @@ func useOwnNetwork(t *testing.T) bool {
 			continue
 		}
 		own := t.TempDir()
-		err := os.Chmod(own, 0o700) // others may not read the directories of clusters
+		err := os.Chmod(own, 0o700) // cluster directories must not be readable by other users
 		if err == nil {
 			err = unix.Mount(own, path, "", unix.MS_BIND, "")
 		}

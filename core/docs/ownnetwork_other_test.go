@@ -4,5 +4,5 @@ package docs
 
 import "testing"
 
-// useOwnNetwork exists on Linux only.
+// useOwnNetwork is supported only on Linux.
 func useOwnNetwork(*testing.T) bool { return false }

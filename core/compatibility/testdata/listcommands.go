@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The file joins the package cobra of a gdask that the tests build. So they see all flags, also hidden ones, whatever
-// the code of gdask looks like.
+// The tests add this file to package cobra when they build gdask. This lets them list
+// every flag, including hidden ones, regardless of how gdask's code is organized.
 
 func listCommands(root *Command) {
 	if os.Getenv("COBRA_LIST_COMMANDS") == "" {

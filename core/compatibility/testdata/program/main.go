@@ -1,4 +1,4 @@
-// Program uses a cluster that another version of gdask has started.
+// Program runs against a cluster started by a different version of gdask.
 package main
 
 import (

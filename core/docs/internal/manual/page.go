@@ -1,4 +1,5 @@
-// Package manual reads the pages of the manual and types what they have their readers type. Tests in core/docs use it.
+// Package manual parses the pages of the manual and runs the commands they contain. It is
+// used by the tests in core/docs.
 package manual
 
 import (
@@ -8,41 +9,45 @@ import (
 	"strings"
 )
 
-// Page is what a reader of a page in Markdown sees, as far as tests check it.
+// Page holds the parts of a Markdown page that the tests check.
 type Page struct {
 	Blocks   []Block
 	Links    []Link
 	Headings []Heading
-	// Python says that the page needs a Python with Dask: <!-- python --> stands in it.
+	// Python is true if the page requires Python with Dask, as marked by <!-- python -->.
 	Python bool
 }
 
-// Block is a block of code between fences.
+// Block is a fenced code block.
 type Block struct {
-	Line     int // of the opening fence
+	Line     int // line number of the opening fence
 	Language string
-	File     string // what the reader writes the text to; "" if he does not
+	File     string // file that the reader saves the text to, if any
 	Text     string
-	// NotRun says why the block is not tested: <!-- not run: REASON --> stands before it.
+	// NotRun is the reason the block is not tested, taken from a preceding <!-- not run:
+	// REASON --> comment.
 	NotRun string
-	// Background says that the block is typed in another terminal: <!-- in another terminal --> stands before it.
+	// Background is true if the block runs in a separate terminal, as marked by a
+	// preceding <!-- in another terminal --> comment.
 	Background bool
-	// Fails says that the command ends with an error, which the page shows: <!-- fails --> stands before it.
+	// Fails is true if the command is expected to fail with the error shown on the page,
+	// as marked by a preceding <!-- fails --> comment.
 	Fails bool
-	// Prints is what a block of the language sh prints: the text block that follows it. It is nil if there is none.
+	// Prints is the expected output of an sh block, taken from the text block that
+	// follows it. It is nil if there is no such block.
 	Prints *string
 }
 
-// Link leads to another page, a file or a heading.
+// Link is a link to another page, a file or a heading.
 type Link struct {
 	Line   int
 	Target string
 }
 
-// Heading is a line that begins with #.
+// Heading is a line that starts with #.
 type Heading struct {
 	Line, Level int
-	Anchor      string // by which links find it
+	Anchor      string // URL fragment that links to the heading
 }
 
 var (
@@ -54,11 +59,11 @@ var (
 	notInAnchor = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
-// Read reads a page. The error names the line.
+// Read parses a page. Errors include the line number.
 func Read(text string) (*Page, error) {
 	p, anchors := &Page{}, map[string]int{}
 	lines := strings.Split(text, "\n")
-	var remark string // the comment that stands directly before
+	var remark string // HTML comment immediately preceding the current line
 	for i := 0; i < len(lines); i++ {
 		line, number := lines[i], i+1
 		if f := fence.FindStringSubmatch(line); f != nil {
@@ -81,7 +86,7 @@ func Read(text string) (*Page, error) {
 		if strings.TrimSpace(line) == "" {
 			continue
 		}
-		remark = "" // what stands before a text is for people who write
+		remark = "" // a comment that precedes prose is only a note to authors
 		if c := comment.FindStringSubmatch(line); c != nil {
 			if c[1] == "python" {
 				p.Python = true
@@ -100,7 +105,7 @@ func Read(text string) (*Page, error) {
 	return p, nil
 }
 
-// newBlock makes a block of the words behind its fence and of the comment before it.
+// newBlock builds a Block from the fence's info string and the preceding comment.
 func newBlock(info, remark, text string) (b Block, err error) {
 	words := strings.Fields(info)
 	b.Text = text
@@ -134,7 +139,8 @@ func newBlock(info, remark, text string) (b Block, err error) {
 	return b, nil
 }
 
-// add appends a block, or makes it the output of the one before.
+// add appends a block. A text block that follows an sh block also becomes that block's
+// expected output.
 func (p *Page) add(b Block) {
 	if n := len(p.Blocks); n > 0 && b.Language == "text" && b.File == "" && b.NotRun == "" {
 		if typed := &p.Blocks[n-1]; typed.Language == "sh" && typed.File == "" {
@@ -144,7 +150,7 @@ func (p *Page) add(b Block) {
 	p.Blocks = append(p.Blocks, b)
 }
 
-// unindent joins lines without the indentation of a block that belongs to the entry of a list.
+// unindent joins lines, removing the indentation of a block nested in a list item.
 func unindent(lines []string, indentation string) string {
 	var text strings.Builder
 	for _, line := range lines {
@@ -153,7 +159,8 @@ func unindent(lines []string, indentation string) string {
 	return text.String()
 }
 
-// anchor returns the name that GitHub gives to a heading. A second heading with the same text gets a number.
+// anchor returns the anchor that GitHub generates for a heading. Duplicate headings get a
+// numeric suffix.
 func anchor(heading string, seen map[string]int) string {
 	heading = link.ReplaceAllString(heading, "]")
 	name := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")

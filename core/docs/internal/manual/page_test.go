@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// page has ”' for the fences of blocks.
+// page replaces triple single quotes with code fences.
 func page(text string) string { return strings.ReplaceAll(text, "'''", "```") }
 
 func TestReadFindsWhatTheReaderDoes(t *testing.T) {

@@ -10,17 +10,18 @@ import (
 	"syscall"
 )
 
-// group is a process with all that it starts.
+// group is a process group: a process and its descendants.
 type group struct {
-	ended  chan struct{} // closed when the process itself has ended, with err
+	ended  chan struct{} // closed when the leader has exited and err is set
 	err    error
-	signal string // which ends it
+	signal string // signal that stops the group
 	guard  *exec.Cmd
-	hold   io.Closer // the guard's standard input
+	hold   io.Closer // the guard's stdin
 }
 
-// endGroup waits until its standard input ends, as it does when the test ends in whatever way, and then ends a group of processes: by a
-// signal and, if that does not help within a minute, by force.
+// endGroup is a script that waits for EOF on stdin, which arrives however the test exits,
+// and then signals a process group. It kills the group if it is still running a minute
+// later.
 const endGroup = `cat >/dev/null
 kill -s "$2" -- "-$1" 2>/dev/null || exit 0
 for _ in $(seq 600); do
@@ -30,7 +31,7 @@ done
 kill -s KILL -- "-$1"
 exit 1`
 
-// start starts a process in a group of its own, which a signal will end.
+// start starts cmd in a new process group that will be stopped with the given signal.
 func start(cmd *exec.Cmd, signal string) (*group, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
@@ -41,7 +42,7 @@ func start(cmd *exec.Cmd, signal string) (*group, error) {
 		defer close(g.ended)
 		g.err = cmd.Wait()
 	}()
-	g.guard = exec.Command("bash", "-c", endGroup, "guard", strconv.Itoa(cmd.Process.Pid), signal) //nolint:noctx // it ends with its input
+	g.guard = exec.Command("bash", "-c", endGroup, "guard", strconv.Itoa(cmd.Process.Pid), signal) //nolint:noctx // exits when its stdin is closed
 	g.guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	hold, err := g.guard.StdinPipe()
 	if err == nil {
@@ -64,7 +65,8 @@ func (g *group) hasEnded() bool {
 	}
 }
 
-// end ends the group, and waits until it has ended. The error is that of a process that had failed before.
+// end stops the group and waits for it to exit. If the leader had already failed, end
+// returns its error.
 func (g *group) end() error {
 	failed := g.hasEnded()
 	_ = g.hold.Close()

@@ -15,24 +15,25 @@ import (
 	"time"
 )
 
-// Terminal is a shell that types one block after the other, so that `cd` and `export` last.
+// Terminal runs blocks sequentially in a single shell, so that the effects of `cd` and
+// `export` persist.
 type Terminal struct {
-	Dir string // where the user is now
+	Dir string // the shell's working directory
 
 	env     []string
-	files   string // folder of the typed blocks and of what they have printed
+	files   string // directory for block scripts and their output
 	blocks  int
 	silence time.Duration
 	shell   *group
 	input   io.WriteCloser
 	answers chan answer
-	others  []other // what runs in other terminals
+	others  []other // blocks running in other terminals
 }
 
-// answer is what the shell says after a block.
+// answer is the status that the shell reports after each block.
 type answer struct{ code, dir, failed string }
 
-// prologue makes the shell end at the first command that fails, and say which one that was.
+// prologue makes the shell exit at the first failing command and report that command.
 const prologue = `set -e
 exec 9>&1
 typed_failed=
@@ -41,8 +42,8 @@ trap 'typed_failed="line $LINENO: $BASH_COMMAND"' ERR
 trap 'typed_answer $?' EXIT
 `
 
-// Open starts a shell in dir. Files is an empty folder for its own files. A command that prints nothing for as long as silence lasts is
-// ended.
+// Open starts a shell in dir. The files argument is an empty directory for scratch files.
+// A command times out if it produces no output for the duration given by silence.
 func Open(dir, files string, env []string, silence time.Duration) (*Terminal, error) {
 	t := &Terminal{Dir: dir, env: env, files: files, silence: silence, answers: make(chan answer, 2)}
 	cmd := t.command("bash")
@@ -82,12 +83,12 @@ func Open(dir, files string, env []string, silence time.Duration) (*Terminal, er
 }
 
 func (t *Terminal) command(name string, args ...string) *exec.Cmd {
-	cmd := exec.Command(name, args...) //nolint:noctx // its group is ended by Close
+	cmd := exec.Command(name, args...) //nolint:noctx // Close stops the process group
 	cmd.Dir, cmd.Env = t.Dir, t.env
 	return cmd
 }
 
-// WriteFile writes a file into the folder where the user is.
+// WriteFile writes a file relative to the shell's working directory.
 func (t *Terminal) WriteFile(name, text string) error {
 	path := filepath.Join(t.Dir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -96,7 +97,7 @@ func (t *Terminal) WriteFile(name, text string) error {
 	return os.WriteFile(path, []byte(text), 0o644)
 }
 
-// Type types a block, waits until it has ended, and compares what it has printed.
+// Type runs a block, waits for it to finish, and checks its output.
 func (t *Terminal) Type(b Block) error {
 	block, output, err := t.write(b.Text)
 	if err != nil {
@@ -125,7 +126,7 @@ func (t *Terminal) Type(b Block) error {
 	return explain(err, b, printed)
 }
 
-// explain adds to an error what it is about.
+// explain adds the block and its output to err.
 func explain(err error, b Block, printed string) error {
 	if err == nil {
 		return nil
@@ -133,14 +134,15 @@ func explain(err error, b Block, printed string) error {
 	return fmt.Errorf("%w\n--- typed was:\n%s--- printed was:\n%s", err, b.Text, printed)
 }
 
-// write puts a block into a file, and names another one for its output.
+// write saves a block to a file and returns its path and a path for its output.
 func (t *Terminal) write(text string) (block, output string, err error) {
 	t.blocks++
 	block = filepath.Join(t.files, strconv.Itoa(t.blocks))
 	return block, block + ".out", os.WriteFile(block, []byte(text), 0o600)
 }
 
-// await returns the shell's next answer, unless nothing is printed for too long.
+// await returns the shell's next status, or an error if the command produces no output
+// for too long.
 func (t *Terminal) await(output string) (answer, error) {
 	for size := int64(0); ; {
 		select {
@@ -161,7 +163,8 @@ func read(file string) (string, error) {
 	return string(text), err
 }
 
-// TypeElsewhere types a block in another terminal, where it runs until Close. It returns when what is wanted was printed.
+// TypeElsewhere starts a block in a separate terminal, where it runs until Close is
+// called. It returns once the expected output has appeared.
 func (t *Terminal) TypeElsewhere(b Block) error {
 	block, output, err := t.write(b.Text)
 	if err != nil {
@@ -185,9 +188,9 @@ func (t *Terminal) TypeElsewhere(b Block) error {
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
 	for deadline, before := time.Now().Add(t.silence), ""; ; <-ticker.C {
-		last := g.hasEnded() || time.Now().After(deadline) // before reading, which then finds all that it has printed
+		last := g.hasEnded() || time.Now().After(deadline) // check first, so that the final read sees all output
 		printed, err := read(output)
-		if printed != before { // the rest comes soon
+		if printed != before { // the remaining output should follow shortly
 			before, deadline = printed, time.Now().Add(t.silence/5)
 		}
 		if err == nil {
@@ -199,14 +202,15 @@ func (t *Terminal) TypeElsewhere(b Block) error {
 	}
 }
 
-// other is a block in another terminal.
+// other is a block running in a separate terminal.
 type other struct {
 	group  *group
 	block  Block
 	output string
 }
 
-// Close ends everything that was typed and still runs, also in other terminals. The error tells what had failed there before.
+// Close stops all commands that are still running, including those in other terminals. It
+// returns the errors of any background commands that had failed.
 func (t *Terminal) Close() error {
 	var errs []error
 	for _, o := range t.others {
@@ -214,7 +218,7 @@ func (t *Terminal) Close() error {
 		printed, readErr := read(o.output)
 		errs = append(errs, explain(errors.Join(err, readErr), o.block, printed))
 	}
-	if err := t.shell.end(); !isExit(err) { // Type has told which command failed, and ended the shell
+	if err := t.shell.end(); !isExit(err) { // Type already reported the command that made the shell exit
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)

@@ -25,7 +25,7 @@ func TestFoldersAndVariablesLastFromBlockToBlock(t *testing.T) {
 		{Text: "mkdir new\ncd new\nexport NAME=value\n"},
 		{Text: "cat file; echo $NAME\n", Prints: new("text\nvalue\n")},
 		{Text: "echo first\nfalse\n", Fails: true, Prints: new("first\n")},
-		{Text: "cat\n", Prints: new("\n")}, // nobody types anything
+		{Text: "cat\n", Prints: new("\n")}, // stdin is empty
 	} {
 		if err := terminal.WriteFile("file", "text\n"); err != nil {
 			t.Fatal(err)

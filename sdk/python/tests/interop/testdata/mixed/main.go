@@ -1,5 +1,6 @@
-// Command mixed is the Go side of test_mixed_values.py. It reads commands from its standard input, and answers each with a line.
-// A command takes the future of the variable "in", and leaves one in "out".
+// Command mixed is the Go side of test_mixed_values.py. It reads commands from stdin and
+// prints a one-line response to each. A command reads a future from the variable "in" and
+// stores one in "out".
 package main
 
 import (
@@ -49,10 +50,11 @@ var commands = map[string]command{
 
 func same[T any](v T) T { return v }
 
-// double returns a table of int64 without nulls with each number doubled. Its batches are these numbers alone.
+// double doubles every value in a table of int64 columns without nulls. The record batch
+// bodies of such a table contain only the values.
 func double(t gdask.Table) gdask.Table {
 	t = append(gdask.Table{}, t...)
-	messages, _ := t.Messages() // it was checked when it arrived
+	messages, _ := t.Messages() // validated on receipt
 	for _, m := range messages {
 		for b := m.Body; len(b) > 0; b = b[8:] {
 			binary.LittleEndian.PutUint64(b, 2*binary.LittleEndian.Uint64(b))
@@ -72,7 +74,7 @@ func inTask[A, R any](name string, function func(A) R) command {
 	}
 }
 
-// inClient fetches the value, and scatters it.
+// inClient fetches the value and scatters it back to the cluster.
 func inClient[T any](ctx context.Context, c *gdask.Client) error {
 	in, err := gdask.NewVariable[*gdask.Future[T]](c, "in").Get(ctx)
 	if err != nil {
@@ -102,7 +104,7 @@ func serve(ctx context.Context) error {
 		if err := commands[lines.Text()](ctx, c); err != nil {
 			answer = strings.ReplaceAll(err.Error(), "\n", " ")
 		}
-		_, _ = fmt.Fprintln(os.Stdout, answer) // the test notices when it is missing
+		_, _ = fmt.Fprintln(os.Stdout, answer) // the test detects a missing response
 	}
 	return nil
 }
