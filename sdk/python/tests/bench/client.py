@@ -1,11 +1,12 @@
-"""Compares gdask.Client with Dask's client in what programs with many short calls do.
+"""Benchmark gdask.Client against Dask's client on workloads with many short calls.
 
     client.py GDASK [--worker-class NAME] [--repeats N] [--only WORD]
 
-GDASK is the gdask command. Each side has a process of its own with a LocalCluster of two workers with one thread and a client: those
-of gdask and those of Dask, at their defaults except for the class of gdask's workers. Both get the same work, one after the other, so
-that a slow moment of the machine does not favour anybody. The table has medians of the repeats: seconds, seconds of processor time of
-all processes, and how many times as much Dask takes.
+GDASK is the path of the gdask binary. Dask and gdask each run in a separate process, with their own
+client and a LocalCluster of two single-threaded workers. Both use default settings, except for
+gdask's worker class. They take turns running each workload, so that transient load on the machine
+favors neither. The table shows medians over the repeats: wall time, CPU time of all processes, and
+the ratio of Dask's time to gdask's.
 """
 
 from __future__ import annotations
@@ -35,30 +36,31 @@ def add(x: int, y: int) -> int:
     return x + y
 
 
-# Each workload gets a client and numbers that no other run has had, since results of the same calls may still be known.
+# Each workload takes a client and a source of unused numbers, because the results of
+# identical earlier calls may still be cached.
 
 
 def submit_one_by_one(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """200 calls, each after the result of the last one"""
+    """200 sequential calls, waiting for each result"""
     for _ in range(200):
         n = next(numbers)
         assert client.submit(same, n).result() == n
 
 
 def map_and_gather(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """map of 10,000 calls, and gather"""
+    """map and gather of 10,000 calls"""
     n = next(numbers) * 100_000
     assert client.gather(client.map(same, range(n, n + 10_000))) == list(range(n, n + 10_000))
 
 
 def submit_in_a_loop(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """1,000 calls in a loop, and gather"""
+    """1,000 calls submitted in a loop, then gathered"""
     calls = [next(numbers) for _ in range(1_000)]
     assert client.gather([client.submit(same, n) for n in calls]) == calls
 
 
 def chain(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """chain of 500 calls, each with the future of the last one"""
+    """chain of 500 dependent calls"""
     n = next(numbers)
     future = client.submit(same, n)
     for _ in range(500):
@@ -67,7 +69,7 @@ def chain(client: distributed.Client, numbers: Iterator[int]) -> None:
 
 
 def as_completed(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """1,000 results, in the order in which they come"""
+    """1,000 results in completion order"""
     n = next(numbers) * 100_000
     futures = client.map(same, range(n, n + 1_000))
     assert sum(future.result() for future in distributed.as_completed(futures)) == sum(range(n, n + 1_000))
@@ -78,20 +80,20 @@ WORKLOADS: list[Workload] = [submit_one_by_one, map_and_gather, submit_in_a_loop
 
 
 def processor_time() -> float:
-    """Seconds that this process and those that it has started have used."""
+    """Return the CPU time of this process and its descendants, in seconds."""
     this = psutil.Process()
     times = [process.cpu_times() for process in [this, *this.children(recursive=True)]]
     return float(sum(t.user + t.system for t in times))
 
 
 def serve(package: Any, options: dict[str, Any]) -> None:
-    """Do the work that standard input names, and print what it took."""
+    """Run the workloads named on stdin and print their timings."""
     workloads = {workload.__name__: workload for workload in WORKLOADS}
     numbers = iter(range(1, sys.maxsize))
     cluster = package.LocalCluster(n_workers=2, threads_per_worker=1, dashboard_address=":0", **options)
     with cluster, package.Client(cluster) as client:
         client.wait_for_workers(2)
-        client.gather(client.map(same, range(-100, 0)))  # imports and connections
+        client.gather(client.map(same, range(-100, 0)))  # warm up imports and connections
         print(json.dumps("ready"), flush=True)
         for line in sys.stdin:
             used, start = processor_time(), time.perf_counter()
@@ -100,7 +102,7 @@ def serve(package: Any, options: dict[str, Any]) -> None:
 
 
 class Side:
-    """A process that runs serve."""
+    """A subprocess that runs serve()."""
 
     def __init__(self, package: str, gdask: str, *options: str) -> None:
         path = os.pathsep.join([str(SOURCE), os.environ.get("PYTHONPATH", "")])
@@ -118,7 +120,7 @@ class Side:
         return json.loads(line)
 
     def measure(self, workload: str) -> list[float]:
-        """Seconds, and seconds of processor time."""
+        """Run a workload and return its wall time and CPU time in seconds."""
         assert self.process.stdin
         self.process.stdin.write(workload + "\n")
         self.process.stdin.flush()
@@ -132,7 +134,7 @@ class Side:
 
 
 def compare(gdask: str, worker_class: str, repeats: int, only: str) -> None:
-    """Print the table."""
+    """Run the workloads on both sides and print a table of results."""
     sides = [Side("distributed", gdask), Side("gdask", gdask, "--worker-class", worker_class)]
     print("| calls | Dask (s) | gdask (s) | times as fast | processor time: Dask (s) | gdask (s) | ratio |")
     print("| --- |" + " --- |" * 6, flush=True)

@@ -1,4 +1,6 @@
-"""Clusters whose scheduler and workers are commands, so that each part's processor time can be measured."""
+"""Clusters whose scheduler and workers are separate processes, so that their CPU time can be measured
+individually.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +21,11 @@ from programs import Program
 DASK_SCHEDULER = [sys.executable, "-m", "distributed.cli.dask_scheduler", "--no-dashboard"]
 DASK_WORKER = [sys.executable, "-m", "distributed.cli.dask_worker", "--no-dashboard"]
 
-RELEASE = 30  # seconds in which a cluster must have forgotten the tasks of a program
+RELEASE = 30  # seconds to wait for a cluster to release a program's tasks
 
 
 class Figures(NamedTuple):
-    """What a program took: seconds, seconds of processor time, and transfers between workers."""
+    """The cost of a program: wall time and CPU time in seconds, and the number of transfers between workers."""
 
     time: float
     client: float
@@ -33,14 +35,14 @@ class Figures(NamedTuple):
 
 
 def processor_time(processes: Iterable[subprocess.Popen[bytes]]) -> float:
-    """Seconds that processes and their children have used."""
+    """Return the CPU time of the processes and their descendants, in seconds."""
     parents = [psutil.Process(process.pid) for process in processes]
     times = [process.cpu_times() for parent in parents for process in [parent, *parent.children(recursive=True)]]
     return float(sum(t.user + t.system for t in times))
 
 
 class Cluster:
-    """A scheduler and its workers of one thread, which end with the stack."""
+    """A scheduler and its single-threaded workers, terminated when the exit stack is closed."""
 
     def __init__(self, stack: ExitStack, scheduler: list[str], worker: list[str], workers: int, saturation: str) -> None:
         self.stack, self.count = stack, workers
@@ -76,7 +78,9 @@ class Cluster:
         return Figures(0, time.process_time(), processor_time([self.scheduler]), processor_time(self.workers), transfers)
 
     def measure(self, client: distributed.Client, program: Program) -> Figures:
-        """Run a program. Its processor time includes that for forgetting its tasks, which must not slow down the next one."""
+        """Run a program and return its cost. CPU time includes releasing its tasks, which must finish
+        before the next program starts.
+        """
         before, start = self.used(client), time.perf_counter()
         with client.as_current():
             program()
@@ -87,7 +91,9 @@ class Cluster:
 
 
 def in_turn(sides: Mapping[str, tuple[Cluster, distributed.Client]], program: Program, repeats: int) -> dict[str, Figures]:
-    """The medians of a program on each side. They take turns, so that a slow moment of the machine favours nobody."""
+    """Return a program's median cost on each side. The sides take turns, so that transient load on the
+    machine favors neither.
+    """
     rounds = [{name: cluster.measure(client, program) for name, (cluster, client) in sides.items()} for _ in range(repeats + 1)]
-    del rounds[0]  # which has imported modules
+    del rounds[0]  # discard the warm-up round, which imports modules
     return {name: Figures(*map(statistics.median, zip(*(one[name] for one in rounds)))) for name in sides}

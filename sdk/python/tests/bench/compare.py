@@ -1,12 +1,12 @@
-"""Runs the same work on gdask and on Dask in turn and prints one table.
+"""Run the same workloads on gdask and Dask in turn and print a comparison table.
 
     compare.py GDASK [--repeats N]
 
-GDASK is the gdask command. Each cluster has two workers with one thread. Dask is
-measured at its defaults and with distributed.scheduler.worker-saturation at inf,
-which sends all tasks to the workers at once, as Dask did before 2022.11. Every
-figure is the median of the repeats, and each repeat measures all columns one
-after the other, so that a slow moment of the machine does not favour anybody.
+GDASK is the path of the gdask binary. Each cluster has two single-threaded workers. Dask is
+measured with its defaults and with distributed.scheduler.worker-saturation set to inf, which sends
+all tasks to the workers immediately, as Dask did before 2022.11. Each result is the median of the
+repeats. Every repeat measures all columns in turn, so that transient load on the machine favors
+none of them.
 """
 
 import argparse
@@ -25,7 +25,8 @@ CHAIN = 1_000
 LARGE = 100_000_000
 SMALL, TRANSFERS = 10_000, 1_000
 
-# Rows of the table: name, and workload, figure and size in the output of gdask bench.
+# Table rows: a label, and the (workload, figure, n) key of the record in the output of
+# gdask bench.
 ROWS = [
     ("no-op tasks, 10,000 (tasks/s)", ("noop", "rate", TASKS)),
     ("submit to result, median (us)", ("latency", "p50", 1000)),
@@ -41,7 +42,7 @@ def noop(x):
 
 
 def produce(size, _):
-    return numpy.ones(size, dtype="u1")  # what Dask moves fastest
+    return numpy.ones(size, dtype="u1")  # the type that Dask transfers fastest
 
 
 def consume(value, _):
@@ -49,7 +50,7 @@ def consume(value, _):
 
 
 def gdask(command, mode):
-    """The figures of one run of gdask bench by row."""
+    """Run gdask bench once and return one value per row."""
     workloads = sorted({row[1][0] for row in ROWS})
     out = subprocess.run(
         [command, "bench", f"--{mode}", "--repeats", "3", "--n", str(TASKS), *workloads],
@@ -59,7 +60,7 @@ def gdask(command, mode):
     for line in out.splitlines():
         r = json.loads(line)
         records[r["workload"], r["figure"], r.get("n", 0)] = r["median"]
-    if mode == "threads":  # values are passed by reference there
+    if mode == "threads":  # threads share values by reference
         records = {key: v for key, v in records.items() if key[0] != "transfer"}
     return [records.get(key) for _, key in ROWS]
 
@@ -76,7 +77,7 @@ def transfer(client, workers, size, count, serial):
 
 
 def dask_figures(saturation):
-    """The same figures of Dask."""
+    """Run the same workloads on Dask and return one value per row."""
     config = {"distributed.scheduler.worker-saturation": saturation} if saturation else {}
     with dask.config.set(config):
         start = time.perf_counter()
@@ -84,7 +85,7 @@ def dask_figures(saturation):
             with distributed.Client(cluster) as client:
                 client.wait_for_workers(2)
                 started = time.perf_counter() - start
-                distributed.wait(client.map(noop, range(100), pure=False))  # imports and connections
+                distributed.wait(client.map(noop, range(100), pure=False))  # warm up imports and connections
 
                 start = time.perf_counter()
                 futures = client.map(noop, range(TASKS), pure=False)
@@ -109,14 +110,14 @@ def dask_figures(saturation):
                 del links, last
 
                 workers = sorted(client.scheduler_info(n_workers=-1)["workers"])
-                transfer(client, workers, LARGE, 1, 0)  # opens the connection and takes memory
+                transfer(client, workers, LARGE, 1, 0)  # warm-up: opens the connection and allocates memory
                 large = LARGE / statistics.median(transfer(client, workers, LARGE, 1, i) for i in range(1, 4))
                 small = TRANSFERS / transfer(client, workers, SMALL, TRANSFERS, 4)
     return [rate, 1e6 * statistics.median(times), 1e6 * chain, large / 1e6, small, 1000 * started]
 
 
 def text(values):
-    """A figure with three digits, or nothing."""
+    """Format the median with at least three significant digits, or "by reference" if there are no values."""
     values = [v for v in values if v is not None]
     if not values:
         return "by reference"

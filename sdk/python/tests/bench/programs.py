@@ -1,4 +1,4 @@
-"""Ordinary programs of Dask, which use the current client. Each checks its result."""
+"""Typical Dask programs. Each one uses the current client and checks its own result."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import dask.dataframe
 import distributed
 import pandas
 
-numbers = itertools.count(0, 100_000)  # that no earlier run has had, whose results may still be known
+numbers = itertools.count(0, 100_000)  # unique per run, because earlier results may still be cached
 
 
 def add(*values: int) -> int:
@@ -61,7 +61,7 @@ def merge() -> None:
 
 
 def small_graphs() -> None:
-    """200 graphs of two tasks, one after the other"""
+    """200 sequential two-task graphs"""
     call = dask.delayed(add, pure=False)
     for i in range(200):
         assert call(call(i), i).compute() == 2 * i

@@ -1,10 +1,11 @@
-"""Runs ordinary Dask programs under gdask's and under Dask's scheduler.
+"""Run typical Dask programs on the gdask scheduler and on Dask's scheduler.
 
     schedulers.py GDASK [--repeats N] [--workers N] [--only WORD]
 
-GDASK is the gdask command. Client and workers are Dask's in both cases, so that only the schedulers
-differ. Each is measured with worker-saturation at its default and at inf. The table has the medians of the
-repeats, each as gdask's figure divided by Dask's, and how often the workers fetched results from each other.
+GDASK is the path of the gdask binary. Both clusters use Dask's client and workers, so only the
+scheduler differs. Each is measured with the default worker-saturation and with inf. The table shows
+medians over the repeats: gdask's times divided by Dask's, and the number of transfers between
+workers.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
-"""Runs ordinary Dask programs on Dask, and on gdask with workers of the class python.
+"""Run typical Dask programs on Dask, and on gdask with the python worker class.
 
     workers.py GDASK [--repeats N] [--saturation S] [--only WORD] [--dask-scheduler]
 
-GDASK is the gdask command. Each cluster has two workers of one thread, and is measured with worker-saturation at its default and at
-inf. gdask is used by Dask's unmodified client and by gdask.Client. The table has medians of the repeats: Dask's seconds, how many
-times as fast gdask is, and its processor time divided by Dask's for client, scheduler and workers. The last line has what idle
-workers use.
+GDASK is the path of the gdask binary. Each cluster has two single-threaded workers and is measured
+with the default worker-saturation and with inf. gdask is measured with both the unmodified Dask
+client and gdask.Client. The table shows medians over the repeats: Dask's wall time, gdask's
+speedup, and gdask's CPU time divided by Dask's for the client, scheduler and workers. The last line
+shows the CPU usage of idle workers.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ from pathlib import Path
 from clusters import DASK_SCHEDULER, DASK_WORKER, Cluster, Figures, in_turn, processor_time
 from programs import PROGRAMS
 
-IDLE = 10  # seconds for which idle workers are watched
-SETTLE = 5  # seconds before that, in which they free the memory of the last program
+IDLE = 10  # seconds over which idle workers are measured
+SETTLE = 5  # seconds to wait first, while workers free the last program's memory
 
 
 def row(program: str | None, saturation: str, side: str, ours: Figures, theirs: Figures) -> str:
@@ -30,7 +31,7 @@ def row(program: str | None, saturation: str, side: str, ours: Figures, theirs: 
 
 
 def idle_use(clusters: list[Cluster]) -> list[float]:
-    """For each cluster, the per cent of a core that one of its workers uses without tasks."""
+    """Return the CPU usage of an idle worker in each cluster, as a percentage of one core."""
     time.sleep(SETTLE)
     before = [processor_time(cluster.workers) for cluster in clusters]
     time.sleep(IDLE)
@@ -38,7 +39,7 @@ def idle_use(clusters: list[Cluster]) -> list[float]:
 
 
 def compare(o: argparse.Namespace, saturation: str, is_last: bool) -> None:
-    """Print the rows of one worker-saturation."""
+    """Print the rows for one worker-saturation value."""
     from gdask import Client
 
     gdask = os.path.abspath(o.gdask)
@@ -67,7 +68,7 @@ def main() -> None:
     parser.add_argument("--only", action="append", help="only programs with this word in their name")
     parser.add_argument("--dask-scheduler", action="store_true", help="also measure gdask's workers under Dask's scheduler")
     o = parser.parse_args()
-    sys.path.insert(0, str(Path(__file__).parents[2]))  # for the package gdask
+    sys.path.insert(0, str(Path(__file__).parents[2]))  # make the gdask package importable
     print("| work | saturation | with | Dask (s) | times as fast | processor time: client | scheduler | workers |")
     print("| --- |" + " --- |" * 7, flush=True)
     saturations = o.saturation or ["1.1", "inf"]

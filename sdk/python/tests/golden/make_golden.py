@@ -1,9 +1,9 @@
-"""Golden vectors of the Dask wire protocol, made by distributed itself.
+"""Generate golden vectors for the Dask wire protocol using distributed itself.
 
-Without arguments, writes one file per message into sdk/wire/testdata/golden: the
-exact bytes that a TCP comm of distributed writes. With ``--check DIR``, reads what
-gdask's Go tests wrote after decoding those files (``GDASK_GOLDEN_OUT=DIR go test
-./sdk/wire -run Golden``) and compares the values with the originals.
+Without arguments, write one file per message to sdk/wire/testdata/golden, containing the exact
+bytes that a distributed TCP comm would send. With ``--check DIR``, read the messages that gdask's
+Go tests decoded from those files and re-encoded (``GDASK_GOLDEN_OUT=DIR go test ./sdk/wire -run
+Golden``) and compare them with the originals.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from distributed.protocol.utils import unpack_frames
 HERE = pathlib.Path(__file__).resolve().parent
 DEFAULT_OUT = HERE.parents[2] / "wire" / "testdata" / "golden"
 
-# Every form that a key can have, and the integers at which msgpack's form changes.
+# Every type of key, and the boundary values at which msgpack switches encodings.
 KEYS = [
     "x",
     "x" * 31,
@@ -202,7 +202,7 @@ def encode(message: Any) -> bytes:
 
 
 def decode(raw: bytes) -> Any:
-    """Reads one message with its frames where they stand, inside the region or after it."""
+    """Decode one message whose frames may be inside the initial region or follow it."""
     (region,) = struct.unpack_from("<Q", raw)
     frames, rest = unpack_frames(memoryview(bytearray(raw[8 : 8 + region])), partial=True)
     at = 8 + region
@@ -215,7 +215,7 @@ def decode(raw: bytes) -> Any:
 
 
 def same(a: Any, b: Any) -> bool:
-    """Equality that knows arrays, and takes lists for tuples and for sets."""
+    """Compare two values, supporting arrays and treating lists as equal to tuples and sets."""
     if isinstance(a, np.ndarray) or isinstance(b, np.ndarray):
         return isinstance(a, np.ndarray) and isinstance(b, np.ndarray) and bool(np.array_equal(a, b))
     if isinstance(a, Task) and isinstance(b, Task):
@@ -232,7 +232,7 @@ def same(a: Any, b: Any) -> bool:
 
 
 def lenient(name: str, value: Any) -> Any:
-    """What gdask may say differently: None where it has text, a number for a duration."""
+    """Apply the differences that gdask is allowed: zero values instead of None, and numeric durations."""
     if name == "client-batch":
         value[1]["fifo_timeout"] = 0.1
         value[3]["reason"] = value[3]["msg"] = ""

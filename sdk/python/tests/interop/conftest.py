@@ -1,6 +1,6 @@
-"""A gdask scheduler with unmodified Dask workers and an unmodified client.
+"""Fixtures that run a gdask scheduler with unmodified Dask workers and clients.
 
-GDASK_BIN names the gdask command; every wait has a limit.
+GDASK_BIN is the path of the gdask binary. Every wait has a timeout.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ import time
 import pytest
 from distributed import Client
 
-START = 60  # seconds for a process to come up on a busy machine
-TEST = 120  # seconds for one test
+START = 60  # seconds to wait for a process to start on a busy machine
+TEST = 120  # timeout for each test, in seconds
 ROOT = pathlib.Path(__file__).parents[4]
 
 
 class Process:
-    """A child in a process group of its own, whose output is kept."""
+    """A subprocess that runs in its own process group, with its output captured."""
 
     def __init__(self, name: str, *command, **env: str):
         self.name = name
@@ -54,7 +54,7 @@ class Process:
             self.changed.notify_all()
 
     def wait_for(self, pattern: str, timeout: float = START) -> str:
-        """The first match of pattern in the output so far or to come."""
+        """Wait for pattern to appear in the output, including earlier output, and return the first match."""
         found = []
 
         def look():
@@ -74,7 +74,7 @@ class Process:
             self.popen.send_signal(number)
 
     def stop(self, timeout: float = 20) -> int | None:
-        """Ask it to end; the code it ended with, or None when it had to be killed."""
+        """Interrupt the process and return its exit code, or None if it had to be killed."""
         self.signal(signal.SIGINT)
         try:
             code = self.popen.wait(timeout)
@@ -97,12 +97,12 @@ def start_scheduler(*options: str, **env: str) -> Process:
     return p
 
 
-ALL_HAVE_NANNIES = bool(os.environ.get("GDASK_TESTED_CLASS"))  # as the workers of all classes for Python do
-JOINED = "Registered to|Worker at: tcp.*process"  # what workers of Dask and gdask print
+ALL_HAVE_NANNIES = bool(os.environ.get("GDASK_TESTED_CLASS"))  # true for every Python worker class
+JOINED = "Registered to|Worker at: tcp.*process"  # startup messages of Dask and gdask workers
 
 
 def start_worker(address: str, name: str, *options: str, **env: str) -> Process:
-    """Start a worker of Dask, or one of the class that GDASK_TESTED_CLASS names."""
+    """Start a Dask worker, or a gdask worker of the class named by GDASK_TESTED_CLASS."""
     if worker_class := os.environ.get("GDASK_TESTED_CLASS"):
         binary = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
         return Process(
@@ -118,7 +118,7 @@ def start_worker(address: str, name: str, *options: str, **env: str) -> Process:
 
 
 class Cluster:
-    """A scheduler, a worker without and a worker with a nanny."""
+    """A scheduler and two workers, one with a nanny and one without."""
 
     def __init__(self):
         self.scheduler = start_scheduler()
@@ -157,7 +157,7 @@ def client(cluster):
 
 @pytest.fixture(autouse=True)
 def limit():
-    """End a test that hangs, with a traceback of where."""
+    """Fail a test that hangs, with a traceback showing where."""
 
     def expire(*_):
         raise TimeoutError(f"the test took more than {TEST} s")
@@ -171,7 +171,7 @@ def limit():
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
-    """Show what the processes printed beside a failure."""
+    """Attach the output of the cluster's processes to failure reports."""
     outcome = yield
     report = outcome.get_result()
     c = item.funcargs.get("cluster")

@@ -1,4 +1,4 @@
-"""Functions of tasks that coordinate; workers import them."""
+"""Task functions for the coordination tests, imported by workers."""
 
 import logging
 import os
@@ -39,7 +39,7 @@ def wait_for(name):
 
 
 def count(lock, path):
-    """Add one to a number in a file, which goes wrong when two do so at once."""
+    """Increment a counter in a file. Concurrent calls lose updates unless the lock works."""
     with lock:
         n = int(path.read_text())
         time.sleep(0.01)
@@ -51,7 +51,7 @@ def count_two(names, path):
 
 
 def most_at_once(name, limit, directory):
-    """How many tasks were inside together."""
+    """Return the number of tasks that held the semaphore concurrently."""
     with Semaphore(max_leases=limit, name=name):
         mine = directory / f"{os.getpid()}-{time.time_ns()}"
         mine.touch()
@@ -62,7 +62,7 @@ def most_at_once(name, limit, directory):
 
 
 def hold(name, started):
-    """Take a lock and keep it."""
+    """Acquire a lock and never release it."""
     Lock(name).acquire()
     started.touch()
     time.sleep(3600)

@@ -1,4 +1,4 @@
-"""Actors of unmodified Dask clients and workers, by way of the gdask scheduler."""
+"""Tests for actors with unmodified Dask clients and workers on the gdask scheduler."""
 
 import signal
 
@@ -7,11 +7,11 @@ from distributed import Actor, Client, wait, worker_client
 
 from conftest import START, start_scheduler, start_worker, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 class Counter:
-    """An actor; workers import it."""
+    """An actor class, imported by workers."""
 
     n = 0
 
@@ -33,8 +33,7 @@ def use(counter, by):
 
 
 def make(start):
-    # worker_client gives the only thread of this worker to others: the new actor may be
-    # placed here.
+    # worker_client frees this worker's only thread, so the new actor can be placed here.
     with worker_client() as client:
         counter = client.submit(Counter, actor=True).result(timeout=LIMIT)
         return counter.increment(start).result(timeout=LIMIT)

@@ -1,4 +1,4 @@
-"""dask.annotate and its values, by way of the graph reader."""
+"""Tests for dask.annotate values passing through the graph reader."""
 
 import pathlib
 
@@ -6,17 +6,17 @@ import dask
 from dask import delayed
 from distributed import get_worker
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 def annotations():
-    """What the worker knows of the task that runs this."""
+    """Return the current task's annotations as seen by the worker."""
     worker = get_worker()
     return dict(worker.state.tasks[worker.get_current_task()].annotations)
 
 
 def third_time(path):
-    """Fails twice."""
+    """Fail on the first two calls."""
     tries = pathlib.Path(path)
     n = len(tries.read_text()) if tries.exists() else 0
     tries.write_text("x" * (n + 1))

@@ -1,4 +1,4 @@
-"""Workers that are busy or stopped for a while are healthy: gdask must not end them."""
+"""Tests that gdask does not kill healthy workers that are temporarily busy or suspended."""
 
 import ctypes
 import os
@@ -14,18 +14,18 @@ from distributed import Client, KilledWorker, wait
 from conftest import START
 from test_worker_class import start
 
-LIMIT = 100  # seconds for one wait
-BUSY = 15  # seconds in which a worker answers nothing
+LIMIT = 100  # timeout for each wait, in seconds
+BUSY = 15  # seconds for which a worker is unresponsive
 
 
 def hold(seconds: float) -> float:
-    """Keep the interpreter's lock in one call of C, as many extensions do."""
+    """Hold the GIL during a single C call, as many extensions do."""
     ctypes.PyDLL(None).usleep(int(seconds * 1e6))
     return seconds
 
 
 def compute(seconds: float) -> int:
-    """Calls of C that need a core, and no other thread gets the lock meanwhile."""
+    """Make CPU-bound C calls that hold the GIL."""
     end, calls = time.monotonic() + seconds, 0
     while time.monotonic() < end:
         sum(range(30_000_000))
@@ -36,7 +36,7 @@ def compute(seconds: float) -> int:
 
 @pytest.fixture
 def starved():
-    """A machine whose cores all have several processes to run."""
+    """Overload the machine with several runnable processes per core."""
     busy = [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in range(5 * os.cpu_count())]
     yield
     for p in busy:
@@ -58,7 +58,7 @@ def test_busy_and_stopped_workers_keep_their_results(starved):
         held = [client.submit(list, range(1000), workers=[str(i)], pure=False) for i in range(3)]
         wait(held, timeout=LIMIT)
         os.kill(pids[2], signal.SIGSTOP)
-        # The tasks may take longer than gdask waits for a stopped process.
+        # The tasks may run longer than gdask's timeout for a suspended process.
         go_on = threading.Timer(BUSY, os.kill, (pids[2], signal.SIGCONT))
         go_on.start()
         tasks = [client.submit(f, BUSY, workers=[str(i)], pure=False) for i, f in enumerate((hold, compute))]
@@ -74,7 +74,7 @@ def test_busy_and_stopped_workers_keep_their_results(starved):
 
 
 def test_worker_ttl_replaces_a_silent_worker():
-    p, client = begin("--n-workers", "1", worker_class="dask",  # those of the class python are not silent
+    p, client = begin("--n-workers", "1", worker_class="dask",  # python workers would stay responsive
                       GDASK_DISTRIBUTED__SCHEDULER__WORKER_TTL="5s", GDASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES="0")
     try:
         pid = client.submit(os.getpid, pure=False).result(timeout=LIMIT)

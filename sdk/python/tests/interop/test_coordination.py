@@ -1,5 +1,7 @@
-"""Queues, locks and their like, events and shared state: Dask's own classes
-against the gdask scheduler, in the client and in tasks."""
+"""Tests for queues, locks, events and other shared state.
+
+They use Dask's own classes against the gdask scheduler, both from the client and from tasks.
+"""
 
 import logging
 import os
@@ -14,7 +16,7 @@ from distributed import Client, Event, Lock, MultiLock, Queue, Semaphore, Variab
 import coordjobs
 from conftest import ROOT, START, Process, start_scheduler, start_worker, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 def test_queue_of_values(client):
@@ -26,7 +28,7 @@ def test_queue_of_values(client):
     assert q.qsize() == len(values)
     got = [q.get(timeout=LIMIT) for _ in values]
     assert got[:6] == values[:6]
-    assert got[6]["a"]["b"] == (1, 2)  # how Python's client reads a list
+    assert got[6]["a"]["b"] == (1, 2)  # the Python client decodes lists as tuples
     assert got[7] == -(2**40)
     with pytest.raises(TimeoutError):
         q.get(timeout=0.05)
@@ -89,13 +91,13 @@ def test_variable(client):
     client.submit(coordjobs.set_variable, "v", [1, "a"], pure=False).result(timeout=LIMIT)
     assert list(v.get()) == [1, "a"]
     v.set(client.submit(pow, 2, 5, key="of-variable"))
-    time.sleep(0.1)  # the client has let go of its own
+    time.sleep(0.1)  # let the client release its own reference
     assert v.get().result(timeout=LIMIT) == 32
     f = client.submit(divmod, 2, 0)
     v.set(f)
     with pytest.raises(ZeroDivisionError):
         v.get().result(timeout=LIMIT)
-    v.delete()  # by the client's stream, which may come after a request
+    v.delete()  # sent on the client stream, so a later request can overtake it
     until(lambda: not is_set(v), what="the end of the variable")
 
 
@@ -187,7 +189,7 @@ def test_a_killed_worker_gives_its_lock_on(tmp_path, monkeypatch):
             task = client.submit(coordjobs.hold, "held", tmp_path / "held")
             until((tmp_path / "held").exists)
             lock = Lock("held")
-            assert not lock.acquire(timeout="6s")  # longer than the lease: it is refreshed
+            assert not lock.acquire(timeout="6s")  # longer than the lease, which must be refreshed
             task.cancel()
             victim.signal(signal.SIGKILL)
             assert lock.acquire(timeout=LIMIT)
@@ -211,7 +213,7 @@ def test_datasets(client, cluster):
     with pytest.raises(KeyError):
         client.get_dataset("nothing")
     assert client.get_dataset("nothing", default=5) == 5
-    for name in ("squares", "plain"):  # releases before 2026.6 take one name
+    for name in ("squares", "plain"):  # releases before 2026.6 accept only one name
         client.unpublish_dataset(name)
     assert client.list_datasets() == ()
 
@@ -230,7 +232,7 @@ def test_topics(client):
     got = []
     client.subscribe_topic("topic", got.append)
 
-    def heard():  # the subscription goes by another way than the events
+    def heard():  # the subscription and the events are sent over different paths
         client.log_event("topic", {"n": 1})
         return got
 

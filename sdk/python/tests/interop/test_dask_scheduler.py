@@ -1,4 +1,4 @@
-"""gdask's workers at Dask's own scheduler."""
+"""Tests for gdask workers connected to Dask's scheduler."""
 
 import os
 import sys

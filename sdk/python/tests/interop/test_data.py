@@ -1,4 +1,4 @@
-"""Copies of results, and workers that leave, with unmodified Dask clients and workers."""
+"""Tests for replicas and worker retirement with unmodified Dask clients and workers."""
 
 import operator
 import pickle
@@ -10,7 +10,7 @@ from distributed import Client, wait
 import jobs
 from conftest import START, start_scheduler, start_worker, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 CONFIG = """
@@ -23,7 +23,7 @@ distributed:
 
 @pytest.fixture(scope="module")
 def trio(tmp_path_factory):
-    """A scheduler that moves data at any imbalance, and three workers."""
+    """Start three workers and a scheduler that rebalances on any imbalance."""
     path = tmp_path_factory.mktemp("trio") / "gdask.yaml"
     path.write_text(CONFIG)
     processes = [start_scheduler("--config", path)]
@@ -82,7 +82,7 @@ def test_the_memory_manager_is_controlled_and_drops_what_nobody_asked_for(client
     a, b, _ = client.nthreads()
     x = client.submit(jobs.inc, 1, workers=[a], pure=False)
     wait(x, timeout=LIMIT)
-    y = client.submit(jobs.inc, x, workers=[b], pure=False)  # b fetches a copy
+    y = client.submit(jobs.inc, x, workers=[b], pure=False)  # b fetches a replica
     wait(y, timeout=LIMIT)
     until(lambda: len(holders(client, x)) == 2, what="two copies")
     client.amm.run_once()
@@ -134,7 +134,7 @@ def test_what_a_cluster_manager_asks(client):
         ask("workers_to_close", n=2, key="colour")
 
 
-def test_retired_workers_leave_their_data_behind(client):  # the last: a worker goes
+def test_retired_workers_leave_their_data_behind(client):  # must run last: removes a worker
     made = client.map(jobs.inc, range(30), pure=False)
     sent = client.scatter(list(range(12)), hash=False)
     wait(made, timeout=LIMIT)
@@ -145,6 +145,6 @@ def test_retired_workers_leave_their_data_behind(client):  # the last: a worker 
     assert client.gather(made) == [i + 1 for i in range(30)]
     assert client.gather(sent) == list(range(12))
     both = list(client.nthreads())
-    assert client.retire_workers(both) == {}  # their data has nowhere to go
+    assert client.retire_workers(both) == {}  # no worker is left to take their data
     assert client.submit(jobs.inc, 5, pure=False).result(timeout=LIMIT) == 6
     assert client.gather(sent) == list(range(12))

@@ -1,4 +1,4 @@
-"""The process that reads graphs and runs the scheduler's Python code: graphs of any size, and preloads."""
+"""Tests for large graphs and preloads in the graph reader, the process that runs the scheduler's Python code."""
 
 import os
 import signal
@@ -11,7 +11,7 @@ from conftest import START, start_scheduler, start_worker, until
 
 
 def test_a_graph_of_any_size_is_read(client):
-    large = np.arange(300 << 20, dtype="u1")  # more than one message of gRPC may have
+    large = np.arange(300 << 20, dtype="u1")  # exceeds the gRPC message size limit
     with pytest.warns(UserWarning, match="Sending large graph"):
         total = client.submit(lambda a: (len(a), int(a[-1]), a[1 << 28] == 0), large)
     assert total.result(START) == (len(large), int(large[-1]), True)

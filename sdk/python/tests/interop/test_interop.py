@@ -1,4 +1,4 @@
-"""What a Dask user does every day, against the gdask scheduler."""
+"""Tests for everyday Dask usage against the gdask scheduler."""
 
 import os
 import signal
@@ -15,7 +15,7 @@ from distributed import Client, as_completed, wait
 import jobs
 from conftest import ALL_HAVE_NANNIES, START, start_scheduler, start_worker, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 def workers_named(client):
@@ -240,7 +240,7 @@ def test_versions(client):
 
 
 def test_a_killed_worker_is_made_good(client, cluster):
-    """The nanny's worker is killed in the middle: its results are made again."""
+    """Results are recomputed when a nanny's worker is killed mid-computation."""
     held = client.map(jobs.inc, range(200), pure=False)
     wait(held, timeout=LIMIT)
     work = client.map(jobs.slow_inc, held, delay=0.02, pure=False)
@@ -249,7 +249,7 @@ def test_a_killed_worker_is_made_good(client, cluster):
     address, _ = workers_named(client)["nursed"]
     os.kill(client.run(os.getpid, workers=[address])[address], signal.SIGKILL)
     assert total.result(timeout=LIMIT) == sum(range(2, 202))
-    client.wait_for_workers(2, timeout=START)  # the nanny brought a new one
+    client.wait_for_workers(2, timeout=START)  # the nanny restarted the worker
     assert client.submit(jobs.inc, 1, pure=False).result(timeout=LIMIT) == 2
 
 
@@ -267,7 +267,7 @@ def test_a_lost_bare_worker_is_forgotten(client, cluster):
 
 
 def test_a_task_that_kills_workers_is_blamed(cluster):
-    """KilledWorker arrives as its class, from the scheduler's own hand."""
+    """The scheduler itself creates an exception that the client receives as KilledWorker."""
     from distributed import KilledWorker
 
     s = start_scheduler()
@@ -284,7 +284,7 @@ def test_a_task_that_kills_workers_is_blamed(cluster):
 
 
 def children(pid):
-    """Ids of the children of a process."""
+    """Return the PIDs of a process's descendants."""
     return [p.pid for p in psutil.Process(pid).children(recursive=True)]
 
 
@@ -293,7 +293,7 @@ def alive(pid):
 
 
 def test_clean_close():
-    """Everything ends by itself with code 0, and says nothing alarming."""
+    """All processes exit on their own with code 0 and log nothing alarming."""
     s = start_scheduler()
     w = start_worker(s.address, "w", "--no-nanny")
     with Client(s.address, timeout=START, set_as_default=False) as c:
@@ -301,7 +301,7 @@ def test_clean_close():
         assert c.submit(jobs.inc, 1).result(timeout=LIMIT) == 2
         readers = children(s.popen.pid)
         assert readers, "no graph reader ran"
-        c.shutdown()  # after a signal to the scheduler, workers would wait for the next one
+        c.shutdown()  # after a signal, workers would wait for the scheduler to restart
     assert s.popen.wait(timeout=LIMIT) == 0, s.text()
     assert w.popen.wait(timeout=LIMIT) == 0, w.text()
     for p in (s, w):

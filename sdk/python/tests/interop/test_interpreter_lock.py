@@ -1,4 +1,4 @@
-"""A task that holds the interpreter lock of a worker of the class python keeps no task waiting that has not begun."""
+"""Tests that a task holding the GIL on a python worker does not block tasks that have not started."""
 
 import ctypes
 import os
@@ -11,7 +11,7 @@ from distributed import Client, wait
 
 from conftest import ROOT, START, Process, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 SCHEDULERS = {
     "gdask": [BINARY, "scheduler", "--dashboard-address", "127.0.0.1:0"],
@@ -35,12 +35,12 @@ def cluster(scheduler, threads):
 
 @contextmanager
 def holding(tmp_path):
-    """A function that notes each of its calls. With a negative number it holds the lock until the block ends."""
+    """Yield a function that records its calls. Given a negative number, it holds the GIL until the block exits."""
     pipe, calls = tmp_path / "pipe", str(tmp_path / "calls")
     os.mkfifo(pipe)
 
     def call(number, path=bytes(pipe)):
-        libc = ctypes.PyDLL(None)  # whose calls keep the lock
+        libc = ctypes.PyDLL(None)  # PyDLL calls do not release the GIL
         file, line = libc.open(calls.encode(), os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), b"%d\n" % number
         libc.write(file, line, len(line))
         libc.close(file)
@@ -93,7 +93,7 @@ def test_tasks_that_need_its_results_hold_up_no_others(tmp_path):
 def test_calls_of_the_same_function_before_and_after_it_do_not_wait(tmp_path):
     with cluster("gdask", threads=1) as client:
         with holding(tmp_path) as call:
-            client.gather(client.map(call, range(2000)))  # the workers now get these calls in groups
+            client.gather(client.map(call, range(2000)))  # from now on, these calls are sent in batches
             futures = client.map(call, [*range(2000, 2200), -1, *range(2200, 2400)])
             holder = futures.pop(200)
             until(lambda: all(f.done() for f in futures), what="the end of the short tasks")

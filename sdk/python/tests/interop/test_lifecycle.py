@@ -1,4 +1,4 @@
-"""The life of workers: restarts, code that runs inside of them, and their plugins."""
+"""Tests for the worker lifecycle: restarts, running code on workers, and worker plugins."""
 
 import os
 import signal
@@ -11,7 +11,7 @@ from distributed.scheduler import NoValidWorkerError, NoWorkerError
 import jobs
 from conftest import ALL_HAVE_NANNIES, JOINED, ROOT, START, Process, start_scheduler, start_worker, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 
@@ -29,7 +29,7 @@ def addresses(client):
 
 @pytest.fixture(scope="module")
 def mixed():
-    """Workers of Python and of Go, each with a nanny."""
+    """Start a Python worker and a Go worker, each with a nanny."""
     s = start_scheduler()
     workers = [start_worker(s.address, "python", "--nanny"), start_go_worker(s.address, "golang")]
     client = Client(s.address, timeout=START, set_as_default=False)
@@ -71,7 +71,7 @@ def test_restart_workers_by_name_and_address(mixed, old):
 
 
 def test_a_frozen_go_worker_is_killed_for_its_restart(mixed, old):
-    pid = mixed.scheduler.broadcast  # the wire's own operation, as Client.run uses it
+    pid = mixed.scheduler.broadcast  # the raw operation behind Client.run
     answer = mixed.sync(pid, msg={"op": "identity"}, workers=[old["golang"]])
     os.kill(answer[old["golang"]]["pid"], signal.SIGSTOP)
     assert mixed.restart_workers(["golang"], timeout=LIMIT) == {"golang": "OK"}
@@ -81,7 +81,7 @@ def test_a_frozen_go_worker_is_killed_for_its_restart(mixed, old):
 def test_run(mixed, old):
     python = [old["python"]]
     assert mixed.run(jobs.inc, 1, workers=python) == {old["python"]: 2}
-    assert mixed.run(jobs.inc, 1) == {old["python"]: 2}  # the Go worker is not asked
+    assert mixed.run(jobs.inc, 1) == {old["python"]: 2}  # the Go worker is skipped
     assert list(mixed.run(jobs.pid, workers=python, nanny=True).values()) != list(mixed.run(jobs.pid, workers=python).values())
     with pytest.raises(ZeroDivisionError):
         mixed.run(jobs.divide, 1, 0, workers=python)
@@ -93,7 +93,7 @@ def test_run(mixed, old):
 
 
 def test_plugins_are_for_their_own_kind_of_worker(mixed, old):
-    mixed.register_plugin(jobs.Marker())  # the Go worker is not asked
+    mixed.register_plugin(jobs.Marker())  # the Go worker is skipped
     assert mixed.run(jobs.mark, workers=[old["python"]]) == {old["python"]: "set up"}
     with pytest.raises(jobs.OddError):
         mixed.register_plugin(jobs.Broken())
@@ -103,7 +103,7 @@ def test_plugins_are_for_their_own_kind_of_worker(mixed, old):
     mixed.restart_workers(["python"], timeout=LIMIT)
     until(lambda: len(info(mixed)) == 2, what="two workers")
     address = addresses(mixed)["python"]
-    assert mixed.run(jobs.mark, workers=[address]) == {address: "set up"}  # also in the new one
+    assert mixed.run(jobs.mark, workers=[address]) == {address: "set up"}  # also set up on the restarted worker
     mixed.unregister_worker_plugin("marker")
     with pytest.raises(ValueError, match="marker"):
         mixed.unregister_worker_plugin("marker")

@@ -1,4 +1,4 @@
-"""A class of workers as users write them."""
+"""A typical user-defined Worker subclass."""
 
 import distributed
 

@@ -1,4 +1,4 @@
-"""Makes the graph reader's package importable from the source tree."""
+"""Make the graph reader's package importable from the source tree."""
 
 import pathlib
 import sys

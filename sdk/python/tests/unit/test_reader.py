@@ -1,4 +1,4 @@
-"""The graph reader on real graphs, in process."""
+"""In-process tests of the graph reader on real graphs."""
 
 import operator
 import pickle
@@ -17,7 +17,7 @@ from gdask_graph import codec, reader
 
 
 def message(graph, keys, **fields):
-    """The frames of an update-graph message as a client sends them."""
+    """Return the frames of an update-graph message as a client would send them."""
     expr = dask._expr.LLGExpr(graph) if isinstance(graph, dict) else graph
     msg = {
         "op": "update-graph",
@@ -34,7 +34,7 @@ def message(graph, keys, **fields):
 
 
 def run_spec(task):
-    """What a worker makes of the run spec, as part of a message of its own."""
+    """Deserialize a task's run spec as a worker would, embedded in a message."""
     first = msgpack.packb({"run_spec": {"__Pickled__": 1}})
     return loads([first, *task.run_spec])["run_spec"]
 

@@ -1,4 +1,4 @@
-"""What tasks see of their worker, with a process whose worker is not there."""
+"""Tests for the worker object that tasks see, using a fake worker process."""
 
 import asyncio
 import importlib
@@ -30,7 +30,7 @@ class Run:
 
 
 class Process:
-    """The process of a worker that does nothing but to keep what it is asked."""
+    """A fake worker process that only records the requests it receives."""
 
     def __init__(self, scheduler, directory):
         self.welcome = {
@@ -66,7 +66,7 @@ class Process:
         return list(self.values) if op == "keys" else None
 
     def call(self, function, key="task", **fields):
-        """Call a function as a task, in a thread of its own."""
+        """Run a function as a task in a separate thread."""
         self.last_id += 1
         run = Run(self.last_id, key, **fields)
         result = []
@@ -90,14 +90,14 @@ class Process:
         return result[0]
 
     def send(self, op, **fields):
-        """Send a message of Dask's protocol that the worker does not know."""
+        """Forward a Dask protocol message that the worker does not handle itself."""
         return loads(taskworker.forward(self, [bytes(f) for f in dumps({"op": op, **fields}, context={"compression": None})]))
 
 
 @pytest.fixture(scope="module")
 def process(tmp_path_factory):
     with pytest.MonkeyPatch.context() as m:
-        m.setattr(distributed.worker, "_worker_cvar", distributed.worker._worker_cvar)  # what started changes
+        m.setattr(distributed.worker, "_worker_cvar", distributed.worker._worker_cvar)  # restore what started() patches
         m.setattr(threadpoolexecutor, "thread_state", threadpoolexecutor.thread_state)
         with distributed.Client(processes=False, protocol="tcp", dashboard_address=":0", set_as_default=False) as client:
             p = Process(client.scheduler.address, str(tmp_path_factory.mktemp("worker")))

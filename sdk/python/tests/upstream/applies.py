@@ -1,8 +1,9 @@
-"""Which of distributed's tests use a cluster from outside.
+"""Determine which of distributed's tests use a cluster only from the outside.
 
-A test does when it has a cluster, by a decorator such as @gen_cluster, a fixture or a call of cluster(), and reads only
-those attributes of its scheduler that `outside.Scheduler` has. What the source does not show, such as a scheduler that is
-passed to a helper, comes out when the test runs: an `InsideError` ends it.
+A test qualifies if it gets a cluster from a decorator such as @gen_cluster, a fixture or a call to
+cluster(), and reads only the scheduler attributes that `outside.Scheduler` provides. Uses that are
+not visible in the test's source, such as in a helper that is passed the scheduler, raise
+`InsideError` at run time.
 """
 
 from __future__ import annotations
@@ -14,13 +15,13 @@ import textwrap
 from upstream import outside, outsideworker, remote
 
 FIXTURES = {"cluster_fixture", "tls_cluster"}
-SCHEDULER = "s"  # the name of the parameter in all of these tests
-WORKERS = {"a", "b", "w", "w1", "w2", "w3"}  # the usual names of theirs
+SCHEDULER = "s"  # parameter name used by all of these tests
+WORKERS = {"a", "b", "w", "w1", "w2", "w3"}  # conventional names of worker variables
 ATTRIBUTES = {name for name in dir(outside.Scheduler) if not name.startswith("_")} | outside.REQUESTS | {"address", "status"}
 
 
 def reason_not(item) -> str:
-    """Why a collected test does not apply, or "" when it does."""
+    """Return the reason a collected test does not apply, or "" if it applies."""
     if item.path.name == "test_utils_test.py":
         return "it tests the tools of the tests"
     function = inspect.unwrap(item.function)
@@ -37,7 +38,7 @@ def reason_not(item) -> str:
 
 
 def reason_not_for_workers(item) -> str:
-    """Why a test that applies to schedulers does not apply to workers outside, or "" when it does."""
+    """Return the reason a scheduler test does not apply to out-of-process workers, or "" if it applies."""
     source = ast.parse(textwrap.dedent(inspect.getsource(inspect.unwrap(item.function)))).body[0]
     for node in ast.walk(source):
         worker, *path = ast.unparse(node).split(".") if isinstance(node, ast.Attribute) else [""]

@@ -1,4 +1,4 @@
-"""Dask's own scheduler in a process, for the comparison. Arguments: the file with its options, --scheduler-file FILE."""
+"""Run Dask's scheduler as a subprocess, for comparison. Arguments: OPTIONS_FILE --scheduler-file FILE."""
 
 from __future__ import annotations
 

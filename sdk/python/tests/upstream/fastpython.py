@@ -1,8 +1,9 @@
 """A Python interpreter that starts in milliseconds.
 
-Every test has a scheduler with a Python process of its own, and each would need a second to import Dask. So one process
-imports it once, and the others are forks of it. `Server` starts that process; `Server.python` is the path of a program
-that takes the arguments `-c CODE` or `FILE ...` and behaves like an interpreter.
+Each test's scheduler has its own Python process, which would take a second to import Dask. Instead,
+one server process imports Dask once and forks the others. `Server` starts that process.
+`Server.python` is the path of a launcher that behaves like an interpreter and accepts `-c CODE` or
+`FILE ...`.
 """
 
 from __future__ import annotations
@@ -27,8 +28,9 @@ MODULES = (
     "numpy", "pandas", "pyarrow", "pytest", "runpy", "concurrent.futures",
 )
 
-# It hands its arguments, variables and open files to the server, passes signals on, and ends with the exit code of
-# the fork. When it is killed, its connection closes, which ends the fork, too.
+# The launcher passes its arguments, environment and open files to the server, forwards
+# signals, and exits with the fork's exit code. If the launcher is killed, its connection
+# closes and the server kills the fork.
 PROGRAM = """#!{python} -IS
 import os, signal, socket, struct, sys
 import json
@@ -46,14 +48,14 @@ os._exit(answer[0] if answer else 1)
 
 
 class Server:
-    """The process that has imported Dask. It ends when this one does."""
+    """The fork server, which has Dask imported. It exits when the current process does."""
 
     def __init__(self, directory: pathlib.Path):
         self.python = directory / "python"
         path = directory / "fastpython.sock"
         self.python.write_text(PROGRAM.format(python=sys.executable, path=str(path)))
         self.python.chmod(0o700)
-        # Threads of numerical libraries would not survive a fork.
+        # The threads of numerical libraries would not survive a fork.
         env = os.environ | {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1"}
         self.process = subprocess.Popen(
             [sys.executable, __file__, path, self.python], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env
@@ -67,20 +69,20 @@ class Server:
 
 
 class Forks:
-    """Accepts requests for interpreters, and tells each program how its fork has ended."""
+    """Forks an interpreter for each launcher that connects, and reports the fork's exit code to it."""
 
     def __init__(self, path: str):
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind(path)
         self.listener.listen(100)
-        self.programs: dict[int, socket.socket] = {}  # by the process id of their forks
+        self.programs: dict[int, socket.socket] = {}  # keyed by the fork's PID
         self.wakeup, self.waker = socket.socketpair()
         self.waker.setblocking(False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.set_wakeup_fd(self.waker.fileno(), warn_on_full_buffer=False)
 
     def serve(self):
-        """Returns in every fork, with what it is to do; in the server itself, None at the end of its parent."""
+        """Serve requests. Return the request in each fork, or None in the server once its parent exits."""
         with selectors.DefaultSelector() as selector:
             for source in (self.listener, self.wakeup, sys.stdin.buffer):
                 selector.register(source, selectors.EVENT_READ)
@@ -92,7 +94,7 @@ class Forks:
                         program, _ = self.listener.accept()
                         try:
                             request, files = receive(program)
-                        except (OSError, EOFError):  # it was killed meanwhile
+                        except (OSError, EOFError):  # the launcher was killed
                             program.close()
                             continue
                         if (pid := os.fork()) == 0:
@@ -109,7 +111,7 @@ class Forks:
                         self.pass_on(key.data, selector)
 
     def leave(self, program: socket.socket) -> None:
-        """Close in a fork what belongs to the server."""
+        """Release the server's resources in a fork."""
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         for s in (self.listener, self.wakeup, self.waker, program, *self.programs.values()):
@@ -120,14 +122,14 @@ class Forks:
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 pid, status = ended
                 program = self.programs.pop(pid)
-                with contextlib.suppress(KeyError):  # of a killed program
+                with contextlib.suppress(KeyError):  # already unregistered if the launcher was killed
                     selector.unregister(program)
                 with contextlib.suppress(OSError):
                     program.send(bytes([os.waitstatus_to_exitcode(status) % 256]))
                 program.close()
 
     def pass_on(self, pid: int, selector) -> None:
-        """A signal for a fork, or its end when the program was killed."""
+        """Forward a signal to a fork, or kill the fork if its launcher was killed."""
         number = self.programs[pid].recv(1)
         os.kill(pid, number[0] if number else signal.SIGKILL)
         if not number:
@@ -148,8 +150,8 @@ def receive(program: socket.socket) -> tuple[list, list[int]]:
 
 
 def become(argv: list[str], env: dict[str, str], directory: str, numbers: list[int], files: list[int]) -> None:
-    """Take over the files, variables and directory of the program that asked for a fork."""
-    spare = [os.dup2(f, 200 + i) for i, f in enumerate(files)]  # numbers that are not taken
+    """Adopt the launcher's open files, environment and working directory."""
+    spare = [os.dup2(f, 200 + i) for i, f in enumerate(files)]  # move to unused descriptors
     for f in files:
         os.close(f)
     for f, number in zip(spare, numbers):
@@ -158,8 +160,8 @@ def become(argv: list[str], env: dict[str, str], directory: str, numbers: list[i
     os.environ.clear()
     os.environ.update(env)
     os.chdir(directory)
-    sys.modules["numpy"].random.seed()  # or all forks would draw the same numbers
-    if config := env.get("DASK_TESTS_CONFIG"):  # Dask has read its configuration before the fork
+    sys.modules["numpy"].random.seed()  # otherwise all forks produce the same random numbers
+    if config := env.get("DASK_TESTS_CONFIG"):  # Dask loaded its configuration before the fork
         import dask.config
 
         dask.config.update(dask.config.config, json.loads(config))
@@ -183,11 +185,11 @@ def main() -> None:
     (argv, env, directory, numbers), files = asked
     become(argv, env, directory, numbers, files)
     sys.executable = python
-    os._exit(run())  # without the usual end, which would copy much of the memory that all forks share
+    os._exit(run())  # skip interpreter shutdown, which would copy many of the shared pages
 
 
 def run() -> int:
-    """Do what the arguments say, and return the exit code."""
+    """Run the code or file given in sys.argv and return the exit code."""
     try:
         if sys.argv[0] == "-c":
             exec(compile(sys.argv[1], "<string>", "exec"), {"__name__": "__main__"})

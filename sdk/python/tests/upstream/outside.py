@@ -1,7 +1,8 @@
-"""`Scheduler`, which stands for distributed's class of the same name in its tests.
+"""A replacement for distributed's `Scheduler` class in the upstream tests.
 
-It starts a scheduler in a process of its own and knows of it only what any client can ask. A test that wants more gets an
-`InsideError`. DASK_TESTS_SCHEDULER is the path of the gdask command, or "dask" for Dask's own scheduler.
+It runs a scheduler in a subprocess and exposes only the state that any client can query. Accessing
+anything else raises `InsideError`. DASK_TESTS_SCHEDULER is the path of the gdask binary, or "dask"
+to use Dask's scheduler.
 """
 
 from __future__ import annotations
@@ -28,18 +29,18 @@ from distributed.security import Security
 
 from upstream import request
 
-START = 15  # seconds in which a scheduler must have its address
-STOP = 5  # seconds in which it must end when asked to
+START = 15  # seconds to wait for a scheduler to report its address
+STOP = 5  # seconds to wait for it to exit after SIGTERM
 
-# What some tests pass to a scheduler and what can be had from outside, too. The values are keys of the configuration.
+# Scheduler arguments used by some tests, mapped to the equivalent config keys.
 OPTIONS = {
     "allowed_failures": "allowed-failures", "idle_timeout": "idle-timeout", "worker_ttl": "worker-ttl",
     "validate": "validate", "blocked_handlers": "blocked-handlers",
 }
-# These have no effect on a client: limits of a self-check, and the pages.
+# Arguments that do not affect clients, such as self-check limits and dashboard settings.
 IGNORED = {"transition_counter_max", "dashboard", "dashboard_address", "loop"}
 
-# Methods of Dask's Scheduler that are requests of clients under the same name.
+# Methods of Dask's Scheduler that clients can call as operations of the same name.
 REQUESTS = {
     "adaptive_target", "broadcast", "call_stack", "gather", "get_metadata", "get_story", "get_task_status",
     "get_task_stream", "get_worker_logs", "rebalance", "replicate", "restart", "restart_workers", "retire_workers",
@@ -48,19 +49,19 @@ REQUESTS = {
 
 
 class InsideError(AttributeError):
-    """A test needs something of the scheduler that no client can see."""
+    """Raised when a test accesses scheduler state that is not visible to clients."""
 
 
 class Processes:
-    """The schedulers that the present test has started."""
+    """The schedulers started by the current test."""
 
     def __init__(self):
         self.running: list[subprocess.Popen] = []
         self.directory: pathlib.Path | None = None
 
     def end(self) -> str:
-        """Kill what the test has left, and return what the schedulers have printed."""
-        for file in self.directory.glob("*.pid"):  # of cluster(), which starts them in children
+        """Kill any processes left by the test and return the schedulers' output."""
+        for file in self.directory.glob("*.pid"):  # cluster() starts schedulers from child processes
             with contextlib.suppress(ProcessLookupError, ValueError):
                 os.kill(int(file.read_text()), signal.SIGKILL)
         for process in self.running:
@@ -74,7 +75,7 @@ processes = Processes()
 
 
 def start(options: dict, directory: pathlib.Path) -> tuple[subprocess.Popen, pathlib.Path]:
-    """Start a scheduler; the file will have its address."""
+    """Start a scheduler. Return its process and the file that it will write its address to."""
     base = pathlib.Path(tempfile.mkdtemp(dir=directory))
     address, log = base / "scheduler.json", directory / (base.name + ".log")
     command = gdask_command if os.environ["DASK_TESTS_SCHEDULER"] != "dask" else dask_command
@@ -90,7 +91,7 @@ def start(options: dict, directory: pathlib.Path) -> tuple[subprocess.Popen, pat
 
 def gdask_command(options: dict, base: pathlib.Path) -> list[str]:
     config = base / "config.json"
-    # Dask's scheduler writes dumps of its state wherever a client wants.
+    # Dask's scheduler writes state dumps to any path that a client requests.
     config.write_text(json.dumps(known_settings(options["config"]) | {"scheduler": {"dump-directory": tempfile.gettempdir()}}))
     host = options["host"]
     command = [
@@ -111,7 +112,7 @@ def dask_command(options: dict, base: pathlib.Path) -> list[str]:
 
 
 def known_settings(config: dict) -> dict:
-    """What differs from Dask's defaults and what gdask has a key for."""
+    """Return the settings that gdask supports and that differ from Dask's defaults."""
 
     def pick(schema: dict, values, defaults):
         if not isinstance(values, Mapping) or "properties" not in schema:
@@ -130,7 +131,7 @@ def known_settings(config: dict) -> dict:
 
 
 def read_options(host="127.0.0.1", port=0, protocol=None, security=None, **others) -> dict:
-    """The options of a scheduler as both commands take them."""
+    """Convert Scheduler arguments to the options that gdask_command and dask_command accept."""
     config = json.loads(json.dumps(dask.config.config, default=str))
     settings = config.setdefault("distributed", {}).setdefault("scheduler", {})
     for name, value in others.items():
@@ -162,10 +163,10 @@ async def wait_for_address(process: subprocess.Popen, file: pathlib.Path) -> str
 
 
 class Scheduler:
-    """A scheduler in a process of its own, as a client sees it."""
+    """A client-side view of a scheduler that runs in a subprocess."""
 
     _instances: weakref.WeakSet = weakref.WeakSet()
-    validate = False  # its process checks itself
+    validate = False  # the subprocess does its own validation
     stream_comms: dict = {}
 
     def __init__(self, **kwargs):
@@ -207,7 +208,7 @@ class Scheduler:
         pass
 
     def get_events(self, topic=None):
-        """Events by which workers report a broken state: they fail in the worker, too."""
+        """Return the events that report invalid worker state. These also cause a failure in the worker."""
         if topic not in {"invalid-worker-transition", "invalid-worker-task-state", "worker-fail-hard"}:
             raise InsideError("get_events")
         return self.ask("events", topic=topic) if self.process.poll() is None else ()
@@ -258,7 +259,7 @@ class Scheduler:
 
 
 class Worker:
-    """What the scheduler tells of a worker."""
+    """The scheduler's view of a worker."""
 
     def __init__(self, scheduler: Scheduler, address: str):
         self.scheduler, self.address = scheduler, address
@@ -282,7 +283,7 @@ class Worker:
 
 
 class Tasks:
-    """The tasks of a scheduler. They cannot be listed, but asked for by key."""
+    """A scheduler's tasks, which can be looked up by key but not listed."""
 
     def __init__(self, scheduler: Scheduler):
         self.scheduler = scheduler
@@ -331,7 +332,7 @@ class Task:
 
 
 def run_scheduler(directory: pathlib.Path, q, nputs, config, port=0, **kwargs):
-    """Like the function of distributed.utils_test, which runs in a child of the test."""
+    """Replacement for distributed.utils_test.run_scheduler. Runs in a child process of the test."""
     from distributed.utils_test import _run_and_close_tornado, config_for_cluster_tests
 
     with config_for_cluster_tests(**config):

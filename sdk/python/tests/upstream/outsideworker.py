@@ -1,7 +1,8 @@
-"""`Worker` and `Nanny`, which stand for distributed's classes of these names in its tests.
+"""Replacements for distributed's `Worker` and `Nanny` classes in the upstream tests.
 
-Each starts `gdask worker` with the class that DASK_TESTS_WORKERS names. Tests read its attributes through the operation run, as
-`client.run` would. Those of Dask's own state machine, event loop and servers end the test with an `InsideError`.
+Each one starts `gdask worker` with the worker class named by DASK_TESTS_WORKERS. Attributes are
+read through the run operation, as with `client.run`. Accessing Dask's internal state machine, event
+loop or servers raises `InsideError`.
 """
 
 from __future__ import annotations
@@ -28,25 +29,25 @@ from distributed.security import Security
 from upstream import outside, remote
 from upstream.outside import InsideError
 
-# Keywords of Dask's workers, and the flags of `gdask worker`.
+# Dask worker arguments, mapped to the equivalent `gdask worker` flags.
 FLAGS = {
     name: "--" + name.replace("_", "-")
     for name in ("nthreads", "name", "host", "memory_limit", "local_directory", "death_timeout", "protocol")
 }
-# These have no effect on what a test can see from outside.
+# Arguments that have no externally visible effect.
 IGNORED = {"transition_counter_max", "validate", "heartbeat_interval", "silence_logs", "loop"}
 OTHERS = {"resources", "security", "env", "config", "preload", "preload_argv"}
 
-HEARTBEAT = 1.1  # seconds in which a worker has sent one
+HEARTBEAT = 1.1  # seconds within which a worker sends a heartbeat
 
 
 def start(scheduler: str, keywords: dict[str, Any], directory: pathlib.Path) -> tuple[subprocess.Popen[bytes], pathlib.Path]:
-    """Start a worker; the file will have its address."""
+    """Start a worker. Return its process and the log file that it will write its address to."""
     if unknown := sorted(keywords.keys() - FLAGS.keys() - IGNORED - OTHERS):
         raise InsideError(f"a worker with {unknown[0]}=")
     base = pathlib.Path(tempfile.mkdtemp(prefix="worker", dir=directory))
     config = json.loads(json.dumps(dask.config.merge(dask.config.config, keywords.get("config") or {}), default=str))
-    for name in ("preload", "preload_argv"):  # which may be texts of several lines
+    for name in ("preload", "preload_argv"):  # values may be multiline strings
         if value := keywords.get(name):
             config["distributed"]["worker"][name.replace("_", "-")] = [value] if isinstance(value, str) else list(value)
     (base / "config.json").write_text(json.dumps(outside.known_settings(config)))
@@ -90,7 +91,7 @@ async def wait_for_address(process: subprocess.Popen[bytes], log: pathlib.Path) 
 
 
 class Process:
-    """`gdask worker`: a nanny and its worker."""
+    """A `gdask worker` process: a nanny and its worker."""
 
     def __init__(self, scheduler: str, **keywords: Any) -> None:
         self.__dict__.update(_scheduler=scheduler, _keywords=keywords, _process=None, _security=security_of(keywords))
@@ -126,7 +127,7 @@ class Process:
             await asyncio.sleep(0.01)
 
     async def close(self, *_: Any, **__: Any) -> None:
-        """End the worker without handing its results on, as Dask's close does."""
+        """Stop the worker without moving its results to other workers, like Dask's close()."""
         if self._has_ended():
             return
         with suppress(OSError, asyncio.TimeoutError, AttributeError):
@@ -141,7 +142,7 @@ class Process:
 
 
 class Worker(Process):
-    """A worker in a process of its own, as `client.run` sees it."""
+    """A worker that runs in a subprocess, as seen through `client.run`."""
 
     @property
     def address(self) -> str:
@@ -177,7 +178,7 @@ class Worker(Process):
 
 
 class Nanny(Process):
-    """The nanny of a worker."""
+    """A worker's nanny."""
 
     @property
     def address(self) -> str:
@@ -206,7 +207,7 @@ class Nanny(Process):
             return await nanny.kill(**fields)
 
     def __getattr__(self, name: str) -> Any:
-        if name == "data":  # the end of each test asks for it
+        if name == "data":  # accessed during every test's teardown
             raise AttributeError(name)
         if name in ("pid", "name", "nthreads", "worker_dir", "local_directory", "plugins", "env", "foo"):
             return getattr(remote.Remote(self._nanny, self._security, nanny=True), name)
@@ -217,7 +218,7 @@ CLASSES = {distributed.Worker: Worker, distributed.Nanny: Nanny}
 
 
 def run_worker(directory: pathlib.Path, q: Any, scheduler_q: Any, config: dict[str, Any], **keywords: Any) -> None:
-    """Like the function of distributed.utils_test, which runs in a child of the test."""
+    """Replacement for distributed.utils_test.run_worker. Runs in a child process of the test."""
     from distributed.utils_test import _run_and_close_tornado, config_for_cluster_tests
 
     scheduler = scheduler_q.get()

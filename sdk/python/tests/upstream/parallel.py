@@ -1,4 +1,4 @@
-"""Runs the tests of one pytest session in several processes, which are forks of it and so need not collect them again."""
+"""Run a pytest session in parallel by forking it, so that tests are collected only once."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 
 class Processes:
-    """Each process takes the next test as soon as it is done with one. One that dies is replaced."""
+    """A pool of processes that take tests from a shared queue. A process that dies is replaced."""
 
     def __init__(self, count: int):
         self.count = count
@@ -19,7 +19,7 @@ class Processes:
     def pytest_runtestloop(self, session):
         if session.config.option.collectonly:
             return None
-        numbers, writer = os.pipe()  # of the tests that are still to be run
+        numbers, writer = os.pipe()  # queue of test indexes
         os.write(writer, b"".join(n.to_bytes(4, "little") for n in range(len(session.items))))
         os.close(writer)
         running = {fork(session, numbers) for _ in range(self.count)}
@@ -40,7 +40,7 @@ def fork(session, numbers: int) -> int:
         restart_threads()
         start_forkserver()
         capture = session.config.pluginmanager.getplugin("capturemanager")
-        capture.stop_global_capturing()  # its files would be shared
+        capture.stop_global_capturing()  # the capture files would otherwise be shared
         capture.start_global_capturing()
         while number := os.read(numbers, 4):
             item = session.items[int.from_bytes(number, "little")]
@@ -52,14 +52,14 @@ def fork(session, numbers: int) -> int:
 
 
 def restart_threads() -> None:
-    """distributed has started a thread when it was imported, which a fork does not have."""
+    """Restart the thread that distributed starts on import, which does not survive a fork."""
     executor = distributed.utils._offload_executor
     executor.__init__(max_workers=1, thread_name_prefix="Dask-Offload")
     executor.submit(int).result()
 
 
 def start_forkserver() -> None:
-    """Start the process whose forks are workers and nannies, which would take the time of the first test that needs it."""
+    """Start the fork server for workers and nannies now, so that its startup time is not charged to a test."""
     process = distributed.utils.get_mp_context().Process(target=int)
     process.start()
     process.join()

@@ -1,7 +1,8 @@
-"""The pytest plugin by which distributed's own tests use another scheduler. `run.py` starts pytest with it.
+"""Pytest plugin that runs distributed's tests against an external scheduler. Loaded by `run.py`.
 
-A test applies when a scheduler was started for it, and when it passes with Dask's own scheduler from outside, too.
-With DASK_TESTS_WORKERS, its workers are of that class of gdask. It then applies when one was started, and when it passes with Dask's.
+A test applies if it starts a scheduler and also passes with Dask's scheduler in a subprocess. If
+DASK_TESTS_WORKERS is set, tests use workers of that gdask worker class, and a test applies if it
+starts such a worker and also passes with Dask workers.
 """
 
 from __future__ import annotations
@@ -26,23 +27,25 @@ cluster_config = distributed.utils_test.config_for_cluster_tests
 
 
 def patient_config(**config):
-    """The configuration of tests with a cluster. On a busy machine a process may need more than their 5 s for an answer."""
+    """Return the cluster test config with a longer connect timeout, because 5 s can be too short on a
+    busy machine.
+    """
     return cluster_config(**config | ({CONNECT: "30s"} if config.get(CONNECT) == "5s" else {}))
 
 
 distributed.utils_test.config_for_cluster_tests = patient_config
 
 WORKERS = os.environ.get("DASK_TESTS_WORKERS")
-MOST_WORKERS = 10  # of one test
+MOST_WORKERS = 10  # per test
 start_cluster = distributed.utils_test.start_cluster
 
 
 async def start_cluster_outside(nthreads, *args, Worker=distributed.Worker, worker_kwargs=None, **kwargs):
-    """Start the cluster of a test with workers outside. Classes of the test itself stay what they are."""
+    """Start a test's cluster with out-of-process workers. Custom worker classes are not replaced."""
     if len(nthreads) > MOST_WORKERS:
         pytest.skip(f"{len(nthreads)} workers would not start in time")
     worker = outsideworker.CLASSES.get(Worker, Worker)
-    try:  # after an exception, the test would start more and more workers until its time is over
+    try:  # on an exception, the test would keep starting workers until it times out
         return await start_cluster(nthreads, *args, Worker=worker, worker_kwargs=worker_kwargs, **kwargs)
     except outside.InsideError as e:
         pytest.skip(str(e))
@@ -58,17 +61,18 @@ def use_workers_outside(module, directory: pathlib.Path) -> None:
             setattr(module, inside.__name__, replacement)
 
 
-# Workers of cluster() are forks of a process that has imported these. distributed.utils_test is not among them: it
-# starts a thread, which a fork would not have.
+# Workers started by cluster() are forked from a process that preloads these modules.
+# distributed.utils_test is excluded because it starts a thread, which would not survive
+# the fork.
 multiprocessing.get_context("forkserver").set_forkserver_preload([*fastpython.MODULES, "upstream.outside", "upstream.outsideworker"])
-distributed.utils._forkserver_preload_set = True  # or distributed would put fewer modules in their place
+distributed.utils._forkserver_preload_set = True  # stop distributed from overriding the list
 
-DEADLINE = 90  # seconds after which the process of a test ends
+DEADLINE = 90  # seconds until a test's process is terminated
 ROOT = pathlib.Path(os.environ["DASK_TESTS_ROOT"])
 
 
 def pytest_collection_modifyitems(config, items):
-    """Keep the selected tests or, when none are named, those that use a cluster from outside."""
+    """Keep the selected tests or, if there is no selection, all tests that use a cluster from the outside."""
     selected = set((ROOT / "selected").read_text().splitlines())
     chosen = [i for i in items if (i.nodeid in selected if selected else not applies.reason_not(i))]
     if WORKERS:
@@ -79,7 +83,8 @@ def pytest_collection_modifyitems(config, items):
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_protocol(item, nextitem):
-    # pytest ends a slow test with an exception, and some wait for ever in their cleanup then.
+    # pytest interrupts a slow test with an exception, after which some tests hang in
+    # their cleanup.
     faulthandler.dump_traceback_later(DEADLINE, exit=True)
     with tempfile.TemporaryDirectory(prefix="test", dir=ROOT, ignore_cleanup_errors=True) as directory:
         outside.processes.directory = pathlib.Path(directory)
@@ -104,7 +109,7 @@ def pytest_runtest_makereport(item, call):
 
 
 class Results:
-    """Writes one line of JSON for each phase of a test, and the whole of each failure into a file for people."""
+    """Writes a JSON line for each test phase, and full failure reports to a human-readable file."""
 
     def __init__(self):
         self.lines = (ROOT / "results.jsonl").open("a", buffering=1)
@@ -112,7 +117,7 @@ class Results:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logstart(self, nodeid):
-        """Note the test before anything else, as its process may die."""
+        """Record the test before it runs, in case its process dies."""
         self.lines.write(json.dumps({"test": nodeid, "when": "setup", "outcome": "passed"}) + "\n")
 
     def pytest_runtest_logreport(self, report):

@@ -1,4 +1,4 @@
-"""Objects in the process of a worker, which a test reads as if they were in its own."""
+"""Proxies that let a test access objects in a worker process as if they were local."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from distributed.worker_state_machine import TaskState
 from upstream import request
 from upstream.outside import InsideError
 
-# What programs, plugins and libraries use of a worker. Attributes that a test has added to it count, too.
+# Worker attributes that programs, plugins and libraries use. Attributes added by a test
+# are also allowed.
 SEEN = {
     (): {
         "address", "name", "id", "ip", "port", "status", "data", "plugins", "local_directory", "executors", "executor", "metrics",
@@ -33,14 +34,17 @@ OF_DASK = set(dir(distributed.Worker)) | set(inspect.get_annotations(distributed
 
 
 def is_seen(path: tuple[Any, ...], name: str) -> bool:
-    """Whether a test may read an attribute of the object at the end of a path."""
+    """Return whether a test may read the named attribute of the object at path."""
     if path[:2] == ("state", "tasks") and len(path) == 3:
         return name in SEEN_OF_TASKS
     return path not in SEEN or name in SEEN[path] or not path and name not in OF_DASK
 
 
 async def evaluate(dask_worker: Any, path: tuple[Any, ...], action: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
-    """In the worker: do something with the object at the end of a path of attributes, and of items in lists of one."""
+    """Apply an action to the object at path. Runs in the worker.
+
+    Each path element is an attribute name, or an item key wrapped in a one-element list.
+    """
     found = dask_worker
     for step in path:
         found = found[step[0]] if isinstance(step, list) else getattr(found, step)
@@ -73,7 +77,7 @@ ACTIONS: dict[str, Any] = {
 
 
 class Remote:
-    """The object at the end of a path from the worker or nanny."""
+    """A proxy for the object at a path from a worker or nanny."""
 
     def __init__(self, address: str, security: Any, path: tuple[Any, ...] = (), nanny: bool = False) -> None:
         self.__dict__.update(_address=address, _security=security, _path=path, _nanny=nanny)
@@ -138,7 +142,7 @@ class Remote:
 
 
 class Items(Mapping[Any, Any]):
-    """A mapping of the worker, with the methods of mappings."""
+    """Adds the Mapping methods to a proxy for a mapping in the worker."""
 
     def __init__(self, mapping: Remote) -> None:
         self.mapping = mapping

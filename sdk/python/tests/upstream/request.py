@@ -1,4 +1,4 @@
-"""One request to a scheduler or worker, without an event loop: tests read attributes of their scheduler in the middle of one."""
+"""Blocking requests to a scheduler or worker, for tests that read attributes while an event loop is running."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from distributed.comm.addressing import parse_host_port
 from distributed.core import clean_exception
 from distributed.protocol import dumps, loads
 
-TIMEOUT = 15  # seconds for the whole answer
+TIMEOUT = 15  # seconds to wait for the complete response
 
 
 def ask(address: str, security, operation: str, **fields):
-    """The answer of the scheduler; what it reports as an error is raised."""
+    """Send a request to the scheduler and return the response. Raise RuntimeError on an error response."""
     answer = exchange(address, security, operation, fields)
     if isinstance(answer, dict) and answer.get("status") in ("error", "uncaught-error"):
         raise RuntimeError(f"{operation}: {answer.get('text')}")
@@ -26,7 +26,7 @@ def ask(address: str, security, operation: str, **fields):
 
 
 def run(address: str, security, function: bytes, keywords: bytes):
-    """The result of a pickled function in a worker or nanny; its exception is raised."""
+    """Run a pickled function in a worker or nanny and return its result, or re-raise its exception."""
     answer = exchange(address, security, "run", {"function": function, "kwargs": keywords})
     if answer["status"] != "OK":
         _, error, traceback = clean_exception(**answer)

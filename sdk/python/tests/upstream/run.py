@@ -1,10 +1,11 @@
-"""Runs distributed's own tests with gdask's scheduler and compares the results with the table.
+"""Run distributed's test suite against the gdask scheduler and compare with the results table.
 
-check   run the tests of the table; fail when one that passed there fails twice
-update  the same, and write the new results into the table
-select  find out which tests apply, and write their results into the table
+    check   run the tests in the table; fail if a previously passing test fails twice
+    update  run the tests in the table and record the new results
+    select  determine which tests apply and record their results
 
-With --workers, the tests have workers of the class python, each in a process of its own. They have a table of their own.
+With --workers, the tests use the python worker class, with one process per worker, and a separate
+results table.
 """
 
 from __future__ import annotations
@@ -23,33 +24,37 @@ from upstream import fastpython, table
 
 HERE = pathlib.Path(__file__).parent
 SCHEDULER_TABLE, WORKERS_TABLE = HERE / "results.txt", HERE / "results-workers.txt"
-QUICK = 6  # a quick run takes every sixth test
+QUICK = 6  # --quick runs every sixth test
 
 
 def test_folders(checkout: pathlib.Path) -> list[pathlib.Path]:
-    """Where pytest imports test modules from by their bare names. Processes that read pickles of tests need them, too."""
+    """Return the directories whose test modules pytest imports by bare name.
+
+    Processes that unpickle objects from those modules also need these directories on their path.
+    """
     folders = {file.parent for file in (checkout / "distributed").rglob("test_*.py")}
     return sorted(f for f in folders if not (f / "__init__.py").exists())
 
 
 def kill_schedulers(root: pathlib.Path) -> None:
-    """End the schedulers of tests whose processes died."""
+    """Kill the schedulers left behind by test processes that died."""
     for file in root.glob("test*/*.pid"):
         with contextlib.suppress(ProcessLookupError, ValueError):
             os.kill(int(file.read_text()), signal.SIGKILL)
 
 
 class Runner:
-    """Runs pytest with the plugin. scheduler is the path of the gdask command, or "dask".
+    """Runs pytest with the upstream plugin.
 
-    workers is a worker class of gdask, or "" for Dask's workers in the process of the test.
+    scheduler is the path of the gdask binary, or "dask". workers is a gdask worker class, or "" to
+    run Dask workers in the test process.
     """
 
     def __init__(self, scheduler: str, checkout: pathlib.Path, processes: int, workers: str = ""):
         self.scheduler, self.checkout, self.processes, self.workers = scheduler, checkout, processes, workers
 
     def run(self, tests: list[str], processes: int | None = None, files: list[str] = ()) -> dict[str, table.Result]:
-        """Run tests or, when there are none, all that apply, of these files or of all."""
+        """Run the given tests. If there are none, run all applicable tests in files (default: all files)."""
         with tempfile.TemporaryDirectory(prefix="dt", ignore_cleanup_errors=True) as directory:
             root = pathlib.Path(directory)
             os.environ |= self.environment(root, tests) | {"DASK_TESTS_PROCESSES": str(processes or self.processes)}
@@ -71,11 +76,11 @@ class Runner:
             "PYTHONDONTWRITEBYTECODE": "",  # compiling distributed takes longer than most tests
             "DASK_TESTS_ROOT": home, "DASK_TESTS_SCHEDULER": self.scheduler, "DASK_TESTS_WORKERS": self.workers,
             "DASK_TESTS_FAILURES": str(self.checkout.parent / "failures.txt"),
-            # Workers that are processes start as forks, too.
+            # Start worker processes by forking as well.
             "DASK_DISTRIBUTED__WORKER__MULTIPROCESSING_METHOD": "forkserver",
         }
         if self.scheduler != "dask":
-            with (root / "schema.json").open("wb") as schema:  # too large for a variable
+            with (root / "schema.json").open("wb") as schema:  # too large for an environment variable
                 subprocess.run([self.scheduler, "config", "schema"], check=True, stdout=schema, timeout=60)
         return variables
 
@@ -89,7 +94,11 @@ class Runner:
 
 
 def select(o: argparse.Namespace) -> dict[str, table.Result]:
-    """Run all tests that could apply. Those that fail apply when they pass with Dask's scheduler, which takes their time only."""
+    """Run all candidate tests and return the ones that apply.
+
+    A failing test applies if it passes with Dask's scheduler. To save time, only failures are
+    rerun.
+    """
     gdask, dask = (Runner(s, o.checkout.resolve(), o.processes) for s in (str(o.gdask.resolve()), "dask"))
     results = {t: r for t, r in gdask.run([], files=o.tests).items() if r.scheduler and r.outcome != "skipped" and not r.inside}
     failed = [test for test, result in results.items() if result.outcome == "failed"]
@@ -98,7 +107,11 @@ def select(o: argparse.Namespace) -> dict[str, table.Result]:
 
 
 def select_for_workers(o: argparse.Namespace) -> dict[str, table.Result]:
-    """The same for workers: of the tests that pass with gdask's scheduler, those that fail apply when they pass with the class dask."""
+    """Like select(), but for workers.
+
+    Candidates are the tests that pass with the gdask scheduler. A failing test applies if it passes
+    with the dask worker class.
+    """
     python, dask = (Runner(str(o.gdask.resolve()), o.checkout.resolve(), o.processes, workers) for workers in ("python", "dask"))
     tests = [t for t, r in table.read(SCHEDULER_TABLE).items() if r.outcome == "passed" and t.startswith(tuple(o.tests or [""]))]
     results = {t: r for t, r in python.run(tests).items() if r.scheduler and r.outcome != "skipped" and not r.inside}
@@ -108,7 +121,7 @@ def select_for_workers(o: argparse.Namespace) -> dict[str, table.Result]:
 
 
 def run_twice(runner: Runner, tests: list[str], expected: set[str]) -> dict[str, table.Result]:
-    """Run tests, and those once more, one at a time, that fail though they were expected to pass."""
+    """Run the tests, then retry unexpected failures once, serially."""
     results = runner.run(tests)
     for test in tests:
         results.setdefault(test, table.Result("failed", "the test was not run"))
@@ -150,7 +163,7 @@ def main() -> int:
 
 
 def report(results: dict[str, table.Result], passed: set[str]) -> int:
-    """Print the differences to the table; the exit code."""
+    """Print the differences from the results table and return the exit code."""
     print(table.summary(results))
     for test in sorted(results):
         if results[test].outcome == "passed" and test not in passed:

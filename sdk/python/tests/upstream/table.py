@@ -1,6 +1,7 @@
-"""The table of results, `results.txt`: one line for each of distributed's tests that applies.
+"""The results table, `results.txt`, with one line for each applicable upstream test.
 
-A failed test has the error and, behind it, its cause, which people write. Both are kept as long as the test fails.
+The line for a failed test includes the error and a hand-written cause. Both are kept for as long as
+the test fails.
 """
 
 from __future__ import annotations
@@ -26,15 +27,15 @@ HEAD_OF_WORKERS = """\
 
 @dataclasses.dataclass
 class Result:
-    outcome: str = "passed"  # or failed, or skipped, or unknown when it was not run yet
+    outcome: str = "passed"  # or "failed", "skipped", "unknown" (not run yet)
     error: str = ""
     cause: str = ""
-    scheduler: bool = False  # whether one was started for it
-    inside: bool = False  # whether it needed something that no client can see
+    scheduler: bool = False  # whether the test started a scheduler
+    inside: bool = False  # whether the test accessed state that clients cannot see
 
 
 def read_results(file: pathlib.Path) -> dict[str, Result]:
-    """What the plugin has written of one run: the last result of each test."""
+    """Parse the plugin's output from one run and return the last result of each test."""
     found: dict[str, Result] = {}
     unfinished: set[str] = set()
     for line in file.read_text().splitlines() if file.exists() else ():
@@ -57,7 +58,7 @@ def read_results(file: pathlib.Path) -> dict[str, Result]:
 
 
 def one_line(error: str) -> str:
-    """The error without what differs in every run."""
+    """Condense an error to one line, removing the parts that vary between runs."""
     error = re.sub(r"0x[0-9a-f]{6,}|[0-9a-f]{8}-[0-9a-f-]{27}|[0-9a-f]{32}|(?<=:)\d{4,5}\b", "…", error)
     error = " ".join(re.sub(r"after [\d.]+s", "", error).split())
     return error.replace(" | ", " / ")[:160]
@@ -89,7 +90,7 @@ def write(file: pathlib.Path, head: str, release: str, results: dict[str, Result
 
 
 def by_file(results: dict[str, Result]) -> dict[str, tuple[int, int, int]]:
-    """For each file the number of tests that passed, of those that were run, and of those that were not."""
+    """Return the number of tests passed, run and not run for each file."""
     counts: dict[str, collections.Counter] = collections.defaultdict(collections.Counter)
     for test, result in results.items():
         counts[test.partition("::")[0]][result.outcome] += 1

@@ -1,12 +1,12 @@
-"""Compares the operations of an installed release of distributed with those that gdask serves.
+"""Compare the operations of the installed distributed release with the ones gdask serves.
 
-    wire_check.py GDASK             fails when an operation is neither served nor in unserved.json, or
-                                    when an operation has a parameter that is not in known.json
-    wire_check.py --update GDASK    writes what the installed release has to known.json, too
-    wire_check.py --diff PYTHON     prints what is different in the release that PYTHON has
-    wire_check.py --print           prints the operations of the installed release as JSON
+    wire_check.py GDASK             fail if an operation is neither served nor listed in unserved.json,
+                                    or has a parameter that is not listed in known.json
+    wire_check.py --update GDASK    also add the installed release's operations to known.json
+    wire_check.py --diff PYTHON     print the differences from the release installed for PYTHON
+    wire_check.py --print           print the installed release's operations as JSON
 
-gdask is asked by trying each operation on a scheduler and a worker that are started for this.
+The check starts a gdask scheduler and worker and probes them with each operation.
 """
 
 from __future__ import annotations
@@ -30,24 +30,24 @@ from distributed.comm import CommClosedError
 from distributed.core import connect
 
 HERE = pathlib.Path(__file__).parent
-LIMIT = 60  # seconds for one wait
-WAITS = 5  # seconds after which an operation is taken for one that waits
+LIMIT = 60  # timeout for each wait, in seconds
+WAITS = 5  # seconds after which an operation is assumed to block
 NOBODY = "tcp://127.0.0.1:1"
-ENDING = {"terminate", "close_gracefully", "kill", "restart", "instantiate"}  # tried last, one after the other
+ENDING = {"terminate", "close_gracefully", "kill", "restart", "instantiate"}  # probed last, one at a time
 NO_PARAMETERS = {"self", "comm", "stream", "extra"}
 
 
 def parameters(handler) -> list[str]:
-    """The names of what an operation takes."""
+    """Return the parameter names of an operation's handler."""
     for cell in getattr(handler, "__closure__", None) or ():
-        if dataclasses.is_dataclass(cell.cell_contents):  # the worker makes an event of the message
+        if dataclasses.is_dataclass(cell.cell_contents):  # the worker converts the message to an event
             return sorted(f.name for f in dataclasses.fields(cell.cell_contents) if f.init)
     named = [p.name for p in inspect.signature(handler).parameters.values() if p.kind not in (p.VAR_KEYWORD, p.VAR_POSITIONAL)]
     return sorted(set(named) - NO_PARAMETERS)
 
 
 async def operations() -> dict[str, dict[str, list[str]]]:
-    """The operations of the installed release, by who serves them."""
+    """Return the installed release's operations, grouped by the component that serves them."""
     with tempfile.TemporaryDirectory() as directory:
         scheduler = Scheduler(dashboard=False, dashboard_address=":0", local_directory=directory)
         worker = Worker(NOBODY, dashboard=False, dashboard_address=":0", local_directory=directory)
@@ -66,7 +66,7 @@ async def operations() -> dict[str, dict[str, list[str]]]:
 
 
 class Peer:
-    """A gdask scheduler or worker, which is asked what it serves."""
+    """A gdask scheduler or worker process to probe."""
 
     def __init__(self, *command: str):
         self.log = tempfile.TemporaryFile("w+")
@@ -86,7 +86,7 @@ class Peer:
 
 
 async def ask(address: str, op: str, **fields):
-    """The answer to one request; None when it waits for something or closes the connection."""
+    """Send one request and return the response, or None if the peer blocks or closes the connection."""
     comm = await connect(address)
     try:
         await comm.write({"op": op, "reply": True, **fields})
@@ -104,20 +104,20 @@ async def serves(address: str, op: str) -> bool:
 
 
 async def unserved(address: str, ops) -> set[str]:
-    """The requests that a peer does not know."""
+    """Return the operations in ops that the peer does not support."""
     assert not await serves(address, "no-such-operation"), "the answer to an unknown operation has changed: see serves()"
     first = sorted(set(ops) - ENDING)
     missing = {op for op, served in zip(first, await asyncio.gather(*(serves(address, op) for op in first))) if not served}
     for op in sorted(set(ops) & ENDING):
         try:
             missing |= set() if await serves(address, op) else {op}
-        except OSError:  # an earlier one has ended it
+        except OSError:  # an earlier operation stopped the peer
             break
     return missing
 
 
 async def send_on_streams(address: str, op: str) -> None:
-    """Send op as a client and as a worker, and then a message that nobody knows."""
+    """Send op on a client stream and a worker stream, each time followed by an unknown message."""
     client = {"op": "register-client", "client": f"check {op}"}
     worker = {"op": "register-worker", "address": f"tcp://{op}:1", "nthreads": 1, "status": "paused"}
     for i, hello in enumerate((client, worker)):
@@ -126,14 +126,14 @@ async def send_on_streams(address: str, op: str) -> None:
         await comm.read()
         await comm.write([{"op": op}, {"op": f"after-{op}-{i}"}])
         try:
-            while True:  # until the scheduler has closed the stream, or ignores what follows
+            while True:  # drain until the scheduler closes the stream or stops responding
                 await asyncio.wait_for(comm.read(), 0.5)
         except (TimeoutError, asyncio.TimeoutError, CommClosedError):
             comm.abort()
 
 
 async def unserved_on_streams(address: str, ops) -> set[str]:
-    """The stream messages that a scheduler takes neither from clients nor from workers."""
+    """Return the stream operations that the scheduler accepts from neither clients nor workers."""
     probes = sorted({*ops, "no-such-operation"})
     await asyncio.gather(*(send_on_streams(address, op) for op in probes))
     lines = [str(line) for line in await ask(address, "get_logs")]
@@ -147,7 +147,7 @@ async def unserved_on_streams(address: str, ops) -> set[str]:
 
 
 async def ask_gdask(binary: str, ops) -> dict[str, set[str]]:
-    """The operations that gdask does not serve."""
+    """Return the operations that gdask does not serve."""
     with tempfile.TemporaryDirectory() as home:
         os.environ |= {"HOME": home, "XDG_RUNTIME_DIR": home}
         scheduler = Peer(binary, "scheduler", "--host", "127.0.0.1", "--port", "0", "--dashboard-address", "none")
@@ -175,7 +175,7 @@ async def find_worker(scheduler: str) -> dict:
 
 
 def differences(old: dict, new: dict) -> list[str]:
-    """What new has and old lacks."""
+    """Return the operations and parameters that are in new but not in old."""
     lines = []
     for who, ops in new.items():
         for op, names in ops.items():
@@ -198,7 +198,7 @@ def merged(old: dict, new: dict) -> dict:
 
 
 def one_line_each(ops: dict) -> str:
-    """JSON with a line for each operation, so that changes can be read."""
+    """Format ops as JSON with one operation per line, to keep diffs readable."""
     parts = [
         f" {json.dumps(who)}: {{\n" + ",\n".join(f"  {json.dumps(op)}: {json.dumps(names)}" for op, names in found.items()) + "\n }"
         for who, found in ops.items()
@@ -207,7 +207,7 @@ def one_line_each(ops: dict) -> str:
 
 
 def check(binary: str, ops: dict, update: bool) -> int:
-    """Print what gdask does not serve; the exit code."""
+    """Print the operations that gdask does not serve and return the exit code."""
     reasons = json.loads((HERE / "unserved.json").read_text())
     missing = asyncio.run(ask_gdask(binary, ops))
     lines = [f"{who}: {op}: not served" for who, names in missing.items() for op in sorted(names) if op not in reasons.get(who, {})]
@@ -230,7 +230,7 @@ def check(binary: str, ops: dict, update: bool) -> int:
 
 
 def main(args: list[str]) -> int:
-    logging.disable()  # the servers are made to be looked at, and complain that nobody starts them
+    logging.disable()  # the servers are only inspected, and warn that they were never started
     warnings.simplefilter("ignore")
     Client.__del__ = lambda _: None
     ops = asyncio.run(operations())
