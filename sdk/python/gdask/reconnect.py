@@ -18,6 +18,7 @@ from distributed.comm.core import CommClosedError
 from distributed.core import PooledRPCCall, Status
 from distributed.protocol.core import dumps
 
+from gdask.schedulerlink import SchedulerLink
 from gdask.sentmessages import Key, Message, SentMessages
 from gdask.stream import Stream
 
@@ -62,13 +63,13 @@ class _Scheduler(PooledRPCCall):
 
         async def ask_until_answered(**arguments: Any) -> Any:
             while True:
-                connection = self.client._connections
+                connection = self.client._link.connection
                 try:
                     return await ask(**arguments)
                 except (OSError, asyncio.TimeoutError):
                     if not await self.client._connected_after(connection):
                         raise
-                    if operation not in REPEATED and self.client._restarted != connection:  # the request may have been handled
+                    if operation not in REPEATED and self.client._link.restarted_on != connection:  # the request may have been handled
                         raise
 
         return ask if operation == "identity" else ask_until_answered  # identity is requested while connecting
@@ -81,16 +82,12 @@ class ReconnectingClient(distributed.Client):
         self._unsent: deque[Message] = deque()  # in submission order across all threads
         self._sending = threading.Lock()  # the holder sends for all threads, and may access _sent
         self._threads_send = False  # threads send directly, bypassing the event loop
-        self._sent: SentMessages | None = None  # None unless connected to a gdask scheduler
-        self._answers = False  # the scheduler confirmed that it supports resuming
-        self._resuming = False  # messages are held until the scheduler replies
-        self._connections = 0  # number of connections made so far
-        self._restarted = -1  # the connection on which the scheduler announced a restart
-        self._stopped = False  # the scheduler announced a permanent shutdown
-        self._silent = 0  # unanswered heartbeats
-        self._lost_at = 0.0
-        self._received_before = -1  # messages the scheduler had received at the last reconnect; -1 after a confirmation
+        self._link = SchedulerLink()
         super().__init__(*args, **options)
+
+    @property
+    def _sent(self) -> SentMessages | None:
+        return self._link.sent
 
     @property
     def _address(self) -> str:
@@ -153,13 +150,14 @@ class ReconnectingClient(distributed.Client):
         self._send_unsent()
 
     def _send_to_scheduler_safe(self, msg: Message) -> None:
-        if self._sent is None or self.status not in ("running", "connecting"):
+        sent = self._link.sent  # read once: the event loop can reset it without the lock
+        if sent is None or self.status not in ("running", "connecting"):
             super()._send_to_scheduler_safe(msg)
             return
-        msg = self._sent.add(msg)
-        if self.status == "running" and not self._resuming:
+        msg = sent.add(msg)
+        if self.status == "running" and not self._link.holding:
             self._send(msg)
-            if self._sent.unconfirmed_size > UNCONFIRMED_SIZE or len(self._sent.unconfirmed) > UNCONFIRMED_MESSAGES:
+            if sent.unconfirmed_size > UNCONFIRMED_SIZE or len(sent.unconfirmed) > UNCONFIRMED_MESSAGES:
                 self._ask_what_arrived()
 
     def _send(self, *messages: Message) -> None:
@@ -169,26 +167,26 @@ class ReconnectingClient(distributed.Client):
             pass  # resent after reconnecting
 
     def _ask_what_arrived(self) -> None:
-        if self._sent and not self._sent.asked and (question := self._sent.question()):
+        sent = self._link.sent
+        if sent and not sent.asked and (question := sent.question()):
             self._send(question)
 
     def _heartbeat(self) -> None:
         super()._heartbeat()
-        if self._sent is None or self.status != "running" or self._resuming or self._cluster_ends():
+        if self._sent is None or self.status != "running" or self._link.holding or self._cluster_ends():
             return
         with self._without_other_senders():
             self._ask_what_arrived()
-        self._silent += 1
-        if self._silent > MISSED_HEARTBEATS:
+        self._link.heartbeat_sent()
+        if self._link.missed_heartbeats > MISSED_HEARTBEATS:
             logger.warning("Scheduler %s is unresponsive; closing the connection", self._address)
             self._comm.abort()
 
     def _adjust_heartbeat_intervals(self, interval: float) -> None:
-        self._silent = 0
-        if self._sent and not self._answers:  # older schedulers do not support resume-client
-            if self._resuming:
+        if self._link.heartbeat_answered():  # older schedulers do not support resume-client
+            if self._link.holding:
                 self._cancel_futures(f"The scheduler at {self._address} now runs an older version that cannot resume futures.")
-            self._sent, self._resuming = None, False
+            self._link.resume_abandoned()
         super()._adjust_heartbeat_intervals(interval)
 
     # Connecting
@@ -200,30 +198,27 @@ class ReconnectingClient(distributed.Client):
         await super()._ensure_connected(timeout=timeout)
         if self.scheduler_comm is before or self.scheduler_comm is None or not is_supported():
             return
-        self._connections += 1
-        self._silent = 0
         with self._without_other_senders():
-            self._resuming = False
+            self._link.connected()
             if "gdask" in self._comm.comm.remote_info:
                 self._ask_to_resume()
             self._threads_send = isinstance(self._comm, Stream)
 
     def _ask_to_resume(self) -> None:
         """Send the keys of existing futures. After a reconnect, hold messages until the scheduler replies."""
-        if self._sent is None:
-            self._sent = SentMessages(parse_bytes(dask.config.get("gdask.client.kept-graphs", KEPT_GRAPHS)))
+        sent = self._sent
+        if sent is None:
+            sent = SentMessages(parse_bytes(dask.config.get("gdask.client.kept-graphs", KEPT_GRAPHS)))
             self._stream_handlers.update(
                 {
                     "client-resumed": self._handle_client_resumed,
                     "messages-confirmed": self._handle_messages_confirmed,
-                    "scheduler-restarts": self._handle_scheduler_restarts,
-                    "close-stream": self._handle_close_stream,
+                    "scheduler-restarts": self._link.restart_announced,
+                    "close-stream": self._link.shutdown_announced,
                 }
             )
-        else:
-            self._resuming = True
-        self._answers = False
-        self._sent.connection_lost()
+        self._link.resume_requested(sent)
+        sent.connection_lost()
         self._send({"op": "resume-client", "keys": self._kept_keys()})
 
     def _kept_keys(self) -> list[Key]:
@@ -242,17 +237,15 @@ class ReconnectingClient(distributed.Client):
     def _resume(self, known: bool, received: int, unknown: list[Key], unfinished: list[Key]) -> None:
         """Resend the messages that the scheduler is missing."""
         assert self._sent
-        self._answers = True
-        if not self._resuming:
+        if not self._link.resume_answered():
             return
         if known:
             again = self._sent.not_received(received)
         else:
             failed = [key for key, state in list(self.futures.items()) if state.status in ("error", "cancelled")]
             again = self._sent.start_again(failed)
-        if received == self._received_before:  # no progress: a message may be breaking the connection
+        if self._link.resending(received):  # no progress: a message may be breaking the connection
             again = self._without_unsendable(again)
-        self._received_before = received
         computed = set(self._sent.keys_of(again))
         for key in (*unfinished, *computed.intersection(unknown)):
             if key in self.futures and self.futures[key].status != "pending":
@@ -260,10 +253,10 @@ class ReconnectingClient(distributed.Client):
         lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status != "cancelled"]
         for key in lost:
             self.futures[key].cancel(reason="lost-data", msg="The scheduler lost the data, and it cannot be recomputed.")
-        self._resuming = False
+        self._link.resent()
         self._send(*again)
         log = logger.warning if lost else logger.info
-        seconds = time.monotonic() - self._lost_at
+        seconds = time.monotonic() - self._link.lost_at
         text = "Reconnected to scheduler %s after %.1f s: %d futures resumed (%d resubmitted), %d lost"
         log(text, self._address, seconds, len(self._kept_keys()), len(computed.intersection(unknown)), len(lost))
 
@@ -287,7 +280,7 @@ class ReconnectingClient(distributed.Client):
         return sendable
 
     def _handle_messages_confirmed(self, received: int, needed: list[Key]) -> None:
-        self._silent, self._received_before = 0, -1
+        self._link.messages_confirmed()
         if self._sent:
             with self._without_other_senders():
                 self._sent.answered(received, needed)
@@ -296,12 +289,6 @@ class ReconnectingClient(distributed.Client):
         if reason == "unknown":  # reply to an in-flight gather; keep the more specific reason on lost futures
             keys = [key for key in keys if key in self.futures and self.futures[key].status != "cancelled"]
         super()._handle_cancelled_keys(keys, reason=reason, msg=msg)
-
-    def _handle_scheduler_restarts(self) -> None:
-        self._restarted = self._connections
-
-    def _handle_close_stream(self) -> None:
-        self._stopped = True
 
     def _handle_restart(self) -> None:
         super()._handle_restart()
@@ -313,19 +300,17 @@ class ReconnectingClient(distributed.Client):
 
     async def _reconnect(self) -> None:
         self._threads_send = False
-        if self._sent is None or self._stopped:
-            self._sent, self._resuming, self._stopped = None, False, False
+        link = self._link
+        if not link.connection_lost(time.monotonic()):  # hold messages before other threads can see the new connection
             await super()._reconnect()
             return
-        self._lost_at = time.monotonic()
-        self._resuming = True  # set before other threads can see the new connection
-        limit = max(self._timeout, RESTART_TIMEOUT) if self._restarted == self._connections else self._timeout
+        limit = max(self._timeout, RESTART_TIMEOUT) if link.restarted_on == link.connection else self._timeout
         address = self._address
         logger.warning("Lost connection to scheduler %s; keeping futures and trying to reconnect for %g s", address, limit)
         self.scheduler_comm = None
         self.rpc.remove(address, reason="lost connection to the scheduler")
-        if error := await self._connect_until(self._lost_at + limit):
-            tried = time.monotonic() - self._lost_at
+        if error := await self._connect_until(link.lost_at + limit):
+            tried = time.monotonic() - link.lost_at
             message = f"The client lost its connection to scheduler {address} and could not reconnect within {tried:.1f} s: {error}"
             logger.error(message)
             self._cancel_futures(message)
@@ -367,9 +352,9 @@ class ReconnectingClient(distributed.Client):
         """Wait for the client to reconnect. Return False if the old connection is intact or the client gives up."""
         noticed = time.monotonic() + NOTICE_TIMEOUT
         while self.status in ("running", "connecting"):
-            if self._connections != connection and self.status == "running" and not self._resuming:
+            if self._link.connection != connection and self.status == "running" and not self._link.holding:
                 return True
-            if self._connections == connection and self.status == "running" and time.monotonic() > noticed:
+            if self._link.connection == connection and self.status == "running" and time.monotonic() > noticed:
                 return False
             await asyncio.sleep(0.02)
         return False
