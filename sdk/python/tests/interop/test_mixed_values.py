@@ -1,4 +1,4 @@
-"""Values go between tasks of Python and tasks and clients of Go. testdata/mixed is the program in Go."""
+"""Tests for passing values between Python tasks and Go tasks or clients. testdata/mixed is the Go side."""
 
 import datetime
 import os
@@ -26,17 +26,21 @@ SETTINGS = {
 
 
 class Mixed:
-    """A client in Python, and one in Go."""
+    """A Python client paired with a Go client."""
 
     def __init__(self, client, program):
         self.client, self.program = client, program
 
     def make(self, value, worker):
-        """Return the result of a Python task. Arrays that are arguments would lose their layout on the way, so functions make these."""
+        """Create a value in a Python task.
+
+        Arrays passed as arguments would lose their memory layout, so pass a function that creates
+        them.
+        """
         return self.client.submit(value if callable(value) else lambda: value, workers=[worker], pure=False)
 
     def go(self, command, future):
-        """Return what a command of the program makes of a future."""
+        """Run one of the Go program's commands on a future and return the resulting future."""
         Variable("in", self.client).set(future)
         print(command, file=self.program.stdin, flush=True)
         if (answer := self.program.stdout.readline().strip()) != "ok":
@@ -47,7 +51,10 @@ class Mixed:
         return self.go(command, self.make(value, worker)).result(timeout=START)
 
     def there_and_back(self, command, value, worker):
-        """Return what a Python task gets of Go. It returns the type, too, so that the way to the client does not count."""
+        """Return the value that a Python task receives from Go.
+
+        The task also returns the type, to rule out conversions on the way to the client.
+        """
         back = self.go(command, self.make(value, worker))
         kind, got = self.client.submit(lambda v: (type(v), v), back, workers=[worker]).result(timeout=START)
         assert kind is type(got)
@@ -64,7 +71,7 @@ def mixed(tmp_path_factory):
         for name, env in SETTINGS.items()
     ]  # fmt: skip
     try:
-        as_make = {"CGO_ENABLED": "0"} | os.environ  # whose packages are compiled already
+        as_make = {"CGO_ENABLED": "0"} | os.environ  # same as make, to reuse its build cache
         subprocess.run(["go", "build", "-o", path, "./sdk/python/tests/interop/testdata/mixed"], cwd=ROOT, check=True, env=as_make)
         with Client(scheduler.address, timeout=START, set_as_default=False) as c:
             c.wait_for_workers(len(workers), timeout=START)
@@ -91,7 +98,7 @@ def as_stream(table):
 def test_plain_values_and_bytes(mixed, worker):
     for value in (None, True, -7, 2.5, "größe", b"\0\xff", "x" * 300_000, bytes(range(256)) * 5000, {"a": {"b": 1}}):
         assert mixed.there_and_back("any", value, worker) == value
-    for n in (3, 100_000):  # slices are not arrays, however long they are
+    for n in (3, 100_000):  # slices never become arrays, regardless of length
         got = mixed.there_and_back("list", np.arange(float(n)), worker)
         assert type(got) in (list, tuple) and list(got) == list(range(n))
     assert mixed.result("number", np.float32(1.5), worker) == 1.5

@@ -1,4 +1,4 @@
-"""Workers of gdask that run Go and Python, those that run Go alone, and Dask's own, in one cluster."""
+"""Tests for a cluster that mixes gdask Python workers, Go-only workers and Dask workers."""
 
 import os
 import sys
@@ -32,7 +32,7 @@ def client():
     scheduler = start_scheduler()
     workers = []
     with Client(scheduler.address, timeout=START, set_as_default=False) as c:
-        c.register_plugin(Marking())  # before there is a worker
+        c.register_plugin(Marking())  # before any worker has joined
         for name in CLASSES:
             workers.append(Process(name, BINARY, "worker", scheduler.address, "--worker-class", name, "--name", name, "--nthreads", "2",
                                    "--host", "127.0.0.1", GDASK_PYTHON=os.environ.get("GDASK_PYTHON", sys.executable)))  # fmt: skip
@@ -44,7 +44,7 @@ def client():
 
 @pytest.fixture
 def python(client):
-    """The addresses of the workers that run Python."""
+    """Return the addresses of the workers that run Python."""
     return sorted(a for a, w in client.scheduler_info()["workers"].items() if w["name"] != "threadpool")
 
 
@@ -60,7 +60,7 @@ def test_all_workers_that_run_python_tell_their_versions(client, python):
 
 def test_results_are_passed_between_the_kinds_of_workers(client, python):
     x = client.scatter(np.arange(1000), workers=python[:1])
-    for address in python * 2:  # there and back
+    for address in python * 2:  # round trip
         x = client.submit(lambda x: x + 1, x, workers=[address], pure=False)
     assert x.result(timeout=START).sum() == 499_500 + 4000
 

@@ -1,4 +1,4 @@
-"""What Dask's clients do with the nannies of workers: those of gdask, and Dask's own."""
+"""Tests for Dask client operations on gdask nannies and Dask nannies."""
 
 import os
 import signal
@@ -10,7 +10,7 @@ from distributed.diagnostics.plugin import InstallPlugin
 
 from conftest import ROOT, START, Process, start_scheduler, start_worker, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 GDASK, DASK = "of gdask", "of Dask"
 
@@ -36,7 +36,7 @@ class Workers:
         self.processes.append(p)
 
     def __call__(self, function, *arguments):
-        """What the function returns in the only worker."""
+        """Run a function on the only worker and return its result."""
         until(lambda: self.client.scheduler_info()["workers"], what="a worker")
         return self.client.submit(function, *arguments, pure=False).result(timeout=LIMIT)
 
@@ -66,7 +66,7 @@ def variable(name: str):
 
 
 class Mark(NannyPlugin):
-    """Has a file as long as it is installed."""
+    """A plugin that keeps a file in place while it is installed."""
 
     def __init__(self, path, fails: bool = False) -> None:
         self.path, self.fails = str(path), fails
@@ -85,7 +85,7 @@ class Mark(NannyPlugin):
 def test_variables_are_there_before_the_process_starts(workers):
     workers.client.register_plugin(Environ({"COLOUR": "red", "PYTHONUTF8": 1}), name="colour")
     assert workers(variable, "COLOUR") == "red"
-    if workers.nannies == GDASK:  # Dask's nannies set them a moment later
+    if workers.nannies == GDASK:  # Dask nannies set the variables too late for this
         assert workers(lambda: __import__("sys").flags.utf8_mode) == 1
     pid = workers(os.getpid)
     os.kill(pid, signal.SIGKILL)
@@ -174,7 +174,7 @@ def test_other_requests_wait_for_a_plugin_that_holds_the_interpreter(workers, tm
     class Slow(WorkerPlugin):
         def setup(self, worker, path=str(tmp_path / "begun")) -> None:
             open(path, "w").close()
-            __import__("ctypes").PyDLL(None).sleep(12)  # longer than a handshake may take
+            __import__("ctypes").PyDLL(None).sleep(12)  # longer than the handshake timeout
 
     value = workers.client.submit(lambda: 5, pure=False)
     assert value.result(timeout=LIMIT) == 5
@@ -194,7 +194,7 @@ def test_plugins_change_the_options_of_the_worker():
         def setup(self, nanny) -> None:
             nanny.nthreads = 3
 
-    workers = Workers(GDASK)  # the scheduler of the other tests has plugins that end nannies
+    workers = Workers(GDASK)  # the shared scheduler has plugins that stop nannies
     try:
         workers.client.register_plugin(MoreThreads(), name="threads")
         until(lambda: list(workers.client.nthreads().values()) == [3], what="a worker with three threads")

@@ -1,4 +1,4 @@
-"""Debugging and operation of a gdask scheduler with Dask's own client."""
+"""Tests for debugging and operating a gdask scheduler with Dask's client."""
 
 import json
 import os
@@ -13,7 +13,7 @@ from distributed.cluster_dump import DumpArtefact
 import jobs
 from conftest import START, Process, start_scheduler, start_worker, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 def test_story_of_scheduler_and_workers(client):
@@ -27,7 +27,7 @@ def test_story_of_scheduler_and_workers(client):
 
 
 def shows(stacks):
-    """Whether one of the workers' stacks is that of stack-1 in its function."""
+    """Return whether any worker's call stack shows stack-1 inside its function."""
     return any("until_there" in line for s in stacks.values() for line in s.get("stack-1", ()))
 
 
@@ -35,7 +35,7 @@ def test_call_stack_shows_where_a_task_is(client, tmp_path):
     go = tmp_path / "go"
     future = client.submit(jobs.until_there, go, key="stack-1")
     try:
-        until(lambda: shows(client.call_stack()), what="the stack")  # the task may have yet to enter its function
+        until(lambda: shows(client.call_stack()), what="the stack")  # the task may not have entered its function yet
         assert shows(client.call_stack(futures=[future]))
     finally:
         go.touch()
@@ -44,7 +44,7 @@ def test_call_stack_shows_where_a_task_is(client, tmp_path):
 
 
 def test_task_stream(client):
-    client.get_task_stream(start=0, stop=0)  # begins the record
+    client.get_task_stream(start=0, stop=0)  # starts recording
     with get_task_stream(client=client) as stream:
         futures = client.map(jobs.inc, range(5), pure=False)
         client.gather(futures)
@@ -129,7 +129,7 @@ def test_everything_works_with_a_go_worker_in_the_cluster(tmp_path):
             assert {row[0] for row in client.story("mixed-1")} >= {"scheduler"}
             assert client.call_stack() == {}
             with warnings.catch_warnings():
-                warnings.simplefilter("error")  # such as that all packages are missing on gopher
+                warnings.simplefilter("error")  # e.g. a warning that gopher is missing all packages
                 versions = client.get_versions(check=True)
             assert [workers[a]["name"] for a in versions["workers"]] == ["snake"]
             assert client.get_worker_logs(workers=[gopher])[gopher]
@@ -151,7 +151,8 @@ def test_upload_file_reaches_workers_and_the_reader_of_graphs(client, tmp_path):
         with pytest.raises(RuntimeError, match="'uploaded_to_gdask'.*upload_file"):
             client.submit(uploaded_to_gdask.answer, 0).result(timeout=LIMIT)
         client.upload_file(str(module))
-        # By reference: whoever reads the graph must be able to import the module.
+        # The function is pickled by reference, so the graph reader must be able to
+        # import the module.
         assert client.gather(client.map(uploaded_to_gdask.answer, range(4), pure=False)) == [40, 41, 42, 43]
     finally:
         sys.path.remove(str(tmp_path))

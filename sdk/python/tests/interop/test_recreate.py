@@ -1,4 +1,4 @@
-"""Tasks that are run once more in the client, by way of the gdask scheduler."""
+"""Tests for recreating tasks locally in the client with the gdask scheduler."""
 
 import os
 
@@ -6,7 +6,7 @@ import pytest
 
 import jobs
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 def where(x):

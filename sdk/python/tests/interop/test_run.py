@@ -1,4 +1,4 @@
-"""Programs in Python that `gdask run` starts."""
+"""Tests for Python programs started by `gdask run`."""
 
 import os
 import sys

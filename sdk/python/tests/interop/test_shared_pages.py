@@ -1,4 +1,4 @@
-"""Workers in Go on one machine have the arrays and tables of Python tasks at the same pages."""
+"""Tests that Go workers on one host share the memory pages of Python tasks' arrays and tables."""
 
 import os
 import sys
@@ -30,13 +30,13 @@ def client():
 
 @pytest.fixture
 def on(client):
-    """Functions that submit a task to the first and the second worker."""
+    """Return functions that submit a task to the first and second worker."""
     return [lambda *call, w=w: client.submit(*call, workers=[w], pure=False) for w in client.scheduler_info(n_workers=-1)["workers"]]
 
 
 def place_finder(numbers_of):
     def find(value):
-        """Return the file of shared memory in which the numbers are, and where they begin there; None if they are in none."""
+        """Return the shared memory file and offset that hold the data, or None if it is not shared."""
         address = numbers_of(value).ctypes.data
         with open("/proc/self/maps") as maps:
             for span, _, offset, _, inode, *name in map(str.split, maps):
@@ -63,7 +63,7 @@ def test_both_workers_have_the_same_pages(on, kind):
     value = on[0](make)
     there = on[1](place_finder(numbers_of), value).result(timeout=START)
     assert there is not None
-    assert numbers_of(value.result(timeout=START)).sum() == sum(range(N))  # which does not move it again
+    assert numbers_of(value.result(timeout=START)).sum() == sum(range(N))  # fetching must not move it again
     assert on[0](place_finder(numbers_of), value).result(timeout=START) == there
 
 
@@ -78,7 +78,7 @@ def test_a_part_of_an_input_is_passed_on_without_a_copy(on):
     file, offset = on[0](place_finder(lambda a: a), half).result(timeout=START)
     assert on[0](place_finder(lambda a: a), whole).result(timeout=START) == (file, offset - 8 * N // 2)
     assert half.result(timeout=START).tolist() == list(range(N // 2, N))
-    small_part = on[1](lambda a: a[: N // 5], whole)  # which must not keep the whole
+    small_part = on[1](lambda a: a[: N // 5], whole)  # must not keep the whole array alive
     assert on[0](place_finder(lambda a: a), small_part).result(timeout=START)[0] != file
 
 
@@ -95,7 +95,7 @@ def test_what_a_task_writes_is_in_its_result_and_nowhere_else(on, make):
     changed = on[1](write, value, 1)
     assert on[0](last, changed).result(timeout=START) == 1
     assert on[0](last, value).result(timeout=START) == 0
-    assert last(on[0](write, value, 2).result(timeout=START)) == 2  # where it was made, after it has moved
+    assert last(on[0](write, value, 2).result(timeout=START)) == 2  # on the original worker, after the move
     assert on[1](last, value).result(timeout=START) == 1
 
 

@@ -1,4 +1,4 @@
-"""Values of an unmodified Dask client on Go workers that have little memory."""
+"""Tests for spilling an unmodified Dask client's values on Go workers with little memory."""
 
 import os
 import urllib.request
@@ -8,13 +8,13 @@ from distributed import Client
 
 from conftest import ROOT, START, Process, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 MEMORY = "GDASK_DISTRIBUTED__WORKER__MEMORY__"
 
 
 @pytest.fixture
 def small(tmp_path):
-    """A cluster of one Go worker, whose values may take 1 MB of memory."""
+    """Start a cluster with one Go worker that keeps at most 1 MB of values in memory."""
     binary = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
     p = Process(
         "gdask", binary, "--n-workers=1", "--threads-per-worker=1", "--port=0", "--dashboard-address=none", "--memory-limit=1GB",

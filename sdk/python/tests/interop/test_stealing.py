@@ -1,4 +1,4 @@
-"""Work stealing between unmodified Dask workers."""
+"""Tests for work stealing between unmodified Dask workers."""
 
 import numpy as np
 from distributed import Client
@@ -6,7 +6,7 @@ from distributed import Client
 import jobs
 from conftest import START, start_scheduler, start_worker
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 def test_an_idle_worker_gets_what_a_busy_one_has_not_begun(tmp_path):
@@ -20,7 +20,7 @@ def test_an_idle_worker_gets_what_a_busy_one_has_not_begun(tmp_path):
             data = client.scatter(np.ones(1000))
             rest = [client.submit(jobs.slow_pid, i, data if i % 2 else None, pure=False) for i in range(6)]
             processes.append(start_worker(address, "thief", "--no-nanny"))
-            pids = client.gather(rest)  # the victim cannot make these
+            pids = client.gather(rest)  # the victim cannot run these
             assert len(set(pids)) == 1
             assert first.status == "pending"
             (tmp_path / "go").touch()

@@ -1,4 +1,4 @@
-"""Tasks that kill the Python process of a worker of the class python harm no others."""
+"""Tests that a task that kills a python worker's Python process does not affect other tasks."""
 
 import ctypes
 import os
@@ -13,7 +13,7 @@ from distributed import Client, Event, KilledWorker, wait
 
 from conftest import ROOT, START, Process
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 
@@ -79,7 +79,7 @@ def test_the_buffers_of_shuffles_fit_into_the_memory_limit(client):
 
 def test_a_shuffle_begins_again_when_a_python_process_dies(client, tmp_path):
     def die_once(part, partition_info, path=str(tmp_path / "died")):
-        if partition_info["number"] == 7 and not os.path.exists(path):  # when parts of others have been sent to this worker
+        if partition_info["number"] == 7 and not os.path.exists(path):  # after this worker has received shuffle data
             open(path, "w").close()
             os.kill(os.getpid(), signal.SIGKILL)
         return part

@@ -1,4 +1,4 @@
-"""Ordinary programs of Dask on workers in Go: the worker class python."""
+"""Tests for typical Dask programs on the python worker class."""
 
 import os
 
@@ -12,7 +12,7 @@ from distributed import Client, Reschedule, wait
 
 from conftest import ROOT, START, Process, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 
@@ -54,7 +54,7 @@ def test_tasks_share_values_and_workers_exchange_them(client):
     here, there = client.scheduler_info(n_workers=-1)["workers"]
     large = client.submit(np.ones, 1_000_000, workers=[here])
     ids = client.map(lambda i, a: id(a), range(8), a=large, workers=[here])
-    assert len(set(client.gather(ids))) == 1  # all threads see one object
+    assert len(set(client.gather(ids))) == 1  # all threads share one object
     assert client.submit(np.sum, large, workers=[there]).result(timeout=LIMIT) == 1_000_000
     small = client.map(lambda i: [i], range(300), workers=[here])
     assert client.submit(sum, small, [], workers=[there]).result(timeout=LIMIT) == [*range(300)]
@@ -70,7 +70,7 @@ class OddError(Exception):
 
 
 def fail(directory, error):
-    """Fail at the first two calls."""
+    """Fail on the first two calls."""
     calls = len(os.listdir(directory))
     (directory / str(calls)).touch()
     if calls < 2:

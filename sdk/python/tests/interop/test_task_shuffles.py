@@ -1,4 +1,4 @@
-"""P2P shuffles on workers of the class python give what they give on Dask's, also with both classes in one shuffle."""
+"""Tests that P2P shuffles give the same results on python workers, Dask workers and a mix of both."""
 
 import os
 import socket
@@ -50,8 +50,8 @@ def client():
 @pytest.mark.parametrize("name", TABLES)
 def test_partitions_have_the_rows_order_and_types_of_dasks(client, name):
     def shuffled(workers):
-        table = TABLES[name].assign(key=NUMBERS % 5, unique=len(str(workers)))  # other keys, so that nothing is used again
-        parts = dd.from_pandas(table, npartitions=6).shuffle("key", npartitions=8).to_delayed()  # some stay empty
+        table = TABLES[name].assign(key=NUMBERS % 5, unique=len(str(workers)))  # new task keys prevent reuse
+        parts = dd.from_pandas(table, npartitions=6).shuffle("key", npartitions=8).to_delayed()  # some partitions stay empty
         return [part.drop(columns="unique") for part in client.gather(client.compute(parts, workers=workers))]
 
     expected = shuffled(["dask"])
@@ -92,7 +92,7 @@ def test_no_connection_waits_for_a_worker_that_has_left(client):
 
 
 class Relay:
-    """Passes connections on to a scheduler, and can cut them."""
+    """A TCP proxy to a scheduler that can drop its connections."""
 
     def __init__(self, address):
         self.port, self.sockets = int(address.rpartition(":")[2]), []

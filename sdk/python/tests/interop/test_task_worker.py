@@ -1,4 +1,4 @@
-"""What Dask's tasks and clients see of workers in Go: the worker class python."""
+"""Tests for how the python worker class appears to Dask tasks and clients."""
 
 import logging
 import multiprocessing
@@ -19,9 +19,9 @@ from distributed.diagnostics.plugin import WorkerPlugin
 
 from conftest import ROOT, START, Process, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
-CLASS = os.environ.get("GDASK_TESTED_CLASS", "python")  # all of this is also true of the class dask
+CLASS = os.environ.get("GDASK_TESTED_CLASS", "python")  # these tests also pass with the dask class
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +36,7 @@ def client():
 
 
 def count(n, how):
-    """Add up a tree of tasks that wait for each other. It is deeper than there are threads."""
+    """Sum a tree of tasks that wait for their children. Its depth exceeds the number of threads."""
     if n == 0:
         return 1
     if how == "worker_client":
@@ -111,7 +111,7 @@ def test_p2p_shuffles_and_rechunks(client):
     x = np.arange(10_000.0).reshape(100, 100)
     with client.as_current(), dask.config.set({"dataframe.shuffle.method": "p2p"}):
         joined = dd.from_pandas(numbers, npartitions=6).merge(dd.from_pandas(names, npartitions=3), on="id")
-        for _ in range(2):  # the same graph again is another run of the same shuffle
+        for _ in range(2):  # recomputing the graph starts a new run of the same shuffle
             found = joined.compute()
         y = da.from_array(x, chunks=(10, 100)).rechunk((100, 10), method="p2p").compute()
     expected = numbers.merge(names, on="id")

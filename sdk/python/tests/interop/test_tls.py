@@ -1,4 +1,4 @@
-"""Dask's client and worker connect to a gdask scheduler with certificates of OpenSSL."""
+"""Tests that Dask clients and workers connect to a gdask scheduler using OpenSSL certificates."""
 
 import subprocess
 
@@ -17,7 +17,7 @@ def openssl(*args):
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory):
-    """A directory with ca.pem, and with a certificate and key for each role."""
+    """Create a directory with ca.pem and a certificate and key for each role."""
     d = tmp_path_factory.mktemp("certificates")
     new = ("req", "-newkey", "rsa:2048", "-nodes")
     openssl(*new, "-x509", "-subj", "/CN=authority", "-keyout", d / "ca.key", "-out", d / "ca.pem", "-days", 2)
@@ -51,7 +51,7 @@ def test_dask_connects_with_the_same_certificates(certificates):
         assert scheduler.address.startswith("tls://")
         with Client(scheduler.address, security=security, timeout=START) as client:
             client.wait_for_workers(1, timeout=START)
-            # The client fetches the result from the worker itself.
+            # The client fetches the result directly from the worker.
             assert client.submit(pow, 2, 10).result(timeout=START) == 1024
             assert all(w.startswith("tls://") for w in client.scheduler_info()["workers"])
             large = client.scatter(b"x" * 5_000_000)

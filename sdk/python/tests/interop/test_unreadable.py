@@ -1,13 +1,13 @@
-"""Results that other workers cannot unpickle, or that cannot be pickled at all."""
+"""Tests for results that cannot be pickled, or that other workers cannot unpickle."""
 
 import pytest
 from distributed import wait
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 def classes():
-    """Classes that are pickled by value, since the test's module is not there for workers."""
+    """Define classes locally so that they are pickled by value, since workers cannot import this module."""
     import threading
 
     class Broken:
@@ -37,17 +37,17 @@ def test_only_the_tasks_fail_that_need_them(client):
     made = client.map(make, range(8), workers=here, pure=False)
     wait(made, timeout=LIMIT)
 
-    # They are fetched together, and each good one arrives.
+    # The values are fetched in one batch, and every valid one must arrive.
     used = client.map(use, made, workers=there, pure=False)
     errors = [f.exception(timeout=LIMIT) for f in used]
     assert [i for i, e in enumerate(errors) if e] == [3, 5], errors
     assert str(errors[3]) == "no unpickling here" and "Could not serialize" in str(errors[5])
     assert f"worker {there} could not read {made[3].key}" in errors[3].__notes__[0]
 
-    # A task that may run anywhere runs where its input is.
+    # An unrestricted task runs on the worker that holds its input.
     assert client.gather(client.map(use, made, pure=False)) == [1] * 8
 
-    # Whoever asks for the value gets the error, and all others their values.
+    # Only a request for the broken value fails; the other values are returned.
     for options in ({}, {"direct": True}):
         with pytest.raises(RuntimeError, match="no unpickling here"):
             client.gather(made[3], **options)

@@ -1,4 +1,4 @@
-"""Clients and workers of other releases than the scheduler knows or has."""
+"""Tests for clients and workers whose versions differ from the scheduler's or are unknown to it."""
 
 import copy
 import warnings
@@ -21,7 +21,7 @@ w.get_versions = lambda *_, **__: found
 
 @pytest.fixture
 def pretend(monkeypatch):
-    """Let this process say that it has another version of a package."""
+    """Make this process report a different version of a package."""
 
     def change(package, version):
         found = copy.deepcopy(distributed.versions.get_versions())

@@ -1,4 +1,4 @@
-"""Unmodified Dask clients and workers connect by ws and wss, through the port of the dashboard."""
+"""Tests that unmodified Dask clients and workers connect over ws and wss on the dashboard port."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def free_port() -> int:
 
 @pytest.fixture
 def certificate(tmp_path):
-    """A certificate that is its own authority, for all roles, with its key in the same file."""
+    """Create a self-signed certificate for all roles, with its key in the same file."""
     path = tmp_path / "cert.pem"
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=cluster -keyout - -out -"
     path.write_bytes(subprocess.run(command.split(), check=True, capture_output=True).stdout)
@@ -46,7 +46,7 @@ def test_client_and_worker_share_the_port_of_the_dashboard(protocol, certificate
         with Client(address, timeout=START, security=security if encrypted else None) as client:
             client.wait_for_workers(1, timeout=START)
             assert client.gather(client.map(lambda x: x + 1, range(100))) == list(range(1, 101))
-            ones = client.submit(np.ones, 3_000_000)  # more than one frame of Dask's websockets
+            ones = client.submit(np.ones, 3_000_000)  # larger than one Dask websocket frame
             assert client.submit(np.sum, ones).result(timeout=START) == 3_000_000
             assert ones.result(timeout=START).nbytes == 24_000_000
             data = client.scatter(np.arange(2_000_000))

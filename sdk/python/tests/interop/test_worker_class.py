@@ -1,4 +1,4 @@
-"""Workers for Python that gdask starts and supervises: the worker classes python and dask."""
+"""Tests for the Python workers that gdask starts and supervises: the python and dask worker classes."""
 
 import os
 import signal
@@ -9,7 +9,7 @@ from distributed import Client, get_worker
 import jobs
 from conftest import ROOT, START, Process, start_scheduler, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 
@@ -50,7 +50,7 @@ def cluster_of_class(tmp_path_factory, request):
 
 def test_the_options_of_workers_reach_them(cluster_of_class):
     p, client = cluster_of_class
-    assert "dask worker" not in p.text() and "--worker-class" not in p.text()  # it needs no other workers
+    assert "dask worker" not in p.text() and "--worker-class" not in p.text()  # no hint to start more workers
     workers = info(client).values()
     assert [(w["name"], w["nthreads"], w["memory_limit"], w["resources"]) for w in sorted(workers, key=lambda w: w["name"])] == [
         (name, 1, 1 << 30, {"LICENSE": 2, "PRELOADED": 1}) for name in ("0", "1")
@@ -91,7 +91,7 @@ def test_restart_and_retirement(cluster_of_class):
     client.restart(timeout=LIMIT)
     future = client.scatter(5, workers=["1"])
     retired = client.retire_workers(names=["1"])
-    assert len(retired) == 1 and future.result(timeout=LIMIT) == 5  # worker 0 has it
+    assert len(retired) == 1 and future.result(timeout=LIMIT) == 5  # the result is on worker 0
     until(lambda: [w["name"] for w in info(client).values()] == ["0"], what="the end of worker 1")
 
 

@@ -1,6 +1,6 @@
-"""What tests of the package share.
+"""Shared fixtures for the package tests.
 
-The package comes from an installed wheel (`make package-test`) or from the source tree:
+The tests run against an installed wheel (`make package-test`) or the source tree:
 
     GDASK_BIN=$PWD/bin/gdask PYTHONPATH=$PWD/sdk/python pytest sdk/python/tests/wheel
 """
@@ -16,14 +16,14 @@ from typing import TypeVar
 
 import pytest
 
-WAIT = 60  # seconds for something to happen on a busy machine
-TEST = 180  # seconds for one test
+WAIT = 60  # seconds to wait for an event on a busy machine
+TEST = 180  # timeout for each test, in seconds
 
 T = TypeVar("T")
 
 
 def until(condition: Callable[[], T], timeout: float = WAIT, what: str = "the condition") -> T:
-    """Ask again and again until condition() is true, and return its value."""
+    """Poll until condition() is true and return its value."""
     deadline = time.monotonic() + timeout
     while not (result := condition()):
         assert time.monotonic() < deadline, f"{what} did not come true within {timeout} s"
@@ -33,7 +33,7 @@ def until(condition: Callable[[], T], timeout: float = WAIT, what: str = "the co
 
 @pytest.fixture(scope="session")
 def gdask_command() -> str:
-    """The path of the gdask command that the package starts."""
+    """Return the path of the gdask binary that the package runs."""
     from gdask import command
 
     return command.find()
@@ -41,7 +41,7 @@ def gdask_command() -> str:
 
 @pytest.fixture(scope="session", autouse=True)
 def compiled_modules(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Let the processes that tests start share compiled modules. Where Python may not keep them, each one needs seconds to import Dask."""
+    """Share a bytecode cache between subprocesses. Without one, each takes seconds to import Dask."""
     with pytest.MonkeyPatch.context() as environment:
         if sys.dont_write_bytecode:
             environment.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
@@ -51,7 +51,7 @@ def compiled_modules(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
 
 @pytest.fixture(autouse=True)
 def limit() -> Iterator[None]:
-    """End a test that hangs, and show what all threads were doing."""
+    """Fail a test that hangs, and dump the stacks of all threads."""
 
     def expire(*_: object) -> None:
         faulthandler.dump_traceback(sys.__stderr__)

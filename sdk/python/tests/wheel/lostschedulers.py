@@ -1,4 +1,4 @@
-"""A scheduler that can be ended and started again, and a network that can fail."""
+"""Test helpers: a scheduler that can be stopped and restarted, and a network that can fail."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from contextlib import contextmanager
 from conftest import until
 from gdask import command
 
-ENDING = 30  # seconds for a process to end
+ENDING = 30  # seconds to wait for a process to exit
 
 
 class Scheduler:
-    """`gdask scheduler` at one address, in one process after the other."""
+    """A `gdask scheduler` process that can be restarted at the same address."""
 
     def __init__(self, directory: pathlib.Path, *options: str) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
@@ -51,7 +51,7 @@ class Scheduler:
 
 @contextmanager
 def worker(address: str, *options: str) -> Iterator[subprocess.Popen[bytes]]:
-    """`dask worker`, which waits for its scheduler."""
+    """Run `dask worker`, which waits for its scheduler to come up."""
     arguments = [
         sys.executable,
         "-m",
@@ -71,13 +71,13 @@ def worker(address: str, *options: str) -> Iterator[subprocess.Popen[bytes]]:
             process.wait(ENDING)
         finally:
             try:
-                os.killpg(process.pid, signal.SIGKILL)  # a nanny's worker may be left
+                os.killpg(process.pid, signal.SIGKILL)  # a nanny's worker may still be running
             except ProcessLookupError:
                 pass
 
 
 class Network:
-    """Passes on connections to a server of this machine. It can cut them, or go silent without a word."""
+    """A TCP proxy to a local server that can drop its connections or silently stall them."""
 
     def __init__(self, address: str) -> None:
         self.target = ("127.0.0.1", int(address.rpartition(":")[2]))
@@ -93,7 +93,7 @@ class Network:
         return f"tcp://127.0.0.1:{self.port}"
 
     def mend(self) -> None:
-        """Accept connections, at the same address as before."""
+        """Resume forwarding and accept connections at the same address as before."""
         self.flowing.set()
         if self.listener is None:
             self.listener = socket.create_server(("127.0.0.1", self.port))
@@ -101,13 +101,13 @@ class Network:
             threading.Thread(target=self._accept, args=(self.listener,), daemon=True).start()
 
     def cut(self) -> None:
-        """End all connections. New ones are possible."""
+        """Close all connections, but keep accepting new ones."""
         connections, self.connections = self.connections, []
         for connection in connections:
             _end(connection)
 
     def down(self) -> None:
-        """End all connections, and refuse new ones until mend."""
+        """Close all connections and refuse new ones until mend() is called."""
         if self.listener is not None:
             _end(self.listener)
             self.listener.close()
@@ -115,7 +115,7 @@ class Network:
         self.cut()
 
     def freeze(self) -> None:
-        """Keep all connections, and pass on nothing until mend."""
+        """Keep connections open, but forward nothing until mend() is called."""
         self.flowing.clear()
 
     def _accept(self, listener: socket.socket) -> None:
@@ -152,7 +152,7 @@ def _end(connection: socket.socket) -> None:
 
 
 class Gate:
-    """Lets tasks wait until a file is there, and counts their runs."""
+    """Blocks tasks until a file exists, and records each run."""
 
     def __init__(self, directory: pathlib.Path) -> None:
         directory.mkdir(exist_ok=True)

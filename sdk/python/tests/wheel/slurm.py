@@ -1,4 +1,4 @@
-"""A Slurm of its own for tests, which is that of the Go package slurmtest."""
+"""A private Slurm cluster for tests, built from the files of the Go package slurmtest."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ SOURCE = Path(__file__).parents[3] / "helper" / "testing" / "slurmtest"
 
 @contextlib.contextmanager
 def start(nodes: int = 2) -> Iterator[str]:
-    """Run a controller and nodes of two CPUs each, and give the path of their configuration, which is the value for SLURM_CONF."""
+    """Run a controller and nodes with two CPUs each. Yield the config file path to use as SLURM_CONF."""
     if missing := [name for name in ("munged", "slurmctld", "slurmd", "sbatch") if not shutil.which(name)]:
         message = f"this test needs {', '.join(missing)}; install Slurm and MUNGE, in Debian the packages slurm-wlm and munge"
         (pytest.fail if os.environ.get("CI") else pytest.skip)(message)
-    folder = Path(tempfile.mkdtemp(prefix="slurm", dir="/tmp"))  # names of sockets must be short
+    folder = Path(tempfile.mkdtemp(prefix="slurm", dir="/tmp"))  # socket paths must be short
     names = [f"node{i + 1}" for i in range(nodes)]
     (folder / "slurm.conf").write_text(_configuration(folder, names))
-    command = ["sh", "-c", (SOURCE / "cluster.sh").read_text(), "cluster.sh", *names]  # which removes the folder when its input ends
+    command = ["sh", "-c", (SOURCE / "cluster.sh").read_text(), "cluster.sh", *names]  # removes the directory on EOF
     with subprocess.Popen(command, cwd=folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as slurm:
         assert slurm.stdin and slurm.stdout
         try:
@@ -38,7 +38,7 @@ def start(nodes: int = 2) -> Iterator[str]:
 
 
 def _configuration(folder: Path, nodes: list[str]) -> str:
-    """The template slurm.conf with its values."""
+    """Render the slurm.conf template."""
     host = socket.gethostname()
     address = socket.gethostbyname(host)
     ports = _free_ports(address, len(nodes) + 1)
@@ -55,5 +55,5 @@ def _fill(template: str, values: dict[str, object]) -> str:
 
 
 def _free_ports(address: str, count: int) -> list[int]:
-    with contextlib.ExitStack() as open_together:  # so that they differ
+    with contextlib.ExitStack() as open_together:  # hold all sockets open so that the ports are distinct
         return [open_together.enter_context(socket.create_server((address, 0))).getsockname()[1] for _ in range(count)]

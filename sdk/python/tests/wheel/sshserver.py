@@ -1,4 +1,4 @@
-"""An SSH server for tests, which the present user starts."""
+"""An SSH server for tests that runs as the current user."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import pytest
 
 from conftest import until
 
-SERVER = "/usr/sbin/sshd"  # which wants to be started by its absolute path
+SERVER = "/usr/sbin/sshd"  # sshd must be started by its absolute path
 
 CONFIGURATION = """
 ListenAddress 127.0.0.1:{port}
@@ -32,7 +32,7 @@ SetEnv {variables}
 
 @contextlib.contextmanager
 def start(folder: Path) -> Iterator[dict[str, Any]]:
-    """Run the server on loopback, and give the options with which asyncssh can log in."""
+    """Run the server on the loopback interface and yield the asyncssh options for logging in."""
     if not os.path.exists(SERVER):
         (pytest.fail if os.environ.get("CI") else pytest.skip)(f"this test needs {SERVER}; install openssh-server")
     if os.getuid() == 0:

@@ -1,4 +1,4 @@
-"""Clusters that other machines can reach get certificates by themselves."""
+"""Tests that clusters reachable from other hosts generate certificates automatically."""
 
 from __future__ import annotations
 
@@ -76,13 +76,13 @@ def test_all_parts_of_a_cluster_connect_by_the_certificates(gdask_command: str, 
 
 
 async def _compute(address: str, made: Security) -> None:
-    sent = pickle.loads(pickle.dumps(made))  # as workers in processes of their own get it
+    sent = pickle.loads(pickle.dumps(made))  # as it would be passed to a worker process
     async with Worker(address, security=sent), Client(address, security=made, asynchronous=True) as client:
         assert await client.submit(pow, 3, 2) == 9
 
 
 def _files(made: Security, directory: Path) -> dict[str, str]:
-    """Write certificates to files, and return the keys of Dask's configuration that name them."""
+    """Write the certificates to files and return the Dask config keys that point to them."""
     keys = {}
     for name in ("ca_file", *(f"{role}_{part}" for role in ("client", "scheduler", "worker") for part in ("cert", "key"))):
         path = directory / name

@@ -1,4 +1,4 @@
-"""Dask's page of LocalCluster, typed into a notebook with only the import changed."""
+"""Runs Dask's LocalCluster documentation page in a notebook, with only the import changed."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from nbclient import NotebookClient
 ADDRESS = r"'tcp://127\.0\.0\.1:\d+'"
 LINK = r"http://127\.0\.0\.1:\d+"
 
-# What is typed into each cell, and a pattern of what comes out. "" is for nothing at all.
+# The source of each cell and a pattern for its output. "" means no output.
 CELLS = [
     ("from gdask import Client\nclient = Client()", ""),
     ("client", rf"<Client: {ADDRESS} processes=\d+ threads=\d+, memory=.*>"),
@@ -35,7 +35,7 @@ CELLS = [
     ("cluster.scale(3)\nclient.wait_for_workers(3)\ncluster", rf"SubprocessCluster\(\w{{8}}, {ADDRESS}, workers=3, threads=\d+, .*\)"),
     ("client.submit(sum, [1, 2]).result()", "3"),
     ("client.close()\ncluster.close()", ""),
-    # Notebooks run in an event loop, so await works, too.
+    # Notebooks run in an event loop, so top-level await works too.
     ("cluster = await LocalCluster(asynchronous=True, n_workers=1)\nclient = await Client(cluster, asynchronous=True)", ""),
     ("await client.submit(lambda x: x + 1, 10)", "11"),
     ("await client.close()\nawait cluster.close()", ""),
@@ -44,20 +44,20 @@ CELLS = [
 
 @pytest.fixture(scope="module")
 def notebook() -> nbformat.NotebookNode:
-    """The page after all of its cells have run."""
+    """Execute all cells and return the notebook."""
     typed = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(code) for code, _ in CELLS])
     return NotebookClient(typed, timeout=170, kernel_name="python3", allow_errors=True).execute()
 
 
 def plain(cell: nbformat.NotebookNode) -> str:
-    """What stands below a cell, as text."""
+    """Return a cell's output as a string."""
     texts = []
     for output in cell.outputs:
         if output.output_type == "error":
             texts.append(re.sub(r"\x1b\[[\d;]*m", "", "\n".join(output.traceback)))
         else:
             texts.append(output.text if output.output_type == "stream" else output.data.get("text/plain", ""))
-    taken = r"(?m)^\d.* dashboard address already in use, .*\n?"  # by another program of this machine
+    taken = r"(?m)^\d.* dashboard address already in use, .*\n?"  # by another program on this host
     return re.sub(taken, "", "\n".join(texts)).strip()
 
 

@@ -1,4 +1,4 @@
-"""Threads use the client's connection themselves, and the event loop gets all that they leave to it, in order."""
+"""Tests that threads use the client's connection directly and pass other messages to the event loop in order."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Test = Callable[[DirectTCP, Comm], Awaitable[None]]
 
 
 def with_connection(test: Test) -> None:
-    """Call a test with both ends of a connection, of which the first was taken over."""
+    """Run a test with both ends of a connection, the first of which has been taken over by DirectTCP."""
 
     async def run() -> None:
         accepted: asyncio.Future[Comm] = asyncio.get_running_loop().create_future()
@@ -56,7 +56,7 @@ def test_messages_of_all_sizes_travel_both_ways() -> None:
                 received = await reader.read()
                 await written
                 assert received["size"] == size and (received["array"] == numpy.arange(size, dtype="u1")).all()
-                received["array"] += 1  # tasks may change their arguments
+                received["array"] += 1  # tasks may modify their arguments
 
     with_connection(test)
 
@@ -77,7 +77,7 @@ def test_no_message_follows_one_that_cannot_be_sent() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         messages = Stream(near)
         messages.send({"op": "unsendable", "lock": threading.Lock()})
-        with pytest.raises(CommClosedError):  # else the scheduler would take the next one for this one when it counts them
+        with pytest.raises(CommClosedError):  # otherwise the scheduler would count the next message as this one
             messages.send({"op": "next"})
         with pytest.raises(CommClosedError):
             await other.read()
@@ -87,7 +87,7 @@ def test_no_message_follows_one_that_cannot_be_sent() -> None:
 
 def test_a_thread_reads_what_it_waits_for() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
-        reader = asyncio.create_task(near.read())  # as a client always does
+        reader = asyncio.create_task(near.read())  # a client always has a read pending
         await asyncio.sleep(0)
         handled: list[tuple[int, int]] = []
 
@@ -101,7 +101,7 @@ def test_a_thread_reads_what_it_waits_for() -> None:
         await thread
         assert [message for message, _ in handled] == [1, 2, 3]
         assert len({*(ident for _, ident in handled), threading.get_ident()}) == 2
-        assert await reader == 3  # the thread has left it to the event loop
+        assert await reader == 3  # the thread left this message for the event loop
         await other.write(4)
         assert await near.read() == 4
 
@@ -111,7 +111,7 @@ def test_a_thread_reads_what_it_waits_for() -> None:
 def test_messages_behind_one_of_the_event_loop_wait_for_it() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         await other.write("busy")
-        read = [await near.read()]  # the event loop handles this one until it reads again
+        read = [await near.read()]  # the event loop is handling this message until its next read
         left = threading.Event()
 
         def handle(message: Any) -> bool:
@@ -136,7 +136,7 @@ def test_threads_that_wait_notice_the_deadline_and_the_end() -> None:
         waiting = asyncio.create_task(asyncio.to_thread(near.receive_until, lambda: False, leave, None))
         while not near._receiver:
             await asyncio.sleep(0.01)
-        await asyncio.to_thread(near.receive_until, lambda: False, leave, None)  # since another thread reads
+        await asyncio.to_thread(near.receive_until, lambda: False, leave, None)  # another thread is already reading
         await other.close()
         await waiting
         while not near.closed():

@@ -1,4 +1,4 @@
-"""dask-jobqueue with a real Slurm and the scheduler of gdask."""
+"""Tests for dask-jobqueue with a real Slurm cluster and the gdask scheduler."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ def jobs() -> list[str]:
     return subprocess.run(["squeue", "--noheader", "--format=%i"], check=True, capture_output=True, text=True).stdout.split()
 
 
-NODE = (os.getenv, "SLURMD_NODENAME")  # what tells a task or a worker where it runs
+NODE = (os.getenv, "SLURMD_NODENAME")  # returns the node that a task or worker runs on
 
 
 def test_jobs_work_for_a_scheduler_of_gdask_and_end_with_the_cluster(home: Path) -> None:
     with warnings.catch_warnings():
-        warnings.simplefilter("error", UserWarning)  # such as one about shared_temp_directory
+        warnings.simplefilter("error", UserWarning)  # e.g. a warning about shared_temp_directory
         cluster = start(scheduler_cls=gdask.Scheduler)
     with cluster, Client(cluster) as client:
         assert cluster.scheduler_address.startswith("tls://")

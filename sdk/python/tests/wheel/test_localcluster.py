@@ -1,4 +1,4 @@
-"""The keywords of `LocalCluster`, which are those of Dask's."""
+"""Tests that `LocalCluster` accepts the same keyword arguments as Dask's."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def workers(cluster: LocalCluster) -> list[dict[str, Any]]:
 
 @pytest.fixture(scope="module", params=[None, ":0"], ids=["python", "dask"])
 def cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
-    """Only Dask's own workers have a dashboard."""
+    """Start a cluster. Only Dask workers have a dashboard."""
     with LocalCluster(**SMALL, name="mine", memory_limit="1 GiB", resources={"GPU": 2}, worker_dashboard_address=request.param) as c:
         yield c
 
@@ -89,7 +89,7 @@ def test_clusters_adapt_to_the_work(cluster: LocalCluster) -> None:
         until(lambda: len(workers(cluster)) == 2, what="a second worker")
         distributed.Event("go", client).set()
         assert client.gather(futures) == [True] * 4
-        del futures  # the results keep their workers
+        del futures  # workers that hold results are not retired
         until(lambda: not workers(cluster), what="the end of all workers")
         cluster.adapt(minimum=1, maximum=1)
         until(lambda: len(workers(cluster)) == 1, what="a worker again")
@@ -140,7 +140,7 @@ def test_requests_can_be_blocked() -> None:
 def test_workers_can_be_threads_of_the_program() -> None:
     with Client(processes=False, dashboard_address=":0") as client:
         assert client.submit(os.getpid).result() == os.getpid() and len(client.nthreads()) == 1
-        lock = threading.Lock()  # of which there is no copy
+        lock = threading.Lock()  # cannot be copied
         assert client.submit(lambda own: own, client.scatter({"lock": lock}, hash=False)["lock"]).result() is lock
     with LocalCluster(n_workers=2, processes=False, protocol="inproc", dashboard_address=":0") as c, Client(c) as client:
         assert c.scheduler_address.startswith("tcp://") and client.submit(sum, client.map(abs, range(-9, 0))).result() == 45

@@ -1,4 +1,4 @@
-"""The network between a client and its scheduler fails, and the scheduler lives on."""
+"""Tests for network failures between a client and a scheduler that keeps running."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_whoever_waits_goes_on_after_the_connection_is_back(client: gdask.Client
     until(lambda: gate.run() == [0, 1], what="the start of the tasks")
     network.down()
     until(lambda: client.status == "connecting", what="the loss of the connection")
-    more = client.submit(sum, futures)  # is sent later
+    more = client.submit(sum, futures)  # sent after reconnecting
     gate.open()
     network.mend()
     for thread in threads:
@@ -75,7 +75,7 @@ def test_whoever_waits_goes_on_after_the_connection_is_back(client: gdask.Client
     assert done.result() == 3
     until(lambda: called, what="the call of the callback")
     assert called == [0]
-    assert gate.run() == [0, 1]  # nothing has run twice
+    assert gate.run() == [0, 1]  # no task ran twice
 
 
 def test_errors_and_cancelled_futures_stay_what_they_are(client: gdask.Client, network: Network, gate: Gate) -> None:

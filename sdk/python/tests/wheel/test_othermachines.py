@@ -1,4 +1,4 @@
-"""Clients and workers of Dask that a scheduler does not know, such as those on other machines, show the token or certificates."""
+"""Tests that untrusted Dask clients and workers, such as remote ones, authenticate with a token or certificates."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ run = functools.partial(subprocess.run, check=False, stdout=subprocess.PIPE, std
 
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An empty home directory for the cluster. Its files and variables are not those of this machine's user."""
+    """Give the cluster an empty home directory, isolated from the user's files and environment variables."""
     for name in ("GDASK_TOKEN", "GDASK_TOKEN_FILE", "GDASK_SCHEDULER_ADDRESS", "DASK_SCHEDULER_ADDRESS", "XDG_CONFIG_HOME"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path / "here"))
@@ -43,7 +43,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def start(gdask_command: str, home: Path) -> Iterator[Start]:
-    """Start a scheduler that takes nobody for its own user, as if all were on other machines, and return its address."""
+    """Start a scheduler that treats every peer as remote instead of as its own user, and return its address."""
     processes = []
 
     def start(*flags: str, knows_user: bool = False, **variables: str) -> str:
@@ -96,7 +96,7 @@ def test_a_client_without_the_token_learns_what_to_do(start: Start, monkeypatch:
 
 @pytest.fixture
 def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let Dask's own commands find what the installed package has for them, also when the tests use its source text."""
+    """Let Dask's commands discover what the installed package provides, even when testing the source tree."""
     package = Path(gdask_token.__file__).parent
     information = tmp_path / "installed" / "gdask-0.dist-info"
     information.mkdir(parents=True)
@@ -112,7 +112,7 @@ def dask_worker(address: str, *flags: str) -> subprocess.Popen[str]:
 
 @pytest.fixture
 def machines(home: Path) -> Iterator[tuple[list[str], list[str], str]]:
-    """What begins a command on each of two machines, which are namespaces of the system, and the address of the first one."""
+    """Simulate two hosts with network namespaces. Yield a command prefix for each and the first one's address."""
     here, there = f"gdask-{os.getpid()}-1", f"gdask-{os.getpid()}-2"
     if os.getuid() != 0 or not shutil.which("ip") or run(["ip", "netns", "add", here]).returncode != 0:
         pytest.skip("only root can make machines of namespaces, with the command ip")
@@ -203,7 +203,7 @@ def test_workers_that_gdask_starts_on_another_machine_get_the_token(
 
 
 class Worker:
-    """As much of a worker as its listener asks for."""
+    """A stub with only the worker attributes that the listener needs."""
 
     scheduler = SimpleNamespace(address="tcp://127.0.0.1:1")
     accepted = 0
@@ -215,7 +215,7 @@ class Worker:
 
 @pytest.mark.parametrize("first", ["proof", "other token", "request", "pickle"])
 def test_a_worker_asks_strangers_for_the_token(monkeypatch: pytest.MonkeyPatch, home: Path, first: str) -> None:
-    monkeypatch.setattr(peers, "user_of", lambda connection: None)  # as of another machine
+    monkeypatch.setattr(peers, "user_of", lambda connection: None)  # simulate a remote peer
     monkeypatch.setattr(tokens, "asking", {Worker.scheduler.address})
     monkeypatch.setattr(tokens, "_remembered", {Worker.scheduler.address: TOKEN})
     worker = Worker()
@@ -227,7 +227,7 @@ def test_a_worker_asks_strangers_for_the_token(monkeypatch: pytest.MonkeyPatch, 
             if first in ("proof", "other token"):
                 comm = await core.connect(address)
             else:
-                comm = await tcp.TCPConnector().connect(address.removeprefix("tcp://"))  # that of Dask
+                comm = await tcp.TCPConnector().connect(address.removeprefix("tcp://"))  # Dask's own connector
                 await comm.write(comm.handshake_info() if first == "request" else {"compression": Explosive()})
                 await comm.read()
             await comm.write({"op": "identity"})
@@ -251,7 +251,7 @@ def test_a_worker_asks_strangers_for_the_token(monkeypatch: pytest.MonkeyPatch, 
 
 
 class Explosive:
-    """Something whose unpickling does harm."""
+    """An object that has a harmful side effect when unpickled."""
 
     exploded = False
 
@@ -299,7 +299,7 @@ def test_a_server_of_another_user_gets_no_proof_by_the_token_of_this_one(start: 
     token_file(home).write_text(TOKEN)
     token_file(home).chmod(0o600)
     monkeypatch.setattr(peers, "user_of", lambda connection: os.getuid() + 1)
-    with gdask.Client(address):  # the token is that of the other user
+    with gdask.Client(address):  # the token belongs to the other user
         pass
     monkeypatch.setenv("HOME", str(home))
     with pytest.raises(gdask_token.TokenError, match=f"belongs to another user \\(UID {os.getuid() + 1}\\)"):

@@ -1,4 +1,4 @@
-"""Programs use functions of modules that only they can import."""
+"""Tests for programs that use functions from modules that only the client can import."""
 
 from __future__ import annotations
 

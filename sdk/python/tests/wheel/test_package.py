@@ -1,4 +1,4 @@
-"""What somebody has who has installed the package."""
+"""Tests for the contents and behavior of the installed package."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ import pytest
 
 import gdask
 
-# make package-test sets it, and has installed a wheel.
+# Set by make package-test, which installs a wheel.
 RELEASE = os.environ.get("GDASK_TESTED_RELEASE")
 installed = pytest.mark.skipif(not RELEASE, reason="the package comes from the source tree")
 
 
 def run(*arguments: str, **env: str) -> str:
-    """What a Python prints that has the same gdask."""
+    """Run Python with the same gdask package and return its output."""
     path = os.pathsep.join(p for p in (env.pop("PYTHONPATH", ""), os.environ.get("PYTHONPATH", "")) if p)
     env = {**os.environ, **env, "PYTHONPATH": path}
     process = subprocess.run([sys.executable, *arguments], env=env, capture_output=True, text=True, check=False)
@@ -47,7 +47,7 @@ def test_the_command_names_the_release_that_it_was_built_from(gdask_command: str
 def test_the_wheel_has_nothing_that_only_tests_need() -> None:
     files = importlib.metadata.files("gdask") or []
     assert {f.parts[0] for f in files if ".." not in f.parts and ".dist-info" not in f.parts[0]} == {"gdask", "gdask_token"}
-    assert {f.name for f in files if ".." in f.parts} == {"gdask", "gdask.yaml"}  # the command, and a configuration for Dask
+    assert {f.name for f in files if ".." in f.parts} == {"gdask", "gdask.yaml"}  # the binary and a Dask config file
     assert not any("test" in str(f) or f.suffix == ".go" for f in files)
 
 
@@ -61,7 +61,7 @@ def test_the_program_in_the_description_runs(tmp_path: pathlib.Path) -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems have other files")
 def test_the_command_needs_no_c_library(gdask_command: str) -> None:
-    """A wheel for any Linux must not name a loader, which would be that of one C library."""
+    """A portable Linux wheel must not specify a dynamic loader, which would tie it to one C library."""
     with open(gdask_command, "rb") as f:
         elf = f.read(64)
         start, size, number = struct.unpack("<32xQ14xHH6x", elf)
@@ -72,7 +72,7 @@ def test_the_command_needs_no_c_library(gdask_command: str) -> None:
 
 
 def test_importing_gdask_loads_little_more_than_dask() -> None:
-    """What is large and seldom needed waits for its first use."""
+    """Large, rarely needed modules are imported lazily."""
     loaded = "print(*{m.partition('.')[0] for m in sys.modules})"
     ours = set(run("-c", f"import sys; from gdask import Client, LocalCluster, SubprocessCluster; {loaded}").split())
     dasks = set(run("-c", f"import sys, distributed, distributed.deploy; {loaded}").split())
@@ -81,7 +81,7 @@ def test_importing_gdask_loads_little_more_than_dask() -> None:
 
 @pytest.fixture
 def generated(tmp_path: pathlib.Path) -> pathlib.Path:
-    """A directory with a module as protoc writes it, without any __init__.py."""
+    """Create a directory with a module laid out as protoc generates it, without any __init__.py."""
     module = tmp_path / "generated" / "gdask" / "plugin" / "v1" / "plugin_pb2.py"
     module.parent.mkdir(parents=True)
     module.write_text("NAME = 'a generated module'\n")
@@ -99,7 +99,7 @@ def test_generated_modules_import_beside_the_package(generated: pathlib.Path, st
 
 
 def test_generated_packages_import_behind_the_package(generated: pathlib.Path) -> None:
-    """In front of it, Python takes a directory with `__init__.py` for the whole package."""
+    """The directory must come later on sys.path, or its `__init__.py` would shadow the whole package."""
     for directory in ("gdask", "gdask/plugin", "gdask/plugin/v1"):
         (generated / directory / "__init__.py").touch()
     program = f"import sys; sys.path.append({str(generated)!r}); from gdask.plugin.v1 import plugin_pb2; print(plugin_pb2.NAME)"

@@ -1,4 +1,4 @@
-"""`gdask.patch_dask()`: code that was written for Dask's scheduler starts gdask's."""
+"""Tests for `gdask.patch_dask()`, which makes code written for Dask start the gdask scheduler."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from typing import Any
 import distributed
 import pytest
 
-# Names that a program has imported before it patches Dask.
+# Names that a program imported before patching Dask.
 from distributed import Client, LocalCluster, Nanny, Scheduler, SpecCluster, SubprocessCluster, Worker
 from distributed.deploy.subprocess import SubprocessScheduler
 
@@ -32,7 +32,7 @@ def patched() -> Iterator[None]:
 
 
 def uses_gdask(client: Client) -> bool:
-    """Whether the client's scheduler is gdask's. It must work, too."""
+    """Check that the client's scheduler works, and return whether it is a gdask scheduler."""
     assert client.submit(pow, 3, 2).result() == 9
     return "gdask_cluster" in client.sync(client.scheduler.identity)
 

@@ -1,4 +1,4 @@
-"""`python -m gdask program.py` does all that `python program.py` does, with the scheduler of gdask."""
+"""Tests that `python -m gdask program.py` behaves like `python program.py`, but uses the gdask scheduler."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Workers of the class python, which clusters start by default, are like Dask's nannies."""
+"""Tests that workers of the default python class behave like Dask nannies."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def names(client: Client) -> dict[Any, str]:
 
 
 def check_members(client: Client) -> int:
-    """Compare the object for worker 0 with what the scheduler and tasks say, and return the number of its process."""
+    """Check worker 0's object against what the scheduler and tasks report, and return its PID."""
     nanny = client.cluster.workers[0]
     pid, address, name = client.submit(
         lambda: (os.getpid(), distributed.get_worker().address, distributed.get_worker().name), workers=[0], pure=False).result(WAIT)

@@ -1,4 +1,4 @@
-"""A scheduler ends and starts again at its address, while a client and a worker of Dask wait for it."""
+"""Tests for a scheduler that restarts at the same address while a client and a Dask worker wait for it."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_nothing_is_lost_when_a_scheduler_restarts(client: gdask.Client, schedul
     assert late.result(WAIT) == 45
     assert client.gather(results) == [0, 2, 4]
     assert Variable("shared", client=client).get(WAIT).result(WAIT) == 4
-    assert done.run() == [0, 1, 2]  # the worker has kept the results
+    assert done.run() == [0, 1, 2]  # the worker kept the results
 
 
 def test_tasks_are_computed_again_after_the_death_of_a_scheduler(client: gdask.Client, scheduler: Scheduler, gate: Gate) -> None:
@@ -72,7 +72,7 @@ def test_tasks_are_computed_again_after_the_death_of_a_scheduler(client: gdask.C
     (data,) = client.scatter([numpy.arange(10)])
     until(lambda: len(gate.run()) == 2, what="the start of the tasks")
     key = first.key
-    del first, second  # third needs them all the same
+    del first, second  # third still depends on them
     scheduler.end(signal.SIGKILL)
     until(lambda: client.status == "connecting", what="the loss of the connection")
     scheduler.start()
@@ -87,7 +87,7 @@ def test_tasks_are_computed_again_after_the_death_of_a_scheduler(client: gdask.C
 
 
 def keeps_graphs_of(client: gdask.Client) -> int:
-    """The number of tasks that the client could have computed again. It asks from time to time which are not needed any more."""
+    """Return the number of tasks the client could recompute. It periodically checks which are no longer needed."""
     client.loop.add_callback(client._ask_what_arrived)
     return sum(len(graph.keys) for graph in list(client._sent.graphs))
 
@@ -124,7 +124,7 @@ def test_all_results_come_though_the_scheduler_ends_again_and_again(
             numbers = client.map(lambda n: n + 1, range(100 * rounds, 100 * rounds + 20), pure=False)
             last = client.submit(
                 lambda before, new: before + sum(new), last, numbers, pure=False
-            )  # whose futures are gone in the next round
+            )  # these futures are released in the next round
             total += sum(range(100 * rounds + 1, 100 * rounds + 21))
             rounds += 1
             if rounds % 5 == 0:
@@ -161,12 +161,12 @@ def test_an_actor_does_not_start_anew_without_a_word(client: gdask.Client, sched
     scheduler.start()
     until(lambda: client.status == "running", what="the next connection")
     client.wait_for_workers(1, WAIT)
-    assert future.result(WAIT).increment().result(WAIT) == 2  # the worker has kept it
+    assert future.result(WAIT).increment().result(WAIT) == 2  # the worker kept the actor
     scheduler.end(signal.SIGKILL)
     scheduler.start()
     with pytest.raises(FutureCancelledError, match="lost-data"):
         until(lambda: future.result(WAIT) and False, what="the loss of the actor")
-    client._send_to_scheduler({"op": "report-key", "key": future.key})  # as a gather does that has met the new scheduler
+    client._send_to_scheduler({"op": "report-key", "key": future.key})  # like a gather that reached the new scheduler
     assert client.submit(abs, -1).result(WAIT) == 1
     with pytest.raises(FutureCancelledError, match="lost-data"):
         future.result(WAIT)
@@ -179,7 +179,7 @@ def test_large_arguments_are_not_kept_for_ever(client: gdask.Client, scheduler: 
     small = client.submit(numpy.sum, changing)
     large = client.submit(numpy.sum, numpy.ones(1_000_000))
     assert client.gather([small, large]) == [10_000, 1_000_000]
-    changing[:] = 2  # is not what was sent
+    changing[:] = 2  # must not affect the value that was sent
     keeps_graphs_of(client)
     until(lambda: client._sent and not client._sent.unconfirmed, what="the answer that all has arrived")
     scheduler.end(signal.SIGKILL)

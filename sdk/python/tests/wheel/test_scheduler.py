@@ -1,4 +1,4 @@
-"""The process of the scheduler: what it is told, and how it ends."""
+"""Tests for how the scheduler process is configured and how it exits."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from gdask import Client, LocalCluster, Scheduler, childprocess, scheduleroption
 
 EMPTY = {"n_workers": 0, "dashboard_address": ":0"}
 
-# A program that prints the number of its scheduler's process, and then does what its argument says.
+# A program that prints its scheduler's PID and then executes its argument.
 PROGRAM = """
 import os, signal, sys, threading, time
 from gdask import LocalCluster
@@ -42,7 +42,7 @@ def run(last_words: str) -> subprocess.Popen[str]:
 
 @pytest.mark.parametrize("last_words", [
     "", "os._exit(3)", "os.kill(os.getpid(), signal.SIGKILL)", "raise SystemExit(1)",
-    "os.fork() or time.sleep(60); os._exit(0)",  # the copy of the process lives on
+    "os.fork() or time.sleep(60); os._exit(0)",  # the forked child keeps running
 ])  # fmt: skip
 def test_the_scheduler_ends_with_the_program(last_words: str) -> None:
     with run(last_words) as program:
@@ -50,11 +50,11 @@ def test_the_scheduler_ends_with_the_program(last_words: str) -> None:
         pid = int(program.stdout.readline())
         until(lambda: not psutil.pid_exists(pid), what="the end of the scheduler")
         with suppress(ProcessLookupError):
-            os.killpg(program.pid, signal.SIGKILL)  # the copy
+            os.killpg(program.pid, signal.SIGKILL)  # the forked child
 
 
 def test_a_program_can_run_a_scheduler_until_a_client_ends_it() -> None:
-    async def program() -> None:  # as dask-mpi does it
+    async def program() -> None:  # as dask-mpi does
         async with Scheduler(dashboard=False) as scheduler:
             async with Client(scheduler.address, asynchronous=True) as client:
                 await client.shutdown()
@@ -68,7 +68,7 @@ def test_an_interrupt_in_the_terminal_does_not_reach_the_scheduler() -> None:
         assert program.stdout and program.stdin
         pid = int(program.stdout.readline())
         assert program.stdout.readline() == "ready\n"
-        os.killpg(program.pid, signal.SIGINT)  # as a terminal does it
+        os.killpg(program.pid, signal.SIGINT)  # as a terminal does
         assert program.stdout.readline() == "interrupted\n"
         assert os.getsid(pid) != program.pid and psutil.Process(pid).is_running()
         program.stdin.close()

@@ -1,4 +1,4 @@
-"""What a script with a cluster prints, and what stays when it has ended."""
+"""Tests for what a script with a cluster prints, and what it leaves behind when it exits."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_a_script_that_is_ended_leaves_nothing_behind(tmp_path: Path, end: int) 
             started = psutil.Process(program.pid).children(recursive=True)
             os.killpg(program.pid, end)  # as a terminal does
             printed, errors = program.communicate(timeout=WAIT)
-            assert set(printed.split()) <= {"waits"} and errors == ""  # the task may begin again on the worker that ends last
+            assert set(printed.split()) <= {"waits"} and errors == ""  # the task may restart on the last worker to exit
         finally:
             program.kill()
     until(lambda: not any(map(runs, started)), what="the end of all processes")

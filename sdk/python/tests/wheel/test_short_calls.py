@@ -1,4 +1,4 @@
-"""Calls of submit and map, which gdask's client sends without a graph, mean what they mean with Dask's client."""
+"""Tests that submit and map, which the gdask client sends without a graph, have the same semantics as in Dask."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def client(cluster: gdask.LocalCluster) -> Iterator[gdask.Client]:
 
 
 class Sent:
-    """Records which messages submit calls."""
+    """Records the messages that submit calls."""
 
     def __init__(self, client: gdask.Client, monkeypatch: pytest.MonkeyPatch) -> None:
         self.graphs: list[dict[str, Any]] = []
@@ -227,7 +227,7 @@ def test_functions_are_pickled_again_when_anything_that_they_use_has_changed(cli
     scale, call, recurse, shift = (scope[name] for name in ("scale", "call", "recurse", "shift"))
     for function in (scale, call, recurse, os.path.join):
         assert functions.pickled(function) is functions.pickled(function) is not None
-    assert functions.pickled(shift) is None  # a list can change without notice
+    assert functions.pickled(shift) is None  # a list can be mutated undetected
     changes = {
         "factor": lambda: scope.update(factor=3),
         "default": lambda: setattr(scale, "__defaults__", (2,)),
@@ -278,7 +278,7 @@ def test_a_higher_priority_comes_first(client: gdask.Client) -> None:
     futures = [client.submit(time.time, workers=worker, priority=priority, pure=False) for priority in (0, 0, 0, 10)]
     start.set()
     order = client.gather(futures)
-    assert busy.result() and sorted(order).index(order[3]) <= 1  # the worker has had one task in advance
+    assert busy.result() and sorted(order).index(order[3]) <= 1  # the worker had already been sent one task
 
 
 def test_annotations_are_those_of_dasks_client(client: gdask.Client, cluster: gdask.LocalCluster, sent: Sent) -> None:
@@ -341,7 +341,7 @@ def test_what_cannot_be_pickled_has_the_error_of_dask(client: gdask.Client, clus
     with distributed.Client(cluster, set_as_default=False) as other, socket.socket() as unsendable:
         errors = []
         for c in (other, client):
-            with pytest.raises(Exception) as info:  # its class depends on the release of Dask
+            with pytest.raises(Exception) as info:  # the exception type depends on the Dask release
                 c.submit(double, unsendable)
             errors.append((info.type, str(info.value).split("double-")[0]))
         assert errors[0] == errors[1]

@@ -1,4 +1,4 @@
-"""Clusters on machines with SSH."""
+"""Tests for clusters started over SSH."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ def patched() -> Iterator[None]:
 
 
 def processes(login: dict[str, Any]) -> list[str]:
-    """The commands of all processes that have come by SSH."""
+    """Return the command lines of all processes started through SSH."""
     found = []
     for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):  # it has ended
+        with contextlib.suppress(OSError):  # the process has exited
             if re.search(rb"\0SSH_CONNECTION=[^\0]* %d\0" % login["port"], b"\0" + (process / "environ").read_bytes()):
                 found.append((process / "cmdline").read_text().replace("\0", " "))
     return found

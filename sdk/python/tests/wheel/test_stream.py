@@ -1,4 +1,6 @@
-"""Messages of the client leave at once when somebody waits, and together when a loop submits many calls."""
+"""Tests that client messages are sent immediately when a caller is waiting, and batched when a loop
+submits many calls.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from gdask import stream
 
 
 class Comm:
-    """Keeps what is written."""
+    """A fake comm that records writes."""
 
     peer_address = "tcp://nowhere"
 

@@ -1,4 +1,4 @@
-"""Versions that do not fit are named before they do harm."""
+"""Tests that incompatible versions are reported before they cause failures."""
 
 from __future__ import annotations
 
