@@ -21,6 +21,7 @@ linters:
     - gosec
     - govet
     - ineffassign
+    - lll
     - misspell
     - modernize
     - nilerr
@@ -45,39 +46,39 @@ linters:
             - pkg: github.com/pkg/errors
               desc: use errors and fmt.Errorf with %w
             - pkg: log$
-              desc: log through hclog
+              desc: use hclog
         sdk:
           files: ["**/sdk/**", "!$test"]
           deny:
             - pkg: github.com/gdask/gdask/core
-              desc: sdk imports nothing of ours
+              desc: sdk must not import other gdask packages
             - pkg: github.com/gdask/gdask/plugins
-              desc: sdk imports nothing of ours
+              desc: sdk must not import other gdask packages
             - pkg: github.com/gdask/gdask/builtin
-              desc: sdk imports nothing of ours
+              desc: sdk must not import other gdask packages
             - pkg: github.com/knadh/koanf
-              desc: configuration is read in core/config only
+              desc: only core/config reads configuration
         core:
           files: ["**/core/**", "!**/core/cluster/**"]
           deny:
             - pkg: github.com/gdask/gdask/plugins
-              desc: core declares the interface it needs; core/cluster joins the parts
+              desc: declare an interface in core and wire it up in core/cluster
             - pkg: github.com/gdask/gdask/builtin
-              desc: core knows implementations by name only
+              desc: core refers to implementations only by name
             - pkg: github.com/hashicorp/go-plugin
-              desc: plugin processes are the business of plugins/
+              desc: only plugins/ manages plugin processes
             - pkg: google.golang.org/grpc
-              desc: plugin processes are the business of plugins/
+              desc: only plugins/ manages plugin processes
     errcheck:
       check-type-assertions: false
     forbidigo:
       forbid:
         - pattern: ^fmt\.Print.*$
-          msg: write to a writer that was handed in
+          msg: write to an io.Writer passed in by the caller
         - pattern: ^log\..*$
-          msg: log through hclog
+          msg: use hclog
         - pattern: ^os\.Exit$
-          msg: return an error; only commands exit
+          msg: return an error; only commands may exit
         - pattern: ^panic$
           msg: return an error
         - pattern: ^time\.Sleep$
@@ -86,26 +87,28 @@ linters:
       disabled-checks: [ifElseChain, singleCaseSwitch, elseif, assignOp, captLocal]
     gosec:
       excludes:
-        - G103 # unsafe views of numeric slices are how frames avoid copies
-        - G104 # errcheck does this
-        - G115 # integer widths are checked where peers' numbers enter
-        - G204 # starting plugins is our trade
-        - G301 # directories for users' files
+        - G103 # frames use unsafe views of numeric slices to avoid copies
+        - G104 # covered by errcheck
+        - G115 # integers from peers are range-checked on input
+        - G204 # gdask launches plugins by design
+        - G301 # the directories hold user files
         - G302
-        - G304 # files named by the user
+        - G304 # file paths come from the user
         - G306
-        - G404 # jitter needs no cryptographic randomness
-        - G401 # hashes of names, not of secrets
+        - G404 # jitter does not need cryptographic randomness
+        - G401 # used to hash names, not secrets
         - G505
-        - G702 # the interpreter is the one that the user configured
+        - G702 # the user configures the interpreter path
         - G703 # directories come from the user's own environment
-    thelper: # subtests' bodies are no helpers
+    thelper: # subtest bodies are not helpers
       test: {first: true, name: true, begin: false}
       tb: {first: true, name: false, begin: true}
+    lll:
+      line-length: 160
     govet:
       enable: [nilness, unusedwrite]
     misspell:
-      ignore-rules: [clas] # what the tests of did-you-mean misspell
+      ignore-rules: [clas] # deliberate typo in the did-you-mean tests
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -135,25 +138,28 @@ linters:
     rules:
       - path: _test\.go$
         linters: [forbidigo, gosec, errcheck, unparam, contextcheck, bodyclose, revive]
+      # Struct tags cannot be wrapped.
+      - linters: [lll]
+        source: '`\w+:".*"`'
       - path: ^cmd/
         linters: [forbidigo]
-      # What ends or outlives a thing must not end with the context that began it.
+      # Cleanup and long-lived background work must not be cancelled with the caller's context.
       - linters: [contextcheck]
         text: (Close|close|closeReader|end|endStream|teardown|watch|follow|own|clusterCommand\$1)` should pass the context
       - linters: [contextcheck]
         path: plugins/workerplugin/
-      # The suite asks a plugin for its kind of addresses, which has a time limit of its own.
+      # The suite's query for a plugin's address kind has its own timeout.
       - linters: [contextcheck]
         path: sdk/conformance/suite/connections\.go
-      # The fields have other types on other systems.
+      # The field types vary by platform.
       - linters: [unconvert]
         path: _unix\.go$
-      - linters: [usetesting] # names of sockets must be short
+      - linters: [usetesting] # socket paths must be short
         path: plugins/(launch|workerplugin|graphplugin)/.*_test\.go$
       - path: ^examples/
         linters: [forbidigo, contextcheck]
       - path: ^examples/
-        linters: [errcheck] # deferred, as most programs have it
+        linters: [errcheck] # deferred cleanup, as in typical user code
         text: (Close|RemoveAll). is not checked
       - path: sdk/conformance/
         linters: [thelper]

@@ -1,5 +1,7 @@
 #!/bin/bash
-# Checks an archive of make dist by using it, as somebody would who has nothing else: dist-check.sh ARCHIVE
+# Smoke-tests an archive built by make dist in a clean environment.
+#
+# Usage: dist-check.sh ARCHIVE
 set -euo pipefail
 
 home=$(mktemp -d)
@@ -11,20 +13,21 @@ caches=(GOCACHE="$(go env GOCACHE)" GOMODCACHE="$(go env GOMODCACHE)" GOPROXY="f
 as_user() { env -i HOME="$home" PATH="$PWD:$PATH" "$@"; }
 fail() { echo "${0##*/}: $*" >&2; exit 1; }
 
-as_user gdask version | grep -q '^commit: [0-9a-f]\{40\} of [-0-9: ]* UTC$' || fail "gdask version does not name the commit: $(as_user gdask version)"
+as_user gdask version | grep -q '^commit: [0-9a-f]\{40\} of [-0-9: ]* UTC$' || fail "gdask version does not print the commit: $(as_user gdask version)"
 as_user gdask config check examples/cluster.yaml
 for page in README.md docs/*.md; do
   while IFS= read -r link; do
-    [ -e "$(dirname "$page")/$link" ] || fail "the link $link in $page leads nowhere"
+    [ -e "$(dirname "$page")/$link" ] || fail "broken link in $page: $link"
   done < <(grep -oE '\]\(([a-z./-]+\.md|\.\./[^)#]+)' "$page" | cut -c3-)
 done
-[ "$(grep -c '](docs/.*\.md)' README.md)" -gt 20 ] || fail "README.md does not lead to the manual"
-# A cluster runs tasks, and compares their results.
-as_user gdask chaos --duration 1s --tasks 50 --workers 2 --faults "retire worker" >"$home/chaos" 2>&1 || fail "a cluster does not run tasks: $(cat "$home/chaos")"
+[ "$(grep -c '](docs/.*\.md)' README.md)" -gt 20 ] || fail "README.md does not link to the manual"
+# Run tasks on a cluster and verify their results.
+as_user gdask chaos --duration 1s --tasks 50 --workers 2 --faults "retire worker" >"$home/chaos" 2>&1 || fail "cluster failed to run tasks: $(cat "$home/chaos")"
 
-# The programs and plugins find gdask's module and the others. Compiling them would take a minute, and check nothing about the archive.
+# Check that the examples can resolve gdask and their other dependencies. Compiling them would take a
+# minute without testing anything more about the archive.
 while IFS= read -r file; do
-  (cd "${file%/*}" && as_user "${caches[@]}" GOFLAGS=-mod=readonly GOWORK=off go list -deps -test ./... >/dev/null) || fail "programs in ${file%/*} cannot be built"
+  (cd "${file%/*}" && as_user "${caches[@]}" GOFLAGS=-mod=readonly GOWORK=off go list -deps -test ./... >/dev/null) || fail "failed to resolve dependencies in ${file%/*}"
 done < <(find examples -name go.mod)
 
 as_user bash --norc -c 'source completions/gdask.bash && complete -p gdask' >/dev/null
@@ -33,9 +36,9 @@ as_user bash --norc -c 'source completions/gdask.bash && complete -p gdask' >/de
 
 if command -v systemd-analyze >/dev/null; then
   mkdir "$home/units"
-  for unit in examples/systemd/*/*.service; do # verify looks for commands without a path only where systemd itself does
+  for unit in examples/systemd/*/*.service; do # verify resolves bare command names only in systemd's search path
     sed "s|^ExecStart=|&$PWD/|; s|^User=%i$|User=$(id -un)|" "$unit" >"$home/units/${unit##*/}"
   done
-  as_user systemd-analyze verify --man=no "$home"/units/*.service || fail "systemd does not accept the units"
+  as_user systemd-analyze verify --man=no "$home"/units/*.service || fail "systemd rejected the unit files"
 fi
-echo "${1##*/} works" >&2
+echo "${1##*/} passed all checks" >&2

@@ -1,7 +1,10 @@
 #!/bin/bash
-# Writes an archive for each system into dist/, with the gdask command and all that an installation needs, and one file with their
-# checksums. They have the last commit, without later changes, so that the same commit and release of Go give the same bytes.
-# PLATFORMS chooses some of the systems, such as "linux/arm64"; that of this machine is always there, since its archive is tested.
+# Writes a release archive for each platform to dist/, along with a checksum file. Each archive contains
+# the gdask binary and everything else an installation needs. Archives are built from HEAD, ignoring
+# uncommitted changes, so the same commit and Go release always produce identical files.
+#
+# Set PLATFORMS to select platforms, such as "linux/arm64". The host platform is always built because
+# its archive is tested.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,10 +13,10 @@ module=github.com/gdask/gdask
 commit=$(git rev-parse HEAD)
 version=${VERSION:-$(git describe --tags --always)}
 version=${version%-dirty}
-[ -z "$(git status --porcelain)" ] || echo "the archives have the commit ${commit:0:12}, without the changes that are not committed" >&2
+[ -z "$(git status --porcelain)" ] || echo "building from commit ${commit:0:12}; uncommitted changes are not included" >&2
 
 tar=$(command -v gtar || command -v tar)
-"$tar" --version | grep -q GNU || { echo "make dist needs GNU tar, which is called gtar on macOS: brew install gnu-tar" >&2; exit 1; }
+"$tar" --version | grep -q GNU || { echo "make dist requires GNU tar (gtar on macOS); install it with: brew install gnu-tar" >&2; exit 1; }
 sum=$(command -v sha256sum || echo "shasum -a 256")
 
 work=$(mktemp -d)
@@ -21,7 +24,7 @@ trap 'chmod -R u+w "$work" && rm -rf "$work"' EXIT
 git clone --quiet --no-checkout "$(git rev-parse --path-format=absolute --git-common-dir)" "$work/source"
 git -C "$work/source" -c advice.detachedHead=false checkout --quiet "$commit"
 
-# The module as `go` gets it from a proxy, so that programs can be built from an archive alone.
+# download fetches the module in module proxy format, so that programs can be built from the archive alone.
 download() {
   cd "$work"
   GOPRIVATE=$module GOMODCACHE=$work/cache GOFLAGS=-modcacherw GOWORK=off \
@@ -34,25 +37,25 @@ module_version=$(field Version)
 sums="$module $module_version $(field Sum)
 $module $module_version/go.mod $(field GoModSum)"
 
-# use_module has the module in a directory take gdask from the proxy.
+# use_module makes the module in a directory fetch gdask from the proxy.
 use_module() {
   (cd "$1" && go mod edit -dropreplace="$module" -require="$module@$module_version")
   LC_ALL=C sort -u -o "$1/go.sum" "$1/go.sum" - <<<"$sums"
 }
 
-# What all archives have.
+# Files common to all archives.
 common=$work/common
 mkdir -p "$common/docs" "$common/completions" "$common/modules/$module/@v"
 cp -R "$work/source/LICENSE" "$work/source/CHANGELOG.md" "$work/source/examples" "$common"
 { cat "$work/source/.tools/dist-README.md" && sed -n '/^|.*](core\/docs\//s|core/docs/|docs/|p' "$work/source/README.md"; } >"$common/README.md"
-# The contracts of plugins and programs in other languages.
+# Protocol definitions for plugins and programs written in other languages.
 git -C "$work/source" ls-files -z 'sdk/*.proto' 'sdk/*/CONTRACT.md' | "$tar" -C "$work/source" --null -T - -cf - | "$tar" -C "$common" -xf -
 cp -R "$work/source/core/docs/pictures" "$common/docs"
-for page in "$work"/source/core/docs/*.md; do # links to files that are not in an archive become plain text
+for page in "$work"/source/core/docs/*.md; do # links to files that are not in the archive become plain text
   sed -E 's#\]\(\.\./\.\./(examples/|sdk/[a-z]+/CONTRACT)#](archive:\1#g; s/\[([^][]*)\]\(\.\.[^)]*\)/\1/g; s#\]\(archive:#](../#g' \
     "$page" >"$common/docs/${page##*/}"
 done
-rm -r "$common"/examples/worker-python/*_test.go # it needs the whole source text
+rm -r "$common"/examples/worker-python/*_test.go # these tests need the full source tree
 cp "$work/source/go.mod" "$work/source/go.sum" "$common/examples"
 (cd "$common/examples" && go mod edit -module=example.com/gdask-examples)
 for directory in "$common/examples" "$common"/examples/*/; do
@@ -63,7 +66,7 @@ cp "$work/cache/cache/download/$module/@v/$module_version".{info,mod,zip} "$prox
 cp "$proxy/$module_version.info" "$common/modules/$module/@latest"
 echo "$module_version" >"$proxy/list"
 
-build() { # SYSTEM/PROCESSOR
+build() { # OS/ARCH
   echo "building gdask $version for $1" >&2
   cp -R "$common" "$work/$name"
   (cd "$work/source" && CGO_ENABLED=0 GOOS=${1%/*} GOARCH=${1#*/} GOWORK=off \
@@ -82,7 +85,7 @@ for platform in "$own" "${platforms[@]}"; do
   name=gdask-$version-${platform/\//-}
   [ ! -e "dist/$name.tar.gz" ] || continue
   build "$platform"
-  if [ "$platform" = "$own" ]; then # the only one that runs here
+  if [ "$platform" = "$own" ]; then # only the host binary can be run
     "$work/$name/gdask" completion bash >"$common/completions/gdask.bash"
     "$work/$name/gdask" completion zsh >"$common/completions/_gdask"
     "$work/$name/gdask" completion fish >"$common/completions/gdask.fish"
