@@ -67,7 +67,7 @@ func loadPackages(t *testing.T, tree string) loadedPackages {
 	}
 	imports := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
 		if exports[path] == "" {
-			return nil, fmt.Errorf("no package %s", path)
+			return nil, fmt.Errorf("package %s not found", path)
 		}
 		return os.Open(exports[path])
 	})

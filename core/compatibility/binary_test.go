@@ -73,7 +73,7 @@ func replaceIn(t *testing.T, file, old, with string) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(text), old) {
-		t.Fatalf("%s does not have %q", file, old)
+		t.Fatalf("%s does not contain %q", file, old)
 	}
 	if err := os.Chmod(file, 0o600); err != nil { // files in the module cache are read-only
 		t.Fatal(err)

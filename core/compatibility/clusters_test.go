@@ -24,11 +24,13 @@ var clusterCases = []clusterCase{
 	{name: "cluster.yaml", example: "cluster.yaml", workers: 2},
 	{name: "two-pools.yaml", example: "two-pools.yaml", workers: 1},
 	{name: "flags", workers: 2, args: []string{
-		"--n-workers=2", "--threads-per-worker=3", "--memory-limit=300MB", "--resources=GPU=2 MEM=10e9", "--name=mine", "--adapt=2:4", "--worker-class=threadpool", "--protocol=ws",
+		"--n-workers=2", "--threads-per-worker=3", "--memory-limit=300MB", "--resources=GPU=2 MEM=10e9",
+		"--name=mine", "--adapt=2:4", "--worker-class=threadpool", "--protocol=ws",
 	}},
 	{name: "in one process", workers: 1, args: []string{"--no-processes", "--n-workers=1", "--threads-per-worker=2", "--memory-limit=0"}},
 	{name: "variables", workers: 1, env: []string{
-		"GDASK_CLUSTER__N_WORKERS=1", "GDASK_CLUSTER__THREADS_PER_WORKER=2", "GDASK_CLUSTER__MEMORY_LIMIT=0.3GiB", "DASK_DISTRIBUTED__WORKER__RESOURCES__GPU=1", "GDASK_CLUSTER__MANAGER=subprocess",
+		"GDASK_CLUSTER__N_WORKERS=1", "GDASK_CLUSTER__THREADS_PER_WORKER=2", "GDASK_CLUSTER__MEMORY_LIMIT=0.3GiB",
+		"DASK_DISTRIBUTED__WORKER__RESOURCES__GPU=1", "GDASK_CLUSTER__MANAGER=subprocess",
 		"DASK_DISTRIBUTED__ADAPTIVE__WAIT_COUNT=5", "GDASK_CLUSTER__ADAPT=1:3", "DASK_DISTRIBUTED__COMM__DEFAULT_SCHEME=ws",
 	}},
 }

@@ -10,10 +10,13 @@ import (
 
 func TestBrokenEntriesAreFound(t *testing.T) {
 	released := parseList("same: 1\nchanged: 2\ngone: 3\ncorrected: 4\naccepts more: [\"array\"], default 1\n")
-	found := released.broken(parseList("same: 1\nchanged: 20\nnew: 5\naccepts more: [\"array\",\"string\"], default 1\n"), parseList("# comment: none\ncorrected: it was wrong\n"))
-	want := []string{"changed has changed\n  released: 2\n  now:      20", "gone is gone\n  released: 3"}
+	found := released.broken(
+		parseList("same: 1\nchanged: 20\nnew: 5\naccepts more: [\"array\",\"string\"], default 1\n"),
+		parseList("# comment: none\ncorrected: it was wrong\n"),
+	)
+	want := []string{"changed has changed\n  released: 2\n  now:      20", "gone was removed\n  released: 3"}
 	if !slices.Equal(found, want) {
-		t.Errorf("found %q, want %q", found, want)
+		t.Errorf("got %q, want %q", found, want)
 	}
 }
 
@@ -60,9 +63,9 @@ var (
 func TestChangesOfTheGoAPIAreFound(t *testing.T) {
 	released := goAPI(t, writeTree(t, apiBefore), release{})
 	found := firstLines(released.broken(goAPI(t, writeTree(t, apiAfter), release{list: released}), nil))
-	want := []string{"core/cluster.Stop has changed", "core/machine.Limit.Share is gone", "sdk.Most is gone", "sdk.Plugin has changed"}
+	want := []string{"core/cluster.Stop has changed", "core/machine.Limit.Share was removed", "sdk.Most was removed", "sdk.Plugin has changed"}
 	if !slices.Equal(found, want) {
-		t.Errorf("found %q, want %q", found, want)
+		t.Errorf("got %q, want %q", found, want)
 	}
 }
 
@@ -113,6 +116,6 @@ a.v1.S.Do: rpc (M) returns (stream M)
 a.v1.S.Undo: rpc (M) returns (M)
 `
 	if l.String() != want {
-		t.Errorf("read:\n%s\nwant:\n%s", l, want)
+		t.Errorf("got:\n%s\nwant:\n%s", l, want)
 	}
 }

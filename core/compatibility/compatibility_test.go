@@ -4,7 +4,7 @@ import "testing"
 
 func TestReleasedGoAPI(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes long")
+		t.Skip("skipping slow test in short mode")
 	}
 	checkList(t, "api", goAPI)
 }

@@ -14,8 +14,10 @@ import (
 // immediately, runs its own cluster, or specifies an address, because it would otherwise
 // discover the user's running clusters. A tab stands for a space within an argument.
 var endings = []string{
-	"version", "help", "config print", "config check", "plugin list", "run COMMON -- sh -c true", "run COMMON -- sh -c exit\t7", "run COMMON -- sh -c kill\t-TERM\t$$", "run COMMON -- /nothing/there",
-	"--nothing", "nothing", "status --nothing", "worker", "config nothing", "--n-workers=many", "--log-level=nothing", "--config=/nothing/there config print", "plugin inspect nothing",
+	"version", "help", "config print", "config check", "plugin list",
+	"run COMMON -- sh -c true", "run COMMON -- sh -c exit\t7", "run COMMON -- sh -c kill\t-TERM\t$$", "run COMMON -- /nothing/there",
+	"--nothing", "nothing", "status --nothing", "worker", "config nothing", "--n-workers=many",
+	"--log-level=nothing", "--config=/nothing/there config print", "plugin inspect nothing",
 	"plugin verify nothing", "plugin test nothing", "plugin new", "status NOBODY", "workers NOBODY", "scale NOBODY 1", "worker NOBODY --death-timeout=1",
 }
 

@@ -25,7 +25,8 @@ distributed: {scheduler: {http: {routes: [distributed.http.scheduler.api]}}}
 // that the dashboard lists itself.
 var requests = []string{
 	"GET /info/", "GET /json/", "GET /workers", "GET /graph", "GET /system", "GET /groups", "GET /exceptions",
-	"GET /info/call-stack/none.html", "GET /info/task/none.html", "GET /nothing", "GET /api/v1/retire_workers", "POST /api/v1/retire_workers", "POST /api/v1/remove_program",
+	"GET /info/call-stack/none.html", "GET /info/task/none.html", "GET /nothing",
+	"GET /api/v1/retire_workers", "POST /api/v1/retire_workers", "POST /api/v1/remove_program",
 }
 
 // jsonCommands holds the commands that print JSON about a running cluster.

@@ -62,7 +62,8 @@ func configKeys(t *testing.T, tree string) list {
 		}
 	})
 	for _, value := range []string{
-		"null", "true", "'no'", "0", "7", "0.5", "'3'", "2GiB", "1h 30m", "1h30m", "90 Seconds", "5 MB", "inf", "auto", "tcp", "/x", "[a, b]", `{"A":1}`, `{"A":2s}`, "1:3", "1.2", "debug",
+		"null", "true", "'no'", "0", "7", "0.5", "'3'", "2GiB", "1h 30m", "1h30m", "90 Seconds", "5 MB",
+		"inf", "auto", "tcp", "/x", "[a, b]", `{"A":1}`, `{"A":2s}`, "1:3", "1.2", "debug",
 	} {
 		for path, printed := range accepted(t, binary, paths, value) {
 			l[path+" "+value] = "is " + printed

@@ -60,7 +60,7 @@ func (l list) broken(today, exceptions list) []string {
 		switch {
 		case exceptions[name] != "" || ok && (is == l[name] || "pointer "+is == l[name] || acceptsMore(l[name], is)):
 		case !ok:
-			found = append(found, fmt.Sprintf("%s is gone\n  released: %s", name, l[name]))
+			found = append(found, fmt.Sprintf("%s was removed\n  released: %s", name, l[name]))
 		default:
 			found = append(found, fmt.Sprintf("%s has changed\n  released: %s\n  now:      %s", name, l[name], is))
 		}
@@ -73,7 +73,10 @@ func (l list) broken(today, exceptions list) []string {
 func acceptsMore(was, is string) bool {
 	types, rest, ok := strings.Cut(was, "]")
 	typesNow, restNow, okNow := strings.Cut(is, "]")
-	return ok && okNow && rest == restNow && !slices.ContainsFunc(strings.Split(strings.TrimPrefix(types, "["), ","), func(t string) bool { return !strings.Contains(typesNow, t) })
+	return ok && okNow && rest == restNow &&
+		!slices.ContainsFunc(strings.Split(strings.TrimPrefix(types, "["), ","), func(t string) bool {
+			return !strings.Contains(typesNow, t)
+		})
 }
 
 // A lister lists one aspect of a source tree, for comparison against a release.

@@ -87,11 +87,11 @@ func eventually(t *testing.T, ended <-chan struct{}, isTrue func() bool) {
 		case <-tick.C:
 		case <-ended:
 			if !isTrue() {
-				t.Fatal("the process has ended")
+				t.Fatal("process exited before the condition was met")
 			}
 			return
 		case <-tooLate:
-			t.Fatal("waited too long")
+			t.Fatal("timed out waiting for the condition")
 		}
 	}
 }

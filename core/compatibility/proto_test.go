@@ -45,7 +45,7 @@ func readProto(t *testing.T, text string, l list) {
 	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {
 		end := strings.IndexAny(text, ";{}")
 		if end < 0 {
-			t.Fatalf("cannot read %q", text)
+			t.Fatalf("cannot parse %q", text)
 		}
 		statement, mark := strings.TrimSpace(protoSpace.ReplaceAllString(text[:end], " ")), text[end]
 		text = text[end+1:]
@@ -74,7 +74,7 @@ func readProto(t *testing.T, text string, l list) {
 			}
 			if field == nil {
 				if field = regexp.MustCompile(`^()(\w+) = (-?\d+)`).FindStringSubmatch(statement); field == nil {
-					t.Fatalf("cannot read %q", statement)
+					t.Fatalf("cannot parse %q", statement)
 				}
 			}
 			l[name(field[2])] = strings.TrimSpace(field[1] + " = " + field[3])

@@ -61,12 +61,12 @@ def added(): ...`)
 		"gdask.Client.close requires has changed",
 		"gdask.Client.renamed requires has changed",
 		"gdask.Client.renamed(1) has changed",
-		"gdask.Client.renamed(old=) is gone",
+		"gdask.Client.renamed(old=) was removed",
 		"gdask.Client.wait(timeout) default has changed",
-		"gdask.gone is gone",
-		"gdask.gone requires is gone",
+		"gdask.gone was removed",
+		"gdask.gone requires was removed",
 	}
 	if !slices.Equal(found, want) {
-		t.Errorf("found %q, want %q", found, want)
+		t.Errorf("got %q, want %q", found, want)
 	}
 }

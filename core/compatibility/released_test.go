@@ -19,7 +19,7 @@ func releasedTree(t *testing.T, commit string) string {
 		return dir
 	}
 	if _, err := tryRun(t.Context(), thisTree, nil, "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
-		t.Fatalf("the history in this clone lacks the released commit %s; get it with `git fetch --unshallow` (%v)", commit, err)
+		t.Fatalf("released commit %s is missing from this clone; fetch it with `git fetch --unshallow` (%v)", commit, err)
 	}
 	archive := filepath.Join(t.TempDir(), "source.tar")
 	run(t, thisTree, nil, "git", "archive", "--output="+archive, commit)

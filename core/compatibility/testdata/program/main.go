@@ -66,7 +66,7 @@ func run(ctx context.Context) (err error) {
 	_, err = fail.Submit(c).Result(ctx)
 	failed, isTaskError := errors.AsType[*gdask.TaskError](err)
 	if !isTaskError {
-		return fmt.Errorf("%w is not the error of a task", err)
+		return fmt.Errorf("got %w, want a TaskError", err)
 	}
 	fmt.Println(failed.Message)
 
