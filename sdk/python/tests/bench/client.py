@@ -116,7 +116,7 @@ class Side:
         assert self.process.stdout
         line = self.process.stdout.readline()
         if not line:
-            raise SystemExit("a benchmark has failed; see above")
+            raise SystemExit("benchmark failed; see the output above")
         return json.loads(line)
 
     def measure(self, workload: str) -> list[float]:
@@ -136,7 +136,7 @@ class Side:
 def compare(gdask: str, worker_class: str, repeats: int, only: str) -> None:
     """Run the workloads on both sides and print a table of results."""
     sides = [Side("distributed", gdask), Side("gdask", gdask, "--worker-class", worker_class)]
-    print("| calls | Dask (s) | gdask (s) | times as fast | processor time: Dask (s) | gdask (s) | ratio |")
+    print("| calls | Dask (s) | gdask (s) | speedup | Dask CPU (s) | gdask CPU (s) | CPU ratio |")
     print("| --- |" + " --- |" * 6, flush=True)
     for workload in WORKLOADS:
         if only not in workload.__name__:
@@ -151,10 +151,10 @@ def compare(gdask: str, worker_class: str, repeats: int, only: str) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("gdask", nargs="?", help="the gdask command")
-    parser.add_argument("--worker-class", default="", help="of gdask's workers; default: python")
+    parser.add_argument("gdask", nargs="?", help="path of the gdask binary")
+    parser.add_argument("--worker-class", default="", help="gdask worker class (default: python)")
     parser.add_argument("--repeats", type=int, default=5)
-    parser.add_argument("--only", default="", help="only workloads with this word in their name")
+    parser.add_argument("--only", default="", help="run only workloads whose name contains this string")
     parser.add_argument("--serve", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if arguments.serve:
@@ -162,7 +162,7 @@ def main() -> None:
     elif arguments.gdask:
         compare(os.path.abspath(arguments.gdask), arguments.worker_class, arguments.repeats, arguments.only)
     else:
-        parser.error("the gdask command is missing")
+        parser.error("missing path of the gdask binary")
 
 
 if __name__ == "__main__":

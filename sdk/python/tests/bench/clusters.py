@@ -52,7 +52,7 @@ class Cluster:
         self.scheduler = self.start([*scheduler, *common, "--port", "0"], saturation)
         while not os.path.exists(self.file):
             if self.scheduler.poll() is not None:
-                raise SystemExit(f"{scheduler[0]} has ended")
+                raise SystemExit(f"{scheduler[0]} exited during startup")
             time.sleep(0.1)
         command = [*worker, *common, "--nthreads", "1", "--local-directory", self.directory]
         self.workers = [self.start(command, saturation) for _ in range(workers)]

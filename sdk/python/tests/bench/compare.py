@@ -30,10 +30,10 @@ SMALL, TRANSFERS = 10_000, 1_000
 ROWS = [
     ("no-op tasks, 10,000 (tasks/s)", ("noop", "rate", TASKS)),
     ("submit to result, median (us)", ("latency", "p50", 1000)),
-    ("chain of 1,000 tasks (us a task)", ("chain", "per task", CHAIN)),
+    ("chain of 1,000 tasks (us/task)", ("chain", "per task", CHAIN)),
     ("100 MB from worker to worker (MB/s)", ("transfer", "large", 0)),
     ("10 kB from worker to worker (transfers/s)", ("transfer", "small", TRANSFERS)),
-    ("start of cluster and client (ms)", ("startup", "start", 0)),
+    ("cluster and client startup (ms)", ("startup", "start", 0)),
 ]
 
 

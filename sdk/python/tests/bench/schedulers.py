@@ -23,10 +23,10 @@ def main() -> None:
     parser.add_argument("gdask")
     parser.add_argument("--repeats", type=int, default=2)
     parser.add_argument("--workers", type=int, default=2)
-    parser.add_argument("--only", default="", help="only programs with this word in their name")
+    parser.add_argument("--only", default="", help="run only programs whose name contains this string")
     args = parser.parse_args()
     schedulers = {"gdask": [os.path.abspath(args.gdask), "scheduler", "--dashboard-address", "none"], "Dask": DASK_SCHEDULER}
-    print("| program | saturation | time | CPU of workers | CPU of scheduler | transfers, gdask | transfers, Dask |")
+    print("| program | saturation | time | worker CPU | scheduler CPU | transfers, gdask | transfers, Dask |")
     print("| --- |" + " --- |" * 6)
     for saturation in ("1.1", "inf"):
         with ExitStack() as stack:

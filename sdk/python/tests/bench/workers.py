@@ -57,19 +57,19 @@ def compare(o: argparse.Namespace, saturation: str, is_last: bool) -> None:
             for side, figures in medians.items():
                 print(row(program.__doc__, saturation, side, figures, dask), flush=True)
         if is_last:
-            print("\nAn idle worker uses {:.1f} % of a core, and one of Dask {:.1f} %.".format(*idle_use([ours, theirs])))
+            print("\nIdle CPU usage per worker: gdask {:.1f}% of a core, Dask {:.1f}%.".format(*idle_use([ours, theirs])))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("gdask", help="the gdask command")
+    parser.add_argument("gdask", help="path of the gdask binary")
     parser.add_argument("--repeats", type=int, default=10)
-    parser.add_argument("--saturation", action="append", help="only this worker-saturation")
-    parser.add_argument("--only", action="append", help="only programs with this word in their name")
-    parser.add_argument("--dask-scheduler", action="store_true", help="also measure gdask's workers under Dask's scheduler")
+    parser.add_argument("--saturation", action="append", help="measure only this worker-saturation value")
+    parser.add_argument("--only", action="append", help="run only programs whose name contains this string")
+    parser.add_argument("--dask-scheduler", action="store_true", help="also measure gdask workers with Dask's scheduler")
     o = parser.parse_args()
     sys.path.insert(0, str(Path(__file__).parents[2]))  # make the gdask package importable
-    print("| work | saturation | with | Dask (s) | times as fast | processor time: client | scheduler | workers |")
+    print("| workload | saturation | setup | Dask (s) | speedup | client CPU | scheduler CPU | worker CPU |")
     print("| --- |" + " --- |" * 7, flush=True)
     saturations = o.saturation or ["1.1", "inf"]
     for saturation in saturations:

@@ -210,7 +210,7 @@ def decode(raw: bytes) -> Any:
         frames.append(memoryview(bytearray(raw[at : at + n])))
         at += n
     if at != len(raw):
-        raise ValueError(f"{len(raw) - at} bytes behind the last frame")
+        raise ValueError(f"{len(raw) - at} trailing bytes after the last frame")
     return loads(frames)
 
 
@@ -268,7 +268,7 @@ def check(directory: pathlib.Path) -> int:
         if not same(want, got):
             print(f"FAIL {name}:\n  want {want!r}\n  got  {got!r}")
             failed += 1
-    print(f"{len(vectors()) - failed} of {len(vectors())} vectors came back as they were sent")
+    print(f"{len(vectors()) - failed} of {len(vectors())} vectors round-tripped correctly")
     return 1 if failed else 0
 
 

@@ -160,7 +160,7 @@ def limit():
     """Fail a test that hangs, with a traceback showing where."""
 
     def expire(*_):
-        raise TimeoutError(f"the test took more than {TEST} s")
+        raise TimeoutError(f"test timed out after {TEST} s")
 
     previous = signal.signal(signal.SIGALRM, expire)
     signal.alarm(TEST)
@@ -183,6 +183,6 @@ def until(condition, timeout: float = START, what: str = "the condition"):
     """Poll until condition() is true."""
     deadline = time.monotonic() + timeout
     while not (result := condition()):
-        assert time.monotonic() < deadline, f"{what} did not come true within {timeout} s"
+        assert time.monotonic() < deadline, f"timed out after {timeout} s waiting for {what}"
         time.sleep(0.05)
     return result

@@ -23,13 +23,13 @@ ATTRIBUTES = {name for name in dir(outside.Scheduler) if not name.startswith("_"
 def reason_not(item) -> str:
     """Return the reason a collected test does not apply, or "" if it applies."""
     if item.path.name == "test_utils_test.py":
-        return "it tests the tools of the tests"
+        return "tests the test utilities"
     function = inspect.unwrap(item.function)
     source = ast.parse(textwrap.dedent(inspect.getsource(function))).body[0]
     called = {ast.unparse(node.func) for node in ast.walk(source) if isinstance(node, ast.Call)}
     decorated = any("cluster" in ast.unparse(d) for d in source.decorator_list)
     if not (decorated or "cluster" in called or FIXTURES & set(item.fixturenames)):
-        return "no cluster of the tests"
+        return "does not use a test cluster"
     if decorated and SCHEDULER in inspect.signature(function).parameters:
         inside = sorted({node.attr for node in ast.walk(source) if is_scheduler_attribute(node)} - ATTRIBUTES)
         if inside:

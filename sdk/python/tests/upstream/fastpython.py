@@ -61,7 +61,7 @@ class Server:
             [sys.executable, __file__, path, self.python], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env
         )
         if not self.process.stdout.readline():
-            raise RuntimeError("the process that imports Dask for the others has ended: see its message above")
+            raise RuntimeError("fork server exited during startup; see its output above")
 
     def close(self) -> None:
         self.process.stdin.close()

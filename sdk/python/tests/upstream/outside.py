@@ -157,9 +157,9 @@ async def wait_for_address(process: subprocess.Popen, file: pathlib.Path) -> str
                 return json.loads(text)["address"]
         if process.poll() is not None:
             log = file.parent.with_suffix(".log").read_text(errors="replace")
-            raise RuntimeError(f"the scheduler has ended with {process.returncode}: {log}")
+            raise RuntimeError(f"scheduler exited with code {process.returncode}: {log}")
         await asyncio.sleep(0.005)
-    raise TimeoutError(f"the scheduler has no address after {START} s")
+    raise TimeoutError(f"scheduler did not report its address within {START} s")
 
 
 class Scheduler:

@@ -85,9 +85,9 @@ async def wait_for_address(process: subprocess.Popen[bytes], log: pathlib.Path) 
         if found := re.search(r"Worker at: (\S+) ", log.read_text(errors="replace")):
             return found[1]
         if process.poll() is not None:
-            raise RuntimeError(f"the worker has ended with {process.returncode}: {log.read_text(errors='replace')}")
+            raise RuntimeError(f"worker exited with code {process.returncode}: {log.read_text(errors='replace')}")
         await asyncio.sleep(0.01)
-    raise TimeoutError(f"the worker has no address after {outside.START} s")
+    raise TimeoutError(f"worker did not report its address within {outside.START} s")
 
 
 class Process:

@@ -50,7 +50,7 @@ async def start_cluster_outside(nthreads, *args, Worker=distributed.Worker, work
     except outside.InsideError as e:
         pytest.skip(str(e))
     except Exception as e:
-        pytest.fail(f"the cluster has not started: {e!r}")
+        pytest.fail(f"cluster failed to start: {e!r}")
 
 
 def use_workers_outside(module, directory: pathlib.Path) -> None:

@@ -47,7 +47,7 @@ def exchange(address: str, security, operation: str, fields: dict):
             context = security.get_connection_args("client")["ssl_context"]
             connection = open_sockets.enter_context(context.wrap_socket(connection))
         elif protocol != "tcp":
-            raise NotImplementedError(f"requests by {protocol}")
+            raise NotImplementedError(f"unsupported protocol {protocol}")
         version = tuple(map(int, distributed.__version__.split(".")[:3]))
         send(connection, {"compression": None, "python": (3, 11), "pickle-protocol": 5, "distributed": version})
         receive(connection)
@@ -84,6 +84,6 @@ def read(connection: socket.socket, size: int) -> bytes:
     data = bytearray()
     while len(data) < size:
         if not (part := connection.recv(size - len(data))):
-            raise ConnectionError("the scheduler has closed the connection")
+            raise ConnectionError("connection closed by peer")
         data += part
     return bytes(data)

@@ -126,7 +126,7 @@ def run_twice(runner: Runner, tests: list[str], expected: set[str]) -> dict[str,
     for test in tests:
         results.setdefault(test, table.Result("failed", "the test was not run"))
     if again := [t for t, r in results.items() if r.outcome == "failed" and t in expected]:
-        print("These tests failed, though they have passed before, and run once more:", *again, sep="\n  ", flush=True)
+        print("Retrying tests that failed unexpectedly:", *again, sep="\n  ", flush=True)
         results |= runner.run(again, processes=1)
     return results
 
@@ -134,13 +134,13 @@ def run_twice(runner: Runner, tests: list[str], expected: set[str]) -> dict[str,
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("action", choices=["check", "update", "select"])
-    parser.add_argument("--gdask", type=pathlib.Path, required=True, help="the gdask command")
-    parser.add_argument("--checkout", type=pathlib.Path, required=True, help="distributed's repository")
+    parser.add_argument("--gdask", type=pathlib.Path, required=True, help="path of the gdask binary")
+    parser.add_argument("--checkout", type=pathlib.Path, required=True, help="path of the distributed repository")
     parser.add_argument("--table", type=pathlib.Path)
-    parser.add_argument("--workers", action="store_true", help="test the workers of the class python")
-    parser.add_argument("--quick", action="store_true", help=f"only every {QUICK}th test")
-    parser.add_argument("--processes", type=int, default=2 * (os.cpu_count() or 1), help="number of tests at a time")
-    parser.add_argument("tests", nargs="*", help="only tests whose names contain one of these texts; for select, only these files")
+    parser.add_argument("--workers", action="store_true", help="test the python worker class")
+    parser.add_argument("--quick", action="store_true", help=f"run only every {QUICK}th test")
+    parser.add_argument("--processes", type=int, default=2 * (os.cpu_count() or 1), help="number of tests to run in parallel")
+    parser.add_argument("tests", nargs="*", help="substrings of the test names to run; for select, the files to run")
     o = parser.parse_intermixed_args()
     o.table = o.table or (WORKERS_TABLE if o.workers else SCHEDULER_TABLE)
     head = table.HEAD_OF_WORKERS if o.workers else table.HEAD
@@ -153,7 +153,7 @@ def main() -> int:
     tests = [t for t in sorted(known) if known[t].outcome != "unknown" and (not o.tests or any(text in t for text in o.tests))]
     tests = tests[::QUICK] if o.quick else tests
     if not tests:
-        parser.error(f"{o.table} has no such tests; `make dask-tests-select` finds those that apply")
+        parser.error(f"{o.table} has no matching tests; run `make dask-tests-select` to find the applicable ones")
     passed = {t for t in tests if known[t].outcome == "passed"}
     results = run_twice(Runner(str(o.gdask.resolve()), o.checkout.resolve(), o.processes, "python" if o.workers else ""), tests, passed)
     if o.action == "update":
@@ -167,10 +167,10 @@ def report(results: dict[str, table.Result], passed: set[str]) -> int:
     print(table.summary(results))
     for test in sorted(results):
         if results[test].outcome == "passed" and test not in passed:
-            print(f"passes now, which `make dask-tests-table` notes: {test}")
+            print(f"newly passing (run `make dask-tests-table` to record it): {test}")
     worse = sorted(test for test in passed if results[test].outcome != "passed")
     for test in worse:
-        print(f"has passed before and fails now: {test}: {results[test].error}")
+        print(f"newly failing: {test}: {results[test].error}")
     return int(bool(worse))
 
 

@@ -26,7 +26,7 @@ def until(condition: Callable[[], T], timeout: float = WAIT, what: str = "the co
     """Poll until condition() is true and return its value."""
     deadline = time.monotonic() + timeout
     while not (result := condition()):
-        assert time.monotonic() < deadline, f"{what} did not come true within {timeout} s"
+        assert time.monotonic() < deadline, f"timed out after {timeout} s waiting for {what}"
         time.sleep(0.05)
     return result
 
@@ -55,7 +55,7 @@ def limit() -> Iterator[None]:
 
     def expire(*_: object) -> None:
         faulthandler.dump_traceback(sys.__stderr__)
-        raise TimeoutError(f"the test took more than {TEST} s")
+        raise TimeoutError(f"test timed out after {TEST} s")
 
     previous = signal.signal(signal.SIGALRM, expire)
     signal.alarm(TEST)

@@ -34,7 +34,7 @@ class Scheduler:
     def start(self) -> None:
         with self.log.open("a") as log:
             self.process = subprocess.Popen([command.find(), "scheduler", *self.options], stdout=log, stderr=log, env=self.environment)
-        until(self._listens, what="the start of the scheduler")
+        until(self._listens, what="the scheduler to start")
 
     def _listens(self) -> bool:
         assert self.process.poll() is None, self.log.read_text()

@@ -22,7 +22,7 @@ SOURCE = Path(__file__).parents[3] / "helper" / "testing" / "slurmtest"
 def start(nodes: int = 2) -> Iterator[str]:
     """Run a controller and nodes with two CPUs each. Yield the config file path to use as SLURM_CONF."""
     if missing := [name for name in ("munged", "slurmctld", "slurmd", "sbatch") if not shutil.which(name)]:
-        message = f"this test needs {', '.join(missing)}; install Slurm and MUNGE, in Debian the packages slurm-wlm and munge"
+        message = f"this test requires {', '.join(missing)}; install Slurm and MUNGE (Debian packages slurm-wlm and munge)"
         (pytest.fail if os.environ.get("CI") else pytest.skip)(message)
     folder = Path(tempfile.mkdtemp(prefix="slurm", dir="/tmp"))  # socket paths must be short
     names = [f"node{i + 1}" for i in range(nodes)]

@@ -34,7 +34,7 @@ SetEnv {variables}
 def start(folder: Path) -> Iterator[dict[str, Any]]:
     """Run the server on the loopback interface and yield the asyncssh options for logging in."""
     if not os.path.exists(SERVER):
-        (pytest.fail if os.environ.get("CI") else pytest.skip)(f"this test needs {SERVER}; install openssh-server")
+        (pytest.fail if os.environ.get("CI") else pytest.skip)(f"this test requires {SERVER}; install openssh-server")
     if os.getuid() == 0:
         os.makedirs("/run/sshd", exist_ok=True)
     for name in ("host", "key"):
@@ -47,7 +47,7 @@ def start(folder: Path) -> Iterator[dict[str, Any]]:
     (folder / "known_hosts").write_text(f"[127.0.0.1]:{port} {(folder / 'host.pub').read_text()}")
     server = subprocess.Popen([SERVER, "-D", "-e", "-f", folder / "server.conf"], stderr=subprocess.DEVNULL)
     try:
-        until(lambda: answers(port), what="the start of the SSH server")
+        until(lambda: answers(port), what="the SSH server to start")
         yield {"port": port, "client_keys": [str(folder / "key")], "known_hosts": str(folder / "known_hosts")}
     finally:
         server.terminate()

@@ -105,7 +105,7 @@ async def serves(address: str, op: str) -> bool:
 
 async def unserved(address: str, ops) -> set[str]:
     """Return the operations in ops that the peer does not support."""
-    assert not await serves(address, "no-such-operation"), "the answer to an unknown operation has changed: see serves()"
+    assert not await serves(address, "no-such-operation"), "the response to an unknown operation has changed; update serves()"
     first = sorted(set(ops) - ENDING)
     missing = {op for op, served in zip(first, await asyncio.gather(*(serves(address, op) for op in first))) if not served}
     for op in sorted(set(ops) & ENDING):
@@ -142,7 +142,7 @@ async def unserved_on_streams(address: str, ops) -> set[str]:
         for who in ("client", "worker")
     }
     missing = ignored["client"] & ignored["worker"]
-    assert "no-such-operation" in missing, "the log of the scheduler does not name unknown messages any more"
+    assert "no-such-operation" in missing, "the scheduler no longer logs unknown messages"
     return missing - {"no-such-operation"}
 
 
@@ -213,7 +213,7 @@ def check(binary: str, ops: dict, update: bool) -> int:
     lines = [f"{who}: {op}: not served" for who, names in missing.items() for op in sorted(names) if op not in reasons.get(who, {})]
     for who, names in reasons.items():
         for op in sorted(set(names) & set(ops[who]) - missing[who]):
-            print(f"{who}: {op} is served by now; remove it from unserved.json")
+            print(f"{who}: {op} is now served; remove it from unserved.json")
     path = HERE / "known.json"
     known = json.loads(path.read_text()) if path.exists() else {}
     if update:
@@ -222,10 +222,10 @@ def check(binary: str, ops: dict, update: bool) -> int:
         lines += [f"{line}: new" for line in differences(known, ops)]
     print(*lines, sep="\n", end="\n" if lines else "")
     total, absent = sum(map(len, ops.values())), sum(map(len, missing.values()))
-    print(f"distributed {distributed.__version__}: {total} operations, {absent} of them not served, {len(lines)} to look at")
+    print(f"distributed {distributed.__version__}: {total} operations, {absent} not served, {len(lines)} to review")
     if lines:
-        print("Serve what is missing, or give the reason in unserved.json.")
-        print("Read what is new in distributed, then run wire_check.py --update.")
+        print("Implement the missing operations, or list them with a reason in unserved.json.")
+        print("Review the changes in distributed, then run wire_check.py --update.")
     return 1 if lines else 0
 
 
