@@ -59,7 +59,7 @@ def test_workers_can_be_of_a_class_of_gdask(start: Any, worker_class: str, gdask
         pytest.skip("make plugins builds the plugin mycustom")
     with start(n_workers=1, threads_per_worker=3, worker_class=worker_class, dashboard_address=":0") as c:
         until(lambda: len(info(c)) == 1, what="a worker")
-        # the class inside the subprocess
+        # The subprocess class reports the class that runs inside the subprocess.
         assert info(c)["0"]["gdask_class"] == ("threadpool" if worker_class == "subprocess" else worker_class)
         assert info(c)["0"]["nthreads"] == 3 and c.plan == {"0"}
         c.scale(2)
