@@ -38,7 +38,7 @@ func TestHistoryErrorsAndCheckOfARunningCluster(t *testing.T) {
 		t.Fatal("the task has not failed")
 	}
 	ask(exitOK, "errors --last 1h", "empty: 2 failures (1 retried)", "file 7 is empty", "ATTEMPT", ".test (process ")
-	ask(exitOK, "top", "1 worker, 1 thread", "empty tasks failed 2 times", "KIND", "WORKER")
+	ask(exitOK, "top", "1 worker, 1 thread", "empty tasks failed 2 times", "PREFIX", "WORKER")
 	report := t.TempDir() + "/report.html"
 	ask(exitOK, "report --last 1h -o "+report)
 	if page, err := os.ReadFile(report); err != nil || !strings.Contains(string(page), "empty: 2 failures") {

@@ -27,7 +27,7 @@ func TestWorkersRetireBeforeTheyEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := c.Settled(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "worker 2 stays: it holds x") {
+	if err == nil || !strings.Contains(err.Error(), "worker 2 cannot be retired: it holds x") {
 		t.Errorf("settled: %v", err)
 	}
 	if !slices.Equal(asked, []string{"1", "2", "3"}) {

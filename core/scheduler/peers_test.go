@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -19,9 +20,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// shortTimeouts sets timeouts for worker and nanny requests that are short, but
-// sufficient for responsive peers.
+// shortTimeouts sets short timeouts for worker and nanny requests. Use it in a synctest
+// bubble, where a responsive peer cannot miss them.
 func shortTimeouts(set *Options) {
+	inMemory(set)
 	set.RequestTimeout, set.ConnectTimeout = time.Second, time.Second
 }
 
@@ -29,7 +31,7 @@ func shortTimeouts(set *Options) {
 // connection is signaled on taken.
 func listenFrozen(t *testing.T, s *Scheduler) (address string, taken <-chan struct{}) {
 	t.Helper()
-	l, err := s.options.Transports.Listen(t.Context(), "tcp://127.0.0.1:0")
+	l, err := s.options.Transports.Listen(t.Context(), peerAddress(s))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,12 +89,14 @@ func TestABroadcastEndsWhenAFrozenWorkerIsRemoved(t *testing.T) {
 
 // A hung nanny must not block a restart forever.
 func TestARestartDoesNotWaitForAFrozenNanny(t *testing.T) {
-	s := start(t, shortTimeouts)
-	address, _ := listenFrozen(t, s)
-	register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: wire.StringOpaque(address)})
-	if _, err := request(t, s, "restart"); err == nil || !strings.Contains(err.Error(), address) {
-		t.Errorf("error %v does not name the nanny at %s", err, address)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, shortTimeouts)
+		address, _ := listenFrozen(t, s)
+		register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: wire.StringOpaque(address)})
+		if _, err := request(t, s, "restart"); err == nil || !strings.Contains(err.Error(), address) {
+			t.Errorf("error %v does not name the nanny at %s", err, address)
+		}
+	})
 }
 
 func TestBroadcastToNamedWorkersAndHosts(t *testing.T) {
@@ -126,14 +130,16 @@ func TestBroadcastToNamedWorkersAndHosts(t *testing.T) {
 }
 
 func TestWorkersLogsAreCollected(t *testing.T) {
-	s := start(t, shortTimeouts)
-	address, _ := listenFrozen(t, s)
-	newWorker(t, s, address, 1)
-	d, _ := serveData(t, s, nil)
-	out, _ := mustRequest(t, s, "worker_logs", "n", 3).(map[string]any)
-	if lines, _ := out[d.l.ContactAddress()].([]any); len(out) != 1 || len(lines) != 1 {
-		t.Errorf("logs %v; those of the workers that answer", out)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, shortTimeouts)
+		address, _ := listenFrozen(t, s)
+		newWorker(t, s, address, 1)
+		d, _ := serveData(t, s, nil)
+		out, _ := mustRequest(t, s, "worker_logs", "n", 3).(map[string]any)
+		if lines, _ := out[d.l.ContactAddress()].([]any); len(out) != 1 || len(lines) != 1 {
+			t.Errorf("logs %v; those of the workers that answer", out)
+		}
+	})
 }
 
 // The scheduler keeps running after a malformed request.
@@ -256,7 +262,7 @@ func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
 	s.WorkerExited(state.WorkerExit{Address: "tcp://127.0.0.1:1001", Signal: "SIGSEGV", LastLog: []string{"core dumped"}})
 	_ = w.conn.Close()
 	m := next[*wire.TaskErred](c)
-	for _, want := range []string{"KilledWorker", "ended by signal SIGSEGV", "core dumped"} {
+	for _, want := range []string{"KilledWorker", "terminated by signal SIGSEGV", "core dumped"} {
 		if !strings.Contains(m.ExceptionText, want) {
 			t.Errorf("%q does not say %q", m.ExceptionText, want)
 		}

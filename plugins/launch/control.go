@@ -172,9 +172,14 @@ func (p *Process) withoutStack(text string) string {
 	}
 	p.spec.Logger.Debug("plugin panicked", "stack", "goroutine "+stack)
 	if _, after, ok := strings.Cut(stack, "\npanic("); ok {
-		for line := range strings.SplitSeq(after, "\n\t") { // each entry is a file followed by the next function
-			place, _, _ := strings.Cut(line, " ")
-			if strings.Contains(place, ".go:") && !strings.Contains(place, "/runtime/") {
+		// Each frame is two lines: function, then location. Runtime frames are identified
+		// by function name, because file paths depend on GOROOT and -trimpath.
+		lines := strings.Split(after, "\n")
+		for i := 2; i+1 < len(lines); i += 2 {
+			function := lines[i]
+			if !strings.HasPrefix(function, "runtime.") && !strings.HasPrefix(function, "internal/runtime/") &&
+				!strings.HasPrefix(function, "panic(") {
+				place, _, _ := strings.Cut(strings.TrimSpace(lines[i+1]), " +0x")
 				return fmt.Sprintf("%s (%s)", message, place)
 			}
 		}

@@ -73,7 +73,7 @@ func TestListenArgs(t *testing.T) {
 		{why: "IPv6 host", args: ListenArgs{Host: "[::1]", Port: "1"}, want: "tcp://[::1]:1"},
 		{why: "port twice, same", args: ListenArgs{Host: "h:1", Port: "1"}, want: "tcp://h:1"},
 		{why: "port 0 in the host keeps it", args: ListenArgs{Host: "h:0", Port: "1"}, want: "tcp://h:0"},
-		{why: "port twice", args: ListenArgs{Host: "h:1", Port: "2"}, complaint: "twice"},
+		{why: "port twice", args: ListenArgs{Host: "h:1", Port: "2"}, complaint: "conflicts with port 2"},
 		{why: "range", args: ListenArgs{Host: "h", Port: "8000:8200"}, want: "tcp://h:8000:8200"},
 		{why: "backward range", args: ListenArgs{Host: "h", Port: "9:8"}, complaint: "range"},
 		{why: "encryption without protocol", args: ListenArgs{Host: "h", Port: "1", Encryption: true}, want: "tls://h:1"},

@@ -50,7 +50,7 @@ func ExampleFunction_Call() {
 	fmt.Println(square.Call(ctx, "3")) //lint:ignore gdask the mistake is the example
 	// Output:
 	// 9 <nil>
-	// 0 task: argument 1 of "example.square", func(int) int: has type string, expected int
+	// 0 task: argument 1 of "example.square", func(int) int: value has type string, expected int
 }
 
 // Pending futures can be passed as arguments, even inside slices.

@@ -441,7 +441,7 @@ func TestLargeGraphsCauseAWarning(t *testing.T) {
 	if _, err := f.Result(ctx); err != nil || count() != 1 {
 		t.Errorf("%v, %d warnings", err, count())
 	}
-	for _, want := range []string{"1.14 MiB", "argument 2 of weigh (a bytes)", f.Key(), "scatter"} {
+	for _, want := range []string{"1.14 MiB", "argument 2 of weigh (bytes)", f.Key(), "scatter"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("%q does not say %q", text.String(), want)
 		}

@@ -102,7 +102,7 @@ func convertNumbers(from reflect.Value, t reflect.Type) (reflect.Value, error) {
 	for i := range from.Len() {
 		n := from.Index(i).Convert(t.Elem())
 		if !sameNumber(from.Index(i), n) {
-			return out, fmt.Errorf("task: value contains %v, which does not fit in %s", from.Index(i), t.Elem())
+			return out, fmt.Errorf("value contains %v, which does not fit in %s", from.Index(i), t.Elem())
 		}
 		out.Index(i).Set(n)
 	}

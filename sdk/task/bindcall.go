@@ -23,7 +23,7 @@ func (f *Function) Bind(c *Call, fetch Fetch) ([]any, error) {
 	for i := range c.Args {
 		v, err := bindArg(&c.Args[i], f.Accepts(i), source{fetch, false})
 		if err != nil {
-			return nil, fmt.Errorf("task: argument %d of %q, %s: %w", i+1, f.name, f.Signature(), err)
+			return nil, fmt.Errorf("task: argument %d of %q, %s: %w", i+1, f.name, f.Signature(), nestedError{err})
 		}
 		args[i] = v
 	}
@@ -41,7 +41,7 @@ func (c *Call) Values(fetch Fetch) ([]any, error) {
 	for i := range c.Args {
 		v, err := bindArg(&c.Args[i], anyType, source{fetch, true})
 		if err != nil {
-			return nil, fmt.Errorf("task: argument %d of %q: %w", i+1, c.Name, err)
+			return nil, fmt.Errorf("task: argument %d of %q: %w", i+1, c.Name, nestedError{err})
 		}
 		args[i] = v
 	}
@@ -94,7 +94,7 @@ func bindNest(n *Nest, t reflect.Type, from source) (any, error) {
 	case n.Kind == NestStruct && t == anyType:
 		return bindFields(n, from)
 	}
-	return nil, fmt.Errorf("is a container of %d items, expected %s", len(n.Items), t)
+	return nil, fmt.Errorf("value is a container of %d items, expected %s", len(n.Items), t)
 }
 
 func bindElems(items []Arg, into reflect.Value, from source) error {
@@ -105,7 +105,7 @@ func bindElems(items []Arg, into reflect.Value, from source) error {
 	for i := range items {
 		v, err := bindArg(&items[i], elem, from)
 		if err != nil {
-			return fmt.Errorf("element %d: %w", i, err)
+			return fmt.Errorf("element %d: %w", i, nestedError{err})
 		}
 		if v != nil {
 			into.Index(i).Set(reflect.ValueOf(v))
@@ -120,7 +120,7 @@ func bindInts(items []Arg, into []int, elem reflect.Type, from source) error {
 	for i := range items {
 		v, err := bindArg(&items[i], elem, from)
 		if err != nil {
-			return fmt.Errorf("element %d: %w", i, err)
+			return fmt.Errorf("element %d: %w", i, nestedError{err})
 		}
 		into[i], _ = v.(int)
 	}
@@ -136,7 +136,7 @@ func bindMap(n *Nest, t reflect.Type, from source) (any, error) {
 		}
 		v, err := bindArg(&n.Items[i+1], t.Elem(), from)
 		if err != nil {
-			return nil, fmt.Errorf("value of %v: %w", k, err)
+			return nil, fmt.Errorf("value of %v: %w", k, nestedError{err})
 		}
 		kv := reflect.ValueOf(k)
 		if k == nil || !kv.Comparable() {

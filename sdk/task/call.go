@@ -88,8 +88,8 @@ func appendKeys(keys []wire.Key, args []Arg) []wire.Key {
 }
 
 // LargestArgument describes the largest argument of a decoded call. It returns the
-// zero-based index (-1 if there are no arguments), the kind if known, such as " (a
-// []float64)", and the size in bytes.
+// zero-based index (-1 if there are no arguments), the kind if known, such as
+// " ([]float64)", and the size in bytes.
 func (c *Call) LargestArgument() (index int, kind string, bytes int64) {
 	index = -1
 	for i := range c.Args {
@@ -99,7 +99,7 @@ func (c *Call) LargestArgument() (index int, kind string, bytes int64) {
 		}
 	}
 	if kind != "" {
-		kind = " (a " + kind + ")"
+		kind = " (" + kind + ")"
 	}
 	return index, kind, bytes
 }

@@ -82,7 +82,7 @@ func asType(v any, t reflect.Type) (any, error) {
 	}
 	out, err := convert(reflect.ValueOf(v), t)
 	if err != nil {
-		return nil, fmt.Errorf("task: value %w", err)
+		return nil, withSubject(err)
 	}
 	return out, nil
 }
@@ -166,10 +166,10 @@ func checkDepth(b []byte, inFrame func(b []byte, frame int)) error {
 			b, err = msgp.Skip(b)
 		}
 		if err != nil {
-			return fmt.Errorf("task: value: %w", err)
+			return fmt.Errorf("invalid value: %w", err)
 		}
 		if len(open) > maxDepth {
-			return fmt.Errorf("task: value is nested deeper than %d levels", maxDepth)
+			return fmt.Errorf("value is nested deeper than %d levels", maxDepth)
 		}
 	}
 	return nil
@@ -289,17 +289,17 @@ func decodeFrames(frames [][]byte, i int, t reflect.Type) (any, error) {
 // fieldInFrame returns the header and data of the field whose header is frames[i].
 func fieldInFrame(frames [][]byte, i int) (h header, data []byte, err error) {
 	if i >= len(frames) {
-		return h, nil, fmt.Errorf("task: value refers to frame %d of %d", i, len(frames))
+		return h, nil, fmt.Errorf("value refers to frame %d of %d", i, len(frames))
 	}
 	if h, err = readHeader(frames[i]); err != nil {
 		return h, nil, err
 	}
 	if h.serializer != serializer {
-		return h, nil, fmt.Errorf("task: value is a Python object (serializer %q) that Go cannot read; return plain numbers, "+
+		return h, nil, fmt.Errorf("value is a Python object (serializer %q) that Go cannot read; return plain numbers, "+
 			"strings, bytes, lists or dicts from the Python task", h.serializer)
 	}
 	if h.frames != 1 || i+1 >= len(frames) {
-		return h, nil, fmt.Errorf("task: value in frame %d declares %d sub-frames and %d are present, expected 1", i, h.frames, len(frames)-i-1)
+		return h, nil, fmt.Errorf("value in frame %d declares %d sub-frames and %d are present, expected 1", i, h.frames, len(frames)-i-1)
 	}
 	return h, frames[i+1], nil
 }

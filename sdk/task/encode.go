@@ -62,7 +62,7 @@ func (c *Call) Encode() (wire.Opaque, error) {
 			t = c.fn.param(i).typ
 		}
 		if err := e.arg(&c.Args[i], t); err != nil {
-			return wire.Opaque{}, fmt.Errorf("task: argument %d of %q: %w", i+1, c.Name, err)
+			return wire.Opaque{}, fmt.Errorf("task: argument %d of %q: %w", i+1, c.Name, nestedError{err})
 		}
 	}
 	return wire.Opaque{Raw: e.b, Frames: e.frames}, nil

@@ -14,6 +14,13 @@ import (
 // the scheduler, which may run it on another worker.
 var ErrReschedule = errors.New("task: reschedule")
 
+// nestedError omits the package prefix from an error that is wrapped by another error of
+// this package.
+type nestedError struct{ err error }
+
+func (e nestedError) Error() string { return strings.TrimPrefix(e.err.Error(), "task: ") }
+func (e nestedError) Unwrap() error { return e.err }
+
 // PanicError is the error for a task whose function panicked.
 type PanicError struct {
 	// Value is the value passed to panic, formatted as a string.

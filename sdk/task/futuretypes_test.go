@@ -144,7 +144,7 @@ func TestFuturesInsideOfArgumentsAreChecked(t *testing.T) {
 		args []any
 		want string // "" if the call is valid
 	}{
-		{func(...int) {}, []any{1, text}, "argument 2 of \"f\", func(...int): is a future of string"},
+		{func(...int) {}, []any{1, text}, "argument 2 of \"f\", func(...int): value is a future of string"},
 		{func(...int) {}, []any{refTo[[]int]("l")}, "is a future of []int, expected int"},
 		{func([]int) {}, []any{refTo[place]("p")}, "is a future of task.place, expected []int"},
 		{func([]int) {}, []any{refTo[[]any]("l")}, ""},

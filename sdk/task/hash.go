@@ -46,7 +46,7 @@ func (c *Call) AppendHash(dst []byte, program string) ([]byte, error) {
 			continue
 		}
 		if err := h.arg(&c.Args[i]); err != nil {
-			return dst, fmt.Errorf("task: argument %d of %q: %w", i+1, c.Name, err)
+			return dst, fmt.Errorf("task: argument %d of %q: %w", i+1, c.Name, nestedError{err})
 		}
 	}
 	sum := h.sum()

@@ -90,8 +90,8 @@ func TestLargestArgument(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, args := range map[string][]any{
-		"1  (a bytes)":     {1, make([]byte, FrameSize), []any{}},
-		"2  (a container)": {1, []byte{1}, []any{named("k"), strings.Repeat("x", 1000)}},
+		"1  (bytes)":     {1, make([]byte, FrameSize), []any{}},
+		"2  (container)": {1, []byte{1}, []any{named("k"), strings.Repeat("x", 1000)}},
 	} {
 		c, err := f.NewCall(args...)
 		if err != nil {

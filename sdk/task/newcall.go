@@ -77,7 +77,7 @@ func (f *Function) newCall(args []any) (*Call, error) {
 		}
 		a, err := buildArg(v, p.typ)
 		if err != nil {
-			return nil, fmt.Errorf("task: argument %d of %q, %s: %w", i+1, f.name, f.Signature(), err)
+			return nil, fmt.Errorf("task: argument %d of %q, %s: %w", i+1, f.name, f.Signature(), withSubject(err))
 		}
 		c.Args[i] = a
 	}

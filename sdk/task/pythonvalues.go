@@ -36,7 +36,7 @@ func fromPython(frames [][]byte, i int) (o wire.Opaque, ok bool, err error) {
 		err = e.fromPython(h, parts, maxDepth)
 	}
 	if err != nil {
-		return o, true, fmt.Errorf("task: value is a Python object that Go cannot read: %w; %s", err, adviceFor(err))
+		return o, true, fmt.Errorf("value is a Python object that Go cannot read: %w; %s", err, adviceFor(err))
 	}
 	return wire.Opaque{Raw: e.b, Frames: e.frames}, true, nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/sdk/task/conversion"
@@ -140,6 +141,15 @@ func convert(v reflect.Value, t reflect.Type) (any, error) {
 		return convertSlice(v, t)
 	}
 	return nil, fmt.Errorf("has type %s, expected %s", v.Type(), t)
+}
+
+// withSubject completes an error from convert or buildArg. Those errors omit the subject,
+// as in "is nil", unless they refer to an element, key or field.
+func withSubject(err error) error {
+	if text := err.Error(); strings.HasPrefix(text, "is ") || strings.HasPrefix(text, "has ") {
+		return fmt.Errorf("value %w", err)
+	}
+	return err
 }
 
 func convertSlice(v reflect.Value, t reflect.Type) (any, error) {

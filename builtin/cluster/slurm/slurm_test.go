@@ -200,8 +200,8 @@ func TestEndsOfJobsAreUnderstoodInAllReleases(t *testing.T) {
 
 func TestClosedPartitionsAndTooShortOnesAreFound(t *testing.T) {
 	for _, c := range []struct{ state, limit, want string }{
-		{"up", "infinite", ""}, {"up", "2-00:00:00", ""}, {"up", "1:30:00", "allows 1h30m0s"},
-		{"up", "30:00", "allows 30m0s"}, {"drain", "infinite", "unavailable (drain)"},
+		{"up", "infinite", ""}, {"up", "2-00:00:00", ""}, {"up", "1:30:00", "allows at most 1h30m0s"},
+		{"up", "30:00", "allows at most 30m0s"}, {"drain", "infinite", "unavailable (drain)"},
 	} {
 		err := checkPartition("main", c.state, c.limit, 2*time.Hour)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

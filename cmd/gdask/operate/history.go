@@ -24,8 +24,8 @@ func (p *Program) historyCommand() *cobra.Command {
 	var q Query
 	var last time.Duration
 	cmd := q.command(p, &cobra.Command{
-		Use: "history [ADDRESS] [KIND]...", Short: "Show a cluster's task and event history",
-		Long: "Show task runs since the scheduler started, by task prefix (KIND), by worker and by minute. Also\n" +
+		Use: "history [ADDRESS] [PREFIX]...", Short: "Show a cluster's task and event history",
+		Long: "Show task runs since the scheduler started, by task prefix, by worker and by minute. Also\n" +
 			"list the workers that joined, left or died, and who scaled, retired, restarted or cancelled what.\n" +
 			"If function names are given, only their runs are counted.",
 		Example: "  gdask history\n  gdask history --last 10m train",
@@ -91,7 +91,7 @@ func historyText(h *status.History) string {
 		}
 		minutes = append(minutes, sum)
 	}
-	return text + runTable("KIND", kinds) + "\n" + runTable("WORKER", workers) + "\n" + runTable("MINUTE", minutes) +
+	return text + runTable("PREFIX", kinds) + "\n" + runTable("WORKER", workers) + "\n" + runTable("MINUTE", minutes) +
 		earlier(len(h.Minutes), "minute") + eventText(h.Events)
 }
 

@@ -132,7 +132,7 @@ func shareLines(tables [][][]string, lines int) {
 }
 
 func kindRows(kinds []status.Prefix) [][]string {
-	rows := [][]string{{"KIND", "SHARE", "DONE", "RUNNING", "FAILED", "MEAN", "LONGEST", "IN MEMORY", "LEFT"}}
+	rows := [][]string{{"PREFIX", "SHARE", "DONE", "RUNNING", "FAILED", "MEAN", "LONGEST", "IN MEMORY", "LEFT"}}
 	for _, k := range slices.SortedStableFunc(slices.Values(kinds), func(a, b status.Prefix) int { return cmp.Compare(b.Share, a.Share) }) {
 		left := "-"
 		if k.SecondsLeft != nil {
@@ -148,7 +148,7 @@ func kindRows(kinds []status.Prefix) [][]string {
 }
 
 func workerRows(workers []status.Worker) [][]string {
-	rows := [][]string{{"WORKER", "STATE", "PER TASK", "CPU", "TASKS", "MANAGED", "UNMANAGED", "ON DISK"}}
+	rows := [][]string{{"WORKER", "STATE", "PER TASK", "CPU", "TASKS", "MANAGED", "UNMANAGED", "SPILLED"}}
 	// Ignore small differences, which would reorder the rows every second.
 	slowness := func(w status.Worker) int { return max(int(4*w.Slowdown), 4) }
 	for _, w := range slices.SortedStableFunc(slices.Values(workers), func(a, b status.Worker) int { return cmp.Compare(slowness(b), slowness(a)) }) {

@@ -14,7 +14,7 @@ func largeCluster() *status.Cluster {
 		status.NewReason("slow-worker", status.Problem,
 			"worker %v takes 5.0 times as long as the others for the same tasks, and this sentence needs two lines", "node-77"),
 		status.NewReason("failures", status.Slow, "tasks have failed with: \x1b[2Jevil"),
-		status.NewReason("most-time", status.Note, "tasks of train take the most time"),
+		status.NewReason("most-time", status.Note, "train tasks take the most time"),
 	}}
 	for i := range 200 {
 		s.Workers = append(s.Workers, status.Worker{Name: fmt.Sprint("node-", i), Status: "running", Slowdown: 1})
@@ -34,7 +34,7 @@ func TestTopFitsTheScreenWithTheWorstFirst(t *testing.T) {
 		}
 	}
 	words := strings.Join(strings.Fields(text), " ")
-	for _, want := range []string{"200 workers", "needs two lines", "LEFT train 90% 3 of 7", "1m30s load", "ON DISK node-77 running 5.0x", "TIME EVENT"} {
+	for _, want := range []string{"200 workers", "needs two lines", "LEFT train 90% 3 of 7", "1m30s load", "SPILLED node-77 running 5.0x", "TIME EVENT"} {
 		if !strings.Contains(words, want) || len(lines) != 24 {
 			t.Fatalf("no %q in %d lines:\n%s", want, len(lines), text)
 		}

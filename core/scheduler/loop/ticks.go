@@ -53,7 +53,7 @@ func (l *Loop) checkWorkers(gap time.Duration) {
 		silent := l.now.Sub(time.Unix(0, w.LastSeen.Load()))
 		w.awaitReader(silent)
 		if ttl > 0 && silent > ttl {
-			w.givenUp = fmt.Sprintf("no messages received for %v, exceeding worker-ttl (%v)", silent.Round(time.Second), ttl)
+			w.givenUp = fmt.Sprintf("no messages were received for %v, exceeding worker-ttl (%v)", silent.Round(time.Second), ttl)
 			l.RemoveWorker(w, w.givenUp)
 			l.Requests.ReplaceWorker(w)
 		}

@@ -330,7 +330,7 @@ func TestProgramForAnotherPlatform(t *testing.T) {
 	platform := runtime.GOOS + "/" + runtime.GOARCH
 	platforms = []string{"plan9/arm"}
 	_, err := c.open("worker", id)
-	for _, part := range []string{"worker tcp://worker is " + platform, "was built for plan9/arm;", "ClientOptions.Executables"} {
+	for _, part := range []string{"worker tcp://worker runs on " + platform, "was built for plan9/arm;", "ClientOptions.Executables"} {
 		if !strings.Contains(fmt.Sprint(err), part) {
 			t.Errorf("the error lacks %q: %v", part, err)
 		}

@@ -77,7 +77,7 @@ func TestStatesThatCannotBeTrustedAreNotUsed(t *testing.T) {
 		want  string
 		spoil func() error
 	}{
-		{"others may read or change it", func() error { return os.Chmod(path, 0o640) }},
+		{"accessible by other users", func() error { return os.Chmod(path, 0o640) }},
 		{"corrupt or truncated", change(func(b []byte) []byte { return b[:len(b)-3] })},
 		{"corrupt or truncated", change(func(b []byte) []byte { b[len(b)/2]++; return b })},
 		{"corrupt or truncated", change(func([]byte) []byte { return nil })},

@@ -36,7 +36,7 @@ func TestTheSuiteEndsWhenAllOtherCasesWouldFailForTheSameReason(t *testing.T) {
 		p          Program
 		last, says string
 	}{
-		"a file that is not executed":    {Program{Path: empty}, "static/describe", "the file is empty"},
+		"a file that is not executed":    {Program{Path: empty}, "static/describe", "file is empty"},
 		"a program that is not a plugin": {Program{Path: web, Timeout: time.Minute}, "handshake/line", "listening on port 80"},
 		"a class that needs something":   {demanding, "config/validate-is-pure", "gdask --config FILE plugin test NAME"},
 	} {

@@ -30,7 +30,7 @@ func TestForeignPagesAreRefused(t *testing.T) {
 		{why: "configured name", host: "cluster.example:443"},
 		{why: "configured link", host: "proxy.example:8443"},
 		{why: "HTTP/1.0", host: ""},
-		{why: "name that somebody lets point to this machine", host: "evil.example:8787", refusal: "the.key"},
+		{why: "DNS rebinding to this machine", host: "evil.example:8787", refusal: "the.key"},
 		{why: "name that begins like an own one", host: "localhost.evil.example", refusal: `"localhost.evil.example"`},
 
 		{why: "HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: same-origin; X-Forwarded-Proto: https"},

@@ -6,11 +6,14 @@ import (
 	"strings"
 )
 
-// notes are lines that Go prints when it has not downloaded a module before, and that gdask prints while other programs use its port.
-var notes = regexp.MustCompile(`(?m)^(?:go: (?:downloading|finding|found|creating) .*|go: to add .*\n\t.*|.*dashboard address is taken.*)\n`)
+// notes matches incidental output: the go command's messages about downloading modules,
+// and gdask's warning that the dashboard port is in use.
+var notes = regexp.MustCompile(`(?m)^(?:go: (?:downloading|finding|found|creating) .*|go: to add .*\n\t.*|.*dashboard address already in use.*)\n`)
 
-// Printed compares what a page says is printed with what was. A line "..." stands for any lines, and "..." in a line for any text.
-// Since a dashboard takes another port while 8787 is taken, that stands for any port.
+// Printed compares a command's output with the output shown on a page. In wanted, a line
+// consisting of "..." matches any number of lines, and "..." within a line matches any
+// text. Port 8787 matches any port, because the dashboard picks another one if 8787 is in
+// use.
 func Printed(wanted, printed string) error {
 	if match(wanted, printed, `\s*$`) {
 		return nil
@@ -18,7 +21,7 @@ func Printed(wanted, printed string) error {
 	return difference(wanted, printed, "nothing more")
 }
 
-// Begins is like Printed for a command that still runs and may print more.
+// Begins is like [Printed] but allows trailing output, for commands that are still running.
 func Begins(wanted, printed string) error {
 	if match(wanted, printed, `(?:\n|$)`) {
 		return nil
@@ -26,7 +29,8 @@ func Begins(wanted, printed string) error {
 	return difference(wanted, printed, "")
 }
 
-// difference names the first line of wanted that was not printed where it should stand.
+// difference returns an error that identifies the first line of wanted that the output
+// does not match.
 func difference(wanted, printed, end string) error {
 	lines := strings.SplitAfter(strings.TrimSpace(wanted), "\n")
 	for n := range lines {
@@ -38,7 +42,8 @@ func difference(wanted, printed, end string) error {
 	return fmt.Errorf("not printed: %s\n--- the page says:\n%s", end, wanted)
 }
 
-// match reports whether the wanted lines stand at the beginning of what was printed, before an end.
+// match reports whether printed starts with the lines in wanted, followed by a match for
+// the regular expression end.
 func match(wanted, printed, end string) bool {
 	if !strings.Contains(wanted, "go: ") {
 		printed = notes.ReplaceAllString(printed, "")

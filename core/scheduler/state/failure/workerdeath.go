@@ -85,7 +85,7 @@ func (d *Death) ending() string {
 		s += ", out of memory"
 	}
 	if d.Cause != "" {
-		s += ", because " + d.Cause
+		s += ": " + d.Cause
 	}
 	return s
 }

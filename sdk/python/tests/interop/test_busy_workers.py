@@ -80,7 +80,7 @@ def test_worker_ttl_replaces_a_silent_worker():
         pid = client.submit(os.getpid, pure=False).result(timeout=LIMIT)
         with pytest.raises(KilledWorker) as error:
             client.submit(hold, 1000, pure=False).result(timeout=LIMIT)
-        assert any("no messages received for" in note and "worker-ttl" in note for note in error.value.__notes__)
+        assert any("no messages were received for" in note and "worker-ttl" in note for note in error.value.__notes__)
         assert client.submit(os.getpid, pure=False).result(timeout=LIMIT) != pid
         with pytest.raises(ProcessLookupError):
             os.kill(pid, 0)

@@ -374,7 +374,7 @@ func TestAProgramThatTakesTooMuchMemoryIsEnded(t *testing.T) {
 	})
 	ss.Send(computeOther(t, "hog", "fill", "x", 600<<20))
 	m := fakescheduler.Receive[*wire.Reschedule](ss)
-	if d := m.Death; m.Key.String() != "hog" || d == nil || !d.OutOfMemory || !strings.Contains(d.Cause, "(limit 285.00 MiB)") {
+	if d := m.Death; m.Key.String() != "hog" || d == nil || !d.OutOfMemory || !strings.Contains(d.Cause, "(memory limit 285.00 MiB)") {
 		t.Errorf("%s is sent back with %+v", m.Key, m.Death)
 	}
 	if w.Status() == "closing" {

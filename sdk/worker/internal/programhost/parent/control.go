@@ -72,7 +72,7 @@ func (c *control) send(m *programhost.ToHost) {
 	c.mu.Unlock()
 	c.wakeWriter()
 	if unread > maxUnread && c.programHost.pid() != 0 {
-		c.programHost.kill(process.ReasonFrozen, fmt.Errorf("stopped reading from the worker (%d messages queued)", unread))
+		c.programHost.kill(process.ReasonFrozen, fmt.Errorf("process stopped reading from the worker (%d messages queued)", unread))
 	}
 }
 

@@ -1,6 +1,7 @@
 package parent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -187,7 +188,7 @@ const printTimeout = 2 * time.Second
 // awaitOutput waits until the program host's output so far has been passed to Print.
 func (h *programHost) awaitOutput() {
 	if h.programs.settings.Print != nil {
-		h.process.AwaitOutput(printTimeout)
+		h.process.AwaitOutput(cmp.Or(h.programs.settings.printTimeout, printTimeout))
 	}
 }
 
@@ -291,7 +292,7 @@ func (h *programHost) end(ctx context.Context, reason string) {
 // killWhenFrozen kills the process if the OS keeps it stopped for too long.
 func (h *programHost) killWhenFrozen() {
 	if err := supervise.WaitFrozen(h.ctx, h, h.programs.settings.FrozenAfter); err != nil {
-		h.kill(process.ReasonFrozen, fmt.Errorf("killed because it was frozen: %w", err))
+		h.kill(process.ReasonFrozen, fmt.Errorf("process was frozen: %w", err))
 	}
 }
 
