@@ -105,7 +105,7 @@ type loopSampler struct {
 	running  bool
 	until    time.Time
 	began    time.Time
-	first    chan struct{} // closed once firstTime has elapsed
+	first    chan struct{} // closed after the last sample within firstTime
 	endFirst func()        // closes first
 	samples  *profile.Samples
 	records  []runtime.StackRecord
@@ -163,7 +163,11 @@ func (s *loopSampler) run(ctx context.Context) {
 		if !s.sample(before) {
 			return
 		}
-		timer.Reset(max(sampleInterval, maxShare*time.Since(before)))
+		pause := max(sampleInterval, maxShare*time.Since(before))
+		if time.Since(s.began)+pause >= firstTime { // after a slow sample, the next one can be minutes away
+			s.endFirst()
+		}
+		timer.Reset(pause)
 	}
 }
 
@@ -171,17 +175,14 @@ func (s *loopSampler) run(ctx context.Context) {
 func (s *loopSampler) sample(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.Sub(s.began) >= firstTime {
-		s.endFirst()
-	}
 	if now.After(s.until) {
 		s.running = false
 		return false
 	}
 	n, complete := runtime.GoroutineProfile(s.records)
-	if !complete { // grow the buffer for next time
+	for !complete {
 		s.records = make([]runtime.StackRecord, n+n/4+16)
-		return true
+		n, complete = runtime.GoroutineProfile(s.records)
 	}
 	for i := range s.records[:n] {
 		if stack := s.records[i].Stack(); s.runsFunction(stack) {
