@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -165,40 +166,42 @@ func TestWaitsEndAtTheirTimeout(t *testing.T) {
 
 // A client's locks are released when it disconnects or hangs.
 func TestLocksOfLostClientsAreReleased(t *testing.T) {
-	// Long pauses of the loop itself do not count toward the TTL.
-	s := start(t, func(s *Options) { s.ClientGrace, s.ClientTTL = time.Millisecond, 3*time.Second })
-	holder, waiter := newClient(t, s, "holder"), newClient(t, s, "waiter")
-	a := newRequester(t, s)
-	a.must("semaphore_register", "name", "l", "max_leases", 1, "client", "holder")
-	a.must("semaphore_acquire", "name", "l", "lease_id", "a", "client", "holder")
-	a.must("multi_lock_acquire", "locks", []string{"x", "y"}, "id", "m", "client", "holder")
-	alive, end := context.WithCancel(t.Context())
-	beats := make(chan struct{})
-	go func() { // stopped below
-		defer close(beats)
-		tick := time.NewTicker(20 * time.Millisecond)
-		defer tick.Stop()
-		for alive.Err() == nil {
-			waiter.send(&wire.HeartbeatClient{})
-			select {
-			case <-tick.C:
-			case <-alive.Done():
+	synctest.Test(t, func(t *testing.T) {
+		// Long pauses of the loop itself do not count toward the TTL.
+		s := start(t, func(s *Options) { inMemory(s); s.ClientGrace, s.ClientTTL = time.Millisecond, 3*time.Second })
+		holder, waiter := newClient(t, s, "holder"), newClient(t, s, "waiter")
+		a := newRequester(t, s)
+		a.must("semaphore_register", "name", "l", "max_leases", 1, "client", "holder")
+		a.must("semaphore_acquire", "name", "l", "lease_id", "a", "client", "holder")
+		a.must("multi_lock_acquire", "locks", []string{"x", "y"}, "id", "m", "client", "holder")
+		alive, end := context.WithCancel(t.Context())
+		beats := make(chan struct{})
+		go func() { // stopped below
+			defer close(beats)
+			tick := time.NewTicker(20 * time.Millisecond)
+			defer tick.Stop()
+			for alive.Err() == nil {
+				waiter.send(&wire.HeartbeatClient{})
+				select {
+				case <-tick.C:
+				case <-alive.Done():
+				}
 			}
+		}()
+		defer func() { end(); <-beats }()
+		next := a.start(t.Context(), "semaphore_acquire", "name", "l", "lease_id", "b", "client", "waiter")
+		multi := a.start(t.Context(), "multi_lock_acquire", "locks", []string{"y"}, "id", "n", "client", "waiter")
+		_ = holder // stops sending heartbeats
+		if v, w := a.wait(next), a.wait(multi); v != true || w != true {
+			t.Fatalf("the next in line got %v and %v", v, w)
 		}
-	}()
-	defer func() { end(); <-beats }()
-	next := a.start(t.Context(), "semaphore_acquire", "name", "l", "lease_id", "b", "client", "waiter")
-	multi := a.start(t.Context(), "multi_lock_acquire", "locks", []string{"y"}, "id", "n", "client", "waiter")
-	_ = holder // stops sending heartbeats
-	if v, w := a.wait(next), a.wait(multi); v != true || w != true {
-		t.Fatalf("the next in line got %v and %v", v, w)
-	}
-	if _, err := a.ask(t.Context(), "semaphore_release", "name", "l", "lease_id", "b", "client", "holder"); err == nil {
-		t.Error("a client whose session is over may go on")
-	}
-	if _, err := a.ask(t.Context(), "semaphore_release", "name", "l", "lease_id", "a", "client", "waiter"); err == nil {
-		t.Error("a second release is no error")
-	}
+		if _, err := a.ask(t.Context(), "semaphore_release", "name", "l", "lease_id", "b", "client", "holder"); err == nil {
+			t.Error("a client whose session is over may go on")
+		}
+		if _, err := a.ask(t.Context(), "semaphore_release", "name", "l", "lease_id", "a", "client", "waiter"); err == nil {
+			t.Error("a second release is no error")
+		}
+	})
 }
 
 // A client created inside a task is removed together with its worker, without a grace period.

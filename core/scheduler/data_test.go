@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -259,21 +260,23 @@ func TestWorkersAnswerWithTheSerializersOfTheClient(t *testing.T) {
 
 // If one worker is unreachable, the others delete the values they received.
 func TestAFailedScatterDeletesItsValues(t *testing.T) {
-	s := start(t, func(set *Options) { set.ConnectTimeout = time.Second })
-	d, w := serveData(t, s, nil)
-	newWorker(t, s, "tcp://127.0.0.1:1", 1) // nothing listens on this port
-	newClient(t, s, "c")
-	_, err := request(t, s, "scatter", "client", "c", "data", message.KeyMap{{wire.StrKey("x"), 1}, {wire.StrKey("y"), 2}})
-	if err == nil {
-		t.Fatal("the scatter is said to have worked")
-	}
-	freed := next[*wire.FreeKeys](w)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.data) != 1 || len(freed.Keys) != 1 {
-		t.Fatalf("the worker got %v and was told to drop %v", d.data, freed.Keys)
-	}
-	if _, ok := d.data[freed.Keys[0]]; !ok {
-		t.Errorf("told to drop %v, has %v", freed.Keys, d.data)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, shortTimeouts)
+		d, w := serveData(t, s, nil)
+		newWorker(t, s, "pipe://host/none", 1) // nothing listens at this address
+		newClient(t, s, "c")
+		_, err := request(t, s, "scatter", "client", "c", "data", message.KeyMap{{wire.StrKey("x"), 1}, {wire.StrKey("y"), 2}})
+		if err == nil {
+			t.Fatal("the scatter is said to have worked")
+		}
+		freed := next[*wire.FreeKeys](w)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if len(d.data) != 1 || len(freed.Keys) != 1 {
+			t.Fatalf("the worker got %v and was told to drop %v", d.data, freed.Keys)
+		}
+		if _, ok := d.data[freed.Keys[0]]; !ok {
+			t.Errorf("told to drop %v, has %v", freed.Keys, d.data)
+		}
+	})
 }

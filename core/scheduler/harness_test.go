@@ -32,13 +32,28 @@ const testTimeout = 30 * time.Second
 // testOptions returns the options for a scheduler on loopback TCP.
 func testOptions(t testing.TB) Options {
 	t.Helper()
-	transports, err := comm.NewSet(comm.TCP(), comm.Unix(), memory)
+	transports, err := comm.NewSet(comm.TCP(), comm.Unix(), memory, pipes)
 	if err != nil {
 		t.Fatal(err)
 	}
 	machine := state.DefaultConfig()
 	machine.Validate = true
 	return Options{State: &machine, Transports: transports, Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: "none"}
+}
+
+// inMemory makes the scheduler and its fake peers use the pipes transport, so that the
+// test can run in a synctest bubble.
+func inMemory(set *Options) {
+	set.Listen = []string{"pipe://"}
+	set.Security.AllowUnauthenticated = true // a pipe has no loopback address
+}
+
+// peerAddress returns the address on which a fake peer of s should listen.
+func peerAddress(s *Scheduler) string {
+	if strings.HasPrefix(s.Address(), "pipe://") {
+		return "pipe://"
+	}
+	return "tcp://127.0.0.1:0"
 }
 
 // launch starts a scheduler with testOptions. The caller must close it.
@@ -323,6 +338,18 @@ func eventually(t testing.TB, s *Scheduler, what string, ok func() bool) {
 // memory is an in-process transport that passes values by reference.
 var memory = &memoryTransport{listeners: map[string]*memoryListener{}}
 
+// pipes is an in-process transport that serializes values.
+var pipes = pipeTransport{memory}
+
+type pipeTransport struct{ *memoryTransport }
+
+func (pipeTransport) Scheme() string { return "pipe" }
+
+func (p pipeTransport) Dial(ctx context.Context, address string) (net.Conn, error) {
+	near, far := net.Pipe()
+	return p.connect(ctx, address, near, far)
+}
+
 type memoryTransport struct {
 	mu        sync.Mutex
 	next      int
@@ -341,17 +368,22 @@ func (m *memoryTransport) Listen(context.Context, string) (net.Listener, error) 
 }
 
 func (m *memoryTransport) Dial(ctx context.Context, address string) (net.Conn, error) {
-	m.mu.Lock()
-	l := m.listeners[address]
-	m.mu.Unlock()
-	if l == nil {
-		return nil, errors.New("nobody listens on " + address)
-	}
 	near, far := net.Pipe()
 	there, back := make(chan any, 1024), make(chan any, 1024)
 	a := &memoryConn{Conn: near, in: back, out: there, done: make(chan struct{})}
 	b := &memoryConn{Conn: far, in: there, out: back, done: make(chan struct{})}
 	a.peer, b.peer = b, a
+	return m.connect(ctx, address, a, b)
+}
+
+// connect passes b to the listener at address and returns a.
+func (m *memoryTransport) connect(ctx context.Context, address string, a, b net.Conn) (net.Conn, error) {
+	m.mu.Lock()
+	l := m.listeners[address]
+	m.mu.Unlock()
+	if l == nil {
+		return nil, errors.New("no listener at " + address)
+	}
 	select {
 	case l.conns <- b:
 		return a, nil

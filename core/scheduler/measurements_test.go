@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -30,32 +31,34 @@ func profileAnswer(t testing.TB, m wire.Msg) any {
 }
 
 func TestProfilesOfWorkersAreAddedUp(t *testing.T) {
-	s := start(t, shortTimeouts)
-	one, _ := serveData(t, s, nil)
-	two, _ := serveData(t, s, nil)
-	frozen, _ := listenFrozen(t, s)
-	newWorker(t, s, frozen, 1)
-	const all = "start=0 stop=0 key= server=false"
-	got := mustRequest(t, s, "profile")
-	if at(t, got, "count") != int64(2) || at(t, got, "children", all, "count") != int64(2) || at(t, got, "children", all, "description", "name") != all {
-		t.Errorf("all workers: %v", got)
-	}
-	got = mustRequest(t, s, "profile", "start", 5.5, "stop", 7, "key", "inc", "server", true, "workers", []string{one.l.ContactAddress()})
-	if at(t, got, "count") != int64(1) || at(t, got, "children", "start=5.5 stop=7 key=inc server=true") == nil {
-		t.Errorf("one worker: %v", got)
-	}
-	got = mustRequest(t, s, "profile", "merge_workers", false)
-	if len(got.(map[string]any)) != 2 || at(t, got, two.l.ContactAddress(), "count") != int64(1) {
-		t.Errorf("separate: %v", got)
-	}
-	got = mustRequest(t, start(t, nil), "profile")
-	if at(t, got, "count") != int64(0) || at(t, got, "identifier") != "root" {
-		t.Errorf("no workers: %v", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, shortTimeouts)
+		one, _ := serveData(t, s, nil)
+		two, _ := serveData(t, s, nil)
+		frozen, _ := listenFrozen(t, s)
+		newWorker(t, s, frozen, 1)
+		const all = "start=0 stop=0 key= server=false"
+		got := mustRequest(t, s, "profile")
+		if at(t, got, "count") != int64(2) || at(t, got, "children", all, "count") != int64(2) || at(t, got, "children", all, "description", "name") != all {
+			t.Errorf("all workers: %v", got)
+		}
+		got = mustRequest(t, s, "profile", "start", 5.5, "stop", 7, "key", "inc", "server", true, "workers", []string{one.l.ContactAddress()})
+		if at(t, got, "count") != int64(1) || at(t, got, "children", "start=5.5 stop=7 key=inc server=true") == nil {
+			t.Errorf("one worker: %v", got)
+		}
+		got = mustRequest(t, s, "profile", "merge_workers", false)
+		if len(got.(map[string]any)) != 2 || at(t, got, two.l.ContactAddress(), "count") != int64(1) {
+			t.Errorf("separate: %v", got)
+		}
+		got = mustRequest(t, start(t, inMemory), "profile")
+		if at(t, got, "count") != int64(0) || at(t, got, "identifier") != "root" {
+			t.Errorf("no workers: %v", got)
+		}
+	})
 }
 
 func TestProfilesAreShownOnAPage(t *testing.T) {
-	s := start(t, func(o *Options) { withDashboard(o); shortTimeouts(o) })
+	s := start(t, withDashboard)
 	one, _ := serveData(t, s, nil)
 	serveData(t, s, nil)
 	for query, want := range map[string][]string{
@@ -119,6 +122,18 @@ func TestBenchmarkOfHardwareHasMeansOfAllWorkers(t *testing.T) {
 	if err := <-failed; err == nil || !strings.Contains(err.Error(), "benchmark_disk on worker "+address) {
 		t.Errorf("a worker was lost meanwhile: %v", err)
 	}
+}
+
+func TestMemorySamplersSampleAtTheirInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, inMemory)
+		newClient(t, s, "c")
+		key := mustRequest(t, s, "memory_sampler_start", "client", "c", "measure", "process", "interval", 0.01)
+		<-time.After(105 * time.Millisecond)
+		if samples := mustRequest(t, s, "memory_sampler_stop", "key", key).([]any); len(samples) != 11 {
+			t.Errorf("got %d samples, want 11", len(samples))
+		}
+	})
 }
 
 func TestMemorySamplersKnowAllMeasures(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
@@ -43,78 +44,84 @@ func startRunning(t *testing.T, change func(*Options)) (s *Scheduler, address st
 }
 
 func TestCallStackAsksWhereTasksRun(t *testing.T) {
-	s, address, _, _ := startRunning(t, shortTimeouts)
-	idle, _ := listenFrozen(t, s)
-	newWorker(t, s, idle, 1) // idle, so it is never queried
-	for name, fields := range map[string][]any{"x": {"keys", keysOf("x")}, "what y waits for": {"keys", keysOf("y")}} {
-		got := mustRequest(t, s, "call_stack", fields...)
-		if fmt.Sprint(at(t, got, address, "x")) != "[goroutine 7 [running]:\nmain.<work>()]" || len(got.(map[string]any)) != 1 {
-			t.Errorf("%s: %v", name, got)
+	synctest.Test(t, func(t *testing.T) {
+		s, address, _, _ := startRunning(t, shortTimeouts)
+		idle, _ := listenFrozen(t, s)
+		newWorker(t, s, idle, 1) // idle, so it is never queried
+		for name, fields := range map[string][]any{"x": {"keys", keysOf("x")}, "what y waits for": {"keys", keysOf("y")}} {
+			got := mustRequest(t, s, "call_stack", fields...)
+			if fmt.Sprint(at(t, got, address, "x")) != "[goroutine 7 [running]:\nmain.<work>()]" || len(got.(map[string]any)) != 1 {
+				t.Errorf("%s: %v", name, got)
+			}
 		}
-	}
-	if got := mustRequest(t, s, "call_stack"); len(got.(map[string]any)) != 1 {
-		t.Errorf("all: %v", got)
-	}
-	if _, err := request(t, s, "call_stack", "keys", keysOf("nowhere")); err == nil || !strings.Contains(err.Error(), "no task nowhere") {
-		t.Error(err)
-	}
+		if got := mustRequest(t, s, "call_stack"); len(got.(map[string]any)) != 1 {
+			t.Errorf("all: %v", got)
+		}
+		if _, err := request(t, s, "call_stack", "keys", keysOf("nowhere")); err == nil || !strings.Contains(err.Error(), "no task nowhere") {
+			t.Error(err)
+		}
+	})
 }
 
 func TestCallStackNamesAFrozenWorker(t *testing.T) {
-	s := start(t, shortTimeouts)
-	address, _ := listenFrozen(t, s)
-	w := newWorker(t, s, address, 1)
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
-	next[*wire.ComputeTask](w)
-	got := mustRequest(t, s, "call_stack", "keys", keysOf("x"))
-	if text := fmt.Sprint(at(t, got, address, "x")); !strings.Contains(text, "did not respond") {
-		t.Error(text)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, shortTimeouts)
+		address, _ := listenFrozen(t, s)
+		w := newWorker(t, s, address, 1)
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
+		next[*wire.ComputeTask](w)
+		got := mustRequest(t, s, "call_stack", "keys", keysOf("x"))
+		if text := fmt.Sprint(at(t, got, address, "x")); !strings.Contains(text, "did not respond") {
+			t.Error(text)
+		}
+	})
 }
 
 func TestClusterStateHasDasksFormat(t *testing.T) {
-	s, address, _, _ := startRunning(t, shortTimeouts)
-	silent, _ := listenFrozen(t, s)
-	newWorker(t, s, silent, 1)
-	digests, err := wire.AppendValue(nil, message.OrderedMap{{"digests", message.KeyMap{{wire.TupleKey(wire.StrKey("execute"), wire.StrKey("x")), 1.5}}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.loop.Post(func() { s.loop.Workers[address].Metrics.Raw = digests })
-	got := mustRequest(t, s, "get_cluster_state", "exclude", []string{"run_spec", "nbytes"})
-	if v := at(t, got, "scheduler", "tasks", "x", "state"); v != "processing" {
-		t.Errorf("x is %v", v)
-	}
-	if v := at(t, got, "scheduler", "tasks", "y").(map[string]any); v["nbytes"] != nil || fmt.Sprint(v["waiting_on"]) != "[x]" {
-		t.Errorf("y is %v", v)
-	}
-	if v := at(t, got, "scheduler", "workers", address, "metrics", "digests"); fmt.Sprint(v) != "map[('execute', 'x'):1.5]" {
-		t.Errorf("metrics %v", v)
-	}
-	if log := at(t, got, "scheduler", "transition_log").([]any); len(log) != 3 || len(log[0].([]any)) != 6 {
-		t.Errorf("log %v", log)
-	}
-	if v := at(t, got, "scheduler", "workers", address, "processing"); fmt.Sprint(v) != "[x]" {
-		t.Errorf("processing %v", v)
-	}
-	if v := at(t, got, "workers", address, "config"); fmt.Sprint(v) != "map[plain:5 tls-token:<redacted>]" {
-		t.Errorf("config %v", v)
-	}
-	if v, ok := at(t, got, "workers", silent).(string); !ok || !strings.Contains(v, "no response to dump_state") {
-		t.Errorf("the silent worker: %v", v)
-	}
-	for _, path := range []string{"clients", "task_groups", "events", "extensions", "logs", "transition_counter", "address", "id", "type"} {
-		at(t, got, "scheduler", path)
-	}
-	at(t, got, "versions", "scheduler", "packages", "gdask")
-	if v := at(t, got, "versions", "workers"); len(v.(map[string]any)) != 1 {
-		t.Errorf("versions %v", v)
-	}
-	less := mustRequest(t, s, "get_cluster_state", "exclude", []string{"tasks", "events"})
-	if own := at(t, less, "scheduler").(map[string]any); own["tasks"] != nil || own["events"] != nil {
-		t.Errorf("what was excluded is there: %v", own)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s, address, _, _ := startRunning(t, shortTimeouts)
+		silent, _ := listenFrozen(t, s)
+		newWorker(t, s, silent, 1)
+		digests, err := wire.AppendValue(nil, message.OrderedMap{{"digests", message.KeyMap{{wire.TupleKey(wire.StrKey("execute"), wire.StrKey("x")), 1.5}}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.loop.Post(func() { s.loop.Workers[address].Metrics.Raw = digests })
+		got := mustRequest(t, s, "get_cluster_state", "exclude", []string{"run_spec", "nbytes"})
+		if v := at(t, got, "scheduler", "tasks", "x", "state"); v != "processing" {
+			t.Errorf("x is %v", v)
+		}
+		if v := at(t, got, "scheduler", "tasks", "y").(map[string]any); v["nbytes"] != nil || fmt.Sprint(v["waiting_on"]) != "[x]" {
+			t.Errorf("y is %v", v)
+		}
+		if v := at(t, got, "scheduler", "workers", address, "metrics", "digests"); fmt.Sprint(v) != "map[('execute', 'x'):1.5]" {
+			t.Errorf("metrics %v", v)
+		}
+		if log := at(t, got, "scheduler", "transition_log").([]any); len(log) != 3 || len(log[0].([]any)) != 6 {
+			t.Errorf("log %v", log)
+		}
+		if v := at(t, got, "scheduler", "workers", address, "processing"); fmt.Sprint(v) != "[x]" {
+			t.Errorf("processing %v", v)
+		}
+		if v := at(t, got, "workers", address, "config"); fmt.Sprint(v) != "map[plain:5 tls-token:<redacted>]" {
+			t.Errorf("config %v", v)
+		}
+		if v, ok := at(t, got, "workers", silent).(string); !ok || !strings.Contains(v, "no response to dump_state") {
+			t.Errorf("the silent worker: %v", v)
+		}
+		for _, path := range []string{"clients", "task_groups", "events", "extensions", "logs", "transition_counter", "address", "id", "type"} {
+			at(t, got, "scheduler", path)
+		}
+		at(t, got, "versions", "scheduler", "packages", "gdask")
+		if v := at(t, got, "versions", "workers"); len(v.(map[string]any)) != 1 {
+			t.Errorf("versions %v", v)
+		}
+		less := mustRequest(t, s, "get_cluster_state", "exclude", []string{"tasks", "events"})
+		if own := at(t, less, "scheduler").(map[string]any); own["tasks"] != nil || own["events"] != nil {
+			t.Errorf("what was excluded is there: %v", own)
+		}
+	})
 }
 
 func TestDumpIsWrittenOnlyWhereAllowed(t *testing.T) {
@@ -291,35 +298,37 @@ func TestStuckAndSlowTasksAreReported(t *testing.T) {
 }
 
 func TestFailedTasksAreShownAndExplained(t *testing.T) {
-	s := start(t, shortTimeouts)
-	address, _ := listenFrozen(t, s) // never responds to state requests
-	w := newWorker(t, s, address, 1)
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x"), noop("y", "x")}, Keys: keysOf("y")})
-	run := next[*wire.ComputeTask](w)
-	w.send(&wire.TaskErred{Key: run.Key, RunID: run.RunID, Status: "error", Exception: wire.StringOpaque("boom"), ExceptionText: "boom"})
-	if e := next[*wire.TaskErred](c); e.Key != keysOf("y")[0] {
-		t.Fatalf("%v erred", e.Key)
-	}
-	rows, _ := at(t, mustRequest(t, s, "get_cluster_state", "exclude", []string{"tasks"}), "scheduler", "erred_tasks").([]any)
-	if len(rows) != 1 {
-		t.Fatalf("%v", rows)
-	}
-	if row, _ := rows[0].(map[string]any); row["key"] != "x" || row["exception_text"] != "boom" {
-		t.Errorf("%v", row)
-	}
-	if k := mustRequest(t, s, "get_error_cause", "keys", keysOf("nobody", "y")); k != "x" {
-		t.Errorf("blames %v", k)
-	}
-	if k := mustRequest(t, s, "get_error_cause", "keys", keysOf("nobody")); k != nil {
-		t.Errorf("blames %v", k)
-	}
-	if spec := mustRequest(t, s, "get_runspec", "key", keysOf("x")[0]); spec == nil {
-		t.Error("no run spec")
-	}
-	if _, err := request(t, s, "get_runspec", "key", keysOf("nobody")[0]); err == nil || !strings.Contains(err.Error(), "unknown task nobody") {
-		t.Errorf("run spec of nobody: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, shortTimeouts)
+		address, _ := listenFrozen(t, s) // never responds to state requests
+		w := newWorker(t, s, address, 1)
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x"), noop("y", "x")}, Keys: keysOf("y")})
+		run := next[*wire.ComputeTask](w)
+		w.send(&wire.TaskErred{Key: run.Key, RunID: run.RunID, Status: "error", Exception: wire.StringOpaque("boom"), ExceptionText: "boom"})
+		if e := next[*wire.TaskErred](c); e.Key != keysOf("y")[0] {
+			t.Fatalf("%v erred", e.Key)
+		}
+		rows, _ := at(t, mustRequest(t, s, "get_cluster_state", "exclude", []string{"tasks"}), "scheduler", "erred_tasks").([]any)
+		if len(rows) != 1 {
+			t.Fatalf("%v", rows)
+		}
+		if row, _ := rows[0].(map[string]any); row["key"] != "x" || row["exception_text"] != "boom" {
+			t.Errorf("%v", row)
+		}
+		if k := mustRequest(t, s, "get_error_cause", "keys", keysOf("nobody", "y")); k != "x" {
+			t.Errorf("blames %v", k)
+		}
+		if k := mustRequest(t, s, "get_error_cause", "keys", keysOf("nobody")); k != nil {
+			t.Errorf("blames %v", k)
+		}
+		if spec := mustRequest(t, s, "get_runspec", "key", keysOf("x")[0]); spec == nil {
+			t.Error("no run spec")
+		}
+		if _, err := request(t, s, "get_runspec", "key", keysOf("nobody")[0]); err == nil || !strings.Contains(err.Error(), "unknown task nobody") {
+			t.Errorf("run spec of nobody: %v", err)
+		}
+	})
 }
 
 // reasons returns the reasons why keys are not running.

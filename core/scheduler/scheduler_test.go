@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -172,8 +173,9 @@ func TestASilentWorkerIsRemovedAndOthersStay(t *testing.T) {
 		}
 	}
 	silent(other, time.Minute) // it may just be busy
+	sent := time.Now().UnixNano()
 	alive.send(&wire.KeepAlive{})
-	eventually(t, s, "a sign of life counts", func() bool { return time.Since(time.Unix(0, s.loop.Workers[other].LastSeen.Load())) < 5*time.Second })
+	eventually(t, s, "a sign of life counts", func() bool { return s.loop.Workers[other].LastSeen.Load() >= sent })
 	silent("tcp://127.0.0.1:1001", time.Hour)
 	frozen.waitEnd()
 	alive.send(finish(next[*wire.ComputeTask](alive)))
@@ -181,28 +183,30 @@ func TestASilentWorkerIsRemovedAndOthersStay(t *testing.T) {
 }
 
 func TestAFrozenClientIsDisconnectedAndOthersAreServed(t *testing.T) {
-	s := start(t, func(set *Options) { set.Wire.WriteTimeout = 2 * time.Second; set.ClientGrace = -1 })
-	frozen := dial(t, s) // stops reading after it registers
-	if err := frozen.Send(&wire.RegisterClient{Client: "frozen"}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := frozen.Recv(); err != nil {
-		t.Fatal(err)
-	}
-	if err := frozen.SendBatch([]wire.Msg{&wire.SubscribeTopic{Topic: "x", Client: "frozen"}}); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, s, "the subscription is there", func() bool { return len(s.loop.Topics.Subscribers["x"]) == 1 })
-	c := newClient(t, s, "c")
-	large := wire.BytesOpaque(make([]byte, 1<<16))
-	for range 600 {
-		c.send(&wire.LogEvent{Topic: wire.StringOpaque("x"), Msg: large})
-	}
-	eventually(t, s, "the frozen client is forgotten", func() bool { return s.loop.Clients["frozen"] == nil })
-	w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-	w.send(finish(next[*wire.ComputeTask](w)))
-	next[*wire.KeyInMemory](c)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(set *Options) { inMemory(set); set.Wire.WriteTimeout = 2 * time.Second; set.ClientGrace = -1 })
+		frozen := dial(t, s) // stops reading after it registers
+		if err := frozen.Send(&wire.RegisterClient{Client: "frozen"}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := frozen.Recv(); err != nil {
+			t.Fatal(err)
+		}
+		if err := frozen.SendBatch([]wire.Msg{&wire.SubscribeTopic{Topic: "x", Client: "frozen"}}); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, s, "the subscription is there", func() bool { return len(s.loop.Topics.Subscribers["x"]) == 1 })
+		c := newClient(t, s, "c")
+		large := wire.BytesOpaque(make([]byte, 1<<16))
+		for range 600 {
+			c.send(&wire.LogEvent{Topic: wire.StringOpaque("x"), Msg: large})
+		}
+		eventually(t, s, "the frozen client is forgotten", func() bool { return s.loop.Clients["frozen"] == nil })
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		w.send(finish(next[*wire.ComputeTask](w)))
+		next[*wire.KeyInMemory](c)
+	})
 }
 
 func TestAClientCanReconnectWithinItsGracePeriod(t *testing.T) {
