@@ -8,12 +8,12 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/testing/testgate"
 )
 
 func TestAPanicOfAConfigurationIsOneLineAndItsStackIsLogged(t *testing.T) {
@@ -31,10 +31,16 @@ func TestAPanicOfAConfigurationIsOneLineAndItsStackIsLogged(t *testing.T) {
 func TestAConfigurationThatIsNotTakenInTimeHasASentence(t *testing.T) {
 	s, _ := spec(t, "configure-hang")
 	s.Path, _ = os.Executable()
+	gate := testgate.New(t)
+	s.Env = append(s.Env, gateEnv+"="+gate.Address())
 	p := start(t, s)
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	err := p.Configure(ctx, nil, "info")
+	ctx, expire := context.WithCancelCause(t.Context())
+	defer expire(nil)
+	configured := make(chan error, 1)
+	go func() { configured <- p.Configure(ctx, nil, "info") }()
+	gate.Await(t)
+	expire(context.DeadlineExceeded)
+	err := <-configured
 	if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonConfig ||
 		!strings.Contains(err.Error(), "did not accept its configuration in time; the function") {
 		t.Errorf("got %v", err)

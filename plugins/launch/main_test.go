@@ -19,6 +19,7 @@ import (
 
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/testing/testgate"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 	"github.com/gdask/gdask/sdk/worker"
@@ -34,6 +35,9 @@ func TestMain(m *testing.M) {
 	}
 	goleak.VerifyTestMain(m)
 }
+
+// gateEnv holds the address of the gate at which the configure-hang mode waits.
+const gateEnv = "LAUNCH_TEST_GATE"
 
 // helper is the plugin's entry point. Most modes misbehave in some way and then serve.
 func helper(mode string) {
@@ -109,6 +113,7 @@ func (c *class) Configure([]byte) error {
 	case "configure-panic":
 		panic("boom in configure")
 	case "configure-hang":
+		_ = testgate.Wait(context.Background(), os.Getenv(gateEnv))
 		select {}
 	}
 	return nil

@@ -2,14 +2,16 @@ package launch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strconv"
 	"testing"
-	"time"
 
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -29,9 +31,11 @@ func (o otherLanguage) run() error {
 		return err
 	}
 	go func() {
-		_, _ = os.NewFile(uintptr(fd), "lifeline").Read(make([]byte, 1))
+		awaitLifeline(fd, -1)
 		os.Exit(9) // as if killed
 	}()
+	cleanedUp := make(chan os.Signal, 1)
+	signal.Notify(cleanedUp, unix.SIGUSR1)
 	path := filepath.Join(os.Getenv("PLUGIN_UNIX_SOCKET_DIR"), "socket")
 	listener, err := new(net.ListenConfig).Listen(context.Background(), "unix", path)
 	if err != nil {
@@ -42,8 +46,22 @@ func (o otherLanguage) run() error {
 	go func() { _ = server.Serve(listener) }()
 	fmt.Printf("1|1|unix|%s|grpc\n", path)
 	<-o.stopped
-	<-time.After(200 * time.Millisecond) // simulate cleanup
+	<-cleanedUp // the test decides how long cleanup takes
+	if awaitLifeline(fd, 0) {
+		return errors.New("lifeline was closed during cleanup")
+	}
 	return nil
+}
+
+// awaitLifeline reports whether the lifeline is closed within the timeout. A negative
+// timeout means no limit.
+func awaitLifeline(fd, milliseconds int) bool {
+	for {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, milliseconds)
+		if !errors.Is(err, unix.EINTR) {
+			return n != 0
+		}
+	}
 }
 
 func (o otherLanguage) Describe(context.Context, *pluginv1.DescribeRequest) (*pluginv1.DescribeResponse, error) {
@@ -70,9 +88,10 @@ func TestPluginsInOtherLanguagesHaveTimeToEndByThemselves(t *testing.T) {
 	if err := p.Configure(t.Context(), nil, "info"); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.Shutdown(t.Context(), time.Second, "the test ends"); err != nil {
+	if err := p.Shutdown(t.Context(), testTimeout, "the test ends"); err != nil {
 		t.Fatal(err)
 	}
+	p.Signal(unix.SIGUSR1)
 	waitClosed(t, "the end after Shutdown", p.Done())
 	if e := p.Exit(); e.Code != 0 {
 		t.Errorf("it ended with %v, in the middle of its own end", e)

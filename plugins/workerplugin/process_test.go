@@ -122,7 +122,7 @@ func TestStartAndShutdown(t *testing.T) {
 		t.Error("ended already")
 	default:
 	}
-	if err := v.Shutdown(t.Context(), 5*time.Second, "bye"); err != nil {
+	if err := v.Shutdown(t.Context(), limit, "bye"); err != nil {
 		t.Error(err)
 	}
 	await(t, "the end of the process", v.Done())
@@ -144,7 +144,7 @@ func TestShutdownClosesTheLifeline(t *testing.T) {
 	t.Setenv("GORACE", "atexit_sleep_ms=0")
 	for deadline := time.Now().Add(limit); ; {
 		v := launched(t, fakeclass.Plain)
-		if err := v.Shutdown(t.Context(), 5*time.Second, "bye"); err != nil {
+		if err := v.Shutdown(t.Context(), limit, "bye"); err != nil {
 			t.Fatal(err)
 		}
 		answered := time.Now()

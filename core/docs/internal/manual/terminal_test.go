@@ -46,11 +46,15 @@ func TestErrorsShowWhatWasTypedAndPrinted(t *testing.T) {
 		says    []string
 	}{
 		{Block{Text: "echo a\ncat /no/such/file\necho c\n"}, time.Minute, []string{"exit code 1 from line 2: cat /no/such/file", "a\ncat: /no/such/file"}},
-		{Block{Text: "echo a\n", Prints: new("b\n")}, time.Minute, []string{`not printed: "b"`, "typed was:\necho a\n", "printed was:\na\n"}},
-		{Block{Text: "true\n", Fails: true}, time.Minute, []string{"it succeeds"}},
-		{Block{Text: "echo a\nsleep 100\n"}, time.Second, []string{"it has not ended", "printed was:\na\n"}},
+		{Block{Text: "echo a\n", Prints: new("b\n")}, time.Minute, []string{`expected "b"`, "commands:\necho a\n", "output:\na\n"}},
+		{Block{Text: "true\n", Fails: true}, time.Minute, []string{"command succeeded"}},
+		{Block{Text: "echo a\nsleep 100\n"}, time.Second, []string{"command timed out", "output:\na\n"}},
 	} {
-		terminal := open(t, c.silence)
+		terminal := open(t, time.Minute)
+		if err := terminal.Type(Block{Text: "true\n"}); err != nil { // wait for the shell to start
+			t.Fatal(err)
+		}
+		terminal.silence = c.silence
 		err := terminal.Type(c.block)
 		if closeErr := terminal.Close(); closeErr != nil {
 			t.Error(closeErr)

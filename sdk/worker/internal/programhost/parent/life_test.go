@@ -275,7 +275,7 @@ func TestWhatFunctionsPrint(t *testing.T) {
 func TestResultsWaitForWhatIsPrintedSlowly(t *testing.T) {
 	var printed atomic.Bool
 	result := make(chan struct{})
-	p := newPrograms(t, Settings{Print: func(string, []string) {
+	p := newPrograms(t, Settings{printTimeout: time.Hour, Print: func(string, []string) {
 		select {
 		case <-result:
 		case <-time.After(150 * time.Millisecond): // enough time for the result to arrive if it did not wait

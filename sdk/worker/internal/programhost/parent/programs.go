@@ -60,6 +60,8 @@ type Settings struct {
 	// StartTimeout is how long a program host may be inactive before sending its first
 	// message. The default is 30 seconds.
 	StartTimeout time.Duration
+
+	printTimeout time.Duration // overrides the default in tests
 }
 
 // Programs manages the program hosts of one worker.
