@@ -1,4 +1,4 @@
-"""Functions that tasks of the suite call; workers import them."""
+"""Task functions for the test suite, imported by workers."""
 
 import os
 import time
@@ -15,7 +15,7 @@ def divide(a, b):
 
 
 def middle(a, b):
-    """A frame between the caller and the error."""
+    """Add a stack frame between the caller and the error."""
     return divide(a, b)
 
 
@@ -25,14 +25,14 @@ def slow_inc(x, delay=0.05):
 
 
 def spin(seconds):
-    """Keep a thread busy, so that samples of its stack find it."""
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
+    """Keep a thread busy so that it shows up in stack samples."""
+    end = time.process_time() + seconds
+    while time.process_time() < end:
         pass
 
 
 def die():
-    """End the process, but not before its nanny has heard of its start: Dask's nannies give up workers that die earlier."""
+    """Exit the process once its nanny has seen it start. Dask nannies do not restart workers that die earlier."""
     time.sleep(0.5)
     os._exit(1)
 
@@ -42,7 +42,7 @@ def pid():
 
 
 class OddError(Exception):
-    """An error class that a worker and a client know, and the scheduler does not."""
+    """An exception class known to the workers and the client, but not to the scheduler."""
 
     def __init__(self, code, text):
         super().__init__(code, text)
@@ -54,7 +54,7 @@ def odd(code):
 
 
 class Marker(WorkerPlugin):
-    """Marks its worker; also one that joins later."""
+    """Sets an attribute on each worker, including workers that join later."""
 
     name = "marker"
 
@@ -84,14 +84,14 @@ def mark(dask_worker):
 
 
 def until_there(path):
-    """Run until a file is there; the process that ran it."""
+    """Block until a file exists, then return the PID."""
     while not os.path.exists(path):
         time.sleep(0.01)
     return os.getpid()
 
 
 def slow_pid(_, __):
-    time.sleep(0.1)  # worth a transfer
+    time.sleep(0.1)  # slow enough to justify a transfer
     return os.getpid()
 
 
@@ -99,8 +99,15 @@ def now():
     return time.time()
 
 
-def slow_partition(i, frame, parts):
-    time.sleep(0.2)
+def gated_inc(x, gate):
+    until_there(gate)
+    return x + 1
+
+
+def gated_partition(i, frame, parts, gate):
+    """Return one partition of frame. The last one blocks until the file gate exists."""
+    if i == parts - 1:
+        until_there(gate)
     return frame.iloc[i * len(frame) // parts : (i + 1) * len(frame) // parts]
 
 

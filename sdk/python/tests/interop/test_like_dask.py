@@ -1,4 +1,4 @@
-"""What programs expect because Dask's own scheduler does it."""
+"""Tests for behavior of Dask's scheduler that programs rely on."""
 
 import ctypes
 import time
@@ -26,7 +26,7 @@ def test_a_worker_that_is_gone_holds_nothing(client):
 
 
 def hold(seconds):
-    """Hold a lock, and with it Python's interpreter lock, so that nothing refreshes the lease."""
+    """Hold a Lock and the GIL, so that the lease cannot be refreshed."""
     with Lock("busy"):
         get_client().set_metadata("held", True)
         started = time.time()
@@ -64,13 +64,14 @@ def test_a_lock_stays_with_a_holder_that_is_busy(worker_class, monkeypatch):
 
 def test_futures_are_cancelled_when_the_scheduler_ends(caplog):
     scheduler = start_scheduler()
-    with Client(scheduler.address, timeout="2s", set_as_default=False) as client:
+    with Client(scheduler.address, timeout=START, set_as_default=False) as client:
         waits = client.submit(jobs.inc, 1)
         until(lambda: client.who_has() is not None, what="an answer")
+        client._timeout = 2  # limits the attempts to reconnect
         scheduler.stop()
         with pytest.raises((CancelledError, TimeoutError)):
             waits.result(START)
-    assert "close-stream" not in caplog.text  # clients know no such message, and log a traceback
+    assert "close-stream" not in caplog.text  # clients do not recognize this message and log a traceback
 
 
 def test_tasks_wait_for_workers_that_join_later(client, cluster):

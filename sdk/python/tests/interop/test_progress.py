@@ -1,4 +1,4 @@
-"""Progress bars and performance reports of an unmodified client."""
+"""Tests for progress bars and performance reports with an unmodified client."""
 
 import asyncio
 import time
@@ -9,6 +9,7 @@ from distributed.client import futures_of
 from distributed.diagnostics.progress_stream import progress_stream
 from distributed.diagnostics.progressbar import MultiProgressBar, TextProgressBar
 
+import jobs
 from conftest import START, until
 
 
@@ -17,8 +18,15 @@ def slow(i):
     return i
 
 
-def test_the_text_bar_ends_with_the_tasks(client, capsys):
-    futures = client.map(slow, range(50), pure=False)
+def test_the_text_bar_ends_with_the_tasks(client, capsys, monkeypatch, tmp_path):
+    draw = TextProgressBar._draw_bar
+
+    def draw_and_release_tasks(bar, **response):
+        draw(bar, **response)
+        (tmp_path / "go").touch()
+
+    monkeypatch.setattr(TextProgressBar, "_draw_bar", draw_and_release_tasks)
+    futures = client.map(jobs.gated_inc, range(50), gate=tmp_path / "go", pure=False)
     progress(futures)
     assert all(f.status == "finished" for f in futures)
     printed = capsys.readouterr().out
@@ -49,7 +57,7 @@ def test_a_failed_task_ends_the_bar(client):
 
 @pytest.mark.parametrize("group_by", ["prefix", "spans", lambda key: "odd"])
 def test_several_bars(client, group_by):
-    """The bars of a notebook, without their widgets."""
+    """Run the notebook progress bars without their widgets."""
     drawn = []
 
     class Bars(MultiProgressBar):

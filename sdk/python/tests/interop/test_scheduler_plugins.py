@@ -1,4 +1,4 @@
-"""Python code of clients that runs in the scheduler, as in Dask."""
+"""Tests for client-supplied Python code that runs in the scheduler, as it does in Dask."""
 
 import os
 import pathlib
@@ -150,7 +150,7 @@ def test_a_plugin_is_told_what_happens(cluster, client):
         assert recorded(client, "start") == [(2,)]
         result = client.submit(lambda: 1, key="seen", priority=7, pure=False)
         assert result.result() == 1
-        # Immediately, as in Dask: the result arrives after the plugin was told.
+        # No need to wait: as in Dask, the plugin is notified before the result arrives.
         transitions = [t for t in recorded(client, "transition") if t[0] == "seen"]
         assert transitions[-1][1:5] == ("processing", "memory", "memory", "seen")
         assert transitions[-1][5].startswith("tcp://") and transitions[-1][6] > 0
@@ -174,7 +174,7 @@ def test_a_plugin_is_told_what_happens(cluster, client):
 
 
 class Answering(SchedulerPlugin):
-    """Answers requests, as that of DataFrame.analyze does."""
+    """A plugin that handles requests, like the one behind DataFrame.analyze."""
 
     name = "answering"
 
@@ -229,7 +229,7 @@ def test_the_death_of_the_process_is_told_and_mended(client, tmp_path):
         first = scheduler(client, os.getpid)
         with pytest.raises(Exception, match="process exited: .*3"):
             scheduler(client, os._exit, 3)
-        assert client.submit(lambda: 5, pure=False).result(START) == 5  # graphs are read again
+        assert client.submit(lambda: 5, pure=False).result(START) == 5  # the graph reader has recovered
 
         def look(dask_scheduler):
             import uploaded_constant
@@ -244,20 +244,30 @@ def test_the_death_of_the_process_is_told_and_mended(client, tmp_path):
         client.unregister_scheduler_plugin("recorder")
 
 
-def test_a_frozen_function_delays_no_graph(cluster, client):
+def test_a_frozen_function_delays_no_graph(cluster, client, tmp_path):
+    started, gate = tmp_path / "started", tmp_path / "go"
+
+    def block():
+        started.touch()
+        while not gate.exists():
+            time.sleep(0.01)
+
     with Client(cluster.address, set_as_default=False) as other:
-        thread = threading.Thread(target=other.run_on_scheduler, args=(time.sleep, 3))
-        begin = time.monotonic()
+        thread = threading.Thread(target=other.run_on_scheduler, args=(block,))
         thread.start()
-        assert client.submit(lambda: 1, pure=False).result(START) == 1
-        assert thread.is_alive(), "the graph was read after the function"
-        thread.join(START)
-        assert time.monotonic() - begin >= 3
+        try:
+            until(started.exists, what="the start of the function")
+            assert client.submit(lambda: 1, pure=False).result(START) == 1
+            assert thread.is_alive(), "the function returned before it was released"
+        finally:
+            gate.touch()
+            thread.join(START)
+        assert not thread.is_alive()
 
 
 @pytest.fixture
 def wheel(tmp_path):
-    """A package that pip can install without a network."""
+    """Build a wheel that pip can install offline."""
     path = tmp_path / "gdask_interop_dummy-1.0-py3-none-any.whl"
     info = "gdask_interop_dummy-1.0.dist-info/"
     with zipfile.ZipFile(path, "w") as z:
@@ -299,7 +309,7 @@ def test_upload_directory(client, tmp_path, restart):
     assert scheduler(client, load) == 7
     nursed = [a for a, w in client.scheduler_info(n_workers=-1)["workers"].items() if w["nanny"]]
     assert nursed
-    if restart:  # workers are started with the path of their nanny
+    if restart:  # workers inherit their nanny's path
         assert set(client.run(os.listdir, workers=nursed)) == set(nursed)
 
 

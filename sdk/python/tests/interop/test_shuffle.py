@@ -1,4 +1,4 @@
-"""Dataframes and arrays that workers shuffle among themselves (P2P), Dask's default."""
+"""Tests for P2P shuffles of dataframes and arrays, Dask's default shuffle method."""
 
 import signal
 
@@ -12,12 +12,12 @@ from distributed import Client, wait
 import jobs
 from conftest import START, start_scheduler, start_worker, until
 
-LIMIT = 100  # seconds for one wait
+LIMIT = 100  # timeout for each wait, in seconds
 ROWS = 20_000
 
 
 class ShuffleCluster:
-    """Three workers without nannies, so that a killed one stays away."""
+    """Three workers without nannies, so that a killed worker is not restarted."""
 
     def __init__(self):
         self.scheduler = start_scheduler()
@@ -60,14 +60,14 @@ def same(found: pd.DataFrame, expected: pd.DataFrame):
 
 
 def runs(client) -> int:
-    """The number of runs of shuffles that the scheduler has started."""
+    """Return the number of shuffle runs that the scheduler has started."""
     return sum("shuffle started" in line for _, line in client.get_scheduler_logs())
 
 
 def test_what_shuffles(client, people, cities):
     df, other = dd.from_pandas(people, npartitions=12), dd.from_pandas(cities, npartitions=5)
     joined = df.merge(other, on="id")
-    for _ in range(2):  # the same graph again is another run of the same shuffle
+    for _ in range(2):  # recomputing the graph starts a new run of the same shuffle
         same(joined.compute(), people.merge(cities, on="id"))
     by_id = df.set_index("id").compute()
     assert by_id.index.is_monotonic_increasing and len(by_id) == ROWS
@@ -76,21 +76,22 @@ def test_what_shuffles(client, people, cities):
         spread.sort_index(), people.groupby("id").x.agg(lambda x: x.max() - x.min()), check_names=False
     )
     parts = df.shuffle("id").map_partitions(lambda part: part.drop_duplicates("id")).compute()
-    assert len(parts) == people.id.nunique()  # each id is in one partition only
+    assert len(parts) == people.id.nunique()  # each id is in exactly one partition
     x = np.arange(250_000.0).reshape(500, 500)
     y = da.from_array(x, chunks=(50, 500)).rechunk((500, 50), method="p2p")
     assert np.array_equal(y.compute(), x)
 
 
 def test_a_worker_killed_in_the_middle(client, cluster, people, cities, tmp_path):
-    """Its parts of the shuffle are lost: everything is sent again, and nothing is missing or doubled."""
-    df = dd.from_map(jobs.slow_partition, range(20), frame=people, parts=20, meta=people)
+    """When a worker's shuffle data is lost, everything is resent without losing or duplicating rows."""
+    df = dd.from_map(jobs.gated_partition, range(20), frame=people, parts=20, gate=str(tmp_path / "go"), meta=people)
     joined = df.merge(dd.from_pandas(cities, npartitions=5), on="id").persist()
     until(lambda: sum("transfer" in str(k) and bool(w) for k, w in client.who_has().items()) > 8, what="the shuffle")
     before = runs(client)
     assert before
     cluster.workers[1].signal(signal.SIGKILL)
+    (tmp_path / "go").touch()
     wait(joined, timeout=LIMIT)
     same(joined.compute(), people.merge(cities, on="id"))
     assert len(client.nthreads()) == 2
-    assert runs(client) > before  # else no shuffle was under way
+    assert runs(client) > before  # otherwise no shuffle was in progress

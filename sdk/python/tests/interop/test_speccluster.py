@@ -1,4 +1,4 @@
-"""Dask's own cluster managers with a gdask scheduler: they start the workers, and ask the scheduler which ones may end."""
+"""Tests for Dask cluster managers, which start workers and ask the gdask scheduler which to retire."""
 
 import asyncio
 import logging
@@ -11,11 +11,11 @@ from distributed.deploy.spec import ProcessInterface
 import jobs
 from conftest import START, start_scheduler, until
 
-LIMIT = 60  # seconds for one wait
+LIMIT = 60  # timeout for each wait, in seconds
 
 
 class GdaskScheduler(ProcessInterface):
-    """Runs the command `gdask scheduler` for a SpecCluster."""
+    """Runs `gdask scheduler` for a SpecCluster."""
 
     async def start(self):
         self.process = await asyncio.to_thread(start_scheduler)
@@ -30,7 +30,7 @@ class GdaskScheduler(ProcessInterface):
 
 @pytest.fixture(params=[Worker, Nanny], ids=["workers", "nannies"])
 def managed(request, caplog):
-    """A cluster of Dask with three workers, which has nothing to complain of from its start to its end."""
+    """Start a Dask cluster with three workers and check that it never logs a warning."""
     caplog.set_level(logging.WARNING, "distributed")
     worker = {"cls": request.param, "options": {"nthreads": 1, "host": "127.0.0.1", "dashboard_address": None}}
     workers = dict.fromkeys(range(3), worker)
@@ -41,7 +41,7 @@ def managed(request, caplog):
 
 
 def results(client):
-    """30 results on all workers, and 9 values that cannot be computed again."""
+    """Create 30 results across all workers, and 9 scattered values that cannot be recomputed."""
     computed = client.map(jobs.inc, range(30))
     scattered = client.scatter(list(range(100, 109)))
     client.gather(computed)
@@ -49,7 +49,7 @@ def results(client):
 
 
 def unharmed(client, computed, scattered):
-    """Whether all data is there, and no task had to run again."""
+    """Check that all data survived, and return whether each task ran only once."""
     assert client.gather(scattered) == list(range(100, 109))
     assert client.gather(computed) == [i + 1 for i in range(30)]
     return all(sum(row[3] == "memory" for row in client.story(f.key) if row[0] == "scheduler") == 1 for f in computed)
@@ -66,15 +66,16 @@ def test_scaling_down_keeps_all_results(managed):
         client.wait_for_workers(2, timeout=START)
 
 
-def test_adaptive_scaling_of_dask(managed):
+def test_adaptive_scaling_of_dask(managed, tmp_path):
     with Client(managed, timeout=START) as client:
         client.wait_for_workers(3, timeout=START)
         data = results(client)
         managed.adapt(minimum=1, maximum=3, interval="100ms", wait_count=2, target_duration="1s")
         until(lambda: len(managed.plan) == 1 and len(client.scheduler_info()["workers"]) == 1, what="a single worker")
         assert unharmed(client, *data)
-        slow = client.map(jobs.slow_inc, range(1000, 1012), delay=0.5)
+        slow = client.map(jobs.gated_inc, range(1000, 1012), gate=tmp_path / "go")
         until(lambda: len(client.scheduler_info()["workers"]) == 3, what="more workers for more work")
+        (tmp_path / "go").touch()
         assert client.gather(slow) == list(range(1001, 1013))
         until(lambda: len(managed.plan) == 1 and len(client.scheduler_info()["workers"]) == 1, what="a single worker again")
 

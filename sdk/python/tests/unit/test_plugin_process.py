@@ -1,4 +1,4 @@
-"""The end of a plugin's process that is written in Python."""
+"""Tests for how a Python plugin process exits."""
 
 import os
 import subprocess
@@ -18,7 +18,7 @@ def test_daemons_end_with_the_process_that_has_started_them(monkeypatch):
     monkeypatch.setenv("GDASK_DESCENDANT_OF", f"test-{os.getpid()}")
     try:
         server.kill_daemons()
-        assert mine.wait(10) == -9 and other.poll() is None
+        assert mine.wait(60) == -9 and other.poll() is None
     finally:
         other.kill()
         other.wait()

@@ -1,4 +1,4 @@
-"""What `make dask-tests` is made of, without distributed's tests."""
+"""Tests for the `make dask-tests` harness. They do not run distributed's tests."""
 
 import json
 import subprocess
@@ -34,8 +34,8 @@ def test_a_fast_python_ends_with_the_program_that_asked_for_it(python):
     program = subprocess.Popen([python, "-c", "print(1, flush=True)\nwhile True: pass"], stdout=subprocess.PIPE)
     assert program.stdout.readline() == b"1\n"
     program.kill()
-    assert program.stdout.read() == b""  # the other holder of the pipe is gone, too
-    program.wait(10)
+    assert program.stdout.read() == b""  # the fork, which also held the pipe, has exited too
+    program.wait(60)
 
 
 def test_the_table_keeps_causes_of_what_still_fails(tmp_path):

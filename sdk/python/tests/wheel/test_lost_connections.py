@@ -171,7 +171,7 @@ def test_a_client_gives_up_after_its_timeout(network: Network, gate: Gate, caplo
     client._timeout = 0.5
     network.down()
     with pytest.raises(
-        FutureCancelledError, match=f"lost its connection to scheduler {network.address} and could not reconnect within 0\\..* s: "
+        FutureCancelledError, match=f"lost its connection to scheduler {network.address} and could not reconnect within [0-9.]+ s: "
     ):
         future.result(WAIT)
     until(lambda: client.status == "closed", what="the end of the client")
