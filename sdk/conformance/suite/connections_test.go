@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/comm"
@@ -70,9 +69,7 @@ func TestBrokenCommPluginsFail(t *testing.T) {
 	} {
 		t.Run(f.mode, func(t *testing.T) {
 			p := programOfKind(t, pluginhandshake.KindComm, f.mode)
-			if f.slow {
-				p.Timeout = 5 * time.Second
-			}
+			f.setTimeouts(&p)
 			f.checkReport(t, func(r *report) { Comm(r, p) })
 		})
 	}

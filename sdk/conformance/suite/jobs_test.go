@@ -126,9 +126,7 @@ func TestBrokenClusterManagersFail(t *testing.T) {
 	} {
 		t.Run(f.mode, func(t *testing.T) {
 			p := programOfKind(t, pluginhandshake.KindCluster, f.mode)
-			if f.slow {
-				p.Timeout = 5 * time.Second
-			}
+			f.setTimeouts(&p)
 			f.checkReport(t, func(r *report) { Cluster(r, p) })
 		})
 	}

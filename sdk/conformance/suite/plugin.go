@@ -160,7 +160,7 @@ func (p *plugin) description(ctx context.Context) (sdk.Description, error) {
 
 // startWorker asks the plugin to start a worker with one thread.
 func (p *plugin) startWorker(ctx context.Context, e *env, s *scheduler, name string) (*workerv1.StartResponse, error) {
-	ctx, cancel := withTimeout(ctx, "Start")
+	ctx, cancel := withTimeout(forStartup(ctx), "Start")
 	defer cancel()
 	r, err := p.workerClient.Start(ctx, &workerv1.StartRequest{
 		Scheduler: s.address(), Name: name, Nthreads: 1, LocalDirectory: e.local(), DeathTimeoutMs: waitTimeout(ctx).Milliseconds(),

@@ -139,7 +139,7 @@ func (p *process) exited() bool {
 
 // readHandshake waits for the handshake line.
 func (p *process) readHandshake(ctx context.Context) (string, error) {
-	ctx, cancel := withTimeout(ctx, "the plugin's handshake line on stdout")
+	ctx, cancel := withTimeout(forStartup(ctx), "the plugin's handshake line on stdout")
 	defer cancel()
 	select {
 	case <-p.stdout.line:

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 // hostProgram returns this test binary as a program host.
@@ -72,9 +71,7 @@ func TestBrokenProgramHostsFail(t *testing.T) {
 			defer func() { <-places }()
 			t.Run(f.mode+" "+f.rule, func(t *testing.T) {
 				p := hostProgram(t, f.mode)
-				if f.slow {
-					p.Timeout = 5 * time.Second
-				}
+				f.setTimeouts(&p)
 				f.checkReport(t, func(r *report) { ProgramHost(r, p) })
 			})
 		})

@@ -146,6 +146,9 @@ func (c *hostConnection) send(m *programhost.ToHost) error {
 // nextConnection waits for the program's next connection and its hello.
 func (p *startedProgram) nextConnection(ctx context.Context, kind string) (*hostConnection, error) {
 	what := "the program's " + kind + " connection to the socket in " + programhost.SocketEnv
+	if kind == programhost.ControlConnection {
+		ctx = forStartup(ctx)
+	}
 	limited, cancel := withTimeout(ctx, what)
 	defer cancel()
 	var c *hostConnection

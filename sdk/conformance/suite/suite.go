@@ -17,6 +17,17 @@ const defaultTimeout = 30 * time.Second
 // timeoutKey is the context key for Program.Timeout.
 type timeoutKey struct{}
 
+// startupTimeoutKey is the context key for Program.startupTimeout.
+type startupTimeoutKey struct{}
+
+// forStartup returns the context to use when waiting for a process or worker to start.
+func forStartup(ctx context.Context) context.Context {
+	if d, _ := ctx.Value(startupTimeoutKey{}).(time.Duration); d > 0 {
+		return context.WithValue(ctx, timeoutKey{}, d)
+	}
+	return ctx
+}
+
 // waitTimeout returns the timeout for each wait in a case.
 func waitTimeout(ctx context.Context) time.Duration {
 	if d, ok := ctx.Value(timeoutKey{}).(time.Duration); ok && d > 0 {
@@ -64,6 +75,8 @@ type Program struct {
 	RequireTLS bool
 	// Specs provides tasks for classes that do not support the "go" runtime.
 	Specs *Specs
+
+	startupTimeout time.Duration // overrides Timeout during startup; set by tests
 }
 
 // Specs holds test tasks as run specs for the class's runtime. If a task is missing, the
@@ -173,6 +186,7 @@ func (r *rule) run(t reporter, p Program, far *progress) error {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), caseTimeout, fmt.Errorf("case timed out after %v", caseTimeout))
 	defer cancel()
 	ctx = context.WithValue(ctx, timeoutKey{}, p.Timeout)
+	ctx = context.WithValue(ctx, startupTimeoutKey{}, p.startupTimeout)
 	e, err := newEnv(p, t.Logf)
 	e.progress = far
 	if err == nil {

@@ -89,10 +89,20 @@ func TestBrokenPluginsFail(t *testing.T) {
 
 func (f fault) check(t *testing.T) {
 	p := program(t, f.mode)
-	if f.slow {
-		p.Timeout = 5 * time.Second
-	}
+	f.setTimeouts(&p)
 	f.checkReport(t, func(r *report) { Worker(r, p) })
+}
+
+// setTimeouts shortens the timeout if only a timeout can detect the fault. Startup keeps
+// the default, because it can be slow on a busy machine.
+func (f fault) setTimeouts(p *Program) {
+	if !f.slow {
+		return
+	}
+	p.Timeout = 5 * time.Second
+	if f.mode != "never-connects" {
+		p.startupTimeout = defaultTimeout
+	}
 }
 
 // checkReport runs the rule and checks that it fails as expected.
