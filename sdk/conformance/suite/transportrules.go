@@ -228,8 +228,11 @@ func checkMany(s *transportTest) {
 		}
 	})
 	conns := make([]net.Conn, 0, n)
+	address := s.contact(ln)
 	for i := range n {
-		c, err := s.transport.Dial(s.ctx, s.contact(ln))
+		ctx, cancel := context.WithTimeout(s.Context(), s.timeout) // s.ctx would limit all dials together
+		c, err := s.transport.Dial(ctx, address)
+		cancel()
 		if err != nil {
 			s.Errorf("Dial %d: %v", i, err)
 			break
