@@ -3,6 +3,7 @@
 package gdask_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"strings"
@@ -69,15 +70,13 @@ func TestClusterWithFrozenWorkerCloses(t *testing.T) {
 	if err := syscall.Kill(victim, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	start := time.Now()
-	if err := c.Close(); err != nil {
+	if err := c.Close(); errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Close waited for its timeout: %v", err)
+	} else if err != nil {
 		t.Log(err) // the worker had to be killed
 	}
-	if took := time.Since(start); took > 30*time.Second {
-		t.Errorf("close took %v", took)
-	}
 	if syscall.Kill(victim, 0) == nil {
-		t.Errorf("process %d is still there", victim)
+		t.Errorf("process %d is still running", victim)
 	}
 }
 

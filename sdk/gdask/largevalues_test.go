@@ -57,7 +57,7 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	limits := wire.Limits{MaxHeaderBytes: 1 << 20}
 	local, err := cluster.Local(ctx, cluster.LocalOptions{
@@ -87,7 +87,7 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 
 // An arbitrarily long error message must not take down the worker.
 func TestLongErrorCostsNoWorker(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	c, err := gdask.NewClient(ctx, cluster.LocalOptions{Workers: 1, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}})
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/hook"
@@ -50,10 +51,13 @@ func TestLifetimeRestartsAWorker(t *testing.T) {
 func TestWorkerKeepsResultsAtTheEndOfItsLifetime(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	o := oneWorkerProcess()
+	machine := state.DefaultConfig()
+	machine.FailFastGrace = time.Hour // the task waits for its worker to start or restart
+	o.Scheduler.State = &machine
 	c := newClient(t, ctx, o) // this worker has no lifetime limit and takes over the result
 	must(t, c.WaitForWorkers(ctx, 1))
-	startWorker(t, ctx, plugins.Lifetime{Duration: 500 * time.Millisecond, Restart: true}, worker.StartOptions{Scheduler: c.SchedulerAddress(), Name: "aging"})
 	f := pid.With(gdask.Options{Workers: []string{"aging"}, Impure: true}).Submit(c, 1)
+	startWorker(t, ctx, plugins.Lifetime{Duration: 500 * time.Millisecond, Restart: true}, worker.StartOptions{Scheduler: c.SchedulerAddress(), Name: "aging"})
 	maker, err := f.Result(ctx)
 	if err != nil {
 		t.Fatal(err)
