@@ -178,7 +178,7 @@ func TestTheLastWorkerWithDataDoesNotRetire(t *testing.T) {
 	}
 	out, _ := mustRequest(t, s, "retire_workers", "workers", []string{address}, "report", true).(map[string]any)
 	kept, _ := out["kept"].(map[string]any)
-	if why, _ := kept[address].(string); !strings.Contains(why, "it holds the only copies of 1 results") {
+	if why, _ := kept[address].(string); !strings.Contains(why, "it holds results with no other replica (1 in total") {
 		t.Errorf("answer %v", out)
 	}
 	log := fmt.Sprint(s.log.Newest(0))

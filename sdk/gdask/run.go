@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -48,7 +49,7 @@ func (e *RunErrors) Error() string {
 	for _, a := range slices.Sorted(maps.Keys(e.Errors)) {
 		texts = append(texts, e.Errors[a].Error())
 	}
-	return fmt.Sprintf("gdask: run failed on %d worker(s): %s", len(texts), strings.Join(texts, "; "))
+	return fmt.Sprintf("gdask: run failed on %s: %s", units.Count(len(texts), "worker"), strings.Join(texts, "; "))
 }
 
 // Unwrap returns the individual errors.

@@ -117,7 +117,7 @@ func describeEnd(j clustermanager.JobStatus) string {
 		return "unknown reason"
 	case j.Reason == "":
 		return text
-	case text == "" || j.Cause == clustermanager.Failed && j.ExitCode == 0 || strings.HasPrefix(j.Reason, text):
+	case text == "" || j.Cause == clustermanager.Failed && j.ExitCode <= 0 || strings.HasPrefix(j.Reason, text):
 		return j.Reason
 	}
 	return text + ": " + j.Reason

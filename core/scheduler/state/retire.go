@@ -289,7 +289,7 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 // results.
 func keepsResults(status string, keys []wire.Key, reason string) OperationResult {
 	return OperationResult{Status: status, Keys: keys, Reason: fmt.Sprintf(
-		"it holds the only copies of %d results (such as %v), and %s", len(keys), keys[0], reason)}
+		"it holds results with no other replica (%d in total, such as %v), and %s", len(keys), keys[0], reason)}
 }
 
 // keepWorker finishes the retirement and restores the worker's previous status.

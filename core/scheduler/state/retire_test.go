@@ -102,7 +102,7 @@ func TestAWorkerStaysIfItsDataCannotBeCopied(t *testing.T) {
 	if got := s.done(); got != "1 no-recipients x" {
 		t.Errorf("ends: %s", got)
 	}
-	s.contains(s.reason, "it holds the only copies of 1 results", "x", "no other running worker")
+	s.contains(s.reason, "it holds results with no other replica (1 in total", "x", "no other running worker")
 	if w, _ := s.m.Worker("u"); w.Status != "running" {
 		t.Errorf("u is %s", w.Status)
 	}
@@ -197,7 +197,7 @@ func TestRetiringDoesNotWaitLongForAPausedWorker(t *testing.T) {
 	if got := s.done(); got != "1 no-recipients x" {
 		t.Errorf("ends: %s", got)
 	}
-	s.contains(s.reason, "it holds the only copies of 1 results", "paused because their memory is full")
+	s.contains(s.reason, "it holds results with no other replica (1 in total", "paused because their memory is full")
 }
 
 func TestAWorkerStaysIfTheRecipientsOfItsDataDie(t *testing.T) {

@@ -197,7 +197,7 @@ func TestAWorkerStaysIfNoOtherCanReadItsResults(t *testing.T) {
 	if got := s.done(); got != "1 no-recipients x" {
 		t.Errorf("ends: %s", got)
 	}
-	s.contains(s.reason, "it holds the only copies of 1 results", "no other worker could read them: boom")
+	s.contains(s.reason, "it holds results with no other replica (1 in total", "no other worker could read them: boom")
 	if w, _ := s.m.Worker("u"); w.Status != "running" {
 		t.Errorf("u is %s", w.Status)
 	}
