@@ -42,7 +42,7 @@ func useOwnNetwork(t *testing.T) bool {
 			err = unix.Mount(own, path, "", unix.MS_BIND, "")
 		}
 		if err != nil {
-			t.Fatalf("own %s: %v", path, err)
+			t.Fatalf("mounting a private %s: %v", path, err)
 		}
 	}
 	return true

@@ -18,7 +18,7 @@ func Printed(wanted, printed string) error {
 	if match(wanted, printed, `\s*$`) {
 		return nil
 	}
-	return difference(wanted, printed, "nothing more")
+	return difference(wanted, printed, "end of output")
 }
 
 // Begins is like [Printed] but allows trailing output, for commands that are still running.
@@ -39,7 +39,7 @@ func difference(wanted, printed, end string) error {
 			break
 		}
 	}
-	return fmt.Errorf("not printed: %s\n--- the page says:\n%s", end, wanted)
+	return fmt.Errorf("output mismatch: expected %s\n--- the page shows:\n%s", end, wanted)
 }
 
 // match reports whether printed starts with the lines in wanted, followed by a match for

@@ -29,16 +29,16 @@ func TestPrintedTextMayDifferWherePagesHaveDots(t *testing.T) {
 		{"go: no module\n", "go: no module\n", true, true},
 	} {
 		if err := Printed(c.wanted, c.printed); (err == nil) != c.same {
-			t.Errorf("%q and %q: %v", c.wanted, c.printed, err)
+			t.Errorf("Printed(%q, %q) = %v", c.wanted, c.printed, err)
 		}
 		if err := Begins(c.wanted, c.printed); (err == nil) != c.begins {
-			t.Errorf("%q at the beginning of %q: %v", c.wanted, c.printed, err)
+			t.Errorf("Begins(%q, %q) = %v", c.wanted, c.printed, err)
 		}
 	}
 }
 
 func TestTheFirstLineThatDiffersIsNamed(t *testing.T) {
-	for printed, says := range map[string]string{"a\n...\nx\n": `not printed: "b"`, "a\nb\nc\nd\n": "not printed: nothing more"} {
+	for printed, says := range map[string]string{"a\n...\nx\n": `output mismatch: expected "b"`, "a\nb\nc\nd\n": "expected end of output"} {
 		if err := Printed("a\nb\nc\n", printed); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("error %v, want %q", err, says)
 		}

@@ -72,7 +72,7 @@ func Read(text string) (*Page, error) {
 				end++
 			}
 			if end == len(lines) {
-				return nil, fmt.Errorf("line %d: the block has no end", number)
+				return nil, fmt.Errorf("line %d: unterminated code block", number)
 			}
 			b, err := newBlock(f[3], remark, unindent(lines[i+1:end], f[1]))
 			if err != nil {
@@ -116,11 +116,11 @@ func newBlock(info, remark, text string) (b Block, err error) {
 	case 1:
 		b.Language = words[0]
 		if slices.Contains([]string{"bash", "shell", "console"}, b.Language) && b.File == "" {
-			return b, fmt.Errorf("%s: write sh, so that the block is tested", b.Language)
+			return b, fmt.Errorf("unsupported language %s; use sh so that the block is tested", b.Language)
 		}
 	case 0:
 	default:
-		return b, fmt.Errorf("%q: write the language, then perhaps the name of a file", info)
+		return b, fmt.Errorf("invalid info string %q: must be a language and an optional file name", info)
 	}
 	reason, notRun := strings.CutPrefix(remark, "not run:")
 	switch {
@@ -128,13 +128,13 @@ func newBlock(info, remark, text string) (b Block, err error) {
 	case notRun && strings.TrimSpace(reason) != "":
 		b.NotRun = strings.TrimSpace(reason)
 	case b.Language != "sh" || b.File != "":
-		return b, fmt.Errorf("the comment %q before a block that is not typed; use \"not run: REASON\"", remark)
+		return b, fmt.Errorf("invalid comment %q before a block that is not a command; use \"not run: REASON\"", remark)
 	case remark == "in another terminal":
 		b.Background = true
 	case remark == "fails":
 		b.Fails = true
 	default:
-		return b, fmt.Errorf("the comment %q before a block; use \"in another terminal\", \"fails\" or \"not run: REASON\"", remark)
+		return b, fmt.Errorf("invalid comment %q before a block; use \"in another terminal\", \"fails\" or \"not run: REASON\"", remark)
 	}
 	return b, nil
 }

@@ -62,12 +62,12 @@ gdask
 
 func TestReadFindsMistakes(t *testing.T) {
 	for text, says := range map[string]string{
-		"a\n'''sh\nls\n": "line 2: the block has no end",
+		"a\n'''sh\nls\n": "line 2: unterminated code block",
 		"<!-- in other terminal -->\n'''sh\nls\n'''":   `"in other terminal"`,
-		"<!-- in another terminal -->\n'''go\nls\n'''": "not typed",
+		"<!-- in another terminal -->\n'''go\nls\n'''": "not a command",
 		"<!-- not run: -->\n'''sh\nls\n'''":            "REASON",
-		"'''bash\nls\n'''":                             "write sh",
-		"'''go main.go run\n'''":                       "name of a file",
+		"'''bash\nls\n'''":                             "use sh",
+		"'''go main.go run\n'''":                       "optional file name",
 	} {
 		if _, err := Read(page(text)); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s\nerror %v, want %q", text, err, says)

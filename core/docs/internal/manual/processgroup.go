@@ -71,7 +71,7 @@ func (g *group) end() error {
 	failed := g.hasEnded()
 	_ = g.hold.Close()
 	if err := g.guard.Wait(); err != nil {
-		return fmt.Errorf("it did not end by the signal %s, and was killed", g.signal)
+		return fmt.Errorf("process group did not exit after SIG%s and was killed", g.signal)
 	}
 	<-g.ended
 	if failed {

@@ -108,13 +108,13 @@ func (t *Terminal) Type(b Block) error {
 		line = fmt.Sprintf("set +e; . %s </dev/null >%s 2>&1; typed_answer $?; set -e\n", block, output)
 	}
 	if _, err := io.WriteString(t.input, line); err != nil {
-		return fmt.Errorf("the shell has ended: %w", err)
+		return fmt.Errorf("shell exited: %w", err)
 	}
 	a, err := t.await(output)
 	switch {
 	case err != nil:
 	case b.Fails && a.code == "0":
-		err = errors.New("it succeeds, but the page says that it fails")
+		err = errors.New("command succeeded, but the page expects it to fail")
 	case !b.Fails && a.code != "0":
 		err = fmt.Errorf("exit code %s from %s", a.code, a.failed)
 	}
@@ -131,7 +131,7 @@ func explain(err error, b Block, printed string) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%w\n--- typed was:\n%s--- printed was:\n%s", err, b.Text, printed)
+	return fmt.Errorf("%w\n--- commands:\n%s--- output:\n%s", err, b.Text, printed)
 }
 
 // write saves a block to a file and returns its path and a path for its output.
@@ -151,7 +151,7 @@ func (t *Terminal) await(output string) (answer, error) {
 		case <-time.After(t.silence):
 			info, err := os.Stat(output)
 			if err != nil || info.Size() == size {
-				return answer{}, errors.Join(fmt.Errorf("it has not ended, and prints nothing for %v", t.silence), err)
+				return answer{}, errors.Join(fmt.Errorf("command timed out after %v without output", t.silence), err)
 			}
 			size = info.Size()
 		}
