@@ -1,13 +1,12 @@
 #!/bin/bash
-# What `make demo` does: it compiles a program and a plugin, runs the program, which starts a cluster with workers of the plugin's class,
-# and says what to try next. GO is the go command.
+# Implements `make demo`: builds the gdask command, an example program and a worker class plugin,
+# then runs the program on workers of that class. GO is the go command.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-go=${GO:-go}
-# The plugin is a module of its own. In a workspace with gdask it shares the compiled packages.
+# The plugin is a separate module. In a workspace with gdask, it shares the compiled packages.
 export GOWORK=$PWD/.tools/examples.work
 
-# progress counts the lines by which `go build -v` reports packages and downloads, and passes all others on.
+# progress summarizes the package and download lines of `go build -v`, and passes other lines through.
 progress() {
   local line packages=0 modules=0 end=$'\n' every=100
   [ ! -t 2 ] || end=$'\r' every=1
@@ -22,42 +21,24 @@ progress() {
   [ "$end" = $'\n' ] || printf '\033[K' >&2
 }
 
-# compiled reports whether the packages of gdask are, such as by `go install ./cmd/gdask`. One package stands for all. Nothing is downloaded,
-# since that can take long.
-compiled() {
-  [ "$(GOPROXY=off "$go" list -f '{{.Stale}}' ./sdk/comm 2>/dev/null)" = false ]
-}
-
-echo "Compiling the program examples/taxi and the plugin examples/worker-minimal."
-flags=(-v)
-if ! compiled; then
-  export CGO_ENABLED=0 # `make build` compiles without it
-  if ! compiled; then
-    echo "The first time this takes a minute or two."
-    # Only the demo uses what comes now. The compiler needs little more than half of the time if it inlines no functions, writes nothing for
-    # debuggers, and does one thing after the other in each package.
-    flags+=(-gcflags='all=-l -dwarf=false -c=1' -ldflags='-s -w')
-  fi
-fi
-# The compiler takes a quarter less time when it collects garbage only if its memory gets large.
-GOGC=off GOMEMLIMIT=600MiB "$go" build "${flags[@]}" -o bin/demo/ ./examples/taxi ./examples/worker-minimal 2>&1 | progress
-export GDASK_PLUGIN_PATH=$PWD/bin/demo/plugins # so it does not matter whether the user has installed the plugin, too
+echo "Building gdask, examples/taxi and the plugin examples/worker-minimal. The first build takes a minute or two."
+# The compiler is a quarter faster if it collects garbage only when its heap gets large.
+GOGC=off GOMEMLIMIT=600MiB "${GO:-go}" build -v -ldflags "${LDFLAGS:-}" -o bin/ ./cmd/gdask ./examples/taxi ./examples/worker-minimal 2>&1 | progress
+export GDASK_PLUGIN_PATH=$PWD/bin/demo # takes precedence over plugins that the user has installed
 mkdir -p "$GDASK_PLUGIN_PATH"
-ln -f bin/demo/gdask-worker-minimal bin/demo/plugins/gdask-plugin-worker-mycustom
+ln -f bin/gdask-worker-minimal "$GDASK_PLUGIN_PATH/gdask-plugin-worker-mycustom"
 
-echo "Running it on workers of the plugin's class, which examples/taxi/cluster.yaml names:"
+echo "Running the program on the plugin's worker class, which the config file selects:"
 echo
-echo "  bin/demo/taxi examples/taxi/cluster.yaml"
+echo "  bin/taxi examples/taxi/cluster.yaml"
 echo
-bin/demo/taxi examples/taxi/cluster.yaml
+bin/taxi examples/taxi/cluster.yaml
 
 cat <<'END'
 
-What to try next:
+Next steps:
 
-  bin/demo/taxi                        the same on workers of gdask's own class
-  make build && bin/gdask              a cluster that stays, with a dashboard
-  core/docs/first-program.md           write your first program in Go
-  core/docs/dask.md                    use gdask from Python, with Dask
-  core/docs/write-a-worker-class.md    write a worker class, as examples/worker-minimal does
+  bin/taxi     run the same job on the built-in worker class
+  bin/gdask    start a cluster with a dashboard
+  README.md    write a worker class, or run a Dask or Go program
 END

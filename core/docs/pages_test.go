@@ -1,4 +1,4 @@
-// Package docs has the manual and the tests of what it says.
+// Package docs contains the manual and the tests that verify it.
 package docs
 
 import (
@@ -16,12 +16,13 @@ import (
 	"github.com/gdask/gdask/core/docs/internal/manual"
 )
 
-// root is the top of the tree, as seen from the tests.
+// root is the repository root, relative to the tests.
 const root = "../.."
 
 const readme = root + "/README.md"
 
-// readPages reads the manual and, once README leads to it, README, by their paths. Those of the manual are just their names.
+// readPages parses the manual, and the README if it links to the manual. The result is
+// keyed by path, which for manual pages is just the file name.
 func readPages(t *testing.T, more ...string) map[string]*manual.Page {
 	t.Helper()
 	files, err := filepath.Glob("*.md")
@@ -66,13 +67,13 @@ func TestEveryPageHasOneTitle(t *testing.T) {
 			}
 		}
 		if titles != 1 || page.Headings[0].Level != 1 {
-			t.Errorf("%s has %d titles (# ...); write one, before all other headings", file, titles)
+			t.Errorf("%s has %d titles (# ...); want exactly one, before all other headings", file, titles)
 		}
 	}
 }
 
 func TestLinksLeadSomewhere(t *testing.T) {
-	pages, complete := readPages(t, root+"/CHANGELOG.md", root+"/core/ARCHITECTURE.md"), leadsToManual(t)
+	pages, complete := readPages(t, root+"/CHANGELOG.md", root+"/core/ARCHITECTURE.md", root+"/sdk/README.md"), leadsToManual(t)
 	for file, page := range pages {
 		for _, l := range page.Links {
 			if strings.Contains(l.Target, "://") || strings.HasPrefix(l.Target, "mailto:") {
@@ -84,14 +85,14 @@ func TestLinksLeadSomewhere(t *testing.T) {
 				target = filepath.Join(filepath.Dir(file), path)
 			}
 			if _, err := os.Stat(target); err != nil {
-				if complete || filepath.Dir(target) != "." { // other pages are still to be written
-					t.Errorf("%s:%d: the link %s leads nowhere", file, l.Line, l.Target)
+				if complete || filepath.Dir(target) != "." { // an incomplete manual may link to unwritten pages
+					t.Errorf("%s:%d: broken link %s", file, l.Line, l.Target)
 				}
 				continue
 			}
 			to := pages[target]
 			if anchor != "" && (to == nil || !slices.ContainsFunc(to.Headings, func(h manual.Heading) bool { return h.Anchor == anchor })) {
-				t.Errorf("%s:%d: the link %s leads to no heading", file, l.Line, l.Target)
+				t.Errorf("%s:%d: link %s points to a missing heading", file, l.Line, l.Target)
 			}
 		}
 	}
@@ -115,7 +116,8 @@ func TestReadmeNamesEveryPage(t *testing.T) {
 	}
 }
 
-// TestPiecesOfCodeAreTested finds each piece of Go or Python in a file that tests run. Pieces are separated by empty lines.
+// TestPiecesOfCodeAreTested checks that every Go and Python snippet appears in a file
+// that the tests run. Snippets are separated by blank lines.
 func TestPiecesOfCodeAreTested(t *testing.T) {
 	pages := readPages(t)
 	tested := map[string]string{"go": testedCode(t, ".go"), "python": testedCode(t, ".py")}
@@ -134,20 +136,21 @@ func TestPiecesOfCodeAreTested(t *testing.T) {
 			}
 			for piece := range strings.SplitSeq(b.Text, "\n\n") {
 				if !strings.Contains(code, withoutSpace(piece)) {
-					t.Errorf("%s:%d: no tested file has this piece; write it into core/docs/%s, or below examples:\n%s", file, b.Line, testFile(file), piece)
+					t.Errorf("%s:%d: snippet is not tested; add it to core/docs/%s or to a file under examples:\n%s", file, b.Line, testFile(file), piece)
 				}
 			}
 		}
 	}
 }
 
-// testFile is where the examples of a page belong.
+// testFile returns the name of the test file for a page's examples.
 func testFile(page string) string {
 	name := strings.TrimSuffix(strings.ToLower(filepath.Base(page)), ".md")
 	return strings.ReplaceAll(name, "-", "_") + "_test.go"
 }
 
-// testedCode joins the tests of the manual, the examples and, for Python, the programs that run with Dask.
+// testedCode concatenates the manual's tests, the examples and, for Python, the programs
+// that are run with Dask.
 func testedCode(t *testing.T, extension string) string {
 	t.Helper()
 	var code strings.Builder
@@ -165,7 +168,7 @@ func testedCode(t *testing.T, extension string) string {
 	return code.String()
 }
 
-// withoutSpace makes texts equal that differ in indentation and in the place of comments. It keeps the lines apart.
+// withoutSpace normalizes indentation and comment alignment but preserves line breaks.
 func withoutSpace(text string) string {
 	var lines strings.Builder
 	for line := range strings.Lines(text) {
@@ -183,13 +186,14 @@ func TestGoFilesOfPagesAreFormatted(t *testing.T) {
 				continue
 			}
 			if formatted, err := format.Source([]byte(b.Text)); err != nil || !bytes.Equal(formatted, []byte(b.Text)) {
-				t.Errorf("%s:%d: %s is not formatted as gofmt does it (%v)", file, b.Line, b.File, err)
+				t.Errorf("%s:%d: %s is not formatted with gofmt (%v)", file, b.Line, b.File, err)
 			}
 		}
 	}
 }
 
-// TestConfigurationsOfPagesAreValid checks the clusters that pages describe without a file, as gdask config check does.
+// TestConfigurationsOfPagesAreValid validates the cluster configurations in blocks that
+// have no file name, as gdask config check would.
 func TestConfigurationsOfPagesAreValid(t *testing.T) {
 	pages := readPages(t)
 	t.Chdir(t.TempDir())

@@ -9,100 +9,81 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/gdask/gdask/core/docs/internal/manual"
 )
 
-// silence is how long a command may print nothing. Go compiles without a word, and other programs may use the machine.
+// silence is how long a command may run without output. Go compiles silently, and the
+// machine may be busy.
 const silence = 5 * time.Minute
 
-// TestTyped types what README and each page have their readers type, and compares what is printed. Each page begins in an empty folder;
-// README begins in a clone.
+// TestTyped runs the commands of the README and of each page, and checks their output.
+// The README starts in this tree, and the pages start in empty directories.
 func TestTyped(t *testing.T) {
 	pages, r := readPages(t), newReader(t)
-	r.compile(t)
+	r.download(t)
 	for _, file := range slices.Sorted(maps.Keys(pages)) {
-		t.Run(filepath.Base(file), func(t *testing.T) { r.follow(t, file, pages[file]) })
+		t.Run(filepath.Base(file), func(t *testing.T) {
+			t.Parallel()
+			r.follow(t, file, pages[file])
+		})
 	}
 }
 
-// reader is somebody who follows the manual. He has a clone, and the command that he has built of it.
+// A reader is a user who follows the manual with a clone and the command built from it.
 type reader struct {
-	clone string // a bare repository with the tree as it is
-	bin   string // a folder with gdask alone, as go install makes it
+	clone string // absolute path of this tree
+	bin   string // directory with the gdask command and no plugins
+
+	hostNetwork sync.Mutex // serializes pages that cannot have a network namespace
 }
 
-func newReader(t *testing.T) reader {
+func newReader(t *testing.T) *reader {
 	t.Helper()
 	gdask := os.Getenv("GDASK_BIN")
 	if gdask == "" {
-		t.Fatal("GDASK_BIN must name the gdask command; use make manual")
+		t.Fatal("set GDASK_BIN to the gdask command, or run make manual")
 	}
-	command, err := os.ReadFile(gdask)
+	clone, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := reader{clone: commitTree(t), bin: t.TempDir()}
-	if err := os.WriteFile(filepath.Join(r.bin, "gdask"), command, 0o755); err != nil {
+	r := &reader{clone: clone, bin: t.TempDir()}
+	if err := os.WriteFile(filepath.Join(r.bin, "gdask"), []byte(read(t, gdask)), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	return r
 }
 
-// compile downloads and compiles what programs with gdask need. Pages find it, also those that have no way to the internet.
-func (r reader) compile(t *testing.T) {
+// download fills the module cache, since pages run without network access.
+func (r *reader) download(t *testing.T) {
 	t.Helper()
-	home, dir := t.TempDir(), t.TempDir()
-	env := r.environment(t, home, false)
-	r.configure(t, env)
+	dir, env := t.TempDir(), r.environment(t, t.TempDir(), false)
 	program := `package main
 
 import (
-	"github.com/gdask/gdask/core/cluster"
-	"github.com/gdask/gdask/sdk"
-	"github.com/gdask/gdask/sdk/gdask"
+	_ "github.com/gdask/gdask/core/cluster"
+	_ "github.com/gdask/gdask/sdk"
+	_ "github.com/gdask/gdask/sdk/conformance"
 )
-
-func main() { cluster.Main(nil); sdk.Serve(nil); _ = gdask.NewClient }
 `
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run(t, env, "bash", "-ec", "cd "+dir+"; go mod init example.com/program; go mod tidy; go build -o program")
-	run(t, env, "bash", "-ec", "git clone -q "+r.clone+" "+dir+"/clone; cd "+dir+"/clone; for m in go.mod examples/*/go.mod; do (cd $(dirname $m); go mod download); done")
+	run(t, env, "bash", "-ec", `
+		cd "$0"
+		go mod init example.com/program
+		go mod edit -replace "github.com/gdask/gdask=$GDASKROOT"
+		go mod tidy
+		for module in "$GDASKROOT"/go.mod "$GDASKROOT"/examples/*/go.mod; do
+			go -C "$(dirname "$module")" mod download
+		done`, dir)
 }
 
-// configure types what README has readers type once.
-func (r reader) configure(t *testing.T, env []string) {
-	t.Helper()
-	run(t, env, "go", "env", "-w", "GOPRIVATE=github.com/gdask/gdask")
-	run(t, env, "git", "config", "--global", "url.file://"+r.clone+".insteadOf", "https://github.com/gdask/gdask")
-}
-
-// commitTree returns a bare repository with the tree as it is, also with changes that are not committed. It leaves out the manual, so that
-// the version of the module, and what Go has compiled of it, stays the same while only pages change.
-func commitTree(t *testing.T) string {
-	t.Helper()
-	tree, err := filepath.Abs(root)
-	if err != nil {
-		t.Fatal(err)
-	}
-	clone := filepath.Join(t.TempDir(), "gdask")
-	run(t, nil, "git", "init", "-q", "--bare", "-b", "main", clone)
-	env := append(os.Environ(),
-		"GIT_AUTHOR_NAME=gdask", "GIT_AUTHOR_EMAIL=gdask", "GIT_AUTHOR_DATE=2000-01-01T00:00:00Z",
-		"GIT_COMMITTER_NAME=gdask", "GIT_COMMITTER_EMAIL=gdask", "GIT_COMMITTER_DATE=2000-01-01T00:00:00Z")
-	git := func(args ...string) {
-		run(t, env, "git", append([]string{"--git-dir=" + clone, "--work-tree=" + tree, "-C", tree}, args...)...)
-	}
-	git("add", "-A", "--", ".", ":!core/docs", ":!*.md")
-	git("commit", "-q", "-m", "the tree as it is")
-	return clone
-}
-
-// run runs a command with the environment env, or that of the test if it is nil.
+// run returns the output of a command. A nil env means the test's own environment.
 func run(t *testing.T, env []string, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
@@ -114,21 +95,18 @@ func run(t *testing.T, env []string, name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// follow does what a page says.
-func (r reader) follow(t *testing.T, file string, page *manual.Page) {
+// follow runs the blocks of a page in order.
+func (r *reader) follow(t *testing.T, file string, page *manual.Page) {
 	dir, home := t.TempDir(), t.TempDir()
 	if file == readme {
-		r.bin = filepath.Join(home, "go", "bin") // where README has readers install the command
+		dir = r.clone
 	}
 	env := r.environment(t, home, page.Python)
-	if useOwnNetwork(t) { // with what was downloaded before
+	if useOwnNetwork(t) {
 		env = append(env, "GOPROXY=file://"+run(t, nil, "go", "env", "GOMODCACHE")+"/cache/download", "GOSUMDB=off")
-	}
-	if file == readme {
-		env = append(env, "GOFLAGS="+run(t, nil, "go", "env", "GOFLAGS")+" -trimpath") // so that Go compiles a clone once, wherever it is
-		run(t, env, "git", "clone", "-q", r.clone, dir)
 	} else {
-		r.configure(t, env)
+		r.hostNetwork.Lock()
+		defer r.hostNetwork.Unlock()
 	}
 	terminal, err := manual.Open(dir, t.TempDir(), env, silence)
 	if err != nil {
@@ -144,9 +122,13 @@ func (r reader) follow(t *testing.T, file string, page *manual.Page) {
 			t.Fatalf("%s:%d: %v", file, b.Line, err)
 		}
 	}
+	for _, settings := range []string{".gitconfig", ".config/git", ".config/go/env"} {
+		if _, err := os.Stat(filepath.Join(home, settings)); err == nil {
+			t.Errorf("%s changes the user's global settings in ~/%s", file, settings)
+		}
+	}
 }
 
-// do does what one block says.
 func do(terminal *manual.Terminal, b manual.Block) error {
 	switch {
 	case b.NotRun != "":
@@ -161,22 +143,10 @@ func do(terminal *manual.Terminal, b manual.Block) error {
 	return terminal.Type(b)
 }
 
-// environment is that of a user without any settings of his own, but with what Go has downloaded and compiled before.
-func (r reader) environment(t *testing.T, home string, python bool) []string {
+// environment returns the environment of a user with no personal settings, but with this
+// machine's Go caches.
+func (r *reader) environment(t *testing.T, home string, python bool) []string {
 	t.Helper()
-	path, more := []string{filepath.Join(home, "go", "bin"), r.bin}, []string(nil)
-	if python {
-		interpreter := os.Getenv("GDASK_PYTHON")
-		if interpreter == "" {
-			t.Fatal("GDASK_PYTHON must name a Python with Dask; use make manual")
-		}
-		path = append(path, filepath.Dir(interpreter))
-		source, err := filepath.Abs(filepath.Join(root, "sdk", "python"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		more = append(more, "PYTHONPATH="+source) // as if the package gdask were installed
-	}
 	env := slices.DeleteFunc(os.Environ(), func(e string) bool {
 		return slices.ContainsFunc([]string{"GDASK_", "DASK_", "XDG_", "GIT_", "GOPATH=", "GOBIN=", "GOENV=", "VIRTUAL_ENV="},
 			func(prefix string) bool { return strings.HasPrefix(e, prefix) })
@@ -184,5 +154,15 @@ func (r reader) environment(t *testing.T, home string, python bool) []string {
 	for _, name := range []string{"GOCACHE", "GOMODCACHE", "GOPROXY", "GOSUMDB", "GOFLAGS", "GOTOOLCHAIN"} {
 		env = append(env, name+"="+run(t, nil, "go", "env", name))
 	}
-	return append(append(env, more...), "HOME="+home, "PATH="+strings.Join(append(path, os.Getenv("PATH")), ":"))
+	path := []string{filepath.Join(home, "go", "bin"), r.bin}
+	if python {
+		interpreter := os.Getenv("GDASK_PYTHON")
+		if interpreter == "" {
+			t.Fatal("set GDASK_PYTHON to a Python interpreter with Dask, or run make manual")
+		}
+		path = append(path, filepath.Dir(interpreter))
+		env = append(env, "PYTHONPATH="+filepath.Join(r.clone, "sdk", "python")) // stands in for pip install
+	}
+	path = append(path, os.Getenv("PATH"))
+	return append(env, "GDASKROOT="+r.clone, "HOME="+home, "PATH="+strings.Join(path, ":"))
 }
