@@ -1,11 +1,11 @@
-# Targets are documented by the text behind "##"; `make` alone prints them.
+# The text after "##" documents a target. Run `make` without arguments to list them.
 SHELL       := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
 GO      ?= go
 BIN     := $(CURDIR)/bin
-TOOLS   := $(BIN)/tools
+TOOLS   ?= $(BIN)/tools
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 LDFLAGS := -X main.version=$(VERSION)
 FUZZTIME ?= 10s
@@ -15,9 +15,9 @@ VENV    ?= $(CURDIR)/.venv
 DASKTESTS := $(CURDIR)/.dask-tests
 DASK_REPOSITORY ?= https://github.com/dask/distributed
 OLDEST  ?= $(CURDIR)/.venv-oldest
-# A Python of the release that gdaskprogram.OldestPython names, with NumPy and pandas; "" leaves its tests out.
+# A Python interpreter of version gdaskprogram.OldestPython, with NumPy and pandas. If empty, its tests are skipped.
 OLDEST_PYTHON ?=
-# Pythons that the package is tested with besides python3, and the tests that they run.
+# Interpreters that test the package in addition to python3, and the tests they run.
 PACKAGE_OLDEST_PYTHON ?=
 PACKAGE_NEWEST_PYTHON ?=
 PACKAGE_TESTS ?= test_package.py test_daskpage.py
@@ -25,20 +25,23 @@ WHEELS  ?= dist
 NEWEST_GO ?= go1.27.3
 PKGS    := ./...
 UI      := core/scheduler/dashboard/ui
-# Tests of these packages wait for much of their time. They begin first, so that others run beside them.
-SLOWEST := ./sdk/gdask ./cmd/gdask ./core/cluster
+# These packages' tests take longest and mostly wait, so they start first.
+SLOWEST := ./cmd/gdask ./sdk/gdask ./core/cluster
+# The race detector has nothing to find in pure state machines and static checks, and makes them ten times slower.
+SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/state ./core/cluster/pool ./core/cluster/adaptive \
+  ./core ./core/compatibility ./cmd/gdask-vet/...
 MODULES := examples/worker-minimal examples/comm-quic
-# Without cgo a program needs no C library: one file runs on any Linux, starts
-# sooner and is 1 MiB smaller in memory. On darwin the system's figures need cgo.
+# Without cgo, an executable runs on any Linux distribution, starts faster and uses 1 MiB
+# less memory. On macOS, system metrics need cgo.
 STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 
-# The example plugins are modules of their own. In a workspace with gdask they share its compiled packages.
+# The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-tests
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
-help: ## print the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+help: ## list the targets
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build the gdask command and the examples into bin/
 	@mkdir -p $(BIN)
@@ -54,21 +57,27 @@ $(BIN)/plugins/%: always
 
 always:
 
-demo: ## run a job in a plain loop and on workers of a plugin class, and compare
-	@GO="$(GO)" .tools/demo.sh
+demo: ## build bin/gdask, then run a job on a plugin worker class and compare it with a plain loop
+	@GO="$(GO)" LDFLAGS='$(LDFLAGS)' .tools/demo.sh
 
-tour: build ## show and check what clusters on one machine can do, in a program and with commands
+tour: build ## demonstrate and check the features of local clusters, from Go and from the command line
 	$(BIN)/localcluster
 	GDASK_BIN=$(BIN)/gdask examples/localcluster/commands.sh
 
-test: ## test each package, without what takes long (no network, no Python, no root)
-	$(GO) test -short -timeout 30m $(PKGS)
+test: ## run the fast Go tests (no network, Python or root needed)
+	$(GO) test -short -vet=off -p 4 -timeout 30m $(PKGS)
 
-race: ## run all tests, also those that take long, with the race detector, and those that its own memory disturbs
-	CGO_ENABLED=1 $(GO) test -race -timeout 20m $(SLOWEST) $(PKGS)
-	$(GO) test -run 'TestReadingLargeValues|TestAMovingValueCountsOnce|TestResultsMayTakeMore' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
+# A process built with -race sleeps for a second on exit unless GORACE says otherwise. Programs that
+# tests build use the same cgo setting as `make build`, so that they share its build cache.
+race: ## run the Go tests, including the slow ones, with the race detector; test-long runs the rest
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -timeout 25m -exec 'env $(STATIC)' \
+	  $(SLOWEST) $$($(GO) list $(PKGS) | grep -vxFf <($(GO) list $(SEQUENTIAL)))
 
-compatible: venv ## fail when something that users rely on is gone or means something else than in the last released commit
+test-long: ## run the full tests of the sequential packages, and the memory tests that the race detector would disturb
+	$(GO) test -vet=off -timeout 20m $(SEQUENTIAL)
+	$(GO) test -vet=off -run 'TestReadingLargeValues|TestAMovingValueCountsOnce|TestResultsMayTakeMore' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
+
+compatible: venv ## check that everything in the released commits still works the same way
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -timeout 20m ./core/compatibility
 
 compatible-lists: venv ## record the commit RELEASED as a release that make compatible checks against
@@ -76,71 +85,79 @@ compatible-lists: venv ## record the commit RELEASED as a release that make comp
 	cd core/compatibility/testdata && mkdir -p $(RELEASED) && touch $(RELEASED)/exceptions.txt && { grep -qx $(RELEASED) released.txt || echo $(RELEASED) >>released.txt; }
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -count=1 -timeout 20m -run '^TestReleased' ./core/compatibility -released $(RELEASED)
 
-manual: build venv ## type what README.md and core/docs say, in empty folders, and compare what is printed
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags manual -count=1 -timeout 20m ./core/docs
+manual: build venv ## run the commands in README.md and core/docs, and check their output
+	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags manual -count=1 -timeout 20m -parallel 2 ./core/docs
 
-pages: ## write the pages of core/docs anew that are made from the program: keys, commands, features
+pages: ## regenerate the reference pages in core/docs: keys, commands and features
 	$(GO) test ./cmd/gdask -count=1 -run TestGeneratedPages -write-pages
 
 $(UI)/node_modules/.package-lock.json: $(UI)/package-lock.json
 	cd $(UI) && npm ci --ignore-scripts --loglevel=error
 
-dashboard: $(UI)/node_modules/.package-lock.json ## build the dashboard's script and styles, which Go embeds, from the TypeScript in core/scheduler/dashboard/ui (needs npm)
+dashboard: $(UI)/node_modules/.package-lock.json ## build the embedded dashboard assets from core/scheduler/dashboard/ui (needs npm)
 	$(GO) test ./core/scheduler/dashboard -count=1 -run TestTheScriptHasTheTypesOfTheJSON -write-types
 	cd $(UI) && npm run --silent build
 
-dashboard-check: dashboard ## lint the TypeScript, check its types, and fail when what is built from it is not committed
+dashboard-check: dashboard ## lint and type-check the TypeScript, and fail if the committed assets are stale
 	cd $(UI) && npm run --silent lint
-	@git diff --exit-code --stat -- $(UI)/src/types.ts core/scheduler/dashboard/web/assets || { echo "the dashboard's assets are stale: commit what make dashboard wrote"; exit 1; }
+	@git diff --exit-code --stat -- $(UI)/src/types.ts core/scheduler/dashboard/web/assets || { echo "the dashboard assets are stale; commit the output of make dashboard"; exit 1; }
 
-dashboard-test: build $(UI)/node_modules/.package-lock.json ## test the pages of a working cluster in Chromium, or in the browser that CHROMIUM names
+dashboard-test: build $(UI)/node_modules/.package-lock.json ## test the dashboard of a live cluster in Chromium, or in the browser named by CHROMIUM
 	$(STATIC) $(GO) build -o $(BIN)/dashboard-test/gdask-plugin-worker-retry ./examples/worker-retry
 	cd $(UI) && npm run --silent build && GDASK_BIN=$(BIN)/gdask timeout 600 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/*.test.mjs
 
-screenshots: dashboard ## take the pictures of the manual anew
+screenshots: dashboard ## regenerate the manual's screenshots
 	$(MAKE) build
 	cd $(UI) && GDASK_BIN=$(BIN)/gdask node node_modules/.tests/screenshots.mjs $(CURDIR)/core/docs/pictures
 
-dist: ## write archives for Linux and macOS with all that an installation needs into dist/
+dist: ## build self-contained archives for Linux and macOS into dist/
 	VERSION='$(VERSION)' .tools/dist.sh
 
-wheel: ## write wheels of the Python package for Linux, or for PLATFORMS such as "linux/arm64 darwin/arm64", into dist/
+wheel: ## build Python wheels into dist/, for Linux or for PLATFORMS such as "linux/arm64 darwin/arm64"
 	for platform in $(or $(PLATFORMS),linux/amd64 linux/arm64); do \
 	  GDASK_VERSION='$(VERSION)' GOOS=$${platform%/*} GOARCH=$${platform#*/} \
 	    python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(WHEELS) ./sdk/python; done
 	@ls -l $(WHEELS)/*.whl
 
-package-test: venv ## install the wheel into new environments, outside of the source tree, and test the package there
+package-test: package-test-default package-test-oldest package-test-newest ## install the wheel into new environments outside the tree and test it there
+
+package-test-wheel:
 	rm -rf $(BIN)/wheel
 	$(MAKE) wheel WHEELS=$(BIN)/wheel PLATFORMS=$$($(GO) env GOHOSTOS)/$$($(GO) env GOHOSTARCH)
+
+package-test-default: package-test-wheel venv
 	SHARED=$(VENV) $(call package-test,python3,requirements.txt,.)
-	$(if $(PACKAGE_OLDEST_PYTHON),$(call package-test,$(PACKAGE_OLDEST_PYTHON),requirements-oldest.txt,$(PACKAGE_TESTS)),@echo "the oldest Python is not tested, since PACKAGE_OLDEST_PYTHON names none")
-	$(if $(PACKAGE_NEWEST_PYTHON),$(call package-test,$(PACKAGE_NEWEST_PYTHON),requirements.txt,$(PACKAGE_TESTS)),@echo "the newest Python is not tested, since PACKAGE_NEWEST_PYTHON names none")
+
+package-test-oldest: package-test-wheel
+	$(if $(PACKAGE_OLDEST_PYTHON),$(call package-test,$(PACKAGE_OLDEST_PYTHON),requirements-oldest.txt,$(PACKAGE_TESTS)),@echo "skipped: PACKAGE_OLDEST_PYTHON is not set")
+
+package-test-newest: package-test-wheel
+	$(if $(PACKAGE_NEWEST_PYTHON),$(call package-test,$(PACKAGE_NEWEST_PYTHON),requirements.txt,$(PACKAGE_TESTS)),@echo "skipped: PACKAGE_NEWEST_PYTHON is not set")
 
 package-test = GDASK_TESTED_RELEASE='$(VERSION)' .tools/package-test.sh $(1) $(BIN)/wheel/*.whl sdk/python/$(2) $(3)
 
-simulate: ## simulate clusters under faults for EVENTS events (default 10 million), on the seeds of the day
+simulate: ## simulate clusters under faults for EVENTS events (default 10 million), seeded with today's date
 	$(GO) test -count=1 -timeout 60m -run 'TestClustersSettleCorrectlyUnderFaults' -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%Y%m%d0000)
 
-conformance: build plugins ## run the conformance suites on the example plugins, builtin ones and transports
+conformance: build plugins ## run the conformance suites on the example and built-in plugins
 	$(BIN)/gdask plugin test mycustom
 	$(BIN)/gdask plugin test threadpool
 	$(BIN)/gdask plugin test quic
 	$(BIN)/gdask plugin test comm/tcp
 	for m in $(MODULES); do (cd $$m && $(GO) vet ./... && $(GO) test ./...); done
 
-lint: $(TOOLS)/golangci-lint ## run golangci-lint with the rules of .golangci.yml, and gdask-vet
+lint: $(TOOLS)/golangci-lint ## run golangci-lint and gdask-vet
 	$(TOOLS)/golangci-lint run --timeout 10m $(PKGS)
 	$(GO) run ./cmd/gdask-vet $(PKGS)
 
-lint-python: venv ## lint all Python files, and check the types of the package, with the rules of sdk/python/pyproject.toml
+lint-python: venv ## lint all Python files and type-check the packages
 	cd sdk/python && $(VENV)/bin/ruff check --quiet --output-format concise --config pyproject.toml ../.. ../../examples/worker-python/gdask-plugin-worker-warm
 	cd sdk/python && $(VENV)/bin/mypy --no-error-summary
 
 vet: format-check ## check formatting and run go vet
 	$(GO) vet $(PKGS)
 
-format-check: ## fail when a Go file is not formatted
+format-check: ## fail if a Go file is not formatted
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "not formatted, run make fmt:"; echo "$$out"; exit 1; }
 
 fmt: ## format all Go files
@@ -149,36 +166,36 @@ fmt: ## format all Go files
 generate: $(TOOLS)/msgp ## regenerate message codecs and plugin contracts (needs protoc)
 	PATH=$(TOOLS):$$PATH $(GO) generate $(PKGS)
 
-generate-check: generate ## fail when generated files differ from what generate makes
-	@git diff --exit-code -I 'protoc  *v' -- '*_gen.go' '*.pb.go' || { echo "generated code is stale: commit what make generate wrote"; exit 1; }
+generate-check: generate ## fail if generated code is stale
+	@git diff --exit-code -I 'protoc  *v' -- '*_gen.go' '*.pb.go' || { echo "generated code is stale; commit the output of make generate"; exit 1; }
 	@new=$$(git ls-files --others --exclude-standard -- '*_gen.go' '*.pb.go'); test -z "$$new" || { echo "generated code is not committed: $$new"; exit 1; }
 
-tidy-check: ## fail when go.mod or go.sum are not tidy
+tidy-check: ## fail if go.mod or go.sum is not tidy
 	$(GO) mod tidy -diff
 	for m in $(MODULES); do (cd $$m && $(GO) mod tidy -diff); done
 
-cross: ## check that other systems compile: macOS with its tests, Windows without
-	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath $(PKGS) # dist needs the same packages
+cross: ## check that the code compiles for macOS (with tests) and Windows (without)
+	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath $(PKGS) # -trimpath shares the build cache with dist
 	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build $(PKGS)
 
-bench: build plugins ## run the benchmarks, then gdask bench for processes and threads
+bench: build plugins ## run the Go benchmarks, then gdask bench with processes and with threads
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime 0.5s ./sdk/wire ./core/scheduler/state
 	$(BIN)/gdask bench --processes --reference --worker-class mycustom
 	$(BIN)/gdask bench --threads --reference
 
-compare: build venv ## measure gdask and Dask in turn, which gives the first table of core/docs/performance.md
+compare: build venv ## compare Go tasks on gdask with Python tasks on Dask (see core/docs/performance.md)
 	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(BIN)/gdask
 
-compare-client: build venv ## run many short calls of the Python package and of Dask in turn, and print how many times as fast they are
+compare-client: build venv ## compare short calls through gdask.Client and through Dask's client
 	$(VENV)/bin/python sdk/python/tests/bench/client.py $(BIN)/gdask
 
-compare-python: build venv ## run Dask's programs on Dask and on workers of the class python in turn (half an hour), and print the ratios
+compare-python: build venv ## compare Dask programs on Dask and on the python worker class (about half an hour)
 	$(VENV)/bin/python sdk/python/tests/bench/workers.py $(BIN)/gdask
 
-compare-schedulers: build venv ## run Dask's programs under both schedulers, on Dask's workers, and print gdask's figures divided by Dask's
+compare-schedulers: build venv ## compare the two schedulers, with Dask workers on both sides
 	$(VENV)/bin/python sdk/python/tests/bench/schedulers.py $(BIN)/gdask
 
-chaos: build ## run random graphs for CHAOSTIME (default 60s) on workers that are killed, frozen, starved, cut off
+chaos: build ## run random graphs for CHAOSTIME (default 60s) while killing, freezing, starving and disconnecting workers
 	$(BIN)/gdask chaos --duration $(CHAOSTIME)
 
 fuzz: ## fuzz every target for FUZZTIME (default 10s)
@@ -187,7 +204,7 @@ fuzz: ## fuzz every target for FUZZTIME (default 10s)
 	    echo "== $$d $$f"; $(GO) test -run '^$$' -fuzz "^$$f$$" -fuzztime $(FUZZTIME) $$d </dev/null || exit 1; \
 	  done || exit 1; done
 
-venv: $(VENV)/.ready ## make the Python environment that interop uses
+venv: $(VENV)/.ready ## create the Python environment for tests
 
 $(VENV)/.ready: sdk/python/requirements.txt
 	python3 -m venv $(VENV)
@@ -195,28 +212,32 @@ $(VENV)/.ready: sdk/python/requirements.txt
 	.tools/compile-python.sh $(VENV)/bin/python
 	touch $@
 
-golden: venv ## make the golden vectors of the wire anew with distributed, which also reads what Go writes
+golden: venv ## regenerate the wire protocol's golden vectors with distributed, and check that it can read what Go writes
 	$(VENV)/bin/python sdk/python/tests/golden/make_golden.py
 	@rm -rf $(BIN)/golden && mkdir -p $(BIN)/golden
 	GDASK_GOLDEN_OUT=$(BIN)/golden $(GO) test -count=1 -run Golden ./sdk/wire
 	$(VENV)/bin/python sdk/python/tests/golden/make_golden.py --check $(BIN)/golden
-	@git diff --exit-code --stat -- sdk/wire/testdata/golden || { echo "distributed writes other bytes than the golden vectors: look, then commit"; exit 1; }
+	@git diff --exit-code --stat -- sdk/wire/testdata/golden || { echo "the golden vectors changed; review the difference and commit it"; exit 1; }
 
-interop: build venv golden ## run the suite against unmodified Python workers and clients, and programs in Python
+interop: build venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 5m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python
 	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 1200 $(VENV)/bin/python -m pytest -q sdk/python/tests/unit sdk/python/tests/interop
 
-dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests, from DASK_REPOSITORY, and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the class python
+dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the python class
 	$(call dask-tests,check)
 
-dask-tests-quick: build $(DASKTESTS)/.ready ## run every sixth of them
+dask-tests-quick: build $(DASKTESTS)/.ready ## run one in six of those tests
 	$(call dask-tests,check --quick)
 
-dask-tests-table: build $(DASKTESTS)/.ready ## run them and write results.txt anew
+dask-tests-table: build $(DASKTESTS)/.ready ## run those tests and update results.txt
 	$(call dask-tests,update)
 
-dask-tests-select: build $(DASKTESTS)/.ready ## find out which of its tests apply, with Dask's own scheduler for those that fail
+dask-tests-select: build $(DASKTESTS)/.ready ## determine which of those tests apply, by rerunning failures on Dask's scheduler
 	$(call dask-tests,select)
+
+dask-tests-reachable:
+	@if test -e $(DASKTESTS)/.ready || git -c http.lowSpeedLimit=1 -c http.lowSpeedTime=20 ls-remote -q $(DASK_REPOSITORY) HEAD >/dev/null 2>&1; \
+	then $(MAKE) dask-tests-quick && $(MAKE) dask-tests-quick WORKERS=1; else echo "skipped: $(DASK_REPOSITORY) is unreachable"; fi
 
 dask-tests = PYTHONPATH=sdk/python/tests $(DASKTESTS)/venv/bin/python -m upstream.run $(1) $(if $(WORKERS),--workers) --gdask $(BIN)/gdask --checkout $(DASKTESTS)/distributed
 
@@ -234,60 +255,37 @@ $(OLDEST)/.ready: sdk/python/requirements-oldest.txt
 	.tools/compile-python.sh $(OLDEST)/bin/python
 	touch $@
 
-interop-oldest: build $(OLDEST)/.ready ## run what differs most between releases with the oldest supported release of distributed
+interop-oldest: build $(OLDEST)/.ready ## run the most version-sensitive tests with the oldest supported distributed release
 	$(OLDEST)/bin/python sdk/python/tests/wire/wire_check.py $(BIN)/gdask
 	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(OLDEST)/bin/python timeout 400 $(OLDEST)/bin/python -m pytest -q $(addprefix sdk/python/tests/interop/test_,$(addsuffix .py,interop versions annotations coordination data recreate task_shuffles)) \
-	  --deselect sdk/python/tests/interop/test_interop.py::test_clean_close # workers of that release may log an error when they end
+	  --deselect sdk/python/tests/interop/test_interop.py::test_clean_close # workers of that release may log an error on exit
 
 ifneq ($(OLDEST_PYTHON),)
 	GDASK_PYTHON=$(OLDEST_PYTHON) $(GO) test -tags python -timeout 5m -run 'Conformance|ValuesArrive|ValuesGo|Errors|Failures|Thread' ./sdk/python/gdask_program
 endif
 
-newest-go: ## test what rests on Go's runtime, and not on its promises, with the release NEWEST_GO
+newest-go: ## test the code that depends on Go runtime internals with the release NEWEST_GO
 	@if GOTOOLCHAIN=$(NEWEST_GO) $(GO) version; then GOTOOLCHAIN=$(NEWEST_GO) $(GO) test ./sdk/helper/sharedmemory; \
-	else echo "nothing is tested with $(NEWEST_GO), since it cannot be downloaded"; fi
+	else echo "skipped: $(NEWEST_GO) cannot be downloaded"; fi
 
-wire-check: build venv ## compare the operations of the installed release of distributed with those that gdask serves
+wire-check: build venv ## compare the operations of the installed distributed release with the ones gdask serves
 	$(VENV)/bin/python sdk/python/tests/wire/wire_check.py $(BIN)/gdask
 
-wire-diff: venv ## print what release TO of distributed has changed on the wire since the installed one, such as TO=2027.1.0
-	@test -n "$(TO)" || { echo "give a release: make wire-diff TO=2027.1.0"; exit 1; }
+wire-diff: venv ## show the protocol changes between the installed distributed release and TO, such as TO=2027.1.0
+	@test -n "$(TO)" || { echo "missing release: make wire-diff TO=2027.1.0"; exit 1; }
 	@test -x $(BIN)/distributed-$(TO)/bin/dask || { python3 -m venv $(BIN)/distributed-$(TO) && $(BIN)/distributed-$(TO)/bin/pip install --quiet --disable-pip-version-check distributed==$(TO); }
 	@$(VENV)/bin/python sdk/python/tests/wire/wire_check.py --diff $(BIN)/distributed-$(TO)/bin/python
 
-tools: $(TOOLS)/golangci-lint ## build the pinned tools (minutes, once)
+tools: $(TOOLS)/golangci-lint ## build the pinned tools (takes minutes the first time)
 
 $(TOOLS)/golangci-lint $(TOOLS)/msgp &: .tools/go.mod .tools/go.sum
 	@mkdir -p $(TOOLS)
 	cd .tools && $(GO) build -o $(TOOLS)/ tool
 	@touch $(TOOLS)/golangci-lint $(TOOLS)/msgp
 
-# All steps but race share the packages that are compiled without cgo. lint runs the checks of go vet, too.
-ci: export CGO_ENABLED := $(if $(STATIC),0,$(shell $(GO) env CGO_ENABLED))
-ci: ## everything a change must pass
-	$(MAKE) format-check
-	$(MAKE) lint lint-python
-	$(MAKE) generate-check dashboard-check tidy-check
-	$(MAKE) build
-	nice -n 19 $(MAKE) $(OLDEST)/.ready cross >$(BIN)/cross.log 2>&1 & $(MAKE) ci-tests; tests=$$?; wait $$! || { cat $(BIN)/cross.log; exit 1; }; exit $$tests
+ci: ## run everything that a change must pass, and print the wall and CPU time of each step
+	@$(MAKE) --no-print-directory --file .ci/steps.mk
 
-# Tests wait for much of their time, in which cross, and the environment of interop-oldest, get the cores.
-ci-tests:
-	$(MAKE) race
-	$(MAKE) newest-go
-	$(MAKE) compatible
-	$(MAKE) conformance
-	$(MAKE) demo
-	$(MAKE) tour
-	$(MAKE) chaos CHAOSTIME=15s
-	$(MAKE) --jobs=2 --output-sync interop package-test dashboard-test # which wait for most of their time
-	$(MAKE) manual
-	$(MAKE) dist PLATFORMS=darwin/arm64 # and that of this machine
-	$(MAKE) wire-check
-	$(MAKE) interop-oldest
-	@if test -e $(DASKTESTS)/.ready || git -c http.lowSpeedLimit=1 -c http.lowSpeedTime=20 ls-remote -q $(DASK_REPOSITORY) HEAD >/dev/null 2>&1; \
-	then $(MAKE) dask-tests-quick && $(MAKE) dask-tests-quick WORKERS=1; else echo "ci runs without dask-tests-quick, since $(DASK_REPOSITORY) cannot be reached"; fi
-
-clean: ## remove what the other targets made
+clean: ## remove build output and environments
 	rm -rf $(BIN) $(VENV) $(OLDEST) $(UI)/node_modules dist
 	$(GO) clean -testcache

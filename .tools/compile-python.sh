@@ -1,7 +1,8 @@
 #!/bin/bash
-# Compiles the modules that tests import into the environment of a Python.
+# Byte-compiles the modules that tests import, in the environment of the given interpreter.
 #   compile-python.sh PYTHON
-# pip would take a minute for all modules. Without any, each process takes seconds to start where PYTHONDONTWRITEBYTECODE is set.
+# pip would take a minute to compile everything. With nothing compiled and PYTHONDONTWRITEBYTECODE
+# set, every process takes seconds to start.
 set -euo pipefail
 PYTHONDONTWRITEBYTECODE='' "$1" -I - <<'END'
 import contextlib
@@ -12,6 +13,6 @@ for name in """
     dask.array dask.bag dask.dataframe pyarrow.parquet cryptography.x509 grpc pytest sklearn.ensemble ipykernel.kernelapp
     gdask.client gdask.localcluster
 """.split():
-    with contextlib.suppress(ImportError):  # not each environment has all of them
+    with contextlib.suppress(ImportError):  # not every environment has all of them
         importlib.import_module(name)
 END

@@ -1,7 +1,7 @@
 #!/bin/bash
-# Installs a wheel of the Python package into a new environment, as users do, and runs tests there in an empty folder.
+# Installs the wheel into a new environment, as a user would, and runs tests from an empty directory.
 #   package-test.sh PYTHON WHEEL VERSIONS TEST...
-# VERSIONS is a file with the releases of other packages. Those of the environment that SHARED names are not installed again.
+# VERSIONS is a pip constraints file. Packages in the environment named by SHARED are reused.
 set -euo pipefail
 python=$1 wheel=$(realpath "$2") versions=$(realpath "$3")
 sdk=$(realpath "$(dirname "$0")/../sdk")
@@ -16,11 +16,11 @@ if [ -n "${SHARED:-}" ]; then
   "$SHARED/bin/python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))' >"$(python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/shared.pth"
 fi
 python -m pip install --quiet --disable-pip-version-check --no-compile "$wheel" -r "$tests/requirements.txt" -c "$versions"
-[ -n "${SHARED:-}" ] || python -m pip check # that of the shared environment is not new
+[ -n "${SHARED:-}" ] || python -m pip check # a shared environment has unrelated packages
 "$sdk/../.tools/compile-python.sh" python
 mkdir -p "$work/empty" "$work/sdk/python/tests" "$work/sdk/helper/testing"
 cp -R "$tests" "$work/sdk/python/tests"
-cp -R "$sdk/helper/testing/slurmtest" "$work/sdk/helper/testing" # has the configuration of the Slurm that tests start
+cp -R "$sdk/helper/testing/slurmtest" "$work/sdk/helper/testing" # configuration for the Slurm tests
 cd "$work/empty"
 unset GDASK_BIN PYTHONPATH
 python -m pytest -q -p no:cacheprovider "${@/#/$work/sdk/python/tests/wheel/}"
