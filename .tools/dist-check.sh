@@ -13,7 +13,7 @@ caches=(GOCACHE="$(go env GOCACHE)" GOMODCACHE="$(go env GOMODCACHE)" GOPROXY="f
 as_user() { env -i HOME="$home" PATH="$PWD:$PATH" "$@"; }
 fail() { echo "${0##*/}: $*" >&2; exit 1; }
 
-as_user gdask version | grep -q '^commit: [0-9a-f]\{40\} of [-0-9: ]* UTC$' || fail "gdask version does not print the commit: $(as_user gdask version)"
+as_user gdask version | grep -q '^commit: [0-9a-f]\{40\} from [-0-9: ]* UTC$' || fail "gdask version does not print the commit: $(as_user gdask version)"
 as_user gdask config check examples/cluster.yaml
 for page in README.md docs/*.md; do
   while IFS= read -r link; do
