@@ -47,7 +47,7 @@ func (a *app) pluginCommand() *cobra.Command {
 		return cmd
 	}
 	return group("plugin", "Install, list, check and create plugins",
-		sub("list", "List builtin and installed worker classes, comm protocols and cluster managers", 0, 0, "", a.listPlugins),
+		sub("list", "List built-in and installed worker classes, comm protocols and cluster managers", 0, 0, "", a.listPlugins),
 		sub("inspect [KIND/]NAME", "Print a plugin's metadata", 1, 1, "a plugin name", a.inspectPlugin),
 		sub("verify [KIND/]NAME", "Verify a plugin's executable and print its checksum", 1, 1, "a plugin name", a.verifyPlugin),
 		a.pluginInstallCommand(), a.pluginRemoveCommand(), a.pluginNewCommand(), a.pluginTestCommand(),
@@ -299,7 +299,7 @@ func (a *app) inspectPlugin(ctx context.Context, s *settings.Settings, args []st
 		})
 	}
 	if e.Builtin {
-		_, err = fmt.Fprintf(a.out, "%s is a builtin %s in gdask %s\n%s", e.Name, known.title(e.Kind), versionText(), describeManagerConfig(e))
+		_, err = fmt.Fprintf(a.out, "%s is a built-in %s in gdask %s\n%s", e.Name, known.title(e.Kind), versionText(), describeManagerConfig(e))
 		return err
 	}
 	d, err := known.describe(ctx, e)
@@ -359,7 +359,7 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 	}
 	p := verifiedPlugin{Kind: e.Kind, Name: e.Name, Builtin: e.Builtin, Path: e.Path, Locked: compareWithLock(lock, e)}
 	if e.Builtin && !asJSON {
-		_, err = fmt.Fprintf(a.out, "%s is builtin and has no file to verify\n", e.Name)
+		_, err = fmt.Fprintf(a.out, "%s is built in and has no file to verify\n", e.Name)
 		return err
 	}
 	if !e.Builtin {

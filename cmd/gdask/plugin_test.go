@@ -111,7 +111,7 @@ func TestPluginInspectPrintsWhatThePluginSaysOfItself(t *testing.T) {
 	script(t, dir, "mute", "no handshake")
 	r := command(t, environ(t), "plugin", "inspect", "demo", "--plugin-dir", dir)
 	r.want(t, exitOK, path+"\n", `  "version": "1.2.3"`, `  "services": [`, `"config_schema": {`)
-	command(t, environ(t), "plugin", "inspect", "threadpool").want(t, exitOK, "builtin worker class")
+	command(t, environ(t), "plugin", "inspect", "threadpool").want(t, exitOK, "built-in worker class")
 	command(t, environ(t), "plugin", "inspect", "ssh").want(t, exitOK, "plugins.cluster.ssh.config", "hosts to run workers on")
 	command(t, environ(t), "plugin", "inspect", "demmo", "--plugin-dir", dir).want(t, exitFailed, `plugin "demmo" not found; did you mean "demo"?`)
 	command(t, environ(t), "plugin", "inspect", "my.module.Class").want(t, exitFailed, "Python import paths")

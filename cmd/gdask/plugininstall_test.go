@@ -216,7 +216,7 @@ func TestPluginsAreRemovedWithTheirLock(t *testing.T) {
 		t.Error("the lock file is still there")
 	}
 	command(t, env, "plugin", "remove", "demo").want(t, exitFailed, `plugin "demo" is not installed`)
-	command(t, env, "plugin", "remove", "threadpool").want(t, exitFailed, "builtin and cannot be removed")
+	command(t, env, "plugin", "remove", "threadpool").want(t, exitFailed, "built in and cannot be removed")
 	named := write(t, "c.yaml", "plugins: {worker: {demo: {cmd: "+write(t, "p", pluginText(t, "1"))+"}}}\n")
 	if err := os.Chmod(strings.TrimSuffix(strings.SplitAfter(textOf(t, named), "cmd: ")[1], "}}}\n"), 0o700); err != nil {
 		t.Fatal(err)

@@ -65,7 +65,7 @@ func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 	}
 	for _, e := range entries {
 		if e.Builtin && e.Name == m.Name {
-			return usagef("plugin name %q is taken by a builtin %s; choose another name", m.Name, known.title(m.Kind))
+			return usagef("plugin name %q is taken by a built-in %s; choose another name", m.Name, known.title(m.Kind))
 		}
 		if e.Name == m.Name {
 			_, _ = fmt.Fprintf(a.err, "gdask: plugin %s already exists: %s\n"+

@@ -75,7 +75,7 @@ func (p *Program) reportCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVarP(&out, "output", "o", "dask-report.html", "output `file`")
 	flagvalue.DurationVar(f, &duration, "duration", 0, "record for this `duration` (default until Ctrl-C)")
-	flagvalue.DurationVar(f, &last, "last", 0, "report on this past `duration`, using the scheduler's retained history")
+	flagvalue.DurationVar(f, &last, "last", 0, "report on the last `duration` of activity, using the scheduler's retained history")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if last != 0 && duration != 0 {
 			return usagef("--last and --duration are mutually exclusive")

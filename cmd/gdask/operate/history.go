@@ -40,7 +40,7 @@ func (p *Program) historyCommand() *cobra.Command {
 		return q.print(h, historyText(h))
 	})
 	q.addJSON(cmd)
-	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only this past `duration`; runs are counted in whole minutes (default all)")
+	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only the last `duration` of activity; runs are counted in whole minutes (default all)")
 	return cmd
 }
 

@@ -37,7 +37,7 @@ func (p *Program) profileCommand() *cobra.Command {
 	})
 	q.addJSON(cmd)
 	f := cmd.Flags()
-	flagvalue.DurationVar(f, &last, "last", 0, "include only this past `duration`, such as 10s")
+	flagvalue.DurationVar(f, &last, "last", 0, "include only the last `duration` of activity, such as 10s")
 	f.StringSliceVar(&o.Workers, "worker", nil, "include only tasks on workers with these `names` or addresses")
 	flagvalue.IntVar(f, &lines, "lines", "n", 20, "maximum `number` of functions to print; 0 for all")
 	return cmd

@@ -36,7 +36,7 @@ func Commands(root *cobra.Command, exitCodes string) string {
 	groups := root.Groups()
 	c.table(commands, groups)
 	c.command(root, false)
-	for _, g := range append(groups, &cobra.Group{Title: "Others:"}) {
+	for _, g := range append(groups, &cobra.Group{Title: "Other commands:"}) {
 		c.heading(2, strings.TrimSuffix(g.Title, ":"))
 		if g.ID == "operate" {
 			c.sharedFlags()
@@ -127,13 +127,13 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 	})
 	c.flags(own)
 	if command.Name() == "run" {
-		c.paragraph("It also accepts all [`gdask`](#gdask) flags.")
+		c.paragraph("This command also accepts all [`gdask`](#gdask) flags.")
 	} else if len(ofRoot) > 0 {
-		c.paragraph("These flags are the same as for [`gdask`](#gdask): " + names(ofRoot) + ".")
+		c.paragraph("Flags shared with [`gdask`](#gdask): " + names(ofRoot) + ".")
 	}
 	missing := slices.DeleteFunc(slices.Clone(c.shared), func(f *pflag.Flag) bool { return flags.Lookup(f.Name) != nil })
 	if operates && len(missing) > 0 {
-		c.paragraph("It does not accept " + names(missing) + ".")
+		c.paragraph("This command does not accept " + names(missing) + ".")
 	}
 }
 

@@ -25,14 +25,14 @@ var keyGroups = []keyGroup{
 		`cluster.n-workers cluster.threads-per-worker cluster.memory-limit worker-class cluster.processes
 		cluster.manager distributed.worker.resources cluster.name cluster.local-directory temporary-directory
 		distributed.worker.lifetime`},
-	{"Adaptive scaling", "See [clusters.md](clusters.md).",
+	{"Adaptive scaling", "See [Start and scale a cluster](clusters.md).",
 		`cluster.adapt.minimum cluster.adapt.maximum cluster.adapt.minimum-cores cluster.adapt.maximum-cores
 		cluster.adapt.minimum-memory cluster.adapt.maximum-memory cluster.adapt.target-duration
 		cluster.adapt.interval cluster.adapt.wait-count cluster.adapt distributed.adaptive`},
 	{"Worker pools", "NAME is a pool name of your choice. `pools.NAME.adapt` accepts the same keys as `cluster.adapt`.",
 		`pools.NAME.n-workers pools.NAME.threads-per-worker pools.NAME.memory-limit pools.NAME.worker-class
 		pools.NAME.resources pools.NAME.adapt pools`},
-	{"Memory and spilling", "See [memory.md](memory.md).",
+	{"Memory and spilling", "See [Manage worker memory](memory.md).",
 		`distributed.worker.memory.target distributed.worker.memory.spill distributed.worker.memory.pause
 		distributed.worker.memory.terminate distributed.worker.memory.max-spill
 		distributed.worker.memory.spill-compression distributed.worker.memory cluster.shared-memory
@@ -40,7 +40,7 @@ var keyGroups = []keyGroup{
 	{"Addresses and protocols", "",
 		`cluster.host cluster.interface cluster.scheduler-port protocol distributed.comm.default-scheme
 		distributed.comm.timeouts websocket-headers`},
-	{"Authentication and encryption", "See [security.md](security.md).",
+	{"Authentication and encryption", "See [Secure a cluster](security.md).",
 		`token token-file allow-unauthenticated security distributed.comm.tls.ca-file distributed.comm.tls.scheduler
 		distributed.comm.tls.worker distributed.comm.tls.client distributed.comm
 		distributed.scheduler.blocked-handlers distributed.worker.blocked-handlers
@@ -48,7 +48,7 @@ var keyGroups = []keyGroup{
 	{"Dashboard", "",
 		`cluster.dashboard-address cluster.worker-dashboard-address distributed.scheduler.http distributed.dashboard
 		cluster.dashboard-hosts cluster.dashboard-allow-other-users distributed.scheduler.dashboard`},
-	{"Logs, traces and profiles", "See [operating.md](operating.md).",
+	{"Logs, traces and profiles", "See [Monitor and inspect a cluster](operating.md).",
 		`log-level log-format log-file scheduler.otlp-endpoint plugins.hide-output distributed.admin
 		distributed.diagnostics distributed.worker.profile scheduler.dump-directory`},
 	{"Task scheduling", "",
@@ -57,7 +57,7 @@ var keyGroups = []keyGroup{
 		distributed.scheduler.default-task-durations distributed.scheduler.unknown-task-duration
 		distributed.scheduler.default-data-size distributed.scheduler.bandwidth
 		distributed.scheduler.active-memory-manager`},
-	{"Failures, restarts and idle clusters", "See [failures.md](failures.md) and [restarts.md](restarts.md).",
+	{"Failures, restarts and idle clusters", "See [Handle errors](failures.md) and [Restart and upgrade a scheduler](restarts.md).",
 		`distributed.scheduler.allowed-failures distributed.scheduler.worker-ttl cluster.death-timeout
 		scheduler.client-grace scheduler.state-directory distributed.scheduler.idle-timeout scheduler.watchdog
 		distributed.scheduler.locks distributed.scheduler.events-cleanup-delay distributed.scheduler.validate`},
@@ -65,21 +65,22 @@ var keyGroups = []keyGroup{
 		`distributed.worker.preload distributed.worker.preload-argv distributed.scheduler.preload
 		distributed.scheduler.preload-argv distributed.nanny`},
 	{"Client programs", "Workers run your program's functions in a copy of the program.", "programs"},
-	{"SSH", "For `cluster.manager: ssh`. See [other-machines.md](other-machines.md).", "plugins.cluster.ssh.config.hosts plugins.cluster.ssh"},
-	{"Slurm", "For `cluster.manager: slurm`. See [other-machines.md](other-machines.md).", "plugins.cluster.slurm"},
-	{"Kubernetes", "For `cluster.manager: kubernetes`. See [kubernetes.md](kubernetes.md).",
+	{"SSH", "For `cluster.manager: ssh`. See [Run workers on other machines](other-machines.md#ssh).",
+		"plugins.cluster.ssh.config.hosts plugins.cluster.ssh"},
+	{"Slurm", "For `cluster.manager: slurm`. See [Run workers on other machines](other-machines.md#slurm).", "plugins.cluster.slurm"},
+	{"Kubernetes", "For `cluster.manager: kubernetes`. See [Run gdask on Kubernetes](kubernetes.md).",
 		"plugins.cluster.kubernetes.config.image plugins.cluster.kubernetes"},
-	{"Plugins", "KIND is `worker`, `comm` or `cluster`, and NAME is the plugin's name. See [plugins.md](plugins.md).",
+	{"Plugins", "KIND is `worker`, `comm` or `cluster`, and NAME is the plugin's name. See [Install and manage plugins](plugins.md).",
 		`plugins.dirs plugins.KIND.NAME.config plugins.KIND.NAME.config-file plugins.KIND.NAME.version
 		plugins.KIND.NAME.checksum plugins.KIND plugins`},
 	{"Deprecated keys", "These keys still work, but print a warning that names the replacement.", "cluster"},
 }
 
-const aboutKeys = `See [configuration.md](configuration.md) for where to set keys and how to write values. Each entry below lists a key's
+const aboutKeys = `See [Configure gdask](configuration.md) for where to set keys and how to write values. Each entry below lists a key's
 description, type, default, flag and environment variable. ` + "`gdask config print`" + ` prints the current value of every key on your machine,
 and ` + "`gdask config schema`" + ` prints a JSON Schema for editors.
 
-Keys under ` + "`distributed`" + ` and ` + "`temporary-directory`" + ` come from Dask. They are also read from Dask's configuration files,
+The keys under ` + "`distributed`" + ` and the ` + "`temporary-directory`" + ` key come from Dask. They are also read from Dask's configuration files,
 and from environment variables that start with ` + "`DASK_`" + `
 instead of ` + "`GDASK_`" + `.`
 

@@ -36,7 +36,7 @@ func (s *Settings) keys() *config.Keys {
 const (
 	pluginNamePattern = `^[a-z][a-z0-9-]{0,62}$`
 	classPattern      = `^([a-z][a-z0-9-]{0,62}|([A-Za-z_.]+\.)?(Worker|Nanny))$`
-	classHint         = "must name a builtin class or a plugin, using lowercase letters, digits and dashes"
+	classHint         = "must name a built-in class or a plugin, using lowercase letters, digits and dashes"
 	protocolPattern   = `^([a-z][a-z0-9-]{0,62})?$`
 	protocolHint      = "must be tcp, tls, ws, wss, unix, inproc or a comm plugin name of lowercase letters, digits and dashes"
 )

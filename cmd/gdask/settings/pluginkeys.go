@@ -21,7 +21,7 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 	p := &s.Options.Plugins
 	k.List("plugins.dirs", "directories to search for plugins before the default locations", &p.Dirs).AbsolutePath()
 	k.Bool("plugins.hide-output", "log the output of task and plugin processes at debug level instead of showing it", &p.HideOutput)
-	k.Bool("plugins.strict", "reject plugins that have no checksum in this configuration", &p.Strict)
+	k.Bool("plugins.strict", "reject plugins that have no checksum in the configuration or the lock file", &p.Strict)
 	k.Text("plugins.graph.python.cmd",
 		`absolute path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`,
 		&s.Python).AbsolutePath()
@@ -34,14 +34,14 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		c := new(classSettings)
 		s.protocols[name] = c
 		c.keys(k)
-		k.Text("run", `where a builtin protocol runs: "" for inside the processes that use it, `+
+		k.Text("run", `where a built-in protocol runs: "" for inside the processes that use it, `+
 			`or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
 	k.Named("plugins.cluster", "cluster managers, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
 		s.managers[name] = c
 		c.keys(k)
-		k.Text("run", `where a builtin manager runs: "" for inside the cluster process, `+
+		k.Text("run", `where a built-in manager runs: "" for inside the cluster process, `+
 			`or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
 	n, l := &p.Nanny, &p.Lifetime
@@ -72,9 +72,10 @@ func (c *classSettings) keys(k *config.Keys) {
 	k.Text("mtls", "encrypt the plugin's control connection: on, off, or auto to let the plugin decide", &c.MTLS).OneOf("auto", "on", "off")
 	k.Duration("start-timeout", "how long the plugin may be inactive during startup; 0 means 30s", &c.StartTimeout)
 	k.Text("restart.policy", "when to restart the plugin after it exits: never, on-failure or always", &c.Restart.Mode).OneOf("never", "on-failure", "always")
-	k.Int("restart.max", "number of restarts within restart.window after which the plugin is considered failed", &c.Restart.MaxRestarts).AtLeast(0)
-	k.Duration("restart.window", "time window in which restarts count toward restart.max", &c.Restart.Window)
-	k.Bool("override", "allow the plugin to replace the builtin class of the same name", &c.Override)
+	k.Int("restart.max", "maximum number of restarts within restart.window before the plugin is considered failed; "+
+		"0 means 5, or no limit for cluster managers", &c.Restart.MaxRestarts).AtLeast(0)
+	k.Duration("restart.window", "time window in which restarts count toward restart.max; 0 means 1m", &c.Restart.Window)
+	k.Bool("override", "allow the plugin to replace the built-in class of the same name", &c.Override)
 	config.Map(k, "config", "the plugin's own configuration, validated by the plugin", config.Any, &c.Config)
 	k.Text("config-file", "JSON or YAML file containing the plugin's own configuration, as an alternative to config", &c.configFile)
 }

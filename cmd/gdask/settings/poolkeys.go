@@ -34,7 +34,7 @@ const daskAdaptive = "distributed.adaptive"
 // poolKeys adds the keys for the cluster manager, scaling and worker pools.
 func (s *Settings) poolKeys(k *config.Keys) {
 	o := &s.Options
-	config.Var(k, "cluster.manager", `cluster manager that starts the workers: local for this process, subprocess, `+
+	config.Var(k, "cluster.manager", `cluster manager that starts the workers: local or subprocess for this machine, `+
 		`ssh, slurm or kubernetes for other machines, or a plugin name; "" means local`, managerName, &o.Manager).
 		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 	s.adapt.keys(k, "cluster.adapt", daskAdaptive)
@@ -76,7 +76,7 @@ func (p *poolSettings) keys(k *config.Keys) {
 		"cluster manager that starts the pool's workers: local, subprocess, ssh, slurm, kubernetes or a plugin name",
 		managerName, &p.Manager).OrElse("cluster.manager").
 		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
-	config.Var(k, "worker-class", "builtin worker class or plugin", className, &p.WorkerClass).OrElse("worker-class").
+	config.Var(k, "worker-class", "built-in worker class or plugin", className, &p.WorkerClass).OrElse("worker-class").
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
 	config.Var(k, "n-workers", "initial number of workers", workerCount, &p.Workers).Accepts(countSchema()).OrElse("cluster.n-workers")
 	k.Int("threads-per-worker", "number of tasks each worker runs concurrently", &p.Threads).OrElse("cluster.threads-per-worker").AtLeast(1)

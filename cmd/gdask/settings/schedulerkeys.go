@@ -52,7 +52,7 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 	k.Int("distributed.admin.low-level-log-length", "number of task transitions to keep, and of events to keep per topic",
 		&o.EventLength, &o.State.TransitionLogLength, &w.StoryLength).AtLeast(1)
 	k.Int("distributed.diagnostics.erred-tasks.max-history", "number of failed tasks that the scheduler remembers after their "+
-		"programs have exited", &o.State.FailedTasksLength).AtLeast(0)
+		"programs have exited; 0 disables the error history", &o.State.FailedTasksLength).AtLeast(0)
 	config.Var(k, "distributed.comm.default-scheme",
 		`connection protocol to use when the protocol key is "": tcp, tls, ws, wss, unix, inproc or a comm plugin name`,
 		scheme, &s.defaultProtocol).
@@ -65,8 +65,8 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 
 func (s *Settings) stateKeys(k *config.Keys) {
 	o := s.Options.Scheduler.State
-	config.Var(k, "scheduler.unsatisfiable", "what to do with a task that no worker can run: fail or wait; tasks from Python "+
-		"clients always wait", failFast, &o.FailFast).Default("fail").AcceptsWords("fail", "wait")
+	config.Var(k, "scheduler.unsatisfiable", "what to do with a task that no worker can run; wait keeps it pending instead of "+
+		"returning an error, and always applies to tasks from Python clients", failFast, &o.FailFast).Default("fail").AcceptsWords("fail", "wait")
 	k.Duration("scheduler.watchdog", "time without progress after which a task is reported in the log; 0 for never", &o.Watchdog).Check(func(v any) string {
 		if d := v.(time.Duration); d != 0 && d < minWatchdog {
 			return fmt.Sprintf("must be at least %v, or 0 to turn it off", minWatchdog)

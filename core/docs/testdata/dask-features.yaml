@@ -214,7 +214,7 @@ sections:
   features:
     - name: '`Queue`'
       status: differs
-      note: Waiters are served in FIFO order. In Go, lists are returned as lists. If a connection drops mid-request, an item may be delivered twice; Dask loses the item.
+      note: Waiters are served in FIFO order. In Go, lists are not converted to tuples. If a connection drops mid-request, an item may be delivered twice; Dask loses the item.
       tests: ExampleQueue TestCoordination core/scheduler/coord.TestQueueIsFair core/scheduler.TestQueueOfFutures TestCancelledGetLosesNoItem test_coordination.py::test_queue_of_values
     - name: '`Variable`'
       status: same
@@ -549,7 +549,7 @@ sections:
       tests: core/scheduler/loop.TestLoadReportsBusyTime core/scheduler/loop.TestTheLongestBatchIsRememberedForAWhile sdk/worker/internal/engine.TestTicksHaveTheLongestInterval
     - name: '`admin.log-length`, `low-level-log-length`, `max-error-length`'
       status: differs
-      note: Errors are limited only by the maximum message size.
+      note: Error length is limited only by the maximum message size.
       tests: core/scheduler.TestLogsAreNewestFirst core/scheduler/loop.TestTopicsAreBounded sdk/worker/state.TestStoryHasAMaximumLength
     - name: '`diagnostics.erred-tasks.max-history`'
       status: same
