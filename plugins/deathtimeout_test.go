@@ -24,7 +24,7 @@ func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
 	scheduler, stop := schedulerForNannies(t, set)
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) { s.Transports = set })
 	o := options(fakeclass.Plain)
-	o.Scheduler, o.DeathTimeout = scheduler, 2*time.Second
+	o.Scheduler, o.DeathTimeout = scheduler, 10*time.Second // also applies to the starts that must succeed
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	w, err := f.StartWorker(ctx, "mycustom", false, o)
@@ -43,7 +43,7 @@ func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	done(t, w)
-	for _, want := range []string{"scheduler " + scheduler, "death timeout of 2s", "start the scheduler and then restart its workers"} {
+	for _, want := range []string{"scheduler " + scheduler, "death timeout of 10s", "start the scheduler and then restart its workers"} {
 		if err := w.Err(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is missing in the error %v", want, err)
 		}

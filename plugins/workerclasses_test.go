@@ -254,8 +254,11 @@ func TestCloseLeavesNothing(t *testing.T) {
 		pids = append(pids, w.Pid())
 	}
 	freeze(t, pids[2])
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+	// Given a deadline, Close would kill the deaf worker just before it and then have to
+	// finish in the remaining time.
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	defer time.AfterFunc(limit, cancel).Stop()
 	if err := f.Close(ctx); err != nil {
 		t.Error(err)
 	}

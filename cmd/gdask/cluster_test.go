@@ -172,9 +172,19 @@ func TestWorkersEndWithTheirCluster(t *testing.T) {
 func TestAWorkerWithoutASchedulerEndsWithAnError(t *testing.T) {
 	for _, class := range []string{"threadpool", "subprocess"} {
 		command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class", class, "--death-timeout=200ms").
-			want(t, exitFailed, class+" worker failed to join scheduler tcp://127.0.0.1:1 within 200ms", "yet; retrying for up to 200ms")
+			want(t, exitFailed, class+" worker failed to join scheduler tcp://127.0.0.1:1 within 200ms")
 	}
 	command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class=treadpool").want(t, exitFailed, `did you mean "threadpool"?`)
+}
+
+func TestAWorkerReportsThatItIsWaitingForItsScheduler(t *testing.T) {
+	var workers []*running
+	for _, class := range []string{"threadpool", "subprocess"} {
+		workers = append(workers, begin(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class", class, "--death-timeout=1h"))
+	}
+	for _, w := range workers {
+		w.err.await(t, "yet; retrying for up to 1h0m0s", w.done)
+	}
 }
 
 func TestAnInterruptDuringTheStartIsNoFailureOfAWorker(t *testing.T) {

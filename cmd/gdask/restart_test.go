@@ -182,10 +182,10 @@ func openGate(t *testing.T) string {
 func TestWorkersEndWhenNoSchedulerFollows(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	s := startSession(ctx, t, "tcp", "--death-timeout=3s")
+	s := startSession(ctx, t, "tcp", "--death-timeout=10s") // also applies at startup
 	s.stopScheduler(t)
 	s.workers.ends(t, exitFailed)
-	if got := s.workers.err.String(); !strings.Contains(got, "death timeout of 3s") {
+	if got := s.workers.err.String(); !strings.Contains(got, "death timeout of 10s") {
 		t.Errorf("the error does not say why:\n%s", got)
 	}
 }

@@ -162,7 +162,7 @@ func TestStartErrorsHaveTheirReason(t *testing.T) {
 
 func TestAStartThatIsOnlySlowGoesOn(t *testing.T) {
 	s, _ := spec(t, "busy")
-	s.StartTimeout = 300 * time.Millisecond
+	s.StartTimeout = busyStartTimeout
 	start(t, s).Close()
 }
 

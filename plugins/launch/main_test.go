@@ -39,6 +39,10 @@ func TestMain(m *testing.M) {
 // gateEnv holds the address of the gate at which the configure-hang mode waits.
 const gateEnv = "LAUNCH_TEST_GATE"
 
+// busyStartTimeout is the start timeout that the busy mode exceeds. It is long because a
+// process appears idle until the kernel next schedules it.
+const busyStartTimeout = 10 * time.Second
+
 // helper is the plugin's entry point. Most modes misbehave in some way and then serve.
 func helper(mode string) {
 	switch mode {
@@ -54,7 +58,9 @@ func helper(mode string) {
 		signal.Notify(forever, syscall.SIGHUP)
 		<-forever
 	case "busy": // like an interpreter importing large packages on a busy machine
-		for begun := time.Now(); time.Since(begun) < time.Second; {
+		for begun := time.Now(); time.Since(begun) < busyStartTimeout+time.Second; time.Sleep(450 * time.Millisecond) {
+			for resumed := time.Now(); time.Since(resumed) < 50*time.Millisecond; {
+			}
 		}
 	case "crash":
 		panic("boom at start")

@@ -18,6 +18,9 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
+// lifelineExitCode is the exit code of otherLanguage when its lifeline closes.
+const lifelineExitCode = 9
+
 // otherLanguage is a plugin that implements sdk/proto/CONTRACT.md without the SDK.
 type otherLanguage struct {
 	pluginv1.UnimplementedPluginServer
@@ -32,7 +35,7 @@ func (o otherLanguage) run() error {
 	}
 	go func() {
 		awaitLifeline(fd, -1)
-		os.Exit(9) // as if killed
+		os.Exit(lifelineExitCode) // as if killed
 	}()
 	cleanedUp := make(chan os.Signal, 1)
 	signal.Notify(cleanedUp, unix.SIGUSR1)
@@ -75,6 +78,21 @@ func (o otherLanguage) Configure(context.Context, *pluginv1.ConfigureRequest) (*
 func (o otherLanguage) Shutdown(context.Context, *pluginv1.ShutdownRequest) (*pluginv1.ShutdownResponse, error) {
 	close(o.stopped)
 	return &pluginv1.ShutdownResponse{}, nil
+}
+
+// A Spec without a Path counts as a plugin built with the SDK. Unlike such a plugin, this
+// one does not exit after Shutdown unless its lifeline closes.
+func TestShutdownClosesTheLifeline(t *testing.T) {
+	s, _ := spec(t, "other-language")
+	s.Kind = "other"
+	p := start(t, s)
+	if err := p.Shutdown(t.Context(), testTimeout, "bye"); err != nil {
+		t.Fatal(err)
+	}
+	waitClosed(t, "the exit after Shutdown", p.Done())
+	if e := p.Exit(); e.Code != lifelineExitCode {
+		t.Errorf("got %v, want exit code %d", e, lifelineExitCode)
+	}
 }
 
 func TestPluginsInOtherLanguagesHaveTimeToEndByThemselves(t *testing.T) {

@@ -137,29 +137,6 @@ func TestStartAndShutdown(t *testing.T) {
 	v.Close()
 }
 
-// After responding to Shutdown, a plugin waits 200 ms for gdask to close the lifeline, so
-// an earlier exit shows that gdask closed it. On a busy machine this may take several
-// attempts.
-func TestShutdownClosesTheLifeline(t *testing.T) {
-	t.Setenv("GORACE", "atexit_sleep_ms=0")
-	for deadline := time.Now().Add(limit); ; {
-		v := launched(t, fakeclass.Plain)
-		if err := v.Shutdown(t.Context(), limit, "bye"); err != nil {
-			t.Fatal(err)
-		}
-		answered := time.Now()
-		await(t, "the end of the process", v.Done())
-		took := time.Since(answered)
-		v.Close()
-		if took < 200*time.Millisecond {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the process still took %v to end", took)
-		}
-	}
-}
-
 func TestTheEndOfAWorkerIsNoticed(t *testing.T) {
 	for name, want := range map[string]error{fakeclass.Ends: nil, fakeclass.Fails: fakeclass.ErrFailed} {
 		v := launched(t, name)

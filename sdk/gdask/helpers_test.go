@@ -68,9 +68,9 @@ func oneWorkerProcess() cluster.LocalOptions {
 }
 
 // startWorker starts a standalone worker process that is stopped when the test finishes.
-func startWorker(t *testing.T, ctx context.Context, life plugins.Lifetime, o worker.StartOptions) {
+func startWorker(t *testing.T, ctx context.Context, s plugins.Settings, o worker.StartOptions) {
 	t.Helper()
-	host, err := cluster.NewHost(plugins.Settings{Lifetime: life})
+	host, err := cluster.NewHost(s)
 	must(t, err)
 	o.NThreads = 1
 	w, err := host.StartWorker(ctx, worker.Subprocess, false, o)

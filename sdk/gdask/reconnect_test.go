@@ -115,7 +115,7 @@ func TestWorkerRejoinsWithItsResults(t *testing.T) {
 	o.Workers = cluster.NoWorkers
 	c := newClient(t, ctx, o)
 	p := newLossProxy(t, c.SchedulerAddress())
-	startWorker(t, ctx, plugins.Lifetime{}, worker.StartOptions{Scheduler: p.address(), Name: "far"})
+	startWorker(t, ctx, plugins.Settings{}, worker.StartOptions{Scheduler: p.address(), Name: "far"})
 	fs := nonce.With(gdask.Options{Impure: true}).Map(c, repeat(0, 20))
 	first, err := gdask.Gather(ctx, fs)
 	if err != nil {

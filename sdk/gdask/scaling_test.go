@@ -90,7 +90,7 @@ func TestClientsScaleThePoolsOfACluster(t *testing.T) {
 	if lines, err := admin.ClusterLogs(ctx, 0); err != nil || strings.Join(lines, "|") != "first|second" {
 		t.Errorf("log of the cluster %q, error %v", lines, err)
 	}
-	startWorker(t, ctx, plugins.Lifetime{}, worker.StartOptions{Scheduler: s.Address(), Name: "cpu-0"})
+	startWorker(t, ctx, plugins.Settings{}, worker.StartOptions{Scheduler: s.Address(), Name: "cpu-0"})
 	if _, err := admin.RetireWorkers(ctx, gdask.RetireOptions{Workers: []string{"cpu-0"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -133,6 +133,6 @@ func TestClientsDescribeTheirCluster(t *testing.T) {
 	if !strings.Contains(c.String(), "processes=0 threads=0") {
 		t.Error(c)
 	}
-	startWorker(t, ctx, plugins.Lifetime{}, worker.StartOptions{Scheduler: s.Address(), MemoryLimit: 1 << 30})
+	startWorker(t, ctx, plugins.Settings{}, worker.StartOptions{Scheduler: s.Address(), MemoryLimit: 1 << 30})
 	waitUntil(t, "news of the worker", func() bool { return strings.Contains(c.String(), "processes=1 threads=1, memory=1.00 GiB") })
 }

@@ -3,6 +3,7 @@
 package gdask_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -10,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -26,12 +29,51 @@ var (
 	exitZero = gdask.Func[int]("exit-zero", func() int { os.Exit(0); return 0 })
 )
 
+// lifetimeGate is a logger that keeps expired workers running until the test releases
+// them. It blocks on the message that is logged just before a worker is stopped.
+type lifetimeGate struct {
+	hclog.Logger
+	released chan struct{}
+	testDone <-chan struct{}
+}
+
+func newLifetimeGate(t *testing.T) *lifetimeGate {
+	return &lifetimeGate{Logger: hclog.NewNullLogger(), released: make(chan struct{}), testDone: t.Context().Done()}
+}
+
+func (g *lifetimeGate) Info(msg string, _ ...any) {
+	if msg == "worker lifetime expired" {
+		select {
+		case <-g.released:
+		case <-g.testDone:
+		}
+	}
+}
+
+// release waits until a worker's lifetime has expired and lets that worker stop.
+func (g *lifetimeGate) release(t *testing.T, ctx context.Context) {
+	t.Helper()
+	select {
+	case g.released <- struct{}{}:
+	case <-ctx.Done():
+		t.Fatal("no worker lifetime expired")
+	}
+}
+
 func TestLifetimeRestartsAWorker(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	o := oneWorkerProcess()
 	o.Plugins.Lifetime = plugins.Lifetime{Duration: 500 * time.Millisecond, Stagger: 100 * time.Millisecond, Restart: true}
+	gate := newLifetimeGate(t)
+	o.Plugins.Logger = gate
 	c := newClient(t, ctx, o)
+	first, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
+	must(t, err)
 	seen := map[int]bool{}
+	for _, p := range first {
+		seen[p] = true
+	}
+	gate.release(t, ctx)
 	waitUntil(t, "a second process", func() bool {
 		pids, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 		if err != nil && !errors.As(err, new(*gdask.RunErrors)) { // a worker may be stopping
@@ -57,11 +99,14 @@ func TestWorkerKeepsResultsAtTheEndOfItsLifetime(t *testing.T) {
 	c := newClient(t, ctx, o) // this worker has no lifetime limit and takes over the result
 	must(t, c.WaitForWorkers(ctx, 1))
 	f := pid.With(gdask.Options{Workers: []string{"aging"}, Impure: true}).Submit(c, 1)
-	startWorker(t, ctx, plugins.Lifetime{Duration: 500 * time.Millisecond, Restart: true}, worker.StartOptions{Scheduler: c.SchedulerAddress(), Name: "aging"})
+	gate := newLifetimeGate(t)
+	aging := plugins.Settings{Lifetime: plugins.Lifetime{Duration: 500 * time.Millisecond, Restart: true}, Logger: gate}
+	startWorker(t, ctx, aging, worker.StartOptions{Scheduler: c.SchedulerAddress(), Name: "aging"})
 	maker, err := f.Result(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
+	gate.release(t, ctx)
 	waitUntil(t, "the end of the process that made the result", func() bool {
 		return errors.Is(syscall.Kill(maker, 0), syscall.ESRCH)
 	})
@@ -74,7 +119,12 @@ func TestLifetimeEndsWorkersInThisProcess(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["threads"]
 	o.Plugins.Lifetime = plugins.Lifetime{Duration: 200 * time.Millisecond}
+	gate := newLifetimeGate(t)
+	o.Plugins.Logger = gate
 	c := newClient(t, ctx, o)
+	for range o.Workers {
+		gate.release(t, ctx)
+	}
 	local := c.Cluster().(*cluster.LocalCluster)
 	waitUntil(t, "the end of all workers", func() bool { return len(local.Workers()) == 0 })
 }

@@ -3,6 +3,7 @@
 package manual
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -41,20 +42,14 @@ func TestFoldersAndVariablesLastFromBlockToBlock(t *testing.T) {
 
 func TestErrorsShowWhatWasTypedAndPrinted(t *testing.T) {
 	for _, c := range []struct {
-		block   Block
-		silence time.Duration
-		says    []string
+		block Block
+		says  []string
 	}{
-		{Block{Text: "echo a\ncat /no/such/file\necho c\n"}, time.Minute, []string{"exit code 1 from line 2: cat /no/such/file", "a\ncat: /no/such/file"}},
-		{Block{Text: "echo a\n", Prints: new("b\n")}, time.Minute, []string{`expected "b"`, "commands:\necho a\n", "output:\na\n"}},
-		{Block{Text: "true\n", Fails: true}, time.Minute, []string{"command succeeded"}},
-		{Block{Text: "echo a\nsleep 100\n"}, time.Second, []string{"command timed out", "output:\na\n"}},
+		{Block{Text: "echo a\ncat /no/such/file\necho c\n"}, []string{"exit code 1 from line 2: cat /no/such/file", "a\ncat: /no/such/file"}},
+		{Block{Text: "echo a\n", Prints: new("b\n")}, []string{`expected "b"`, "commands:\necho a\n", "output:\na\n"}},
+		{Block{Text: "true\n", Fails: true}, []string{"command succeeded"}},
 	} {
 		terminal := open(t, time.Minute)
-		if err := terminal.Type(Block{Text: "true\n"}); err != nil { // wait for the shell to start
-			t.Fatal(err)
-		}
-		terminal.silence = c.silence
 		err := terminal.Type(c.block)
 		if closeErr := terminal.Close(); closeErr != nil {
 			t.Error(closeErr)
@@ -64,6 +59,25 @@ func TestErrorsShowWhatWasTypedAndPrinted(t *testing.T) {
 				t.Errorf("error %v, want %q", err, part)
 			}
 		}
+	}
+}
+
+func TestSilentCommandsTimeOutWithTheirOutput(t *testing.T) {
+	terminal := open(t, time.Millisecond)
+	// Make the shell write the first block's output and hang before Type starts the timeout.
+	output := filepath.Join(terminal.files, "1.out")
+	if _, err := fmt.Fprintf(terminal.input, "(echo a >%s; typed_answer 0; exec sleep 100)\n", output); err != nil {
+		t.Fatal(err)
+	}
+	<-terminal.answers
+	err := terminal.Type(Block{Text: "true\n"})
+	for _, part := range []string{"command timed out", "output:\na\n"} {
+		if err == nil || !strings.Contains(err.Error(), part) {
+			t.Errorf("error %v, want %q", err, part)
+		}
+	}
+	if err := terminal.Close(); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -110,9 +110,12 @@ func TestValuesOfTheWorkersOwnProcessAreAwaitedWhileItIsBlocked(t *testing.T) {
 	v := call(t, p, "python", "keep 100000")[0].(*Value)
 	defer v.Release()
 	c := borrow(t, p, "python")
-	defer c.Return()
 	p.settings.StartTimeout = 300 * time.Millisecond // now applies only to new connections
-	time.AfterFunc(4*p.settings.StartTimeout, stop(t, c.programHost.pid()))
+	resume := stop(t, c.programHost.pid())
+	time.AfterFunc(4*p.settings.StartTimeout, func() {
+		c.Return() // the resumed process might not open another connection within the timeout
+		resume()
+	})
 	if _, err := v.Encode(); err != nil {
 		t.Error(err)
 	}
