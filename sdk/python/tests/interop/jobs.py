@@ -3,7 +3,8 @@
 import os
 import time
 
-from distributed import NannyPlugin, WorkerPlugin
+from distributed import NannyPlugin, WorkerPlugin, get_client, get_worker
+from distributed.core import Status
 
 
 def inc(x):
@@ -31,9 +32,17 @@ def spin(seconds):
         pass
 
 
-def die():
-    """Exit the process once its nanny has seen it start. Dask nannies do not restart workers that die earlier."""
-    time.sleep(0.5)
+def nanny_has_started(dask_worker):
+    """Report whether a Dask nanny and its worker process have both finished starting."""
+    return dask_worker.status == dask_worker.process.status == Status.running
+
+
+def die(dask_nanny):
+    """Exit the process. A Dask nanny must first see it start, or it would not restart the worker."""
+    if dask_nanny:
+        address = get_worker().address
+        while not get_client().run(nanny_has_started, workers=[address], nanny=True)[address]:
+            time.sleep(0.01)
     os._exit(1)
 
 

@@ -75,7 +75,7 @@ def test_busy_and_stopped_workers_keep_their_results(starved):
 
 def test_worker_ttl_replaces_a_silent_worker():
     p, client = begin("--n-workers", "1", worker_class="dask",  # python workers would stay responsive
-                      GDASK_DISTRIBUTED__SCHEDULER__WORKER_TTL="5s", GDASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES="0")
+                      GDASK_DISTRIBUTED__SCHEDULER__WORKER_TTL="10s", GDASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES="0")
     try:
         pid = client.submit(os.getpid, pure=False).result(timeout=LIMIT)
         with pytest.raises(KilledWorker) as error:

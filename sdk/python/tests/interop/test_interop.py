@@ -275,7 +275,10 @@ def test_a_task_that_kills_workers_is_blamed(cluster):
     try:
         with Client(s.address, timeout=START, set_as_default=False) as c:
             c.wait_for_workers(1, timeout=START)
-            f = c.submit(jobs.die, pure=False)
+            dask_nanny = not os.environ.get("GDASK_TESTED_CLASS")
+            if not dask_nanny:
+                w.wait_for("Worker at:")  # the command fails if its worker dies during startup
+            f = c.submit(jobs.die, dask_nanny, pure=False)
             with pytest.raises(KilledWorker):
                 f.result(timeout=100)
     finally:

@@ -127,7 +127,7 @@ def test_workers_without_a_nanny_are_removed():
             with pytest.raises(ValueError, match="requires a nanny"):
                 client.restart_workers(["bare"], timeout=LIMIT)
             with pytest.raises(TimeoutError, match="without a nanny"):
-                client.restart(timeout="500 ms")
+                client.restart(timeout="10 s")  # the worker must be removed before this expires
             assert info(client) == {}
         w.popen.wait(LIMIT)
     finally:

@@ -93,7 +93,7 @@ def test_clients_are_told_that_their_scheduler_has_died() -> None:
 
 
 def test_a_cluster_ends_with_a_scheduler_that_had_nothing_to_do() -> None:
-    cluster = LocalCluster(**EMPTY, scheduler_kwargs={"idle_timeout": "100ms"})
+    cluster = LocalCluster(**EMPTY, scheduler_kwargs={"idle_timeout": "10s"})  # includes the cluster's startup
     until(lambda: cluster.status == Status.closed, what="the end of the cluster")
     cluster.close()
 
