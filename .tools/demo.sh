@@ -28,7 +28,7 @@ export GDASK_PLUGIN_PATH=$PWD/bin/demo # takes precedence over plugins that the 
 mkdir -p "$GDASK_PLUGIN_PATH"
 ln -f bin/gdask-worker-minimal "$GDASK_PLUGIN_PATH/gdask-plugin-worker-mycustom"
 
-echo "Running the program on the plugin's worker class, which the config file selects:"
+echo "Running the program on the plugin's worker class, which the configuration file selects:"
 echo
 echo "  bin/taxi examples/taxi/cluster.yaml"
 echo
