@@ -1,7 +1,7 @@
 version: "2"
 
 run:
-  timeout: 10m
+  timeout: 60m # CI runs the linters at the lowest priority
   tests: true
   build-tags: [compatible, manual]
 

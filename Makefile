@@ -69,12 +69,12 @@ test: ## run the fast Go tests (no network, Python or root needed)
 
 # A process built with -race sleeps for a second on exit unless GORACE says otherwise. Programs that
 # tests build use the same cgo setting as `make build`, so that they share its build cache.
-race: ## run the Go tests, including the slow ones, with the race detector; test-long runs the rest
+race: ## run the Go tests, including the slow ones, with the race detector, except for the sequential packages
 	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -timeout 25m -exec 'env $(STATIC)' \
 	  $(SLOWEST) $$($(GO) list $(PKGS) | grep -vxFf <($(GO) list $(SEQUENTIAL)))
 
-test-long: ## run the full tests of the sequential packages, and the memory tests that the race detector would disturb
-	$(GO) test -vet=off -timeout 20m $(SEQUENTIAL)
+test-long: ## run what test and race leave out: long tests of sequential packages, and memory tests
+	$(GO) test -vet=off -timeout 20m $$(for d in $$($(GO) list -f '{{.Dir}}' $(SEQUENTIAL)); do ! grep -qs 'testing.Short()' $$d/*_test.go || echo $$d; done)
 	$(GO) test -vet=off -run 'TestReadingLargeValues|TestAMovingValueCountsOnce|TestResultsMayTakeMore' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 
 compatible: venv ## check that everything in the released commits still works the same way
@@ -86,7 +86,8 @@ compatible-lists: venv ## record the commit RELEASED as a release that make comp
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -count=1 -timeout 20m -run '^TestReleased' ./core/compatibility -released $(RELEASED)
 
 manual: build venv ## run the commands in README.md and core/docs, and check their output
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags manual -count=1 -timeout 20m -parallel 2 ./core/docs
+	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags manual -count=1 -timeout 20m -parallel 2 ./core/docs \
+	  -run "^($$(grep -l '^//go:build manual' core/docs/*_test.go | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd'|' -))$$"
 
 pages: ## regenerate the reference pages in core/docs: keys, commands and features
 	$(GO) test ./cmd/gdask -count=1 -run TestGeneratedPages -write-pages
@@ -147,7 +148,7 @@ conformance: build plugins ## run the conformance suites on the example and buil
 	for m in $(MODULES); do (cd $$m && $(GO) vet ./... && $(GO) test ./...); done
 
 lint: $(TOOLS)/golangci-lint ## run golangci-lint and gdask-vet
-	$(TOOLS)/golangci-lint run --timeout 10m $(PKGS)
+	$(TOOLS)/golangci-lint run $(PKGS)
 	$(GO) run ./cmd/gdask-vet $(PKGS)
 
 lint-python: venv ## lint all Python files and type-check the packages

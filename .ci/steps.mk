@@ -1,6 +1,6 @@
 # The schedule of `make ci`. Each step is a target of the top-level Makefile.
 #
-# Most tests spend their time waiting for other processes, so several run at once. Steps that
+# Most tests spend their time waiting for other processes, so two steps run at once. Steps that
 # only compile or analyze run at the lowest priority, in whatever CPU time the tests leave.
 SHELL := /bin/bash
 LOGS  := bin/ci
@@ -13,12 +13,12 @@ export CGO_ENABLED := 0
 endif
 
 # These steps write to bin/ or rewrite generated files, so they finish before the others start.
-SETUP := venv generate-check dashboard-check demo build plugins package-test-wheel tour
+SETUP := venv generate-check dashboard-check demo build plugins package-test-wheel golden tour
 
 # Longest first.
 TESTS := race interop package-test-default test manual compatible interop-oldest package-test-oldest package-test-newest \
-  dashboard-test conformance chaos wire-check newest-go dask-tests-reachable
-CHECKS := format-check lint lint-python tidy-check test-long cross dist
+  dashboard-test test-long dist conformance chaos wire-check newest-go dask-tests-reachable
+CHECKS := format-check lint lint-python tidy-check cross
 
 .PHONY: all setup tests checks
 all:
@@ -26,7 +26,7 @@ all:
 	@TIMEFORMAT='total: wall %0R s, CPU %0U s user and %0S s system'; time { \
 	  $(MAKE) -f .ci/steps.mk --jobs=2 setup || exit; \
 	  nice -n 19 $(MAKE) -f .ci/steps.mk --keep-going checks & \
-	  $(MAKE) -f .ci/steps.mk --keep-going --jobs=3 tests; tests=$$?; \
+	  $(MAKE) -f .ci/steps.mk --keep-going --jobs=2 tests; tests=$$?; \
 	  wait $$!; checks=$$?; \
 	  echo && cat $(LOGS)/summary; \
 	}; [ $$tests$$checks = 00 ]
@@ -38,10 +38,11 @@ checks: $(CHECKS:%=step-%)
 step-demo: step-generate-check step-dashboard-check
 step-build: step-demo
 step-plugins step-package-test-wheel step-tour: step-build
+step-golden: step-venv step-generate-check
 
 step-chaos: ARGS = CHAOSTIME=15s
 step-dist: ARGS = PLATFORMS=darwin/arm64
 
 # --old-file keeps a step from rebuilding what other steps are using.
 step-%:
-	@MAKEFLAGS= .ci/step.sh $(LOGS) $* make $(addprefix --old-file=,$(filter-out $*,build plugins package-test-wheel)) $* $(ARGS)
+	@MAKEFLAGS= .ci/step.sh $(LOGS) $* make $(addprefix --old-file=,$(filter-out $*,build plugins package-test-wheel golden)) $* $(ARGS)
