@@ -133,7 +133,8 @@ ONLY_OF_DASK = [
 def test_what_only_dasks_workers_have_gets_them_or_is_named(keywords: dict[str, Any]) -> None:
     with LocalCluster(**EMPTY, **keywords) as cluster:
         assert cluster.new_spec["cls"] is (distributed.Worker if "processes" in keywords else distributed.Nanny)
-    with pytest.raises(TypeError, match=f'python worker class does not support {next(iter(keywords))}.*worker_class="dask"'):
+    named = "resource name" if "resources" in keywords else next(iter(keywords))
+    with pytest.raises(TypeError, match=f'python worker class does not support {named}.*worker_class="dask"'):
         LocalCluster(**EMPTY, **keywords, worker_class="python")
 
 
