@@ -29,7 +29,7 @@ export function Reasons({ cluster }: { cluster: Cluster }): JSX.Element {
         {reasons.map((reason, i) => (
           <li key={keys[i]} class={reason.level} data-code={reason.code}>
             <b>{reason.code === "failures" ? "Errors" : levelNames[reason.level]}</b>
-            <p>
+            <p class={reason.parts[0]?.page ? "starts-with-name" : undefined}>
               <span class="sentence">
                 {reason.parts.map((part) => (part.page ? <Link to={part.page}>{part.text}</Link> : part.text))}.
               </span>{" "}

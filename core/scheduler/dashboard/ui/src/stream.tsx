@@ -73,7 +73,7 @@ export function Stream({ stream: latest, seconds, maxHeight }: Props): JSX.Eleme
         {button("Earlier", shifted(period, -0.5))}
         {button("Later", shifted(period, 0.5))}
         {zoom ? button("Reset", undefined) : button("Pause", period)}
-        <Filter name="by worker or prefix" onChange={setFilter} />
+        <Filter name="worker or prefix" onChange={setFilter} />
       </div>
     </Panel>
   );
