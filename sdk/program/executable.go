@@ -55,7 +55,7 @@ func Platform(file io.ReaderAt) (system, arch string, err error) {
 	}
 	f, err := macho.NewFile(file)
 	if err != nil {
-		return "", "", errors.New("not an executable: expected a Linux, macOS or Windows binary, or a script that starts with #!")
+		return "", "", errors.New("not an executable: expected a Linux, macOS or Windows binary, or a script with a #! line")
 	}
 	return "darwin", machoArchs[f.Cpu], nil
 }

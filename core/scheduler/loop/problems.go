@@ -39,7 +39,7 @@ func storyText(story []state.Transition) string {
 
 const (
 	// MachineDefect is the log message for invariant violations.
-	MachineDefect = "defect of the scheduler's state"
+	MachineDefect = "inconsistent scheduler state"
 	// transitionsTopic is Dask's event topic for failed transitions.
 	transitionsTopic = "transitions"
 )

@@ -156,7 +156,7 @@ func writeConfig(dir string, nodes, lines []string) error {
 	}
 	addresses, err := new(net.Resolver).LookupNetIP(context.Background(), "ip4", values.Host) // resolve it the way the daemons do
 	if err != nil {
-		return fmt.Errorf("Slurm daemons need the hostname to resolve; add it to /etc/hosts: %w", err)
+		return fmt.Errorf("the Slurm daemons need the hostname to resolve; add it to /etc/hosts: %w", err)
 	}
 	values.Address = addresses[0].String()
 	for i := range len(nodes) + 1 {
