@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
@@ -320,8 +321,12 @@ func TestWorkerEndsWhenItsSchedulerStaysAway(t *testing.T) {
 				if took := time.Since(start); took > k.within {
 					t.Errorf("gave up after %v, want %v at most", took, k.within)
 				}
-				if err := w.Err(); err == nil || !strings.Contains(err.Error(), "lost connection to scheduler") {
+				err := w.Err()
+				if err == nil || !strings.Contains(err.Error(), "lost connection to scheduler") {
 					t.Errorf("got %v", err)
+				}
+				if waited := k.rejoin > 0; errors.Is(err, knownerrors.ErrSchedulerLost) != waited {
+					t.Errorf("%v must wrap ErrSchedulerLost exactly if the worker waited for its scheduler", err)
 				}
 			})
 		})

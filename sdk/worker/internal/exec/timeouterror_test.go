@@ -1,0 +1,34 @@
+package exec
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func TestATimeoutIsReportedOnce(t *testing.T) {
+	r := &Run{msg: &wire.ComputeTask{Timeout: 1.5}}
+	for _, c := range []struct {
+		cause error
+		want  string
+	}{
+		{nil, "timeout of 1.5 s exceeded"},
+		{context.DeadlineExceeded, "timeout of 1.5 s exceeded"},
+		{errors.New("gave up"), "timeout of 1.5 s exceeded: gave up"},
+		{errors.New("timeout of 1.5 s exceeded: in a program host"), "timeout of 1.5 s exceeded: in a program host"},
+		{errors.New("timeout of 1.5 s passed: in an older program"), "timeout of 1.5 s exceeded: in an older program"},
+		{fmt.Errorf("worker class: %w", r.TimeoutError(nil)), "worker class: timeout of 1.5 s exceeded"},
+	} {
+		f := failureOf(r.TimeoutError(c.cause))
+		if f.Text != c.want || f.Exception.Text() != c.want {
+			t.Errorf("cause %v: got %q and exception %q, want %q", c.cause, f.Text, f.Exception.Text(), c.want)
+		}
+		if known := errors.Join(knownerrors.Decode(f.KnownErrors)...); !errors.Is(known, context.DeadlineExceeded) {
+			t.Errorf("cause %v: the client sees %v, want context.DeadlineExceeded", c.cause, known)
+		}
+	}
+}
