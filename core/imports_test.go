@@ -189,7 +189,7 @@ func callee(c *ast.CallExpr) string {
 }
 
 // TestTestsDoNotSkip checks that tests do not skip or sleep, since a skipped test passes
-// silently. Skipping is allowed in short mode, which make test uses and make ci does not.
+// silently. Skipping is allowed in short mode, which make test uses and make race does not.
 func TestTestsDoNotSkip(t *testing.T) {
 	for _, f := range goFiles(t) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {

@@ -128,7 +128,7 @@ func TestPluginVerifyPrintsTheChecksum(t *testing.T) {
 	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitOK)
 	script(t, dir, "demo", demo+" ")
 	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitFailed, "configuration expects sha256:")
-	command(t, environ(t), "plugin", "verify", "subprocess").want(t, exitOK, "builtin")
+	command(t, environ(t), "plugin", "verify", "subprocess").want(t, exitOK, "is built in")
 }
 
 func TestPluginTestOfABuiltinClass(t *testing.T) {

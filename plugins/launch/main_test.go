@@ -58,7 +58,8 @@ func helper(mode string) {
 		signal.Notify(forever, syscall.SIGHUP)
 		<-forever
 	case "busy": // like an interpreter importing large packages on a busy machine
-		for begun := time.Now(); time.Since(begun) < busyStartTimeout+time.Second; time.Sleep(450 * time.Millisecond) {
+		bursts := time.Tick(500 * time.Millisecond) // 50 ms of CPU time each
+		for begun := time.Now(); time.Since(begun) < busyStartTimeout+time.Second; <-bursts {
 			for resumed := time.Now(); time.Since(resumed) < 50*time.Millisecond; {
 			}
 		}

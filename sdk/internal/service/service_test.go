@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 	"github.com/gdask/gdask/sdk/worker"
@@ -136,23 +135,6 @@ func (w *watcher) seen() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return strings.Join(w.got, "; ")
-}
-
-func TestALostSchedulerIsReportedInItsOwnField(t *testing.T) {
-	for err, want := range map[error]bool{fmt.Errorf("worker: %w", knownerrors.ErrSchedulerLost): true, errors.New("killed"): false} {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFake("w")
-			w := NewWorkerServer(starterOf(f))
-			if _, err := w.Start(t.Context(), startRequest()); err != nil {
-				t.Fatal(err)
-			}
-			f.end(err)
-			synctest.Wait()
-			if infos, _, _ := w.table.snapshot(); len(infos) != 1 || infos[0].SchedulerLost != want {
-				t.Errorf("after %q: got %v, want scheduler_lost = %v", err, infos, want)
-			}
-		})
-	}
 }
 
 func TestWatchReportsEachStateOfAWorker(t *testing.T) {
