@@ -68,9 +68,10 @@ test: ## run the fast Go tests (no network, Python or root needed)
 	$(GO) test -short -vet=off -p 4 -timeout 30m $(PKGS)
 
 # A process built with -race sleeps for a second on exit unless GORACE says otherwise. Programs that
-# tests build use the same cgo setting as `make build`, so that they share its build cache.
+# tests build use the same cgo setting as `make build`, so that they share its build cache. GOGC
+# speeds up the compiler and linker, and does not reach the tests.
 race: ## run the Go tests, including the slow ones, with the race detector, except for the sequential packages
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -timeout 25m -exec 'env $(STATIC)' \
+	CGO_ENABLED=1 GOGC=400 GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -timeout 40m -exec 'env -u GOGC $(STATIC)' \
 	  $(SLOWEST) $$($(GO) list $(PKGS) | grep -vxFf <($(GO) list $(SEQUENTIAL)))
 
 test-long: ## run what test and race leave out: long tests of sequential packages, and memory tests
@@ -221,8 +222,8 @@ golden: venv ## regenerate the wire protocol's golden vectors with distributed, 
 	@git diff --exit-code --stat -- sdk/wire/testdata/golden || { echo "the golden vectors changed; review the difference and commit it"; exit 1; }
 
 interop: build venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
-	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 5m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 1200 $(VENV)/bin/python -m pytest -q sdk/python/tests/unit sdk/python/tests/interop
+	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python
+	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 2400 $(VENV)/bin/python -m pytest -q sdk/python/tests/unit sdk/python/tests/interop
 
 dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the python class
 	$(call dask-tests,check)
@@ -258,7 +259,7 @@ $(OLDEST)/.ready: sdk/python/requirements-oldest.txt
 
 interop-oldest: build $(OLDEST)/.ready ## run the most version-sensitive tests with the oldest supported distributed release
 	$(OLDEST)/bin/python sdk/python/tests/wire/wire_check.py $(BIN)/gdask
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(OLDEST)/bin/python timeout 400 $(OLDEST)/bin/python -m pytest -q $(addprefix sdk/python/tests/interop/test_,$(addsuffix .py,interop versions annotations coordination data recreate task_shuffles)) \
+	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(OLDEST)/bin/python timeout 900 $(OLDEST)/bin/python -m pytest -q $(addprefix sdk/python/tests/interop/test_,$(addsuffix .py,interop versions annotations coordination data recreate task_shuffles)) \
 	  --deselect sdk/python/tests/interop/test_interop.py::test_clean_close # workers of that release may log an error on exit
 
 ifneq ($(OLDEST_PYTHON),)

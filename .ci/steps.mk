@@ -8,6 +8,8 @@ LOGS  := bin/ci
 # With the same flags everywhere, all steps but race share one set of compiled packages, and
 # -trimpath keeps that cache valid in any clone.
 export GOFLAGS += -trimpath
+# Tests link hundreds of executables, and none needs debug information.
+export GOFLAGS += -ldflags=-w
 ifeq ($(shell go env GOOS),linux)
 export CGO_ENABLED := 0
 endif
