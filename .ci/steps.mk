@@ -1,6 +1,6 @@
 # The schedule of `make ci`. Each step is a target of the top-level Makefile.
 #
-# Most tests spend their time waiting for other processes, so two steps run at once. Steps that
+# Most tests spend their time waiting for other processes, so three steps run at once. Steps that
 # only compile or analyze run at the lowest priority, in whatever CPU time the tests leave.
 SHELL := /bin/bash
 LOGS  := bin/ci
@@ -28,7 +28,7 @@ all:
 	@TIMEFORMAT='total: wall %0R s, CPU %0U s user and %0S s system'; time { \
 	  $(MAKE) -f .ci/steps.mk --jobs=2 setup || exit; \
 	  nice -n 19 $(MAKE) -f .ci/steps.mk --keep-going checks & \
-	  $(MAKE) -f .ci/steps.mk --keep-going --jobs=2 tests; tests=$$?; \
+	  $(MAKE) -f .ci/steps.mk --keep-going --jobs=3 tests; tests=$$?; \
 	  wait $$!; checks=$$?; \
 	  echo && cat $(LOGS)/summary; \
 	}; [ $$tests$$checks = 00 ]
