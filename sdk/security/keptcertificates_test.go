@@ -22,10 +22,10 @@ func TestTemporaryCertificatesSurviveARestart(t *testing.T) {
 		t.Errorf("the next scheduler has other certificates: %v, %v", renewed, err)
 	}
 	for want, spoil := range map[string]func() error{
-		"accessible by other users":     func() error { return os.Chmod(path, 0o644) },
-		"corrupt: unexpected EOF":       func() error { return os.WriteFile(path, []byte(`{"version": 1, "security": {`), 0o600) },
-		"format version 2":              func() error { return os.WriteFile(path, []byte(`{"version": 2}`), 0o600) },
-		"missing scheduler certificate": func() error { return os.WriteFile(path, []byte(`{"version": 1}`), 0o600) },
+		"accessible by other users": func() error { return os.Chmod(path, 0o644) },
+		"corrupt: unexpected EOF":   func() error { return os.WriteFile(path, []byte(`{"version": 1, "security": {`), 0o600) },
+		"format version 2":          func() error { return os.WriteFile(path, []byte(`{"version": 2}`), 0o600) },
+		"file is corrupt: missing ": func() error { return os.WriteFile(path, []byte(`{"version": 1}`), 0o600) },
 	} {
 		if err := spoil(); err != nil {
 			t.Fatal(err)
