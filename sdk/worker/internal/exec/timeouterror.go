@@ -17,7 +17,6 @@ var errStillRuns = errors.New("the function ignored cancellation and is still ru
 type timeoutError struct {
 	timeout float64 // in seconds
 	cause   error   // error returned by the function, or nil
-	detail  string  // what cause adds to the message
 }
 
 // reportedTimeout matches the start of a program host's error that already reports the
@@ -26,23 +25,22 @@ type timeoutError struct {
 var reportedTimeout = regexp.MustCompile(`^(timeout of \S+ s (exceeded|passed)(: |$)|context deadline exceeded$)`)
 
 // TimeoutError returns the error for a run that exceeded its timeout. The cause is the
-// function's own error, or nil.
-func (r *Run) TimeoutError(cause error) error {
-	if _, nested := errors.AsType[*timeoutError](cause); nested {
-		return cause
-	}
-	e := &timeoutError{timeout: r.msg.Timeout, cause: cause}
-	if cause != nil {
-		e.detail = reportedTimeout.ReplaceAllString(cause.Error(), "")
-	}
-	return e
-}
+// function's own error, or nil. Its methods are user code that may panic, so they are not
+// called until setResult can recover.
+func (r *Run) TimeoutError(cause error) error { return &timeoutError{r.msg.Timeout, cause} }
 
 func (e *timeoutError) Error() string {
-	if e.detail == "" {
-		return fmt.Sprintf("timeout of %v s exceeded", e.timeout)
+	if _, nested := errors.AsType[*timeoutError](e.cause); nested {
+		return e.cause.Error()
 	}
-	return fmt.Sprintf("timeout of %v s exceeded: %s", e.timeout, e.detail)
+	message := fmt.Sprintf("timeout of %v s exceeded", e.timeout)
+	if e.cause == nil {
+		return message
+	}
+	if detail := reportedTimeout.ReplaceAllString(e.cause.Error(), ""); detail != "" {
+		return message + ": " + detail
+	}
+	return message
 }
 
 func (e *timeoutError) Unwrap() []error {

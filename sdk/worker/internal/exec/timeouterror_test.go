@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
@@ -30,5 +31,17 @@ func TestATimeoutIsReportedOnce(t *testing.T) {
 		if known := errors.Join(knownerrors.Decode(f.KnownErrors)...); !errors.Is(known, context.DeadlineExceeded) {
 			t.Errorf("cause %v: the client sees %v, want context.DeadlineExceeded", c.cause, known)
 		}
+	}
+}
+
+type panickingError struct{}
+
+func (panickingError) Error() string { panic("broken Error method") }
+
+func TestAnErrorThatPanicsAfterATimeoutFailsOnlyItsTask(t *testing.T) {
+	r := &Run{msg: &wire.ComputeTask{Timeout: 1}}
+	r.setResult(nil, r.TimeoutError(panickingError{}))
+	if f := r.result.Failure; f == nil || !strings.Contains(f.Text, "broken Error method") {
+		t.Errorf("got failure %+v, want one that reports the panic", f)
 	}
 }
