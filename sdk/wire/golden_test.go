@@ -54,7 +54,7 @@ func goldenNames(t testing.TB) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join("testdata", "golden", "*.bin"))
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no golden vectors (%v); run sdk/python/golden/make_golden.py", err)
+		t.Fatalf("no golden vectors (%v); run make golden", err)
 	}
 	var names []string
 	for _, f := range files {
