@@ -32,7 +32,9 @@ for _ in $(seq 100); do # wait for jobs, whose processes would outlive the daemo
 	[ -n "$(squeue --noheader --states=running,completing 2>/dev/null)" ] || break
 	sleep 0.1
 done
-kill $daemons 2>/dev/null
-wait
+# slurmd can ignore SIGTERM forever if its node was set down during a job launch. The daemons have
+# no state worth saving.
+kill -KILL $daemons 2>/dev/null
+wait 2>/dev/null
 cd /
 rm -rf "$dir"
