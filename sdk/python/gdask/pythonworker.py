@@ -149,7 +149,10 @@ class PythonWorker(ProcessWorker):
 
         As in Dask, the worker's results are lost. A cluster that is scaling down moves them first.
         """
-        address, dropped_by = self.worker_address, self._cluster_that_has_dropped_it()
+        if cluster := self._cluster_that_has_dropped_it():
+            cluster.workers[self.name] = self  # the nanny is running, so the worker will be back
+            return
+        address = self.worker_address
         if address is not None and self.is_alive():
             self.status = Status.closing
             # Without this request, the worker would try to hand its results to other
@@ -158,17 +161,16 @@ class PythonWorker(ProcessWorker):
             await asyncio.wait([self._ended, leaving], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
             leaving.cancel()
         await super().close()
-        if dropped_by and dropped_by.status == Status.running:
-            dropped_by._correct_state()
 
     def _cluster_that_has_dropped_it(self) -> SpecCluster | None:
         """Return the cluster that considers this worker lost, if any.
 
-        Dask clusters check 15 seconds after a worker dies whether it is back. If it has just died
-        again, they close it without starting a replacement.
+        Dask clusters check 15 seconds after a worker dies whether it is back. If it is starting
+        slowly or has just died again, they close it without starting a replacement.
         """
         for cluster in list(SpecCluster._instances):
-            if self.status == Status.running and self in cluster._created and self.name in cluster.worker_spec.keys() - cluster.workers:
+            running = self.status == Status.running and cluster.status == Status.running
+            if running and self in cluster._created and self.name in cluster.worker_spec.keys() - cluster.workers:
                 return cluster
         return None
 

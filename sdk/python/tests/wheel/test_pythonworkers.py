@@ -179,10 +179,11 @@ def test_preloads_of_the_configuration_run_without_a_warning(caplog: pytest.LogC
     assert "preload" not in caplog.text
 
 
-def test_a_worker_that_is_missing_for_long_after_its_death_is_replaced() -> None:
+def test_a_worker_that_is_slow_to_restart_stays_in_its_cluster() -> None:
     with dask.config.set({"distributed.deploy.lost-worker-timeout": 0}), LocalCluster(**EMPTY | {"n_workers": 1}) as cluster:
         with Client(cluster) as client:
             first, pid = cluster.workers[0], client.submit(os.getpid, pure=False).result(WAIT)
             os.kill(pid, signal.SIGKILL)
-            until(lambda: cluster.workers.get(0, first) is not first, what="another worker")
-            assert client.submit(os.getpid, pure=False).result(WAIT) != pid
+            until(lambda: first.pid not in (None, pid), what="another process")
+            assert client.submit(os.getpid, pure=False).result(WAIT) == first.pid
+            assert cluster.workers == {0: first} and first.status == Status.running
