@@ -31,9 +31,9 @@ class Calls:
     the answer.
     """
 
-    def __init__(self, answer: Callable[[dict], Awaitable]) -> None:
+    def __init__(self, answer: Callable[[dict], Awaitable], loop: asyncio.AbstractEventLoop) -> None:
         self.answer = answer
-        self.loop = asyncio.new_event_loop()
+        self.loop = loop
         self.out: queue.SimpleQueue[tuple[int, bool, list] | None] = queue.SimpleQueue()
         self.waiting: dict[int, concurrent.futures.Future] = {}
         self.numbers = itertools.count(1)
@@ -43,14 +43,9 @@ class Calls:
 
     def serve(self, requests: Iterable[bytes]) -> Iterator[bytes]:
         """Yield what is to be sent, until the stream ends."""
-        threading.Thread(target=self.run_loop, name="scheduler", daemon=True).start()
         threading.Thread(target=self.receive, args=(requests,), daemon=True).start()
         for number, is_answer, frames in iter(self.out.get, None):
             yield from codec.scheduler_message(number, is_answer, frames)
-
-    def run_loop(self) -> None:
-        asyncio.set_event_loop(self.loop)
-        self.loop.run_forever()
 
     def receive(self, requests: Iterable[bytes]) -> None:
         try:

@@ -122,8 +122,8 @@ class Scheduler:
     status = Status.running
     validate = False
 
-    def __init__(self) -> None:
-        self.calls = Calls(self.answer)
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.calls = Calls(self.answer, loop)
         self.plugins = plugins.Plugins(self)
         self.handlers = plugins.Handlers(self)
         self.preloads: dict[str, Preload] = {}

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import signal
 import threading
 import time
 import zipfile
@@ -99,6 +100,25 @@ def test_a_function_has_the_scheduler_do_something(client):
     event, answers, lines = scheduler(client, act)
     assert event == {"n": 1} and answers == 2 and lines > 0
     assert client.get_events("from-python")[-1][1] == {"n": 1}
+
+
+def test_user_code_runs_on_the_main_thread(client, tmp_path):
+    def install():
+        signal.signal(signal.SIGUSR1, signal.signal(signal.SIGUSR1, signal.SIG_IGN))
+        return threading.current_thread() is threading.main_thread()
+
+    assert scheduler(client, install)
+
+    module = tmp_path / "sets_a_handler.py"
+    module.write_text("import signal\nsignal.signal(signal.SIGUSR2, signal.SIG_DFL)\nvalue = 5\n")
+
+    class Imports:
+        """Imports the module in the process that reads the graph, and is a plain number from then on."""
+
+        def __reduce__(self):
+            return eval, (f"__import__('runpy').run_path({str(module)!r})['value']",)
+
+    assert client.submit(abs, Imports(), key="imported").result(START) == 5
 
 
 class Recorder(SchedulerPlugin):
