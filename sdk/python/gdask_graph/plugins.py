@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import NoReturn
 
 from distributed.core import _expects_comm
 from distributed.diagnostics.plugin import SchedulerPlugin
+from distributed.scheduler import DEFAULT_EXTENSIONS
 
 log = logging.getLogger("distributed.scheduler")
 
@@ -47,7 +49,7 @@ class Plugins(dict):
 
     def report(self, removed: str | None = None) -> None:
         self.having = {m: [p for p in self.values() if overrides(p, m)] for m in METHODS}
-        methods = [m for m, overriding in self.having.items() if overriding]
+        methods = [m for m, overriding in self.having.items() if overriding or m == "close" and self.scheduler.cleanups()]
         self.scheduler.calls.ask("plugin_methods", plugins=len(self), methods=methods, removed=removed)
 
     async def handle(self, method: str, **fields):
@@ -110,33 +112,38 @@ def overrides(plugin, method: str) -> bool:
     return function is not None and getattr(function, "__func__", function) is not getattr(SchedulerPlugin, method, None)
 
 
-class Handlers(dict):
+class Watched(dict):
+    """A dict that calls a function after each change, so that gdask's scheduler can be told."""
+
+    def __init__(self, changed: Callable[[], None], items: Mapping | None = None) -> None:
+        super().__init__(items or {})
+        self.changed = changed
+
+    def __reduce__(self) -> tuple:
+        return dict, (dict(self),)
+
+
+def watch(method: Callable) -> Callable:
+    def change(self: Watched, /, *args: object, **kwargs: object) -> object:
+        result = method(self, *args, **kwargs)
+        self.changed()
+        return result
+
+    return change
+
+
+for name in ("__setitem__", "__delitem__", "__ior__", "clear", "pop", "popitem", "setdefault", "update"):
+    setattr(Watched, name, watch(getattr(dict, name)))
+
+
+class Handlers(Watched):
     """Functions by the name of an operation, which plugins add to answer requests of clients and workers.
 
     gdask's scheduler learns the names, and passes on requests that it does not know itself.
     """
 
     def __init__(self, scheduler) -> None:
-        super().__init__()
-        self.scheduler = scheduler
-
-    def __setitem__(self, op: str, function) -> None:
-        self.update({op: function})
-
-    def __delitem__(self, op: str) -> None:
-        self.pop(op)
-
-    def update(self, *args, **kwargs) -> None:
-        super().update(*args, **kwargs)
-        self.report()
-
-    def pop(self, op: str, *default):
-        function = super().pop(op, *default)
-        self.report()
-        return function
-
-    def report(self) -> None:
-        self.scheduler.calls.ask("plugin_handlers", names=list(self))
+        super().__init__(lambda: scheduler.calls.ask("plugin_handlers", names=list(self)))
 
     async def handle(self, op: str, message: dict):
         for field in ("reply", "close"):  # they are for the connection
@@ -146,19 +153,10 @@ class Handlers(dict):
         return await result if inspect.isawaitable(result) else result
 
 
-class Extensions(Mapping):
-    """Dask's extensions of the scheduler, which gdask has in another form."""
+class Extensions(Watched):
+    """The objects that libraries keep on the scheduler. Dask's own extensions are implemented in Go."""
 
-    def __init__(self, scheduler) -> None:
-        self.scheduler = scheduler
-
-    def __getitem__(self, name: str):
-        if name == "spans":  # progress bars take None for a scheduler without spans
-            return None
-        raise KeyError(f"the gdask scheduler does not expose extension {name!r} to Python")
-
-    def __iter__(self):
-        return iter(("spans",))
-
-    def __len__(self) -> int:
-        return 1
+    def __missing__(self, name: str) -> NoReturn:
+        if name in DEFAULT_EXTENSIONS:
+            raise KeyError(f"the gdask scheduler does not expose extension {name!r} to Python")
+        raise KeyError(name)

@@ -126,6 +126,9 @@ class Scheduler:
         self.calls = Calls(self.answer, loop)
         self.plugins = plugins.Plugins(self)
         self.handlers = plugins.Handlers(self)
+        # Changes are reported because these must be stopped when the scheduler closes.
+        self.extensions = plugins.Extensions(self.plugins.report, {"spans": None})  # progress bars take None for no spans
+        self.periodic_callbacks = plugins.Watched(self.plugins.report)
         self.preloads: dict[str, Preload] = {}
         self.feeds: dict[int, tuple[Callable, Any, Callable | None]] = {}
         self.feed_numbers = itertools.count()
@@ -140,7 +143,10 @@ class Scheduler:
                       "feed_start", "feed_next", "feed_stop", "group_workers", "ping"):
             if op in self.handlers:
                 return await self.handlers.handle(op, message)
-            raise ValueError(f"the scheduler's Python process does not support operation {op!r}")
+            raise ValueError(
+                f"the scheduler's Python process has no handler for operation {op!r}; "
+                "if the process was restarted, register the extension that adds the handler again"
+            )
         result = getattr(self, op)(**message)
         return await result if inspect.isawaitable(result) else result
 
@@ -157,6 +163,7 @@ class Scheduler:
             await preload.start()
         except Exception:
             log.exception("dask_setup failed in preload %s", name)
+        self.start_periodic_callbacks()
 
     async def end_preloads(self) -> None:
         for name, preload in reversed(self.preloads.items()):
@@ -166,7 +173,14 @@ class Scheduler:
                 log.exception("dask_teardown failed in preload %s", name)
 
     async def plugin_event(self, method: str, **fields):
-        return await self.plugins.handle(method, **fields)
+        result = await self.plugins.handle(method, **fields)
+        if method == "close":
+            for cleanup in self.cleanups():
+                try:
+                    cleanup()
+                except Exception:
+                    log.exception("%r failed while the scheduler was closing", cleanup)
+        return result
 
     async def feed_start(self, function=None, setup=None, teardown=None) -> int:
         function, setup, teardown = (f and loads(f) for f in (function, setup, teardown))
@@ -225,6 +239,24 @@ class Scheduler:
             raise ValueError(f"Could not find plugin {name!r} among the current scheduler plugins")
         del self.plugins[name]
 
+    # Extensions.
+
+    @functools.cached_property
+    def services(self) -> plugins.Watched:
+        """The scheduler's servers, such as the dashboard, and those that user code adds. Each has a port."""
+        own = {name: types.SimpleNamespace(port=port) for name, port in self.snapshot.summary["services"].items()}
+        return plugins.Watched(self.plugins.report, own)
+
+    def start_periodic_callbacks(self) -> None:
+        for callback in self.periodic_callbacks.values():
+            if not callback.is_running():
+                callback.start()
+
+    def cleanups(self) -> list[Callable[[], object]]:
+        """Return the methods that Dask calls, in this order, after it has closed the plugins."""
+        parts = ((self.periodic_callbacks, "stop"), (self.services, "stop"), (self.extensions, "teardown"))
+        return [getattr(part, method) for by_name, method in parts for part in by_name.values() if hasattr(part, method)]
+
     # State.
 
     @property
@@ -264,14 +296,14 @@ class Scheduler:
     allowed_failures = property(lambda self: self.snapshot.summary["allowed_failures"])
     idle_timeout = property(lambda self: self.snapshot.summary["idle_timeout"])
     worker_ttl = property(lambda self: self.snapshot.summary["worker_ttl"])
-    services = property(lambda self: self.snapshot.summary["services"])
+    idle_since = property(lambda self: self.snapshot.summary["idle_since"])
+    service_ports = property(lambda self: {name: service.port for name, service in self.services.items()})
     total_occupancy = property(lambda self: self.snapshot.summary["total_occupancy"])
     bandwidth = property(lambda self: self.snapshot.summary["bandwidth"])
     transition_counter = property(lambda self: self.snapshot.summary["transition_counter"])
     transition_log = property(lambda self: self.story())
     events = property(lambda self: self.get_events())
     loop = io_loop = property(lambda self: distributed.scheduler.IOLoop.current())
-    extensions = property(plugins.Extensions)
 
     @functools.cached_property
     def monitor(self):

@@ -212,7 +212,7 @@ func stateSummary(c *request.Call) (any, error) {
 		o = append(operators.Identity(c.Scheduler, 0).Without("workers"), message.Entry{"n_tasks", counts.Total()},
 			message.Entry{"total_occupancy", m.TotalOccupancy()},
 			message.Entry{"bandwidth", m.Bandwidth()}, message.Entry{"transition_counter", int64(m.Transitions())},
-			message.Entry{"idle", m.Idle()}, message.Entry{"saturated", m.Saturated()},
+			message.Entry{"idle", m.Idle()}, message.Entry{"saturated", m.Saturated()}, message.Entry{"idle_since", l.IdleSince()},
 			message.Entry{"allowed_failures", c.Options.State.AllowedFailures},
 			message.Entry{"idle_timeout", secondsOrNone(c.Options.IdleTimeout)}, message.Entry{"worker_ttl", secondsOrNone(c.Options.State.WorkerTTL)})
 	})

@@ -5,13 +5,15 @@ import pathlib
 import signal
 import threading
 import time
+import types
 import zipfile
 
 import pytest
-from distributed import Client, Event, SchedulerPlugin, wait
+from distributed import Client, Event, SchedulerPlugin, get_client, wait
 from distributed.diagnostics.plugin import Environ, PipInstall, UploadDirectory
+from tornado.ioloop import PeriodicCallback
 
-from conftest import ALL_HAVE_NANNIES, START, Cluster, until
+from conftest import ALL_HAVE_NANNIES, START, Cluster, start_scheduler, until
 
 
 def scheduler(client: Client, function, *args):
@@ -213,6 +215,70 @@ def test_a_plugin_answers_requests(client):
     with pytest.raises(Exception, match="no operation \"count_workers\""):
         client.sync(client.scheduler.count_workers, factor=10)
     client.unregister_scheduler_plugin("answering")
+
+
+def test_an_extension_keeps_state_for_clients_and_tasks(client):
+    class Counter:
+        def __init__(self, scheduler):
+            self.count = 0
+            scheduler.handlers.update(counter_add=self.add)
+            scheduler.handlers.setdefault("counter_divide", self.divide)
+
+        def add(self, comm, n):
+            self.count += n
+            return self.count
+
+        async def divide(self, n):
+            return self.count / n
+
+    def install(dask_scheduler):
+        if "counter" not in dask_scheduler.extensions:
+            dask_scheduler.extensions["counter"] = Counter(dask_scheduler)
+
+    def add(n):
+        c = get_client()
+        return c.sync(c.scheduler.counter_add, n=n)
+
+    for n, total in (3, 3), (5, 8):
+        scheduler(client, install)
+        assert client.submit(add, n).result(START) == total
+    assert client.sync(client.scheduler.counter_divide, n=2) == 4
+    with pytest.raises(ZeroDivisionError):
+        client.sync(client.scheduler.counter_divide, n=0)
+    assert scheduler(client, lambda dask_scheduler: dask_scheduler.extensions.pop("counter").count) == 8
+    with pytest.raises(KeyError, match="does not expose extension 'stealing'"):
+        scheduler(client, lambda dask_scheduler: dask_scheduler.extensions["stealing"])
+
+
+def test_a_function_sees_when_the_scheduler_became_idle(client):
+    def idle_since():
+        return scheduler(client, lambda dask_scheduler: dask_scheduler.idle_since)
+
+    future = client.submit(abs, 1, workers=["nobody"], pure=False)
+    until(lambda: idle_since() is None, what="the task to wait for a worker")
+    future.cancel()
+    until(idle_since, what="the scheduler to become idle")
+    assert idle_since() <= time.time()
+
+
+def test_extensions_and_services_are_stopped_with_the_scheduler(tmp_path):
+    def install(dask_scheduler):
+        ticked = (tmp_path / "ticked").touch
+        dask_scheduler.extensions["mine"] = types.SimpleNamespace(teardown=(tmp_path / "extension").touch)
+        dask_scheduler.services["mine"] = types.SimpleNamespace(port=1234, stop=(tmp_path / "service").touch)
+        dask_scheduler.periodic_callbacks["mine"] = PeriodicCallback(ticked, 10)
+        dask_scheduler.start_periodic_callbacks()
+
+    process = start_scheduler("--dashboard-address", "127.0.0.1:0")
+    try:
+        with Client(process.address, timeout=START, set_as_default=False) as client:
+            scheduler(client, install)
+            ports = scheduler(client, lambda dask_scheduler: {name: s.port for name, s in dask_scheduler.services.items()})
+            assert ports == {"dashboard": client.scheduler_info()["services"]["dashboard"], "mine": 1234}
+            until((tmp_path / "ticked").exists, what="the periodic callback")
+    finally:
+        process.stop()
+    assert sorted(p.name for p in tmp_path.iterdir()) == ["extension", "service", "ticked"]
 
 
 def test_an_idempotent_plugin_is_kept(client):
