@@ -9,6 +9,7 @@ import (
 
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/comm"
+	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
 	gdaskprogram "github.com/gdask/gdask/sdk/python/gdask_program"
 	gdasktasks "github.com/gdask/gdask/sdk/python/gdask_tasks"
@@ -31,6 +32,6 @@ func New(reg *task.Registry, transports *comm.Set) *worker.Class {
 func script(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
 	return interpreter.Plugin(ctx, "", interpreterKey, env, dir, gdasktasks.Name, map[string]fs.FS{
 		gdasktasks.Name: gdasktasks.Source, gdaskprogram.Name: gdaskprogram.Source, gdaskworker.Name: gdaskworker.Source,
-		gdaskplugin.Name: gdaskplugin.Source, gdasktoken.Name: gdasktoken.Source,
+		gdaskplugin.Name: gdaskplugin.Source, gdasktoken.Name: gdasktoken.Source, gdaskcompat.Name: gdaskcompat.Source,
 	})
 }

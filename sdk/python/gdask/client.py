@@ -2,20 +2,64 @@
 
 from __future__ import annotations
 
-from typing import Any
+import importlib
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
 
+import distributed
+
+import gdask_compat
 from gdask import findscheduler, versions, workershere
-from gdask.reconnect import ReconnectingClient
-
-try:
-    from gdask.shortcalls import ShortCalls
-except ImportError:  # unsupported version of distributed
-
-    class ShortCalls:  # type: ignore[no-redef]
-        """Fallback that leaves task submission to `distributed.Client`."""
 
 
-class Client(ReconnectingClient, ShortCalls):
+class Startup(distributed.Client):
+    """A client that finds or starts a gdask cluster."""
+
+    async def _start(self, *args: Any, **options: Any) -> Any:
+        await findscheduler.complete(self)
+        if self.cluster is None and self.scheduler_file is None and self._start_arg is None and gdask_compat.usable("cluster managers"):
+            from gdask.localcluster import LocalCluster
+
+            self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
+        await super()._start(*args, **options)
+        await versions.check(self)
+        return self
+
+
+class InProcessWorkers(distributed.Client):
+    """A client that shares objects with the workers that run in its process."""
+
+    async def _gather(self, futures: Any, errors: str = "raise", direct: bool | None = None, local_worker: Any = None) -> Any:
+        return await super()._gather(futures, errors=errors, direct=direct, local_worker=local_worker or workershere.find(self.cluster))
+
+    async def _scatter(self, data: Any, **options: Any) -> Any:  # type: ignore[override]
+        if not (options.get("local_worker") or options.get("workers") or options.get("broadcast")):
+            options["local_worker"] = workershere.find(self.cluster)
+        return await super()._scatter(data, **options)
+
+
+# The base classes of Client, by the part of gdask_compat's table that they need. The module of a
+# part that is off may fail to import.
+_BASES = {
+    "client startup": "gdask.client.Startup",
+    "in-process workers": "gdask.client.InProcessWorkers",
+    "reconnection": "gdask.reconnect.ReconnectingClient",
+    "short calls": "gdask.shortcalls.ShortCalls",
+}
+
+
+def _usable_bases() -> list[type]:
+    paths = (path.rpartition(".") for part, path in _BASES.items() if not gdask_compat.problem(part))
+    return [getattr(importlib.import_module(module), name) for module, _, name in paths]
+
+
+if TYPE_CHECKING:
+    _Base = distributed.Client
+else:
+    _Base = type("_Base", (*_usable_bases(), distributed.Client), {})
+
+
+class Client(_Base):
     """A drop-in `distributed.Client` that uses the extensions of the gdask scheduler.
 
     If no address is given, the client starts a `gdask.LocalCluster`, passes it any extra keyword
@@ -26,20 +70,17 @@ class Client(ReconnectingClient, ShortCalls):
     connected to a Dask scheduler, it behaves like `distributed.Client`.
     """
 
-    async def _start(self, *args: Any, **options: Any) -> Any:
-        await findscheduler.complete(self)
-        if self.cluster is None and self.scheduler_file is None and self._start_arg is None:
-            from gdask.localcluster import LocalCluster
+    def __init__(self, *args: Any, **options: Any) -> None:
+        for part in _BASES:  # not on import, which each worker process repeats with the program's main module
+            gdask_compat.usable(part)
+        super().__init__(*args, **options)
 
-            self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
-        await super()._start(*args, **options)
-        await versions.check(self)
-        return self
+    def subscribe_topic(self, topic: str, handler: Callable[..., Any]) -> None:
+        """Subscribe to a topic. See `distributed.Client.subscribe_topic`."""
 
-    async def _gather(self, futures: Any, errors: str = "raise", direct: bool | None = None, local_worker: Any = None) -> Any:
-        return await super()._gather(futures, errors=errors, direct=direct, local_worker=local_worker or workershere.find(self.cluster))
+        def unless_repeated(event: tuple[float, Any]) -> Any:
+            message = event[1]  # each worker reports an unsupported Dask, usually the one that this process reported
+            repeated = isinstance(message, str) and message.startswith(gdask_compat.PREFIX) and not gdask_compat.is_new(message)
+            return None if repeated else handler(event)
 
-    async def _scatter(self, data: Any, **options: Any) -> Any:  # type: ignore[override]
-        if not (options.get("local_worker") or options.get("workers") or options.get("broadcast")):
-            options["local_worker"] = workershere.find(self.cluster)
-        return await super()._scatter(data, **options)
+        super().subscribe_topic(topic, unless_repeated if topic == "warn" else handler)

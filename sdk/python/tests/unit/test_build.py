@@ -62,7 +62,7 @@ def test_an_sdist_has_the_package_and_the_source_text_of_the_command(tmp_path: p
     (sdist,) = tmp_path.glob("*.tar.gz")
     with tarfile.open(sdist) as files:
         names = {name.partition("/")[2] for name in files.getnames()}
-    packages = {"gdask/__init__.py", "gdask_token/__init__.py"}  # the binary also embeds gdask_token
+    packages = {"gdask/__init__.py", "gdask_compat/__init__.py", "gdask_token/__init__.py"}  # the binary also embeds the last two
     assert packages | {"go/go.mod", "go/VERSION", "go/cmd/gdask/main.go", "go/sdk/python/gdask_token/__init__.py"} <= names
 
 

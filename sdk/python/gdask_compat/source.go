@@ -1,0 +1,13 @@
+// Package gdaskcompat embeds the source of the Python package gdask_compat, which checks
+// that the installed Dask has the private names that gdask relies on.
+package gdaskcompat
+
+import "embed"
+
+// Name is the name of the Python package.
+const Name = "gdask_compat"
+
+// Source holds the files of the Python package.
+//
+//go:embed *.py
+var Source embed.FS

@@ -1,0 +1,203 @@
+"""The private names of dask and distributed that gdask overrides, patches, calls or imports.
+
+A name is private if it or its module begins with an underscore, or if it belongs to a class or
+module that distributed does not export. A module or class is followed by a colon and its names:
+
+    name          must exist; for a class, it may be an attribute of the instances
+    name(a, *b)   must also have exactly these parameters, apart from self
+    name(a, b?)   has the parameter b in only some of the tested releases
+
+To support a new release, compare its implementation of these names with the previous one, because
+behavior can change while a signature does not. Then raise NEWEST and run the tests.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+OLDEST, NEWEST = "2025.4.0", "2026.11.0"  # the range of tested releases
+
+
+class Part(NamedTuple):
+    """A feature that is switched off as a whole."""
+
+    without: str  # what the user notices if it is off
+    names: str
+    needs: tuple[str, ...] = ()  # other parts, without which this one is off too
+    essential: bool = False  # programs would break without it, so it stays on in an untested release whose names match
+
+
+PARTS = {
+    # The client
+    "client startup": Part(
+        "Client() starts Dask's own cluster, and ignores GDASK_SCHEDULER_ADDRESS and GDASK_SCHEDULER_FILE",
+        """
+        distributed.client.Client: _start(timeout, **kwargs) _close(fast) _start_arg _startup_kwargs _asynchronous _scheduler_identity
+        """,
+        essential=True,
+    ),
+    "in-process workers": Part(
+        "gather and scatter copy the data of workers with processes=False",
+        """
+        distributed.client.Client: _gather(futures, errors, direct, local_worker)
+            _scatter(data, workers, broadcast, direct, local_worker, timeout, hash)
+        distributed.worker.Worker: update_data(data, stimulus_id)
+        """,
+        essential=True,
+    ),
+    "direct TCP": Part(
+        "each call has a higher latency",
+        """
+        distributed.comm.core: CommClosedError
+        distributed.comm.core.Comm: __init__(deserialize) read(deserializers) write(msg, serializers, on_error) close() abort() closed()
+            local_address peer_address allow_offload local_info remote_info handshake_options
+        distributed.comm.tcp.TCP: read(deserializers) write(msg, serializers, on_error) stream
+        distributed.comm.utils: from_frames(frames, deserialize, deserializers, allow_offload) to_frames(msg, allow_offload, **kwargs)
+        distributed.protocol.core: dumps(msg, serializers, on_error, context, frame_split_size) loads(frames, deserialize, deserializers)
+        distributed.protocol.utils: host_array(n) pack_frames_prelude(frames) unpack_frames(b, remainder, partial)
+        distributed.utils: nbytes
+        """,
+    ),
+    "short calls": Part(
+        "each call has a higher latency",
+        """
+        dask._expr: HLGExpr _HLGExprSequence
+        dask._task_spec: GraphNode parse_input(obj) convert_legacy_graph(dsk, all_keys)
+        dask._task_spec.Task: __init__(key, func, *args, _data_producer, _dependencies?, **kwargs) data_producer
+        distributed.batched.BatchedSend: send(*msgs) close(timeout) abort() closed() comm please_stop
+        distributed.client.Client: _ensure_connected(timeout) _graph_to_futures(expr, keys, span_metadata, workers, allow_other_workers,
+                internal_priority, user_priority, resources, retries, fifo_timeout, actors) _handle_key_in_memory(key, type, workers)
+            _gather(futures, errors, direct, local_worker) _send_to_scheduler(msg) _dec_ref(key) _refcount_lock _stream_handlers
+        distributed.client.Future: __init__(key, client, state, _id) _verify_initialized() _state _cleared _generation
+        distributed.client.FutureState: __init__(key) finish(type) cancel(reason, msg) set_error(exception, traceback) wait(timeout) done()
+            lose() retry() reset() _event
+        distributed.protocol.pickle: dumps(x, buffer_callback, protocol)
+        distributed.protocol.serialize.Pickled: __init__(header, frames)
+        distributed.utils: ensure_memoryview thread_state wait_for
+        """,
+        needs=("direct TCP",),
+    ),
+    "graph building": Part(
+        "the scheduler builds graphs and must be able to import their modules",
+        "",
+        needs=("short calls",),
+    ),
+    "shuffle plans": Part(
+        "shuffles start later",
+        """
+        distributed.shuffle._core.P2PBarrierTask: spec
+        distributed.shuffle._core.ShuffleRunSpec: __init__(spec, worker_for, span_id) run_id
+        distributed.shuffle._core.ShuffleSpec: output_partitions pick_worker(partition, workers) create_new_run(worker_for, span_id)
+        """,
+    ),
+    "reconnection": Part(
+        "clients and workers do not survive a lost connection",
+        """
+        distributed.client.Client: _send_to_scheduler(msg) _send_to_scheduler_safe(msg) _ensure_connected(timeout) _reconnect()
+            _close(fast) _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key)
+            _handle_cancelled_keys(keys, reason, msg) _stream_handlers _timeout
+        distributed.client.FutureState: cancel(reason, msg)
+        distributed.core: Status
+        distributed.core.ConnectionPool: remove(addr, reason)
+        distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)
+        """,
+        needs=("direct TCP",),
+    ),
+    "token authentication": Part(
+        "this process can neither present nor check the cluster's token",
+        """
+        distributed.comm.core: Comm CommClosedError
+        distributed.comm.core.Connector: connect(address, deserialize)
+        distributed.comm.core.Listener: on_connection(comm, handshake_overrides)
+        distributed.comm.registry: backends
+        distributed.comm.tcp.BaseTCPListener: comm_handler
+        distributed.comm.tcp.TCP: stream
+        distributed.comm.tcp.TCPBackend: _connector_class _listener_class
+        distributed.comm.ws.WSBackend: _connector_class
+        distributed.core: error_message
+        distributed.protocol.utils: unpack_frames(b, remainder, partial)
+        """,
+        essential=True,
+    ),
+    # Clusters
+    "cluster managers": Part(
+        "cluster managers start Dask's own scheduler and workers",
+        """
+        distributed.client.Client: _instances _close(fast)
+        distributed.deploy.spec.ProcessInterface: _event_finished
+        distributed.deploy.spec.SpecCluster: _new_worker_name(worker_number) _get_logs(cluster, scheduler, workers) _close()
+            _correct_state() _threads_per_worker() _memory_per_worker() _cluster_class_name _instances _created
+        """,
+        needs=("graph reader",),
+        essential=True,
+    ),
+    "graph reader": Part(
+        "the gdask scheduler cannot read graphs from Dask's own client",
+        """
+        dask._expr: LLGExpr
+        dask._task_spec: convert_legacy_graph(dsk, all_keys)
+        distributed.core: clean_exception error_message
+        distributed.protocol: deserialize
+        distributed.protocol.core: dumps loads
+        distributed.protocol.pickle: dumps loads
+        distributed.shuffle._core.ShuffleSpec: output_partitions pick_worker(partition, workers) create_new_run(worker_for, span_id)
+        distributed.utils: ensure_memoryview
+        """,
+        essential=True,
+    ),
+    # Workers of the python class
+    "python workers": Part(
+        "tasks take longer on Dask's workers than with the python worker class",
+        """
+        distributed.core.Server: start_unsafe() handle_comm(comm) _status
+        distributed.shuffle._worker_plugin.ShuffleWorkerPlugin: setup(worker) get_or_create_shuffle(shuffle_id) shuffle_runs
+            memory_limiter_comms memory_limiter_disk
+        distributed.shuffle._worker_plugin._ShuffleRunManager: __init__(plugin) _refresh(shuffle_id, key) fail(shuffle_id, run_id, message)
+            _active_runs _stale_run_ids
+        distributed.threadpoolexecutor: thread_state
+        distributed.threadpoolexecutor.ThreadPoolExecutor: _adjust_thread_count() _threads _rejoin_list _rejoin_lock
+        distributed.worker: _worker_cvar get_data_from_worker(rpc, keys, worker, who, serializers, deserializers) get_versions logger
+        distributed.worker.Worker: start_unsafe() batched_send(msg) handle_stimulus(*stims) update_data(data, stimulus_id)
+            set_resources(**resources) get_profile_metadata(start, stop) plugin_add(plugin, name, catch_errors) plugin_remove(name)
+            _listen_address
+        distributed.worker_state_machine: SecedeEvent TaskState
+        """,
+    ),
+    "batched shards": Part(
+        "shuffles of small partitions are slower",
+        """
+        distributed.shuffle._arrow: _INPUT_PARTITION_ID_COLUMN concat_tables(tables)
+            convert_shards(shards, meta, partition_column, drop_column) serialize_table(table)
+        distributed.shuffle._comms.CommShardsBuffer: send
+        distributed.shuffle._core.ShuffleRun: _write_to_comm(data) _flush_comm() _read_from_disk(id) send(address, shards) receive(data)
+            close() flush_receive() raise_if_closed() _comm_buffer local_address
+        distributed.shuffle._exceptions: DataUnavailable
+        distributed.shuffle._rechunk: ArrayRechunkRun
+        distributed.shuffle._shuffle.DataFrameShuffleRun: _shard_partition(data, partition_id, **kwargs)
+            _get_output_partition(partition_id, key, **kwargs) column drop_column meta worker_for
+        """,
+    ),
+    # Dask's workers
+    "small results": Part(
+        "each call has a higher latency",
+        """
+        distributed.batched.BatchedSend: buffer interval next_deadline waker
+        distributed.worker.Worker: batched_send(msg) batched_stream
+        distributed.worker_state_machine.WorkerState: actors ready
+        """,
+    ),
+    "worker reconnection": Part(
+        "clients and workers do not survive a lost connection",
+        """
+        distributed.batched.BatchedSend: __init__(interval, loop, serializers) start(comm)
+        distributed.comm: connect
+        distributed.core: Status
+        distributed.versions: get_versions
+        distributed.worker.Worker: handle_scheduler(comm) handle_stream(comm, extra) handle_stimulus(*stims) get_startup_information()
+            plugin_add(plugin, name, catch_errors) _register_with_scheduler() batched_stream
+        distributed.worker_state_machine.FreeKeysEvent: __init__(stimulus_id, keys)
+        distributed.worker_state_machine.TaskState: get_nbytes()
+        distributed.worker_state_machine.WorkerState: nthreads tasks total_resources
+        """,
+    ),
+}
