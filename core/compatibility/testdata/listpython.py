@@ -12,6 +12,7 @@ import argparse
 import importlib
 import inspect
 import re
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -74,7 +75,10 @@ def main() -> None:
     for package in args.packages:
         module = importlib.import_module(package)
         for name in module.__all__:
-            for entry, description in describe(f"{package}.{name}", getattr(module, name), args.inherited):
+            value = getattr(module, name)
+            if value is getattr(sys.modules.get("distributed"), name, None):  # re-exported, so it changes with Dask
+                continue
+            for entry, description in describe(f"{package}.{name}", value, args.inherited):
                 print(f"{entry}: {description}")
 
 

@@ -1,26 +1,34 @@
 """Run Dask clients and collections on gdask's scheduler and workers.
 
-Import `Client`, `LocalCluster` or `SubprocessCluster` from this package instead of
-`dask.distributed`; no other change is needed. Alternatively, call `gdask.patch_dask()` and keep the
-existing imports.
+Import from this package instead of `dask.distributed`; no other change is needed. `Client` and the
+cluster classes are gdask's, and every other name is that of the installed `distributed`.
+Alternatively, call `gdask.patch_dask()` and keep the existing imports.
 """
 
 from __future__ import annotations
 
 import importlib
+import importlib.util
 from typing import TYPE_CHECKING, Any
 
 from gdask.generated import SearchPath
 
 if TYPE_CHECKING:
-    from gdask.client import Client
-    from gdask.localcluster import LocalCluster
-    from gdask.patch import patch_dask, unpatch_dask
-    from gdask.scheduler import Scheduler
-    from gdask.sshcluster import SSHCluster
-    from gdask.subprocesscluster import SubprocessCluster
-
-__all__ = ["Client", "LocalCluster", "SSHCluster", "Scheduler", "SubprocessCluster", "patch_dask", "unpatch_dask"]
+    # isort: off
+    # The names that replace Dask's are bound twice: mypy uses the first binding, and Pyright the last.
+    from gdask.client import Client as Client
+    from gdask.localcluster import LocalCluster as LocalCluster
+    from gdask.patch import patch_dask as patch_dask, unpatch_dask as unpatch_dask
+    from gdask.scheduler import Scheduler as Scheduler
+    from gdask.sshcluster import SSHCluster as SSHCluster
+    from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
+    from distributed import *  # type: ignore[assignment]
+    from gdask.client import Client as Client
+    from gdask.localcluster import LocalCluster as LocalCluster
+    from gdask.scheduler import Scheduler as Scheduler
+    from gdask.sshcluster import SSHCluster as SSHCluster
+    from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
+    # isort: on
 
 __path__ = SearchPath(__path__)
 
@@ -39,14 +47,33 @@ _MODULES = {
 
 
 def __getattr__(name: str) -> Any:
+    value: Any
     if name == "__version__":
         value = _version()
+    elif name == "__all__":
+        value = sorted({*_MODULES, *_names_of_distributed()})
     elif name in _MODULES:
         value = getattr(importlib.import_module(_MODULES[name]), name)
+    elif _is_of_distributed(name):
+        value = getattr(importlib.import_module("distributed"), name)
     else:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     globals()[name] = value
     return value
+
+
+def _is_of_distributed(name: str) -> bool:
+    # `from gdask import x` asks for the attribute before it imports the submodule x.
+    if name.startswith("_") or not name.isidentifier() or importlib.util.find_spec(f"{__name__}.{name}"):
+        return False
+    return bool(importlib.util.find_spec("distributed")) and hasattr(importlib.import_module("distributed"), name)
+
+
+def _names_of_distributed() -> list[str]:
+    if not importlib.util.find_spec("distributed"):
+        return []
+    distributed = importlib.import_module("distributed")
+    return getattr(distributed, "__all__", None) or [name for name in dir(distributed) if _is_of_distributed(name)]
 
 
 def _version() -> str:
@@ -59,4 +86,4 @@ def _version() -> str:
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
+    return sorted({*globals(), *_MODULES, *_names_of_distributed()})

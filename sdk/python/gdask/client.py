@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import abc
 import importlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -59,7 +60,7 @@ else:
     _Base = type("_Base", (*_usable_bases(), distributed.Client), {})
 
 
-class Client(_Base):
+class Client(_Base, metaclass=abc.ABCMeta):
     """A drop-in `distributed.Client` that uses the extensions of the gdask scheduler.
 
     If no address is given, the client starts a `gdask.LocalCluster`, passes it any extra keyword
@@ -74,6 +75,21 @@ class Client(_Base):
         for part in _BASES:  # not on import, which each worker process repeats with the program's main module
             gdask_compat.usable(part)
         super().__init__(*args, **options)
+
+    @classmethod
+    def __subclasshook__(cls, other: type) -> Any:
+        """Make `isinstance(x, Client)` true for the clients that Dask creates, such as the result of `get_client()` in a task."""
+        return True if cls is Client and issubclass(other, distributed.Client) else NotImplemented
+
+    @property
+    def dashboard_link(self) -> Any:
+        """The URL of the scheduler's dashboard, or "" if it has none."""
+        try:
+            return super().dashboard_link
+        except KeyError as error:
+            if error.args != ("dashboard",):
+                raise
+            return ""
 
     def subscribe_topic(self, topic: str, handler: Callable[..., Any]) -> None:
         """Subscribe to a topic. See `distributed.Client.subscribe_topic`."""

@@ -51,7 +51,7 @@ def test_workers_get_their_options(cluster: LocalCluster) -> None:
 
 def test_clusters_have_a_client(cluster: LocalCluster) -> None:
     with cluster.get_client() as client:
-        assert isinstance(client, Client) and cluster.get_client() is client
+        assert type(client) is Client and cluster.get_client() is client
         cluster.wait_for_workers(1, timeout=WAIT)
 
 

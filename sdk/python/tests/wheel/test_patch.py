@@ -57,7 +57,7 @@ def test_clusters_of_dask_start_the_scheduler_of_gdask(patched: None, name: str)
 def test_a_client_without_an_address_starts_the_scheduler_of_gdask(patched: None, options: dict[str, Any]) -> None:
     with Client(dashboard_address=":0", **options) as client:
         assert uses_gdask(client)
-        assert isinstance(client, gdask.Client)
+        assert type(client) is gdask.Client
         assert isinstance(client.cluster, LocalCluster)
 
 
@@ -131,4 +131,4 @@ def test_patching_twice_does_no_harm(patched: None) -> None:
     gdask.patch_dask()
     with warnings.catch_warnings():
         warnings.simplefilter("error")
-        assert isinstance(Client.__new__(Client), gdask.Client)
+        assert type(Client.__new__(Client)) is gdask.Client
