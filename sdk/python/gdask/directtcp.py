@@ -22,6 +22,8 @@ from distributed.protocol.core import dumps, loads
 from distributed.protocol.utils import host_array, pack_frames_prelude, unpack_frames
 from distributed.utils import nbytes
 
+from gdask import forks
+
 CHUNK = 2**16  # bytes per recv call; larger frames are received directly into their final buffer
 NOT_READY = (BlockingIOError, InterruptedError)
 
@@ -74,6 +76,7 @@ class DirectTCP(Comm):
         self._readiness = select.epoll()
         self._readiness.register(self._socket, select.EPOLLIN)
         self._loop.add_reader(self._readiness.fileno(), self._receive_in_loop)
+        forks.connections.add(self)
 
     @property
     def local_address(self) -> str:
@@ -103,6 +106,13 @@ class DirectTCP(Comm):
             self._socket.shutdown(socket.SHUT_RDWR)  # wakes any thread that is polling the socket
         self._wake_reader()
         self._close_files()
+
+    def abandon(self) -> None:
+        """Close a forked child's file descriptors. Unlike `abort`, this leaves the parent's connection intact."""
+        was_open, self._closed, self._receiver = not self._closed, True, 0
+        if was_open:
+            self._receiving = threading.Lock()  # a thread of the parent may have held it
+            self._close_files()  # keeps the lock, so nothing reads again
 
     def _close_files(self) -> None:
         if not self._receiving.acquire(blocking=False):

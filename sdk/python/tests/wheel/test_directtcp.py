@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -156,5 +157,23 @@ def test_the_connection_can_be_closed_while_a_thread_waits() -> None:
             await other.read()
         with pytest.raises(CommClosedError):
             await near.write("late")
+
+    with_connection(test)
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_child_cannot_read_write_or_close_the_connection() -> None:
+    async def test(near: DirectTCP, other: Comm) -> None:
+        await other.write("for the parent")
+        if not (child := os.fork()):
+            try:
+                near.receive_until(lambda: False, leave, 0)
+                near.abort()
+                near.write_now("from the child")
+            finally:
+                os._exit(0)
+        os.waitpid(child, 0)  # noqa: ASYNC222 (the parent must not read first)
+        near.write_now("from the parent")
+        assert await asyncio.gather(near.read(), other.read()) == ["for the parent", "from the parent"]
 
     with_connection(test)
