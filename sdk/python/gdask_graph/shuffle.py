@@ -6,7 +6,7 @@ everything that changes, so this module has no state.
 
 from __future__ import annotations
 
-import pickle
+import json
 from collections.abc import Iterable, Mapping, Sequence
 
 import msgpack
@@ -27,14 +27,15 @@ def new_run(request: bytes) -> bytes:
         elif number == 3:
             workers.append(bytes(value).decode())
         elif number == 4:
-            mappings.append(pickle.loads(value))
+            mappings.append(json.loads(bytes(value)))
     spec = getattr(unpickle(barrier), "spec", None)
     if spec is None:
         raise TypeError("the barrier task has no shuffle spec")
     mapping = partition_workers(spec, workers, mappings)
     run = spec.create_new_run(worker_for=mapping, span_id=None).run_spec
     object.__setattr__(run, "run_id", run_id)  # frozen, and counted by the scheduler
-    answer = codec.Message().all_bytes(1, pickled_frames(run)).bytes(2, pickle.dumps(mapping, 5))
+    by_name = {name(partition): worker for partition, worker in mapping.items()}
+    answer = codec.Message().all_bytes(1, pickled_frames(run)).bytes(2, json.dumps(by_name).encode())
     for worker in dict.fromkeys(mapping.values()):
         answer.text(3, worker)
     return answer.encode()
@@ -48,4 +49,9 @@ def unpickle(frames: Sequence):
 def partition_workers(spec, workers: Sequence[str], others: Iterable[Mapping]) -> dict:
     """{output partition: worker}. Shuffles that share output tasks agree on the worker."""
     known = {partition: worker for mapping in others for partition, worker in mapping.items()}
-    return {p: known.get(p) or spec.pick_worker(p, workers) for p in spec.output_partitions}
+    return {p: known.get(name(p)) or spec.pick_worker(p, workers) for p in spec.output_partitions}
+
+
+def name(partition: object) -> str:
+    """Return the name under which the scheduler knows a partition. It matches gdask/shuffleplan.py."""
+    return json.dumps(partition, default=int)

@@ -96,11 +96,6 @@ const maxShufflePlans = 10
 // start starts a run. Shuffles start one at a time, because shuffles that share output
 // tasks must assign them to the same workers.
 func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run state.ShuffleRun, err error) {
-	planner, ok := c.Options.GraphReader.(graph.ShufflePlanner)
-	if !ok {
-		return run, errors.New("P2P shuffles require a graph reader; install Python 3 with dask and distributed on the " +
-			"scheduler's host and set `graph: python`")
-	}
 	select {
 	case s.starting <- struct{}{}:
 		defer func() { <-s.starting }()
@@ -114,6 +109,10 @@ func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run 
 		var plan state.ShufflePlan
 		failed := c.Change(func(l *loop.Loop) { plan, err = l.Machine.PlanShuffle(id, key) })
 		if err = errors.Join(failed, err); err != nil {
+			return run, err
+		}
+		planner, err := plannerFor(plan.BarrierRunSpec, c.Options.GraphReader)
+		if err != nil {
 			return run, err
 		}
 		planned, err := planner.NewShuffleRun(c.Ctx, (*graph.ShuffleRequest)(&plan))
