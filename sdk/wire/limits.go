@@ -11,7 +11,7 @@ const defaultMaxDepth = 512 + 32
 
 // Limits restricts the size of messages read from a peer. Zero fields use the defaults.
 type Limits struct {
-	MaxFrames     int   // frames per message; default 1<<20
+	MaxFrames     int   // frames per message; default 1<<26, since a graph has a frame per task
 	MaxFrameBytes int64 // bytes per frame; default 16 GiB
 	MaxBytes      int64 // bytes per message; default 64 GiB
 	// MaxHeaderBytes limits the size of frame 0, the frame that is decoded. The default
@@ -21,7 +21,7 @@ type Limits struct {
 }
 
 func (l Limits) withDefaults() Limits {
-	l.MaxFrames = orDefault(l.MaxFrames, 1<<20)
+	l.MaxFrames = orDefault(l.MaxFrames, 1<<26)
 	l.MaxFrameBytes = orDefault(l.MaxFrameBytes, 16<<30)
 	l.MaxBytes = orDefault(l.MaxBytes, 64<<30)
 	l.MaxHeaderBytes = orDefault(l.MaxHeaderBytes, 1<<30)
