@@ -61,6 +61,12 @@ class State(FutureState):
         if self.done():
             self._call_back()
 
+    def remove_callback(self, callback: Callable[[State], None]) -> None:
+        """Undo `when_done`, unless the callback has already run."""
+        if self._callbacks:
+            with suppress(ValueError):
+                self._callbacks.remove(callback)
+
     @contextmanager
     def _calling(self, callback: Callable[[State], None]) -> Iterator[None]:
         """Register a `when_done` callback for the duration of a with block."""
@@ -68,8 +74,7 @@ class State(FutureState):
         try:
             yield
         finally:
-            with suppress(ValueError):
-                self._callbacks.remove(callback)
+            self.remove_callback(callback)
 
     def _call_back(self) -> None:
         while self._callbacks:
@@ -165,36 +170,11 @@ async def all_done(states: Collection[State]) -> None:
         if not unfinished or state.status != "finished":
             in_loop(loop, set_result, over)
 
-    for state in waiting:
-        state.when_done(count)
-    if unfinished:
-        await over
-
-
-COLLECTIONS = (list, tuple, set, frozenset)  # containers that Dask searches for futures, in addition to dicts
-
-
-def find(value: Any) -> Iterator[Any]:
-    """Yield all futures in an argument of `gather`."""
-    if isinstance(value, distributed.Future):
-        yield value
-    elif type(value) in COLLECTIONS:
-        for item in value:
-            yield from find(item)
-    elif type(value) is dict:
-        yield from find(list(value.values()))
-
-
-def has_small_result(future: Any) -> bool:
-    """Return whether a future's result is available from `load`."""
-    return isinstance(future._state, State) and future._state.has_small_result()
-
-
-def load(value: Any) -> Any:
-    """Return `value` with each future replaced by its result."""
-    if isinstance(value, distributed.Future):
-        assert isinstance(value._state, State)
-        return value._state.load()
-    if type(value) in COLLECTIONS:
-        return type(value)([load(item) for item in value])
-    return {key: load(item) for key, item in value.items()} if type(value) is dict else value
+    try:
+        for state in waiting:
+            state.when_done(count)
+        if unfinished:
+            await over
+    finally:  # otherwise every gather that times out would leave a callback on each future
+        for state in waiting:
+            state.remove_callback(count)

@@ -2,49 +2,41 @@
 
 from __future__ import annotations
 
+import functools
 import gc
 import inspect
 import logging
+import os
+import pickle
+import warnings
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
-from importlib.metadata import version
 from typing import Any
 
 import dask.config
 import distributed
 from dask._task_spec import Task, parse_input
+from dask.base import get_annotations
 from dask.core import validate_key
+from dask.utils import format_bytes, parse_bytes
 from distributed.batched import BatchedSend
+from distributed.protocol.serialize import serialize, to_serialize
+from distributed.utils import nbytes
+from distributed.utils_comm import pack_data, unpack_remotedata
 
-from gdask import delayedgraphs, functions, tasks
+from gdask import functions, graphs, tasks
 from gdask.directtcp import DirectTCP
-from gdask.futures import Future, State, all_done, find, has_small_result, load
+from gdask.futures import Future, State, all_done
 from gdask.stream import RELEASE_DELAY, Stream
 
 logger = logging.getLogger(__name__)
 
-# The methods of distributed.Client that this module overrides, with their expected parameters.
-REPLACED = {
-    "_ensure_connected": ["timeout"],
-    "_graph_to_futures": ["expr", "keys", "span_metadata", "workers", "allow_other_workers", "internal_priority", "user_priority",
-                          "resources", "retries", "fifo_timeout", "actors"],
-    "_handle_key_in_memory": ["key", "type", "workers"],
-    "_gather": ["futures", "errors", "direct", "local_worker"],
-}  # fmt: skip
-
 SUBMIT_OPTIONS = frozenset(inspect.signature(distributed.Client.submit).parameters)  # all other keywords go to the function
+ABANDONED_KEYS = 100_000  # how many keys that were released before they finished are remembered
+OWN_FRAMES = 8  # an upper bound on this package's frames between the program and Dask
 
-
-def check_distributed() -> None:
-    """Raise ImportError if the installed distributed has different signatures than this module expects."""
-    for name, known in REPLACED.items():
-        method = getattr(distributed.Client, name, None)
-        if method is None or list(inspect.signature(method).parameters)[1:] != known:
-            raise ImportError(f"Client.{name} has an unsupported signature in distributed {version('distributed')}")
-
-
-check_distributed()
+_bytes = functools.cache(parse_bytes)
 
 
 @contextmanager
@@ -60,16 +52,16 @@ def _without_collections() -> Iterator[None]:
 
 
 class ShortCalls(distributed.Client):
-    """A client that pre-encodes calls for the workers and has small results pushed to it.
+    """A client that sends tasks already encoded for the workers, and has small results pushed to it.
 
-    This applies to `submit`, `map` and `delayed`. Anything that cannot be encoded this way is sent
-    as a graph, as `distributed.Client` does. With a Dask scheduler, everything is sent as a graph.
+    With a Dask scheduler, it sends expressions, as `distributed.Client` does.
     """
 
     _takes_tasks = False  # the scheduler accepts this class's encoded tasks
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        self._released: deque[Any] = deque()  # keys of released futures, not yet processed
+        self._released: deque[tuple[Any, int]] = deque()  # key and client generation of futures whose release is pending
+        self._abandoned: set[Any] = set()  # keys released before they finished, whose results may be in flight
         self._release_planned = False
         super().__init__(*args, **options)
 
@@ -84,7 +76,8 @@ class ShortCalls(distributed.Client):
         if self._takes_tasks:
             stream.please_stop = True  # it has not started sending yet
             self.scheduler_comm: Any = Stream(comm)
-            if getattr(self.cluster, "processes", True):  # otherwise results are read directly from in-process workers
+            # Small results are always pickled, which in-process workers and custom deserializers avoid.
+            if getattr(self.cluster, "processes", True) and not self._deserializers:
                 self.scheduler_comm.send({"op": "send-small-results"})
 
     def _hurry(self) -> None:
@@ -115,10 +108,19 @@ class ShortCalls(distributed.Client):
                 logger.exception("Failed to handle a task result")
         return True
 
+    def sync(self, *args: Any, **options: Any) -> Any:
+        """Run a coroutine function on the event loop, after sending pending releases."""
+        self._release_now()
+        self._hurry()
+        return super().sync(*args, **options)
+
+    # Submitting
+
     def submit(self, func: Any, *args: Any, **options: Any) -> Any:
         """Submit a function call. See `distributed.Client.submit`."""
+        self._release_now()  # otherwise the call could get the result of an identical, released one
         if self._takes_tasks and (function := functions.pickled(func)):
-            if SUBMIT_OPTIONS.isdisjoint(options):
+            if SUBMIT_OPTIONS.isdisjoint(options) and not get_annotations() and not _recorded_frames():
                 return self._submit_call(func, function, args, options)
             if options.get("key") is None and options.get("pure", True) and not options.get("actor") and not options.get("actors"):
                 keywords = {name: value for name, value in options.items() if name not in SUBMIT_OPTIONS}
@@ -136,62 +138,71 @@ class ShortCalls(distributed.Client):
         with self._refcount_lock:
             if key in self.futures:
                 return Future(key, self)
-            message = None if keywords else tasks.short_message(key, function, args)
-            if message is None:
-                parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
-                message = self._describe_calls(lambda: {key: Task(key, func, *map(parse_input, args), **parsed)}, [key], {})
-            if message:
-                return self._send_calls(message)[key]
-        return super().submit(func, *args, key=key, **keywords)
+        if not keywords and (task := tasks.encode_plain_call(key, function, args)):
+            return self._send_tasks(tasks.message([task], [key]))[key]
+        encoded, large = [], 0
+        with suppress(Exception):
+            parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
+            encoded, large = tasks.encode(graphs.Graph({key: Task(key, func, *map(parse_input, args), **parsed)}), {}, ())
+        if encoded and (not large or large <= _size_to_warn_of()):
+            return self._send_tasks(tasks.message(encoded, [key]))[key]
+        return super().submit(func, *args, key=key, **keywords)  # reports the error or the warning
 
     def _graph_to_futures(self, expr: Any, keys: Any, *args: Any, **options: Any) -> Any:
-        if self._takes_tasks and not args:
-            with self._refcount_lock:
-                for key in keys:
-                    validate_key(key)
-                with _without_collections():
-                    message = self._describe_graph(expr, keys, options)
-                if message:
-                    return self._send_calls(message)
-                new = [key for key in keys if key not in self.futures]
-                self.futures.update((key, State(key, self)) for key in new)
-                try:
-                    return super()._graph_to_futures(expr, keys, *args, **options)
-                except BaseException:
-                    for key in new:
-                        if key not in self.refcount:
-                            self.futures.pop(key, None)
-                    raise
-        return super()._graph_to_futures(expr, keys, *args, **options)
-
-    def _describe_graph(self, expr: Any, keys: Any, options: dict[str, Any]) -> dict[str, Any] | None:
-        if options.get("internal_priority") is not None:  # called from submit or map
-            return self._describe_calls(getattr(expr, "_layer", None), keys, options)
-        # Only graphs can carry the source code that is recorded for computations.
-        if delayedgraphs.is_delayed(expr) and not dask.config.get("distributed.diagnostics.computations.nframes"):
-            return self._describe_calls(lambda: delayedgraphs.read(expr), keys, options)
-        return None
-
-    def _describe_calls(self, nodes: Any, keys: Any, options: dict[str, Any]) -> dict[str, Any] | None:
-        """Return the message that submits the calls, or None if they must be sent as a graph."""
+        if not self._takes_tasks or args:
+            return super()._graph_to_futures(expr, keys, *args, **options)
+        keys, annotations = list(dict.fromkeys(keys)), _annotations(options)
+        for key in keys:
+            validate_key(key)
+        tasks.check_keys(keys)
+        actors = options.get("actors")
+        actors = () if actors is None or actors is False else set(keys if actors is True else self._expand_key(actors))
         try:
-            return tasks.message(nodes, keys, options)
-        except Exception:  # the graph path raises the familiar error
-            logger.debug("Falling back to sending calls as a graph", exc_info=True)
-            return None
+            # This can take minutes, so it must not hold a lock that the event loop needs.
+            with _without_collections():
+                encoded, large = tasks.encode(graphs.materialize(expr, keys, options.get("internal_priority")), annotations, actors)
+        except Exception as error:
+            return self._fail_graph(expr, keys, error)
+        if large > _size_to_warn_of():
+            _warn_of_size(expr)
+        return self._send_tasks(tasks.message(encoded, keys, options.get("fifo_timeout", 0), code=self._code(), annotations=annotations))
 
-    def _send_calls(self, message: dict[str, Any]) -> dict[Any, Future]:
-        for key in message["keys"]:
-            if key not in self.futures:
-                self.futures[key] = State(key, self)
-        futures = {key: Future(key, self) for key in message["keys"]}
-        self._release_now()  # send pending releases in the same batch
-        self._send_to_scheduler(message)
+    def _fail_graph(self, expr: Any, keys: Collection[Any], error: Exception) -> dict[Any, Future]:
+        """Report an error as Dask does: raise it if the graph cannot be pickled, or else fail the futures."""
+        _pickled_size(expr)
+        with self._refcount_lock:
+            self._release_now()
+            new = [key for key in keys if key not in self.futures]
+            futures = self._new_futures(keys)
+        for key in new:
+            futures[key]._state.set_error(error, error.__traceback__)
         return futures
 
+    def _code(self) -> tuple[Any, ...]:
+        """Return the source code of the program's innermost frames, for performance reports."""
+        if not (count := _recorded_frames()):
+            return ()
+        frames = self._get_computation_code(nframes=count + OWN_FRAMES)
+        return tuple(frame for frame in frames if os.path.dirname(frame.filename) != os.path.dirname(__file__))[-count:]
+
+    def _send_tasks(self, message: dict[str, Any]) -> dict[Any, Future]:
+        with self._refcount_lock:
+            self._release_now()
+            futures = self._new_futures(message["keys"])
+            self._send_to_scheduler(message)
+        return futures
+
+    def _new_futures(self, keys: Collection[Any]) -> dict[Any, Future]:
+        for key in keys:
+            if key not in self.futures:
+                self.futures[key] = State(key, self)
+        return {key: Future(key, self) for key in keys}
+
+    # Releasing
+
     def _release_soon(self, key: Any) -> None:
-        """Release a key with the next call or after a short delay, to avoid waking the event loop for each key."""
-        self._released.append(key)
+        """Release a key before the next call or after a short delay, to avoid waking the event loop for each key."""
+        self._released.append((key, self.generation))
         if not self._release_planned:
             self._release_planned = True
             loop: Any = self.loop
@@ -201,27 +212,73 @@ class ShortCalls(distributed.Client):
     def _release_planned_keys(self) -> None:
         self._release_planned = False
         self._release_now()
+        if isinstance(self.scheduler_comm, Stream):
+            self.scheduler_comm.flush()
 
     def _release_now(self) -> None:
-        while self._released:
-            with suppress(IndexError):  # another thread took the last key
-                self._dec_ref(self._released.popleft())
+        with self._refcount_lock:  # also waits for a release that another thread has started
+            while self._released:
+                key, generation = self._released.popleft()
+                if generation != self.generation:  # a restart has reset the reference counts
+                    continue
+                if self.refcount.get(key) == 1 and (state := self.futures.get(key)) and state.status != "finished":
+                    if len(self._abandoned) >= ABANDONED_KEYS:
+                        self._abandoned.clear()
+                    self._abandoned.add(key)
+                self._dec_ref(key)
+
+    # Receiving results
 
     def _handle_key_in_memory(self, key: Any = None, type: Any = None, workers: Any = None, gdask_value: bytes | None = None) -> None:
         state = self.futures.get(key)
         if isinstance(state, State):
-            state.small_result = gdask_value
+            # If the key was abandoned and submitted again, this report may be about the earlier task.
+            state.small_result = None if key in self._abandoned else gdask_value
         super()._handle_key_in_memory(key=key, type=type, workers=workers)
 
     async def _gather(self, futures: Any, errors: str = "raise", direct: bool | None = None, local_worker: Any = None) -> Any:
-        found = list(find(futures))
-        if all(future.client is self for future in found):
+        shape, found = unpack_remotedata(futures)
+        if all(isinstance(future, distributed.Future) and future.client is self for future in found):
             self._hurry()
-            await all_done([future._state for future in found if isinstance(future._state, State)])
-            if all(has_small_result(future) for future in found):
-                return load(futures)
-            if errors == "raise" and isinstance(futures, list) and len(found) == len(futures):
-                others = [future for future in found if not has_small_result(future)]
-                fetched = iter(await super()._gather(others, direct=direct, local_worker=local_worker))
-                return [load(future) if has_small_result(future) else next(fetched) for future in futures]
+            own = [future for future in found if isinstance(future._state, State)]
+            await all_done([future._state for future in own])
+            small = {future.key: future._state.small_result for future in own if future._state.has_small_result()}
+            others = [future for future in found if future.key not in small]
+            if not others or small and errors == "raise":
+                fetched = await super()._gather(others, direct=direct, local_worker=local_worker) if others else []
+                results = {key: pickle.loads(data) for key, data in small.items()}
+                return pack_data(shape, results | {future.key: result for future, result in zip(others, fetched)})
         return await super()._gather(futures, errors=errors, direct=direct, local_worker=local_worker)
+
+
+def _annotations(options: dict[str, Any]) -> dict[str, Any]:
+    """Merge the annotations from `dask.annotate` with the options of a call, which take precedence."""
+    if options.get("allow_other_workers") not in (True, False, None):
+        raise TypeError(f"allow_other_workers= must be True, False, or None, got {options['allow_other_workers']!r}")
+    given = {name: options.get(name) for name in ("workers", "retries", "allow_other_workers", "resources")}
+    if given["workers"] and not isinstance(given["workers"], (list, tuple, set)):
+        given["workers"] = [given["workers"]]
+    given["priority"] = options.get("user_priority")
+    return {**get_annotations(), **{name: value for name, value in given.items() if value}}
+
+
+def _recorded_frames() -> int:
+    return int(dask.config.get("distributed.diagnostics.computations.nframes"))
+
+
+def _size_to_warn_of() -> int:
+    return _bytes(dask.config.get("distributed.admin.large-graph-warning-threshold"))
+
+
+def _pickled_size(expr: Any) -> int:
+    """Return the size of an expression as Dask's client sends it, or raise Dask's error if it cannot be pickled."""
+    _, frames = serialize(to_serialize(expr), on_error="raise")
+    return sum(map(nbytes, frames))
+
+
+def _warn_of_size(expr: Any) -> None:
+    if (size := _pickled_size(expr)) > _size_to_warn_of():
+        warnings.warn(  # starts like Dask's warning, so that existing filters match
+            f"Sending large graph of size {format_bytes(size)}. To avoid the delay, load the data in tasks or use Client.scatter. "
+            "The threshold is distributed.admin.large-graph-warning-threshold.",
+            stacklevel=2)

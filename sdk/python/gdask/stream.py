@@ -17,7 +17,7 @@ logger = logging.getLogger(__name__)
 
 LONGEST_DELAY = 0.002  # maximum seconds to batch messages while no caller is blocked on them
 CLOSE_TIMEOUT = 5  # seconds to flush on close; the scheduler may be unresponsive
-RELEASE_DELAY = 0.02  # batching delay for releases, which no caller ever waits for
+RELEASE_DELAY = 0.01  # seconds to batch releases, which no caller waits for; Dask batches for as long
 
 
 class Stream:
@@ -55,14 +55,14 @@ class Stream:
             self._flush_until(now + RELEASE_DELAY)
         elif self._hurried or now >= self._next_batch:
             self._hurried = False
-            self._flush()
+            self.flush()
         else:
             self._flush_until(now + LONGEST_DELAY)
 
     def hurry(self) -> None:
         """Flush now and after the next message: a caller is blocked, and will probably block again."""
         self._hurried = True
-        self._flush()
+        self.flush()
 
     def _flush_until(self, deadline: float) -> None:
         if deadline < self._flush_at:
@@ -71,9 +71,10 @@ class Stream:
 
     def _flush_in_time(self) -> None:
         self._flush_at = math.inf
-        self._flush()
+        self.flush()
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
+        """Start sending the pending messages."""
         while self._unsent and not self._broken and self._writing.acquire(blocking=False):
             done = False
             try:
@@ -108,7 +109,7 @@ class Stream:
             self._fail(error)
         finally:
             self._writing.release()
-        self._flush()
+        self.flush()
 
     def break_off(self) -> None:
         """Stop sending, and have the event loop close the connection."""
@@ -125,7 +126,7 @@ class Stream:
 
     async def close(self, timeout: Any = None) -> None:
         """Flush pending messages and close the connection."""
-        self._flush()
+        self.flush()
         deadline = self._loop.time() + (CLOSE_TIMEOUT if timeout is None else timeout)
         while self._writing.locked() and self._loop.time() < deadline:
             await asyncio.sleep(0.001)

@@ -1,166 +1,144 @@
-"""Encode calls in the workers' format, so that the scheduler does not need Python to read them."""
+"""Encode tasks in the workers' format, so that the scheduler does not need Python to read them."""
 
 from __future__ import annotations
 
-import functools
+import math
+import operator
 import pickle
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
-import dask.config
-from dask._task_spec import GraphNode, Task
-from dask.base import get_annotations
-from dask.utils import parse_bytes
-from distributed.protocol.pickle import dumps as dask_dumps
-from distributed.protocol.serialize import Pickled
-from distributed.utils import ensure_memoryview, thread_state  # type: ignore[attr-defined]
+import msgpack
+from dask.utils import format_bytes
+from distributed.protocol.serialize import Pickled, ToPickle
+from distributed.utils import thread_state  # type: ignore[attr-defined]
 
-from gdask import functions
+from gdask import functions, shuffleplan
+from gdask.graphs import Graph
+from gdask.taskpickler import Call, TaskPickler
 
-_bytes = functools.cache(parse_bytes)
-
-
-def _texts(values: Any) -> list[str]:
-    return [str(v) for v in (values if isinstance(values, Iterable) and not isinstance(values, str) else [values])]
+LARGE_TASK = 10_000  # bytes; a larger task probably embeds data
+LARGEST_GRAPH = 1 << 30  # bytes; the scheduler's limit for the part of a message that it decodes
+TASK_OVERHEAD = 100  # bytes per task in that part, apart from keys
 
 
-# Converters for the annotations that the scheduler interprets. Other annotations are
-# passed through to the worker.
-CONVERSIONS: dict[str, Callable[[Any], Any]] = {
-    "priority": float,
-    "retries": int,
-    "workers": _texts,
-    "allow_other_workers": bool,
-    "resources": lambda resources: {str(name): float(amount) for name, amount in resources.items()},
+def _number(value: Any) -> float:
+    if not math.isfinite(number := float(value)):
+        raise ValueError(f"priorities and resources must be finite numbers, got {value!r}")
+    return number
+
+
+def _workers(value: Any) -> list[str]:
+    return [str(worker) for worker in (value if isinstance(value, (list, tuple, set, frozenset)) else [value])]
+
+
+# The task field and the converter for each annotation that the scheduler interprets.
+# Workers receive all annotations.
+FIELDS: dict[str, tuple[str, Callable[[Any], Any]]] = {
+    "priority": ("priority", _number),
+    "retries": ("retries", int),
+    "workers": ("workers", _workers),
+    "restrictions": ("workers", _workers),
+    "allow_other_workers": ("allow_other_workers", bool),
+    "loose_restrictions": ("allow_other_workers", bool),
+    "resources": ("resources", lambda resources: {str(name): _number(amount) for name, amount in resources.items()}),
 }
 
 
-def message(nodes: Callable[[], Mapping[Any, GraphNode]], keys: Iterable[Any], options: Mapping[str, Any]) -> dict[str, Any] | None:
-    """Return a message that submits the calls in order, or None if they must be sent as a graph.
+def message(tasks: list[dict[str, Any]], keys: list[Any], fifo_timeout: Any = 0, **pickled: Any) -> dict[str, Any]:
+    """Return the message that submits encoded tasks. `pickled` holds optional fields of Dask's message."""
+    submitting = getattr(thread_state, "key", None)
+    result = {"op": "update-graph", "gdask_tasks": tasks, "keys": keys, "submitting_task": submitting, "fifo_timeout": fifo_timeout}
+    if pickled:
+        result.update((name, ToPickle(value)) for name, value in pickled.items() if value)
+    return result
 
-    `options` holds the keyword arguments of `distributed.Client._graph_to_futures`.
+
+def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ...]) -> dict[str, Any] | None:
+    """Encode a call without options. Return None unless all arguments are small, plain values."""
+    if not key.isascii() or not functions.PLAIN.issuperset(map(type, args)):
+        return None
+    data = pickle.dumps(Call(key, function.in_calls, args, {}), 5)
+    if len(data) > LARGE_TASK:
+        return None
+    return {"key": key, "run_spec": Pickled({"pickled-obj": data, "compression": []}, []), "runtime": "python"}
+
+
+def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any]) -> tuple[list[dict[str, Any]], int]:
+    """Return the encoded tasks of a graph, and the total size in bytes of the large ones.
+
+    `annotations` apply to all tasks, unless a layer overrides them.
     """
-    actor = options.get("actors") or False
-    annotations = merge_annotations(options)
-    if actor is not True and actor is not False or any(map(callable, annotations.values())):
-        return None
-    common: dict[str, Any] = {"runtime": "python"}
-    if actor:
-        common["actor"] = True
-    if annotations:
-        common["annotations"] = annotations
-        common.update((kind, CONVERSIONS[kind](value)) for kind, value in annotations.items() if kind in CONVERSIONS)
-    tasks = describe(nodes(), common)
-    if tasks is None:
-        return None
-    return {
-        "op": "update-graph",
-        "gdask_tasks": tasks,
-        "keys": list(keys),
-        "submitting_task": getattr(thread_state, "key", None),
-        "fifo_timeout": options.get("fifo_timeout", 0),
-    }
-
-
-def short_message(key: str, function: functions.Pickled, args: tuple[Any, ...]) -> dict[str, Any] | None:
-    """Like `message`, for a single call without options. Return None unless all arguments are plain values."""
-    if get_annotations() or not functions.PLAIN.issuperset(map(type, args)):
-        return None
-    pickled = pickle.dumps(_Call(key, function.in_calls, args, {}), 5)
-    if len(pickled) > size_to_warn_of():
-        return None
-    run_spec = Pickled({"pickled-obj": pickled, "compression": []}, [])
-    return {
-        "op": "update-graph",
-        "gdask_tasks": [{"key": key, "run_spec": run_spec, "runtime": "python"}],
-        "keys": [key],
-        "submitting_task": getattr(thread_state, "key", None),
-        "fifo_timeout": 0,
-    }
-
-
-def size_to_warn_of() -> int:
-    """Return the size in bytes above which calls are sent as a graph, so that Dask issues its usual warning."""
-    return _bytes(dask.config.get("distributed.admin.large-graph-warning-threshold"))
-
-
-def merge_annotations(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Merge the annotations from `dask.annotate` with the call's options, which take precedence."""
-    annotations = dict(get_annotations())
-    for option, kind in (("user_priority", "priority"), ("workers", "workers"), ("retries", "retries"), ("resources", "resources")):
-        if options.get(option):
-            annotations[kind] = options[option]
-    if options.get("allow_other_workers"):
-        annotations["allow_other_workers"] = True
-    return annotations
-
-
-def describe(nodes: Mapping[Any, GraphNode], common: Mapping[str, Any]) -> list[dict[str, Any]] | None:
-    """Encode tasks for the scheduler, adding the `common` fields. Return None if they exceed `size_to_warn_of()`."""
-    largest = size_to_warn_of()
-    pickler = TaskPickler()
-    tasks = []
-    for order, (key, node) in enumerate(nodes.items()):
-        task = {"key": key, "run_spec": pickler.pickle(node), **common}
-        if pickler.size > largest:
-            return None
+    varying = bool(graph.annotations) or any(map(callable, annotations.values()))
+    common = _fields({} if varying else annotations)
+    pickler, tasks, large = TaskPickler(), [], 0
+    for key, node in graph.nodes.items():
+        data, buffers = pickler.dumps(node)
+        if (size := len(data) + sum(buffer.nbytes for buffer in buffers) if buffers else len(data)) > LARGE_TASK:
+            large += size
+        header = {"pickled-obj": data, "compression": [None] * len(buffers)}
+        if type(key) is str and key.startswith(shuffleplan.BARRIER_PREFIX):
+            shuffleplan.add(header, node)
+        task = {"key": key, "run_spec": Pickled(header, buffers)}
+        task.update(_fields(_annotations_of(key, annotations, graph)) if varying else common)
         if node.dependencies:
             task["dependencies"] = list(node.dependencies)
-        if order:
-            task["order"] = order
+        if order := graph.order.get(key):
+            task["order"] = int(order)
+        if actors and key in actors:
+            task["actor"] = True
         tasks.append(task)
-    return tasks
+    _make_sendable(tasks)
+    return tasks, large
 
 
-class TaskPickler:
-    """Pickle tasks, serializing each by-value function once instead of once per call."""
-
-    def __init__(self) -> None:
-        self.size = 0  # total bytes pickled so far
-        self._functions: dict[int, tuple[Any, Any, int]] = {}
-
-    def pickle(self, node: GraphNode) -> Pickled:
-        """Return the serialized form of a task."""
-        buffers: list[Any] = []
-
-        def keep(buffer: Any) -> None:
-            buffers.append(ensure_memoryview(buffer))
-
-        pickled = self._pickle_call(node, keep) if type(node) is Task and not node.data_producer else None
-        if pickled is None:
-            buffers.clear()
-            pickled = dask_dumps(node, buffer_callback=keep)
-        self.size += len(pickled) + sum(buffer.nbytes for buffer in buffers)
-        return Pickled({"pickled-obj": pickled, "compression": [None] * len(buffers)}, buffers)
-
-    def _pickle_call(self, task: Task, keep: Callable[[Any], None]) -> bytes | None:
-        """Pickle a task with the standard pickler, or return None if its arguments require cloudpickle."""
-        function, mentions = self._prepare(task.func)
-        try:
-            pickled = pickle.dumps(_Call(task.key, function, task.args, task.kwargs), 5, buffer_callback=keep)
-        except Exception:
-            return None
-        return pickled if pickled.count(b"__main__") == mentions else None  # workers have a different __main__
-
-    def _prepare(self, function: Any) -> tuple[Any, int]:
-        """Return the object to pickle for a function, and how often its pickle mentions __main__."""
-        known = self._functions.get(id(function))
-        if known is None:
-            lasting = functions.pickled(function)
-            pickled = lasting.data if lasting else dask_dumps(function)
-            in_calls = lasting.in_calls if lasting else functions.in_calls(function, pickled)
-            # Keep a reference to the function so that its id is not reused.
-            known = self._functions[id(function)] = (function, in_calls, pickled.count(b"__main__"))
-        return known[1:]
+def _annotations_of(key: Any, general: Mapping[str, Any], graph: Graph) -> dict[str, Any]:
+    found = {name: value(key) if callable(value) else value for name, value in general.items()}
+    found.update((name, values[key]) for name, values in graph.annotations.items() if values.get(key) is not None)
+    return found
 
 
-class _Call:
-    """A wrapper that unpickles to a Task. It is smaller and faster to pickle than the Task itself."""
+def _fields(annotations: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a task with these annotations."""
+    fields: dict[str, Any] = {"runtime": "python"}
+    if annotations:
+        fields["annotations"] = annotations
+    for name, value in annotations.items():
+        if name in FIELDS and value is not None:
+            field, convert = FIELDS[name]
+            fields[field] = convert(value)
+    return fields
 
-    def __init__(self, key: Any, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        self.key, self.function, self.args, self.kwargs = key, function, args, kwargs
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        if self.kwargs:
-            return functools.partial(Task, self.key, self.function, *self.args, **self.kwargs), ()
-        return Task, (self.key, self.function, *self.args)
+def check_keys(keys: list[Any]) -> None:
+    """Raise ValueError if a key cannot be sent, since a failure while sending would close the connection."""
+    if _encoded_size(keys) is None:
+        for key in keys:
+            _encodable_key(key)
+
+
+def _make_sendable(tasks: list[dict[str, Any]]) -> None:
+    size = _encoded_size([(task["key"], task.get("dependencies")) for task in tasks])
+    if size and (size := size + TASK_OVERHEAD * len(tasks)) > LARGEST_GRAPH:
+        raise ValueError(
+            f"the graph's {len(tasks):,} tasks need about {format_bytes(size)} for keys and dependencies, and the limit is "
+            f"{format_bytes(LARGEST_GRAPH)}; use larger chunks, or persist the graph in parts")
+    if size is None:
+        for task in tasks:
+            task["key"] = _encodable_key(task["key"])
+            task["dependencies"] = [_encodable_key(key) for key in task.get("dependencies", ())]
+
+
+def _encoded_size(value: Any) -> int | None:
+    try:
+        return len(msgpack.packb(value))
+    except (TypeError, ValueError, OverflowError):
+        return None
+
+
+def _encodable_key(key: Any) -> Any:
+    """Return an equal key without NumPy integers, or raise ValueError if the key cannot be sent."""
+    try:
+        return msgpack.unpackb(msgpack.packb(key, default=operator.index), use_list=False)
+    except (TypeError, ValueError, OverflowError) as error:
+        raise ValueError(f"invalid key {key!r}: use UTF-8 strings, 64-bit numbers, or tuples of those ({error})") from None

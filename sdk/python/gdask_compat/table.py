@@ -59,28 +59,27 @@ PARTS = {
         """,
     ),
     "short calls": Part(
-        "each call has a higher latency",
+        "calls have a higher latency, and the scheduler builds graphs and must be able to import their modules",
         """
-        dask._expr: HLGExpr _HLGExprSequence
+        dask._expr: LLGExpr
         dask._task_spec: GraphNode parse_input(obj) convert_legacy_graph(dsk, all_keys)
         dask._task_spec.Task: __init__(key, func, *args, _data_producer, _dependencies?, **kwargs) data_producer
         distributed.batched.BatchedSend: send(*msgs) close(timeout) abort() closed() comm please_stop
         distributed.client.Client: _ensure_connected(timeout) _graph_to_futures(expr, keys, span_metadata, workers, allow_other_workers,
                 internal_priority, user_priority, resources, retries, fifo_timeout, actors) _handle_key_in_memory(key, type, workers)
             _gather(futures, errors, direct, local_worker) _send_to_scheduler(msg) _dec_ref(key) _refcount_lock _stream_handlers
+            _expand_key(k) _get_computation_code(stacklevel, nframes) _deserializers
         distributed.client.Future: __init__(key, client, state, _id) _verify_initialized() _state _cleared _generation
         distributed.client.FutureState: __init__(key) finish(type) cancel(reason, msg) set_error(exception, traceback) wait(timeout) done()
             lose() retry() reset() _event
         distributed.protocol.pickle: dumps(x, buffer_callback, protocol)
         distributed.protocol.serialize.Pickled: __init__(header, frames)
-        distributed.utils: ensure_memoryview thread_state wait_for
+        distributed.protocol.serialize.ToPickle: __init__(data)
+        distributed.protocol.serialize: serialize to_serialize
+        distributed.utils: ensure_memoryview nbytes thread_state wait_for
+        distributed.utils_comm: pack_data(o, d, key_types) unpack_remotedata(o, byte_keys)
         """,
         needs=("direct TCP",),
-    ),
-    "graph building": Part(
-        "the scheduler builds graphs and must be able to import their modules",
-        "",
-        needs=("short calls",),
     ),
     "shuffle plans": Part(
         "shuffles start later",

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import gc
+import importlib
 import os
 import socket
 import subprocess
@@ -15,7 +17,9 @@ from collections.abc import Iterator
 from operator import add
 from typing import Any
 
+import cloudpickle
 import dask
+import dask.task_spec
 import distributed
 import numpy
 import pytest
@@ -101,6 +105,79 @@ def test_large_and_small_results_are_gathered_in_order(client: gdask.Client) -> 
     assert client.gather([]) == []
 
 
+Pair = collections.namedtuple("Pair", "left right")
+
+
+@pytest.mark.parametrize("sizes", [(5, 6), (5, 5000), (5000, 5001)])
+@pytest.mark.parametrize("shape", [
+    Pair, lambda a, b: [("a", a), ("b", b)], lambda a, b: [[a], [b]], lambda a, b: {"k": Pair([a], {b})}, lambda a, b: [a, 7, b, a],
+])  # fmt: skip
+def test_gather_keeps_the_shape_whatever_the_size_of_the_results(client: gdask.Client, shape: Any, sizes: tuple[int, int]) -> None:
+    result, wanted = client.gather(shape(*client.map(bytes, sizes))), shape(*map(bytes, sizes))
+    assert (result, type(result)) == (wanted, type(wanted))
+
+
+def test_gathers_that_time_out_leave_no_callbacks(client: gdask.Client) -> None:
+    future = client.submit(double, 5, resources={"missing": 1}, pure=False)
+
+    async def poll() -> None:
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(client.gather([future], asynchronous=True), 0.01)
+
+    client.sync(poll)
+    assert not future._state._callbacks
+
+
+def test_a_released_call_runs_again(client: gdask.Client, tmp_path: Any) -> None:
+    def read(path: str) -> str:
+        with open(path) as file:
+            return file.read()
+
+    path = tmp_path / "content"
+    lazy = dask.delayed(read, pure=True)(str(path))
+    calls = [
+        lambda: client.submit(read, str(path)).result(), lambda: client.submit(read, str(path), key="same", retries=1).result(),
+        lambda: client.gather(client.map(read, [str(path)]))[0], lambda: lazy.compute(scheduler=client),
+    ]  # fmt: skip
+    for number, call in enumerate(call for call in calls for _ in range(10)):
+        path.write_text(str(number))
+        assert call() == str(number)
+
+
+def test_a_report_about_a_task_that_was_released_early_has_no_result(client: gdask.Client) -> None:
+    client.submit(double, 1, key="reused", resources={"missing": 1}).release()
+    future = client.submit(double, 2, key="reused", resources={"missing": 1})
+    client._handle_key_in_memory(key="reused", gdask_value=cloudpickle.dumps(2))
+    assert not future._state.has_small_result()
+
+
+def test_a_function_and_its_arguments_share_objects(client: gdask.Client) -> None:
+    scope: dict[str, Any] = {"__name__": "__main__", "MISSING": object(), "flag": 0}
+    exec("def is_missing(x): return x is MISSING\ndef get(): return flag\ndef put(g):\n global flag\n flag = 1\n return g()", scope)
+    assert client.gather(client.map(scope["is_missing"], [scope["MISSING"], object()], pure=False)) == [True, False]
+    assert client.submit(scope["put"], scope["get"]).result() == 1
+
+
+def test_arguments_from_registered_modules_are_sent_by_value(client: gdask.Client, tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "only_on_the_client.py").write_text("class Thing:\n    size = 7\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    module = importlib.import_module("only_on_the_client")
+    cloudpickle.register_pickle_by_value(module)
+    try:
+        assert client.submit(getattr, module.Thing(), "size").result() == 7
+        assert dask.delayed(lambda things: things[0].size)([module.Thing()]).compute(scheduler=client) == 7
+    finally:
+        cloudpickle.unregister_pickle_by_value(module)
+
+
+def test_keys_that_cannot_be_sent_are_refused(client: gdask.Client) -> None:
+    for key in ("name-\udcff", ("name", 2**70)):
+        with pytest.raises(ValueError, match="invalid key"):
+            client.submit(double, 1, key=key)
+    inner = ("inner", numpy.int64(1))
+    assert client.get({inner: (double, 4), "outer": (double, dask.task_spec.TaskRef(inner))}, "outer") == 16
+
+
 def test_small_results_of_graphs_come_with_their_reports(client: gdask.Client, monkeypatch: pytest.MonkeyPatch) -> None:
     async def fail(*_: Any, **__: Any) -> None:
         raise AssertionError("a result was fetched")
@@ -152,11 +229,11 @@ def test_delayed_calls_run_in_dasks_order(client: gdask.Client, sent: Sent) -> N
     assert {task["key"]: task.get("order", 0) for task in message["gdask_tasks"]} == dask.order.order(dict(level[0].dask))
 
 
-def test_delayed_calls_with_annotations_of_their_own_are_sent_as_a_graph(client: gdask.Client, sent: Sent) -> None:
+def test_delayed_calls_keep_their_annotations(client: gdask.Client, sent: Sent) -> None:
     with dask.annotate(color="red"):
         annotated = dask.delayed(lambda: distributed.get_worker().state.tasks[distributed.get_worker().get_current_task()].annotations)()
     assert dask.delayed(dict)(annotated).compute(scheduler=client) == {"color": "red"}
-    assert sent.were_short() == [False]
+    assert sent.were_short() == [True]
 
 
 def test_delayed_partitions_of_a_shuffle(client: gdask.Client) -> None:
