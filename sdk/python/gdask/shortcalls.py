@@ -140,13 +140,14 @@ class ShortCalls(distributed.Client):
                 return Future(key, self)
         if not keywords and (task := tasks.encode_plain_call(key, function, args)):
             return self._send_tasks(tasks.message([task], [key]))[key]
-        encoded, large = [], 0
-        with suppress(Exception):
+        try:
             parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
             encoded, large = tasks.encode(graphs.Graph({key: Task(key, func, *map(parse_input, args), **parsed)}), {}, ())
-        if encoded and (not large or large <= _size_to_warn_of()):
-            return self._send_tasks(tasks.message(encoded, [key]))[key]
-        return super().submit(func, *args, key=key, **keywords)  # reports the error or the warning
+        except Exception:
+            encoded, large = [], 0
+        if not encoded or large and large > _size_to_warn_of():
+            return super().submit(func, *args, key=key, **keywords)  # reports the error or the warning
+        return self._send_tasks(tasks.message(encoded, [key]))[key]
 
     def _graph_to_futures(self, expr: Any, keys: Any, *args: Any, **options: Any) -> Any:
         if not self._takes_tasks or args:
@@ -174,8 +175,8 @@ class ShortCalls(distributed.Client):
             self._release_now()
             new = [key for key in keys if key not in self.futures]
             futures = self._new_futures(keys)
-        for key in new:
-            futures[key]._state.set_error(error, error.__traceback__)
+            for key in new:
+                self.futures[key].set_error(error, error.__traceback__)
         return futures
 
     def _code(self) -> tuple[Any, ...]:

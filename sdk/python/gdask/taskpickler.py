@@ -7,6 +7,7 @@ import io
 import pickle
 import types
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 import cloudpickle  # type: ignore[import-untyped]
@@ -40,7 +41,10 @@ class TaskPickler:
     def dumps(self, node: GraphNode) -> tuple[bytes, list[memoryview]]:
         """Return the pickle of a task and its out-of-band buffers."""
         buffers: list[Any] = []
-        data = None if self._everything_by_value else self._with_cached_definition(node, buffers)
+        try:
+            data = None if self._everything_by_value else self._with_cached_definition(node, buffers)
+        except Exception:
+            data = None
         if data is None:
             buffers.clear()
             data = self._as_a_whole(node, buffers)
@@ -55,18 +59,21 @@ class TaskPickler:
         return bytes(dask_dumps(node, buffer_callback=buffers.append))
 
     def _with_cached_definition(self, node: GraphNode, buffers: list[Any]) -> bytes | None:
-        """Pickle a task with the standard pickler, or return None if the result could differ from cloudpickle's."""
+        """Pickle a task with the standard pickler, or return None or raise if the result could differ from cloudpickle's."""
+        value: Any = node
+        if type(node) is Task and not node.data_producer:
+            if type(node.func) is types.FunctionType and not node.kwargs and functions.PLAIN.issuperset(map(type, node.args)):
+                definition = self._define(node.func)
+                return pickle.dumps(Call(node.key, functions.Loaded(definition.data) if definition else node.func, node.args, {}), 5)
+            value = Call(node.key, node.func, node.args, node.kwargs)
         file = io.BytesIO()
         pickler = _Pickler(file, 5, buffer_callback=buffers.append)
         pickler.define = self._define
-        try:
-            pickler.dump(Call(node.key, node.func, node.args, node.kwargs) if type(node) is Task and not node.data_producer else node)
-        except Exception:
-            return None
+        pickler.dump(value)
         data, used = file.getvalue(), pickler.used
         if data.count(b"__main__") != (used.mentions_of_main if used else 0):  # workers have a different __main__
             return None
-        if used and used.mutable and not used.mutable.keys().isdisjoint(pickler.memo.copy()):  # type: ignore[attr-defined]
+        if used and used.mutable and not used.mutable.keys().isdisjoint(pickler.memo.copy()):
             return None  # the definition and an argument would get separate copies of one object
         return data
 
@@ -79,13 +86,11 @@ class TaskPickler:
 
 def _definition(value: Any) -> Definition | None:
     """Pickle a function or class by value, or return None if workers can import it."""
-    if cached := functions.pickled(value):  # refers to nothing mutable
-        return None if cached.in_calls is value else Definition(cached.data, cached.data.count(b"__main__"), {})
-    try:
+    with suppress(pickle.PicklingError, AttributeError):
         if b"__main__" not in pickle.dumps(value, 5):
             return None
-    except (pickle.PicklingError, AttributeError):
-        pass
+    if cached := functions.pickled(value):  # refers to nothing mutable
+        return Definition(cached.data, cached.data.count(b"__main__"), {})
     file = io.BytesIO()
     pickler = cloudpickle.Pickler(file, 5)
     pickler.dump(value)

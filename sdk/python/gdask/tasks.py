@@ -9,17 +9,21 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 import msgpack
+from dask._task_spec import parse_input
 from dask.utils import format_bytes
 from distributed.protocol.serialize import Pickled, ToPickle
 from distributed.utils import thread_state  # type: ignore[attr-defined]
 
 from gdask import functions, shuffleplan
+from gdask.futures import Future
 from gdask.graphs import Graph
 from gdask.taskpickler import Call, TaskPickler
 
 LARGE_TASK = 10_000  # bytes; a larger task probably embeds data
 LARGEST_GRAPH = 1 << 30  # bytes; the scheduler's limit for the part of a message that it decodes
 TASK_OVERHEAD = 100  # bytes per task in that part, apart from keys
+
+_PLAIN_OR_FUTURE = functions.PLAIN | {Future}
 
 
 def _number(value: Any) -> float:
@@ -55,13 +59,16 @@ def message(tasks: list[dict[str, Any]], keys: list[Any], fifo_timeout: Any = 0,
 
 
 def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ...]) -> dict[str, Any] | None:
-    """Encode a call without options. Return None unless all arguments are small, plain values."""
-    if not key.isascii() or not functions.PLAIN.issuperset(map(type, args)):
+    """Encode a call without options. Return None unless all arguments are futures or small, plain values."""
+    if not key.isascii() or not _PLAIN_OR_FUTURE.issuperset(map(type, args)):
         return None
+    task: dict[str, Any] = {"key": key, "runtime": "python"}
+    if not functions.PLAIN.issuperset(map(type, args)):
+        task["dependencies"] = list({arg.key for arg in args if type(arg) is Future})
+        args = tuple(map(parse_input, args))
     data = pickle.dumps(Call(key, function.in_calls, args, {}), 5)
-    if len(data) > LARGE_TASK:
-        return None
-    return {"key": key, "run_spec": Pickled({"pickled-obj": data, "compression": []}, []), "runtime": "python"}
+    task["run_spec"] = Pickled({"pickled-obj": data, "compression": []}, [])
+    return task if len(data) <= LARGE_TASK else None
 
 
 def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any]) -> tuple[list[dict[str, Any]], int]:
