@@ -15,6 +15,7 @@ VENV    ?= $(CURDIR)/.venv
 DASKTESTS := $(CURDIR)/.dask-tests
 DASK_REPOSITORY ?= https://github.com/dask/distributed
 OLDEST  ?= $(CURDIR)/.venv-oldest
+ECOSYSTEM ?= $(CURDIR)/.venv-ecosystem
 # A Python interpreter of version gdaskprogram.OldestPython, with NumPy and pandas. If empty, its tests are skipped.
 OLDEST_PYTHON ?=
 # Interpreters that test the package in addition to python3, and the tests they run.
@@ -38,7 +39,7 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -137,6 +138,15 @@ package-test-newest: package-test-wheel
 	$(if $(PACKAGE_NEWEST_PYTHON),$(call package-test,$(PACKAGE_NEWEST_PYTHON),requirements.txt,$(PACKAGE_TESTS)),@echo "skipped: PACKAGE_NEWEST_PYTHON is not set")
 
 package-test = GDASK_TESTED_RELEASE='$(VERSION)' .tools/package-test.sh $(1) $(BIN)/wheel/*.whl sdk/python/$(2) $(3)
+
+ecosystem: package-test-wheel $(ECOSYSTEM)/.ready ## test the wheel with xarray, joblib, XGBoost, LightGBM, Optuna and Prefect (not part of ci)
+	$(ECOSYSTEM)/bin/pip install --quiet --disable-pip-version-check --no-deps --force-reinstall $(BIN)/wheel/*.whl
+	cd sdk/python/tests/ecosystem && env -u GDASK_BIN -u GDASK_PYTHON -u PYTHONPATH $(ECOSYSTEM)/bin/python -m pytest -v -p no:cacheprovider
+
+$(ECOSYSTEM)/.ready: sdk/python/tests/ecosystem/requirements.txt
+	python3 -m venv $(ECOSYSTEM)
+	$(ECOSYSTEM)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	touch $@
 
 simulate: ## simulate clusters under faults for EVENTS events (default 10 million), seeded with today's date
 	$(GO) test -count=1 -timeout 60m -run 'TestClustersSettleCorrectlyUnderFaults' -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%Y%m%d0000)
@@ -289,5 +299,5 @@ ci: ## run everything that a change must pass, and print the wall and CPU time o
 	@$(MAKE) --no-print-directory --file .ci/steps.mk
 
 clean: ## remove build output and environments
-	rm -rf $(BIN) $(VENV) $(OLDEST) $(UI)/node_modules dist
+	rm -rf $(BIN) $(VENV) $(OLDEST) $(ECOSYSTEM) $(UI)/node_modules dist
 	$(GO) clean -testcache
