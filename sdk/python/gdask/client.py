@@ -72,7 +72,7 @@ class Client(_Base, metaclass=abc.ABCMeta):
     """
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        for part in _BASES:  # not on import, which each worker process repeats with the program's main module
+        for part in _BASES:
             gdask_compat.usable(part)
         super().__init__(*args, **options)
 

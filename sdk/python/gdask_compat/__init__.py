@@ -13,6 +13,7 @@ from __future__ import annotations
 import functools
 import importlib
 import inspect
+import multiprocessing
 import os
 import re
 import threading
@@ -32,7 +33,7 @@ _reporting = threading.Lock()
 def usable(part: str) -> bool:
     """Return whether a part works with the installed Dask. If not, warn of the reason, once per process."""
     message = problem(part)
-    if message and is_new(message):
+    if message and not _imports_main() and is_new(message):
         warnings.warn(message, stacklevel=2)
     return not message
 
@@ -57,6 +58,11 @@ def is_new(message: str) -> bool:
         new = message not in _reported
         _reported.add(message)
     return new
+
+
+def _imports_main() -> bool:
+    """Return whether this worker process is importing the main module of a program, which has already warned."""
+    return getattr(multiprocessing.current_process(), "_inheriting", False)
 
 
 @functools.cache

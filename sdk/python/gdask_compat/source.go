@@ -11,3 +11,11 @@ const Name = "gdask_compat"
 //
 //go:embed *.py
 var Source embed.FS
+
+// Table and Checks are the package's modules, for processes that receive them as text.
+var (
+	//go:embed table.py
+	Table string
+	//go:embed __init__.py
+	Checks string
+)

@@ -48,6 +48,8 @@ PARTS = {
     "direct TCP": Part(
         "each call has a higher latency",
         """
+        distributed.client.Client: _refcount_lock
+        distributed.comm: Comm
         distributed.comm.core: CommClosedError
         distributed.comm.core.Comm: __init__(deserialize) read(deserializers) write(msg, serializers, on_error) close() abort() closed()
             local_address peer_address allow_offload local_info remote_info handshake_options
@@ -67,15 +69,15 @@ PARTS = {
         distributed.batched.BatchedSend: send(*msgs) close(timeout) abort() closed() comm please_stop
         distributed.client.Client: _ensure_connected(timeout) _graph_to_futures(expr, keys, span_metadata, workers, allow_other_workers,
                 internal_priority, user_priority, resources, retries, fifo_timeout, actors) _handle_key_in_memory(key, type, workers)
-            _gather(futures, errors, direct, local_worker) _send_to_scheduler(msg) _dec_ref(key) _refcount_lock _stream_handlers
-            _expand_key(k) _get_computation_code(stacklevel, nframes) _deserializers
+            _gather(futures, errors, direct, local_worker) _send_to_scheduler(msg) _dec_ref(key) _stream_handlers _expand_key(k)
+            _get_computation_code(stacklevel, nframes) _deserializers
         distributed.client.Future: __init__(key, client, state, _id) _verify_initialized() _state _cleared _generation
         distributed.client.FutureState: __init__(key) finish(type) cancel(reason, msg) set_error(exception, traceback) wait(timeout) done()
             lose() retry() reset() _event
         distributed.protocol.pickle: dumps(x, buffer_callback, protocol)
+        distributed.protocol.serialize: serialize to_serialize
         distributed.protocol.serialize.Pickled: __init__(header, frames)
         distributed.protocol.serialize.ToPickle: __init__(data)
-        distributed.protocol.serialize: serialize to_serialize
         distributed.utils: ensure_memoryview nbytes thread_state wait_for
         distributed.utils_comm: pack_data(o, d, key_types) unpack_remotedata(o, byte_keys)
         """,
@@ -92,8 +94,8 @@ PARTS = {
     "reconnection": Part(
         "clients and workers do not survive a lost connection",
         """
-        distributed.client.Client: _send_to_scheduler(msg) _send_to_scheduler_safe(msg) _ensure_connected(timeout) _reconnect()
-            _close(fast) _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key)
+        distributed.client.Client: _send_to_scheduler(msg) _send_to_scheduler_safe(msg) _ensure_connected(timeout) _reconnect() _close(fast)
+            _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key)
             _handle_cancelled_keys(keys, reason, msg) _stream_handlers _timeout
         distributed.client.FutureState: cancel(reason, msg)
         distributed.core: Status
@@ -123,9 +125,16 @@ PARTS = {
         "cluster managers start Dask's own scheduler and workers",
         """
         distributed.client.Client: _instances _close(fast)
-        distributed.deploy.spec.ProcessInterface: _event_finished
+        distributed.comm.addressing: get_address_host_port parse_host_port
+        distributed.deploy.old_ssh: SSHCluster
+        distributed.deploy.spec.ProcessInterface: _event_finished close() start() status
         distributed.deploy.spec.SpecCluster: _new_worker_name(worker_number) _get_logs(cluster, scheduler, workers) _close()
             _correct_state() _threads_per_worker() _memory_per_worker() _cluster_class_name _instances _created
+        distributed.deploy.ssh: Process Scheduler Worker old_cluster_kwargs
+        distributed.deploy.subprocess: SubprocessScheduler SubprocessWorker
+        distributed.deploy.utils: nprocesses_nthreads
+        distributed.utils: Log Logs ensure_ip get_ip_interface import_term silence_logging_cmgr
+        distributed.worker_memory: parse_memory_limit
         """,
         needs=("graph reader",),
         essential=True,
@@ -135,12 +144,21 @@ PARTS = {
         """
         dask._expr: LLGExpr
         dask._task_spec: convert_legacy_graph(dsk, all_keys)
-        distributed.core: clean_exception error_message
+        distributed.comm: get_address_host get_address_host_port
+        distributed.core: clean_exception error_message _expects_comm
+        distributed.diagnostics.plugin: _get_plugin_name
+        distributed.preloading: Preload
         distributed.protocol: deserialize
         distributed.protocol.core: dumps loads
         distributed.protocol.pickle: dumps loads
+        distributed.scheduler: DEFAULT_EXTENSIONS
+        distributed.scheduler.TaskGroup: _all_durations_us _duration_us _size _types
+        distributed.scheduler.TaskPrefix: _groups
+        distributed.scheduler.TaskState: _hash _state state
+        distributed.scheduler.WorkerState: _has_what _hash _memory_unmanaged_old _occupancy_cache occupancy
         distributed.shuffle._core.ShuffleSpec: output_partitions pick_worker(partition, workers) create_new_run(worker_for, span_id)
-        distributed.utils: ensure_memoryview
+        distributed.shuffle._worker_plugin: ShuffleWorkerPlugin
+        distributed.utils: ensure_memoryview import_file key_split key_split_group
         """,
         essential=True,
     ),
@@ -148,13 +166,31 @@ PARTS = {
     "python workers": Part(
         "tasks take longer on Dask's workers than with the python worker class",
         """
+        distributed.comm: get_address_host
+        distributed.comm.addressing: get_address_host get_address_host_port
+        distributed.comm.core: Comm CommClosedError
+        distributed.comm.core.Comm: abort() close() closed() local_address peer_address read(deserializers)
+            write(msg, serializers, on_error)
+        distributed.core: ConnectionPool error_message
         distributed.core.Server: start_unsafe() handle_comm(comm) _status
+        distributed.nanny.Nanny: _address _ongoing_background_tasks
+        distributed.proctitle: setproctitle
+        distributed.protocol: pickle
+        distributed.protocol.compression: decompress
+        distributed.protocol.core: dumps loads
+        distributed.protocol.pickle: dumps
+        distributed.protocol.serialize: deserialize merge_and_deserialize msgpack_decode_default msgpack_encode_default serialize
+            to_serialize
         distributed.shuffle._worker_plugin.ShuffleWorkerPlugin: setup(worker) get_or_create_shuffle(shuffle_id) shuffle_runs
             memory_limiter_comms memory_limiter_disk
         distributed.shuffle._worker_plugin._ShuffleRunManager: __init__(plugin) _refresh(shuffle_id, key) fail(shuffle_id, run_id, message)
-            _active_runs _stale_run_ids
+            _active_runs _stale_run_ids _plugin
+        distributed.sizeof: safe_sizeof
+        distributed.spill: PickleError
         distributed.threadpoolexecutor: thread_state
         distributed.threadpoolexecutor.ThreadPoolExecutor: _adjust_thread_count() _threads _rejoin_list _rejoin_lock
+        distributed.utils: get_ip import_term set_thread_state
+        distributed.versions: get_versions
         distributed.worker: _worker_cvar get_data_from_worker(rpc, keys, worker, who, serializers, deserializers) get_versions logger
         distributed.worker.Worker: start_unsafe() batched_send(msg) handle_stimulus(*stims) update_data(data, stimulus_id)
             set_resources(**resources) get_profile_metadata(start, stop) plugin_add(plugin, name, catch_errors) plugin_remove(name)
@@ -169,7 +205,7 @@ PARTS = {
             convert_shards(shards, meta, partition_column, drop_column) serialize_table(table)
         distributed.shuffle._comms.CommShardsBuffer: send
         distributed.shuffle._core.ShuffleRun: _write_to_comm(data) _flush_comm() _read_from_disk(id) send(address, shards) receive(data)
-            close() flush_receive() raise_if_closed() _comm_buffer local_address
+            close() get_output_partition(partition_id, key, **kwargs) transferred raise_if_closed() _comm_buffer local_address
         distributed.shuffle._exceptions: DataUnavailable
         distributed.shuffle._rechunk: ArrayRechunkRun
         distributed.shuffle._shuffle.DataFrameShuffleRun: _shard_partition(data, partition_id, **kwargs)
@@ -193,7 +229,7 @@ PARTS = {
         distributed.core: Status
         distributed.versions: get_versions
         distributed.worker.Worker: handle_scheduler(comm) handle_stream(comm, extra) handle_stimulus(*stims) get_startup_information()
-            plugin_add(plugin, name, catch_errors) _register_with_scheduler() batched_stream
+            plugin_add(plugin, name, catch_errors) batched_stream
         distributed.worker_state_machine.FreeKeysEvent: __init__(stimulus_id, keys)
         distributed.worker_state_machine.TaskState: get_nbytes()
         distributed.worker_state_machine.WorkerState: nthreads tasks total_resources

@@ -32,7 +32,7 @@ class BatchingRun(ShuffleRun[Any, Any]):
         self.raise_if_closed()
         self.batch.append(data)
         self.batch_bytes += sizeof(list(data.values()))
-        if self.batch_bytes >= BATCH:
+        if self.batch_bytes >= BATCH or self.transferred:  # nothing flushes a batch after the barrier
             await self.send_batch()
 
     async def _flush_comm(self) -> None:
@@ -43,6 +43,18 @@ class BatchingRun(ShuffleRun[Any, Any]):
         self.batch_bytes = 0
         while self.batch:  # pop one at a time so that the barrier sees the rest during the await
             await super()._write_to_comm(self.batch.pop())
+
+    def raise_if_unsent(self) -> None:
+        if self.batch:
+            raise RuntimeError(
+                f"{self} passed its barrier with the shards of {len(self.batch)} partitions unsent, because gdask does not support "
+                "this version of distributed; upgrade gdask, or use worker_class=\"dask\""
+            )
+
+    def get_output_partition(self, *args: Any, **kwargs: Any) -> Any:
+        if self.transferred:  # otherwise Dask raises
+            self.raise_if_unsent()
+        return super().get_output_partition(*args, **kwargs)
 
     async def send(self, address: str, shards: list[tuple[Any, Any]]) -> Any:
         if address == self.local_address:

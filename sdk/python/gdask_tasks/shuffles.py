@@ -10,16 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 from distributed.shuffle._worker_plugin import ShuffleWorkerPlugin, _ShuffleRunManager
 
+import gdask_compat
+
 if TYPE_CHECKING:
     from gdask_tasks.daskworker import Worker
-
-try:
-    from gdask_tasks.shards import speed_up
-except ImportError:  # unsupported version of distributed
-
-    def speed_up(run: Any) -> None:
-        """Leave the run unchanged."""
-
 
 COMM_BUFFER, STORAGE_BUFFER = 1 << 30, 100 << 20  # Dask's defaults in distributed.p2p
 BUFFER_SHARE = 16  # each buffer may use at most 1/BUFFER_SHARE of the memory limit
@@ -33,10 +27,21 @@ class ShufflePlugin(ShuffleWorkerPlugin):
     def setup(self, worker: Any) -> None:
         super().setup(worker)
         self.shuffle_runs = RunManager(self)
+        self.dask_barrier = worker.handlers["shuffle_inputs_done"]
+        worker.handlers["shuffle_inputs_done"] = self.check_barrier
         if limit := worker.memory_manager.memory_limit:
             for limiter, default in (self.memory_limiter_comms, COMM_BUFFER), (self.memory_limiter_disk, STORAGE_BUFFER):
                 if limiter.limit == default:  # the default may exceed the memory limit, and cannot be spilled
                     limiter.limit = min(default, limit // BUFFER_SHARE)
+
+    async def check_barrier(self, shuffle_id: Any, run_id: int) -> None:
+        """Handle the barrier, and fail it if shards are unsent, so that no worker reads an incomplete output.
+
+        This hooks into the protocol, so it still applies if Dask stops calling a method that shards.py overrides.
+        """
+        await self.dask_barrier(shuffle_id=shuffle_id, run_id=run_id)
+        if check := getattr(self.shuffle_runs._active_runs.get(shuffle_id), "raise_if_unsent", None):
+            check()
 
     def get_or_create_shuffle(self, *args: Any, **kwargs: Any) -> Any:
         """Return the shuffle run to which a task adds its partition.
@@ -59,5 +64,10 @@ class RunManager(_ShuffleRunManager):
 
     async def _refresh(self, *args: Any, **kwargs: Any) -> Any:
         run = await super()._refresh(*args, **kwargs)
-        speed_up(run)
+        if problem := gdask_compat.problem("batched shards"):
+            self._plugin.worker.log_event("warn", problem)  # for each run, because clients come and go
+        else:
+            from gdask_tasks.shards import speed_up
+
+            speed_up(run)
         return run

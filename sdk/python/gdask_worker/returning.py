@@ -1,7 +1,7 @@
 """A plugin that gdask's scheduler gives to Dask's workers, so that they come back with their results when their connection breaks.
 
-Dask's workers end together with their connection. The scheduler sends the text of this file, since workers need no package of gdask.
-It runs in a namespace of its own, and may use only what Python and distributed have.
+Dask's workers end together with their connection. The scheduler sends the text of this file; see checkedplugin.py.
+Dask's internals are imported only after they have been checked.
 """
 
 from __future__ import annotations
@@ -10,30 +10,25 @@ import asyncio
 import logging
 import os
 import time
-import weakref
 from typing import Any
 
-from distributed import WorkerPlugin
-from distributed.batched import BatchedSend
-from distributed.comm import connect
-from distributed.core import Status
-from distributed.versions import get_versions
-from distributed.worker_state_machine import FreeKeysEvent
+from gdask_worker.checkedplugin import CheckedPlugin
 
 logger = logging.getLogger("distributed.worker")
 
 WAIT = 300  # seconds for the next scheduler, as workers of gdask, unless the worker has a death timeout
-ALIVE = (Status.running, Status.paused)
+ALIVE = ("running", "paused")
 OWN_PLUGINS = ("shuffle", "small-results", "returning")  # of every scheduler of gdask, so the worker has them already
 
 
-class Returning(WorkerPlugin):
+class Returning(CheckedPlugin):
     """Has a worker wait for its scheduler, or for the next one at the address."""
 
-    def setup(self, worker: Any) -> None:
+    name, part = "returning", "worker reconnection"
+
+    def change(self, worker: Any) -> None:
         """Change what the worker does at the end of its connection."""
-        worker.plugins.pop("returning", None)  # a plugin takes time at each transition of a task
-        self.worker, self.close, self.away = worker, worker.close, False
+        self.close, self.away = worker.close, False
         worker.handle_scheduler, worker.close = self.handle_scheduler, self.close_worker
 
     async def close_worker(self, *args: Any, reason: str = "worker-close", **options: Any) -> Any:
@@ -48,7 +43,7 @@ class Returning(WorkerPlugin):
         try:
             await self.worker.handle_stream(comm)
             self.away = True  # a message that cannot be read would come again, so this is not for errors
-            back = self.worker.status in ALIVE and await self.come_back()
+            back = self.worker.status.name in ALIVE and await self.come_back()
         finally:
             self.away = False
             if not back:
@@ -56,6 +51,8 @@ class Returning(WorkerPlugin):
 
     async def come_back(self) -> bool:
         """Register again. False if the worker closes, or no scheduler has taken it in time."""
+        from distributed.comm import connect
+
         worker = self.worker
         for name in ("keep-alive", "heartbeat"):
             worker.periodic_callbacks[name].stop()
@@ -66,7 +63,7 @@ class Returning(WorkerPlugin):
             limit,
         )
         deadline, refusal = time.monotonic() + limit, ""
-        while worker.status in ALIVE and time.monotonic() < deadline:
+        while worker.status.name in ALIVE and time.monotonic() < deadline:
             try:
                 comm = await connect(worker.scheduler.address, timeout=5, **worker.connection_args)
                 await comm.write(await self.registration(), serializers=["msgpack"])
@@ -86,6 +83,9 @@ class Returning(WorkerPlugin):
 
     async def registration(self) -> dict[str, Any]:
         """What Dask's workers say of themselves, and which results this one has."""
+        from distributed.versions import get_versions
+        from distributed.worker_state_machine import FreeKeysEvent
+
         worker = self.worker
         extra = await worker.get_startup_information()
         # The scheduler gives all other tasks anew.
@@ -115,8 +115,10 @@ class Returning(WorkerPlugin):
 
     async def go_on(self, comm: Any, answer: dict[str, Any]) -> None:
         """Use the new connection."""
+        from distributed.batched import BatchedSend
+
         worker = self.worker
-        comm.name, comm._server = "Worker->Scheduler", weakref.ref(worker)
+        comm.name = "Worker->Scheduler"
         worker.batched_stream = BatchedSend(interval="2ms", loop=worker.loop)
         worker.batched_stream.start(comm)
         for name, plugin in answer["worker-plugins"].items():

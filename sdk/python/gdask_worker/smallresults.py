@@ -1,7 +1,6 @@
 """A plugin that gdask's scheduler gives to Dask's workers, so that clients need not wait for small results.
 
-The scheduler sends the text of this file, since workers need no package of gdask. It runs in a namespace of
-its own, and may use only what Python and distributed have.
+The scheduler sends the text of this file; see checkedplugin.py.
 """
 
 from __future__ import annotations
@@ -9,7 +8,7 @@ from __future__ import annotations
 import pickle
 from typing import Any
 
-from distributed import WorkerPlugin
+from gdask_worker.checkedplugin import CheckedPlugin
 
 LARGEST = 1000  # bytes of a result that travels with its report
 LONGEST_DELAY = 0.05  # seconds that a report waits for others, while the worker has many more tasks
@@ -30,16 +29,17 @@ def is_plain(value: Any) -> bool:
     return kind in PLAIN
 
 
-class SmallResults(WorkerPlugin):
+class SmallResults(CheckedPlugin):
     """Sends small results with the reports that their tasks have finished, and sends reports when they matter.
 
     Dask's workers send all that has come within 2 ms. That is long for a client that waits for one result, and short for
     thousands of tasks, which take less time if their reports and the tasks after them travel together.
     """
 
-    def setup(self, worker: Any) -> None:
+    name, part = "small-results", "small results"
+
+    def change(self, worker: Any) -> None:
         """Change what the worker does with a message for the scheduler."""
-        worker.plugins.pop("small-results", None)  # a plugin takes time at each transition of a task
         send, state, stream = worker.batched_send, worker.state, worker.batched_stream
         stream.interval = LONGEST_DELAY
 

@@ -12,6 +12,11 @@ const Name = "gdask_worker"
 //go:embed *.py
 var Source embed.FS
 
+// CheckedPlugin is the source of the base class of [SmallResults] and [Returning].
+//
+//go:embed checkedplugin.py
+var CheckedPlugin string
+
 // SmallResults is the source of a Python worker plugin that the scheduler sends to every
 // Dask worker. It makes the worker include small results when it reports a finished task.
 //

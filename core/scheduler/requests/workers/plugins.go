@@ -3,6 +3,7 @@ package workers
 import (
 	"errors"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/hook"
+	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskworker "github.com/gdask/gdask/sdk/python/gdask_worker"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -27,15 +29,22 @@ var (
 	returningPlugin    = pluginWithSource(gdaskworker.Returning, "Returning")       // reconnects the worker after a lost connection
 )
 
-// pluginWithSource pickles a plugin together with its source code, so that Python workers
-// do not need gdask installed.
+// ownImport matches a Python statement that imports from another gdask module.
+var ownImport = regexp.MustCompile(`(?m)^from gdask_\S+ import .*$`)
+
+// pluginWithSource pickles a plugin together with its source code and that of the modules
+// it imports, so that Python workers do not need gdask installed. All run in one namespace.
 func pluginWithSource(source, class string) []byte {
+	sources := []string{gdaskcompat.Table, gdaskcompat.Checks, gdaskworker.CheckedPlugin, source}
+	for i := range sources {
+		sources[i] = ownImport.ReplaceAllString(sources[i], "")
+	}
 	return pickle.Call("builtins", "eval",
-		pickle.Text("exec(source, names) or names[class_]()"),
+		pickle.Text("any(exec(source, names) for source in sources) or names[class_]()"),
 		pickle.Dict(map[string]pickle.Value{
-			"source": pickle.Text(source),
-			"class_": pickle.Text(class),
-			"names":  pickle.Dict(map[string]pickle.Value{"__name__": pickle.Text("gdask_worker_plugin")}),
+			"sources": pickle.List(sources),
+			"class_":  pickle.Text(class),
+			"names":   pickle.Dict(map[string]pickle.Value{"__name__": pickle.Text("gdask_worker_plugin")}),
 		})).Bytes()
 }
 

@@ -144,3 +144,22 @@ def test_a_shuffle_begins_again_when_a_worker_loses_only_its_connection(client, 
         (tmp_path / "open").touch()
         worker.stop()
         relay.listener.close()
+
+
+def test_the_barrier_fails_if_shards_are_unsent(client):
+    def swap_flush():
+        from gdask_tasks.shards import BatchingRun
+
+        old, new = ("_flush_comm", "never_called") if "_flush_comm" in vars(BatchingRun) else ("never_called", "_flush_comm")
+        setattr(BatchingRun, new, vars(BatchingRun)[old])
+        delattr(BatchingRun, old)
+
+    addresses = [address for address, worker in client.scheduler_info()["workers"].items() if worker["name"].startswith("go")]
+    shuffled = dd.from_pandas(pd.DataFrame({"unsent": NUMBERS}), npartitions=4).shuffle("unsent")
+    client.run(swap_flush, workers=addresses)
+    try:
+        with pytest.raises(Exception) as failed:
+            client.gather(client.compute(shuffled.to_delayed(), workers=addresses))
+    finally:
+        client.run(swap_flush, workers=addresses)
+    assert "partitions unsent" in f"{failed.value} {failed.value.__cause__}"

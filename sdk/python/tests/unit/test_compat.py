@@ -1,0 +1,229 @@
+"""Tests that gdask_compat's table is complete, and that a change to any of its entries is detected."""
+
+from __future__ import annotations
+
+import ast
+import fnmatch
+import importlib
+import inspect
+import pathlib
+import warnings
+from collections.abc import Iterator
+from typing import Any
+
+import dask
+import distributed
+import pytest
+
+import gdask_compat
+from gdask_compat.table import NEWEST, OLDEST, PARTS
+
+ROOT = pathlib.Path(__file__).parents[2]
+
+# The parts that are checked before a module is used. The first match applies.
+GUARDS = {
+    "gdask.client": ["client startup", "in-process workers"],
+    "gdask.findscheduler": ["client startup"],
+    "gdask.versions": ["client startup"],
+    "gdask.workershere": ["in-process workers"],
+    "gdask.directtcp": ["direct TCP"],
+    "gdask.stream": ["direct TCP"],
+    "gdask.forks": ["direct TCP"],
+    "gdask.reconnect": ["reconnection"],
+    "gdask.shortcalls": ["short calls"],
+    "gdask.functions": ["short calls"],
+    "gdask.futures": ["short calls"],
+    "gdask.task*": ["short calls"],
+    "gdask.graphs": ["short calls"],
+    "gdask.shuffleplan": ["short calls", "shuffle plans"],
+    "gdask.*": ["cluster managers"],
+    "gdask_graph.*": ["graph reader"],
+    "gdask_tasks.shards": ["batched shards"],
+    "gdask_tasks.*": ["python workers"],
+    "gdask_token.*": ["token authentication"],
+    "gdask_worker.returning": ["worker reconnection"],
+    "gdask_worker.smallresults": ["small results"],
+    "gdask_worker.*": ["python workers"],
+}
+SOURCES = {
+    f"{path.parent.name}.{path.stem}": ast.parse(path.read_text(encoding="utf-8"))
+    for package in sorted({pattern.partition(".")[0] for pattern in GUARDS})
+    for path in sorted((ROOT / package).glob("*.py"))
+}
+NOT_OF_DASK = {  # of the standard library and dask-jobqueue
+    "_current_frames", "_exit", "_getframe", "_inheriting", "_run_exitfuncs", "_run_module_as_main", "_get_worker_security", "_job_kwargs",
+}  # fmt: skip
+
+
+def is_private(name: str) -> bool:
+    return name.startswith("_") and not name.endswith("__")
+
+
+def is_dask(module: str | None) -> bool:
+    return (module or "").partition(".")[0] in ("dask", "distributed")
+
+
+def is_public(module: str, name: str) -> bool:
+    if any(map(is_private, [*module.split("."), name])):
+        return False
+    return module.startswith("dask") or name == "*" or hasattr(distributed, name)
+
+
+def imported(tree: ast.AST) -> Iterator[tuple[str, str]]:
+    for node in ast.walk(tree):
+        if isinstance(node, ast.ImportFrom) and node.module and is_dask(node.module):
+            yield from ((node.module, alias.name) for alias in node.names if not is_public(node.module, alias.name))
+
+
+def attributes(tree: ast.AST) -> Iterator[ast.Attribute]:
+    return (node for node in ast.walk(tree) if isinstance(node, ast.Attribute) and is_private(node.attr))
+
+
+def assigned(tree: ast.AST) -> set[str]:
+    return {a.attr for a in attributes(tree) if isinstance(a.ctx, ast.Store) and getattr(a.value, "id", "") == "self"}
+
+
+def defined(tree: ast.AST) -> Iterator[str]:
+    yield from assigned(tree)
+    for node in ast.walk(tree):
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
+            yield node.name
+        elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            yield node.id
+        elif isinstance(node, ast.Assign) and getattr(node.targets[0], "id", "") == "__slots__":
+            yield from (item.value for item in ast.walk(node) if isinstance(item, ast.Constant))
+
+
+def inherited(module: str) -> Iterator[tuple[type, str]]:
+    """Yield the private members of Dask's classes that a module's classes override or use, each with Dask's class."""
+    for node in SOURCES[module].body:
+        if isinstance(node, ast.ClassDef) and node.bases:
+            cls = getattr(importlib.import_module(module.removesuffix(".__init__")), node.name)
+            methods = {n.name for n in node.body if isinstance(n, (ast.FunctionDef, ast.AsyncFunctionDef)) and not n.name.endswith("__")}
+            used = {a.attr for a in attributes(node) if ast.unparse(a.value) in ("self", "super()")}
+            for base in [base for base in cls.__mro__ if is_dask(base.__module__)][:1]:
+                for name in methods | used:
+                    known = hasattr(base, name) or (name in used and gdask_compat._is_instance_attribute(base, name))
+                    if known and (is_private(name) or not is_public(base.__module__, base.__name__)):
+                        yield base, name
+
+
+def test_the_table_has_every_private_name() -> None:
+    ours = {name for tree in SOURCES.values() for name in defined(tree)} | NOT_OF_DASK
+    missing = set()
+    for module, tree in SOURCES.items():
+        parts = next(parts for pattern, parts in GUARDS.items() if fnmatch.fnmatch(module, pattern))
+        listed = [entry for part in parts for entry in gdask_compat.entries(part)]
+        paths = [f"{owner}.{name}." for owner, name, _ in listed]
+        found = [f"{m}: {name}" for m, name in imported(tree) if not any(path.startswith(f"{m}.{name}.") for path in paths)]
+        found += [f"?: {a.attr}" for a in attributes(tree) if a.attr not in ours and not any(a.attr == name for _, name, _ in listed)]
+        for base, name in inherited(module):
+            owners = [(gdask_compat.find(owner), parameters) for owner, other, parameters in listed if other == name]
+            is_method = inspect.isfunction(getattr(base, name, None))
+            if not any(owner in base.__mro__ and (parameters is not None or not is_method) for owner, parameters in owners):
+                found.append(f"{base.__module__}.{base.__name__}: {name}{'(...)' * is_method}")
+        missing.update(f"{parts[0]} | {entry} | {module}" for entry in found)
+    assert not missing, "add these to gdask_compat/table.py, or the module to GUARDS:\n" + "\n".join(sorted(missing))
+
+
+def test_the_range_is_that_of_the_tested_releases() -> None:
+    for name, release in ("requirements.txt", NEWEST), ("requirements-oldest.txt", OLDEST):
+        assert f"\ndistributed=={release}\n" in (ROOT / name).read_text()
+
+
+def forget() -> None:
+    gdask_compat._mismatch.cache_clear()
+    gdask_compat._untested.cache_clear()
+    gdask_compat._reported.clear()
+
+
+@pytest.fixture(autouse=True)
+def fresh() -> Iterator[None]:
+    forget()
+    yield
+    forget()
+
+
+def check(parts: Any) -> tuple[set[str], list[str]]:
+    """Ask twice for each part, as a new process would. Return those that are off, and the warnings."""
+    forget()
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        off = {part for part in [*parts, *parts] if not gdask_compat.usable(part)}
+    return off, [str(warning.message) for warning in caught]
+
+
+def rename(patch: pytest.MonkeyPatch, owner: Any, name: str) -> None:
+    for holder in getattr(owner, "__mro__", [owner, object])[:-1]:
+        if name in vars(holder):
+            patch.delattr(holder, name)
+        patch.delitem(vars(holder).get("__dataclass_fields__", {}), name, raising=False)
+        for function in map(inspect.unwrap, filter(inspect.isfunction, vars(holder).values())):
+            if name in (names := function.__code__.co_names):
+                patch.setattr(function, "__code__", function.__code__.replace(co_names=tuple(n + "2" * (n == name) for n in names)))
+
+
+def add_parameter(patch: pytest.MonkeyPatch, owner: Any, name: str) -> None:
+    def changed() -> None: ...
+
+    parameters = [*inspect.signature(getattr(owner, name)).parameters.values(), inspect.Parameter("new", inspect.Parameter.KEYWORD_ONLY)]
+    changed.__signature__ = inspect.Signature(sorted(parameters, key=lambda parameter: parameter.kind))
+    patch.setattr(owner, name, changed)
+
+
+def test_everything_is_on_with_the_installed_release() -> None:
+    assert check(PARTS) == (set(), [])
+
+
+@pytest.mark.parametrize("part", PARTS)
+def test_any_change_switches_the_part_off_with_one_warning(part: str) -> None:
+    for owner, name, parameters in gdask_compat.entries(part):
+        for change in [rename] if parameters is None else [rename, add_parameter]:
+            with pytest.MonkeyPatch.context() as patch:
+                change(patch, gdask_compat.find(owner), name)
+                off, messages = check([part])
+            assert off == {part} and len(messages) == 1, (owner, name, change)
+            assert name in messages[0] and PARTS[part].without in messages[0]
+
+
+def test_a_change_that_affects_two_parts_gives_one_warning(monkeypatch: pytest.MonkeyPatch) -> None:
+    add_parameter(monkeypatch, distributed.Client, "_ensure_connected")
+    off, (message,) = check(PARTS)
+    assert {"short calls", "reconnection"} <= off and all(PARTS[part].without in message for part in off)
+
+
+@pytest.mark.parametrize("package", [dask, distributed])
+@pytest.mark.parametrize("release", ["2099.1.0", "2099.1.1.dev3+gabc", "2024.1.0", "0+unknown"])
+def test_an_untested_release_keeps_only_essential_parts(package: Any, release: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(package, "__version__", release)
+    off, (message,) = check(PARTS)
+    assert off == {name for name, part in PARTS.items() if not part.essential} and release in message
+    assert "token authentication" not in off
+
+
+def test_an_accepted_release_is_still_checked(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GDASK_ACCEPT_DASK", "2099.1.0")
+    monkeypatch.setattr(distributed, "__version__", "2099.1.0")
+    rename(monkeypatch, distributed.Client, "_reconnect")
+    assert check(PARTS)[0] == {"reconnection"}
+    monkeypatch.setattr(distributed, "__version__", "2099.2.0")
+    assert "short calls" in check(PARTS)[0]
+
+
+def test_a_part_of_another_version_of_gdask_is_off() -> None:
+    off, (message,) = check(["a future part"])
+    assert off == {"a future part"} and "gdask version" in message
+
+
+def test_python_workers_must_be_asked_for_in_an_untested_release(monkeypatch: pytest.MonkeyPatch) -> None:
+    from gdask.pythonworker import PythonWorker
+    from gdask.workerchoice import choose
+
+    monkeypatch.setattr(distributed, "__version__", "2099.1.0")
+    with pytest.warns(UserWarning, match="2099.1.0"):
+        assert choose("python", {}) is PythonWorker
+    assert choose(None, {}) is distributed.Nanny
+    rename(monkeypatch, distributed.worker, "_worker_cvar")
+    forget()
+    with pytest.raises(ImportError, match='_worker_cvar is missing.*worker_class="dask"'):
+        choose("python", {})

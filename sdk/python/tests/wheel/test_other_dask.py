@@ -1,0 +1,101 @@
+"""Tests against changed copies of distributed, which stand for future releases."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import runpy
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import distributed
+import pytest
+
+import gdask
+import gdask_compat
+from conftest import TEST, WAIT
+
+PROGRAM = """
+import json, sys, warnings
+from gdask import Client
+
+if __name__ == "__main__":
+    import dask.dataframe as dd, pandas as pd
+
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        with Client(n_workers=1, processes=sys.argv[1] == "True", dashboard_address=None) as client:
+            table = dd.from_pandas(pd.DataFrame({"key": range(1000), "x": 1}), npartitions=4)
+            merged = table.merge(table.assign(y=2), on="key", shuffle_method="p2p", broadcast=False).compute()
+            found = {"rows": len(merged), "result": client.submit(abs, -3).result(), "workers": type(client.cluster.workers[0]).__name__}
+        with Client(processes=False, n_workers=2, threads_per_worker=1, dashboard_address=None) as client:
+            found["in threads"] = sum(client.gather(client.map(abs, range(-10, 0))))
+    print(json.dumps(found | {"warnings": [str(w.message) for w in caught if "gdask" in str(w.message)]}))
+"""
+RIGHT = {"rows": 1000, "result": 3, "in threads": 55}
+
+
+def run_with(directory: Path, changes: dict[str, str], processes: bool) -> tuple[dict[str, Any], list[str]]:
+    """Run PROGRAM with a copy of distributed in which each pattern is replaced. Return its results and warnings."""
+    copy = shutil.copytree(Path(distributed.__file__).parent, directory / "distributed", ignore=shutil.ignore_patterns("tests"))
+    unused = set(changes)
+    for path in copy.rglob("*.py"):
+        text = path.read_text(encoding="utf-8")
+        for pattern, replacement in changes.items():
+            text, count = re.subn(pattern, replacement, text)
+            if count:
+                unused.discard(pattern)
+                path.write_text(text, encoding="utf-8")
+    assert not unused
+    (directory / "program.py").write_text(PROGRAM)
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [str(directory), os.environ.get("PYTHONPATH")]))}
+    command = [sys.executable, "program.py", str(processes)]
+    done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=TEST - 10, check=False)
+    assert done.returncode == 0 and gdask_compat.PREFIX not in done.stderr, done.stderr
+    found = json.loads(done.stdout)
+    return found, found.pop("warnings")
+
+
+def test_changed_methods_give_right_results_and_one_warning_each(tmp_path: Path) -> None:
+    found, warnings = run_with(tmp_path, {
+        "_flush_comm": "_flush_shards",
+        r"def finish\(self, type=None": r"\g<0>, worker=None",
+        r"state\.finish\(type": r"\g<0>, worker=None",
+        r"\bFreeKeysEvent": "ForgetKeysEvent",
+    }, processes=True)  # fmt: skip
+    assert found == RIGHT | {"workers": "PythonWorker"}
+    assert len(warnings) == 3, warnings
+    assert "FutureState.finish takes (type, worker) instead of (type). As a result, calls have a higher latency" in warnings[0]
+    assert "ShuffleRun._flush_comm is missing. As a result, shuffles" in warnings[1]  # from python workers
+    assert "FreeKeysEvent.__init__ is missing" in warnings[2]  # from Dask's workers
+
+
+def test_an_untested_release_gives_right_results_and_one_warning(tmp_path: Path) -> None:
+    found, warnings = run_with(tmp_path, {f"(?<=['\"]){re.escape(distributed.__version__)}(?=['\"])": "2099.1.0"}, processes=False)
+    assert found == RIGHT | {"workers": "Worker"}
+    assert len(warnings) == 1 and "distributed 2099.1.0: it was tested with" in warnings[0], warnings
+
+
+@pytest.fixture(scope="module")
+def address() -> Iterator[str]:
+    with gdask.LocalCluster(n_workers=1, processes=False, dashboard_address=None) as cluster:
+        yield cluster.scheduler_address
+
+
+@pytest.mark.parametrize("part", ["client startup", "in-process workers", "reconnection", "short calls", "shuffle plans"])
+def test_the_client_works_without(part: str, address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    import dask.array as da
+
+    monkeypatch.setattr(gdask_compat, "_reported", set())
+    monkeypatch.setattr(gdask_compat, "problem", lambda asked: "is off" * (asked == part))
+    client_class = runpy.run_path(str(Path(gdask.__file__).with_name("client.py")))["Client"]
+    with pytest.warns(UserWarning, match="is off"), client_class(address, timeout=WAIT) as client:
+        assert client.submit(sum, [client.scatter(1), client.submit(abs, -2)]).result(WAIT) == 3
+        assert client.gather(client.map(abs, [-1, -2])) == [1, 2]
+        assert da.ones((4, 4), chunks=(1, 4)).rechunk((4, 1), method="p2p").sum().compute() == 16
+        gdask_compat.usable(part)  # some parts are checked only for certain graphs
