@@ -221,6 +221,9 @@ func (e TaskErred) apply(m *Machine) {
 		m.inputFailed(w, e.TaskErred)
 		return
 	}
+	if m.blameInput(t, w, e.TaskErred) {
+		return
+	}
 	cause := &failure.Cause{
 		Key: t.key, Exception: e.Exception, Traceback: e.Traceback,
 		ExceptionText: e.ExceptionText, TracebackText: e.TracebackText, KnownErrors: e.KnownErrors,

@@ -20,7 +20,7 @@
 //   - operations.go: replicate, rebalance and retire, which span many events
 //   - neighbours.go: placing tasks that feed the same dependent on one worker
 //   - stalledtasks.go: tasks waiting for results from a process that holds the GIL
-//   - unreadable.go: inputs that a Dask worker cannot unpickle
+//   - unreadable.go: inputs that cannot be transferred to a worker
 //   - shuffles.go: P2P shuffles
 package state
 

@@ -136,7 +136,7 @@ func (m *Machine) placeReady() {
 	m.transitions.placing = len(r)
 	for i, t := range r {
 		r[i] = nil
-		if t.waitingOn == 0 && (t.state == Waiting || t.state == NoWorker) {
+		if t.waitingOn == 0 && (t.state == Waiting || t.state == NoWorker || t.state == Queued && m.tasks.unreadable > 0) {
 			if t.needed() {
 				m.transition(t, Processing)
 			} else {

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -10,13 +11,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// When a Dask worker cannot fetch an input, because unpickling raises an exception or the
-// holder cannot pickle it, the worker reports the input as failed and leaves its tasks
-// waiting. The report is imprecise: all values in a request fail together, and the worker
-// then reuses the connection, so the next request fails too regardless of its contents.
-// The scheduler therefore has the worker refetch failed inputs in smaller batches. An
-// input that fails on its own is unreadable on that worker. Its dependents run on a
-// worker that holds it, or fail if their restrictions do not allow that.
+// An input is unreadable on a worker that cannot fetch it, because the holder cannot
+// serialize it or deserializing raises an exception. Its dependents run on a worker that
+// holds it, without using up a retry, and fail only if that is not possible.
+//
+// A gdask worker fails the task and names the input in its report. A Dask worker reports
+// the input as failed and leaves its tasks waiting. That report is imprecise: all values
+// in a request fail together, and the worker then reuses the connection, so the next
+// request fails too regardless of its contents. The scheduler therefore has the worker
+// refetch failed inputs in smaller batches, until an input fails on its own.
 
 const (
 	// maxFetches is the maximum number of times a worker is asked to refetch an input on
@@ -96,6 +99,21 @@ func isOutOfStep(e *wire.TaskErred) bool {
 // isUnreadable reports whether the failures so far show that the worker cannot read the input.
 func (x *failedInput) isUnreadable() bool {
 	return x.fetches >= maxFetches || x.fetches > 0 && !x.asked && x.alone != nil && !isOutOfStep(x.failure)
+}
+
+// blameInput handles a report that t did not run because w could not read one of its
+// inputs. It returns false if the report is an ordinary failure of t.
+func (m *Machine) blameInput(t *task, w *worker, e *wire.TaskErred) bool {
+	input := m.tasks.Get(e.FailedTask)
+	if input == nil || input.state != Memory || !t.dependsOn(input) {
+		return false
+	}
+	if input.whoHas.len() == 1 && input.whoHas.at(0) == w {
+		return false
+	}
+	m.replicas.remove(input, w) // a copy that w cannot deserialize
+	m.markUnreadable(input, w, e)
+	return true
 }
 
 // inputFailed handles a report that w could not fetch a result from another worker.
@@ -184,7 +202,7 @@ func (m *Machine) askForGroup(w *worker) {
 }
 
 // markUnreadable records that w cannot read t's result. Dependents assigned to w are
-// moved elsewhere or failed.
+// moved elsewhere or failed, and queued dependents are assigned.
 func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 	if !t.is(flagUnreadable) {
 		t.set(flagUnreadable)
@@ -201,6 +219,9 @@ func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 	m.freeKey(w, t.key)
 	for i := range t.dependents {
 		d := t.dependents[i].task
+		if d.state == Queued { // the queue would hand it to any available worker
+			m.transitions.recommend(d, Processing)
+		}
 		if d.processingOn != w {
 			continue
 		}
@@ -208,9 +229,24 @@ func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 			m.transitions.recommend(d, Released)
 			continue
 		}
-		m.taskFailed(d, w, failure.InputUnreadable(d.key, t.key, w.address, e))
+		m.taskFailed(d, w, failure.InputUnreadable(d.key, t.key, w.address, d.whyNotAtHolder(t), e))
 		m.freeKey(w, d.key) // the task is still waiting on w
 	}
+}
+
+// whyNotAtHolder explains why t cannot run on a worker that holds its unreadable input.
+func (t *task) whyNotAtHolder(input *task) string {
+	if input.whoHas.len() == 0 {
+		return "no worker holds the input"
+	}
+	holder := input.whoHas.at(0)
+	why := "that worker is " + holder.status
+	if i := slices.IndexFunc(t.dependencies, func(e edge) bool { return !holder.canRead(e.task) }); i >= 0 {
+		why = fmt.Sprintf("it also needs %v, which cannot be sent there; create both inputs on the same worker", t.dependencies[i].task.key)
+	} else if !t.restrictions.allows(holder) {
+		why = "its restrictions exclude that worker; allow that worker, or use an input that can be serialized"
+	}
+	return fmt.Sprintf("the task cannot run on %s, which holds the input, because %s", holder.address, why)
 }
 
 // clearUnreadable clears the read failures of a result that is no longer in memory, since
@@ -258,9 +294,18 @@ func (p *placement) placeAtReader(t *task) bool {
 
 // readerFor returns the best worker for a task with unreadable inputs, preferring workers
 // that already hold them. It returns nil if no worker can read all of the inputs.
-func (p *placement) readerFor(t *task) (best *worker) {
+func (p *placement) readerFor(t *task) *worker {
+	if w := p.bestReader(t, (*worker).isStaying); w != nil {
+		return w
+	}
+	// A retiring holder cannot hand over the inputs. It either stays, or leaves and has
+	// them recomputed elsewhere.
+	return p.bestReader(t, func(w *worker) bool { return w.status == statusRetiring && t.unsafeInputs(w) == 0 })
+}
+
+func (p *placement) bestReader(t *task, eligible func(*worker) bool) (best *worker) {
 	for _, w := range p.workers.list {
-		if !w.isStaying() || !t.restrictions.allows(w) || slices.ContainsFunc(t.dependencies, func(e edge) bool { return !w.canRead(e.task) }) {
+		if !eligible(w) || !t.restrictions.allows(w) || slices.ContainsFunc(t.dependencies, func(e edge) bool { return !w.canRead(e.task) }) {
 			continue
 		}
 		if best == nil || cmp.Or(cmp.Compare(t.unsafeInputs(w), t.unsafeInputs(best)), cmp.Compare(w.usedSlots()*best.nthreads, best.usedSlots()*w.nthreads)) < 0 {

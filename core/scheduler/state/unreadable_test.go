@@ -47,7 +47,8 @@ func TestAnInputThatCannotBeReadFailsItsTasks(t *testing.T) {
 	s.inputFails("v", "2", outOfStep, "x")
 	s.expect("v: free x", "v: fetch x=[u]")
 	s.inputFails("v", "3", "boom", "x")
-	s.expect("v: free x y", "c: y erred: boom: worker v could not read x, an input of task y")
+	s.said("v: free x y")
+	s.said("c: y erred: boom: worker v could not read x, an input of task y; the task cannot run on u")
 	s.states("x memory", "y erred")
 	i, _ := s.m.Task(ks("y")[0])
 	if text := i.Exception.Text(); !strings.Contains(text, "__notes__") || !strings.Contains(text, "worker v could not read x") {
@@ -200,5 +201,113 @@ func TestAWorkerStaysIfNoOtherCanReadItsResults(t *testing.T) {
 	s.contains(s.reason, "it holds results with no other replica (1 in total", "no other worker could read them: boom")
 	if w, _ := s.m.Worker("u"); w.Status != "running" {
 		t.Errorf("u is %s", w.Status)
+	}
+}
+
+// failOnInput reports that a gdask worker could not start a task because of an input.
+func (s *script) failOnInput(worker, key, input string) {
+	s.t.Helper()
+	s.do(TaskErred{Worker: worker, TaskErred: &wire.TaskErred{
+		Key: wire.StrKey(key), RunID: s.run(worker, key).RunID, ExceptionText: "boom", FailedTask: wire.StrKey(input),
+	}})
+}
+
+func TestTasksFollowAnInputThatCannotBeSent(t *testing.T) {
+	for name, c := range map[string]struct {
+		before func(s *script) // runs while y is assigned to v and x is on the busy worker u
+		after  func(s *script) // runs after v reported that it cannot read x
+	}{
+		"retries are kept": {after: func(s *script) {
+			s.fail("u", "y")
+			s.states("y processing")
+			s.fail("u", "y")
+			s.states("y erred")
+		}},
+		"other tasks of the worker move too, and their late reports are ignored": {
+			before: func(s *script) {
+				s.secede("v", "y") // makes room for z
+				s.submit("z", "z<-x")
+			},
+			after: func(s *script) {
+				s.said("u: compute z")
+				s.skip()
+				s.failOnInput("v", "z", "x")
+				s.expect()
+			},
+		},
+		"queued tasks do not go to the idle worker": {
+			before: func(s *script) {
+				s.submit("q", on("q<-x", "u", "v"))
+				s.states("q queued")
+			},
+			after: func(s *script) { s.said("u: compute q") },
+		},
+		"nothing is stolen": {after: func(s *script) {
+			s.skip()
+			for range 10 {
+				s.wait(time.Second)
+			}
+			s.expect()
+		}},
+		"a copy that cannot be deserialized is dropped": {
+			before: func(s *script) { s.replica("v", "x") },
+			after: func(s *script) {
+				if got := s.holding("x"); got != "u" {
+					s.t.Errorf("x is on %s", got)
+				}
+			},
+		},
+		"the holder is retiring": {
+			before: func(s *script) { s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute}) },
+			after: func(s *script) {
+				if got := s.done(); got != "1 no-recipients x" {
+					s.t.Errorf("retirement: %s", got)
+				}
+			},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(t)
+			s.join("u", "v")
+			s.scatter("c", "u", "x")
+			s.submit("a", on("a", "u"))
+			y := taskDef("y<-x")
+			y.Retries = 1
+			s.submit("y", y)
+			if c.before != nil {
+				c.before(s)
+			}
+			s.skip()
+			s.failOnInput("v", "y", "x")
+			s.said("u: compute y")
+			c.after(s)
+		})
+	}
+}
+
+func TestTasksFailIfTheyCannotFollowTheirInputs(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		task    wire.TaskDef
+		reports [][2]string // worker and input
+		want    string
+	}{
+		{"restricted", on("y<-x", "v"), [][2]string{{"v", "x"}}, "cannot run on u, which holds the input, because its restrictions exclude that worker"},
+		{"two holders", taskDef("y<-x,z"), [][2]string{{"u", "z"}, {"v", "x"}}, "cannot run on u, which holds the input, because it also needs z"},
+		{"the only copy", taskDef("y<-x"), [][2]string{{"u", "x"}}, "y erred: boom"},
+		{"not an input", taskDef("y<-x"), [][2]string{{"u", "z"}}, "y erred: boom"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newScript(t)
+			s.join("u", "v")
+			s.scatter("c", "u", "x")
+			s.scatter("c", "v", "z")
+			s.submit("y", c.task)
+			for _, r := range c.reports {
+				s.failOnInput(r[0], "y", r[1])
+			}
+			s.contains(s.said("c: y erred"), c.want)
+			s.states("x memory", "z memory", "y erred")
+		})
 	}
 }

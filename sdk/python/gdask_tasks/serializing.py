@@ -6,7 +6,9 @@ machine holds one copy no matter how many processes use it.
 
 from __future__ import annotations
 
+import logging
 import weakref
+from contextvars import ContextVar
 from typing import Any
 
 from distributed.protocol.serialize import deserialize, serialize
@@ -22,6 +24,11 @@ MOVABLE = ("numpy.ndarray", "pandas.DataFrame", "pandas.Series")  # plus Arrow d
 # data is immutable, and serializing it again would copy it.
 _streams: dict[int, tuple[dict[str, Any], list[Any]]] = {}
 
+# Dask logs a traceback for each value that it cannot pickle. If a substitute carries the error to the
+# recipient, that would be a false alarm, because the recipient's task then runs here instead.
+_substituting = ContextVar("substituting", default=False)
+logging.getLogger("distributed.protocol.pickle").addFilter(lambda _: not _substituting.get())
+
 
 def frames_of(
     value: Any, exact: bool, serializers: tuple[str, ...] | None, context: dict[str, Any] | None
@@ -34,7 +41,11 @@ def frames_of(
     """
     if not serializers and (known := _streams.get(id(value))):
         return dict(known[0]), known[1]
-    header, parts = serialize(value, serializers, on_error="raise" if exact else "message", context=context)
+    previous = _substituting.set(not exact)
+    try:
+        header, parts = serialize(value, serializers, on_error="raise" if exact else "message", context=context)
+    finally:
+        _substituting.reset(previous)
     if (type(value) in CONTAINERS or tables.is_arrow(value)) and has_pickled_arrow(header, parts):
         if for_go := tables.pickle_for_go(value):
             header, parts = {"serializer": "pickle", "writeable": [not part.readonly for part in for_go[1:]]}, for_go

@@ -55,7 +55,8 @@ type Failure struct {
 	Traceback     wire.Opaque
 	Text          string
 	TracebackText string
-	KnownErrors   []byte // see package knownerrors; may be nil
+	KnownErrors   []byte   // see package knownerrors; may be nil
+	Input         wire.Key // the input that could not be read, if that is why the task did not run
 }
 
 // Revoked reports that the executor returned a task without calling its function.
@@ -83,6 +84,8 @@ type Item struct {
 	// Err is the reason the peer could not send the value. If no other peer can send it
 	// either, the tasks waiting for it fail.
 	Err error
+	// Permanent indicates that asking the same peer again would give the same Err.
+	Permanent bool
 }
 
 // PeerRetry reports that a busy peer may be tried again.

@@ -170,7 +170,7 @@ func (m *Machine) storeCopy(item *Item, p *peer) {
 	case t.State == Flight: // the peer cannot send it
 		m.removeHolder(t, p)
 		m.setState(t, Released)
-		if t.sendFailures++; t.sendFailures >= maxSendFailures && len(t.whoHas) == 0 {
+		if t.sendFailures++; (item.Permanent || t.sendFailures >= maxSendFailures) && len(t.whoHas) == 0 {
 			m.failWaiters(t, item)
 			return
 		}
@@ -191,15 +191,20 @@ func (m *Machine) discardCopy(item *Item) {
 // tasks waiting for it fail.
 const maxSendFailures = 3
 
-// failWaiters fails the tasks waiting for a value that no holder can send. The scheduler
-// reruns them elsewhere if they have retries left. If the scheduler itself requested a
-// replica, it is sent a task-erred message for the value's key, as in Dask.
+// failWaiters fails the tasks waiting for a value that no holder can send. The reports
+// name the value, so that a gdask scheduler can run the tasks on a holder instead. If the
+// scheduler itself requested a replica, it is sent a task-erred message for the value's
+// key, as in Dask.
 func (m *Machine) failWaiters(t *Task, item *Item) {
+	why := &Failure{Text: item.Err.Error(), Exception: wire.StringOpaque(item.Err.Error()), Input: t.Key}
+	if p, ok := item.Err.(wire.Pickler); ok {
+		why.Exception = wire.BytesOpaque(p.Pickle())
+	}
 	if t.replicaWanted {
 		m.sequence++
 		m.out.Send = append(m.out.Send, &wire.TaskErred{
 			Key: t.Key, RunID: -1, Status: "error", StimulusID: fmt.Sprintf("copy-failed-%v", m.sequence),
-			ExceptionText: item.Err.Error(), Exception: wire.StringOpaque(item.Err.Error()),
+			ExceptionText: why.Text, Exception: why.Exception,
 		})
 	}
 	t.replicaWanted, t.sendFailures = false, 0
@@ -208,7 +213,7 @@ func (m *Machine) failWaiters(t *Task, item *Item) {
 	t.dependents++ // keep t alive until all waiters have failed
 	for _, w := range waiting {
 		if !w.outdated() {
-			m.fail(w.task, &Failure{Text: item.Err.Error(), Exception: wire.StringOpaque(item.Err.Error())}, nil)
+			m.fail(w.task, why, nil)
 		}
 	}
 	t.dependents--

@@ -57,6 +57,7 @@ func (m *Machine) sendErred(t *Task, e *Done) {
 		Key: t.Key, RunID: t.RunID, Status: "error",
 		Exception: t.Failure.Exception, Traceback: t.Failure.Traceback,
 		ExceptionText: t.Failure.Text, TracebackText: t.Failure.TracebackText, KnownErrors: t.Failure.KnownErrors,
+		FailedTask: t.Failure.Input,
 	}
 	if e != nil {
 		msg.StartStops = t.withTransfers(m.slabs.startStop(e))

@@ -8,9 +8,10 @@ import (
 )
 
 // InputUnreadable returns the cause for a task whose worker could not read an input held
-// by another worker. e is the worker's error report for that input.
-func InputUnreadable(k, input wire.Key, worker string, e *wire.TaskErred) *Cause {
-	note := fmt.Sprintf("worker %s could not read %v, an input of task %v", worker, input, k)
+// by another worker. e is the worker's error report for that input, and why explains why
+// the task cannot run where the input is.
+func InputUnreadable(k, input wire.Key, worker, why string, e *wire.TaskErred) *Cause {
+	note := fmt.Sprintf("worker %s could not read %v, an input of task %v; %s", worker, input, k, why)
 	return &Cause{
 		Key: k, Exception: withNote(e.Exception, note), Traceback: e.Traceback,
 		ExceptionText: e.ExceptionText + ": " + note, TracebackText: e.TracebackText, KnownErrors: e.KnownErrors,

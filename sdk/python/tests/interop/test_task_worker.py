@@ -240,3 +240,24 @@ def test_empty_arrays_and_tables_travel(client):
     here, there = client.nthreads()
     empty = client.submit(lambda: (np.zeros((0, 3)), pd.DataFrame({"x": np.zeros(0), "y": np.zeros(0)})), workers=[here])
     assert client.submit(lambda both: [v.shape for v in both], empty, workers=[there]).result(timeout=LIMIT) == [(0, 3), (0, 2)]
+
+
+@pytest.mark.parametrize("shape", ["whole", "element"])
+def test_tasks_run_where_an_input_that_cannot_be_pickled_is(client, shape):
+    def make(*_):
+        return [np.ones(3) if shape == "element" else 1, threading.Lock()]  # a list with an array is serialized by element
+
+    here, there = client.nthreads()
+    made, other = (client.submit(make, workers=[w], pure=False) for w in (here, there))
+    prefer = {"workers": [there], "allow_other_workers": True, "pure": False}
+    chained = client.submit(make, made, **prefer)
+    assert client.submit(lambda _: get_worker().address, chained, **prefer).result(LIMIT) == here
+
+    error = client.submit(len, made, workers=[there]).exception(LIMIT)
+    assert isinstance(error, TypeError) and "Could not serialize object" in str(error) and "_thread.lock" in str(error)
+    assert "its restrictions exclude that worker" in error.__notes__[0]
+    assert "it also needs" in client.submit(max, made, other).exception(LIMIT).__notes__[0]
+
+    client.replicate([made])
+    assert not client.retire_workers([here], close_workers=False)
+    assert list(client.who_has([made])[made.key]) == [here] and client.submit(len, made).result(LIMIT) == 2

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -102,6 +103,10 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	result.Start, result.Stop = state.UnixSeconds(start), state.UnixSeconds(start.Add(took))
 	result.Items = make([]state.Item, len(reply.Data))
 	for i := range reply.Data {
+		if err := values.CheckReceived(reply.Data[i].Value); err != nil {
+			result.Items[i] = state.Item{Key: reply.Data[i].Key, Err: err, Permanent: true}
+			continue
+		}
 		result.Items[i] = values.NewItem(reply.Data[i].Key, reply.Data[i].Value)
 		nbytes += result.Items[i].Nbytes
 	}
@@ -179,6 +184,7 @@ func (w *Worker) gatherWhenFree(ctx context.Context, peer string, keys []wire.Ke
 	for result.Busy && wait.Sleep(ctx, 50*time.Millisecond) == nil {
 		result = w.gather(ctx, peer, keys)
 	}
+	result.Items = slices.DeleteFunc(result.Items, func(i state.Item) bool { return i.Err != nil })
 	if !w.storeItems(result.Items) {
 		return keys
 	}
