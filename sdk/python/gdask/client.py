@@ -31,12 +31,13 @@ class InProcessWorkers(distributed.Client):
     """A client that shares objects with the workers that run in its process."""
 
     async def _gather(self, futures: Any, errors: str = "raise", direct: bool | None = None, local_worker: Any = None) -> Any:
-        return await super()._gather(futures, errors=errors, direct=direct, local_worker=local_worker or workershere.find(self.cluster))
+        return await super()._gather(futures, errors=errors, direct=self._bypass_scheduler() or direct, local_worker=local_worker)
 
-    async def _scatter(self, data: Any, **options: Any) -> Any:  # type: ignore[override]
-        if not (options.get("local_worker") or options.get("workers") or options.get("broadcast")):
-            options["local_worker"] = workershere.find(self.cluster)
-        return await super()._scatter(data, **options)
+    async def _scatter(self, data: Any, direct: bool | None = None, **options: Any) -> Any:  # type: ignore[override]
+        return await super()._scatter(data, direct=self._bypass_scheduler() or direct, **options)
+
+    def _bypass_scheduler(self) -> bool:
+        return self.scheduler is not None and workershere.belong_to(self.scheduler.address)
 
 
 # The base classes of Client, by the part of gdask_compat's table that they need. The module of a

@@ -14,7 +14,8 @@ from distributed.core import Status
 from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
-from gdask import commandline, pythonoptions, security, workerchoice, workerclass
+import gdask_compat
+from gdask import commandline, pythonoptions, security, workerchoice, workerclass, workershere
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
@@ -101,6 +102,7 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
         for name in given:
             commandline.check_keyword("LocalCluster", name, known)
     protocol, host = given.get("protocol"), given.get("host") or given.get("ip")
+    inproc = _is_inproc_in_dask(given)
     if protocol and protocol.startswith("inproc"):  # cannot cross process boundaries
         protocol = None
     given["security"] = security.for_cluster(given.get("security"), host, given.get("interface"), protocol)
@@ -109,7 +111,18 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     given["worker_class"] = _worker_class(given)
     if issubclass(given["worker_class"], (PythonWorker, workerclass.GdaskWorker)) and given.get("processes") is None:
         given["processes"] = True
+    in_threads = not given.get("processes") and issubclass(given["worker_class"], distributed.Worker)
+    if inproc and in_threads and gdask_compat.usable("in-process workers"):
+        given["plugins"] = (*(given.get("plugins") or ()), workershere.ShareObjects())
     return given
+
+
+def _is_inproc_in_dask(given: dict[str, Any]) -> bool:
+    """Return whether Dask would connect in-process workers with inproc://, which passes objects by reference."""
+    if protocol := given.get("protocol"):
+        return bool(protocol.startswith("inproc"))
+    encrypted = given.get("security") is True or getattr(given.get("security"), "require_encryption", False)
+    return not (encrypted or given.get("scheduler_port") or "://" in (given.get("host") or given.get("ip") or ""))
 
 
 def _worker_class(given: dict[str, Any]) -> type:

@@ -37,11 +37,14 @@ PARTS = {
         essential=True,
     ),
     "in-process workers": Part(
-        "gather and scatter copy the data of workers with processes=False",
+        "workers with processes=False copy objects instead of sharing them",
         """
         distributed.client.Client: _gather(futures, errors, direct, local_worker)
             _scatter(data, workers, broadcast, direct, local_worker, timeout, hash)
-        distributed.worker.Worker: update_data(data, stimulus_id)
+        distributed.comm.core.Connector: connect(address, deserialize)
+        distributed.comm.registry: get_backend(scheme)
+        distributed.comm.registry.Backend: get_connector()
+        distributed.worker.Worker: listen(port_or_addr, allow_offload, **kwargs) batched_send(msg) listeners contact_address
         """,
         essential=True,
     ),
