@@ -18,7 +18,7 @@ import os
 import re
 import threading
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from gdask_compat.table import NEWEST, OLDEST, PARTS
@@ -71,7 +71,7 @@ def _untested() -> str:
     releases = _releases().values()
     if all(_numbers(OLDEST) <= _numbers(release) <= newest for release in releases):
         return ""
-    effects = "; ".join(dict.fromkeys(part.without for part in PARTS.values() if not part.essential))
+    effects = _effects(name for name, part in PARTS.items() if not part.essential)
     accept = f", or set {ACCEPT}={max(releases, key=_numbers)} to use the faster code anyway" * (max(map(_numbers, releases)) > newest)
     return (
         f"{PREFIX}{_installed()}: it was tested with {OLDEST} to {NEWEST}. Dask's own code is used instead, so {effects}. "
@@ -84,12 +84,15 @@ def _mismatch(part: str) -> str:
     for owner, name, parameters in entries(part):
         if difference := _difference(owner, name, parameters):
             affected = [other for other in PARTS if any(e[:2] == (owner, name) and _difference(*e) for e in entries(other))]
-            effects = "; ".join(dict.fromkeys(PARTS[other].without for other in affected))
             return (
-                f"{PREFIX}{_installed()}: {owner}.{name} {difference}. As a result, {effects}. "
+                f"{PREFIX}{_installed()}: {owner}.{name} {difference}. As a result, {_effects(affected)}. "
                 f"Upgrade gdask, or install dask=={NEWEST} and distributed=={NEWEST}."
             )
     return ""
+
+
+def _effects(parts: Iterable[str]) -> str:
+    return "; ".join(dict.fromkeys(effect for part in parts for effect in PARTS[part].without.split("; ")))
 
 
 def entries(part: str) -> Iterator[tuple[str, str, str | None]]:

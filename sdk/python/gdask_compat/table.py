@@ -21,7 +21,7 @@ OLDEST, NEWEST = "2025.4.0", "2026.11.0"  # the range of tested releases
 class Part(NamedTuple):
     """A feature that is switched off as a whole."""
 
-    without: str  # what the user notices if it is off
+    without: str  # what the user notices if it is off; clauses are separated by "; "
     names: str
     needs: tuple[str, ...] = ()  # other parts, without which this one is off too
     essential: bool = False  # programs would break without it, so it stays on in an untested release whose names match
@@ -64,7 +64,7 @@ PARTS = {
         """,
     ),
     "short calls": Part(
-        "calls have a higher latency, and the scheduler builds graphs and must be able to import their modules",
+        "each call has a higher latency; the scheduler builds graphs and must be able to import their modules",
         """
         dask._expr: LLGExpr
         dask._task_spec: GraphNode parse_input(obj) convert_legacy_graph(dsk, all_keys)

@@ -183,7 +183,7 @@ def test_any_change_switches_the_part_off_with_one_warning(part: str) -> None:
                 change(patch, gdask_compat.find(owner), name)
                 off, messages = check([part])
             assert off == {part} and len(messages) == 1, (owner, name, change)
-            assert name in messages[0] and PARTS[part].without in messages[0]
+            assert name in messages[0] and all(effect in messages[0] for effect in PARTS[part].without.split("; "))
 
 
 def test_a_change_that_affects_two_parts_gives_one_warning(monkeypatch: pytest.MonkeyPatch) -> None:

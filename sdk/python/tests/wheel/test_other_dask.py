@@ -70,7 +70,7 @@ def test_changed_methods_give_right_results_and_one_warning_each(tmp_path: Path)
     }, processes=True)  # fmt: skip
     assert found == RIGHT | {"workers": "PythonWorker"}
     assert len(warnings) == 3, warnings
-    assert "FutureState.finish takes (type, worker) instead of (type). As a result, calls have a higher latency" in warnings[0]
+    assert "FutureState.finish takes (type, worker) instead of (type). As a result, each call has a higher latency" in warnings[0]
     assert "ShuffleRun._flush_comm is missing. As a result, shuffles" in warnings[1]  # from python workers
     assert "FreeKeysEvent.__init__ is missing" in warnings[2]  # from Dask's workers
 
