@@ -1,8 +1,10 @@
 package scheduler
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -88,4 +90,58 @@ func TestAllMessagesOfTheOldConnectionCountBeforeTheAnswer(t *testing.T) {
 	if err := s.loop.Do(t.Context(), func() { tasks = s.loop.Machine.Counts()[state.NoWorker] }); err != nil || (tasks == 1) != arrived {
 		t.Errorf("%d tasks, though %d of %d messages count, %v", tasks, answer.Received, messages+1, err)
 	}
+}
+
+// slowReader is a graph reader that finishes when the channel is closed.
+type slowReader chan struct{}
+
+func (r slowReader) Read(ctx context.Context, _ *wire.UpdateGraph) ([]wire.TaskDef, error) {
+	select {
+	case <-r:
+		return []wire.TaskDef{noop("slow")}, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// startSlowGraph starts a scheduler that is reading the graph of client "c". It must be
+// called in a synctest bubble.
+func startSlowGraph(t *testing.T) (*Scheduler, *peer, slowReader) {
+	reader := make(slowReader)
+	s := start(t, func(o *Options) { inMemory(o); o.GraphReader, o.ClientTTL = reader, -1 })
+	c, _ := resume(t, s, "c")
+	c.send(&wire.UpdateGraph{ExprSer: wire.Opaque{Raw: []byte{1}}, Keys: keysOf("slow")}, &wire.HeartbeatClient{}, &wire.ConfirmMessages{})
+	synctest.Wait()
+	return s, c, reader
+}
+
+func TestABusySchedulerKeepsSendingHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c, reader := startSlowGraph(t)
+		for range 20 {
+			next[*wire.AdjustHeartbeatInterval](c)
+		}
+		s.loop.Post(func() { <-reader })
+		for range 20 {
+			next[*wire.AdjustHeartbeatInterval](c)
+		}
+		close(reader)
+		if m := next[*wire.MessagesConfirmed](c); m.Received != 1 {
+			t.Errorf("%d messages are confirmed, want 1", m.Received)
+		}
+	})
+}
+
+func TestRepliesForAnOldConnectionDoNotReachTheNewOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, reader := startSlowGraph(t)
+		again := newClient(t, s, "c")
+		again.send(&wire.ResumeClient{Keys: keysOf("slow")})
+		<-time.After(time.Minute)
+		close(reader)
+		m := next[wire.Msg](again)
+		if answer, ok := m.(*wire.ClientResumed); !ok || answer.Received != 1 || !slices.Equal(answer.Unfinished, keysOf("slow")) {
+			t.Errorf("the first message on the new connection is %#v, want the reply to its resume request", m)
+		}
+	})
 }

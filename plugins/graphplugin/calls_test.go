@@ -202,6 +202,21 @@ func TestNewProcessesStartTheSamePlugins(t *testing.T) {
 	}
 }
 
+func TestDeferredPluginsWaitForAProcess(t *testing.T) {
+	r, starts := newReader(t, Settings{})
+	for _, c := range []struct {
+		name, want string
+		starts     int
+	}{{"early", "early", 0}, {"late", "early late", 1}} {
+		if err := r.DeferPlugin(t.Context(), c.name, message(t, "register_scheduler_plugin", "name", c.name)); err != nil || starts() != c.starts {
+			t.Fatalf("plugin %s: %d processes started, want %d; error %v", c.name, starts(), c.starts, err)
+		}
+		if got, err := r.Call(t.Context(), message(t, "plugins")); err != nil || got.Text() != c.want {
+			t.Errorf("the process has the plugins %q, want %q; error %v", got.Text(), c.want, err)
+		}
+	}
+}
+
 func TestPluginsTakeLimitedMemory(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	r.plugins = []keptPlugin{{"other", [][]byte{make([]byte, maxPluginBytes-1000)}}, {"same", [][]byte{make([]byte, 900)}}}

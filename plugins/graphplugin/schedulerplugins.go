@@ -42,19 +42,15 @@ func (k *keptPlugin) size() (n int) {
 // ones. m is the Dask client's registration message. A plugin that fails to start is not
 // kept.
 func (r *Reader) StartPlugin(ctx context.Context, name string, m wire.Msg) error {
-	frames, err := wire.EncodeFrames(m)
+	plugin, err := r.newPlugin(name, m)
 	if err != nil {
-		return fmt.Errorf("scheduler plugin %s: %w", name, err)
-	}
-	plugin := keptPlugin{name, frames}
-	if err := r.checkPluginSize(&plugin); err != nil {
 		return err
 	}
 	p, err := r.process(ctx)
 	if err != nil {
 		return err
 	}
-	answer, err := r.callProcess(ctx, p, m.Op(), frames)
+	answer, err := r.callProcess(ctx, p, m.Op(), plugin.frames)
 	if err != nil {
 		return err
 	}
@@ -67,6 +63,36 @@ func (r *Reader) StartPlugin(ctx context.Context, name string, m wire.Msg) error
 	r.plugins = append(r.plugins, plugin)
 	r.restartAfterExit(p)
 	return nil
+}
+
+// DeferPlugin is like StartPlugin, but does not start a process. If none has started yet,
+// the plugin starts with the first one, and its errors are only logged.
+func (r *Reader) DeferPlugin(ctx context.Context, name string, m wire.Msg) error {
+	plugin, err := r.newPlugin(name, m)
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	deferred := r.current == nil && r.starting == nil
+	if deferred {
+		r.removePlugin(name)
+		r.plugins = append(r.plugins, plugin)
+	}
+	r.mu.Unlock()
+	if deferred {
+		return nil
+	}
+	return r.StartPlugin(ctx, name, m)
+}
+
+// newPlugin encodes a registration message and checks that it can be kept.
+func (r *Reader) newPlugin(name string, m wire.Msg) (keptPlugin, error) {
+	frames, err := wire.EncodeFrames(m)
+	if err != nil {
+		return keptPlugin{}, fmt.Errorf("scheduler plugin %s: %w", name, err)
+	}
+	plugin := keptPlugin{name, frames}
+	return plugin, r.checkPluginSize(&plugin)
 }
 
 func (r *Reader) checkPluginSize(added *keptPlugin) error {

@@ -29,10 +29,15 @@ const sharesMemoryField = "gdask-shares-memory"
 // pickled by the Python client, and the send-small-results operation.
 const takesTasksField = "gdask-takes-tasks"
 
+// sendsTasksField is the handshake field with which a Python client announces that it
+// converts its graphs to tasks itself.
+const sendsTasksField = "gdask-sends-tasks"
+
 // Peer describes the other side of a connection, as reported in its handshake.
 type Peer struct {
 	GDask        int  // version of gdask's protocol extensions; 0 for a Dask peer
 	SharesMemory bool // whether the peer can read shared memory from this process
+	SendsTasks   bool // whether the peer is a Python client that needs no graph reader
 }
 
 // establish runs exchange to set up the connection. Strict size limits apply, since the
@@ -209,7 +214,7 @@ func parseHandshake(b []byte) (Peer, error) {
 		}
 		return int(f)
 	}
-	p := Peer{GDask: num("gdask")}
+	p := Peer{GDask: num("gdask"), SendsTasks: fieldOf(b, sendsTasksField) != nil}
 	if p.GDask == 0 {
 		return p, nil
 	}

@@ -36,6 +36,7 @@ type Client struct {
 	pythonWarned   bool          // already warned that no worker runs Python
 	smallResults   bool          // Python client that accepts results inlined in Python workers' reports
 	resumption
+	busyPeer
 }
 
 // comesBack reports whether the client reconnects after a connection failure and expects
@@ -77,6 +78,7 @@ func (l *Loop) resumeClient(client *Client, c *wire.Conn) {
 	}
 	client.Conn, client.disconnectedAt, client.host, client.restored = c, time.Time{}, comm.PeerHost(c.NetConn()), false
 	client.out.stream, client.out.batch = nil, nil // the client will request the state of its keys again
+	client.busyPeer = busyPeer{}
 	l.Log.Info("client reconnected", "client", client.id)
 }
 

@@ -3,6 +3,7 @@ package loop
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -29,35 +30,38 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	seen.Store(time.Now().UnixNano())
 	// Add the client before replying, since its next requests arrive on other connections.
 	var onWorkers []wire.Opaque
-	var resumed resumedReader
+	r := &clientReader{l: l, conn: c, id: m.Client}
 	ended := make(chan struct{})
 	defer func() {
-		resumed.awaitPrevious()
+		r.awaitPrevious()
 		close(ended)
 	}()
 	err := l.Do(l.ctx, func() {
 		client := l.addClient(m, c)
 		client.lastSeen, onWorkers = seen, l.workerVersions()
-		resumed.previous, client.reading = client.reading, ended
+		r.client, r.previous, client.reading = client, client.reading, ended
 	})
 	if err != nil {
 		return
 	}
 	// Dask requires the first batch to contain exactly one message, so bypass the stream.
-	if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Warning: l.warnOfVersions(m.Versions, onWorkers)}}); err != nil {
+	if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Warning: l.warnOfVersions(c.Peer(), m.Versions, onWorkers)}}); err != nil {
 		l.Log.Debug("client disconnected during registration", "client", m.Client, "error", err)
 		l.Post(func() { l.clientDisconnected(m.Client, c, false) })
 		return
 	}
-	st := wire.NewStream(c)
-	defer st.Abort()
+	if c.Peer().GDask == 0 { // a Python client reads nothing while its program holds the GIL
+		c.SetWriteTimeout(math.MaxInt64)
+	}
+	r.stream = wire.NewStream(c)
+	defer r.stream.Abort()
 	l.Post(func() {
 		if client := l.Clients[m.Client]; client != nil && client.Conn == c {
-			client.out.attach(st)
+			client.out.attach(r.stream)
 			l.WorkersChanged.Notify()
 		}
 	})
-	closed := l.readClient(&clientReader{l: l, conn: c, id: m.Client, resumedReader: resumed}, seen)
+	closed := l.readClient(r, seen)
 	l.Post(func() { l.clientDisconnected(m.Client, c, closed) })
 }
 
@@ -65,7 +69,9 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 type clientReader struct {
 	l      *Loop
 	conn   *wire.Conn
+	stream *wire.Stream
 	id     string
+	client *Client // owned by the loop
 	items  []item
 	closed bool // the client closed its stream
 	resumedReader
@@ -106,6 +112,10 @@ func (r *clientReader) push() {
 func (r *clientReader) apply(e state.Event) { r.items = append(r.items, item{ev: e}) }
 func (r *clientReader) do(fn func())        { r.items = append(r.items, item{fn: fn}) }
 
+// isCurrent reports whether the client still uses this connection. A reply to a heartbeat
+// or a resume request would be misread on a later one. It must be called on the loop.
+func (r *clientReader) isCurrent() bool { return r.client.Conn == r.conn }
+
 // clientOr returns the client ID named in a message, defaulting to the sender's.
 func (r *clientReader) clientOr(id string) string {
 	if id == "" {
@@ -129,7 +139,9 @@ func (r *clientReader) handle(m wire.Msg) {
 		r.apply(state.ReportKey{Client: r.id, Key: m.Key})
 	case *wire.HeartbeatClient:
 		r.do(func() {
-			l.toClient(r.id, &wire.AdjustHeartbeatInterval{Interval: clientHeartbeat(len(l.Clients))})
+			if r.isCurrent() {
+				l.toClient(r.id, r.nextHeartbeat())
+			}
 		})
 	case *wire.SubscribeTopic:
 		r.do(func() {

@@ -1,6 +1,9 @@
 package loop
 
 import (
+	"sync/atomic"
+	"time"
+
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -22,6 +25,8 @@ type resumedReader struct {
 	previous <-chan struct{} // closed when the previous connection has been fully read; nil if none
 	counts   bool            // the client numbers its messages
 	handled  int64           // messages not yet added to resumption.received
+	// heartbeat is the latest reply to a heartbeat, which keepAlive repeats.
+	heartbeat atomic.Pointer[wire.AdjustHeartbeatInterval]
 }
 
 // count counts a handled message, unless it concerns only the connection itself.
@@ -43,11 +48,7 @@ func (r *clientReader) addCount() {
 	}
 	n := r.handled
 	r.handled = 0
-	r.do(func() {
-		if client := r.l.Clients[r.id]; client != nil {
-			client.received += n
-		}
-	})
+	r.do(func() { r.client.received += n })
 }
 
 // resume replies with the state of the client's futures. It first waits until the
@@ -55,8 +56,43 @@ func (r *clientReader) addCount() {
 func (r *clientReader) resume(m *wire.ResumeClient) {
 	r.push()
 	r.awaitPrevious()
+	first := !r.counts
 	r.counts = true
-	r.do(func() { r.l.answerResume(r.id, m.Keys) })
+	r.do(func() {
+		if !r.isCurrent() {
+			return
+		}
+		r.l.answerResume(r.client, m.Keys)
+		if first {
+			r.l.Flush() // a client that gets a heartbeat reply first concludes that the scheduler cannot resume
+			r.nextHeartbeat()
+			go r.keepAlive() // exits with the stream, which ServeClient aborts
+		}
+	})
+}
+
+// nextHeartbeat returns the reply to a heartbeat. It must be called on the loop.
+func (r *clientReader) nextHeartbeat() *wire.AdjustHeartbeatInterval {
+	m := &wire.AdjustHeartbeatInterval{Interval: clientHeartbeat(len(r.l.Clients))}
+	r.heartbeat.Store(m)
+	return m
+}
+
+// keepAlive sends a heartbeat reply at every interval, unasked and bypassing the loop. The
+// client gives up on a silent scheduler, but its own heartbeats can wait for minutes behind
+// a graph that is still being uploaded, read or applied. Go clients must not get these,
+// because they take a reply as an acknowledgment of their earlier messages.
+func (r *clientReader) keepAlive() {
+	for {
+		select {
+		case <-r.stream.Done():
+			return
+		case <-time.After(time.Duration(r.heartbeat.Load().Interval * float64(time.Second))):
+		}
+		if r.stream.Queued() == 0 {
+			r.stream.Send(r.heartbeat.Load())
+		}
+	}
 }
 
 func (r *resumedReader) awaitPrevious() {
@@ -65,11 +101,7 @@ func (r *resumedReader) awaitPrevious() {
 	}
 }
 
-func (l *Loop) answerResume(id string, keys []wire.Key) {
-	client := l.Clients[id]
-	if client == nil {
-		return
-	}
+func (l *Loop) answerResume(client *Client, keys []wire.Key) {
 	answer := &wire.ClientResumed{Known: client.resumes, Received: client.received, Unknown: []wire.Key{}, Unfinished: []wire.Key{}}
 	client.resumes = true
 	known := make([]wire.Key, 0, len(keys))
@@ -84,17 +116,16 @@ func (l *Loop) answerResume(id string, keys []wire.Key) {
 			answer.Unfinished = append(answer.Unfinished, k)
 		}
 	}
-	l.Apply(state.ClientDesiresKeys{Client: id, Keys: known}) // sends results and errors
-	l.Flush()                                                 // the reply must come after them
-	l.toClient(id, answer)
+	l.Apply(state.ClientDesiresKeys{Client: client.id, Keys: known}) // sends results and errors
+	l.Flush()                                                        // the reply must come after them
+	l.toClient(client.id, answer)
 }
 
 // confirm replies with the number of messages received and which graphs the client may forget.
 func (r *clientReader) confirm(m *wire.ConfirmMessages) {
 	r.addCount()
 	r.do(func() {
-		client := r.l.Clients[r.id]
-		if client == nil {
+		if !r.isCurrent() {
 			return
 		}
 		needed := []wire.Key{}
@@ -103,6 +134,6 @@ func (r *clientReader) confirm(m *wire.ConfirmMessages) {
 				needed = append(needed, k)
 			}
 		}
-		r.l.toClient(r.id, &wire.MessagesConfirmed{Received: client.received, Needed: needed})
+		r.l.toClient(r.id, &wire.MessagesConfirmed{Received: r.client.received, Needed: needed})
 	})
 }

@@ -51,7 +51,7 @@ func (l *Loop) checkWorkers(gap time.Duration) {
 		w.LastSeen.Add(int64(suspendedFor(gap)))
 		ttl := l.workerTTL(w.GDask)
 		silent := l.now.Sub(time.Unix(0, w.LastSeen.Load()))
-		w.awaitReader(silent)
+		w.awaitReader(w.conn, silent)
 		if ttl > 0 && silent > ttl {
 			w.givenUp = fmt.Sprintf("no messages were received for %v, exceeding worker-ttl (%v)", silent.Round(time.Second), ttl)
 			l.RemoveWorker(w, w.givenUp)
@@ -60,18 +60,24 @@ func (l *Loop) checkWorkers(gap time.Duration) {
 	}
 }
 
-// busyAfter is how long a worker must be silent before it is presumed too busy to read.
+// busyAfter is how long a peer must be silent before it is presumed too busy to read.
 const busyAfter = 5 * time.Second
 
-// awaitReader keeps the connection open while a worker is too busy to read pending data,
-// such as the arguments of its next task. The wait is bounded by worker-ttl.
-func (w *Worker) awaitReader(silent time.Duration) {
+// busyPeer tracks a worker or client that may be too busy to read.
+type busyPeer struct {
+	readsAgain func() // restores the normal timeout once the peer responds; nil if not suspended
+}
+
+// awaitReader keeps the connection open while the peer is too busy to read pending data,
+// such as the arguments of a worker's next task or a client's small results. The wait is
+// bounded by worker-ttl for a worker, and by the length of the stream's queue for a client.
+func (p *busyPeer) awaitReader(c *wire.Conn, silent time.Duration) {
 	switch {
-	case silent > busyAfter && w.readsAgain == nil:
-		w.readsAgain = comm.AwaitReader(w.conn.NetConn())
-	case silent <= busyAfter && w.readsAgain != nil:
-		w.readsAgain()
-		w.readsAgain = nil
+	case silent > busyAfter && p.readsAgain == nil:
+		p.readsAgain = comm.AwaitReader(c.NetConn())
+	case silent <= busyAfter && p.readsAgain != nil:
+		p.readsAgain()
+		p.readsAgain = nil
 	}
 }
 
@@ -165,6 +171,8 @@ func (l *Loop) checkClients(gap time.Duration) {
 			l.removeClient(client, "did not reconnect in time")
 		case client.Conn == nil:
 			client.out.batch = nil // discard undeliverable messages
+		case !client.GDask:
+			client.awaitReader(client.Conn, silent)
 		}
 	}
 }

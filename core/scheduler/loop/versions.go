@@ -24,7 +24,7 @@ type packageReporter interface {
 const packageVersionsTimeout = 10 * time.Second
 
 // schedulerPackages holds the graph reader's Python package versions. They are queried
-// when the first Python worker or client registers.
+// when the first Dask client registers.
 type schedulerPackages struct {
 	once     sync.Once
 	known    chan struct{} // closed once versions is set
@@ -83,9 +83,6 @@ func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []strin
 func (l *Loop) refuseRelease(who string, versions wire.Opaque) string {
 	if err := wire.CheckDaskRelease(who, wire.PackageVersions(versions)["distributed"]); err != nil {
 		return err.Error()
-	}
-	if wire.PackageVersions(versions)["distributed"] != "" { // Go peers list no Python packages
-		l.findPackageVersions(versions)
 	}
 	return ""
 }
@@ -179,16 +176,21 @@ func explainVersions(client, scheduler map[string]string, workers []wire.Opaque)
 }
 
 // warnOfVersions returns a warning if a client's Python package versions differ from the
-// scheduler's or the workers', or "" if they match.
-func (l *Loop) warnOfVersions(client wire.Opaque, workers []wire.Opaque) string {
+// scheduler's or the workers', or "" if they match. The scheduler's versions do not matter
+// to a client that sends tasks.
+func (l *Loop) warnOfVersions(peer wire.Peer, client wire.Opaque, workers []wire.Opaque) string {
 	own := wire.PackageVersions(client)
 	if len(own) == 0 {
 		return ""
 	}
-	scheduler := l.PackageVersions(l.ctx, client, nil)
-	missing := "None"
-	if scheduler == nil {
-		missing = "unknown"
+	var scheduler map[string]string
+	missing, advice := "not used", "Install the same versions on the workers and on this client."
+	if !peer.SendsTasks {
+		missing, advice = "None", "The scheduler reads graphs with its own Python interpreter, which you can select with "+
+			"GDASK_PYTHON. Install the same versions there, on the workers and on this client."
+		if scheduler = l.PackageVersions(l.ctx, client, nil); scheduler == nil {
+			missing = "unknown"
+		}
 	}
 	rows := [][4]string{{"Package", "Client", "Scheduler", "Workers"}}
 	for _, name := range slices.Sorted(maps.Keys(own)) {
@@ -205,10 +207,7 @@ func (l *Loop) warnOfVersions(client wire.Opaque, workers []wire.Opaque) string 
 	if explanation != "" {
 		explanation = ": " + explanation
 	}
-	return "Mismatched versions found" + explanation + "\n\n" + table(rows) +
-		"\n" +
-		"The scheduler reads graphs with its own Python interpreter, which you can select with GDASK_PYTHON. Install " +
-		"the same versions there, on the workers and on this client."
+	return "Mismatched versions found" + explanation + "\n\n" + table(rows) + "\n" + advice
 }
 
 // versionsOn returns the distinct versions of a package across workers, sorted.

@@ -35,10 +35,10 @@ type Worker struct {
 	Reported     string // last status reported by the worker itself since registering
 	closing      bool   // reported that it is closing, so a disconnect is expected
 	ExpectedExit bool   // asked to close or restart, so a disconnect is expected
-	readsAgain   func() // restores the normal timeout once the worker responds; nil if not suspended
-	givenUp      string // reason the scheduler removed the worker on its own, if it did
-	Removed      bool
-	Ended        chan struct{} // closed when the connection closes, possibly after removal
+	busyPeer
+	givenUp string // reason the scheduler removed the worker on its own, if it did
+	Removed bool
+	Ended   chan struct{} // closed when the connection closes, possibly after removal
 
 	conn    *wire.Conn
 	byRef   bool // in-process worker; messages are passed by reference

@@ -140,13 +140,13 @@ func (s *Server) ServeConn(nc net.Conn) {
 
 // preparer is implemented by graph readers that can start before the first graph arrives.
 type preparer interface {
-	// Prepare starts the reader in the background. It is called for every Python client.
+	// Prepare starts the reader in the background. It is called for every Dask client.
 	Prepare()
 }
 
-// prepareGraphReader starts the graph reader when a Python client connects, because
+// prepareGraphReader starts the graph reader when a Dask client connects, because
 // starting it takes longer than reading most first graphs. Workers connect earlier, but
-// they need the CPU for their own startup.
+// their clients may all be gdask clients, which never need it.
 func (s *Server) prepareGraphReader() {
 	if r, can := s.scheduler.Options.GraphReader.(preparer); can {
 		r.Prepare()
@@ -158,7 +158,7 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 	c := r.Conn
 	switch m := in.Msgs[0].(type) {
 	case *wire.RegisterClient:
-		if c.Peer().GDask == 0 {
+		if p := c.Peer(); p.GDask == 0 && !p.SendsTasks {
 			s.prepareGraphReader()
 		}
 		s.scheduler.Loop.ServeClient(c, m)

@@ -85,6 +85,7 @@ func echo(c *request.Call) (any, error) {
 // versions returns package versions. A Python client compares them with its own, so it
 // receives the versions of the scheduler's graph reader, falling back to the
 // first Python worker or client. The packages field names additional packages to include.
+// Unless it does, a client that needs no graph reader always receives the fallback.
 func versions(c *request.Call) (any, error) {
 	own := ownVersions(c.Scheduler)
 	if !c.FromDask() {
@@ -97,6 +98,9 @@ func versions(c *request.Call) (any, error) {
 	names, err := c.Texts("packages")
 	if err != nil {
 		return nil, err
+	}
+	if c.Conn != nil && c.Conn.Peer().SendsTasks && len(names) == 0 && !known.IsNil() {
+		return known, nil
 	}
 	ctx, cancel := c.LimitTime(c.Ctx)
 	defer cancel()

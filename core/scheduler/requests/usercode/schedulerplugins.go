@@ -33,6 +33,9 @@ func (u *Code) registerSchedulerPlugin(c *request.Call) (any, error) {
 // startSchedulerPlugin starts a plugin whose constructor is registered in this program.
 func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 	name := c.Text("name")
+	if isUpload(c) {
+		return nil, u.keepUpload(c)
+	}
 	if !c.Has(hook.PluginField) {
 		return nil, u.registerPythonPlugin(c)
 	}
