@@ -18,15 +18,17 @@ from distributed.comm.core import CommClosedError
 from distributed.core import PooledRPCCall, Status
 from distributed.protocol.core import dumps
 
+import gdask_compat
 from gdask.schedulerlink import SchedulerLink
 from gdask.sentmessages import Key, Message, SentMessages
-from gdask.stream import Stream
 
 logger = logging.getLogger("distributed.client")  # the logger that programs already watch for client events
 
 RESTART_TIMEOUT = 300  # seconds to wait for a scheduler that announced a restart; workers wait equally long
 KEPT_GRAPHS = "256 MiB"  # default for the gdask.client.kept-graphs setting
 MISSED_HEARTBEATS = 6  # unanswered heartbeats after which the connection is considered dead
+HEARTBEAT_SPACING = 4  # minimum seconds between heartbeats that count as missed; programs may configure a much shorter interval
+BLOCKED = 5  # seconds by which a timeout must be overrun to conclude that the event loop was blocked
 UNCONFIRMED_SIZE = 16 * 2**20  # bytes sent before the client requests a confirmation
 UNCONFIRMED_MESSAGES = 5000
 NOTICE_TIMEOUT = 2  # seconds allowed after a failed request for the client to detect a lost connection
@@ -37,18 +39,6 @@ ENDED = (Status.closing, Status.closed, Status.failed)  # cluster states in whic
 # in flight.
 READS = ["gather", "who_has", "has_what", "ncores", "ncores_running", "nbytes", "processing", "variable_get", "publish_get", "publish_list"]
 REPEATED = frozenset([*READS, "get_metadata", "get_task_status", "get_task_prefix_states", "scatter", "replicate", "rebalance"])
-
-# The private methods of distributed.Client that this module relies on.
-NEEDED = ["_send_to_scheduler_safe", "_ensure_connected", "_reconnect", "_heartbeat", "_adjust_heartbeat_intervals"]
-NEEDED += ["_handle_restart", "_handle_retried_key", "_close"]
-
-
-def is_supported(base: type = distributed.Client) -> bool:
-    """Return whether the installed distributed has the internals needed for reconnecting.
-
-    If it does not, the client behaves like `distributed.Client`.
-    """
-    return all(callable(getattr(base, name, None)) for name in NEEDED)
 
 
 class _Scheduler(PooledRPCCall):
@@ -75,6 +65,18 @@ class _Scheduler(PooledRPCCall):
         return ask if operation == "identity" else ask_until_answered  # identity is requested while connecting
 
 
+class _Handlers(dict[str, Any]):
+    """Stream handlers that take every message as a sign of life, since a heartbeat reply can wait behind a long backlog."""
+
+    def __init__(self, handlers: dict[str, Any], link: SchedulerLink) -> None:
+        super().__init__(handlers)
+        self._link = link
+
+    def __getitem__(self, operation: str) -> Any:
+        self._link.missed_heartbeats = 0
+        return dict.__getitem__(self, operation)
+
+
 class ReconnectingClient(distributed.Client):
     """A client whose futures survive the loss of its connection to a gdask scheduler."""
 
@@ -83,6 +85,8 @@ class ReconnectingClient(distributed.Client):
         self._sending = threading.Lock()  # the holder sends for all threads, and may access _sent
         self._threads_send = False  # threads send directly, bypassing the event loop
         self._link = SchedulerLink()
+        self._counted_at = 0.0  # time of the last heartbeat that counted as missed
+        self._in_event_handler = False  # no messages are read until the program's handler returns
         super().__init__(*args, **options)
 
     @property
@@ -96,6 +100,12 @@ class ReconnectingClient(distributed.Client):
     @property
     def _comm(self) -> Any:
         return self.scheduler_comm
+
+    def _on_gdask(self) -> bool:
+        return "gdask" in self._comm.comm.remote_info
+
+    def _why_replaced(self) -> str:
+        return f"The gdask scheduler at {self._address} was replaced by a Dask scheduler, which cannot resume futures; submit them again."
 
     def _cluster_ends(self) -> bool:
         return self.cluster is not None and self.cluster.status in ENDED
@@ -137,8 +147,8 @@ class ReconnectingClient(distributed.Client):
             self._unsent.popleft()  # do not block the messages behind it
             raise
         except BaseException:  # Ctrl-C mid-send: reconnect to learn what the scheduler received
-            if isinstance(self._comm, Stream):
-                self._comm.break_off()
+            if break_off := getattr(self._comm, "break_off", None):
+                break_off()
             raise
         self._unsent.popleft()
 
@@ -152,6 +162,9 @@ class ReconnectingClient(distributed.Client):
     def _send_to_scheduler_safe(self, msg: Message) -> None:
         sent = self._link.sent  # read once: the event loop can reset it without the lock
         if sent is None or self.status not in ("running", "connecting"):
+            if "gdask_tasks" in msg and self.status == "running" and not self._on_gdask():
+                self._cancel_keys(msg["keys"], self._why_replaced())  # encoded for the previous scheduler
+                return
             super()._send_to_scheduler_safe(msg)
             return
         msg = sent.add(msg)
@@ -177,6 +190,10 @@ class ReconnectingClient(distributed.Client):
             return
         with self._without_other_senders():
             self._ask_what_arrived()
+        now = time.monotonic()
+        if now - self._counted_at < HEARTBEAT_SPACING or self._in_event_handler:
+            return
+        self._counted_at = now
         self._link.heartbeat_sent()
         if self._link.missed_heartbeats > MISSED_HEARTBEATS:
             logger.warning("Scheduler %s is unresponsive; closing the connection", self._address)
@@ -189,26 +206,41 @@ class ReconnectingClient(distributed.Client):
             self._link.resume_abandoned()
         super()._adjust_heartbeat_intervals(interval)
 
+    async def _handle_event(self, *args: Any, **fields: Any) -> None:
+        self._in_event_handler = True
+        try:
+            await super()._handle_event(*args, **fields)
+        finally:
+            self._in_event_handler = False
+
     # Connecting
 
     async def _ensure_connected(self, timeout: float | None = None) -> None:
-        if type(self.scheduler) is PooledRPCCall and is_supported():
+        if type(self.scheduler) is PooledRPCCall:
             self.scheduler = _Scheduler(self, self.scheduler)
+        if not gdask_compat.problem("short calls"):  # the scheduler need not start Python for this client
+            arguments: Any
+            for arguments in (self.connection_args, self.rpc.connection_args):
+                arguments["handshake_overrides"] = {**arguments.get("handshake_overrides", {}), "gdask-sends-tasks": True}
         before = self.scheduler_comm
         await super()._ensure_connected(timeout=timeout)
-        if self.scheduler_comm is before or self.scheduler_comm is None or not is_supported():
+        if self.scheduler_comm is before or self.scheduler_comm is None:
             return
         with self._without_other_senders():
             self._link.connected()
-            if "gdask" in self._comm.comm.remote_info:
+            if self._on_gdask():
                 self._ask_to_resume()
-            self._threads_send = isinstance(self._comm, Stream)
+            elif self._sent is not None:
+                self._link.resume_abandoned()
+                self._cancel_futures(self._why_replaced())
+            self._threads_send = hasattr(self._comm, "break_off")  # a gdask.stream.Stream, whose module may not be importable
 
     def _ask_to_resume(self) -> None:
         """Send the keys of existing futures. After a reconnect, hold messages until the scheduler replies."""
         sent = self._sent
         if sent is None:
             sent = SentMessages(parse_bytes(dask.config.get("gdask.client.kept-graphs", KEPT_GRAPHS)))
+            self._stream_handlers = _Handlers(self._stream_handlers, self._link)
             self._stream_handlers.update(
                 {
                     "client-resumed": self._handle_client_resumed,
@@ -250,7 +282,8 @@ class ReconnectingClient(distributed.Client):
         for key in (*unfinished, *computed.intersection(unknown)):
             if key in self.futures and self.futures[key].status != "pending":
                 self._handle_retried_key(key)
-        lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status != "cancelled"]
+        ended = ("error", "cancelled")  # a graph that could not be read has an error, but no tasks
+        lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status not in ended]
         for key in lost:
             self.futures[key].cancel(reason="lost-data", msg="The scheduler lost the data, and it cannot be recomputed.")
         self._link.resent()
@@ -322,9 +355,12 @@ class ReconnectingClient(distributed.Client):
         await super()._close(*args, **options)
 
     def _cancel_futures(self, message: str) -> None:
-        for state in list(self.futures.values()):
-            state.cancel(reason="scheduler-connection-lost", msg=message)
-        self.futures.clear()
+        self._cancel_keys(list(self.futures), message)
+
+    def _cancel_keys(self, keys: list[Key], message: str) -> None:
+        for key in keys:
+            if state := self.futures.pop(key, None):
+                state.cancel(reason="scheduler-connection-lost", msg=message)
 
     async def _connect_until(self, deadline: float) -> BaseException | str | None:
         """Retry connecting until the deadline.
@@ -336,13 +372,18 @@ class ReconnectingClient(distributed.Client):
         while self.status == "connecting":
             if self.cluster is not None and self._cluster_ends():
                 return self._why_cluster_ends()
+            started = time.monotonic()
+            timeout = min(patience, max(deadline - started, 0.1))
             try:
-                await self._ensure_connected(timeout=min(patience, max(deadline - time.monotonic(), 0.1)))
+                await self._ensure_connected(timeout=timeout)
                 return None
             except ImportError as error:  # the scheduler rejected this client
                 return error
             except (OSError, asyncio.TimeoutError) as error:
-                if time.monotonic() + pause > deadline:
+                now = time.monotonic()
+                if now > started + timeout + BLOCKED:  # the attempt says nothing about the scheduler
+                    deadline, patience = max(deadline, now + BLOCKED), BLOCKED
+                elif now + pause > deadline:
                     return error
             await asyncio.sleep(pause)
             pause, patience = min(2 * pause, 1), 2 * patience

@@ -22,7 +22,8 @@ class SchedulerLink:
 
     Only the event loop may call the methods. Other threads may read `sent` and `holding`, and only
     while they have the client's send lock. The event loop must take that lock for `connected`,
-    `resume_requested` and `resent`, so that new messages cannot overtake held ones.
+    `resume_requested` and `resent`, so that new messages cannot overtake held ones. Any thread may
+    reset `missed_heartbeats`.
     """
 
     def __init__(self) -> None:
@@ -75,7 +76,7 @@ class SchedulerLink:
         self._enter(State.PLAIN)
 
     def heartbeat_sent(self) -> None:
-        """Count a heartbeat as missed until the scheduler replies."""
+        """Count a heartbeat as missed until a message from the scheduler resets `missed_heartbeats`."""
         self.missed_heartbeats += 1
 
     def heartbeat_answered(self) -> bool:

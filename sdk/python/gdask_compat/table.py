@@ -99,13 +99,16 @@ PARTS = {
         """
         distributed.client.Client: _send_to_scheduler(msg) _send_to_scheduler_safe(msg) _ensure_connected(timeout) _reconnect() _close(fast)
             _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key)
-            _handle_cancelled_keys(keys, reason, msg) _stream_handlers _timeout
+            _handle_cancelled_keys(keys, reason, msg) _handle_event(topic, event) _stream_handlers _timeout connection_args
+        distributed.batched.BatchedSend: send(*msgs) abort() comm
+        distributed.comm: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
+        distributed.comm.core.Comm: remote_info
         distributed.client.FutureState: cancel(reason, msg)
         distributed.core: Status
-        distributed.core.ConnectionPool: remove(addr, reason)
+        distributed.core.ConnectionPool: remove(addr, reason) connection_args
         distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)
+        distributed.protocol.core: dumps
         """,
-        needs=("direct TCP",),
     ),
     "token authentication": Part(
         "this process can neither present nor check the cluster's token",

@@ -22,13 +22,13 @@ ENDING = 30  # seconds to wait for a process to exit
 class Scheduler:
     """A `gdask scheduler` process that can be restarted at the same address."""
 
-    def __init__(self, directory: pathlib.Path, *options: str) -> None:
+    def __init__(self, directory: pathlib.Path, *options: str, python: str = sys.executable) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.port = free.getsockname()[1]
         self.address = f"tcp://127.0.0.1:{self.port}"
         self.log = directory / "scheduler.log"
         self.options = [f"--port={self.port}", "--host=127.0.0.1", "--dashboard-address=:0", *options]
-        self.environment = {**os.environ, "GDASK_PYTHON": sys.executable, "XDG_CACHE_HOME": str(directory / "cache")}
+        self.environment = {**os.environ, "GDASK_PYTHON": python, "XDG_CACHE_HOME": str(directory / "cache")}
         self.start()
 
     def start(self) -> None:

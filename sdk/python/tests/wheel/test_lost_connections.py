@@ -7,7 +7,6 @@ import threading
 from collections.abc import Callable, Iterator
 
 import dask
-import distributed
 import pytest
 from distributed import as_completed, wait
 from distributed.client import FutureCancelledError
@@ -189,14 +188,3 @@ def test_a_client_can_be_closed_while_it_has_no_connection(network: Network, gat
     client.close()
     assert client.status == "closed"
     assert future.cancelled()
-
-
-def test_with_another_release_of_distributed_it_is_a_plain_client(network: Network, gate: Gate, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reconnect, "NEEDED", [*reconnect.NEEDED, "_a_method_that_is_gone"])
-    assert not reconnect.is_supported(distributed.Client)
-    with gdask.Client(network.address, timeout=WAIT) as client:
-        future = client.submit(gate.task(), 1)
-        until(gate.run, what="the start of the task")
-        network.cut()
-        with pytest.raises(FutureCancelledError, match="scheduler-connection-lost"):
-            future.result(WAIT)
