@@ -268,7 +268,7 @@ sections:
       tests: TestRunReachesWorkersNanniesAndScheduler test_scheduler_plugins.py::test_a_function_sees_the_scheduler test_scheduler_plugins.py::test_a_function_sees_limits_and_what_workers_run
     - name: '`upload_file`'
       status: differs
-      note: On the scheduler, the file is uploaded to the Python subprocess.
+      note: The scheduler keeps the file for its Python subprocess, which imports it if it ever starts.
       tests: TestUploadFileReachesPresentAndFutureWorkers test_operations.py::test_upload_file_reaches_workers_and_the_reader_of_graphs
     - name: '`register_plugin`, `unregister_*`'
       status: differs
@@ -276,7 +276,7 @@ sections:
       tests: TestWorkerPlugins TestSchedulerPlugins TestNannyPluginRestartsItsWorker test_interop.py::test_worker_plugins test_interop.py::test_nanny_plugins test_scheduler_plugins.py::test_a_plugin_is_told_what_happens test_scheduler_plugins.py::test_a_plugin_answers_requests
     - name: '`get_versions`'
       status: differs
-      note: Python clients do not see Go workers in the result, because Go workers have no packages to compare.
+      note: Python clients do not see Go workers in the result, because Go workers have no packages to compare. `gdask.Client` needs no Python on the scheduler, so its `scheduler` entry repeats the versions of a worker or client, unless `packages` is given.
       tests: TestOperations test_interop.py::test_versions test_operations.py::test_logs_and_versions test_operations.py::test_everything_works_with_a_go_worker_in_the_cluster
     - name: '`get_scheduler_logs`, `get_worker_logs`'
       status: same
