@@ -101,7 +101,7 @@ def test_results_that_nobody_wants_any_more_are_not_computed_again(client: gdask
     scheduler.end(signal.SIGKILL)
     scheduler.start()
     assert client.submit(sum, futures).result(WAIT) == 0
-    assert gate.run() == sorted([0, *range(10)])
+    assert gate.run() in ([*range(10)], [0, *range(10)])  # the worker's copy of the first is used if the client reconnects first
 
 
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
