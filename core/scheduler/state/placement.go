@@ -43,6 +43,9 @@ const (
 	// minTransferSeconds is the input transfer time at or above which a task may be
 	// assigned to a busy worker that holds the inputs.
 	minTransferSeconds = 10e-3
+	// significantBytes is the granularity at which the memory use of workers is compared
+	// for source partitions.
+	significantBytes = 1 << 20
 )
 
 // cost is the cost of running a task on a worker. Fields are compared in order.
@@ -189,9 +192,20 @@ func (c *workerChoice) compare(w *worker) {
 	if missing := len(c.task.dependencies) - heldCount; missing > 0 {
 		x.startSeconds += float64(c.inputBytes-heldBytes)/c.workers.bandwidth + fetchLatency*float64(min(missing, 10))
 	}
-	if c.best == nil || x.less(c.cost) {
+	partition := c.task.isSourcePartition()
+	if partition {
+		x.nbytes /= significantBytes
+	}
+	if c.best == nil || x.less(c.cost) || partition && x == c.cost && w.address < c.best.address {
 		c.best, c.cost = w, x
 	}
+}
+
+// isSourcePartition reports whether t creates a partition of a Dask collection from
+// nothing. On an idle cluster, Dask runs all such tasks on the same worker, and libraries
+// such as XGBoost rely on finding small datasets together.
+func (t *task) isSourcePartition() bool {
+	return len(t.dependencies) == 0 && len(t.key) > 0 && t.key[0]&0xf0 == 0x90 // a msgpack fixarray, which encodes a tuple
 }
 
 // considerBusyHolders compares the busy workers that hold a significant amount of the

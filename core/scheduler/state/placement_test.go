@@ -37,6 +37,23 @@ func TestTasksRunWhereTheirDependenciesAre(t *testing.T) {
 	}
 }
 
+func TestSmallPartitionsStayTogetherOnAnIdleCluster(t *testing.T) {
+	s := newScript(t)
+	s.join("v", "u")
+	for i, c := range []struct {
+		nbytes int64
+		want   string
+	}{{1000, "u"}, {1000, "u"}, {mega, "u"}, {1000, "v"}} {
+		k := wire.TupleKey(wire.StrKey(fmt.Sprint("part", i)), wire.IntKey(0))
+		s.do(UpdateGraph{Client: "c", Keys: []wire.Key{k}, Tasks: []wire.TaskDef{{Key: k, RunSpec: wire.StringOpaque("f")}}})
+		got, _ := s.m.Task(k)
+		if got.ProcessingOn != c.want {
+			t.Fatalf("partition %d runs on %s, want %s", i, got.ProcessingOn, c.want)
+		}
+		s.do(TaskFinished{Worker: c.want, TaskFinished: &wire.TaskFinished{Key: k, Nbytes: c.nbytes}})
+	}
+}
+
 func TestInputsOfEarlierTasksDoNotCount(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
