@@ -36,6 +36,8 @@ type Key struct {
 	mapping       bool           // the value is a mapping with user-defined names
 	caseSensitive bool           // those names keep their case in environment variables
 	lowerInDask   bool           // except in Dask's environment variables
+	nullRemoves   bool           // a null entry removes the name from the mapping
+	separateItems bool           // the items of the list do not depend on each other
 	isNumber      bool           // the variables or mapping values are numbers
 	atLeastOne    bool           // 0 is invalid
 	accepts       map[string]any // JSON Schema of the values
@@ -123,7 +125,8 @@ func (k *Keys) List(name, meaning string, targets ...*[]string) *Key {
 
 // Map adds a key for a mapping from user-defined names to values of one type.
 func Map[T any](k *Keys, name, meaning string, parse func(v any) (T, error), targets ...*map[string]T) *Key {
-	key := Var(k, name, meaning, func(v any) (map[string]T, error) { return mapping(v, parse) }, targets...)
+	var key *Key
+	key = Var(k, name, meaning, func(v any) (map[string]T, error) { return mapping(v, parse, key.nullRemoves) }, targets...)
 	key.mapping = true
 	key.isNumber = isNumber(*new(T))
 	key.accepts = acceptsMapping(any(*new(T)))

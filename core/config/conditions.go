@@ -38,6 +38,31 @@ func (k *Key) CaseSensitive() *Key {
 	return k
 }
 
+// NullRemoves marks a mapping in which null removes a name, such as one of the default's.
+func (k *Key) NullRemoves() *Key {
+	k.nullRemoves = true
+	return k
+}
+
+// SeparateItems marks a list whose valid items apply even if Dask's configuration or a
+// Dask program also gives invalid ones.
+func (k *Key) SeparateItems() *Key {
+	k.separateItems = true
+	return k
+}
+
+// validItems returns the valid items of v, or nil if the key needs all of them to be valid.
+func (k *Key) validItems(v any) []string {
+	items, err := List(v)
+	if !k.separateItems || err != nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(items), func(item string) bool {
+		_, err := k.read([]string{item})
+		return err != nil
+	})
+}
+
 // LowerCaseInDask lowercases the names when they are set through Dask's environment
 // variables, as Dask does.
 func (k *Key) LowerCaseInDask() *Key {

@@ -2,6 +2,9 @@ package config_test
 
 import (
 	"encoding/base64"
+	"fmt"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -44,5 +47,40 @@ func TestConfigurationOfADaskProgramIsInherited(t *testing.T) {
 				t.Errorf("ignored: %q, want %q", unused, tt.unused)
 			}
 		})
+	}
+}
+
+// TestNullInADaskProgramOverridesFilesAndDefaults also covers null in Dask's files.
+func TestNullInADaskProgramOverridesFilesAndDefaults(t *testing.T) {
+	file := t.TempDir() + "/dask.yaml"
+	const text = "{temporary-directory: /site, distributed: {environ: {A: null, D: file}, resources: {GPU: 1, TPU: 2}, blocked: [run, nothing]}}"
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const program = `{"temporary_directory": null, "distributed": {"environ": {"B": null, "D": null}, "resources": {"GPU": null}}}`
+	var (
+		directory string
+		blocked   []string
+		resources map[string]float64
+		environ   = map[string]string{"A": "1", "B": "1", "C": "1"}
+	)
+	keys := new(config.Keys)
+	keys.Text("temporary-directory", "", &directory)
+	config.Map(keys, "distributed.environ", "", config.Text, &environ).NullRemoves()
+	config.Map(keys, "distributed.resources", "", config.Number, &resources)
+	keys.List("distributed.blocked", "", &blocked).SeparateItems().Check(func(v any) string {
+		if slices.Contains(v.([]string), "nothing") {
+			return "cannot block nothing"
+		}
+		return ""
+	})
+	l, err := config.Load(keys, config.Sources{
+		DaskDirs: []string{file}, Env: []string{"DASK_INTERNAL_INHERIT_CONFIG=" + base64.URLEncoding.EncodeToString([]byte(program))},
+	})
+	if got, want := fmt.Sprintf("%q %v %v %v", directory, environ, resources, blocked), `"" map[C:1] map[TPU:2] [run]`; err != nil || got != want {
+		t.Errorf("got %s (%v), want %s", got, err, want)
+	}
+	if got := fmt.Sprint(l.Unused()); !strings.HasSuffix(got, "cannot block nothing") || strings.Contains(got, "\n") {
+		t.Errorf("ignored: %s", got)
 	}
 }

@@ -32,6 +32,7 @@ type loader struct {
 	Loaded
 	errs          []error
 	withoutOfDask []string // keys to ignore in Dask's configuration
+	inProgram     bool     // a Dask program started this process; its keywords arrive as environment variables
 }
 
 // Load reads the sources, validates the values and sets the keys' variables. The error
@@ -78,6 +79,11 @@ func (l *loader) merge(top *layer, m map[string]any) {
 			return
 		}
 		if _, err := k.read(v); err != nil && v != nil {
+			if valid := k.validItems(v); valid != nil && (top.ofDask || top.source == fromVariable && l.inProgram) {
+				l.unused = append(l.unused, &Mistake{text: "the invalid items of " + k.name + ": " + err.Error()})
+				_ = values.Set(k.name, valid) // fails only for keys that end with a dot
+				return
+			}
 			top.failValue(k.name, v, err)
 			values.Delete(k.name)
 		}
@@ -152,12 +158,16 @@ func (l *loader) setVariables() {
 
 // mergeDask reads Dask's own files and environment variables.
 func (l *loader) mergeDask(s Sources) {
+	inherited := l.readInherited(s.Env)
+	l.inProgram = inherited != nil
+	l.withoutOfDask = slices.Concat(s.WithoutOfDask, takeNulls("", inherited, &l.keys.root))
 	for _, place := range s.DaskDirs {
 		for _, path := range configFiles(place) {
 			l.mergeFile(path, true, s.Env)
 		}
 	}
-	l.mergeInherited(s.Env)
+	l.withoutOfDask = s.WithoutOfDask
+	l.merge(&layer{source: fromFile, file: inheritedName, ofDask: true}, inherited)
 	m, names := l.keys.variables(s.Env, "DASK_", isDaskKey)
 	l.merge(&layer{source: fromVariable, names: names, ofDask: true}, withVariables(m, s.Env).(map[string]any))
 }

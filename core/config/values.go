@@ -189,13 +189,16 @@ type entryError struct {
 
 func (e *entryError) Error() string { return e.name + ": " + e.err.Error() }
 
-func mapping[T any](v any, parse func(v any) (T, error)) (map[string]T, error) {
+func mapping[T any](v any, parse func(v any) (T, error), nullRemoves bool) (map[string]T, error) {
 	m, ok := v.(map[string]any)
 	if !ok {
 		return nil, Advice("must be a mapping, such as {a: 1}")
 	}
 	out := make(map[string]T, len(m))
 	for name, item := range m {
+		if x, ok := item.(unquoted.Value); nullRemoves && (item == nil || ok && x.YAML == nil && x.Text != "") {
+			continue
+		}
 		value, err := parse(item)
 		if err != nil {
 			return nil, &entryError{name, item, err}

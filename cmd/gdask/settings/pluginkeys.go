@@ -45,14 +45,15 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 			`or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
 	n, l := &p.Nanny, &p.Lifetime
-	k.List("distributed.nanny.blocked-handlers", "names of the requests that nannies reject", &n.BlockedHandlers).Check(knownOperations("Nanny"))
+	k.List("distributed.nanny.blocked-handlers", "names of the requests that nannies reject", &n.BlockedHandlers).
+		Check(knownOperations("Nanny")).SeparateItems()
 	k.List("distributed.nanny.preload", "registered functions and executables to run at nanny startup and shutdown", &n.Preload.Names)
 	k.List("distributed.nanny.preload-argv", "arguments to pass to preloads", &n.Preload.Args)
 	config.Map(k, "distributed.nanny.environ",
 		"environment variables for worker processes, unless already set in gdask's environment", config.Text, &n.Environ).
-		CaseSensitive()
+		CaseSensitive().NullRemoves()
 	config.Map(k, "distributed.nanny.pre-spawn-environ", "environment variables for worker processes that libraries read at "+
-		"process startup", config.Text, &n.PreSpawn).CaseSensitive()
+		"process startup", config.Text, &n.PreSpawn).CaseSensitive().NullRemoves()
 	k.Duration("distributed.worker.lifetime.duration",
 		"time after which a worker hands its data to other workers and exits; 0 for never", &l.Duration).AtLeast(0)
 	k.Duration("distributed.worker.lifetime.stagger", "maximum random deviation from the lifetime, in either direction", &l.Stagger).AtLeast(0)

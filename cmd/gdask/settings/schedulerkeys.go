@@ -44,7 +44,8 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		"reports, once a client has requested them", &s.taskStreamLengths[0]).AtLeast(1)
 	k.Int("distributed.scheduler.dashboard.tasks.task-stream-length", "same as "+
 		"distributed.scheduler.dashboard.status.task-stream-length; the larger value applies", &s.taskStreamLengths[1]).AtLeast(1)
-	k.List("distributed.scheduler.blocked-handlers", "names of the requests that the scheduler rejects", &o.BlockedHandlers).Check(knownOperations("Scheduler"))
+	k.List("distributed.scheduler.blocked-handlers", "names of the requests that the scheduler rejects", &o.BlockedHandlers).
+		Check(knownOperations("Scheduler")).SeparateItems()
 	k.List("distributed.scheduler.preload", "registered functions, executables and Python modules to run at scheduler startup "+
 		"and shutdown", &o.Preload.Names)
 	k.List("distributed.scheduler.preload-argv", "arguments to pass to preloads", &o.Preload.Args)

@@ -14,7 +14,7 @@ func (s *Settings) workerKeys(k *config.Keys) {
 		&o.Tuning.NoSharedMemory).Default(true)
 	const prefix = "distributed.worker."
 	config.Map(k, prefix+"resources", "resource amounts per worker, by name, such as GPU: 2", resourceAmount, &o.Resources).CaseSensitive().LowerCaseInDask()
-	k.List(prefix+"blocked-handlers", "names of the requests that workers reject", &o.BlockedHandlers).Check(knownOperations("Worker"))
+	k.List(prefix+"blocked-handlers", "names of the requests that workers reject", &o.BlockedHandlers).Check(knownOperations("Worker")).SeparateItems()
 	k.List(prefix+"preload", "registered functions and executables, or Python modules for the python and dask classes, to run "+
 		"at worker startup and shutdown", &o.Preload.Names)
 	k.List(prefix+"preload-argv", "arguments to pass to preloads", &o.Preload.Args)

@@ -1069,7 +1069,7 @@ sections:
       tests: core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions cmd/gdask/settings.TestEncryptionMakesTLSTheDefaultProtocol
     - name: '`blocked_handlers`'
       status: same
-      note: Unknown handler names are an error.
+      note: Unknown handler names are a warning in Python and Dask's files, and otherwise an error.
       tests: TestBlockedHandlers core/cluster.TestWhereTheSchedulerListensFollowsFromTheOptions core/scheduler/requests.TestEveryRequestCanBeBlocked
     - name: '`interface`'
       status: same
