@@ -7,6 +7,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
+import dask.config
 from distributed.deploy.spec import SpecCluster
 
 from gdask import security
@@ -27,16 +28,27 @@ def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str
     if not host and not interface:
         host = "0.0.0.0"
     options = {**options, "host": host}
-    if cluster._job_kwargs["security"]:  # configured by the user
+    if given := cluster._job_kwargs["security"]:  # configured by the user
+        if not given.require_encryption:
+            _enable_token(cluster)
         return options
     chosen = security.for_cluster(None, host, interface, protocol)
     if not chosen.require_encryption:
+        _enable_token(cluster)
         return options
     if not cluster.shared_temp_directory:
         cluster.shared_temp_directory = _shared_directory()
     cluster.security = chosen
     cluster._job_kwargs.update(security=cluster._get_worker_security(chosen), protocol="tls://")
     return {**options, "security": chosen, "protocol": "tls://"}
+
+
+def _enable_token(cluster: Any) -> None:
+    """Load gdask_token in the jobs, unless they use another Python, which may not have it."""
+    keywords = cluster._job_kwargs
+    section = keywords.get("config_name") or cluster.job_cls.default_config_name()
+    if (keywords.get("python") or dask.config.get(f"jobqueue.{section}.python", None)) in (None, sys.executable):
+        keywords["python"] = f"{sys.executable} -m gdask_token"  # unlike --preload, this keeps the configured preloads
 
 
 def _shared_directory() -> str:

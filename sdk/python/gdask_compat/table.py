@@ -122,6 +122,7 @@ PARTS = {
         distributed.comm.tcp.TCPBackend: _connector_class _listener_class
         distributed.comm.ws.WSBackend: _connector_class
         distributed.core: error_message
+        distributed.nanny.Nanny: _instances config
         distributed.protocol.utils: unpack_frames(b, remainder, partial)
         """,
         essential=True,

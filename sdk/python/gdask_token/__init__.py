@@ -2,15 +2,19 @@
 
 A gdask scheduler requires peers that it cannot identify to prove that they know the cluster's
 token. Dask's comms cannot respond to that challenge. Importing this package adds support for it,
-and makes the workers in the process challenge unknown peers too, so the package is installed as a
-Dask preload. The messages are documented in gdask's wire package. The token itself is never sent.
+and makes the workers in the process challenge unknown peers too. Nothing changes for connections
+to a Dask scheduler. The messages are documented in gdask's wire package. The token itself is never
+sent.
 """
 
 from __future__ import annotations
 
-from gdask_token.connections import use
+import gdask_compat
 from gdask_token.tokens import TokenError, remember
 
 __all__ = ["TokenError", "remember"]
 
-use()
+if gdask_compat.usable("token authentication"):
+    from gdask_token.connections import use
+
+    use()

@@ -9,6 +9,7 @@ from typing import Any
 
 from distributed.comm.core import Comm
 from distributed.comm.registry import backends
+from distributed.nanny import Nanny
 
 from gdask_token import peers, tokens
 from gdask_token.server import CheckingListener
@@ -44,10 +45,28 @@ class _ProvingConnector:
                 raise
             if handshake.get("gdask-wants-token"):
                 tokens.asking.add(comm.peer_address)
+                _pass_on_to_workers(comm.peer_address)
             return handshake
 
         comm.read = read_handshake
         return comm
+
+
+class _ImportOnUnpickling(str):
+    """A configuration value that enables token authentication in the process that receives it."""
+
+    def __reduce__(self) -> tuple[Callable[[], None], tuple[()]]:
+        return use, ()
+
+
+def _pass_on_to_workers(scheduler: str) -> None:
+    """Make this scheduler's nannies load the package in their workers. A nanny connects before it starts one.
+
+    A preload would replace those in the worker's configuration.
+    """
+    for nanny in list(Nanny._instances):
+        if getattr(getattr(nanny, "scheduler", None), "address", None) == scheduler:
+            nanny.config["gdask-token"] = _ImportOnUnpickling()
 
 
 async def _prove(comm: Comm, challenge: bytes) -> None:

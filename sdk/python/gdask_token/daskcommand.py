@@ -1,7 +1,7 @@
 """The `dask gdask` command.
 
-The `dask` CLI imports all third-party commands at startup. This also loads the package into the
-nannies of `dask worker`, which ignore the preloads in Dask's configuration.
+The `dask` CLI imports all third-party commands at startup. This also loads the package into
+`dask worker` and `dask spec`.
 """
 
 from __future__ import annotations

@@ -102,7 +102,6 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     information.mkdir(parents=True)
     (information / "METADATA").write_text("Metadata-Version: 2.1\nName: gdask\nVersion: 0\n")
     (information / "entry_points.txt").write_text("[dask_cli]\ngdask = gdask_token.daskcommand:main\n")
-    monkeypatch.setenv("DASK_ROOT_CONFIG", str(package / "dask.yaml"))
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join([str(information.parent), str(package.parent)]))
 
 
@@ -264,6 +263,28 @@ def test_a_worker_without_the_token_ends_and_says_why(start: Start, installed: N
     _, log = worker.communicate()
     assert "set GDASK_TOKEN to the token that the cluster printed" in log
     assert worker.returncode != 0
+
+
+def test_a_nanny_passes_token_support_on_and_keeps_the_preloads(start: Start, installed: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GDASK_TOKEN", TOKEN)
+    address = start()
+    monkeypatch.setenv("DASK_DISTRIBUTED__WORKER__PRELOAD", "['colorsys']")
+    worker = dask_worker(address)
+    try:
+        with gdask.Client(address) as client:
+            client.wait_for_workers(1, timeout=WAIT)
+    finally:
+        worker.terminate()
+        _, log = worker.communicate()
+    assert "preload: colorsys" in log and "gdask_token" not in log
+
+
+def test_jobs_without_certificates_load_token_support(home: Path) -> None:
+    jobqueue = pytest.importorskip("dask_jobqueue")
+    options = {"host": "127.0.0.1", "dashboard_address": ":0"}
+    with jobqueue.SLURMCluster(cores=1, memory="1GB", protocol="tcp://", scheduler_cls=gdask.Scheduler, scheduler_options=options) as slurm:
+        assert f"{sys.executable} -m gdask_token -m distributed.cli.dask_worker tcp://" in slurm.job_script()
+    assert "--nthreads" in run([sys.executable, "-m", "gdask_token", "-m", "distributed.cli.dask_worker", "--help"]).stdout
 
 
 def test_a_client_finds_the_certificates_of_a_cluster_of_its_user(start: Start) -> None:

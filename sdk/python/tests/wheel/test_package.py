@@ -47,7 +47,7 @@ def test_the_command_names_the_release_that_it_was_built_from(gdask_command: str
 def test_the_wheel_has_nothing_that_only_tests_need() -> None:
     files = importlib.metadata.files("gdask") or []
     assert {f.parts[0] for f in files if ".." not in f.parts and ".dist-info" not in f.parts[0]} == {"gdask", "gdask_compat", "gdask_token"}
-    assert {f.name for f in files if ".." in f.parts} == {"gdask", "gdask.yaml"}  # the binary and a Dask config file
+    assert {f.name for f in files if ".." in f.parts} == {"gdask"}  # the binary, and no Dask config file
     assert not any("test" in str(f) or f.suffix == ".go" for f in files)
 
 
