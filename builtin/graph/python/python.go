@@ -97,7 +97,7 @@ func variables() []string {
 
 // variablePrefixes returns the name prefixes of additional variables to pass.
 func variablePrefixes() []string {
-	return []string{"LC_", "PYTHON", "CONDA_", "DASK_", "PYENV_", "OMP_", "OPENBLAS_", "MKL_"}
+	return []string{"LC_", "PYTHON", "CONDA_", "DASK_", "PYENV_", "OMP_", "OPENBLAS_", "MKL_", "GDASK_PYTHON_WORKER_"}
 }
 
 // Environment filters environ down to the variables passed to the reader.

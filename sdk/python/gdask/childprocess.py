@@ -36,7 +36,6 @@ class ChildProcess:
     ) -> None:
         self.lines: collections.deque[str] = collections.deque(maxlen=_LINES)
         self._on_line, self._on_end = on_line, on_end
-        self._lifeline: int | None = None
         watched, kept = os.pipe()
         try:
             self._process = subprocess.Popen(
@@ -47,7 +46,7 @@ class ChildProcess:
             raise
         finally:
             os.close(watched)
-        self._lifeline = kept
+        self._lifeline = [kept]  # empty once closed
         _running.add(self)
         assert self._process.stdout and self._process.stderr
         errors = threading.Thread(target=self._read, args=(self._process.stderr, 2), name=f"stderr of {self.pid}", daemon=True)
@@ -61,9 +60,8 @@ class ChildProcess:
 
     def end(self) -> None:
         """Ask the process to exit. A gdask command kills itself if shutdown takes more than a few seconds."""
-        kept, self._lifeline = self._lifeline, None
-        if kept is not None:
-            os.close(kept)
+        with suppress(IndexError):  # pop is atomic, so only one thread closes it
+            os.close(self._lifeline.pop())
 
     def kill(self) -> None:
         """Kill the process and its process group immediately."""
@@ -72,14 +70,18 @@ class ChildProcess:
         self.end()
 
     def _read(self, stream: IO[str], number: int) -> None:
-        for line in stream:
-            self.lines.append(line.rstrip("\n"))
-            self._on_line(self.lines[-1], number)
+        with stream:
+            for line in stream:
+                line = line.rstrip("\n")
+                self.lines.append(line)
+                self._on_line(line, number)
 
     def _read_to_end(self, output: IO[str], errors: threading.Thread) -> None:
         self._read(output, 1)
         errors.join()
-        self._on_end(self._process.wait())
+        status = self._process.wait()
+        self.end()
+        self._on_end(status)
 
 
 def _let_go() -> None:
@@ -88,4 +90,5 @@ def _let_go() -> None:
         process.end()
 
 
-os.register_at_fork(after_in_child=_let_go)
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(after_in_child=_let_go)

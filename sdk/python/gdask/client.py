@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import distributed
 
 import gdask_compat
-from gdask import findscheduler, versions, workershere
+from gdask import findscheduler, thisprogram, versions, workershere
 
 
 class Startup(distributed.Client):
@@ -75,7 +75,10 @@ class Client(_Base, metaclass=abc.ABCMeta):
     def __init__(self, *args: Any, **options: Any) -> None:
         for part in _BASES:
             gdask_compat.usable(part)
-        super().__init__(*args, **options)
+        try:
+            super().__init__(*args, **options)
+        except thisprogram.MissingGuardError as error:
+            raise error.with_traceback(None) from None  # only the script's own line is of interest
 
     @classmethod
     def __subclasshook__(cls, other: type) -> Any:

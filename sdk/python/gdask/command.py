@@ -5,17 +5,39 @@ from __future__ import annotations
 import os
 import shutil
 import sysconfig
+from collections.abc import Iterator
+
+_NAME = "gdask.exe" if os.name == "nt" else "gdask"
+_ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))  # the directory that contains the package
 
 
 def find() -> str:
-    """Return the path of the gdask executable, trying GDASK_BIN, this Python environment, then PATH."""
+    """Return the path of the gdask executable: GDASK_BIN, the one installed with this package, or one on PATH."""
     if named := os.environ.get("GDASK_BIN"):
         return named
-    installed = os.path.join(sysconfig.get_path("scripts"), "gdask")
-    if os.access(installed, os.X_OK):
-        return installed
-    if found := shutil.which("gdask"):
+    installed = (path for path in _installed() if os.path.isfile(path) and os.access(path, os.X_OK))
+    if found := next(installed, None) or shutil.which("gdask"):
         return found
     raise FileNotFoundError(
-        "gdask executable not found in this Python environment or on PATH; reinstall gdask, or set GDASK_BIN to its path"
+        f"gdask executable not found with the package in {_ROOT} or on PATH; set GDASK_BIN to its path, or reinstall gdask "
+        "(with `pip install --target`, add --upgrade)"
     )
+
+
+def _installed() -> Iterator[str]:
+    """Yield the places where installers put the executable, the most specific first."""
+    from importlib import metadata
+
+    yield os.path.join(_ROOT, "bin", _NAME)  # pip install --target, whose list of files has the wrong path
+    for where in ({"path": [_ROOT]}, {}):  # an editable install has its list of files apart from the package
+        for distribution in metadata.distributions(name="gdask", **where):
+            yield from (os.path.normpath(str(file.locate())) for file in distribution.files or () if file.name == _NAME)
+    for scheme in (sysconfig.get_default_scheme(), sysconfig.get_preferred_scheme("user")):  # some installers keep no list
+        yield os.path.join(sysconfig.get_path("scripts", scheme), _NAME)
+
+
+def check_platform(what: str) -> None:
+    """Raise NotImplementedError on Windows, where this package cannot start a cluster's processes."""
+    if not hasattr(os, "register_at_fork"):
+        raise NotImplementedError(
+            f"{what} needs Linux or macOS; on Windows, connect to a running cluster with gdask.Client(address), or run the program in WSL")

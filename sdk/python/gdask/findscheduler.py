@@ -7,6 +7,8 @@ import json
 import os
 import shlex
 import subprocess
+import sys
+import warnings
 from typing import Any
 
 from distributed.security import Security
@@ -17,6 +19,10 @@ from gdask import command
 
 async def complete(client: Any) -> None:
     """Fill in the connection settings that the user omitted, before a Dask client connects."""
+    if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading") and not client._asynchronous:
+        warnings.warn(
+            "gevent has patched threading, so the client's methods return coroutines instead of results; "
+            "call gevent.monkey.patch_all(thread=False)", RuntimeWarning, stacklevel=1)
     if client.cluster is not None or client.scheduler is not None:
         return
     if client._start_arg is None and client.scheduler_file is None and not client._startup_kwargs:

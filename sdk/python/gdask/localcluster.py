@@ -10,12 +10,13 @@ from typing import Any
 
 import dask.config
 import distributed
+from dask.system import CPU_COUNT
 from distributed.core import Status
 from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import commandline, pythonoptions, security, workerchoice, workerclass, workershere
+from gdask import command, commandline, pythonoptions, security, thisprogram, workerchoice, workerclass, workershere
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
@@ -85,8 +86,12 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
 
     @functools.wraps(distributed.LocalCluster.__init__)  # type: ignore[misc]  # for help(LocalCluster)
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
+        command.check_platform("starting a local cluster")
         given = inspect.signature(distributed.LocalCluster).bind(*arguments, **keywords).arguments
-        super().__init__(**_for_dask(given | given.pop("worker_kwargs", {})))
+        try:
+            super().__init__(**_for_dask(given | given.pop("worker_kwargs", {})))
+        except thisprogram.MissingGuardError as error:
+            raise error.with_traceback(None) from None  # only the script's own line is of interest
 
 
 def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
@@ -94,9 +99,13 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     if (port := given.pop("diagnostics_port", None)) is not None:
         warnings.warn("The `diagnostics_port` parameter is deprecated; use `dashboard_address`", DeprecationWarning, stacklevel=3)
         given.setdefault("dashboard_address", port)
-    for name, least in (("n_workers", 0), ("threads_per_worker", 1)):
-        if (number := given.get(name)) is not None and number < least:
-            raise ValueError(f"{name} must be at least {least}, got {number}")
+    for name in ("n_workers", "threads_per_worker"):
+        if (number := given.get(name)) is not None and number < 0:
+            raise ValueError(f"{name} must be at least 0, got {number}")
+    if given.get("threads_per_worker") == 0:  # Dask's workers read it as one thread per core
+        given["threads_per_worker"] = CPU_COUNT if given.get("n_workers") else None
+    if given.get("worker_dashboard_address") is False:
+        given["worker_dashboard_address"] = None
     if given.get("worker_class") in _KNOWN_CLASSES:  # custom classes may accept any keyword
         known = _keywords()
         for name in given:
@@ -114,6 +123,8 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     in_threads = not given.get("processes") and issubclass(given["worker_class"], distributed.Worker)
     if inproc and in_threads and gdask_compat.usable("in-process workers"):
         given["plugins"] = (*(given.get("plugins") or ()), workershere.ShareObjects())
+    if given["worker_class"] is PythonWorker and given.get("n_workers") != 0:
+        thisprogram.main_module()  # in a worker that imports a script without a guard, fail before starting anything
     return given
 
 

@@ -9,6 +9,8 @@ from importlib.abc import MetaPathFinder
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 
+from gdask import command
+
 _on = False
 
 
@@ -23,6 +25,7 @@ def patch_dask() -> None:
     names.
     """
     global _on
+    command.check_platform("patch_dask")
     _on = True
     if "distributed" in sys.modules:
         _replace_classes()

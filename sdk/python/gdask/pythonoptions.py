@@ -14,6 +14,8 @@ import distributed
 from dask.utils import parse_timedelta
 from distributed.security import Security
 
+from gdask import daskconfig, thisprogram
+
 # Keywords that are passed unchanged to the `gdask worker` flag of the same name. Some
 # exist only in gdask.
 _FLAGS = ("contact_address", "interface", "lifetime_restart", "listen_address", "log_file", "log_level", "nanny_port", "plugin_dir")
@@ -55,6 +57,8 @@ def _values_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _settings_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
+    if thisprogram.is_frozen():
+        yield "a frozen program"  # multiprocessing can start it again, but the command cannot
     settings = config(options)
     preloads = _as_list(dask.config.get("distributed.nanny.preload", config=settings))
     if options.get("preload_nanny") is None and set(preloads) - {"gdask_token"}:
@@ -74,21 +78,11 @@ def config(options: Mapping[str, Any]) -> dict[str, Any]:
 
     Preloads are passed this way because flags cannot hold entire scripts or nested lists.
     """
-    merged = dask.config.merge(dask.config.config)
-    if isinstance(options.get("config"), Mapping):
-        for key, value in options["config"].items():
-            nested: dict[str, Any] = {}
-            dask.config.set({key: value}, config=nested)  # expands dotted keys
-            dask.config.update(merged, nested)
+    merged = daskconfig.current(options["config"] if isinstance(options.get("config"), Mapping) else None)
     worker = merged["distributed"]["worker"]
     worker["preload"] = [os.fspath(name) for name in _as_list(options.get("preload") or worker["preload"])]
     worker["preload-argv"] = options.get("preload_argv") or worker["preload-argv"]
     return merged
-
-
-def config_for_command(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the configuration without the settings that only the Python process reads."""
-    return dask.config.merge(settings, {"distributed": {"worker": {"preload-argv": []}, "nanny": {"preload": [], "preload-argv": []}}})
 
 
 def flags(options: Mapping[str, Any]) -> dict[str, Any]:

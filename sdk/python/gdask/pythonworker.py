@@ -6,8 +6,6 @@ import asyncio
 import json
 import logging
 import os
-import sys
-import tempfile
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
@@ -26,6 +24,7 @@ from gdask.workerclass import ProcessWorker
 logger = logging.getLogger("distributed.nanny.memory")  # the logger Dask uses to warn about an excessive limit
 
 _REPORT = 1 << 14  # maximum report size in bytes: enough for a PID, an address and a path
+_ONLY_FOR_PYTHON = ("distributed.worker.preload-argv", "distributed.nanny.preload", "distributed.nanny.preload-argv")
 
 
 class PythonWorker(ProcessWorker):
@@ -51,9 +50,8 @@ class PythonWorker(ProcessWorker):
         self.memory_manager = SimpleNamespace(memory_limit=limit)
         # Each new task process writes its identity to this file before the worker
         # registers, so the file is never staler than the scheduler.
-        self._report = tempfile.TemporaryFile()
-        weakref.finalize(self, self._report.close).atexit = False  # needed by clusters that close at exit
-        self._has_failed = False
+        self._report = thisprogram.unnamed_file()
+        weakref.finalize(self, os.close, self._report).atexit = False  # needed by clusters that close at exit
 
     def __repr__(self) -> str:
         return f"<PythonWorker: {self.worker_address}, threads: {self.nthreads}>"
@@ -63,30 +61,27 @@ class PythonWorker(ProcessWorker):
         flags = pythonoptions.flags(self.options) | {
             "worker-class": "python", "name": self.name, "nthreads": self.nthreads, "memory-limit": self.memory_manager.memory_limit or 0,
         }
-        variables = self.env | security.scheduler_environment(self.security) | {
-            "GDASK_PYTHON": sys.executable,
-            "GDASK_PYTHON_WORKER_CHECKED": sys.executable,  # it runs this package, so the worker's dependencies are installed
+        variables = self.env | security.scheduler_environment(self.security) | thisprogram.interpreter() | {
             "GDASK_PYTHON_WORKER_NUMBERED": "1" if isinstance(self.name, int) else "",
         }
         return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], variables
 
     def _spawn(self, on_line: Callable[[str, int], None], on_end: Callable[[int], None]) -> ChildProcess:
         arguments, variables = self.command()
-        environment = daskconfig.environment(pythonoptions.config_for_command(self.config)) | variables
-        with thisprogram.handed_on({"stdout": 1, "stderr": 2, "report": self._report.fileno()}) as files:
-            environment |= thisprogram.variables(files, self.config, environment.get("PYTHONPATH"), self.imports_main)
-            return ChildProcess(arguments, environment, on_line, on_end, files=list(files.values()))
+        config = daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON)
+        config.warn(self._owner())
+        passed = {"stdout": 1, "stderr": 2, "report": self._report}
+        with thisprogram.described(config.pickled, passed, self.imports_main) as (description, files):
+            return ChildProcess(arguments, config.environment() | variables | description, on_line, on_end, files)
 
     async def _own_address(self, worker_address: str) -> str:
         return str((await self._ask(worker_address, "identity"))["nanny"])
 
-    def _shows(self, line: str) -> bool:
-        if self._started.done():
-            return super()._shows(line)
-        self._has_failed |= line.startswith("Error: ")  # the remaining output goes into the exception
-        # Show output from preloads. Hide the command's notes about the configuration and
-        # the machine, which every worker would repeat.
-        return not (self._has_failed or line.startswith("gdask: ") or "[WARN]  gdask: " in line)
+    def _failure(self, status: int) -> Exception:
+        if script := self._read_report().get("unguarded"):
+            return thisprogram.MissingGuardError(
+                f'each worker imports {script}, so move the code that starts the cluster under `if __name__ == "__main__":`')
+        return super()._failure(status)
 
     async def _ask(self, address: str, operation: str, **arguments: Any) -> Any:
         async with rpc(address, connection_args=self.security.get_connection_args("worker")) as server:
@@ -94,10 +89,12 @@ class PythonWorker(ProcessWorker):
 
     def _reported(self, name: str) -> Any:
         """Return a field from the current task process's report, or None if the worker is not running."""
-        if self.status == Status.running:
-            with suppress(ValueError):  # no report yet
-                return json.loads(os.pread(self._report.fileno(), _REPORT, 0).partition(b"\n")[0])[name]
-        return None
+        return self._read_report().get(name) if self.status == Status.running else None
+
+    def _read_report(self) -> dict[str, Any]:
+        with suppress(ValueError):  # no report yet
+            return dict(json.loads(os.pread(self._report, _REPORT, 0).partition(b"\n")[0]))
+        return {}
 
     @property
     def worker_address(self) -> str | None:

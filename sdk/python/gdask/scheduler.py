@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import importlib.util
 import json
 import logging
 import os
-import re
-import sys
+import warnings
 from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any
 
-import dask.config
 import distributed
 from distributed import versions
 from distributed.comm.addressing import get_address_host_port
@@ -21,21 +20,21 @@ from distributed.deploy.spec import ProcessInterface, SpecCluster
 from distributed.protocol.pickle import dumps
 from distributed.security import Security
 
-from gdask import command, daskconfig, jobqueue, scheduleroptions, security
+import gdask_token  # noqa: F401  # for the Dask workers and nannies that cluster managers create in this process
+from gdask import command, daskconfig, jobqueue, scheduleroptions, security, thisprogram
 from gdask.childprocess import ChildProcess
+from gdask.commandoutput import MESSAGE, NOTE, show
 from gdask.serverprocess import ServerProcess
 
 logger = logging.getLogger("distributed.scheduler")  # so that existing logging configuration applies
 
 _DASHBOARD = 0.1  # seconds to wait for the dashboard URL after the scheduler prints its address
 
-# Hide worker and nanny preloads from the scheduler, which would warn that it cannot find
+# Hide worker and nanny preloads from the command, which would warn that it cannot find
 # them although Python runs them.
-_WITHOUT_PRELOADS: dict[str, Any] = {"distributed": {server: {"preload": [], "preload-argv": []} for server in ("worker", "nanny")}}
+_PRELOADS = [f"distributed.{server}.{key}" for server in ("worker", "nanny") for key in ("preload", "preload-argv")]
 
-# Matches a scheduler log line, such as "2026-01-31T12:00:00.000Z [WARN]
-# gdask.scheduler: text".
-_MESSAGE = re.compile(r"\S+ \[(TRACE|DEBUG|INFO|WARN|ERROR)\] +(.*)")
+_ERRORS = ("Error: ", "panic: ", "fatal error: ")  # begin the last words of the command
 _LEVELS = {"TRACE": logging.DEBUG, "DEBUG": logging.DEBUG, "INFO": logging.INFO, "WARN": logging.WARNING, "ERROR": logging.ERROR}
 
 
@@ -70,6 +69,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
     """
 
     def __init__(self, **options: Any) -> None:
+        command.check_platform("gdask.Scheduler")
         scheduleroptions.check(options)
         given = options.get("security")
         self.security = security.for_cluster(Security(**given) if isinstance(given, Mapping) else given)
@@ -77,6 +77,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self.contact_address: str | None = options.get("contact_address")
         self.dashboard_link = ""
         self.why_ended = ""
+        self._in_note = self._has_failed = False
         super().__init__()
 
     async def start(self) -> None:
@@ -86,15 +87,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self._ended = self._loop.create_future()
         self.options = jobqueue.prepare(self._cluster(), self.options)
         self.security = self.options["security"]
-        config = dask.config.merge(dask.config.config, _WITHOUT_PRELOADS)
-        environment = _interpreter() | daskconfig.environment(config) | scheduleroptions.environment(self.options)
-        # The scheduler's Python process unpickles graphs, which may refer to modules
-        # next to the program.
-        environment["PYTHONPATH"] = os.pathsep.join(path or os.getcwd() for path in sys.path)
-        read = self._in_loop(self._read)
-        self.process = ChildProcess(
-            [command.find(), "scheduler", *scheduleroptions.arguments(self.options)], environment,
-            on_line=lambda line, _: read(line), on_end=self._in_loop(self._end))
+        self.process = self._spawn()
         try:
             await self._started
             await self._add_plugins()
@@ -102,6 +95,17 @@ class Scheduler(ClosesWithCluster, ServerProcess):
             self.process.end()
             raise
         await super().start()
+
+    def _spawn(self) -> ChildProcess:
+        config = daskconfig.Handover(daskconfig.current(), with_python=True, emptied=_PRELOADS)
+        cluster = self._cluster()
+        shares_config = not getattr(cluster, "processes", True)  # tasks see every value, so the program works as it does with Dask
+        config.warn(cluster, logger.warning if shares_config else warnings.warn)
+        environment = config.environment() | _interpreter() | scheduleroptions.environment(self.options)
+        arguments = [command.find(), "scheduler", *scheduleroptions.arguments(self.options)]
+        read = self._in_loop(lambda output: self._read(*output))
+        with thisprogram.described(config.pickled, {"stdout": 1}) as (variables, files):
+            return ChildProcess(arguments, environment | variables, lambda *output: read(output), self._in_loop(self._end), files)
 
     async def _add_plugins(self) -> None:
         """Register the plugins passed in the `plugins` keyword argument."""
@@ -112,18 +116,23 @@ class Scheduler(ClosesWithCluster, ServerProcess):
                 name = getattr(plugin, "name", None) or f"{type(plugin).__name__}-{id(plugin)}"
                 await scheduler.register_scheduler_plugin(plugin=dumps(plugin), name=name, idempotent=False)
 
-    def _read(self, line: str) -> None:
+    def _read(self, line: str, stream: int) -> None:
         """Handle one line of the process's output."""
+        self._in_note = stream == 2 and (line.startswith(NOTE) or self._in_note and line.startswith("  "))
         if line.startswith("Scheduler at:"):
             self.address = line.split()[-1]
             self._loop.call_later(_DASHBOARD, self._start)
         elif line.startswith("Dashboard at:"):
             self.dashboard_link = line.split()[-1]
             self._start()
-        elif line.startswith("gdask: "):
-            logger.warning(line.removeprefix("gdask: "))
-        elif message := _MESSAGE.match(line):
+        elif self._in_note:
+            logger.warning(line.removeprefix(NOTE))
+        elif message := MESSAGE.match(line):
             logger.log(_LEVELS[message[1]], message[2])
+        elif line.startswith(_ERRORS) and stream == 2:
+            self._has_failed = True  # the remaining output goes into the exception or the log
+        elif not self._has_failed:
+            show(line, stream)
 
     def _start(self) -> None:
         if not self._started.done():
@@ -149,7 +158,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         """Describe why the process exited, based on its final output and exit code."""
         assert self.process
         lines = [line for line in self.process.lines if not line.startswith(("Scheduler at:", "Dashboard at:"))]
-        errors = [i for i, line in enumerate(lines) if line.startswith(("Error: ", "panic: ", "fatal error: "))]
+        errors = [i for i, line in enumerate(lines) if line.startswith(_ERRORS)]
         said = "\n".join(lines[errors[-1]:][:20] if errors else lines[-5:]).removeprefix("Error: ")
         how = f"killed by signal {-status}" if status < 0 else f"exit code {status}"
         return said if errors else ": ".join(filter(None, [how, said]))
@@ -188,7 +197,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
     def get_logs(self, *_: Any, **__: Any) -> list[tuple[str, str]]:
         """Return the output as (level, line) pairs, newest first. It remains available after the process exits."""
         lines = reversed(list(self.process.lines)) if self.process else []
-        return [(message[1] if (message := _MESSAGE.match(line)) else "INFO", line) for line in lines]
+        return [(message[1] if (message := MESSAGE.match(line)) else "INFO", line) for line in lines]
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_") or name in ("address", "external_address"):  # not set until the scheduler starts
@@ -200,9 +209,10 @@ class Scheduler(ClosesWithCluster, ServerProcess):
 
 def _interpreter() -> dict[str, str]:
     """Return environment variables that make the scheduler use this Python and report its package versions."""
-    if os.environ.get("GDASK_PYTHON"):
+    if os.environ.get("GDASK_PYTHON") or thisprogram.is_frozen():
         return {}
-    return {"GDASK_PYTHON": sys.executable, "GDASK_PYTHON_PACKAGES": json.dumps(versions.get_versions()["packages"])}
+    has_packages = importlib.util.find_spec("grpc") is not None  # otherwise the command explains what is missing
+    return thisprogram.interpreter(has_packages) | {"GDASK_PYTHON_PACKAGES": json.dumps(versions.get_versions()["packages"])}
 
 
 def _worker(address: str, info: Mapping[str, Any]) -> SimpleNamespace:

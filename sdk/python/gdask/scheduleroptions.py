@@ -79,6 +79,8 @@ def _dashboard_address(options: Mapping[str, Any], host: str | None) -> str:
     given.
     """
     address = options.get("dashboard_address")
+    if address is False:
+        return "none"
     if isinstance(address, str):
         address = address.split(",")
     if isinstance(address, (list, tuple)) and len(address) > 1:

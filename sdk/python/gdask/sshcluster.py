@@ -11,23 +11,25 @@ import sys
 import types
 from typing import Any
 
-import dask.config
 from distributed.deploy import ssh
 from distributed.deploy.spec import SpecCluster
 from distributed.security import Security
 
-from gdask import daskconfig, scheduleroptions, security
+from gdask import command, daskconfig, scheduleroptions, security
 from gdask.scheduler import ClosesWithCluster
 
 logger = logging.getLogger("distributed.deploy.ssh")  # so that existing logging configuration applies
 
 # Runs a Dask worker like `dask spec` does, until the SSH connection closes, so worker
 # machines do not need gdask installed. A worker that is waiting for a lost scheduler
-# does not exit by itself, so it is killed.
+# does not exit by itself, so it is killed. The variables are removed once Dask has read
+# them, because they may be too large for starting the nanny's child.
 _WORKER = (
     "import json, os, sys, threading, time; given = json.loads(sys.stdin.readline()); os.environ.update(given['environment']); "
     "end = lambda: [os.read(0, 1), os.kill(os.getpid(), 15), time.sleep(20), os.kill(os.getpid(), 9)]; "
     "threading.Thread(target=end, daemon=True).start(); "
+    "import dask.config, importlib.util as u; [os.environ.pop(name) for name in given['environment']]; "
+    "u.find_spec('gdask_token') and __import__('gdask_token'); "
     "sys.argv += given['arguments']; from distributed.cli.dask_spec import main; main()"
 )
 
@@ -52,7 +54,9 @@ class Scheduler(ClosesWithCluster, ssh.Scheduler):
         options["security"] = security.for_cluster(given, options["host"], options.get("interface"), options.get("protocol"))
         if cluster:
             cluster.security = options["security"]
-        environment = {"DASK_INTERNAL_INHERIT_CONFIG": daskconfig.environment()["DASK_INTERNAL_INHERIT_CONFIG"]}
+        config = daskconfig.Handover(daskconfig.current(), with_python=False)
+        config.warn(cluster)
+        environment = {daskconfig.VARIABLE: config.variable}
         await _run(self, "-m gdask.remotescheduler", {
             "arguments": scheduleroptions.arguments(options), "environment": environment | scheduleroptions.environment(options)})
         line = await _wait_for(self, "Scheduler at:", host)
@@ -67,11 +71,13 @@ class Worker(ssh.Worker):
     async def start(self) -> None:
         """Start the worker processes and wait until they have registered with the scheduler."""
         cluster = _cluster_of(self)
-        config = dask.config.merge(dask.config.global_config, _certificates(cluster.security if cluster else Security()))
+        settings = daskconfig.current(_certificates(cluster.security if cluster else Security()))
+        config = daskconfig.Handover(settings, with_python=False, complete=True)
+        config.warn(cluster)
         spec = {i: {"cls": self.worker_class, "opts": self.kwargs} for i in range(self.n_workers)}
         await _run(self, f'-c "{_WORKER}"', {
             "arguments": [self.scheduler, "--spec", json.dumps(spec)],
-            "environment": {"DASK_INTERNAL_INHERIT_CONFIG": dask.config.serialize(config)}})
+            "environment": {daskconfig.VARIABLE: config.variable}})
         for _ in range(self.n_workers):
             await _wait_for(self, "worker at", str(self.address))
         self.log = asyncio.create_task(_log(self))
@@ -88,6 +94,7 @@ def SSHCluster(*arguments: Any, **keywords: Any) -> SpecCluster:
 
     Accepts the same arguments as Dask's `SSHCluster`.
     """
+    command.check_platform("SSHCluster")
     if old := sorted(ssh.old_cluster_kwargs.intersection(keywords) - {"remote_python"}):
         raise TypeError(f"gdask.SSHCluster does not support {old}; use hosts, connect_options, worker_options and scheduler_options")
     return _from_dask(*arguments, **keywords)  # type: ignore[no-any-return]

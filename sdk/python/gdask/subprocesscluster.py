@@ -11,7 +11,7 @@ from dask.utils import parse_bytes
 from distributed.deploy.utils import nprocesses_nthreads
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import workerchoice, workerclass
+from gdask import command, workerchoice, workerclass
 from gdask.localcluster import ClusterWithScheduler
 from gdask.pythonworker import PythonWorkerWithoutMain
 
@@ -63,6 +63,7 @@ class SubprocessCluster(ClusterWithScheduler):
         silence_logs: int = logging.WARNING,
         **kwargs: Any,
     ) -> None:
+        command.check_platform("starting a local cluster")
         n_workers, threads_per_worker = _counts(n_workers, threads_per_worker)
         host = host or "127.0.0.1"
         scheduler = {

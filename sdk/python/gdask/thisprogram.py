@@ -1,47 +1,80 @@
-"""Describe this program to the processes that run its tasks. See gdask_tasks/localprogram.py."""
+"""Describe this program to the Python processes of its cluster. See gdask_plugin/parentprogram.py."""
 
 from __future__ import annotations
 
-import base64
-import fcntl
 import json
 import os
 import pickle
+import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from multiprocessing import spawn
 from typing import Any
 
 _FIRST_FILE = 100  # intermediate processes use low descriptor numbers for the files they pass on
 
 
-@contextmanager
-def handed_on(files: Mapping[str, int]) -> Iterator[dict[str, int]]:
-    """Duplicate file descriptors so they can be inherited through intermediate processes, skipping closed ones."""
-    copies = {}
-    try:
-        for name, number in files.items():
-            with suppress(OSError):
-                copies[name] = fcntl.fcntl(number, fcntl.F_DUPFD_CLOEXEC, _FIRST_FILE)
-        yield copies
-    finally:
-        for copy in copies.values():
-            os.close(copy)
+class MissingGuardError(RuntimeError):
+    """The main module starts processes when a worker imports it."""
 
 
-def variables(files: Mapping[str, int], config: Mapping[str, Any], pythonpath: str | None, with_main: bool) -> dict[str, str]:
-    """Return environment variables that describe the program. `pythonpath` is the PYTHONPATH for tasks."""
-    path = [directory or os.getcwd() for directory in sys.path if isinstance(directory, str)]
-    for_worker = os.pathsep.join(path)  # for the process that runs nanny plugins
-    described = {
-        "files": {name: [number, os.fstat(number).st_dev, os.fstat(number).st_ino] for name, number in files.items()},
-        "path": path, "pythonpath": [for_worker, pythonpath], "main": _main() if with_main else None, "config": list(_pickled(config)),
+def is_frozen() -> bool:
+    """Return whether this is a frozen application, such as one built by PyInstaller, with no interpreter to start."""
+    return bool(getattr(sys, "frozen", False)) and os.fsdecode(spawn.get_executable()) == sys.executable
+
+
+def python() -> list[str]:
+    """Return the interpreter and flags with which multiprocessing would start a process."""
+    if is_frozen():
+        raise RuntimeError("these workers need a Python interpreter, which a frozen program lacks; use LocalCluster without worker_class")
+    return [os.fsdecode(spawn.get_executable()), *subprocess._args_from_interpreter_flags()]  # type: ignore[attr-defined]
+
+
+def interpreter(checked: bool = True) -> dict[str, str]:
+    """Return environment variables that make the command start `python()`. If `checked`, it does not look for missing packages."""
+    if is_frozen():
+        return {}
+    words = python()
+    return {
+        "GDASK_PYTHON": words[0], "GDASK_PYTHON_WORKER_COMMAND": json.dumps(words),
+        "GDASK_PYTHON_WORKER_CHECKED": words[0] if checked else "",
     }
-    return {"GDASK_PYTHON_WORKER_PROGRAM": json.dumps(described), "PYTHONPATH": for_worker}
 
 
-def _main() -> dict[str, Any]:
+def unnamed_file() -> int:
+    """Return the descriptor of a new file that disappears when the last process closes it."""
+    with tempfile.TemporaryFile() as file:
+        return os.dup(file.fileno())
+
+
+@contextmanager
+def described(
+    config: list[tuple[str, bytes]], files: Mapping[str, int], with_main: bool = False
+) -> Iterator[tuple[dict[str, str], list[int]]]:
+    """Yield the environment variables and file descriptors that pass the description and `files` through the command.
+
+    The description is a file because environment variables are limited in size. `config` is from `daskconfig.Handover`.
+    """
+    import fcntl  # not on Windows
+
+    path = [directory or os.getcwd() for directory in sys.path if isinstance(directory, str)]
+    with ExitStack() as stack:
+        file = stack.enter_context(tempfile.TemporaryFile())
+        pickle.dump({"path": path, "main": main_module() if with_main else None, "config": config}, file)
+        file.flush()
+        copies = {"description": fcntl.fcntl(file, fcntl.F_DUPFD_CLOEXEC, _FIRST_FILE)}
+        for name, number in files.items():
+            with suppress(OSError):  # a closed output stream
+                copies[name] = fcntl.fcntl(number, fcntl.F_DUPFD_CLOEXEC, _FIRST_FILE)
+        for number in copies.values():
+            stack.callback(os.close, number)
+        passed = {name: [number, os.fstat(number).st_dev, os.fstat(number).st_ino] for name, number in copies.items()}
+        yield {"GDASK_PYTHON_WORKER_PROGRAM": json.dumps(passed)}, list(copies.values())
+
+
+def main_module() -> dict[str, Any]:
     """Return the data that multiprocessing needs to import the main module in another process.
 
     Raises RuntimeError if called during such an import.
@@ -49,11 +82,6 @@ def _main() -> dict[str, Any]:
     data = spawn.get_preparation_data("Dask Worker process (from Nanny)")
     if not os.path.exists(data.get("init_main_from_path", "")):  # for example, <stdin>
         data.pop("init_main_from_path", None)
+    if "sys_argv" in data:  # the description is unpickled before the program's modules can be imported
+        data["sys_argv"] = [str(argument) for argument in data["sys_argv"]]
     return {name: data[name] for name in ("name", "sys_argv", "init_main_from_name", "init_main_from_path") if name in data}
-
-
-def _pickled(config: Mapping[str, Any]) -> Iterator[str]:
-    """Pickle each section of the configuration, skipping those that cannot be pickled."""
-    for name, section in config.items():
-        with suppress(pickle.PicklingError, TypeError, AttributeError):
-            yield base64.b64encode(pickle.dumps({name: section})).decode()

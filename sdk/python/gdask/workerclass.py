@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
+import re
 import subprocess
-import sys
+import threading
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar
 
@@ -15,11 +15,15 @@ from distributed.core import Status
 from distributed.deploy.spec import SpecCluster
 from distributed.utils import import_term
 
-from gdask import command, commandline, daskconfig, security, workerprocess
+from gdask import command, commandline, daskconfig, security, thisprogram, workerprocess
 from gdask.childprocess import ChildProcess
+from gdask.commandoutput import MESSAGE, NOTE, show
 from gdask.serverprocess import ServerProcess
 
 LIST_TIMEOUT = 60  # seconds to wait for `gdask plugin list`
+
+_JOINED = re.compile(r"Worker at: (\S+) \(process \d+\)$")  # follows any unfinished line that a preload printed
+_MOST_LINES = 200  # of a failed command's error
 
 # Maps the keyword arguments of Dask workers to the flags of `gdask worker`.
 _FLAGS = {
@@ -41,6 +45,9 @@ class ProcessWorker(ServerProcess):
 
     def __init__(self, scheduler: str, name: Any = None, **options: Any) -> None:
         self.scheduler, self.name, self.options = scheduler, name, options
+        self._reading = threading.Lock()  # guards the fields below, since each stream has its own thread
+        self._has_joined = self._in_note = False
+        self._held: list[str] = []  # standard error from a line that looks like the command's failure
         super().__init__()
 
     def command(self) -> tuple[list[str], dict[str, str]]:
@@ -52,15 +59,7 @@ class ProcessWorker(ServerProcess):
         self._loop = asyncio.get_running_loop()
         self._started: asyncio.Future[str] = self._loop.create_future()
         self._ended = self._loop.create_future()
-        join = self._in_loop(self._join)
-
-        def read(line: str, stream: int) -> None:
-            if line.startswith("Worker at:") and not self._started.done():
-                join(line.split()[2])
-            elif self._shows(line):
-                os.write(stream, f"{line}\n".encode())
-
-        self.process = self._spawn(read, self._in_loop(self._end))
+        self.process = self._spawn(self._read, self._in_loop(self._end))
         try:
             self.address = await self._own_address(await self._started)
         except BaseException:
@@ -71,15 +70,42 @@ class ProcessWorker(ServerProcess):
 
     def _spawn(self, on_line: Callable[[str, int], None], on_end: Callable[[int], None]) -> ChildProcess:
         arguments, variables = self.command()
-        return ChildProcess(arguments, daskconfig.environment() | variables, on_line, on_end)
+        config = daskconfig.Handover(daskconfig.current(), with_python=False)
+        config.warn(self._owner())
+        return ChildProcess(arguments, config.environment() | variables, on_line, on_end)
 
     async def _own_address(self, worker_address: str) -> str:
         """Return the value for `address` once the worker has registered."""
         return worker_address
 
-    def _shows(self, line: str) -> bool:
-        """Return whether to show a line of the process's output to the user."""
-        return self._started.done() and (self._is_wanted() or "[WARN]" not in line)  # a stopping worker warns about its scheduler
+    def _read(self, line: str, stream: int) -> None:
+        """Handle one line of the process's output. Only the command's own messages are ever hidden."""
+        with self._reading:
+            if not self._has_joined and stream == 1 and (joined := _JOINED.search(line)):
+                self._has_joined = True
+                for held in self._held:  # it was not a failure
+                    show(held, 2)
+                if joined.start():
+                    show(line[: joined.start()], stream)
+                self._in_loop(self._join)(joined[1])
+            elif not self._has_joined and stream == 2 and (self._held or line.startswith("Error: ")):
+                self._held.append(line)
+            elif stream == 1 or not self._is_noise(line):
+                show(line, stream)
+
+    def _is_noise(self, line: str) -> bool:
+        """Return whether a line of standard error is a message of the command that the user does not need."""
+        if message := MESSAGE.match(line):
+            if self._has_joined:  # a stopping worker warns about its scheduler
+                return message[1] == "WARN" and self.status != Status.created and not self._is_wanted()
+            return message[2].startswith("gdask: ") and message[1] == "WARN"  # about the machine, so every worker would repeat it
+        if not self._has_joined and line.startswith("gdask: no worker has joined scheduler "):  # a slow start is not a problem
+            return True
+        self._in_note = not self._has_joined and (line.startswith(NOTE) or self._in_note and line.startswith("  "))
+        if not self._in_note:
+            return False
+        scheduler = getattr(getattr(self._owner(), "scheduler", None), "process", None)
+        return isinstance(scheduler, ChildProcess) and line in list(scheduler.lines)  # every worker would repeat the note
 
     def _join(self, address: str) -> None:
         if not self._started.done():
@@ -88,13 +114,22 @@ class ProcessWorker(ServerProcess):
     def _end(self, status: int) -> None:
         self._ended.set_result(status)
         if not self._started.done():
-            assert self.process
-            said = "\n".join(list(self.process.lines)[-20:]).removeprefix("Error: ")
-            self._started.set_exception(RuntimeError(f"worker {self.name} failed to start: {said or f'exit code {status}'}"))
+            self._started.set_exception(self._failure(status))
         elif self.status == Status.running:
             self.status = Status.failed if status else Status.closed
             if status:
                 self._replace()
+
+    def _failure(self, status: int) -> Exception:
+        """Return the error for a process that exited before the worker registered."""
+        assert self.process
+        lines = self._held if len(self._held) <= _MOST_LINES else [self._held[0], "...", *self._held[-_MOST_LINES:]]
+        said = "\n".join(lines or list(self.process.lines)[-20:]).removeprefix("Error: ")
+        return RuntimeError(f"worker {self.name} failed to start: {said or f'exit code {status}'}")
+
+    def _owner(self) -> SpecCluster | None:
+        """Return the cluster that created this worker, even if the worker has not started."""
+        return next((c for c in list(SpecCluster._instances) if self in c._created), None)
 
     def _cluster(self) -> SpecCluster | None:
         """Return the cluster that owns this worker."""
@@ -131,7 +166,7 @@ class GdaskWorker(ProcessWorker):
         variables = {name: str(value) for name, value in (options.get("env") or {}).items()}
         if options.get("security"):
             variables |= security.scheduler_environment(options["security"])  # includes the certificates for all roles
-        return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], {"GDASK_PYTHON": sys.executable} | variables
+        return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], thisprogram.interpreter(checked=False) | variables
 
 
 class DaskWorker(ProcessWorker):
@@ -143,10 +178,13 @@ class DaskWorker(ProcessWorker):
         super().__init__(scheduler, name, **(worker_kwargs or {}))
         self.worker_class = worker_class
 
-    def command(self) -> tuple[list[str], dict[str, str]]:
-        """Return the command line and environment variables for `python -m gdask.workerprocess`."""
-        options = {"name": self.name} | self.options
-        return [sys.executable, "-m", "gdask.workerprocess"], workerprocess.encode(self.worker_class, self.scheduler, **options)
+    def _spawn(self, on_line: Callable[[str, int], None], on_end: Callable[[int], None]) -> ChildProcess:
+        arguments = [*thisprogram.python(), "-m", "gdask.workerprocess"]
+        config = daskconfig.Handover(daskconfig.current(), with_python=True)
+        config.warn(self._owner())
+        with workerprocess.encode(config.pickled, self.worker_class, self.scheduler, **{"name": self.name} | self.options) as file:
+            environment = config.environment() | {workerprocess.OPTIONS: str(file.fileno())}
+            return ChildProcess(arguments, environment, on_line, on_end, files=[file.fileno()])
 
 
 def is_plugin(name: str, options: dict[str, Any]) -> bool:

@@ -3,26 +3,40 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import os
 import pickle
+import tempfile
+import warnings
 from contextlib import nullcontext
-from typing import Any
+from typing import IO, Any
 
+import dask.config
 from distributed.utils import import_term, silence_logging_cmgr
 
-OPTIONS = "GDASK_PROCESS_OPTIONS"  # environment variable that holds the worker class and its arguments
+import gdask_token  # noqa: F401  # lets the worker and its nanny use the cluster's token
+
+OPTIONS = "GDASK_PROCESS_OPTIONS"  # environment variable that holds the descriptor of the file from `encode`
 
 
-def encode(worker_class: str | type, *arguments: Any, **keywords: Any) -> dict[str, str]:
-    """Return the environment variable that specifies the worker to run."""
-    return {OPTIONS: base64.b64encode(pickle.dumps((worker_class, arguments, keywords))).decode()}
+def encode(config: list[tuple[str, bytes]], worker_class: str | type, /, *arguments: Any, **keywords: Any) -> IO[bytes]:
+    """Return a file that specifies the worker to run. `config` is from `daskconfig.Handover`."""
+    data = pickle.dumps((config, worker_class, arguments, keywords))
+    file = tempfile.TemporaryFile()
+    file.write(data)
+    file.seek(0)
+    return file
 
 
 async def run() -> None:
     """Run the worker until it finishes or the parent process exits."""
     lifeline = int(os.environ.pop("GDASK_LIFELINE"))
-    worker_class, arguments, keywords = pickle.loads(base64.b64decode(os.environ.pop(OPTIONS)))
+    with open(int(os.environ.pop(OPTIONS)), "rb") as file:
+        config, worker_class, arguments, keywords = pickle.load(file)
+    for name, section in config:
+        try:
+            dask.config.config.update(pickle.loads(section))
+        except Exception as error:
+            warnings.warn(f"ignoring {name} in dask.config, because unpickling it failed: {error!r}", stacklevel=1)
     if isinstance(worker_class, str):
         worker_class = import_term(worker_class)
     is_alone = asyncio.Event()
@@ -30,7 +44,7 @@ async def run() -> None:
     level = keywords.get("silence_logs")
     with silence_logging_cmgr(level) if level else nullcontext():
         async with worker_class(*arguments, **keywords) as worker:
-            print("Worker at:", getattr(worker, "worker_address", None) or worker.address, flush=True)
+            print("Worker at:", getattr(worker, "worker_address", None) or worker.address, f"(process {os.getpid()})", flush=True)
             ends = [asyncio.ensure_future(worker.finished()), asyncio.ensure_future(is_alone.wait())]
             await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             asyncio.get_running_loop().remove_reader(lifeline)

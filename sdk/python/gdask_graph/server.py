@@ -14,7 +14,7 @@ import traceback
 from collections.abc import Iterable, Iterator
 
 from gdask_graph import codec
-from gdask_plugin import server
+from gdask_plugin import parentprogram, server
 from gdask_plugin.codec import Message
 
 log = logging.getLogger("gdask_graph")
@@ -140,4 +140,5 @@ def warm() -> None:
 
 
 def main() -> None:
+    parentprogram.adopt(output=True)
     server.main(Graph(log))

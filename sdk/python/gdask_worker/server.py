@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import grpc
 
-from gdask_plugin import codec, server
+from gdask_plugin import codec, parentprogram, server
 from gdask_worker import changes
 from gdask_worker.options import StartRequest
 from gdask_worker.workers import Info, State, Workers
@@ -157,6 +157,7 @@ def encode(info: Info) -> bytes:
 
 
 def main() -> None:
+    parentprogram.adopt()
     if sys.argv[1:] == ["nanny"]:
         from gdask_worker import nannyserver
 

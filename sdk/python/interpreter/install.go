@@ -12,6 +12,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+
+	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
 )
 
 // Plugin installs packages under dir and returns the command that runs a Python plugin by
@@ -25,13 +27,28 @@ func Plugin(ctx context.Context, named, key string, env []string, dir, module st
 	}
 	script, err := Install(filepath.Join(dir, "src"), module, packages)
 	if err != nil || len(i.set) == 0 || runtime.GOOS == "windows" {
-		return i.path, []string{script}, err
+		return i.path, append(flagsOf(i.path, env), script), err
 	}
 	launcher := filepath.Join(dir, "src", "python.sh")
 	if err := os.WriteFile(launcher, []byte(launcherText(i)), 0o600); err != nil {
 		return "", nil, fmt.Errorf("write Python launcher script: %w", err)
 	}
-	return "/bin/sh", []string{launcher, script}, nil // the directory may be mounted noexec
+	return "/bin/sh", slices.Concat([]string{launcher}, flagsOf(i.path, env), []string{script}), nil // the directory may be mounted noexec
+}
+
+// commandEnv holds an interpreter and its flags as a JSON list. The Python package sets it,
+// so that its cluster's processes start as multiprocessing would start them.
+const commandEnv = "GDASK_PYTHON_WORKER_COMMAND"
+
+// flagsOf returns the flags that env specifies for the interpreter at path.
+func flagsOf(path string, env []string) []string {
+	for _, e := range env {
+		var words []string
+		if text, ok := strings.CutPrefix(e, commandEnv+"="); ok && json.Unmarshal([]byte(text), &words) == nil && slices.Index(words, path) == 0 {
+			return words[1:]
+		}
+	}
+	return nil
 }
 
 // launcherText returns a shell script that starts an interpreter with its environment variables.
@@ -66,6 +83,17 @@ func changedVariables(before []string, after string) map[string]string {
 // tasks import the script again.
 const callMain = "if __name__ == \"__main__\":\n    main()\n"
 
+// importInProgram imports main in a process that may belong to a Python program's cluster.
+// With the flags -I and -P, Python does not add the script's directory to its path.
+const importInProgram = `import os, sys
+
+if (here := os.path.dirname(__file__)) not in sys.path:
+    sys.path.insert(0, here)
+from gdask_plugin import parentprogram
+
+with parentprogram.own_modules_first():
+    `
+
 // Install writes Python packages, keyed by name, under dir. It returns the path of a
 // script that calls main in module.
 func Install(dir, module string, packages map[string]fs.FS) (script string, err error) {
@@ -75,7 +103,11 @@ func Install(dir, module string, packages map[string]fs.FS) (script string, err 
 		}
 	}
 	script = filepath.Join(dir, "start_"+strings.ReplaceAll(module, ".", "_")+".py")
-	if err := os.WriteFile(script, []byte("from "+module+" import main\n\n"+callMain), 0o600); err != nil {
+	text := "from " + module + " import main\n\n" + callMain
+	if packages[gdaskplugin.Name] != nil {
+		text = importInProgram + text
+	}
+	if err := os.WriteFile(script, []byte(text), 0o600); err != nil {
 		return "", fmt.Errorf("write startup script for %s: %w", module, err)
 	}
 	return script, nil

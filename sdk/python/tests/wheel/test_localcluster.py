@@ -167,7 +167,7 @@ def test_an_installed_plugin_with_the_name_dask_goes_first(tmp_path: Any) -> Non
 @pytest.mark.parametrize(("keywords", "text"), [
     ({"n_worker": 2}, "unexpected keyword argument 'n_worker'; did you mean 'n_workers'"),
     ({"n_workers": -1}, "n_workers must be at least 0, got -1"),
-    ({"threads_per_worker": 0}, "threads_per_worker must be at least 1, got 0"),
+    ({"threads_per_worker": -1}, "threads_per_worker must be at least 0, got -1"),
     ({"scheduler_kwargs": {"idle_timeot": 3}}, "unexpected keyword argument 'idle_timeot'; did you mean 'idle_timeout'"),
     ({"protocol": "nosuch"}, "nosuch"),
     ({"interface": "nosuch"}, "nosuch"),

@@ -63,8 +63,10 @@ def test_tasks_have_the_imports_and_the_output_of_the_script(tmp_path: Path, wor
 
 
 def test_a_script_that_would_start_clusters_without_end_is_told_why_not(tmp_path: Path) -> None:
-    done = run(tmp_path, "import gdask\ngdask.LocalCluster(n_workers=1, dashboard_address=None)\n")
-    assert done.returncode == 1 and "worker 0 failed to start" in done.stderr and "if __name__ == '__main__':" in done.stderr
+    done = run(tmp_path, "import gdask\ngdask.Client(n_workers=2, dashboard_address=None)\n")
+    *traceback, sentence = done.stderr.splitlines()
+    assert done.returncode == 1 and len(traceback) < 10, done.stderr
+    assert f"each worker imports {tmp_path}" in sentence and 'if __name__ == "__main__":' in sentence
 
 
 def runs(process: psutil.Process) -> bool:

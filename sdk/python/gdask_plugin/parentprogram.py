@@ -1,0 +1,81 @@
+"""Adopt the module path and Dask configuration of the Python program whose cluster started this process.
+
+gdask/thisprogram.py writes the description that this module reads.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+import os
+import pickle
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stdout, suppress
+from typing import Any
+
+VARIABLE = "GDASK_PYTHON_WORKER_PROGRAM"  # the inherited files by name, as JSON
+
+
+class ParentProgram:
+    """The program's description, and the descriptors of the other files that it passed."""
+
+    def __init__(self, files: dict[str, int]) -> None:
+        self.files = files
+        number = files.pop("description")
+        data = b""
+        while part := os.pread(number, 1 << 26, len(data)):  # other processes share the file's offset
+            data += part
+        os.close(number)
+        self.described: dict[str, Any] = pickle.loads(data)
+
+    def take_config(self) -> None:
+        """Apply the program's `dask.config`. As in Dask, each top-level section replaces this process's."""
+        import dask.config
+
+        for name, pickled in self.described.pop("config"):
+            try:
+                dask.config.config.update(pickle.loads(pickled))
+            except Exception as error:
+                print(f"gdask: ignoring {name} in dask.config, because unpickling it failed: {error!r}", file=sys.stderr)
+
+
+@functools.cache
+def find() -> ParentProgram | None:
+    """Return the program that started the cluster, if any."""
+    passed = json.loads(os.environ.pop(VARIABLE, "") or "{}")
+    files = {name: file[0] for name, file in passed.items() if _is_inherited(*file)}
+    if "description" in files:
+        return ParentProgram(files)
+    if passed:
+        print("gdask: ignoring the program's sys.path and dask.config: a wrapper script closed their file descriptor", file=sys.stderr)
+    return None
+
+
+def _is_inherited(number: int, device: int, inode: int) -> bool:
+    with suppress(OSError):
+        found = os.fstat(number)
+        return (found.st_dev, found.st_ino) == (device, inode)
+    return False
+
+
+@contextmanager
+def own_modules_first() -> Iterator[None]:
+    """Switch to the program's `sys.path` after the block, which imports this process's own modules.
+
+    The program has never imported some of those, such as grpc, so it may have files with the same names.
+    """
+    program = find()
+    path = program.described["path"] if program else []
+    sys.path += [directory for directory in path if directory not in sys.path]
+    yield
+    sys.path[:] = [*(directory for directory in sys.path if directory not in path), *path]
+
+
+def adopt(output: bool = False) -> None:
+    """Apply the program's `dask.config`. If `output` is set, also print to its standard output."""
+    if program := find():
+        if output and "stdout" in program.files:  # the descriptors 1 and 2 belong to the plugin protocol
+            sys.stdout = open(program.files["stdout"], "w", buffering=1, encoding="utf-8", errors="backslashreplace", closefd=False)
+        with redirect_stdout(sys.stderr):  # modules imported by unpickling must not print into the handshake
+            program.take_config()
