@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from gdask.scheduler import Scheduler as Scheduler
     from gdask.sshcluster import SSHCluster as SSHCluster
     from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
-    from distributed import *  # type: ignore[assignment]
+    from distributed import *  # type: ignore[assignment, has-type]
     from gdask.client import Client as Client
     from gdask.localcluster import LocalCluster as LocalCluster
     from gdask.scheduler import Scheduler as Scheduler

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
 import sysconfig
 from collections.abc import Iterator
 
@@ -29,8 +30,8 @@ def _installed() -> Iterator[str]:
     from importlib import metadata
 
     yield os.path.join(_ROOT, "bin", _NAME)  # pip install --target, whose list of files has the wrong path
-    for where in ({"path": [_ROOT]}, {}):  # an editable install has its list of files apart from the package
-        for distribution in metadata.distributions(name="gdask", **where):
+    for where in ([_ROOT], sys.path):  # an editable install has its list of files apart from the package
+        for distribution in metadata.distributions(name="gdask", path=where):
             yield from (os.path.normpath(str(file.locate())) for file in distribution.files or () if file.name == _NAME)
     for scheme in (sysconfig.get_default_scheme(), sysconfig.get_preferred_scheme("user")):  # some installers keep no list
         yield os.path.join(sysconfig.get_path("scripts", scheme), _NAME)

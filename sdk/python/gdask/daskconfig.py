@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-import cloudpickle
+import cloudpickle  # type: ignore[import-untyped]
 import dask.config
 import distributed
 
@@ -118,7 +118,7 @@ class Handover:
     def _is_for_command(self, path: Path) -> bool:
         if path[0] == "distributed":
             return len(path) > 2 and path[1] in self._defaults["distributed"]
-        return _canonical(path[0]) == "temporary-directory"
+        return path[0] in ("temporary-directory", "temporary_directory")
 
     def _omit(self, path: Path, reason: str) -> None:
         if not self._with_python or (self._is_for_command(path) and path not in _READ_BY_PYTHON):
@@ -174,12 +174,8 @@ def _at(config: Any, path: Path) -> Mapping[Any, Any]:
 def _get(config: Any, name: Any) -> Any:
     if not isinstance(config, Mapping):
         return _ABSENT
-    spellings = (name, name.replace("-", "_"), _canonical(name)) if isinstance(name, str) else (name,)
+    spellings = (name, name.replace("-", "_"), name.replace("_", "-")) if isinstance(name, str) else (name,)
     return next((config[spelling] for spelling in spellings if spelling in config), _ABSENT)
-
-
-def _canonical(name: Any) -> Any:
-    return name.replace("_", "-") if isinstance(name, str) else name
 
 
 def _is_same(value: Any, default: Any) -> bool:

@@ -23,7 +23,7 @@ from distributed.security import Security
 import gdask_token  # noqa: F401  # for the Dask workers and nannies that cluster managers create in this process
 from gdask import command, daskconfig, jobqueue, scheduleroptions, security, thisprogram
 from gdask.childprocess import ChildProcess
-from gdask.commandoutput import MESSAGE, NOTE, show
+from gdask.commandoutput import MESSAGE, NOTE
 from gdask.serverprocess import ServerProcess
 
 logger = logging.getLogger("distributed.scheduler")  # so that existing logging configuration applies
@@ -34,7 +34,6 @@ _DASHBOARD = 0.1  # seconds to wait for the dashboard URL after the scheduler pr
 # them although Python runs them.
 _PRELOADS = [f"distributed.{server}.{key}" for server in ("worker", "nanny") for key in ("preload", "preload-argv")]
 
-_ERRORS = ("Error: ", "panic: ", "fatal error: ")  # begin the last words of the command
 _LEVELS = {"TRACE": logging.DEBUG, "DEBUG": logging.DEBUG, "INFO": logging.INFO, "WARN": logging.WARNING, "ERROR": logging.ERROR}
 
 
@@ -77,7 +76,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self.contact_address: str | None = options.get("contact_address")
         self.dashboard_link = ""
         self.why_ended = ""
-        self._in_note = self._has_failed = False
+        self._in_note = False
         super().__init__()
 
     async def start(self) -> None:
@@ -117,22 +116,19 @@ class Scheduler(ClosesWithCluster, ServerProcess):
                 await scheduler.register_scheduler_plugin(plugin=dumps(plugin), name=name, idempotent=False)
 
     def _read(self, line: str, stream: int) -> None:
-        """Handle one line of the process's output."""
-        self._in_note = stream == 2 and (line.startswith(NOTE) or self._in_note and line.startswith("  "))
+        """Handle one line of the command's output. The scheduler's Python code prints directly to this program's."""
+        if stream == 2:
+            self._in_note = line.startswith(NOTE) or self._in_note and line.startswith("  ")
         if line.startswith("Scheduler at:"):
             self.address = line.split()[-1]
             self._loop.call_later(_DASHBOARD, self._start)
         elif line.startswith("Dashboard at:"):
             self.dashboard_link = line.split()[-1]
             self._start()
-        elif self._in_note:
+        elif stream == 2 and self._in_note:
             logger.warning(line.removeprefix(NOTE))
         elif message := MESSAGE.match(line):
             logger.log(_LEVELS[message[1]], message[2])
-        elif line.startswith(_ERRORS) and stream == 2:
-            self._has_failed = True  # the remaining output goes into the exception or the log
-        elif not self._has_failed:
-            show(line, stream)
 
     def _start(self) -> None:
         if not self._started.done():
@@ -158,7 +154,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         """Describe why the process exited, based on its final output and exit code."""
         assert self.process
         lines = [line for line in self.process.lines if not line.startswith(("Scheduler at:", "Dashboard at:"))]
-        errors = [i for i, line in enumerate(lines) if line.startswith(_ERRORS)]
+        errors = [i for i, line in enumerate(lines) if line.startswith(("Error: ", "panic: ", "fatal error: "))]
         said = "\n".join(lines[errors[-1]:][:20] if errors else lines[-5:]).removeprefix("Error: ")
         how = f"killed by signal {-status}" if status < 0 else f"exit code {status}"
         return said if errors else ": ".join(filter(None, [how, said]))
