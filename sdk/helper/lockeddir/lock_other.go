@@ -17,6 +17,9 @@ func lockFile(path string, flag int) (*os.File, error) {
 	return f, err
 }
 
+// holdDir returns nil, since this platform cannot lock directories.
+func holdDir(string) *os.File { return nil }
+
 // MakePrivate creates a directory. Temporary directories are per user on this platform,
 // so permissions are not checked.
 func MakePrivate(path string) error { return os.MkdirAll(path, 0o700) }

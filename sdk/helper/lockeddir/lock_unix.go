@@ -52,6 +52,21 @@ func lock(f *os.File) error {
 	return err
 }
 
+// holdDir takes a shared lock on a directory until the returned file is closed. It returns
+// nil on failure: some network file systems cannot lock directories, and only the lock
+// file decides who owns one.
+func holdDir(path string) *os.File {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return nil
+	}
+	if unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil {
+		_ = f.Close() // nothing was written
+		return nil
+	}
+	return f
+}
+
 // MakePrivate creates a directory that other users cannot access. If the directory
 // already exists, MakePrivate verifies that it is private, since paths in /tmp are
 // predictable.

@@ -23,6 +23,7 @@ import (
 type Dir struct {
 	path string
 	lock *os.File // nil after Close
+	held *os.File // the directory itself; nil if it could not be locked
 }
 
 // errLocked is returned when another process holds the lock on a file.
@@ -30,7 +31,8 @@ var errLocked = errors.New("file is locked by a running process")
 
 // Make creates a directory in parent, named prefix followed by six random characters. Its
 // lock file has the same name plus lockSuffix. The lock file is created first and removed
-// last, so that RemoveAbandoned can find every directory.
+// last, so that RemoveAbandoned can find every directory. The directory itself is locked
+// too, which keeps systemd-tmpfiles from removing old files in it.
 func Make(parent, prefix, lockSuffix string) (*Dir, error) {
 	for range 100 {
 		path := filepath.Join(parent, prefix+randomLetters())
@@ -45,6 +47,7 @@ func Make(parent, prefix, lockSuffix string) (*Dir, error) {
 		if err := os.Mkdir(path, 0o700); err != nil {
 			return nil, errors.Join(err, d.Close())
 		}
+		d.held = holdDir(path)
 		return d, nil
 	}
 	return nil, fmt.Errorf("failed to find an unused directory name in %s", parent)
@@ -61,10 +64,13 @@ func (d *Dir) Close() error {
 	}
 	err := os.RemoveAll(d.path)
 	if err == nil {
-		err = os.Remove(d.lock.Name())
+		err = os.RemoveAll(d.lock.Name()) // a cleaner of old files may have removed it
 	}
 	err = errors.Join(err, d.lock.Close())
-	d.lock = nil
+	if d.held != nil {
+		err = errors.Join(err, d.held.Close())
+	}
+	d.lock, d.held = nil, nil
 	return err
 }
 

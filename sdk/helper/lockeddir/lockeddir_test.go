@@ -225,3 +225,23 @@ func TestADirectoryOfAnotherUserWithTheSameIDIsNotPrivate(t *testing.T) {
 		t.Errorf("%v: %s", err, out)
 	}
 }
+
+// systemd-tmpfiles skips a directory on which it cannot take an exclusive lock.
+func TestADirectoryIsLockedUntilItIsClosed(t *testing.T) {
+	d := makeDir(t, t.TempDir())
+	cleaner, err := os.Open(d.Path())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cleaner.Close()
+	if err := syscall.Flock(int(cleaner.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
+		t.Errorf("locking a directory in use: got %v, want EWOULDBLOCK", err)
+	}
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	// This blocks, because a child that another test is starting may briefly share the lock.
+	if err := syscall.Flock(int(cleaner.Fd()), syscall.LOCK_EX); err != nil {
+		t.Errorf("locking a closed directory: %v", err)
+	}
+}

@@ -8,6 +8,7 @@ import random
 import shutil
 import string
 import tempfile
+from contextlib import suppress
 
 
 class LocalDirectory:
@@ -28,6 +29,9 @@ class LocalDirectory:
         else:
             raise OSError(f"no unused directory name found in {parent}")
         os.mkdir(self.path, 0o700)
+        self.held = os.open(self.path, os.O_RDONLY)
+        with suppress(OSError):  # some network file systems cannot lock directories
+            fcntl.flock(self.held, fcntl.LOCK_SH | fcntl.LOCK_NB)  # keeps systemd-tmpfiles from removing old files
 
     def lock(self) -> bool:
         """Make and lock the file; False when another worker has the name, or has just removed the file."""
@@ -44,5 +48,7 @@ class LocalDirectory:
 
     def remove(self) -> None:
         shutil.rmtree(self.path, ignore_errors=True)
-        os.unlink(self.path + ".lock")
+        with suppress(FileNotFoundError):
+            os.unlink(self.path + ".lock")
         os.close(self.file)
+        os.close(self.held)
