@@ -95,6 +95,7 @@ func Start(ctx context.Context, spec Spec) (*Process, error) {
 		Name: spec.title(), Path: spec.Path, Checksum: spec.Checksum, CheckAccess: spec.Script == nil, Args: spec.Args, Logger: spec.Logger, Print: spec.Print,
 		Env:        env,
 		EndDaemons: spec.Kind != "cluster" && spec.Kind != "scheduler", // jobs outlive their manager's process
+		LogsText:   spec.Kind != pluginhandshake.KindWorker,
 	})}
 	p.client = plugin.NewClient(p.config())
 	if err := p.connect(ctx); err != nil {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/hashicorp/go-hclog"
 )
@@ -28,9 +29,10 @@ const (
 // logger at their original level. Other lines are passed to print, or logged if print is
 // nil.
 type output struct {
-	logger hclog.Logger
-	print  func(lines []string) // may be nil
-	lines  []string             // next batch for print; used only by the reading goroutine
+	logger   hclog.Logger
+	print    func(lines []string) // may be nil
+	logsText bool                 // see Command.LogsText
+	lines    []string             // next batch for print; used only by the reading goroutine
 
 	mu        sync.Mutex // guards the fields below
 	lastLines []string   // oldest first
@@ -55,8 +57,7 @@ func (o *output) read(in io.Reader) {
 		}
 		for errors.Is(err, bufio.ErrBufferFull) {
 			if line, err = r.ReadSlice('\n'); printed {
-				o.lines = append(o.lines, trimEnd(line))
-				o.printLines()
+				o.printRest(trimEnd(line))
 			}
 		}
 		if long && !printed {
@@ -68,6 +69,20 @@ func (o *output) read(in io.Reader) {
 		if err != nil {
 			return
 		}
+	}
+}
+
+// printRest flushes the batch, whose last line is part of a long one, and starts a new
+// batch with the next part. A character is never split between the two.
+func (o *output) printRest(part string) {
+	if len(o.lines) > 0 {
+		for n := 1; n < utf8.UTFMax && part != "" && !utf8.RuneStart(part[0]); n++ {
+			o.lines[len(o.lines)-1], part = o.lines[len(o.lines)-1]+part[:1], part[1:]
+		}
+	}
+	o.printLines()
+	if part != "" {
+		o.lines = append(o.lines, part)
 	}
 }
 
@@ -92,29 +107,32 @@ func (o *output) handleLine(text string) (printed bool) {
 	if text != "" {
 		o.keep(text, startsPanic(text))
 	}
-	return o.handleText(text)
+	if (o.print == nil || o.logsText) && o.logText(text) {
+		return false
+	}
+	o.lines = append(o.lines, text)
+	return true
 }
 
-// handleText prints a line that is not a JSON log entry. Some lines are logged instead:
-// lines with a level prefix such as "[WARN]" at that level, lines after the start of a
-// panic as errors, and malformed entries at debug level.
-func (o *output) handleText(text string) (printed bool) {
+// logText logs a line that is not a JSON log entry, unless it is to be printed. Lines with
+// a level prefix such as "[WARN]" keep that level, lines after the start of a panic are
+// errors, and the rest is logged at debug level.
+func (o *output) logText(text string) (logged bool) {
 	for _, l := range []hclog.Level{hclog.Trace, hclog.Debug, hclog.Info, hclog.Warn, hclog.Error} {
 		if rest, ok := strings.CutPrefix(text, "["+strings.ToUpper(l.String())+"]"); ok {
 			o.logger.Log(l, strings.TrimSpace(rest))
-			return false
+			return true
 		}
 	}
 	switch {
 	case o.sawPanic():
 		o.logger.Error(text)
 	case o.print != nil && !strings.HasPrefix(text, `{"@`):
-		o.lines = append(o.lines, text)
-		return true
+		return false
 	case text != "":
 		o.logger.Debug(text)
 	}
-	return false
+	return true
 }
 
 // keep appends text to the retained lines.

@@ -50,6 +50,10 @@ type Command struct {
 	// Calls are never concurrent. Print may block, which eventually blocks the process if
 	// it keeps writing. If nil, the lines are logged at debug level.
 	Print func(lines []string)
+	// LogsText is for processes that run no tasks. It sends text that looks like a log to
+	// Logger instead of Print: lines that start with a level such as "[WARN]", malformed
+	// log entries, and a panic with everything after it.
+	LogsText bool
 }
 
 // outputTimeout is how long to keep reading after a process exits. Its own output is
@@ -110,7 +114,7 @@ func (p *Process) waitForExit(pipes []pipe) {
 	}
 	p.exit = exitFrom(p.cmd.ProcessState)
 	p.exit.OOMKilled = isOOM && p.exit.Signal == syscall.SIGKILL.String()
-	p.exit.Panicked, p.exit.Stderr = p.output.sawPanic(), p.output.tail()
+	p.exit.Panicked, p.exit.Stderr = p.output.sawPanic() && (p.output.logsText || p.exit.fitsPanic()), p.output.tail()
 	close(p.done)
 }
 

@@ -327,9 +327,25 @@ func TestPrintedLinesAreSeparatedFromLogEntries(t *testing.T) {
 func TestLongLinesArePrintedInParts(t *testing.T) {
 	var printed []string
 	o := &output{logger: hclog.NewNullLogger(), print: func(lines []string) { printed = append(printed, lines...) }}
-	o.read(strings.NewReader(strings.Repeat("a", maxLine) + strings.Repeat("b", 10) + "\n\n[INFO] logged\n" + `{"@level":"info` + "\r\nlast"))
-	if want := []string{strings.Repeat("a", maxLine), strings.Repeat("b", 10), "", "last"}; !slices.Equal(printed, want) {
+	almost := strings.Repeat("a", maxLine-1)
+	o.read(strings.NewReader(strings.Repeat("a", maxLine) + strings.Repeat("b", 10) + "\n\n" + almost + "€c\n" + almost + "a\r\nlast"))
+	if want := []string{strings.Repeat("a", maxLine), strings.Repeat("b", 10), "", almost + "€", "c", almost + "a", "last"}; !slices.Equal(printed, want) {
 		t.Errorf("printed %.100q", printed)
+	}
+}
+
+func TestTextThatLooksLikeALogIsPrintedUnlessTheProcessRunsNoTasks(t *testing.T) {
+	lines := []string{"plain", "[INFO] bracket", `{"@timestamp": "now", "message": "ecs"}`, "panic: only text", "after"}
+	for logsText, want := range map[bool][]string{false: lines, true: lines[:1]} {
+		var log bytes.Buffer
+		var printed []string
+		e := exit(t, start(t, Command{
+			Path: "/bin/sh", Args: []string{"-c", `printf %s "$0"; exit 1`, strings.Join(lines, "\n")}, LogsText: logsText,
+			Logger: hclog.New(&hclog.LoggerOptions{Output: &log}), Print: func(lines []string) { printed = append(printed, lines...) },
+		}))
+		if !slices.Equal(printed, want) || strings.Contains(log.String(), "[INFO]  bracket") != logsText || e.Panicked != logsText {
+			t.Errorf("LogsText %v: printed %q, logged %q, Panicked %v", logsText, printed, log.String(), e.Panicked)
+		}
 	}
 }
 

@@ -60,7 +60,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 	if err != nil {
 		return nil, err
 	}
-	out, errPipe := &output{logger: c.Logger, print: c.Print}, NewOutputPipe(stderr)
+	out, errPipe := &output{logger: c.Logger, print: c.Print, logsText: c.LogsText}, NewOutputPipe(stderr)
 	pipes, stdoutW := []pipe{{errPipe, out.read}}, stderrW
 	if c.Stdout != nil {
 		stdout, w, err := files.pipe()
