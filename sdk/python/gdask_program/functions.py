@@ -11,6 +11,7 @@ import types
 import typing
 from typing import Any, Callable, Optional
 
+from . import forks
 from .codec import hashable
 from .tables import is_arrow
 from .values import Framed, load, numpy_if_loaded
@@ -154,7 +155,7 @@ class Functions:
         self.by_name.clear()
         self.module, self.error = module, None
         try:
-            imported = importlib.import_module(module)
+            imported = forks.call(importlib.import_module, module)
             if not self.by_name:
                 for name, v in list(vars(imported).items()):
                     if callable(v) and not name.startswith("_") and getattr(v, "__module__", None) == module:

@@ -14,6 +14,7 @@ import time
 import traceback
 from typing import Any, NoReturn, Optional
 
+from . import forks
 from .codec import Unencodable, decode, hashable
 from .failures import encode_errors, errors_for_go, failure_of, is_ours, shorten, text_of, traceback_of
 from .frames import FILES_LOST, SENDING_TIME, Connection
@@ -123,6 +124,7 @@ class Host:
     def serve(self, module: str) -> None:
         """Import the module and run its functions until the worker stops the program."""
         signal.signal(signal.SIGURG, self.interrupted)
+        forks.keep_for_children(pool)
         start_thread(self.control)
         self.functions.load(module)
         self.imported.set()
@@ -140,6 +142,7 @@ class Host:
 
     def connect(self, hello: dict) -> Connection:
         c = Connection(self.path)
+        forks.sockets.add(c.socket)
         c.send({"hello": {"token": self.token, "shared_memory": AVAILABLE, "large_values": True, "notes": True, **hello}})
         c.shares_memory = self.shares_memory
         return c
@@ -300,7 +303,7 @@ class Host:
     def call_function(self, call: list) -> dict:
         try:
             function = self.functions.get(call[0])
-            return {"status": "OK", "result": settle(function.call(*function.arguments(call[2:], {})))}
+            return {"status": "OK", "result": settle(forks.call(function.call, *function.arguments(call[2:], {})))}
         except BaseException as e:
             log.warning("%s failed outside of a task: %s", call[0], text_of(e))
             return {"status": "error", "exception_text": text_of(e), "traceback_text": traceback_of(e), "gdask_errors": errors_for_go(e)}
@@ -367,7 +370,7 @@ class Host:
                     timer.start()
                 function, arguments = self.prepare(run)
                 result["start"] = time.time_ns()
-                value = function.call(*arguments)
+                value = forks.call(function.call, *arguments)
             finally:
                 self.run = self.cause = None
                 result["stop"] = time.time_ns()

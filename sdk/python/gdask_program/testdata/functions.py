@@ -200,3 +200,26 @@ def close_files():
 
 def limit_files(n):
     resource.setrlimit(resource.RLIMIT_NOFILE, (n, n))
+
+
+def exit_code_of_child(leave):
+    child = os.fork()
+    if child == 0:
+        return eval(leave)
+    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+
+
+def child_keeps_shared_memory():
+    if not sharedmemory.AVAILABLE:
+        return True
+    memory = sharedmemory.pool.take(sharedmemory.SMALLEST)
+    r, w = os.pipe()
+    child = os.fork()
+    if child == 0:
+        os.close(w)
+        return os.read(r, 1)
+    kept = memory.has_readers()
+    os.close(r)
+    os.close(w)
+    os.waitpid(child, 0)
+    return kept and not memory.has_readers()
