@@ -2,7 +2,7 @@
 
 The worker starts this process for its first Python task, and communicates with it as specified in
 sdk/programhost/CONTRACT.md. The process has as many threads as the worker, so tasks share values
-without copying them.
+without copying them. The main thread runs the event loop; see mainthread.py.
 
 gdask_tasks.process is set to the Process once the worker has replied to its hello message.
 taskworker.py implements the worker API that tasks see, such as distributed.get_worker, on top of
@@ -25,6 +25,9 @@ the following:
         "Requests from the program host" in CONTRACT.md; some, such as rejoin, take the ID of the run. An error
         reply raises RuntimeError.
 
+    process.is_forked() -> bool
+        Return whether the caller is in a forked child, which has no connection to the worker.
+
     process.secede() -> None
         Notify the worker that the calling thread's run continues without occupying a worker thread.
 
@@ -35,6 +38,9 @@ In turn, the process calls these functions in taskworker.py:
 
     begin(process: Process, run: Run) -> None
         Called before each task, in the task's thread. It must be fast.
+
+    new_context() -> contextvars.Context
+        Called once a task is unpickled. Returns the context in which its function runs.
 
     end(process: Process, run: Run) -> None
         Called after each task, in the same thread.
@@ -65,11 +71,19 @@ def main() -> None:
     stream: Any  # an io.TextIOWrapper, which typeshed declares as TextIO
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(line_buffering=True)
+    from gdask_program import forks
+
     from . import localprogram
 
     if program := localprogram.find():
-        program.imitate()
-    from . import host  # imports Dask, which takes almost a second
+        forks.call(program.imitate)
+    import gdask_compat
+
+    try:
+        gdask_compat.require("python workers", "To use Dask's workers, pass --worker-class=dask.")  # imports Dask, which is slow
+    except ImportError as e:
+        sys.exit(str(e))
+    from . import host
 
     global process
     process = host.Process(path, token, program)

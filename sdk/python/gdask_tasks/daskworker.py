@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import functools
 import os
 import sys
 from collections import ChainMap, deque
@@ -28,6 +29,8 @@ from distributed.utils import set_thread_state
 from distributed.worker_state_machine import SecedeEvent
 from tornado.ioloop import IOLoop, PeriodicCallback
 
+from gdask_program import forks
+from gdask_tasks import mainthread
 from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.startup import options_of
 from gdask_tasks.transitions import Transitions, wants_transitions
@@ -40,13 +43,13 @@ METRICS_INTERVAL = 1000  # milliseconds
 
 
 def start_worker(process: Process, preload: list[str], preload_argv: list[Any]) -> Worker:
-    """Create and start a Worker on the event loop that runs coroutine tasks."""
+    """Create and start a Worker on the main thread's event loop."""
 
     async def start() -> Worker:
         worker: Worker = await Worker(process, preload, preload_argv)
         return worker
 
-    return asyncio.run_coroutine_threadsafe(start(), process.event_loop()).result()
+    return mainthread.startup_context.copy().run(asyncio.run_coroutine_threadsafe, start(), process.event_loop()).result()
 
 
 class Worker(distributed.Worker):
@@ -69,6 +72,9 @@ class Worker(distributed.Worker):
         )  # fmt: skip
         self.id, self._listen_address = worker["id"], worker["listen_address"]
         self.transitions = Transitions(self.plugins.values())
+        actors: Any = self.executors["actor"]
+        submit = actors.submit
+        actors.submit = lambda function, /, *args, **kwargs: submit(forks.call, functools.partial(function, *args, **kwargs))
         self.use_directory(directory)
         self.show_tasks()
 
@@ -102,7 +108,10 @@ class Worker(distributed.Worker):
         setproctitle(f"dask worker [{self.address}]")
         self.periodic_callbacks.clear()  # the Go worker does this work
         self.periodic_callbacks["metrics"] = PeriodicCallback(self.send_metrics, METRICS_INTERVAL)
+        # As in Dask, context variables that dask_setup sets reach tasks, but not Client.run.
+        self.handler_context = contextvars.copy_context()
         await self.preloads.start()
+        self.preloaded_context = contextvars.copy_context()
         await self.plugin_add(ShufflePlugin(), name="shuffle")
         self.start_periodic_callbacks()
         return self
@@ -190,7 +199,7 @@ class Worker(distributed.Worker):
 
         def call() -> Any:
             with set_thread_state(key=key, execution_state=self.execution_state):
-                return task(inputs)
+                return forks.call(task, inputs)
 
         return executor.submit(contextvars.copy_context().run, call).result()
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
+import os
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
@@ -12,9 +14,13 @@ from distributed.core import error_message
 from distributed.protocol.core import dumps, loads
 from distributed.versions import get_versions
 
-from gdask_tasks import startup
+from gdask_program import forks
+from gdask_tasks import mainthread, startup
 
 UNCOMPRESSED = {"compression": None}  # replies only go to the local Go worker, which sends them on
+
+# A Dask worker gets these over one pooled connection, so each sees the context variables that the previous one set.
+SHARING_CONTEXT = ("run", "plugin-add", "plugin-remove")
 
 # One-way messages, which are ignored unless the distributed.Worker has been created.
 NOTICES: dict[str, Callable[[Any, dict[str, Any]], None]] = {
@@ -30,8 +36,9 @@ class PassedOn(Comm):
     def __init__(self, message: dict[str, Any], peer: str) -> None:
         super().__init__()
         self.message: dict[str, Any] | None = message
-        self.peer = peer
+        self.peer, self.pid = peer, os.getpid()
         self.answer: Future[tuple[Any, Any]] = Future()  # (reply, serializers)
+        self.context: contextvars.Context | None = None  # the handler's, when it replied
 
     async def read(self, deserializers: Any = None) -> dict[str, Any]:
         message, self.message = self.message, None
@@ -40,6 +47,9 @@ class PassedOn(Comm):
         return message
 
     async def write(self, msg: Any, serializers: Any = None, on_error: Any = None) -> int:
+        if os.getpid() != self.pid:  # a child of the handler, whose exception Dask has caught and logged
+            forks.exit_with(SystemExit(isinstance(msg, dict) and "exception" in msg))
+        self.context = contextvars.copy_context()
         self.answer.set_result((msg, serializers))
         return 1
 
@@ -64,7 +74,7 @@ class PassedOn(Comm):
 
 def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
     try:
-        message = loads(frames)
+        message = mainthread.decode(loads, frames) if len(frames) > 1 else loads(frames)  # pickles are in the later frames
     except Exception as e:
         return encode(error_message(e, status="uncaught-error"))
     if message["op"] == "gdask-start":
@@ -81,10 +91,17 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
         if worker.made is not None:
             worker.made.loop.add_callback(NOTICES[message.pop("op")], worker.made, message)
         return encode(None)
-    made = worker.get()
-    comm = PassedOn(message, made.scheduler.address)
-    made.loop.add_callback(made.handle_comm, comm)
-    return encode(*comm.answer.result())
+    return encode(*call_handler(worker.get(), message))
+
+
+def call_handler(worker: Any, message: dict[str, Any]) -> tuple[Any, Any]:
+    """Run the Dask worker's handler on the event loop. Return its reply and the serializers to use."""
+    comm, shares_context = PassedOn(message, worker.scheduler.address), message["op"] in SHARING_CONTEXT
+    worker.handler_context.copy().run(worker.loop.add_callback, worker.handle_comm, comm)
+    reply = comm.answer.result()
+    if shares_context and comm.context is not None:
+        worker.handler_context = comm.context
+    return reply
 
 
 def encode(message: Any, serializers: Any = None) -> list[bytes]:

@@ -19,13 +19,14 @@ from dask.base import annotate
 from dask.utils import typename
 from distributed.sizeof import safe_sizeof
 
+from gdask_program import forks
 from gdask_program.failures import text_of
 from gdask_program.frames import FILES_LOST, SENDING_TIME
 from gdask_program.host import VERSION, collect_garbage, exit_now, start_thread
 from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 
-from . import memory, messages, taskworker
+from . import mainthread, memory, messages, taskworker
 from .localprogram import LocalProgram
 from .profiles import Profile, call_stacks
 from .runs import Run, TaskThread
@@ -51,7 +52,8 @@ class Process:
         self.actors = Actors(self.values)
         self.shares_memory = False  # the worker can read this process's shared memory
         self.running: dict[int, Run] = {}  # by thread ID
-        self.cancelled: dict[int, str] = {}  # cancellation causes of runs that have not started
+        self.cancelled: dict[int, None] = {}  # runs that were cancelled before they started, oldest first
+        self.cancelling = threading.Lock()  # guards changes to cancelled
         self.groups: queue.SimpleQueue[tuple[TaskThread, int, float]] = queue.SimpleQueue()  # batches of several runs; see watch_groups
         self.actor_calls: dict[int, str] = {}  # names of running actor methods, by thread ID
         self.trimmer = memory.Trimmer()
@@ -66,8 +68,7 @@ class Process:
         self.own_handles = itertools.count(1 << 62)  # far above any handle that the worker assigns
         self.request_ids = itertools.count(1)
         self.answers: dict[int, concurrent.futures.Future[Any]] = {}
-        self.loop_lock = threading.Lock()
-        self.loop: asyncio.AbstractEventLoop | None = None
+        self.pid = os.getpid()
 
     # API for tasks and taskworker.py, documented in the package docstring
 
@@ -78,7 +79,12 @@ class Process:
         """Return the task key or actor method name that each busy thread is running."""
         return {thread: run.key for thread, run in list(self.running.items())} | self.actor_calls
 
+    def is_forked(self) -> bool:
+        return os.getpid() != self.pid
+
     def request(self, op: str, body: Any = None, run: int | None = None) -> Any:
+        if self.is_forked():
+            raise RuntimeError(f"cannot send request {op!r} to the worker from a forked child; do this in the process that runs the task")
         number = next(self.request_ids)
         answer = self.answers[number] = concurrent.futures.Future()
         message = messages.Message()
@@ -97,17 +103,13 @@ class Process:
         run.thread.give_back()
 
     def event_loop(self) -> asyncio.AbstractEventLoop:
-        """Return the event loop for coroutine tasks, which runs in a dedicated thread."""
-        with self.loop_lock:
-            if self.loop is None:
-                self.loop = asyncio.new_event_loop()
-                start_thread(self.loop.run_forever)
-            return self.loop
+        """Return the event loop, which runs in the main thread."""
+        return self.loop
 
     # Messages from the worker
 
     def serve(self) -> None:
-        """Serve the worker until it stops this process or disconnects."""
+        """Serve the worker until it stops this process or disconnects. Must be called from the main thread."""
         self.control = self.connect({
             "connection": "control", "version": VERSION, "oldest_version": VERSION, "pid": os.getpid(), "language": "python",
             "functions": [{"name": "dask", "signature": "any function from a Dask client"}], "max_runs": 0,
@@ -117,6 +119,11 @@ class Process:
         if message is None:
             exit_now("the worker rejected the connection; see the worker's log for details")
         self.start(message["welcome"])
+        start_thread(self.read_control, message)
+        mainthread.run(self.loop)
+
+    def read_control(self, message: ToHost | None) -> None:
+        """Handle the control connection. This must never wait for the main thread, which may be waiting for a reply."""
         try:
             while message is not None:
                 self.handle(self.control, message)
@@ -139,11 +146,13 @@ class Process:
         if welcome.get("profile_interval"):
             start_thread(self.profile.record, welcome["profile_interval"])
         taskworker.started(self)
+        self.loop = mainthread.start()
         memory.tune()
         self.add_threads(welcome["connections"])
 
     def connect(self, hello: dict[str, Any]) -> messages.Connection:
         connection = messages.Connection(self.path)
+        forks.sockets.add(connection.socket)
         connection.send({"hello": {"token": self.token, "shared_memory": AVAILABLE, "large_values": True, **hello}})
         connection.shares_memory = self.shares_memory
         return connection
@@ -157,9 +166,7 @@ class Process:
         for handle in message.get("release") or ():
             self.values.release(handle)
         for cancel in message.get("cancel") or ():
-            self.cancelled[cancel["run"]] = cancel["cause"]  # as in Dask, running tasks are not interrupted
-            if len(self.cancelled) > MOST_CANCELLED:
-                self.cancelled.pop(next(iter(self.cancelled)), None)
+            self.cancel(cancel["run"])
         if message.get("no_files"):
             connection.paused_until = time.monotonic() + SENDING_TIME
         if message.get("heap_limit"):
@@ -176,6 +183,23 @@ class Process:
             self.receive_answer(message["answer"])
         if message.get("stop"):
             start_thread(self.stop, message["stop"]["patience"])  # shutdown may send requests to the worker
+
+    def cancel(self, run: int) -> None:
+        """Keep a run from starting. As in Dask, running tasks are not interrupted."""
+        if any(running.id == run for running in list(self.running.values())):
+            return
+        with self.cancelling:
+            self.cancelled[run] = None
+            if len(self.cancelled) > MOST_CANCELLED:
+                del self.cancelled[next(iter(self.cancelled))]
+
+    def take_cancellation(self, run: int) -> bool:
+        """Return whether a run was cancelled, and forget it."""
+        if run not in self.cancelled:
+            return False
+        with self.cancelling:
+            self.cancelled.pop(run, None)
+        return True
 
     def receive_answer(self, answer: Answer) -> None:
         future = self.answers.pop(answer["id"], None)
@@ -284,16 +308,27 @@ class Process:
             handle = i.get("handle")
             inputs[i["key"]] = self.input_of(handle) if handle else messages.load_value(i.get("value"), run._frames)
         annotations = run.annotations if run._message.get("annotations") else None
-        if annotations and "span" in annotations:  # tasks submitted by this one join its span
-            with annotate(span=annotations["span"]):
-                return self.execute(task, inputs, annotations)
-        return self.execute(task, inputs, annotations)
+        context = taskworker.new_context()  # after unpickling, since a module may set context variables when it is imported
+        if annotations and "span" in annotations:
+            return context.run(self.execute_in_span, task, inputs, annotations)
+        return context.run(self.execute, task, inputs, annotations)
+
+    def execute_in_span(self, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any]) -> Any:
+        with annotate(span=annotations["span"]):  # tasks submitted by this one join its span
+            return self.execute(task, inputs, annotations)
 
     def execute(self, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any] | None) -> Any:
         if getattr(task, "is_coro", False):
             taskworker.make_worker()
-            return asyncio.run_coroutine_threadsafe(task(inputs), self.event_loop()).result()
+            return asyncio.run_coroutine_threadsafe(self.execute_async(task, inputs), self.event_loop()).result()
         if annotations and annotations.get("executor", "default") != "default":
             return taskworker.execute(annotations["executor"], task, inputs)
         return task(inputs)
 
+    async def execute_async(self, task: Any, inputs: dict[Any, Any]) -> Any:
+        try:
+            return await task(inputs)
+        except Exception as e:
+            if self.is_forked():  # the event loop would keep the exception, and the child would exit with code 0
+                forks.exit_with(e)
+            raise

@@ -6,8 +6,8 @@ client or worker can read them.
 
 from __future__ import annotations
 
+import functools
 import pickle
-import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +18,7 @@ from distributed.protocol.serialize import merge_and_deserialize, msgpack_decode
 from gdask_program import frames
 from gdask_program.values import Framed
 
+from .mainthread import decode
 from .serializing import as_bytes, frames_of, move
 
 if TYPE_CHECKING:
@@ -29,12 +30,6 @@ SERIALIZED, PICKLED = "__Serialized__", "__Pickled__"
 
 PLAIN = frozenset((type(None), bool, int, float, str, bytes))  # types that msgpack represents exactly
 LONGEST_PLAIN = 1000  # characters or bytes; longer values are not inlined in messages
-
-
-# Held while decoding a task or value, which may import modules. Circular imports fail if
-# two threads start them concurrently. Dask workers avoid this by decoding everything in
-# one thread.
-decoding = threading.RLock()
 
 
 class Message:
@@ -141,12 +136,11 @@ def load_serialized(parts: list[Any], place: int) -> Any:
     if header.get("serializer") == "gdask":  # produced by a program's function
         if header["type"] == "msgpack":
             return load_value(unpack(own[0]), own[1:])
-        value = Framed(parts, place).load()
+        value = decode(Framed(parts, place).load)
         return value.copy() if "shape" in header and not value.flags.writeable else value
     if "compression" in header:
         own = decompress(header, own)
-    with decoding:
-        return merge_and_deserialize(header, own)
+    return decode(merge_and_deserialize, header, own)
 
 
 def load_pickled(parts: list[Any], place: int) -> Any:
@@ -154,11 +148,9 @@ def load_pickled(parts: list[Any], place: int) -> Any:
     header = msgpack.unpackb(parts[place])
     count = header["num-sub-frames"]
     if not count:
-        with decoding:
-            return pickle.loads(header["pickled-obj"])
+        return decode(pickle.loads, header["pickled-obj"])
     own = parts[place + 1 : place + 1 + count]
     if any(header.get("compression") or ()):
         own = decompress(header, own)
     buffers = [bytearray(part) for part in own]  # functions may modify their arguments
-    with decoding:
-        return pickle.loads(header["pickled-obj"], buffers=buffers)
+    return decode(functools.partial(pickle.loads, buffers=buffers), header["pickled-obj"])

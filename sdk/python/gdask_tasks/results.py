@@ -20,6 +20,7 @@ from distributed.protocol.serialize import serialize
 from distributed.sizeof import safe_sizeof
 from distributed.spill import PickleError
 
+from gdask_program import forks
 from gdask_program.failures import errors_for_go
 from gdask_worker.smallresults import LARGEST
 from gdask_worker.smallresults import is_plain as pickles_wholly
@@ -96,7 +97,7 @@ def of_task(stack: list[Any], file_of: Callable[[Any], str]) -> list[Any]:
 
 def is_internal(file: str) -> bool:
     """Return whether a file belongs to the machinery that calls a task's function."""
-    return file.startswith(OWN_FILES[0]) or OWN_FILES[1] in file
+    return file.startswith(OWN_FILES[0]) or OWN_FILES[1] in file or file == forks.__file__
 
 
 def describe_error(run: int, error: BaseException, start: int) -> Result:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgpack
 
+from gdask_program import forks
 from gdask_program.frames import FILES_LOST
 
 from . import messages, results, taskworker
@@ -171,7 +172,7 @@ class TaskThread:
     def result_of(self, run: Run) -> Result:
         """Run a task and return its result."""
         process = self.process
-        if process.cancelled and process.cancelled.pop(run.id, "") or not self.progress.begin(run.id, run.key):
+        if process.cancelled and process.take_cancellation(run.id) or not self.progress.begin(run.id, run.key):
             return {"run": run.id, "outcome": "not-begun"}
         start = time.time_ns()
         run.start = start / 1e9
@@ -180,7 +181,7 @@ class TaskThread:
         try:
             taskworker.begin(process, run)
             try:
-                value = process.call(run)
+                value = forks.call(process.call, run)
             finally:
                 taskworker.end(process, run)
                 del process.running[ident]

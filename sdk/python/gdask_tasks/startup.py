@@ -11,6 +11,7 @@ import distributed.worker
 from distributed.core import error_message
 
 import gdask_token
+from gdask_tasks import mainthread
 from gdask_worker.options import NUMBERED, StartRequest
 
 if TYPE_CHECKING:
@@ -31,6 +32,7 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
     if set(preload) - {gdask_token.__name__}:  # gdask_token is already imported and needs no worker
         try:
             answer |= worker.get().registration()
+            mainthread.task_context = worker.get().preloaded_context
         except Exception as e:
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
     versions = distributed.worker.get_versions()  # type: ignore[attr-defined]  # looked up the same way as in Dask workers

@@ -11,7 +11,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from contextvars import ContextVar, Token
+from contextvars import Context, ContextVar, Token
 from typing import TYPE_CHECKING, Any
 
 import distributed.worker
@@ -20,6 +20,7 @@ from dask.context import thread_state
 from distributed import threadpoolexecutor
 from distributed.protocol.serialize import msgpack_encode_default
 
+from gdask_tasks import mainthread
 from gdask_tasks.seceding import ThreadState
 from gdask_worker import changes
 
@@ -40,6 +41,10 @@ class LazyWorker:
         self.preloads: tuple[list[str], list[Any]] = [], []  # (names, arguments)
 
     def get(self) -> Worker:
+        if self.made is not None:
+            return self.made
+        if self.process.is_forked():  # Dask turns this error into "No worker found"
+            raise LookupError("the worker object cannot be created in a forked child")
         with self.lock:
             if self.made is None:
                 from gdask_tasks.daskworker import start_worker
@@ -113,6 +118,13 @@ def begin(process: Process, run: Run) -> None:
     _in_task.set(True)
     if _worker.made is not None and _worker.made.follows_tasks:
         _worker.made.transitions.await_beginning(run)
+
+
+def new_context() -> Context:
+    """Return the context variables for one task. As in Dask, its changes are invisible to other tasks."""
+    context = mainthread.task_context.copy()
+    context.run(_in_task.set, True)
+    return context
 
 
 def end(process: Process, run: Run) -> None:

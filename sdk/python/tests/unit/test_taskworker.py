@@ -50,6 +50,9 @@ class Process:
     def event_loop(self):
         return self.loop
 
+    def is_forked(self):
+        return False
+
     def current_run(self):
         return self.running.get(threading.get_ident())
 
