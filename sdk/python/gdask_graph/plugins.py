@@ -10,7 +10,6 @@ from typing import NoReturn
 
 from distributed.core import _expects_comm
 from distributed.diagnostics.plugin import SchedulerPlugin
-from distributed.scheduler import DEFAULT_EXTENSIONS
 
 log = logging.getLogger("distributed.scheduler")
 
@@ -157,6 +156,4 @@ class Extensions(Watched):
     """The objects that libraries keep on the scheduler. Dask's own extensions are implemented in Go."""
 
     def __missing__(self, name: str) -> NoReturn:
-        if name in DEFAULT_EXTENSIONS:
-            raise KeyError(f"the gdask scheduler does not expose extension {name!r} to Python")
-        raise KeyError(name)
+        raise KeyError(f"no extension {name!r} was added, and the gdask scheduler does not expose Dask's built-in extensions to Python")

@@ -246,7 +246,7 @@ def test_an_extension_keeps_state_for_clients_and_tasks(client):
     with pytest.raises(ZeroDivisionError):
         client.sync(client.scheduler.counter_divide, n=0)
     assert scheduler(client, lambda dask_scheduler: dask_scheduler.extensions.pop("counter").count) == 8
-    with pytest.raises(KeyError, match="does not expose extension 'stealing'"):
+    with pytest.raises(KeyError, match="'stealing'.*built-in extensions"):
         scheduler(client, lambda dask_scheduler: dask_scheduler.extensions["stealing"])
 
 
