@@ -585,6 +585,10 @@ sections:
       status: same
       note: A preload can be an executable, a registered function or a Python module. Modules run in the scheduler's Python subprocess.
       tests: test_graph_reader.py::test_preloads_run_in_each_reader test_graph_reader.py::test_a_preload_that_cannot_be_imported_is_an_error
+    - name: Scheduler extensions and services
+      status: differs
+      note: They run in the scheduler's Python subprocess, with [some limits](dask-libraries.md#scheduler-extensions). Add them from a plugin, a preload or `run_on_scheduler`.
+      tests: test_scheduler_plugins.py::test_an_extension_keeps_state_for_clients_and_tasks test_scheduler_plugins.py::test_extensions_and_services_are_stopped_with_the_scheduler
     - name: Custom worker metrics
       status: same
       note: Numeric values are also exported at `/metrics`.
@@ -1377,7 +1381,7 @@ sections:
       tests: cmd/gdask.TestWorkersThatWaitInKubernetesAreShown
     - name: Operator and `DaskCluster` resources
       status: missing
-      note: gdask creates the pods directly.
+      note: gdask creates the pods directly. For gdask under Dask's operator, see [dask-kubernetes](dask-libraries.md#dask-kubernetes).
 
 - section: Dask cluster bugs that gdask avoids
   features:
