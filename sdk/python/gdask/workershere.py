@@ -24,7 +24,7 @@ _shortcuts: dict[str, _Shortcut] = {}  # by the worker's network address
 os.register_at_fork(after_in_child=_shortcuts.clear)
 
 
-def belong_to(scheduler: str) -> bool:
+def belong_to(scheduler: str | None) -> bool:
     """Return whether any worker of a scheduler shares objects with this process."""
     return any(shortcut.scheduler == scheduler for shortcut in list(_shortcuts.values()))
 
