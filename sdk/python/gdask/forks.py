@@ -13,7 +13,7 @@ import weakref
 from typing import Any, NoReturn, Protocol
 
 import distributed
-from distributed.comm import Comm
+from distributed.comm.core import Comm
 
 
 class Connection(Protocol):

@@ -136,8 +136,8 @@ class _Snapshot:
         if kind is tuple or kind is frozenset:
             if not PLAIN.issuperset(map(type, value)):
                 return tuple(value)
-        elif kind is types.ModuleType and sys.modules.get(value.__name__) is value:
-            self.layout.append(value.__name__)
+        elif kind is types.ModuleType and sys.modules.get(name := value.__name__) is value:
+            self.layout.append(name)
         elif kind is types.GenericAlias or kind is types.UnionType or kind.__module__ == "typing" and hasattr(value, "__args__"):
             self.values.append(value)
             return (getattr(value, "__origin__", None), *value.__args__, *getattr(value, "__metadata__", ()))
