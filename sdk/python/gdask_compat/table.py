@@ -97,13 +97,14 @@ PARTS = {
     "reconnection": Part(
         "clients and workers do not survive a lost connection",
         """
+        distributed.batched.BatchedSend: send(*msgs) abort() comm
         distributed.client.Client: _send_to_scheduler(msg) _send_to_scheduler_safe(msg) _ensure_connected(timeout) _reconnect() _close(fast)
             _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key)
             _handle_cancelled_keys(keys, reason, msg) _handle_event(topic, event) _stream_handlers _timeout connection_args
-        distributed.batched.BatchedSend: send(*msgs) abort() comm
-        distributed.comm: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
-        distributed.comm.core.Comm: remote_info
         distributed.client.FutureState: cancel(reason, msg)
+        distributed.comm: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
+        distributed.comm.core: CommClosedError
+        distributed.comm.core.Comm: remote_info
         distributed.core: Status
         distributed.core.ConnectionPool: remove(addr, reason) connection_args
         distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)

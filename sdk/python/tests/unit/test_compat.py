@@ -52,7 +52,7 @@ SOURCES = {
 }
 NOT_OF_DASK = {  # of the standard library and dask-jobqueue
     "_current_frames", "_exit", "_getframe", "_inheriting", "_run_exitfuncs", "_run_module_as_main", "_get_worker_security", "_job_kwargs",
-    "_bootstrap", "_find_and_load",
+    "_args_from_interpreter_flags", "_bootstrap", "_find_and_load",
 }  # fmt: skip
 
 
