@@ -14,7 +14,6 @@ import functools
 import importlib
 import inspect
 import multiprocessing
-import os
 import re
 import threading
 import warnings
@@ -23,7 +22,7 @@ from typing import Any
 
 from gdask_compat.table import NEWEST, OLDEST, PARTS
 
-ACCEPT = "GDASK_ACCEPT_DASK"  # environment variable: the newest release to treat as tested
+ACCEPT = "DASK_GDASK__ACCEPT_DASK"  # sets gdask.accept-dask in dask.config: the newest release to treat as tested
 PREFIX = "gdask does not fully support "  # begins every warning, so that clients recognize those of workers
 
 _reported: set[str] = set()
@@ -67,7 +66,9 @@ def _imports_main() -> bool:
 
 @functools.cache
 def _untested() -> str:
-    newest = max(_numbers(NEWEST), _numbers(os.environ.get(ACCEPT, "")))
+    import dask.config
+
+    newest = max(_numbers(NEWEST), _numbers(str(dask.config.get("gdask.accept-dask", ""))))
     releases = _releases().values()
     if all(_numbers(OLDEST) <= _numbers(release) <= newest for release in releases):
         return ""

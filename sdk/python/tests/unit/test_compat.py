@@ -203,7 +203,7 @@ def test_an_untested_release_keeps_only_essential_parts(package: Any, release: s
 
 
 def test_an_accepted_release_is_still_checked(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("GDASK_ACCEPT_DASK", "2099.1.0")
+    monkeypatch.setitem(dask.config.config, "gdask", dask.config.collect_env({gdask_compat.ACCEPT: "2099.1.0"})["gdask"])
     monkeypatch.setattr(distributed, "__version__", "2099.1.0")
     rename(monkeypatch, distributed.Client, "_reconnect")
     assert check(PARTS)[0] == {"reconnection"}
