@@ -211,6 +211,9 @@ type Failure struct {
 	// client, as a msgpack map from names such as "context.DeadlineExceeded" to bytes.
 	// Workers forward it unchanged.
 	Errors []byte `msg:"errors,omitempty"`
+	// Input is the key of an input that could not be decoded, if that is why the function
+	// was not called. The scheduler then runs the task on another worker that holds it.
+	Input wire.Key `msg:"input,omitzero"`
 }
 
 // Value holds the value of a handle, or the reason why it cannot be sent.

@@ -166,8 +166,8 @@ func (z Cancel) Msgsize() (s int) {
 func (z *Failure) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Traceback == "" {
 		zb0001Len--
@@ -184,6 +184,10 @@ func (z *Failure) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Errors == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Input.IsZero() {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -220,6 +224,15 @@ func (z *Failure) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "errors"
 			o = append(o, 0xa6, 0x65, 0x72, 0x72, 0x6f, 0x72, 0x73)
 			o = msgp.AppendBytes(o, z.Errors)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "input"
+			o = append(o, 0xa5, 0x69, 0x6e, 0x70, 0x75, 0x74)
+			o, err = z.Input.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Input")
+				return
+			}
 		}
 	}
 	return
@@ -273,6 +286,12 @@ func (z *Failure) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Errors")
 				return
 			}
+		case "input":
+			bts, err = z.Input.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Input")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -287,7 +306,7 @@ func (z *Failure) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Failure) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Text) + 10 + msgp.StringPrefixSize + len(z.Traceback) + 10 + z.Exception.Msgsize() + 18 + z.PickledTraceback.Msgsize() + 7 + msgp.BytesPrefixSize + len(z.Errors)
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Text) + 10 + msgp.StringPrefixSize + len(z.Traceback) + 10 + z.Exception.Msgsize() + 18 + z.PickledTraceback.Msgsize() + 7 + msgp.BytesPrefixSize + len(z.Errors) + 6 + z.Input.Msgsize()
 	return
 }
 

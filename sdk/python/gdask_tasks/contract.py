@@ -108,6 +108,7 @@ class Failure(TypedDict, total=False):
     traceback: str
     exception: Any
     pickled_traceback: bytes
+    input: Any
     errors: bytes
 
 

@@ -306,7 +306,11 @@ class Process:
         inputs = {}
         for i in run._message.get("inputs") or ():
             handle = i.get("handle")
-            inputs[i["key"]] = self.input_of(handle) if handle else messages.load_value(i.get("value"), run._frames)
+            try:
+                inputs[i["key"]] = self.input_of(handle) if handle else messages.load_value(i.get("value"), run._frames)
+            except Exception:
+                run.unreadable = i["key"]
+                raise
         annotations = run.annotations if run._message.get("annotations") else None
         context = taskworker.new_context()  # after unpickling, since a module may set context variables when it is imported
         if annotations and "span" in annotations:

@@ -35,7 +35,9 @@ MOST_KINDS = 10_000  # limit on the short task prefixes that a thread remembers
 class Run:
     """One execution of a task."""
 
-    __slots__ = ("id", "key", "start", "seceded", "thread", "_message", "_frames")
+    __slots__ = ("id", "key", "start", "seceded", "thread", "unreadable", "_message", "_frames")
+
+    unreadable: Any  # the key of an input that could not be decoded; otherwise unset
 
     def __init__(self, message: RunSpec, frames: list[Any], thread: TaskThread) -> None:
         self.id, self.key, self.thread = message["id"], message["key"], thread
@@ -191,6 +193,8 @@ class TaskThread:
             taskworker.finished(run, result, value)
         except BaseException as e:  # includes SystemExit, which must only fail the task
             result = results.describe_error(run.id, e, start)
+            if "failure" in result and hasattr(run, "unreadable"):
+                result["failure"]["input"] = run.unreadable
             taskworker.finished(run, result, e)
         self.progress.end()
         return result

@@ -261,3 +261,16 @@ def test_tasks_run_where_an_input_that_cannot_be_pickled_is(client, shape):
     client.replicate([made])
     assert not client.retire_workers([here], close_workers=False)
     assert list(client.who_has([made])[made.key]) == [here] and client.submit(len, made).result(LIMIT) == 2
+
+
+def test_tasks_run_where_an_input_that_cannot_be_unpickled_is(client):
+    class Broken:
+        def __reduce__(self):
+            return int, ("no unpickling here",)
+
+    here, there = client.nthreads()
+    made = client.submit(Broken, workers=[here], key=("broken", 0))
+    assert client.submit(lambda _: get_worker().address, made, workers=[there], allow_other_workers=True).result(LIMIT) == here
+    error = client.submit(id, made, workers=[there]).exception(LIMIT)
+    assert "no unpickling here" in str(error) and "its restrictions exclude that worker" in error.__notes__[0]
+    assert list(client.who_has([made])[made.key]) == [here]
