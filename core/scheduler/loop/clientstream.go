@@ -3,7 +3,6 @@ package loop
 import (
 	"errors"
 	"fmt"
-	"math"
 	"sync/atomic"
 	"time"
 
@@ -51,7 +50,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 		return
 	}
 	if c.Peer().GDask == 0 { // a Python client reads nothing while its program holds the GIL
-		c.SetWriteTimeout(math.MaxInt64)
+		c.SetWriteTimeout(pythonWriteTimeout)
 	}
 	r.stream = wire.NewStream(c)
 	defer r.stream.Abort()
@@ -64,6 +63,9 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	closed := l.readClient(r, seen)
 	l.Post(func() { l.clientDisconnected(m.Client, c, closed) })
 }
+
+// pythonWriteTimeout is effectively unlimited, since Dask never drops a client that is busy.
+const pythonWriteTimeout = 365 * 24 * time.Hour
 
 // clientReader converts the messages on a client's stream into loop items.
 type clientReader struct {
