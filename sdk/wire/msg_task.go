@@ -68,7 +68,7 @@ type TaskErred struct {
 	// Deaths lists the worker deaths attributed to the task. gdask only.
 	Deaths []WorkerDeath `msg:"gdask_deaths,omitempty,allownil"`
 	// FailedTask is the key of the task that originally failed, if that was a dependency
-	// of Key. Only gdask schedulers send it.
+	// of Key. In a worker's report, it is the input that could not be read. gdask only.
 	FailedTask Key `msg:"gdask_failed_task,omitzero"`
 	// KnownErrors holds the wrapped errors that errors.Is and errors.As can match,
 	// encoded by package knownerrors. gdask only.
