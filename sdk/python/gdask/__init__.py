@@ -53,13 +53,20 @@ def __getattr__(name: str) -> Any:
     elif name == "__all__":
         value = sorted({*_MODULES, *_names_of_distributed()})
     elif name in _MODULES:
-        value = getattr(importlib.import_module(_MODULES[name]), name)
+        value = getattr(importlib.import_module(_module_of(name)), name)
     elif _is_of_distributed(name):
         value = getattr(importlib.import_module("distributed"), name)
     else:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     globals()[name] = value
     return value
+
+
+def _module_of(name: str) -> str:
+    import gdask_compat
+
+    starts_scheduler = name == "Scheduler" or name.endswith("Cluster")
+    return "distributed" if starts_scheduler and not gdask_compat.usable("cluster managers") else _MODULES[name]
 
 
 def _is_of_distributed(name: str) -> bool:

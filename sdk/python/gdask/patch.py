@@ -45,9 +45,12 @@ def is_patched() -> bool:
 
 
 def _replace_classes() -> None:
-    from gdask import replacements
+    import gdask_compat
 
-    replacements.install()
+    if gdask_compat.usable("cluster managers"):
+        from gdask import replacements
+
+        replacements.install()
 
 
 class _Finder(MetaPathFinder):

@@ -11,7 +11,7 @@ from typing import Any
 import distributed
 from distributed.deploy import old_ssh, ssh, subprocess
 
-from gdask import pythonoptions, sshcluster
+from gdask import sshcluster, workerchoice
 from gdask.client import Client
 from gdask.localcluster import LocalCluster
 from gdask.patch import is_patched
@@ -65,7 +65,7 @@ def _subprocess_worker(scheduler: str, worker_class: Any = None, name: Any = Non
     options = {"name": name} | (worker_kwargs or {})
     # Compare by identity: if the program asked for Dask's Nanny explicitly, the string
     # is equal to the default but is a different object.
-    if worker_class == "python" or (worker_class is default and not pythonoptions.only_for_dask(options)):
+    if worker_class == "python" or (worker_class is default and workerchoice.choose(None, options) is not distributed.Nanny):
         return PythonWorkerWithoutMain(scheduler, **options)
     return object.__new__(subprocess.SubprocessWorker)
 

@@ -228,3 +228,12 @@ def test_python_workers_must_be_asked_for_in_an_untested_release(monkeypatch: py
     forget()
     with pytest.raises(ImportError, match='_worker_cvar is missing.*worker_class="dask"'):
         choose("python", {})
+
+
+def test_cluster_managers_are_dasks_if_their_names_have_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+    import gdask
+
+    rename(monkeypatch, distributed.SpecCluster, "_correct_state")
+    with pytest.warns(UserWarning, match="_correct_state is missing"):
+        for name in "LocalCluster", "Scheduler", "SSHCluster", "SubprocessCluster":
+            assert getattr(importlib.import_module(gdask._module_of(name)), name) is getattr(distributed, name)
