@@ -272,7 +272,7 @@ sections:
       tests: TestUploadFileReachesPresentAndFutureWorkers test_operations.py::test_upload_file_reaches_workers_and_the_reader_of_graphs
     - name: '`register_plugin`, `unregister_*`'
       status: differs
-      note: Go plugins are registered functions. Python scheduler plugins run in the scheduler's Python subprocess. They can add `handlers`, but not `stream_handlers` or dashboard pages.
+      note: Go plugins are registered functions. Python scheduler plugins run in the scheduler's Python subprocess. They can add `handlers` and `stream_handlers`, but not dashboard pages.
       tests: TestWorkerPlugins TestSchedulerPlugins TestNannyPluginRestartsItsWorker test_interop.py::test_worker_plugins test_interop.py::test_nanny_plugins test_scheduler_plugins.py::test_a_plugin_is_told_what_happens test_scheduler_plugins.py::test_a_plugin_answers_requests
     - name: '`get_versions`'
       status: differs

@@ -169,6 +169,11 @@ func (r *clientReader) handle(m wire.Msg) {
 
 // handleUntyped handles messages that have no Go type.
 func (r *clientReader) handleUntyped(m wire.Msg) {
+	if u, ok := m.(*wire.UnknownMsg); ok && r.l.Requests.HandlesOnStream(u.Name) {
+		r.push() // the handler must see the effects of earlier messages
+		r.l.Requests.HandleOnStream("client", r.id, u)
+		return
+	}
 	req, err := message.ParseFields(m)
 	if err == nil {
 		err = r.handleFields(req)

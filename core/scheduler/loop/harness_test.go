@@ -17,6 +17,8 @@ import (
 type noRequests struct{}
 
 func (noRequests) AssignPlugins(*Worker, *wire.RegisterWorkerReply) {}
+func (noRequests) HandlesOnStream(string) bool                      { return false }
+func (noRequests) HandleOnStream(string, string, *wire.UnknownMsg)  {}
 func (noRequests) StreamReached(string)                             {}
 func (noRequests) TaskForgotten(wire.Key)                           {}
 func (noRequests) ReplaceWorker(*Worker)                            {}

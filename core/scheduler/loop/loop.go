@@ -91,6 +91,11 @@ type RequestServer interface {
 	// StreamReached is called when a client's stream reaches a marker that a request is
 	// waiting for.
 	StreamReached(mark string)
+	// HandlesOnStream reports whether user code handles the stream messages named op.
+	HandlesOnStream(op string) bool
+	// HandleOnStream passes such a message from a "client" or "worker" to that code. It
+	// blocks, so it must not be called on the loop.
+	HandleOnStream(role, sender string, m *wire.UnknownMsg)
 	// TaskForgotten is called for keys that were passed to Machine.ReportForgotten.
 	TaskForgotten(k wire.Key)
 	// ReplaceWorker asks an unresponsive worker's nanny to start a replacement.

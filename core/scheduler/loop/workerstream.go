@@ -91,6 +91,11 @@ func (l *Loop) readWorker(w *Worker) (end string) {
 		for _, m := range in.Msgs {
 			if _, ok := m.(*wire.CloseStream); ok {
 				closed = true
+			} else if u, ok := m.(*wire.UnknownMsg); ok && l.Requests.HandlesOnStream(u.Name) {
+				l.inbox.push(items...) // the handler must see the effects of earlier messages
+				clear(items)
+				items = items[:0]
+				l.Requests.HandleOnStream("worker", w.Address, u)
 			} else if it := l.workerItem(w, m); it.ev != nil || it.fn != nil {
 				items = append(items, it)
 			}

@@ -106,6 +106,14 @@ func (s *Server) handlerOf(op string, conn *request.Conn) request.Handler {
 	return s.code.HandlerOf(op)
 }
 
+// HandlesOnStream implements loop.RequestServer.
+func (s *Server) HandlesOnStream(op string) bool { return s.code.HandlesOnStream(op) }
+
+// HandleOnStream implements loop.RequestServer.
+func (s *Server) HandleOnStream(role, sender string, m *wire.UnknownMsg) {
+	s.code.HandleOnStream(role, sender, m)
+}
+
 func (s *Server) unknownOp(op string) error {
 	return fmt.Errorf("no operation %q on this scheduler%s", op, suggest.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
 }

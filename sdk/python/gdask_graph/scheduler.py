@@ -126,6 +126,9 @@ class Scheduler:
         self.calls = Calls(self.answer, loop)
         self.plugins = plugins.Plugins(self)
         self.handlers = plugins.Handlers(self)
+        self.stream_handlers: plugins.Watched = plugins.Watched(
+            lambda: self.calls.ask("plugin_stream_handlers", names=list(self.stream_handlers))
+        )
         # Changes are reported because these must be stopped when the scheduler closes.
         self.extensions = plugins.Extensions(self.plugins.report, {"spans": None})  # progress bars take None for no spans
         self.periodic_callbacks = plugins.Watched(self.plugins.report)
@@ -140,7 +143,7 @@ class Scheduler:
     async def answer(self, message: dict):
         op = message.pop("op")
         if op not in ("run_function", "preload", "end_preloads", "register_scheduler_plugin", "unregister_scheduler_plugin", "plugin_event",
-                      "feed_start", "feed_next", "feed_stop", "group_workers", "ping"):
+                      "feed_start", "feed_next", "feed_stop", "group_workers", "stream_message", "ping"):
             if op in self.handlers:
                 return await self.handlers.handle(op, message)
             raise ValueError(
@@ -181,6 +184,12 @@ class Scheduler:
                 except Exception:
                     log.exception("%r failed while the scheduler was closing", cleanup)
         return result
+
+    async def stream_message(self, message: dict, **sender: str) -> None:
+        """Call the handler for a message on the stream of a client or a worker."""
+        handled = self.stream_handlers[message.pop("op")](**sender | message)
+        if inspect.isawaitable(handled):
+            await handled
 
     async def feed_start(self, function=None, setup=None, teardown=None) -> int:
         function, setup, teardown = (f and loads(f) for f in (function, setup, teardown))

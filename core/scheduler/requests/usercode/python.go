@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -41,14 +42,33 @@ func (u *Code) awaitEvents(ctx context.Context) {
 	}
 }
 
-// setHandlers is called by the Python process with the full list of plugin-defined
-// operations whenever that list changes.
-func (u *Code) setHandlers(c *request.Call) (any, error) {
-	names, err := c.Texts("names")
-	if err == nil {
-		u.handlers.Store(&names)
+// setNames returns the handler that the Python process calls with a full list of
+// plugin-defined operations whenever that list changes.
+func setNames(list *atomic.Pointer[[]string]) request.Handler {
+	return func(c *request.Call) (any, error) {
+		names, err := c.Texts("names")
+		if err == nil {
+			list.Store(&names)
+		}
+		return nil, err
 	}
-	return nil, err
+}
+
+// HandlesOnStream reports whether a Python plugin added a stream handler for op.
+func (u *Code) HandlesOnStream(op string) bool {
+	names := u.onStreams.Load()
+	return names != nil && slices.Contains(*names, op)
+}
+
+// HandleOnStream passes a stream message to its Python handler and waits for it, as Dask
+// does, so that a sender's messages stay in order. The role is "client" or "worker".
+func (u *Code) HandleOnStream(role, sender string, m *wire.UnknownMsg) {
+	ctx, cancel := context.WithTimeout(u.Lifetime, pythonCallTimeout)
+	defer cancel()
+	_, err := request.CallPython(ctx, u.process, "stream_message", "message", m.Map, role, sender)
+	if err != nil && u.Lifetime.Err() == nil {
+		u.Log.Warn("Python stream handler failed", "op", m.Name, role, sender, "error", err)
+	}
 }
 
 // HandlerOf returns the handler for an operation added by a Python plugin, or nil if

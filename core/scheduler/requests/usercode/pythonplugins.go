@@ -83,8 +83,9 @@ func (p *pythonPlugins) WantsCalls(method string) bool {
 // pluginHandlers returns the handlers that the Python process calls when its plugins change.
 func (u *Code) pluginHandlers() request.Handlers {
 	return request.Handlers{
-		"plugin_methods":  u.changeMethods,
-		"plugin_handlers": u.setHandlers,
+		"plugin_methods":         u.changeMethods,
+		"plugin_handlers":        setNames(&u.handlers),
+		"plugin_stream_handlers": setNames(&u.onStreams),
 	}
 }
 

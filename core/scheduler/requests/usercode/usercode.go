@@ -20,6 +20,7 @@ type Code struct {
 	registering sync.Mutex // held while registering plugins with the loop
 	plugins     pythonPlugins
 	handlers    atomic.Pointer[[]string] // operations added by Python plugins
+	onStreams   atomic.Pointer[[]string] // stream messages that Python plugins handle
 	registered  registrations            // saved for the next scheduler
 }
 

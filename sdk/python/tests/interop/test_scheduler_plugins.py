@@ -250,6 +250,31 @@ def test_an_extension_keeps_state_for_clients_and_tasks(client):
         scheduler(client, lambda dask_scheduler: dask_scheduler.extensions["stealing"])
 
 
+def test_stream_handlers_get_the_messages_of_clients_and_workers_in_order(client):
+    def install(dask_scheduler):
+        seen = dask_scheduler.extensions["notes"] = {}
+
+        async def from_worker(worker, n):
+            seen.setdefault(worker, []).append(n)
+
+        def from_client(client, n):
+            assert n > 0
+            seen.setdefault(client, []).append(n)
+
+        dask_scheduler.stream_handlers.update({"client-note": from_client, "worker-note": from_worker})
+
+    def send(dask_worker):
+        for n in range(1, 20):
+            dask_worker.batched_send({"op": "worker-note", "n": n})
+
+    scheduler(client, install)
+    for n in range(20):  # the handler fails for the first, which must not affect the rest
+        client._send_to_scheduler({"op": "client-note", "n": n})
+    workers = () if os.environ.get("GDASK_TESTED_CLASS") == "python" else client.run(send)  # that class has no such stream
+    expected = {sender: list(range(1, 20)) for sender in (client.id, *workers)}
+    until(lambda: scheduler(client, lambda dask_scheduler: dask_scheduler.extensions["notes"]) == expected, what="all messages")
+
+
 def test_a_function_sees_when_the_scheduler_became_idle(client):
     def idle_since():
         return scheduler(client, lambda dask_scheduler: dask_scheduler.idle_since)
