@@ -21,7 +21,8 @@ class _Shortcut(NamedTuple):
 
 
 _shortcuts: dict[str, _Shortcut] = {}  # by the worker's network address
-os.register_at_fork(after_in_child=_shortcuts.clear)
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(after_in_child=_shortcuts.clear)
 
 
 def belong_to(scheduler: str | None) -> bool:
