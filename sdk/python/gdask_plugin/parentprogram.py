@@ -5,6 +5,7 @@ gdask/thisprogram.py writes the description that this module reads.
 
 from __future__ import annotations
 
+import base64
 import functools
 import json
 import os
@@ -20,14 +21,8 @@ VARIABLE = "GDASK_PYTHON_WORKER_PROGRAM"  # the inherited files by name, as JSON
 class ParentProgram:
     """The program's description, and the descriptors of the other files that it passed."""
 
-    def __init__(self, files: dict[str, int]) -> None:
-        self.files = files
-        number = files.pop("description")
-        data = b""
-        while part := os.pread(number, 1 << 26, len(data)):  # other processes share the file's offset
-            data += part
-        os.close(number)
-        self.described: dict[str, Any] = pickle.loads(data)
+    def __init__(self, described: dict[str, Any], files: dict[str, int]) -> None:
+        self.described, self.files = described, files
 
     def take_config(self) -> None:
         """Apply the program's `dask.config`. As in Dask, each top-level section replaces this process's."""
@@ -44,12 +39,22 @@ class ParentProgram:
 def find() -> ParentProgram | None:
     """Return the program that started the cluster, if any."""
     passed = json.loads(os.environ.pop(VARIABLE, "") or "{}")
-    files = {name: file[0] for name, file in passed.items() if _is_inherited(*file)}
+    files = {name: file[0] for name, file in passed.get("files", passed).items() if _is_inherited(*file)}
+    if "files" in passed:  # the package from commit 9995d8c7 puts the whole description in the variable
+        return ParentProgram(passed | {"config": [("a section", base64.b64decode(section)) for section in passed["config"]]}, files)
     if "description" in files:
-        return ParentProgram(files)
+        return ParentProgram(_read(files.pop("description")), files)
     if passed:
         print("gdask: ignoring the program's sys.path and dask.config: a wrapper script closed their file descriptor", file=sys.stderr)
     return None
+
+
+def _read(number: int) -> Any:
+    data = b""
+    while part := os.pread(number, 1 << 26, len(data)):  # other processes share the file's offset
+        data += part
+    os.close(number)
+    return pickle.loads(data)
 
 
 def _is_inherited(number: int, device: int, inode: int) -> bool:
