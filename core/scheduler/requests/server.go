@@ -53,6 +53,7 @@ func New(scheduler *Scheduler) (s *Server, err error) {
 	if err != nil {
 		return nil, err
 	}
+	s.code.IsBuiltIn = func(op string) bool { return s.handlers[op] != nil }
 	s.pythonHandlers, err = request.Join(s.code.PythonHandlers()...)
 	return s, err
 }

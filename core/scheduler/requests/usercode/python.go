@@ -44,13 +44,19 @@ func (u *Code) awaitEvents(ctx context.Context) {
 
 // setNames returns the handler that the Python process calls with a full list of
 // plugin-defined operations whenever that list changes.
-func setNames(list *atomic.Pointer[[]string]) request.Handler {
+func (u *Code) setNames(list *atomic.Pointer[[]string]) request.Handler {
 	return func(c *request.Call) (any, error) {
 		names, err := c.Texts("names")
-		if err == nil {
-			list.Store(&names)
+		if err != nil {
+			return nil, err
 		}
-		return nil, err
+		before := list.Swap(&names)
+		for _, op := range names {
+			if u.IsBuiltIn(op) && (before == nil || !slices.Contains(*before, op)) {
+				u.Log.Warn("ignoring a Python handler: built-in operations cannot be replaced; use another name", "op", op)
+			}
+		}
+		return nil, nil
 	}
 }
 

@@ -84,8 +84,8 @@ func (p *pythonPlugins) WantsCalls(method string) bool {
 func (u *Code) pluginHandlers() request.Handlers {
 	return request.Handlers{
 		"plugin_methods":         u.changeMethods,
-		"plugin_handlers":        setNames(&u.handlers),
-		"plugin_stream_handlers": setNames(&u.onStreams),
+		"plugin_handlers":        u.setNames(&u.handlers),
+		"plugin_stream_handlers": u.setNames(&u.onStreams),
 	}
 }
 

@@ -14,6 +14,10 @@ import (
 // Code manages the user code running on the scheduler.
 type Code struct {
 	*request.Scheduler
+	// IsBuiltIn reports whether the scheduler itself handles an operation. It must be set
+	// before requests are served.
+	IsBuiltIn func(op string) bool
+
 	process request.PythonProcess // nil if Python is unavailable
 	respond func(*request.Conn, wire.Msg) any
 

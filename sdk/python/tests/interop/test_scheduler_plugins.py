@@ -217,6 +217,12 @@ def test_a_plugin_answers_requests(client):
     client.unregister_scheduler_plugin("answering")
 
 
+def test_replacing_a_built_in_handler_is_reported(client):
+    scheduler(client, lambda dask_scheduler: dask_scheduler.handlers.update(who_has=len))
+    scheduler(client, lambda dask_scheduler: dask_scheduler.handlers.pop("who_has") and None)
+    assert "built-in operations cannot be replaced" in str(client.get_scheduler_logs())
+
+
 def test_an_extension_keeps_state_for_clients_and_tasks(client):
     class Counter:
         def __init__(self, scheduler):
