@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -21,7 +22,8 @@ func TestFunctionsSeeTheirTaskAndWhatTheWorkerClassHasForIt(t *testing.T) {
 	first, second := p.call("current"), p.call("current")
 	first.Key, first.Priority, first.Annotations = wire.StrKey("a"), []float64{1, 2}, annotations
 	first.Assigned = map[string]string{"gpu": "3", "größe": "\xff"}
-	for i, r := range p.run(first, second) {
+	for i, run := range []programhost.Run{first, second} {
+		r := p.run(run)[0] // in one batch, the second is returned unstarted if the first is slow
 		want := []string{`[a [1 2] map[colour:red] map[gpu:3 größe:` + "\xff" + `]]`, `[current [] map[] map[]]`}[i]
 		if got := fmt.Sprint(p.value(r, reflect.TypeFor[any]())); got != want {
 			t.Errorf("got %s, want %s", got, want)
