@@ -59,7 +59,8 @@ def test_tasks_have_the_imports_and_the_output_of_the_script(tmp_path: Path, wor
     (tmp_path / "accessor.py").write_text("import os\nos.accessor = 'registered'\n")
     done = run(tmp_path, TALKS, worker_class)
     assert sorted(done.stdout.replace("out", "out\n").split()) == ["out", "put", "registered"]
-    assert done.stderr == "err\nlogged\n"
+    slow_exit = "Worker process still alive"  # Dask's nanny allows only 4 s
+    assert [line for line in done.stderr.splitlines() if slow_exit not in line] == ["err", "logged"]
 
 
 def test_a_script_that_would_start_clusters_without_end_is_told_why_not(tmp_path: Path) -> None:
