@@ -67,9 +67,9 @@ class Client(_Base, metaclass=abc.ABCMeta):
     If no address is given, the client starts a `gdask.LocalCluster`, passes it any extra keyword
     arguments, and closes it when the client closes.
 
-    Calls made with `submit`, `map` and `delayed` are sent immediately, already encoded for the
-    workers, and small results arrive with the message that reports the task as finished. When
-    connected to a Dask scheduler, it behaves like `distributed.Client`.
+    The client turns calls and collections into tasks itself, so the scheduler needs none of the
+    program's modules. Small results arrive with the message that reports the task as finished.
+    When connected to a Dask scheduler, it behaves like `distributed.Client`.
     """
 
     def __init__(self, *args: Any, **options: Any) -> None:
