@@ -1,7 +1,7 @@
 """Run Dask clients and collections on gdask's scheduler and workers.
 
 Import from this package instead of `dask.distributed`; no other change is needed. `Client` and the
-cluster classes are gdask's, and every other name is that of the installed `distributed`.
+cluster classes are gdask's, and every other name comes from the installed `distributed`.
 Alternatively, call `gdask.patch_dask()` and keep the existing imports.
 """
 

@@ -59,7 +59,7 @@ def _after_fork() -> None:
     if _inherited:
         for comm in list(getattr(Comm, "_instances", ())):
             if finalizer := getattr(comm, "_finalizer", None):
-                finalizer.detach()  # at exit, that of a WebSocket would tell the scheduler to close the parent's connection
+                finalizer.detach()  # at exit, a WebSocket's finalizer would tell the scheduler to close the parent's connection
 
 
 if hasattr(os, "register_at_fork"):  # not on Windows

@@ -44,7 +44,7 @@ class ShareObjects(distributed.WorkerPlugin):
         send = worker.batched_send
 
         def send_without_copy(message: dict[str, Any]) -> None:
-            # A small result travels with its report as a pickle. That copy is only as good as the object if it is immutable.
+            # A small result is pickled into its report. That copy can replace the object only if the object is immutable.
             if "gdask_value" in message and not isinstance(worker.data[message["key"]], Hashable):
                 del message["gdask_value"]
             send(message)

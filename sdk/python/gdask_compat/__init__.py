@@ -23,7 +23,7 @@ from typing import Any
 from gdask_compat.table import NEWEST, OLDEST, PARTS
 
 ACCEPT = "DASK_GDASK__ACCEPT_DASK"  # sets gdask.accept-dask in dask.config: the newest release to treat as tested
-PREFIX = "gdask does not fully support "  # begins every warning, so that clients recognize those of workers
+PREFIX = "gdask does not fully support "  # begins every warning, so that clients recognize workers' warnings
 
 _reported: set[str] = set()
 _reporting = threading.Lock()

@@ -32,7 +32,7 @@ var (
 // ownImport matches a Python statement that imports from another gdask module.
 var ownImport = regexp.MustCompile(`(?m)^from gdask_\S+ import .*$`)
 
-// pluginWithSource pickles a plugin together with its source code and that of the modules
+// pluginWithSource pickles a plugin together with its own source code and the modules
 // it imports, so that Python workers do not need gdask installed. All run in one namespace.
 func pluginWithSource(source, class string) []byte {
 	sources := []string{gdaskcompat.Table, gdaskcompat.Checks, gdaskworker.CheckedPlugin, source}
