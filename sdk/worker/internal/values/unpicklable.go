@@ -3,6 +3,7 @@ package values
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -44,12 +45,7 @@ func CheckReceived(o wire.Opaque) error {
 func hasSubstitute(header any) bool {
 	h, _ := header.(map[string]any)
 	elements, _ := h["sub-headers"].([]any)
-	for _, element := range elements {
-		if hasSubstitute(element) {
-			return true
-		}
-	}
-	return h["serializer"] == "error"
+	return h["serializer"] == "error" || slices.ContainsFunc(elements, hasSubstitute)
 }
 
 // substituteText starts the first frame of a substitute. The next frame, if any, is a traceback.
