@@ -128,7 +128,13 @@ func (r result) want(t *testing.T, code int, parts ...string) {
 }
 
 // buildPatience is the timeout for builds, allowing for a busy machine with an empty cache.
-const buildPatience = 5 * time.Minute
+const buildPatience = 10 * time.Minute
+
+// offlineBuild returns the environment variables for building a module without downloads.
+// It keeps the caller's build flags, so that the packages compiled for the tests are reused.
+func offlineBuild() []string {
+	return []string{"GOFLAGS=" + os.Getenv("GOFLAGS") + " -mod=readonly", "CGO_ENABLED=" + os.Getenv("CGO_ENABLED"), "GOPROXY=off", "GOWORK=off"}
+}
 
 // programWithin returns a command that is killed after limit. It does not wait for
 // processes that the command leaves behind, even if they hold its output open.

@@ -39,7 +39,7 @@ func TestNewPluginsBuildAndConform(t *testing.T) {
 			binary := filepath.Join(dir, "gdask-plugin-"+c.kind+"-shout")
 			for _, args := range [][]string{{"vet", "./..."}, {"test", "-run", "TestExecute", "."}, {"build", "-o", binary, "."}} {
 				cmd := programWithin(t, buildPatience, "go", args...)
-				cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOFLAGS=-mod=readonly", "GOPROXY=off", "GOWORK=off")
+				cmd.Dir, cmd.Env = dir, append(os.Environ(), offlineBuild()...)
 				if out, err := cmd.CombinedOutput(); err != nil {
 					t.Fatalf("go %s: %v\n%s", args[0], err, out)
 				}

@@ -71,7 +71,7 @@ func TestTheFirstProgramOfTheReadme(t *testing.T) {
 	runs := func(t *testing.T, line string) {
 		t.Helper()
 		cmd := programWithin(t, buildPatience, "sh", "-c", line)
-		cmd.Dir, cmd.Env = dir, append(slices.Clip(env), "GOFLAGS=-mod=readonly", "GOPROXY=off", "GOWORK=off")
+		cmd.Dir, cmd.Env = dir, slices.Concat(env, offlineBuild())
 		var warnings strings.Builder // for example, dashboard port in use
 		cmd.Stderr = &warnings
 		out, err := cmd.Output()
