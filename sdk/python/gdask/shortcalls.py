@@ -217,7 +217,9 @@ class ShortCalls(distributed.Client):
             self.scheduler_comm.flush()
 
     def _release_now(self) -> None:
-        with self._refcount_lock:  # also waits for a release that another thread has started
+        if not self._released:
+            return
+        with self._refcount_lock:  # a key leaves the queue and `futures` in one step, as seen by threads that submit
             while self._released:
                 key, generation = self._released.popleft()
                 if generation != self.generation:  # a restart has reset the reference counts
@@ -238,17 +240,19 @@ class ShortCalls(distributed.Client):
         super()._handle_key_in_memory(key=key, type=type, workers=workers)
 
     async def _gather(self, futures: Any, errors: str = "raise", direct: bool | None = None, local_worker: Any = None) -> Any:
-        shape, found = unpack_remotedata(futures)
-        if all(isinstance(future, distributed.Future) and future.client is self for future in found):
+        is_flat = type(futures) is list and {Future}.issuperset(map(type, futures))  # Dask's traversal is slow
+        shape, found = (None, futures) if is_flat else unpack_remotedata(futures)
+        if all(isinstance(future, distributed.Future) and future._client is self for future in found):
             self._hurry()
-            own = [future for future in found if isinstance(future._state, State)]
-            await all_done([future._state for future in own])
-            small = {future.key: future._state.small_result for future in own if future._state.has_small_result()}
-            others = [future for future in found if future.key not in small]
+            states = [future._state for future in found if type(future._state) is State]
+            await all_done(states)
+            small = {state.key: data for state in states if state.status == "finished" and (data := state.small_result) is not None}
+            others = [future for future in found if future.key not in small or future._state.status != "finished"]
             if not others or small and errors == "raise":
                 fetched = await super()._gather(others, direct=direct, local_worker=local_worker) if others else []
                 results = {key: pickle.loads(data) for key, data in small.items()}
-                return pack_data(shape, results | {future.key: result for future, result in zip(others, fetched)})
+                results.update(zip([future.key for future in others], fetched))
+                return [results[future.key] for future in found] if is_flat else pack_data(shape, results)
         return await super()._gather(futures, errors=errors, direct=direct, local_worker=local_worker)
 
 

@@ -81,15 +81,16 @@ def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any]
     pickler, tasks, large = TaskPickler(), [], 0
     for key, node in graph.nodes.items():
         data, buffers = pickler.dumps(node)
-        if (size := len(data) + sum(buffer.nbytes for buffer in buffers) if buffers else len(data)) > LARGE_TASK:
+        size = len(data) + sum(buffer.nbytes for buffer in buffers) if buffers else len(data)
+        if size > LARGE_TASK:
             large += size
         header = {"pickled-obj": data, "compression": [None] * len(buffers)}
         if type(key) is str and key.startswith(shuffleplan.BARRIER_PREFIX):
             shuffleplan.add(header, node)
-        task = {"key": key, "run_spec": Pickled(header, buffers)}
-        task.update(_fields(_annotations_of(key, annotations, graph)) if varying else common)
-        if node.dependencies:
-            task["dependencies"] = list(node.dependencies)
+        fields = _fields(_annotations_of(key, annotations, graph)) if varying else common
+        task = {"key": key, "run_spec": Pickled(header, buffers), **fields}
+        if dependencies := node.dependencies:
+            task["dependencies"] = list(dependencies)
         if order := graph.order.get(key):
             task["order"] = int(order)
         if actors and key in actors:
