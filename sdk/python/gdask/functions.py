@@ -34,7 +34,7 @@ class Pickled:
         self.name = funcname(function)
         self.token = _deterministic_token(function)  # used to derive task keys
         self.data = dumps(function)
-        self._loaded = in_calls(None, self.data)
+        self._loaded = None if len(self.data) < 200 and b"cloudpickle" not in self.data else Loaded(self.data)
         self._token_of_calls = _start_of_token(self.token)
 
     @property
@@ -66,11 +66,6 @@ class Loaded:
 
     def __reduce__(self) -> tuple[Any, ...]:
         return pickle.loads, (self.data,)
-
-
-def in_calls(function: Any, data: bytes) -> Any:
-    """Return the object to pickle for `function` in each call, given its pickle `data`."""
-    return function if len(data) < 200 and b"cloudpickle" not in data else Loaded(data)
 
 
 class Token:
