@@ -79,7 +79,12 @@ func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
 		}
 		return o, c.explainFailure(ctx, call, err)
 	}
-	return call.result(o)
+	o, err = call.result(o)
+	// A worker that the scheduler has given up on drops its actors, which cancels their methods.
+	if errors.Is(err, context.Canceled) && !c.isAlive(ctx, &call.Ref) {
+		return o, &LostError{Key: call.Ref.Key, Address: call.Ref.Address, Err: err}
+	}
+	return o, err
 }
 
 // canReach reports whether this process can connect to a worker. It probes each worker

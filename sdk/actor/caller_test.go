@@ -156,6 +156,7 @@ func TestCallsToLostWorkersFailWithALostError(t *testing.T) {
 		"ended":    {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": func(wire.Opaque) any { return nil }}},
 		"another":  {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": failure("no actor a lives here")}},
 		"stopping": {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": failure(StoppingText)}},
+		"dropped":  {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": cancelledMethod}},
 		"away":     {closed: map[string]bool{worker: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -172,6 +173,13 @@ func TestCallsToLostWorkersFailWithALostError(t *testing.T) {
 			})
 		})
 	}
+}
+
+// cancelledMethod responds like a worker whose actor's method returned its context's error.
+func cancelledMethod(wire.Opaque) any {
+	f := wire.FailureOf(context.Canceled)
+	f.Status = "error"
+	return f
 }
 
 func failure(text string) func(wire.Opaque) any {
