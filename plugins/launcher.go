@@ -27,13 +27,14 @@ import (
 // [CommPlugins] and [ClusterManagers] each embed one and add kind-specific behavior. C is
 // the type of the built-in classes.
 type launcher[C builtinClass] struct {
-	settings Settings
-	environ  environment
-	classes  map[string]classSettings // settings for this kind, by name
-	builtins map[string]C             // built-in classes, by name
-	catalog  catalog.Catalog
-	printer  *printer.Printer // nil if plugin output is only logged
-	runDir   *runDirectory
+	settings  Settings
+	environ   environment
+	classes   map[string]classSettings // settings for this kind, by name
+	builtins  map[string]C             // built-in classes, by name
+	catalog   catalog.Catalog
+	printer   *printer.Printer // nil if plugin output is only logged
+	runDir    *runDirectory
+	described *descriptions
 
 	frozenAfter time.Duration // see supervise.Settings
 }
@@ -77,13 +78,14 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 		return launcher[C]{}, errors.New("plugins: Settings.Logger is required")
 	}
 	l := launcher[C]{settings: s, environ: environmentOf(s), classes: classes, builtins: map[string]C{}, runDir: &runDirectory{}}
+	l.described = &descriptions{}
 	if s.Output != nil && !s.HideOutput {
 		l.printer = printer.New(s.Output)
 	}
 	l.catalog = catalog.Catalog{
 		Kind: kind, Commands: map[string]string{}, Override: map[string]bool{}, HasChecksum: map[string]bool{},
 		Versions: map[string]string{}, NotInstalled: map[string]string{},
-		VersionOf: (&versions{kind: kind, spec: l.launchSpec, known: map[string]knownVersion{}}).of,
+		VersionOf: l.versionOf,
 		Places:    catalog.DefaultPlaces(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"), l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME")),
 	}
 	locked, err := lockfile.Read(s.LockFile)

@@ -30,7 +30,7 @@ func (c *WorkerClasses) addScripts() {
 	}
 	c.catalog.Override[worker.Dask] = true // plugins could use this name before the built-in class existed
 	for _, name := range c.catalog.Builtins {
-		interpreted := c.settings.Scripts[name] != nil || c.builtins[name].RunsPython()
+		interpreted := c.settings.Scripts[name] != nil || c.builtins[name].RequiresPython()
 		if interpreted && !c.catalog.Override[name] {
 			delete(c.catalog.Commands, name) // the command names the interpreter
 		}
@@ -41,12 +41,13 @@ func (c *WorkerClasses) addScripts() {
 // a process for Python tasks.
 func (c *WorkerClasses) hasPythonProcess(plugin catalog.Entry) bool {
 	class := c.builtins[plugin.Name]
-	return plugin.Builtin && class != nil && class.RunsPython()
+	return plugin.Builtin && class != nil && class.RequiresPython()
 }
 
 // withInterpreter adds the user's chosen interpreter if the plugin needs one.
 func (c *WorkerClasses) withInterpreter(plugin catalog.Entry, spec launch.Spec) launch.Spec {
-	if python := c.classes[plugin.Name].Command; python != "" && c.hasPythonProcess(plugin) {
+	// Unless it names a plugin, the command of the python class is every class's interpreter.
+	if python := c.classes[worker.Python].Command; python != "" && c.catalog.Commands[worker.Python] == "" {
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{interpreter.PythonEnv: python})
 	}
 	if !plugin.Builtin {

@@ -57,6 +57,8 @@ type Conn struct {
 	mu     sync.Mutex // guards the fields below
 	writer *frameWriter
 	broken error // set by a write that may have sent a partial message
+
+	runtimeUpdates bool // see TakesRuntimeUpdates
 }
 
 // ValueConn is implemented by the net.Conn of an in-process transport, which passes Go

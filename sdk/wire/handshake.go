@@ -33,6 +33,14 @@ const takesTasksField = "gdask-takes-tasks"
 // converts its graphs to tasks itself.
 const sendsTasksField = "gdask-sends-tasks"
 
+// runtimeUpdatesField is the handshake field that advertises that a scheduler accepts the
+// worker_runtime request, with which a worker confirms or withdraws a runtime.
+const runtimeUpdatesField = "gdask-runtime-updates"
+
+// TakesRuntimeUpdates reports whether the peer, a scheduler, lets workers offer a runtime
+// that has not started yet.
+func (c *Conn) TakesRuntimeUpdates() bool { return c.runtimeUpdates || c.ByReference() }
+
 // Peer describes the other side of a connection, as reported in its handshake.
 type Peer struct {
 	GDask        int  // version of gdask's protocol extensions; 0 for a Dask peer
@@ -128,6 +136,7 @@ func (c *Conn) readHandshake() error {
 			c.ShareMemory()
 		}
 		c.writer.peer, c.writer.notes = readerFor(&c.peer, b), fieldOf(b, notesField) != nil
+		c.runtimeUpdates = fieldOf(b, runtimeUpdatesField) != nil
 		// A server only sends a challenge if it cannot otherwise authenticate this side.
 		c.challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil)
 	}
@@ -137,7 +146,7 @@ func (c *Conn) readHandshake() error {
 // appendHandshake appends this side's handshake. It offers no compression, and includes a
 // Python version because Python peers require one.
 func (c *Conn) appendHandshake(b, challenge []byte) []byte {
-	fields := uint32(8)
+	fields := uint32(9)
 	sharesMemory := c.files != nil && canReceiveFiles()
 	if sharesMemory {
 		fields++
@@ -158,6 +167,7 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	b = msgp.AppendBool(msgp.AppendString(b, largeValuesField), true)
 	b = msgp.AppendBool(msgp.AppendString(b, notesField), true)
 	b = msgp.AppendBool(msgp.AppendString(b, takesTasksField), true)
+	b = msgp.AppendBool(msgp.AppendString(b, runtimeUpdatesField), true)
 	if sharesMemory {
 		b = msgp.AppendBool(msgp.AppendString(b, sharesMemoryField), true)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -12,6 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/internal/pluginclass"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/worker/internal/engine"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
 // Kind is the plugin kind of worker classes.
@@ -21,7 +23,7 @@ const Kind = "worker"
 const (
 	Threadpool = "threadpool" // runs in the process that starts it, like Dask's Worker
 	Subprocess = "subprocess" // runs in a supervised process, like Dask's Nanny
-	Python     = "python"     // like Subprocess, plus a Python process for tasks from Dask clients
+	Python     = "python"     // like Subprocess, but starts its Python process immediately
 	Dask       = "dask"       // supervised Dask workers; an installed plugin named "dask" takes precedence
 )
 
@@ -45,9 +47,10 @@ func Aliases() map[string]string {
 //
 // If Configure is never called, workers use the default configuration.
 type Class struct {
-	core    *pluginclass.Core[Executor]
-	opts    classOptions
-	process *engine.Process // shared by all workers in this process
+	core       *pluginclass.Core[Executor]
+	opts       classOptions
+	configured Executor        // nil pointer to the configuration struct, if that is an Executor
+	process    *engine.Process // shared by all workers in this process
 
 	mu sync.Mutex // guards opts.logger
 }
@@ -55,9 +58,9 @@ type Class struct {
 type classOptions struct {
 	version      string
 	capabilities []string
-	runtimes     []string
+	runtimes     []string // nil for the default
 	oneCall      bool
-	python       func(ctx context.Context, dir string, env []string) (path string, args []string, err error)
+	python       engine.PythonSettings
 	registry     *task.Registry
 	transports   *comm.Set
 	logger       hclog.Logger
@@ -72,19 +75,6 @@ func Version(v string) ClassOption { return func(o *classOptions) { o.version = 
 // Capabilities adds the named optional features to the description of the class.
 func Capabilities(names ...string) ClassOption {
 	return func(o *classOptions) { o.capabilities = append(o.capabilities, names...) }
-}
-
-// Runtimes sets the task runtimes that the executor supports. The default is "go", the
-// runtime of registered Go functions.
-func Runtimes(names ...string) ClassOption {
-	return func(o *classOptions) { o.runtimes = append(o.runtimes, names...) }
-}
-
-// PythonTasks enables tasks from Dask's Python clients, which each worker runs in a
-// Python subprocess. The script function writes any files the subprocess needs under dir
-// and returns the command to run in the environment env.
-func PythonTasks(script func(ctx context.Context, dir string, env []string) (path string, args []string, err error)) ClassOption {
-	return func(o *classOptions) { o.python, o.runtimes = script, append(o.runtimes, "go", "python") }
 }
 
 // Functions sets the Go functions that workers can run. By default there are none.
@@ -117,6 +107,7 @@ func New[C any](name string, build func(cfg *C) (Executor, error), options ...Cl
 		build = func(*C) (Executor, error) { return nil, nil }
 	}
 	c := &Class{core: pluginclass.New("worker class", name, build), process: engine.NewProcess()}
+	c.configured, _ = any((*C)(nil)).(Executor)
 	for _, o := range options {
 		o(&c.opts)
 	}
@@ -138,22 +129,22 @@ type Description struct {
 	Capabilities []string        `json:"capabilities,omitempty"`
 	Runtimes     []string        `json:"runtimes,omitempty"`
 	ConfigSchema json.RawMessage `json:"config_schema,omitempty"` // JSON schema
+	// RuntimeSchemas holds the JSON schema of each runtime that the class defines, by name.
+	RuntimeSchemas map[string]json.RawMessage `json:"runtime_schemas,omitempty"`
 }
 
 // Describe returns the description of the class.
 func (c *Class) Describe() Description {
+	ex, known := c.sampleExecutor()
 	d := Description{
 		Kind: Kind, Name: c.Name(), Version: c.core.Version(), Capabilities: c.opts.capabilities,
-		Runtimes: c.opts.runtimes, ConfigSchema: c.core.Schema(),
+		Runtimes: c.runtimes(ex).Names(), ConfigSchema: c.core.Schema(),
 	}
-	if len(d.Runtimes) == 0 {
-		d.Runtimes = []string{"go"}
+	if _, wraps := ex.(ProgramCommand); known && !wraps && slices.Contains(d.Runtimes, exec.RuntimePython) {
+		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonNanny)
 	}
 	return d
 }
-
-// RunsPython reports whether the class runs tasks from Dask's Python clients. See [PythonTasks].
-func (c *Class) RunsPython() bool { return c.opts.python != nil }
 
 // Validate checks config, which must be a JSON object. If a field is unknown, the error
 // suggests a valid one.

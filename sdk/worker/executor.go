@@ -69,7 +69,8 @@ type Executor interface {
 var ErrCalledLater = workerexec.ErrCalledLater
 
 // Setup is implemented by executors that need to initialize before the worker registers
-// with the scheduler. The context is done if startup times out.
+// with the scheduler. The context is done if startup times out. Pass it to [InfoFrom] for
+// the worker's name, pool, index and logger.
 type Setup interface {
 	Setup(ctx context.Context) error
 }
@@ -121,6 +122,10 @@ type Metric struct {
 // ProgramCommand is implemented by executors that customize how the worker starts user
 // programs, for example to set environment variables, add a wrapper command, or use a
 // container.
+//
+// Because such a class may exist to isolate tasks, its workers run only Go functions
+// unless it lists "python" in [Runtimes]. If it does, ProgramCommand is also called for
+// the Python process, with the interpreter and its arguments in cmd.Args.
 type ProgramCommand interface {
 	// ProgramCommand is called each time a program is about to start. It may modify only
 	// cmd.Path, cmd.Args and cmd.Env. Args initially holds just the program's path, which
@@ -236,7 +241,8 @@ func (t Task) RunWith(ctx context.Context, assigned map[string]string) (Result, 
 	return t.Run(workerexec.WithAssigned(ctx, maps.Clone(assigned)))
 }
 
-// Runtime returns the task's runtime, which is "go" or one of the names passed to [Runtimes].
+// Runtime returns the task's runtime, which is "go", "python" or one that the class
+// defines.
 func (t Task) Runtime() string { return t.run.Runtime() }
 
 // Spec returns the specification of a non-Go task, in the encoding used by its runtime.

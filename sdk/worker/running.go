@@ -9,6 +9,8 @@ import (
 	"os"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/gdask/gdask/sdk/comm/transports"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/usermetrics"
@@ -34,9 +36,6 @@ var _ Handle = (*Running)(nil)
 // Start starts a worker and waits for it to register with the scheduler. It fails if ctx
 // is done first. Once Start has returned, ctx has no effect on the worker.
 func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
-	if err := o.Preload.Check(c.opts.registry); err != nil && !c.RunsPython() { // Python preloads may name modules
-		return nil, fmt.Errorf("worker class %s: preload %w", c.Name(), err)
-	}
 	set := c.opts.transports
 	if set == nil {
 		var err error
@@ -44,12 +43,16 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 			return nil, fmt.Errorf("worker class %s: %w", c.Name(), err)
 		}
 	}
-	ex, err := c.executor(ctx)
+	logger := c.logger()
+	ex, err := c.executor(WithInfo(ctx, Info{Name: o.Name, Pool: o.Pool, Index: o.Index, Threads: max(o.NThreads, 1), Logger: logger}))
 	if err != nil {
 		return nil, err
 	}
 	settings := c.settings(o, ex)
-	settings.Transports = set
+	if err := c.chooseRuntimes(&settings, ex); err != nil {
+		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
+	}
+	settings.Transports, settings.Logger = set, logger
 	r := &Running{executor: ex, done: make(chan struct{})}
 	if r.worker, err = engine.Start(ctx, settings); err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
@@ -58,17 +61,20 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 	return r, nil
 }
 
-func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
+func (c *Class) logger() hclog.Logger {
 	c.mu.Lock()
-	logger := c.opts.logger
-	c.mu.Unlock()
+	defer c.mu.Unlock()
+	return c.opts.logger
+}
+
+func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 	ownProcess := os.Getenv(process.PluginEnv) == Kind // a plugin process runs exactly one worker
 	if ownProcess {
 		program.SetSelf(o.Program)
 	}
 	s := engine.Settings{
-		StartOptions: o, Registry: c.opts.registry, Runtimes: c.opts.runtimes, Logger: logger, Class: c.Name(), ClassVersion: c.core.Version(),
-		OwnProcess: ownProcess, Process: c.process, Python: c.opts.python,
+		StartOptions: o, Registry: c.opts.registry, Class: c.Name(), ClassVersion: c.core.Version(),
+		OwnProcess: ownProcess, Process: c.process,
 	}
 	s.Resources, s.OneCallPerThread = resources(o, ex), c.opts.oneCall
 	if p, ok := ex.(ProgramCommand); ok {
@@ -93,7 +99,7 @@ func (c *Class) execute(ctx context.Context, ex Executor, run *exec.Run) (any, e
 	if hosted, ok := r.Value.(*HostedValue); ok && hosted != nil {
 		return hosted.result, err
 	}
-	if err == nil && r.Value == nil && run.Runtime() == exec.RuntimeGo && !run.ReturnedNothing() {
+	if err == nil && r.Value == nil && !run.ReturnedNothing() && run.CallsFunction() {
 		return nil, fmt.Errorf("worker class %s: Execute returned an empty Result for task %s (function %q); return the "+
 			"result of Task.Run or set Result.Value",
 			c.Name(), run.Key(), Task{run}.Function())

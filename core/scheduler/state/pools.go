@@ -22,6 +22,9 @@ type WorkerPool struct {
 	// are taken from the pool's most recent worker; until one joins, they are assumed to
 	// suit every task.
 	Next AddWorker
+	// Runtimes maps the runtimes that the pool's workers are expected to offer to their
+	// JSON schemas, which are empty for built-in runtimes. It is nil if they are unknown.
+	Runtimes map[string]string
 	// Maximum is the maximum size of the pool. Tasks that a future worker could run wait
 	// instead of failing.
 	Maximum int

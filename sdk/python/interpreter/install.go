@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
 )
 
@@ -97,6 +98,10 @@ with parentprogram.own_modules_first():
 // Install writes Python packages, keyed by name, under dir. It returns the path of a
 // script that calls main in module.
 func Install(dir, module string, packages map[string]fs.FS) (script string, err error) {
+	if packages[gdaskplugin.Name] != nil && packages[gdaskcompat.Name] == nil { // callers from earlier releases do not list it
+		packages = maps.Clone(packages)
+		packages[gdaskcompat.Name] = gdaskcompat.Source
+	}
 	for name, source := range packages {
 		if err := installPackage(filepath.Join(dir, name), source); err != nil {
 			return "", fmt.Errorf("install Python package %s: %w", name, err)

@@ -21,6 +21,9 @@ import (
 // does not.
 const PythonEnv = "GDASK_PYTHON"
 
+// WorkerKey is the configuration key that selects the interpreter for all worker classes.
+const WorkerKey = "plugins.worker.python.cmd"
+
 // checkedEnv holds the path of an interpreter that is known to work, to skip a check that
 // would delay every worker's startup. The Python package sets it to its own interpreter.
 const checkedEnv = "GDASK_PYTHON_WORKER_CHECKED"

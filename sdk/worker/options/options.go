@@ -25,6 +25,12 @@ type StartOptions struct {
 	Nanny          string // address of the worker's nanny, if any
 	Program        string // program ID of the worker process; computed from its executable if empty
 	NannyListen    string // nanny's listen address; by default derived from the scheduler's
+
+	Pool  string `json:",omitempty"` // name of the worker's pool; empty if it was not started by a cluster
+	Index int    `json:",omitempty"` // position among the workers of the same pool and class on this host, from 0
+	// Environment holds the environment variables that tasks get in addition to those of
+	// the worker's process. A plugin's own environment is minimal.
+	Environment map[string]string `json:",omitempty"`
 	Options
 }
 
@@ -36,6 +42,10 @@ type StartOptions struct {
 type Options struct {
 	// Resources maps resource names to the amount available on each worker.
 	Resources map[string]float64 `json:"resources,omitempty"`
+	// Runtimes limits workers to the named runtimes, such as "go" or "python". A worker
+	// fails to start unless all of them are available, so listing "python" starts its
+	// Python process immediately. By default, workers offer every runtime of their class.
+	Runtimes []string `json:"runtimes,omitempty"`
 	// LocalDirectory is the directory in which workers store files. The default is a
 	// private directory under the system temporary directory.
 	LocalDirectory string `json:"local_directory,omitempty"`

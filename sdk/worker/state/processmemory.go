@@ -61,6 +61,9 @@ type MemorySample struct {
 	Status  string        // worker status
 	// Collected is the duration of the garbage collection that just finished, or 0.
 	Collected time.Duration
+	// FreesAtOnce has the effect of MemoryLimits.FreesAtOnce, for a worker whose Python
+	// process started later.
+	FreesAtOnce bool
 }
 
 // MemoryOrders holds the instructions that result from a MemorySample.
@@ -139,7 +142,7 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 		if ordered := m.orderCollection(); e.Status == "running" && !ordered && !m.memory.collecting && !m.memory.pauseDisabled {
 			m.out.Memory.Status, m.memory.pausedSince = "paused", e.Now
 		}
-	case e.Status == "paused" && (e.Process < l.Floor || e.Process < l.Resume && (l.FreesAtOnce || e.Now-m.memory.pausedSince >= minPause)):
+	case e.Status == "paused" && (e.Process < l.Floor || e.Process < l.Resume && (l.FreesAtOnce || e.FreesAtOnce || e.Now-m.memory.pausedSince >= minPause)):
 		m.out.Memory.Status = "running"
 	case e.Status == "paused":
 		m.orderCollection() // so that garbage does not prolong the pause
@@ -166,7 +169,7 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 	if mem.heapRaised && e.Process <= l.Floor {
 		mem.heapRaised, m.out.Memory.HeapLimit = false, HeapNormal
 	}
-	if mem.spilling && l.FreesAtOnce && mem.tail != nil {
+	if mem.spilling && (l.FreesAtOnce || e.FreesAtOnce) && mem.tail != nil {
 		m.spillBytes(e.Process - l.Floor - mem.writingBytes)
 		return
 	}

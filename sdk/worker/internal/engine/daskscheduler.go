@@ -2,8 +2,9 @@ package engine
 
 import (
 	"cmp"
+	"context"
 	"errors"
-	"slices"
+	"fmt"
 
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/pickle"
@@ -13,18 +14,32 @@ import (
 // Dask's scheduler handles each message by calling a Python function with the fields as
 // arguments. A missing or unknown field causes it to remove the worker.
 
-// errDaskScheduler is returned when a Go-only worker connects to a Dask scheduler. Dask
-// has no notion of runtimes and would send it Python tasks, all of which would fail.
-var errDaskScheduler = &comm.FatalError{Err: errors.New("this worker runs Go functions, but the scheduler is a Dask " +
-	"scheduler, which supports only Python tasks; start workers with `gdask worker --worker-class=python` or `dask " +
-	"worker`, or use `gdask scheduler` instead")}
+// errDaskScheduler is returned when a worker without Python connects to a Dask scheduler.
+// Dask has no notion of runtimes and would send it Python tasks, all of which would fail.
+var errDaskScheduler = errors.New("the scheduler is a Dask scheduler, which supports only Python tasks, and this " +
+	"worker cannot run them; start workers with `gdask worker --worker-class=python` or `dask worker`, or use `gdask " +
+	"scheduler` instead")
 
 // checkScheduler returns an error if the worker cannot run any of the scheduler's tasks.
-func (w *Worker) checkScheduler(peer wire.Peer) error {
-	if peer.GDask > 0 || slices.Contains(w.settings.Runtimes, "python") {
+func (w *Worker) checkScheduler(ctx context.Context, peer wire.Peer) error {
+	if peer.GDask > 0 {
 		return nil
 	}
-	return errDaskScheduler
+	if !w.python.isEnabled() {
+		return &comm.FatalError{Err: errDaskScheduler}
+	}
+	err := w.python.start(ctx)
+	if w.python.hasFailed() {
+		return &comm.FatalError{Err: fmt.Errorf("the scheduler is a Dask scheduler, which supports only Python tasks: %w", err)}
+	}
+	return err
+}
+
+// schedulerTakesRuntimeUpdates reports whether the worker has registered with a scheduler
+// that accepts the worker_runtime request.
+func (w *Worker) schedulerTakesRuntimeUpdates() bool {
+	c := w.session.conn.Load()
+	return c != nil && c.TakesRuntimeUpdates()
 }
 
 // schedulerIsGDask reports whether the most recent scheduler is a gdask scheduler.

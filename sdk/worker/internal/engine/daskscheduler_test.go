@@ -56,8 +56,14 @@ func TestOnlyWorkersForPythonJoinDasksScheduler(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), fakescheduler.Timeout)
 		defer cancel()
 		joined := make(chan error, 1)
+		var s Settings
+		if runtimes != nil {
+			s = withPython()
+			s.Python.Required = false // a Dask scheduler is what makes it necessary
+		}
+		s.StartOptions, s.Transports = startOptions(address, t.TempDir()), tcpTransport(t)
 		go func() {
-			_, err := Start(ctx, Settings{StartOptions: startOptions(address, t.TempDir()), Transports: tcpTransport(t), Runtimes: runtimes})
+			_, err := Start(ctx, s)
 			joined <- err
 		}()
 		if runtimes == nil {

@@ -100,11 +100,9 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 		return nil, fmt.Errorf("worker: dump_state: %w", err)
 	}
 	dump := w.identity()
-	dump["versions"], dump["runtimes"] = versions(), w.settings.Runtimes
+	dump["versions"], dump["runtimes"] = versions(), w.settings.Runtimes.Names()
 	dump["logs"] = w.logs.Reply(wire.Opaque{})
-	if python := &w.pythonTasks.started; w.settings.Python != nil {
-		dump["versions"], dump["config"] = python.versions, python.config
-	}
+	w.python.addToDump(dump)
 	var tasks []taskDump
 	var log []state.Transition
 	w.inbox.Do(func(s *taskState) { // only copy here; encoding is slow and would block tasks

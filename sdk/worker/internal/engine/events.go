@@ -78,11 +78,9 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 			cancel()
 		}
 		w.pool.Forget(msg.Worker)
-		if w.settings.Python != nil {
-			w.tellPython(msg)
-		}
+		w.python.notify(msg)
 	case *wire.ComputeTask:
-		w.nameProgram(msg)
+		w.settings.Runtimes.Route(msg)
 	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas:
 	default:
 		w.handleOrder(msg)

@@ -114,10 +114,7 @@ func (w *Worker) heartbeatMetrics() wire.Metrics {
 		},
 		Extra: w.plugins.userMetrics.latest(w.ctx, w.wg.Go),
 	}
-	if w.settings.Python != nil {
-		w.pythonTasks.addMetrics(&m)
-		addText(&m, wire.SilentPython, w.pythonSilence(time.Now()))
-	}
+	w.python.addMetrics(&m)
 	m.Net, m.Disk = w.hostIO.rates()
 	addText(&m, wire.DiskProblem, w.spiller.Problem())
 	addText(&m, wire.OverdueFunctions, w.executor.OverdueFunctions(time.Now()))

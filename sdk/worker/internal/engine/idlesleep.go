@@ -38,7 +38,7 @@ func (r *rest) woken() <-chan struct{} {
 
 // isIdle reports whether the worker's stats are unchanged since last and no work is in progress.
 func (w *Worker) isIdle(last *state.Stats) bool {
-	return w.settings.Python != nil && w.stats.Load() == last && last.Executing+last.LongRunning+last.InFlight == 0 &&
+	return w.python.isRunning() && w.stats.Load() == last && last.Executing+last.LongRunning+last.InFlight == 0 &&
 		w.memory.used.Load() <= w.settings.MemoryLimit/2
 }
 

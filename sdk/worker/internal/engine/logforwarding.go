@@ -56,9 +56,6 @@ var pythonLevels = map[string]int{"DEBUG": 10, "INFO": 20, "WARNING": 30, "ERROR
 // forwardLine publishes line, formatted as a Python log record, to the matching
 // forwarding plugins.
 func (w *Worker) forwardLine(line logs.Line) {
-	if w.settings.Python != nil { // the Python process runs the same plugin and forwards task logs
-		return
-	}
 	var topics []string
 	for plugin := range w.plugins.logForwarders.Range {
 		if name, _ := plugin.(string); forwardsLogger(name, line.Logger) {

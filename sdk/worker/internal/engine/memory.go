@@ -33,7 +33,6 @@ func (w *Worker) memoryLimits() state.MemoryLimits {
 	bytes := func(fraction float64) int64 { return int64(math.Ceil(fraction * float64(w.settings.MemoryLimit))) }
 	l := state.MemoryLimits{
 		Target: bytes(m.Target), Spill: bytes(m.Spill), Floor: bytes(m.Target), Pause: bytes(m.Pause), Resume: bytes(resumeFraction * m.Pause),
-		FreesAtOnce: w.settings.Python != nil,
 	}
 	if l.Floor == 0 || l.Floor > l.Spill {
 		l.Floor = l.Spill
@@ -100,7 +99,7 @@ func (w *Worker) watchMemory() {
 			w.memory.ticks.interrupt()
 		}
 		stats = w.restWhileIdle(stats)
-		sample := &state.MemorySample{}
+		sample := &state.MemorySample{FreesAtOnce: w.python.isRunning()}
 		select {
 		case <-w.ctx.Done():
 			return

@@ -79,7 +79,7 @@ func (w *Worker) installPlugins() {
 			w.logs.Error("plugin failed", "plugin", name, "error", err)
 		}
 	}
-	w.installPythonPlugins()
+	w.python.installPlugins()
 	w.updateTransitionPlugins()
 }
 
@@ -114,7 +114,7 @@ func (w *Worker) closePlugins() {
 // updateTransitionPlugins rechecks whether any plugin observes task transitions after
 // plugins are added or removed. If none does, transitions add no overhead.
 func (w *Worker) updateTransitionPlugins() {
-	found := w.programs.FollowsTasks() || w.pythonTasks.follows.Load()
+	found := w.programs.FollowsTasks() || w.python.follows.Load()
 	_ = w.plugins.installed.Each(w.ctx, func(_ string, p hook.Plugin[hook.Worker]) {
 		_, follows := p.(hook.WorkerTransition)
 		found = found || follows
@@ -159,8 +159,8 @@ func (w *Worker) notifyTransitions() {
 			if w.programs.FollowsTasks() {
 				w.programs.SendTransitions(transitionsBody(transitions))
 			}
-			if w.pythonTasks.follows.Load() {
-				w.programs.Notify(pythonProgram, programhost.OpTransitions, transitionsBody(transitions))
+			if w.python.follows.Load() {
+				w.programs.Notify(PythonHost, programhost.OpTransitions, transitionsBody(transitions))
 			}
 		case <-w.ctx.Done():
 			return

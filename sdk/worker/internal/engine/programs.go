@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
@@ -24,8 +26,9 @@ func (w *Worker) newPrograms() *parent.Programs {
 	w.output = newHostedOutput(w)
 	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // always representable as JSON
 	return parent.New(parent.Settings{
-		Open: w.openAnyProgram, Args: func(string) []string { return w.pythonTasks.args }, Command: w.settings.ProgramCommand, Slots: w.settings.NThreads,
-		Answer: w.answerProgram, Ended: w.giveUpLostValues, Died: w.endWithPython, Blocked: w.setBlocked, Print: w.printHosted, Logger: w.logs,
+		Open: w.openAnyProgram, Args: func(string) []string { return w.python.args }, Environ: w.taskEnvironment,
+		Command: w.settings.ProgramCommand, Slots: w.settings.NThreads,
+		Answer: w.answerProgram, Ended: w.giveUpLostValues, Died: w.python.died, Blocked: w.setBlocked, Print: w.printHosted, Logger: w.logs,
 		IdleTimeout: w.settings.Tuning.ProgramIdleTimeout,
 		Welcome: func() programhost.Welcome {
 			return programhost.Welcome{
@@ -35,6 +38,20 @@ func (w *Worker) newPrograms() *parent.Programs {
 			}
 		},
 	})
+}
+
+// taskEnvironment returns the environment of the processes that run tasks. It is read
+// each time, so that it includes the variables that the worker class has set.
+func (w *Worker) taskEnvironment() []string {
+	return process.WithDefaults(os.Environ(), w.settings.Environment)
+}
+
+// openAnyProgram returns the executable of a client program or of the Python process.
+func (w *Worker) openAnyProgram(ctx context.Context, id string) (*program.Executable, error) {
+	if id == PythonHost {
+		return w.python.open()
+	}
+	return w.settings.OpenProgram(ctx, id)
 }
 
 // openProgram opens the executable of a client program that the scheduler has accepted.
@@ -95,6 +112,11 @@ func (w *Worker) ownProgram() string {
 
 // borrowProgramHost returns a connection for calling functions in a program host.
 func (w *Worker) borrowProgramHost(ctx context.Context, program string, near *parent.Value) (calls.Connection, error) {
+	if program == PythonHost {
+		if err := w.python.startOrWithdraw(ctx); err != nil {
+			return nil, err
+		}
+	}
 	s, err := w.programs.Borrow(ctx, program, near)
 	if err != nil {
 		return nil, err // avoid a non-nil interface holding a nil *Connection
@@ -123,12 +145,12 @@ func (w *Worker) answerProgram(ctx context.Context, program string, r *programho
 	case programhost.OpIdentity:
 		return wire.OpaqueOf(w.identity())
 	case programhost.OpScatter:
-		if program == pythonProgram {
+		if program == PythonHost {
 			return wire.Opaque{}, w.storeFromPython(r.Run, r.Body)
 		}
 	case programhost.OpChangeWorker:
-		if program == pythonProgram {
-			return wire.Opaque{}, w.changeForPython(r.Body)
+		if program == PythonHost {
+			return wire.Opaque{}, w.python.changeWorker(r.Body)
 		}
 	}
 	return wire.Opaque{}, fmt.Errorf("worker: unknown request %q from program host", r.Op)

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
 )
@@ -63,11 +64,11 @@ func answerInPython(answer *programhost.Answer, m wire.Opaque) {
 // withPython returns settings that use the test binary as the Python process.
 func withPython() Settings {
 	return Settings{
-		Runtimes: []string{"go", "python"},
-		Python: func(context.Context, string, []string) (string, []string, error) {
+		Runtimes: exec.Runtimes{exec.GoRuntime(), {Name: exec.RuntimePython, Host: PythonHost}},
+		Python: PythonSettings{Required: true, Command: func(context.Context, string, []string) (string, []string, error) {
 			path, err := os.Executable()
 			return path, []string{pythonArgument}, err
-		},
+		}},
 	}
 }
 
@@ -127,7 +128,7 @@ func TestTasksAndRequestsOfPythonGoToThePythonProcess(t *testing.T) {
 	if got := fmt.Sprint(decodeAny(t, m.Name), decodeAny(t, m.Versions)); got != "7 [module]" {
 		t.Errorf("the name and the preloads of the Python process are %s", got)
 	}
-	if !w.programs.HasPlugin(pythonProgram, "assigned") {
+	if !w.programs.HasPlugin(PythonHost, "assigned") {
 		t.Error("the scheduler's plugin is not there")
 	}
 	task := compute("x")

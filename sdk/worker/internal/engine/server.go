@@ -38,8 +38,8 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	case *wire.CloseWorker: // Dask clients close a connection with {"op": "close", "reply": false}
 		return true
 	default:
-		if w.isForPython(m) {
-			reply = w.askPython(m)
+		if w.python.handles(m) {
+			reply = w.python.answer(w.ctx, m)
 			break
 		}
 		if op := m.Op(); op != "plugin-add" && op != "plugin-remove" {
@@ -115,7 +115,7 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 		w.startLeaving(nil)
 		return "OK", nil
 	case "ping", "echo":
-		if w.settings.Python != nil {
+		if w.python.isRunning() {
 			return []byte("pong"), nil // Dask workers reply with bytes
 		}
 		return "pong", nil

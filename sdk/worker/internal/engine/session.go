@@ -71,7 +71,7 @@ func (w *Worker) register(ctx context.Context) (*wire.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := w.checkScheduler(c.Peer()); err != nil {
+	if err := w.checkScheduler(ctx, c.Peer()); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
@@ -86,17 +86,17 @@ func (w *Worker) register(ctx context.Context) (*wire.Conn, error) {
 		w.setHeartbeatInterval(reply.HeartbeatInterval)
 	}
 	w.assignPlugins(c.Peer(), reply.WorkerPlugins, reply.PluginPrograms)
-	w.pythonTasks.assignPlugins(c.Peer(), reply)
+	w.python.assignPlugins(c.Peer(), reply)
 	return c, nil
 }
 
 func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, error) {
 	m := w.registration()
 	if c.Peer().GDask > 0 {
-		m.Runtimes = w.settings.Runtimes
-		m.Python, m.Held = w.settings.Python != nil, w.storedKeys()
+		m.Runtimes, m.Held = w.settings.Runtimes.Names(), w.storedKeys()
 		m.Program, m.Platform = program.KnownSelf(), runtime.GOOS+"/"+runtime.GOARCH
 	}
+	w.python.completeRegistration(m, c)
 	if err := c.Send(m); err != nil {
 		return nil, err
 	}
@@ -137,17 +137,13 @@ func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 }
 
 func (w *Worker) registration() *wire.RegisterWorker {
-	m := &wire.RegisterWorker{
+	return &wire.RegisterWorker{
 		Address: w.address, Status: w.Status(), NThreads: w.settings.NThreads, Name: wire.StringOpaque(w.name),
 		Now: state.UnixSeconds(time.Now()), Resources: w.resources(), MemoryLimit: wire.Number(w.settings.MemoryLimit),
 		LocalDirectory: w.directory.Path(), Services: w.dashboard.services(), Nanny: textOrNil(w.settings.Nanny), Pid: os.Getpid(),
 		Versions: mapOpaque(versions()), Metrics: w.heartbeatMetrics(), Extra: mapOpaque(w.startupInformation()), ServerID: w.id,
 		StimulusID: "worker-connect",
 	}
-	if python := &w.pythonTasks.started; w.settings.Python != nil {
-		m.Versions, m.Name = python.versions, python.name
-	}
-	return m
 }
 
 // startupInformation returns the extra fields that schedulers display for this worker:
@@ -161,7 +157,7 @@ func (w *Worker) startupInformation() map[string]any {
 		all[wire.WorkerPage] = true
 	}
 	maps.Copy(all, w.plugins.userMetrics.startup)
-	maps.Copy(all, w.pythonTasks.started.extra)
+	maps.Copy(all, w.python.startupInformation())
 	return all
 }
 
@@ -248,8 +244,8 @@ func (w *Worker) handleOrder(msg wire.Msg) {
 		}
 	case *wire.CloseStream: // the connection is about to close
 	default:
-		if w.settings.Python != nil {
-			w.tellPython(msg)
+		if w.python.isEnabled() {
+			w.python.notify(msg)
 			return
 		}
 		w.logs.Warn("ignoring unknown scheduler message", "op", msg.Op())
@@ -273,9 +269,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	}
 	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting", "scheduler", scheduler, "error", cause, "timeout", timeout.String())
 	w.post(state.Reset{})
-	if w.settings.Python != nil {
-		w.tellPython(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
-	}
+	w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
 	ctx, cancel := context.WithTimeout(w.ctx, timeout)
 	defer cancel()
 	if err := w.join(ctx); err != nil {

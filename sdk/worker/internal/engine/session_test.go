@@ -54,7 +54,7 @@ func TestRegistrationDescribesTheWorker(t *testing.T) {
 	w, ss := s.start(Settings{
 		StartOptions: options.StartOptions{Name: "alice", NThreads: 3, MemoryLimit: 1 << 40, Nanny: "tcp://127.0.0.1:9",
 			Options: options.Options{Resources: map[string]float64{"GPU": 2}, LocalDirectory: dir, DashboardAddress: "127.0.0.1:0"}},
-		Runtimes: []string{"go", "command"},
+		Runtimes: exec.Runtimes{exec.GoRuntime(), {Name: "command"}},
 	})
 	r := ss.Registration
 	if r.Address != w.Address() || r.NThreads != 3 || r.MemoryLimit != 1<<40 || r.Resources["GPU"] != 2 || r.Status != "init" {

@@ -26,17 +26,16 @@ type Settings struct {
 
 	Transports *comm.Set      // required
 	Registry   *task.Registry // functions for the "go" runtime; default none
-	Runtimes   []string       // supported task runtimes; default "go"
+	// Runtimes is the table of supported runtimes, after applying Options.Runtimes. The
+	// default has only Go.
+	Runtimes exec.Runtimes
 	// Class and ClassVersion identify the worker class to operators.
 	Class, ClassVersion string
 	// OpenProgram returns the executable of a program whose functions tasks call. By
 	// default it uses the executable that the scheduler accepted.
 	OpenProgram func(ctx context.Context, id string) (*program.Executable, error)
-	// Python writes the source of the Python process under dir and returns the command
-	// that starts it. If nil, the worker does not support the "python" runtime.
-	Python func(ctx context.Context, dir string, env []string) (path string, args []string, err error)
-	// pythonPreloads lists the preloads that run in the Python process.
-	pythonPreloads []string
+	// Python configures the host of the "python" runtime, if Runtimes has it.
+	Python PythonSettings
 	// Execute runs a task. The default is [exec.Run.Invoke].
 	Execute func(ctx context.Context, r *exec.Run) (any, error)
 	// Page, if non-nil, renders the worker class's page on the scheduler's dashboard.
@@ -97,11 +96,11 @@ func (s Settings) withDefaults() (Settings, error) {
 	if s.Registry == nil {
 		s.Registry = task.NewRegistry()
 	}
-	if s.Python != nil {
-		s.Preload.Names, s.pythonPreloads = splitPreloads(s.Preload.Names, s.Registry)
-	}
 	if len(s.Runtimes) == 0 {
-		s.Runtimes = []string{exec.RuntimeGo}
+		s.Runtimes = exec.Runtimes{exec.GoRuntime()}
+	}
+	if s.Runtimes.Find(exec.RuntimePython) != nil {
+		s.Python.takePreloads(&s.Preload, s.Registry)
 	}
 	if s.Process == nil {
 		s.Process = NewProcess()

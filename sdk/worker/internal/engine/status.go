@@ -63,9 +63,7 @@ func (w *Worker) setStatus(status string) {
 	default:
 		w.post(state.Pause{})
 	}
-	if w.settings.Python != nil && status != "closed" {
-		w.tellPython(&wire.WorkerStatusChange{Status: status})
-	}
+	w.python.notifyStatus()
 	w.sendStatus()
 }
 

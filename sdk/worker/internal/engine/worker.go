@@ -50,7 +50,7 @@ type Worker struct {
 	spiller     *spill.Spiller
 	programs    *parent.Programs // program hosts
 	calls       *calls.Sender
-	pythonTasks pythonTasks
+	python      pythonProcess
 	programsCPU cpuRate
 	// programUnknown is set once the failure to identify this process's program has been logged.
 	programUnknown atomic.Bool
@@ -98,7 +98,7 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
-	if err := w.startPython(ctx); err != nil {
+	if err := w.python.startIfRequired(ctx); err != nil {
 		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
@@ -116,9 +116,7 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 	w.wg.Go(w.notifyTransitions)
 	w.installPlugins()
 	w.setStatus("running")
-	if exit := w.pythonTasks.exit.Load(); exit != nil { // for example, a plugin crashed it
-		w.endWithPython(exit) //nolint:contextcheck // shutdown uses its own timeouts
-	}
+	w.python.endIfExited() //nolint:contextcheck // a plugin may have crashed it; shutdown uses its own timeouts
 	return w, nil
 }
 
@@ -134,6 +132,7 @@ func newWorker(s Settings) *Worker {
 	w.ctx, w.cancel = context.WithCancelCause(context.Background())
 	w.logs = logs.New(s.Logger, cmp.Or(s.Logger.Name(), "gdask.worker"), s.Tuning.LogLength, w.forwardLine)
 	w.plugins = newPlugins(w)
+	w.python.w, w.python.attempted = w, make(chan struct{})
 	w.stats.Store(&state.Stats{})
 	w.pool = wire.NewPool(w.dial, s.Wire, 0)
 	w.server = &wire.Server{Settings: s.Wire, Logger: w.logs, Handle: w.serveRequest}
@@ -205,7 +204,7 @@ func (w *Worker) openTasks(directory string) {
 	})
 	w.programs = w.newPrograms()
 	w.executor = exec.New(exec.Settings{
-		Slots: s.NThreads, Registry: s.Registry, Execute: s.Execute, Post: w.post, Spiller: w.spiller, Worker: w,
+		Slots: s.NThreads, Registry: s.Registry, Runtimes: s.Runtimes, Execute: s.Execute, Post: w.post, Spiller: w.spiller, Worker: w,
 		SendsResults: w.sendsResults,
 		NewActor:     func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },
 	})
@@ -215,9 +214,6 @@ func (w *Worker) openTasks(directory string) {
 		TransferLimit: int64(s.Memory.Transfer * float64(s.MemoryLimit)), Memory: limits, Seed: uint64(time.Now().UnixNano()),
 		MaxPeers: s.Tuning.Outgoing, BatchBytes: s.Tuning.MessageBytes, LogLength: s.Tuning.StoryLength,
 	})
-	if s.Python != nil {
-		tasks.prefetch.Seconds = pythonPrefetch
-	}
 	w.profile = taskprofile.NewRecorder(s.NThreads, w.executor.RunningTasks)
 	w.actors = actors.New(w.ctx, actors.Settings{Address: w.address, Executor: w.executor, Logger: w.logs})
 	w.inbox = inbox.New(tasks, inbox.Handler[taskState]{BeforeBatch: w.beforeBatch, Handle: w.handle, AfterBatch: w.afterBatch})

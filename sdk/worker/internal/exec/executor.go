@@ -21,10 +21,11 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Settings configures an Executor. Only Execute may be nil.
+// Settings configures an Executor. Only Execute and Runtimes may be nil.
 type Settings struct {
 	Slots    int
 	Registry *task.Registry // functions for the "go" runtime
+	Runtimes Runtimes       // the default has only Go
 	// Execute runs a task. If nil, [Run.Invoke] is used.
 	Execute func(ctx context.Context, r *Run) (any, error)
 	// NewActor wraps the object returned by an actor's task in the value that the worker stores.
@@ -66,6 +67,9 @@ type Executor struct {
 
 // New returns a new Executor. It starts no goroutines.
 func New(s Settings) *Executor {
+	if s.Runtimes == nil {
+		s.Runtimes = Runtimes{GoRuntime()}
+	}
 	e := &Executor{settings: s, limit: s.Slots, running: make(map[*Run]uint64, s.Slots), ended: make(chan struct{})}
 	e.wake.L = &e.mu
 	return e

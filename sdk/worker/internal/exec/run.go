@@ -16,9 +16,6 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// RuntimeGo is the runtime of tasks that call registered Go functions.
-const RuntimeGo = "go"
-
 // ErrGoexit is the error for a function that calls runtime.Goexit.
 var ErrGoexit = errors.New("worker: task function called runtime.Goexit; return an error instead")
 
@@ -146,11 +143,8 @@ func (r *Run) Call() (*task.Call, error) {
 	if c := r.call.Load(); c != nil {
 		return c, nil
 	}
-	if runtime := r.msg.Runtime; runtime != RuntimeGo {
-		if runtime == "" {
-			runtime = "python"
-		}
-		return nil, fmt.Errorf("worker: task %s requires runtime %q, but this worker runs Go functions", r.key, runtime)
+	if r.msg.Runtime != RuntimeGo {
+		return nil, fmt.Errorf("worker: task %s has runtime %q, so it is not a call to a Go function", r.key, r.msg.Runtime)
 	}
 	c, err := task.DecodeCall(r.msg.RunSpec)
 	r.call.Store(c)
@@ -184,7 +178,7 @@ func (r *Run) bind() (*task.Function, []any, error) {
 	return f, args, err
 }
 
-// Invoke calls the task's function, either in the current goroutine or in its program
+// Invoke runs the task in its runtime, either in the current goroutine or in a program
 // host. In the latter case the value is a *[Result].
 func (r *Run) Invoke(ctx context.Context) (any, error) {
 	if r.remote != nil {
@@ -197,20 +191,9 @@ func (r *Run) Invoke(ctx context.Context) (any, error) {
 		}
 		return result, nil
 	}
-	f, args, err := r.bind()
-	if err != nil {
-		return nil, err
-	}
-	value, err := f.Invoke(ctx, args)
+	value, err := r.executor.settings.Runtimes.call(ctx, r)
 	if err == nil && value == nil {
 		r.returnedNothing.Store(true)
-	}
-	if err == nil && !r.msg.Actor { // actors never leave this process
-		// Reject values that cannot leave this process even if their dependents end up
-		// running here, since that is not known in advance.
-		if err := f.CheckResult(value); err != nil {
-			return nil, err
-		}
 	}
 	return value, err
 }

@@ -87,9 +87,11 @@ type DescribeResponse struct {
 	ConfigSchema string `protobuf:"bytes,7,opt,name=config_schema,json=configSchema,proto3" json:"config_schema,omitempty"`
 	// Runtimes whose run specs the plugin's workers support, such as "go"; empty for other
 	// plugin kinds.
-	Runtimes      []string `protobuf:"bytes,8,rep,name=runtimes,proto3" json:"runtimes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Runtimes []string `protobuf:"bytes,8,rep,name=runtimes,proto3" json:"runtimes,omitempty"`
+	// JSON schema of the run specs of each runtime that the plugin defines, by runtime name.
+	RuntimeSchemas map[string]string `protobuf:"bytes,9,rep,name=runtime_schemas,json=runtimeSchemas,proto3" json:"runtime_schemas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -174,6 +176,13 @@ func (x *DescribeResponse) GetConfigSchema() string {
 func (x *DescribeResponse) GetRuntimes() []string {
 	if x != nil {
 		return x.Runtimes
+	}
+	return nil
+}
+
+func (x *DescribeResponse) GetRuntimeSchemas() map[string]string {
+	if x != nil {
+		return x.RuntimeSchemas
 	}
 	return nil
 }
@@ -542,7 +551,7 @@ var File_gdask_plugin_v1_plugin_proto protoreflect.FileDescriptor
 const file_gdask_plugin_v1_plugin_proto_rawDesc = "" +
 	"\n" +
 	"\x1cgdask/plugin/v1/plugin.proto\x12\x0fgdask.plugin.v1\"\x11\n" +
-	"\x0fDescribeRequest\"\xf6\x01\n" +
+	"\x0fDescribeRequest\"\x99\x03\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -552,7 +561,11 @@ const file_gdask_plugin_v1_plugin_proto_rawDesc = "" +
 	"\bservices\x18\x05 \x03(\tR\bservices\x12\"\n" +
 	"\fcapabilities\x18\x06 \x03(\tR\fcapabilities\x12#\n" +
 	"\rconfig_schema\x18\a \x01(\tR\fconfigSchema\x12\x1a\n" +
-	"\bruntimes\x18\b \x03(\tR\bruntimes\"2\n" +
+	"\bruntimes\x18\b \x03(\tR\bruntimes\x12^\n" +
+	"\x0fruntime_schemas\x18\t \x03(\v25.gdask.plugin.v1.DescribeResponse.RuntimeSchemasEntryR\x0eruntimeSchemas\x1aA\n" +
+	"\x13RuntimeSchemasEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\x0fValidateRequest\x12\x1f\n" +
 	"\vconfig_json\x18\x01 \x01(\fR\n" +
 	"configJson\"]\n" +
@@ -592,7 +605,7 @@ func file_gdask_plugin_v1_plugin_proto_rawDescGZIP() []byte {
 	return file_gdask_plugin_v1_plugin_proto_rawDescData
 }
 
-var file_gdask_plugin_v1_plugin_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_gdask_plugin_v1_plugin_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_gdask_plugin_v1_plugin_proto_goTypes = []any{
 	(*DescribeRequest)(nil),   // 0: gdask.plugin.v1.DescribeRequest
 	(*DescribeResponse)(nil),  // 1: gdask.plugin.v1.DescribeResponse
@@ -603,22 +616,24 @@ var file_gdask_plugin_v1_plugin_proto_goTypes = []any{
 	(*ConfigureResponse)(nil), // 6: gdask.plugin.v1.ConfigureResponse
 	(*ShutdownRequest)(nil),   // 7: gdask.plugin.v1.ShutdownRequest
 	(*ShutdownResponse)(nil),  // 8: gdask.plugin.v1.ShutdownResponse
+	nil,                       // 9: gdask.plugin.v1.DescribeResponse.RuntimeSchemasEntry
 }
 var file_gdask_plugin_v1_plugin_proto_depIdxs = []int32{
-	4, // 0: gdask.plugin.v1.ValidateResponse.errors:type_name -> gdask.plugin.v1.FieldError
-	0, // 1: gdask.plugin.v1.Plugin.Describe:input_type -> gdask.plugin.v1.DescribeRequest
-	2, // 2: gdask.plugin.v1.Plugin.Validate:input_type -> gdask.plugin.v1.ValidateRequest
-	5, // 3: gdask.plugin.v1.Plugin.Configure:input_type -> gdask.plugin.v1.ConfigureRequest
-	7, // 4: gdask.plugin.v1.Plugin.Shutdown:input_type -> gdask.plugin.v1.ShutdownRequest
-	1, // 5: gdask.plugin.v1.Plugin.Describe:output_type -> gdask.plugin.v1.DescribeResponse
-	3, // 6: gdask.plugin.v1.Plugin.Validate:output_type -> gdask.plugin.v1.ValidateResponse
-	6, // 7: gdask.plugin.v1.Plugin.Configure:output_type -> gdask.plugin.v1.ConfigureResponse
-	8, // 8: gdask.plugin.v1.Plugin.Shutdown:output_type -> gdask.plugin.v1.ShutdownResponse
-	5, // [5:9] is the sub-list for method output_type
-	1, // [1:5] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	9, // 0: gdask.plugin.v1.DescribeResponse.runtime_schemas:type_name -> gdask.plugin.v1.DescribeResponse.RuntimeSchemasEntry
+	4, // 1: gdask.plugin.v1.ValidateResponse.errors:type_name -> gdask.plugin.v1.FieldError
+	0, // 2: gdask.plugin.v1.Plugin.Describe:input_type -> gdask.plugin.v1.DescribeRequest
+	2, // 3: gdask.plugin.v1.Plugin.Validate:input_type -> gdask.plugin.v1.ValidateRequest
+	5, // 4: gdask.plugin.v1.Plugin.Configure:input_type -> gdask.plugin.v1.ConfigureRequest
+	7, // 5: gdask.plugin.v1.Plugin.Shutdown:input_type -> gdask.plugin.v1.ShutdownRequest
+	1, // 6: gdask.plugin.v1.Plugin.Describe:output_type -> gdask.plugin.v1.DescribeResponse
+	3, // 7: gdask.plugin.v1.Plugin.Validate:output_type -> gdask.plugin.v1.ValidateResponse
+	6, // 8: gdask.plugin.v1.Plugin.Configure:output_type -> gdask.plugin.v1.ConfigureResponse
+	8, // 9: gdask.plugin.v1.Plugin.Shutdown:output_type -> gdask.plugin.v1.ShutdownResponse
+	6, // [6:10] is the sub-list for method output_type
+	2, // [2:6] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_gdask_plugin_v1_plugin_proto_init() }
@@ -632,7 +647,7 @@ func file_gdask_plugin_v1_plugin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gdask_plugin_v1_plugin_proto_rawDesc), len(file_gdask_plugin_v1_plugin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

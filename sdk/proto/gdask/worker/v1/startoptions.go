@@ -22,6 +22,7 @@ func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
 		Resources: o.Resources, LocalDirectory: o.LocalDirectory, ListenAddress: o.ListenAddress,
 		ContactAddress: o.ContactAddress, DashboardAddress: o.DashboardAddress,
 		DeathTimeoutMs: o.DeathTimeout.Milliseconds(), Nanny: o.Nanny, Memory: newMemory(o.Memory), OptionsJson: options, Program: o.Program,
+		Pool: o.Pool, Index: int32(o.Index), Environment: o.Environment,
 	}, nil
 }
 
@@ -30,6 +31,7 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	o := worker.StartOptions{
 		Scheduler: x.Scheduler, Name: x.Name, NThreads: max(1, int(x.Nthreads)), MemoryLimit: x.MemoryLimit,
 		ListenAddress: x.ListenAddress, ContactAddress: x.ContactAddress, Nanny: x.Nanny, Program: x.Program,
+		Pool: x.Pool, Index: int(x.Index), Environment: x.Environment,
 		Options: worker.Options{
 			Resources: x.Resources, LocalDirectory: x.LocalDirectory, DashboardAddress: x.DashboardAddress,
 			DeathTimeout: time.Duration(x.DeathTimeoutMs) * time.Millisecond, Memory: x.Memory.options(),

@@ -125,7 +125,15 @@ type StartRequest struct {
 	// "key" under "worker". Each is either PEM data or a path.
 	OptionsJson []byte `protobuf:"bytes,13,opt,name=options_json,json=optionsJson,proto3" json:"options_json,omitempty"`
 	// Hex-encoded SHA-256 of this process's executable; empty if the host does not know it.
-	Program       string `protobuf:"bytes,14,opt,name=program,proto3" json:"program,omitempty"`
+	Program string `protobuf:"bytes,14,opt,name=program,proto3" json:"program,omitempty"`
+	// Name of the worker's pool; empty if the worker was not started by a cluster.
+	Pool string `protobuf:"bytes,15,opt,name=pool,proto3" json:"pool,omitempty"`
+	// Position among the workers of the same pool and class on this host, from 0. A
+	// restarted worker keeps it.
+	Index int32 `protobuf:"varint,16,opt,name=index,proto3" json:"index,omitempty"`
+	// Environment variables that the processes running tasks must get in addition to the
+	// plugin's own, which take precedence. They may include secrets.
+	Environment   map[string]string `protobuf:"bytes,17,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -256,6 +264,27 @@ func (x *StartRequest) GetProgram() string {
 		return x.Program
 	}
 	return ""
+}
+
+func (x *StartRequest) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *StartRequest) GetIndex() int32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *StartRequest) GetEnvironment() map[string]string {
+	if x != nil {
+		return x.Environment
+	}
+	return nil
 }
 
 // Memory controls how a worker responds to memory pressure. Thresholds are fractions of
@@ -898,7 +927,7 @@ var File_gdask_worker_v1_worker_proto protoreflect.FileDescriptor
 
 const file_gdask_worker_v1_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1cgdask/worker/v1/worker.proto\x12\x0fgdask.worker.v1\"\xdd\x04\n" +
+	"\x1cgdask/worker/v1/worker.proto\x12\x0fgdask.worker.v1\"\x99\x06\n" +
 	"\fStartRequest\x12\x1c\n" +
 	"\tscheduler\x18\x01 \x01(\tR\tscheduler\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -914,10 +943,16 @@ const file_gdask_worker_v1_worker_proto_rawDesc = "" +
 	"\x05nanny\x18\v \x01(\tR\x05nanny\x12/\n" +
 	"\x06memory\x18\f \x01(\v2\x17.gdask.worker.v1.MemoryR\x06memory\x12!\n" +
 	"\foptions_json\x18\r \x01(\fR\voptionsJson\x12\x18\n" +
-	"\aprogram\x18\x0e \x01(\tR\aprogram\x1a<\n" +
+	"\aprogram\x18\x0e \x01(\tR\aprogram\x12\x12\n" +
+	"\x04pool\x18\x0f \x01(\tR\x04pool\x12\x14\n" +
+	"\x05index\x18\x10 \x01(\x05R\x05index\x12P\n" +
+	"\venvironment\x18\x11 \x03(\v2..gdask.worker.v1.StartRequest.EnvironmentEntryR\venvironment\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x80\x02\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1a>\n" +
+	"\x10EnvironmentEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x80\x02\n" +
 	"\x06Memory\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x01R\x06target\x12\x14\n" +
 	"\x05spill\x18\x02 \x01(\x01R\x05spill\x12\x14\n" +
@@ -984,7 +1019,7 @@ func file_gdask_worker_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_gdask_worker_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_gdask_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_gdask_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_gdask_worker_v1_worker_proto_goTypes = []any{
 	(WorkerState)(0),      // 0: gdask.worker.v1.WorkerState
 	(*StartRequest)(nil),  // 1: gdask.worker.v1.StartRequest
@@ -1000,28 +1035,30 @@ var file_gdask_worker_v1_worker_proto_goTypes = []any{
 	(*ListRequest)(nil),   // 11: gdask.worker.v1.ListRequest
 	(*ListResponse)(nil),  // 12: gdask.worker.v1.ListResponse
 	nil,                   // 13: gdask.worker.v1.StartRequest.ResourcesEntry
+	nil,                   // 14: gdask.worker.v1.StartRequest.EnvironmentEntry
 }
 var file_gdask_worker_v1_worker_proto_depIdxs = []int32{
 	13, // 0: gdask.worker.v1.StartRequest.resources:type_name -> gdask.worker.v1.StartRequest.ResourcesEntry
 	2,  // 1: gdask.worker.v1.StartRequest.memory:type_name -> gdask.worker.v1.Memory
-	6,  // 2: gdask.worker.v1.WatchResponse.worker:type_name -> gdask.worker.v1.WorkerInfo
-	0,  // 3: gdask.worker.v1.WorkerInfo.state:type_name -> gdask.worker.v1.WorkerState
-	6,  // 4: gdask.worker.v1.ListResponse.workers:type_name -> gdask.worker.v1.WorkerInfo
-	1,  // 5: gdask.worker.v1.Worker.Start:input_type -> gdask.worker.v1.StartRequest
-	4,  // 6: gdask.worker.v1.Worker.Watch:input_type -> gdask.worker.v1.WatchRequest
-	7,  // 7: gdask.worker.v1.Worker.Drain:input_type -> gdask.worker.v1.DrainRequest
-	9,  // 8: gdask.worker.v1.Worker.Stop:input_type -> gdask.worker.v1.StopRequest
-	11, // 9: gdask.worker.v1.Worker.List:input_type -> gdask.worker.v1.ListRequest
-	3,  // 10: gdask.worker.v1.Worker.Start:output_type -> gdask.worker.v1.StartResponse
-	5,  // 11: gdask.worker.v1.Worker.Watch:output_type -> gdask.worker.v1.WatchResponse
-	8,  // 12: gdask.worker.v1.Worker.Drain:output_type -> gdask.worker.v1.DrainResponse
-	10, // 13: gdask.worker.v1.Worker.Stop:output_type -> gdask.worker.v1.StopResponse
-	12, // 14: gdask.worker.v1.Worker.List:output_type -> gdask.worker.v1.ListResponse
-	10, // [10:15] is the sub-list for method output_type
-	5,  // [5:10] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	14, // 2: gdask.worker.v1.StartRequest.environment:type_name -> gdask.worker.v1.StartRequest.EnvironmentEntry
+	6,  // 3: gdask.worker.v1.WatchResponse.worker:type_name -> gdask.worker.v1.WorkerInfo
+	0,  // 4: gdask.worker.v1.WorkerInfo.state:type_name -> gdask.worker.v1.WorkerState
+	6,  // 5: gdask.worker.v1.ListResponse.workers:type_name -> gdask.worker.v1.WorkerInfo
+	1,  // 6: gdask.worker.v1.Worker.Start:input_type -> gdask.worker.v1.StartRequest
+	4,  // 7: gdask.worker.v1.Worker.Watch:input_type -> gdask.worker.v1.WatchRequest
+	7,  // 8: gdask.worker.v1.Worker.Drain:input_type -> gdask.worker.v1.DrainRequest
+	9,  // 9: gdask.worker.v1.Worker.Stop:input_type -> gdask.worker.v1.StopRequest
+	11, // 10: gdask.worker.v1.Worker.List:input_type -> gdask.worker.v1.ListRequest
+	3,  // 11: gdask.worker.v1.Worker.Start:output_type -> gdask.worker.v1.StartResponse
+	5,  // 12: gdask.worker.v1.Worker.Watch:output_type -> gdask.worker.v1.WatchResponse
+	8,  // 13: gdask.worker.v1.Worker.Drain:output_type -> gdask.worker.v1.DrainResponse
+	10, // 14: gdask.worker.v1.Worker.Stop:output_type -> gdask.worker.v1.StopResponse
+	12, // 15: gdask.worker.v1.Worker.List:output_type -> gdask.worker.v1.ListResponse
+	11, // [11:16] is the sub-list for method output_type
+	6,  // [6:11] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_gdask_worker_v1_worker_proto_init() }
@@ -1035,7 +1072,7 @@ func file_gdask_worker_v1_worker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gdask_worker_v1_worker_proto_rawDesc), len(file_gdask_worker_v1_worker_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"sync"
@@ -25,6 +26,8 @@ type Settings struct {
 	Open func(ctx context.Context, id string) (*program.Executable, error)
 	// Args returns the arguments for a program that has no File. By default there are none.
 	Args func(id string) []string
+	// Environ returns the environment of program hosts. The default is os.Environ.
+	Environ func() []string
 	// Command, if non-nil, may modify the path, arguments and environment used to start a
 	// program.
 	Command func(*exec.Cmd) error
@@ -100,6 +103,9 @@ var ErrClosed = errors.New("worker: program hosts are closed because the worker 
 
 // New returns a Programs with no running program hosts.
 func New(s Settings) *Programs {
+	if s.Environ == nil {
+		s.Environ = os.Environ
+	}
 	if s.IdleTimeout <= 0 {
 		s.IdleTimeout = time.Minute
 	}

@@ -2,7 +2,6 @@ package parent
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"reflect"
 	"slices"
@@ -18,8 +17,8 @@ import (
 func (h *programHost) command(exe *program.Executable, token string) (process.Command, error) {
 	variables := map[string]string{programhost.SocketEnv: h.programs.socket.path, programhost.TokenEnv: token}
 	c := process.Command{
-		Name: "program " + strconv.Quote(h.name), Path: exe.Path, File: exe.File, Env: process.FullEnvironment(os.Environ(), variables), Logger: h.logger,
-		EndDaemons: true,
+		Name: "program " + strconv.Quote(h.name), Path: exe.Path, File: exe.File, Logger: h.logger,
+		Env: process.FullEnvironment(h.programs.settings.Environ(), variables), EndDaemons: true,
 	}
 	if exe.File != nil {
 		c.Argv0 = exe.Name

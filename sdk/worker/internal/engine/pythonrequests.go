@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/tinylib/msgp/msgp"
@@ -12,13 +13,6 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
-
-// nameProgram assigns Python tasks to the worker's Python process.
-func (w *Worker) nameProgram(m *wire.ComputeTask) {
-	if w.settings.Python != nil && m.Runtime == "" {
-		m.Program = pythonProgram
-	}
-}
 
 // A route decides which side of the worker handles a request. It reports true for the
 // Python process.
@@ -45,11 +39,15 @@ var routes = map[string]route{
 	"plugin-add":    inGoIfMarked(hook.PluginField),
 	"plugin-remove": inGoIfMarked(hook.GoField),
 
+	"versions": inPythonOnceRunning,
+
 	actors.OpExecute:   byActor,
 	actors.OpAttribute: byActor,
 }
 
 func inGo(*Worker, wire.Msg) bool { return false }
+
+func inPythonOnceRunning(w *Worker, _ wire.Msg) bool { return w.python.isRunning() }
 
 // inGoIfMarked routes by a field that only Go clients set.
 func inGoIfMarked(field string) route {
@@ -74,39 +72,39 @@ func byActor(w *Worker, m wire.Msg) bool {
 		return false
 	}
 	defer v.Release()
-	return v.Program() == pythonProgram
+	return v.Program() == PythonHost
 }
 
-// isForPython reports whether the Python process should handle m.
-func (w *Worker) isForPython(m wire.Msg) bool {
-	if w.settings.Python == nil {
+// handles reports whether the Python process should handle the request m.
+func (p *pythonProcess) handles(m wire.Msg) bool {
+	if !p.isEnabled() {
 		return false
 	}
 	toPython, listed := routes[m.Op()]
-	return !listed || toPython(w, m)
+	return !listed || toPython(p.w, m)
 }
 
-// askPython passes a request to the Python process and returns its reply.
-func (w *Worker) askPython(m wire.Msg) any {
-	var answer wire.Opaque
-	var err error
-	switch m.Op() {
-	case "plugin-add", "plugin-remove":
-		answer, err = w.changePythonPlugin(w.ctx, m)
-	default:
-		answer, err = w.forward(w.ctx, m)
+// answer passes a request to the process, starting it if necessary, and returns its reply.
+func (p *pythonProcess) answer(ctx context.Context, m wire.Msg) any {
+	if err := p.startOrWithdraw(ctx); err != nil {
+		return wire.FailureOf(errors.New(err.Error())) // only tasks can be rescheduled
 	}
+	send := p.send
+	if op := m.Op(); op == "plugin-add" || op == "plugin-remove" {
+		send = p.changePlugin
+	}
+	answer, err := send(ctx, m)
 	if err != nil {
 		return wire.FailureOf(err)
 	}
 	return answer
 }
 
-// forward sends m to the Python process and returns the reply. Neither is modified.
-func (w *Worker) forward(ctx context.Context, m wire.Msg) (answer wire.Opaque, err error) {
+// send sends m to the process and returns the reply. Neither is modified.
+func (p *pythonProcess) send(ctx context.Context, m wire.Msg) (answer wire.Opaque, err error) {
 	body, err := framesOf(m)
 	if err == nil {
-		answer, err = w.programs.Request(ctx, pythonProgram, programhost.OpForward, body)
+		answer, err = p.w.programs.Request(ctx, PythonHost, programhost.OpForward, body)
 	}
 	if err != nil {
 		return answer, err
@@ -117,21 +115,34 @@ func (w *Worker) forward(ctx context.Context, m wire.Msg) (answer wire.Opaque, e
 	return wire.DecodeFrames(answer.Frames[1:])
 }
 
-// tellPython forwards a scheduler message specific to Dask workers, such as shuffle-fail,
+// notify forwards a scheduler message specific to Dask workers, such as shuffle-fail,
 // which aborts a P2P shuffle run. The message is delivered before the replies to any
-// later requests from the Python process, so tasks can wait for it.
-func (w *Worker) tellPython(m wire.Msg) {
-	body, err := framesOf(m)
-	if err != nil {
-		w.logs.Error("failed to forward scheduler message to Python process", "op", m.Op(), "error", err)
+// later requests from the process, so tasks can wait for it. A process that has not
+// started has no state for the message to change.
+func (p *pythonProcess) notify(m wire.Msg) {
+	if !p.isRunning() {
 		return
 	}
-	w.programs.Notify(pythonProgram, programhost.OpForward, body)
+	body, err := framesOf(m)
+	if err != nil {
+		p.w.logs.Error("failed to forward scheduler message to Python process", "op", m.Op(), "error", err)
+		return
+	}
+	p.w.programs.Notify(PythonHost, programhost.OpForward, body)
 }
 
-// changePythonPlugin adds or removes a Python plugin. The worker tracks installed plugins
-// by name so that it does not reinstall them after reconnecting.
-func (w *Worker) changePythonPlugin(ctx context.Context, m wire.Msg) (answer wire.Opaque, err error) {
+// notifyStatus sends the worker's current status to the process.
+func (p *pythonProcess) notifyStatus() {
+	p.mu.Lock() // otherwise an older status could arrive last
+	defer p.mu.Unlock()
+	if status := p.w.Status(); status != "init" && status != "closed" {
+		p.notify(&wire.WorkerStatusChange{Status: status})
+	}
+}
+
+// changePlugin adds or removes a Python plugin. The worker tracks installed plugins by
+// name so that it does not reinstall them after reconnecting.
+func (p *pythonProcess) changePlugin(ctx context.Context, m wire.Msg) (answer wire.Opaque, err error) {
 	request, err := wire.MapOf(m)
 	if err != nil {
 		return answer, err
@@ -142,11 +153,12 @@ func (w *Worker) changePythonPlugin(ctx context.Context, m wire.Msg) (answer wir
 	}
 	name, _ := request.Field("name")
 	if m.Op() == "plugin-add" {
-		return w.programs.AddPlugin(ctx, pythonProgram, name.Text(), body)
+		p.w.plugins.forwardLogs(name.Text(), false) // Python forwards the logs of its tasks itself
+		return p.w.programs.AddPlugin(ctx, PythonHost, name.Text(), body)
 	}
-	answer, found, err := w.programs.RemovePlugin(ctx, name.Text(), body)
+	answer, found, err := p.w.programs.RemovePlugin(ctx, name.Text(), body)
 	if err == nil && !found { // Dask also keeps plugins whose setup failed
-		return w.forward(ctx, m)
+		return p.send(ctx, m)
 	}
 	return answer, err
 }
@@ -157,7 +169,7 @@ func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 	typ, _ := body.Field("type")
 	size, _ := body.Field("nbytes")
 	nbytes, _, _ := msgp.ReadInt64Bytes(size.Raw)
-	v, err := w.programs.Adopt(pythonProgram, handle, typ.Text(), nbytes)
+	v, err := w.programs.Adopt(PythonHost, handle, typ.Text(), nbytes)
 	if err != nil {
 		return err
 	}
@@ -172,7 +184,7 @@ func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 }
 
 // assignPlugins records the Python plugins listed in the registration reply.
-func (p *pythonTasks) assignPlugins(scheduler wire.Peer, answer *wire.RegisterWorkerReply) {
+func (p *pythonProcess) assignPlugins(scheduler wire.Peer, answer *wire.RegisterWorkerReply) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.plugins = answer.PythonPlugins; scheduler.GDask == 0 { // Dask has only Python plugins
@@ -184,32 +196,39 @@ func (p *pythonTasks) assignPlugins(scheduler wire.Peer, answer *wire.RegisterWo
 // load, so the Python process installs it on demand.
 const shufflePlugin = "shuffle"
 
-// installPythonPlugins installs the assigned Python plugins, skipping any installed in an
+// installPlugins installs the assigned Python plugins, skipping any installed in an
 // earlier session. Failures are logged and do not stop the worker.
-func (w *Worker) installPythonPlugins() {
-	w.pythonTasks.mu.Lock()
-	assigned := w.pythonTasks.plugins
-	w.pythonTasks.mu.Unlock()
+func (p *pythonProcess) installPlugins() {
+	p.mu.Lock()
+	w, assigned := p.w, p.plugins
+	p.mu.Unlock()
 	names, pickled, err := hook.DecodePlugins(assigned)
 	if err != nil {
 		w.logs.Warn("failed to install scheduler-assigned Python plugins", "error", err)
 	}
 	for i, name := range names {
-		if name == shufflePlugin || w.programs.HasPlugin(pythonProgram, name) {
+		if !p.isEnabled() || name == shufflePlugin {
 			continue
 		}
-		if err := w.installPythonPlugin(name, pickled[i]); err != nil {
+		if w.programs.HasPlugin(PythonHost, name) {
+			w.plugins.forwardLogs(name, false) // the registration enabled it again
+			continue
+		}
+		if err := p.installPlugin(name, pickled[i]); err != nil {
 			w.logs.Error("plugin failed", "plugin", name, "error", err)
 		}
 	}
 }
 
-func (w *Worker) installPythonPlugin(name string, pickled []byte) error {
+func (p *pythonProcess) installPlugin(name string, pickled []byte) error {
+	if err := p.startOrWithdraw(p.w.ctx); err != nil {
+		return err
+	}
 	m, err := wire.NewRequest("plugin-add", "plugin", pickled, "name", name)
 	if err != nil {
 		return err
 	}
-	answer, err := w.changePythonPlugin(w.ctx, m)
+	answer, err := p.changePlugin(p.w.ctx, m)
 	if err != nil {
 		return err
 	}

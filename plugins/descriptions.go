@@ -1,0 +1,113 @@
+package plugins
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/plugins/launch"
+	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
+	"github.com/gdask/gdask/sdk/worker"
+)
+
+// describeTimeout is how long a plugin may be idle before it describes itself.
+const describeTimeout = 10 * time.Second
+
+// Describe starts a temporary plugin process and returns its description. If a normal
+// start would fail before the plugin is configured, Describe fails with the same error.
+func (l *launcher[C]) Describe(ctx context.Context, e catalog.Entry) (*pluginv1.DescribeResponse, error) {
+	spec, err := l.launchSpec(e)
+	if err != nil {
+		return nil, err
+	}
+	if spec.StartTimeout <= 0 {
+		spec.StartTimeout = describeTimeout
+	}
+	if !spec.Logger.IsDebug() { // the error includes the last lines of output
+		spec.Logger = hclog.NewNullLogger()
+	}
+	return launch.Describe(ctx, spec)
+}
+
+// DescribeClass returns the description of a worker class, whether it is built in or a
+// plugin. A plugin is started for this only once, unless its file changes.
+func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker.Description, error) {
+	plugin, err := c.Resolve(class)
+	if err != nil {
+		return worker.Description{}, err
+	}
+	if builtin := c.builtins[plugin.Name]; plugin.Builtin && builtin != nil {
+		return builtin.Describe(), nil
+	}
+	if plugin.Builtin { // Dask's own workers
+		return worker.Description{
+			Kind: worker.Kind, Name: plugin.Name, Runtimes: []string{"python"}, Capabilities: []string{worker.CapabilityPythonNanny},
+		}, nil
+	}
+	d, err := c.described.of(plugin.Path, plugin.Name, func() (*pluginv1.DescribeResponse, error) { return c.Describe(ctx, plugin) })
+	if err != nil {
+		return worker.Description{}, err
+	}
+	described := worker.Description{
+		Kind: d.Kind, Name: d.Name, Version: d.Version, Capabilities: d.Capabilities, Runtimes: d.Runtimes,
+		ConfigSchema: json.RawMessage(d.ConfigSchema), RuntimeSchemas: map[string]json.RawMessage{},
+	}
+	for name, schema := range d.RuntimeSchemas {
+		described.RuntimeSchemas[name] = json.RawMessage(schema)
+	}
+	return described, nil
+}
+
+// versionOf returns the version of the named plugin's executable at path. It is used when
+// several files match a plugin's name.
+func (l *launcher[C]) versionOf(name, path string) (string, error) {
+	d, err := l.described.of(path, name, func() (*pluginv1.DescribeResponse, error) {
+		spec, err := l.launchSpec(catalog.Entry{Kind: l.catalog.Kind, Name: name, Path: path})
+		if err != nil {
+			return nil, err
+		}
+		spec.Version, spec.StartTimeout = "", describeTimeout
+		return launch.Describe(context.Background(), spec)
+	})
+	return d.GetVersion(), err
+}
+
+// descriptions caches the descriptions of plugin executables.
+type descriptions struct {
+	mu    sync.Mutex                     // held while querying a plugin
+	known map[[2]string]knownDescription // by path and name, since arguments differ by name
+}
+
+// knownDescription is a cached description, valid until the file changes.
+type knownDescription struct {
+	file        os.FileInfo
+	description *pluginv1.DescribeResponse
+}
+
+// of returns the description of the named plugin at path, calling query if it is not cached.
+func (v *descriptions) of(path, name string, query func() (*pluginv1.DescribeResponse, error)) (*pluginv1.DescribeResponse, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	file, err := os.Stat(path)
+	if err != nil {
+		return query() // its error explains a missing file better
+	}
+	k, ok := v.known[[2]string{path, name}]
+	if ok && os.SameFile(k.file, file) && k.file.ModTime().Equal(file.ModTime()) && k.file.Size() == file.Size() {
+		return k.description, nil
+	}
+	d, err := query()
+	if err != nil {
+		return nil, err
+	}
+	if v.known == nil {
+		v.known = map[[2]string]knownDescription{}
+	}
+	v.known[[2]string{path, name}] = knownDescription{file, d}
+	return d, nil
+}

@@ -1,0 +1,118 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+
+	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
+	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
+	gdaskprogram "github.com/gdask/gdask/sdk/python/gdask_program"
+	gdasktasks "github.com/gdask/gdask/sdk/python/gdask_tasks"
+	gdasktoken "github.com/gdask/gdask/sdk/python/gdask_token"
+	gdaskworker "github.com/gdask/gdask/sdk/python/gdask_worker"
+	"github.com/gdask/gdask/sdk/python/interpreter"
+	"github.com/gdask/gdask/sdk/worker/internal/engine"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
+)
+
+// CapabilityPythonNanny is the capability of a class whose workers run Python tasks
+// without isolating them, so that their nannies may run Python plugins too. [New] adds it
+// where it applies.
+const CapabilityPythonNanny = "python-nanny"
+
+// Runtimes sets the task runtimes that the class supports. The default is "go", for Go
+// functions, and "python", for tasks from Dask clients; see [ProgramCommand] for an
+// exception. A worker starts its Python process when a task first needs it, so Python
+// need not be installed until then.
+//
+// Execute must handle any other runtime listed here itself, using [Task.Spec].
+func Runtimes(names ...string) ClassOption {
+	return func(o *classOptions) { o.runtimes = append(o.runtimes, names...) }
+}
+
+// PythonTasks makes workers start their Python process before they join the cluster, and
+// fail if they cannot. Most classes do not need it; see [Runtimes].
+//
+// If script is not nil, it replaces the process: it writes any files that the process
+// needs under dir and returns the command to run in the environment env.
+func PythonTasks(script func(ctx context.Context, dir string, env []string) (path string, args []string, err error)) ClassOption {
+	return func(o *classOptions) {
+		o.python = engine.PythonSettings{Command: script, Required: true}
+		o.runtimes = append(o.runtimes, exec.RuntimeGo, exec.RuntimePython)
+	}
+}
+
+// RunsPython reports whether the class runs tasks from Dask's Python clients.
+func (c *Class) RunsPython() bool { return slices.Contains(c.Describe().Runtimes, exec.RuntimePython) }
+
+// RequiresPython reports whether the class was created with [PythonTasks].
+func (c *Class) RequiresPython() bool { return c.opts.python.Required }
+
+// runtimes returns the table of runtimes for a worker whose executor is ex.
+func (c *Class) runtimes(ex Executor) exec.Runtimes {
+	names := c.opts.runtimes
+	if names == nil {
+		names = []string{exec.RuntimeGo, exec.RuntimePython}
+		if _, isolates := ex.(ProgramCommand); isolates {
+			names = names[:1]
+		}
+	}
+	var table exec.Runtimes
+	for _, name := range names {
+		switch {
+		case table.Find(name) != nil:
+		case name == exec.RuntimeGo:
+			table = append(table, exec.GoRuntime())
+		case name == exec.RuntimePython:
+			table = append(table, exec.Runtime{Name: name, Host: engine.PythonHost})
+		default:
+			table = append(table, exec.Runtime{Name: name})
+		}
+	}
+	return table
+}
+
+// sampleExecutor returns a value with the same methods as the class's executors, which
+// must not be called. If the configuration is incomplete, their type may be unknown.
+func (c *Class) sampleExecutor() (ex Executor, known bool) {
+	defer func() { _ = recover() }() // Validate reports the panic if the user's configuration causes it
+	ex, known = c.configured, c.configured != nil
+	if built, err := c.core.Make(); err == nil {
+		return built, true
+	}
+	return ex, known
+}
+
+// chooseRuntimes sets the runtimes of one worker: the class's, limited by its options.
+func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor) error {
+	all, wanted := c.runtimes(ex), s.Options.Runtimes
+	for _, name := range wanted {
+		if all.Find(name) == nil {
+			return fmt.Errorf("runtime %q is not supported; limit the runtimes to %s, or use another class", name, strings.Join(all.Names(), ", "))
+		}
+	}
+	s.Runtimes = slices.DeleteFunc(all, func(r exec.Runtime) bool { return len(wanted) > 0 && !slices.Contains(wanted, r.Name) })
+	if s.Runtimes.Find(exec.RuntimePython) == nil { // otherwise preloads may name Python modules
+		if err := s.Preload.Check(s.Registry); err != nil {
+			return fmt.Errorf("preload %w", err)
+		}
+	}
+	s.Python = c.opts.python
+	s.Python.Required = s.Python.Required || slices.Contains(wanted, exec.RuntimePython)
+	if s.Python.Command == nil {
+		s.Python.Command = pythonCommand
+	}
+	return nil
+}
+
+// pythonCommand installs the packages of the Python process under dir and returns the
+// command that starts it.
+func pythonCommand(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
+	return interpreter.Plugin(ctx, "", interpreter.WorkerKey, env, dir, gdasktasks.Name, map[string]fs.FS{
+		gdasktasks.Name: gdasktasks.Source, gdaskprogram.Name: gdaskprogram.Source, gdaskworker.Name: gdaskworker.Source,
+		gdaskplugin.Name: gdaskplugin.Source, gdasktoken.Name: gdasktoken.Source, gdaskcompat.Name: gdaskcompat.Source,
+	})
+}
