@@ -118,6 +118,11 @@ type PoolOptions struct {
 	// Resources holds each worker's resources by name. It overrides the resources in
 	// LocalOptions.Worker.
 	Resources map[string]float64
+	// Runtimes limits the pool's workers to the named runtimes, such as "go" or "python".
+	// It overrides the runtimes in LocalOptions.Worker. If neither is set, workers offer
+	// every runtime of their class, except that they leave Python tasks to the cluster's
+	// pools of class worker.Python or worker.Dask, if it has any.
+	Runtimes []string
 	// TimeLimit is how long each worker may run; zero means no limit. Before the limit
 	// expires, the worker transfers its results to other workers and is replaced.
 	TimeLimit time.Duration

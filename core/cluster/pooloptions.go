@@ -121,6 +121,9 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 		if p.Resources == nil {
 			p.Resources = o.Worker.Resources
 		}
+		if len(p.Runtimes) == 0 {
+			p.Runtimes = o.Worker.Runtimes
+		}
 	}
 	return pools, errors.Join(errs...)
 }
@@ -147,7 +150,7 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 	}
 	for i := range all {
 		p := &all[i]
-		p.worker.NThreads, p.worker.Resources = p.Threads, p.Resources
+		p.worker.Pool, p.worker.NThreads, p.worker.Resources, p.worker.Runtimes = p.Name, p.Threads, p.Resources, p.Runtimes
 		capacity := m
 		if !p.onThisMachine() {
 			capacity.Memory = 0 // unknown

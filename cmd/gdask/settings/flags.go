@@ -12,7 +12,7 @@ import (
 func sharedFlagKeys() map[string]string {
 	return map[string]string{
 		"worker-class": "worker-class", "protocol": "protocol", "log-level": "log-level",
-		"memory-limit": "cluster.memory-limit", "host": "cluster.host",
+		"runtimes": "cluster.runtimes", "memory-limit": "cluster.memory-limit", "host": "cluster.host",
 		"dashboard-address": "cluster.dashboard-address", "local-directory": "cluster.local-directory",
 		"worker-dashboard-address": "cluster.worker-dashboard-address",
 		"n-workers":                "cluster.n-workers", "threads-per-worker": "cluster.threads-per-worker",
@@ -108,8 +108,9 @@ func withTLSFlagKeys(keys map[string]string, role security.Role) map[string]stri
 
 // AddWorkerFlags adds the flags that configure each worker.
 func AddWorkerFlags(f *pflag.FlagSet) {
-	f.String("worker-class", "", "worker class `name`: subprocess, threadpool, python (for Dask clients), dask (Dask's own "+
-		"workers) or a plugin (default subprocess)")
+	f.String("worker-class", "", "worker class `name`: subprocess, threadpool, python (starts Python immediately), dask (Dask's "+
+		"own workers), a plugin, or a Python class such as mypackage.MyClass (default subprocess)")
+	f.StringSlice("runtimes", nil, "`names` of the only runtimes that workers offer, such as go,python (default all runtimes of the class)")
 	f.String("memory-limit", "", "memory `limit` per worker: auto for an equal share, 0 for no limit, a fraction of the "+
 		"machine's memory such as 0.5, or a size such as 2GiB (default auto)")
 	f.String("local-directory", "", "`directory` for worker files (default the system temporary directory)")

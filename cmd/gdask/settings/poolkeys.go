@@ -78,6 +78,8 @@ func (p *poolSettings) keys(k *config.Keys) {
 		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 	config.Var(k, "worker-class", "built-in worker class or plugin", className, &p.WorkerClass).OrElse("worker-class").
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
+	config.Var(k, "runtimes", "the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
+		"does not offer python", runtimeNames, &p.Runtimes).OrElse("cluster.runtimes")
 	config.Var(k, "n-workers", "initial number of workers", workerCount, &p.Workers).Accepts(countSchema()).OrElse("cluster.n-workers")
 	k.Int("threads-per-worker", "number of tasks each worker runs concurrently", &p.Threads).OrElse("cluster.threads-per-worker").AtLeast(1)
 	config.Var(k, "memory-limit", "memory limit per worker, in the same format as cluster.memory-limit", memoryLimit,
@@ -181,6 +183,7 @@ func (s *Settings) checkPoolFlags() error {
 	for _, k := range []struct{ ofPool, ofCluster string }{
 		{"n-workers", "cluster.n-workers"}, {"threads-per-worker", "cluster.threads-per-worker"}, {"memory-limit", "cluster.memory-limit"},
 		{"adapt", "cluster.adapt"}, {"manager", "cluster.manager"}, {"worker-class", "worker-class"}, {"resources", "distributed.worker.resources"},
+		{"runtimes", "cluster.runtimes"},
 	} {
 		pools := slices.Sorted(maps.Keys(s.pools))
 		takesFlag := func(pool string) bool { return !s.loaded.Given("pools." + pool + "." + k.ofPool) }

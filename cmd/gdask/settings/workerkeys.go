@@ -1,6 +1,8 @@
 package settings
 
 import (
+	"slices"
+
 	"github.com/gdask/gdask/core/config"
 )
 
@@ -12,6 +14,8 @@ func (s *Settings) workerKeys(k *config.Keys) {
 	config.Var(k, "cluster.shared-memory", "share large values between processes on the same machine through shared memory; "+
 		"if that causes problems, false copies them instead, which is slower", notBool,
 		&o.Tuning.NoSharedMemory).Default(true)
+	config.Var(k, "cluster.runtimes", "the only runtimes that workers offer, such as [go] or [go, python]; listing python starts it "+
+		"with the worker; if not set, all runtimes of the worker class", runtimeNames, &o.Runtimes)
 	const prefix = "distributed.worker."
 	config.Map(k, prefix+"resources", "resource amounts per worker, by name, such as GPU: 2", resourceAmount, &o.Resources).CaseSensitive().LowerCaseInDask()
 	k.List(prefix+"blocked-handlers", "names of the requests that workers reject", &o.BlockedHandlers).Check(knownOperations("Worker")).SeparateItems()
@@ -26,6 +30,16 @@ func (s *Settings) workerKeys(k *config.Keys) {
 		&o.Tuning.ProfileInterval).Positive("")
 	k.Bytes(prefix+"transfer.message-bytes-limit",
 		"maximum number of bytes that a worker fetches from another worker in one request", &o.Tuning.MessageBytes).AtLeast(1)
+}
+
+// runtimeNames parses a list of runtimes. An empty list would look like a limit but mean
+// the opposite.
+func runtimeNames(v any) ([]string, error) {
+	names, err := config.List(v)
+	if err == nil && (len(names) == 0 || slices.Contains(names, "")) {
+		err = config.Advice("must list one or more runtimes, such as [go, python]")
+	}
+	return names, err
 }
 
 // notBool parses a boolean key whose option has the opposite meaning.
