@@ -333,10 +333,14 @@ func TestExecutorsChangeTheCommandOfPrograms(t *testing.T) {
 }
 
 func TestAWorkerWithoutItsPreloadDoesNotStart(t *testing.T) {
-	e := newRecordingExecutor()
-	_, err := classOf(e).Start(t.Context(), StartOptions{Options: Options{Preload: hook.Preload{Names: []string{"missing.py"}}}})
-	if err == nil || !strings.Contains(err.Error(), `preload "missing.py"`) || e.notes() != "" {
-		t.Errorf("got %v after %q", err, e.notes())
+	t.Setenv("GDASK_PYTHON", "/no/such/python")
+	o := StartOptions{Scheduler: newScheduler(t).Address, Options: Options{LocalDirectory: t.TempDir(), Preload: hook.Preload{Names: []string{"missing.py"}}}}
+	for _, o.Runtimes = range [][]string{nil, {"go"}} {
+		e := newRecordingExecutor()
+		_, err := classOf(e).Start(t.Context(), o)
+		if err == nil || !strings.Contains(err.Error(), `"missing.py"`) || !strings.HasSuffix(e.notes(), "teardown") {
+			t.Errorf("with runtimes %q: got %v after %q", o.Runtimes, err, e.notes())
+		}
 	}
 }
 

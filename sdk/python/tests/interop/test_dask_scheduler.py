@@ -25,7 +25,7 @@ def scheduler():
 
 @pytest.mark.parametrize("option", ["--nanny", "--no-nanny"])
 def test_workers_for_go_functions_refuse_to_join(scheduler, option):
-    worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--host", "127.0.0.1", option)
+    worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--host", "127.0.0.1", "--runtimes=go", option)
     try:
         assert worker.popen.wait(START) == 1, worker.text()
         worker.wait_for("the scheduler is a Dask scheduler, .*gdask worker --worker-class=python")
@@ -48,7 +48,7 @@ def fail():
 def test_workers_for_python_tasks_join(scheduler):
     with Client(scheduler.address, timeout=START) as client:
         client.register_plugin(Marking())
-        worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--worker-class=python", "--host", "127.0.0.1",
+        worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--host", "127.0.0.1",
                          "--nworkers", "2", "--nthreads", "1", GDASK_PYTHON=os.environ.get("GDASK_PYTHON", sys.executable))  # fmt: skip
         try:
             client.wait_for_workers(2, timeout=START)

@@ -155,7 +155,7 @@ func TestAWorkerDiesWithItsPythonProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	w, session := newScheduler(t, set).start(withPython())
-	if _, err := w.forward(t.Context(), &wire.UnknownMsg{Name: "die"}); err == nil {
+	if _, err := w.python.send(t.Context(), &wire.UnknownMsg{Name: "die"}); err == nil {
 		t.Error("a process that has ended has answered")
 	}
 	waitEnded(t, w)

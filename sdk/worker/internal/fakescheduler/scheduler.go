@@ -29,6 +29,7 @@ type Scheduler struct {
 	OnHeartbeat    func(*wire.HeartbeatWorker) any
 	OnRetire       func(m wire.Opaque) any
 	RetireRequests []wire.Opaque
+	RuntimeUpdates []wire.Opaque  // worker_runtime requests
 	OtherWorkers   map[string]any // thread counts of running workers, by address
 	Answers        map[string]any // replies to other requests, by op
 }
@@ -104,6 +105,10 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 			var running map[string]any
 			s.Configure(func() { running = s.OtherWorkers })
 			return running
+		}
+		if m.Name == "worker_runtime" {
+			s.Configure(func() { s.RuntimeUpdates = append(s.RuntimeUpdates, m.Map) })
+			return "OK"
 		}
 		if m.Name == "retire_workers" {
 			var reply any = map[string]any{}
