@@ -3,6 +3,8 @@
 Import from this package instead of `dask.distributed`; no other change is needed. `Client` and the
 cluster classes are gdask's, and every other name comes from the installed `distributed`.
 Alternatively, call `gdask.patch_dask()` and keep the existing imports.
+
+To customize how workers run tasks, subclass `WorkerClass`.
 """
 
 from __future__ import annotations
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from gdask.sshcluster import SSHCluster as SSHCluster
     from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
     from distributed import *  # type: ignore[assignment, has-type]
+    from gdask.classes import Task as Task, WorkerClass as WorkerClass, WorkerInfo as WorkerInfo, current_task as current_task
     from gdask.client import Client as Client
     from gdask.localcluster import LocalCluster as LocalCluster
     from gdask.scheduler import Scheduler as Scheduler
@@ -41,6 +44,10 @@ _MODULES = {
     "SSHCluster": "gdask.sshcluster",
     "Scheduler": "gdask.scheduler",
     "SubprocessCluster": "gdask.subprocesscluster",
+    "Task": "gdask.classes",
+    "WorkerClass": "gdask.classes",
+    "WorkerInfo": "gdask.classes",
+    "current_task": "gdask.classes",
     "patch_dask": "gdask.patch",
     "unpatch_dask": "gdask.patch",
 }

@@ -1,0 +1,85 @@
+"""gdask.WorkerClass without a cluster."""
+
+from __future__ import annotations
+
+import enum
+import subprocess
+import sys
+import threading
+from pathlib import Path
+from typing import Annotated, ClassVar, Literal
+
+import distributed
+import pytest
+
+import gdask
+from gdask import classconfig
+
+
+class Color(enum.Enum):
+    RED = "red"
+
+
+class Configured(gdask.WorkerClass):
+    account: str
+    slow: Annotated[float, "seconds"] = 1.0
+    devices: list[int] = []
+    mode: Literal["fast", "safe"] = "fast"
+    limit: int | None = None
+    directory: Path = Path("/data")
+    color: Color = Color.RED
+    shared: ClassVar[int] = 0
+    _model: OnlyForTypeCheckers  # noqa: F821
+
+    def execute(self, task):
+        return task.prefix, task.run({"account": self.account})
+
+
+def test_configuration_is_converted_and_can_be_sent():
+    made = Configured(account="a", slow=2, directory="/x", color="red", devices=(1,))
+    assert (made.slow, type(made.slow), made.directory, made.color, made.devices) == (2, float, Path("/x"), Color.RED, [1])
+    assert classconfig.config_of(made) == {"account": "a", "slow": 2.0, "directory": "/x", "devices": [1]}
+    assert Configured(account="a").devices is not Configured.devices
+    schema = classconfig.schema_of(Configured)
+    assert schema["required"] == ["account"]
+    assert schema["properties"]["slow"] == {"type": "number", "description": "seconds", "default": 1.0}
+
+
+def test_every_problem_is_reported_without_its_value():
+    with pytest.raises(TypeError) as raised:
+        Configured(slwo=1, devices=[0, "secret"], mode="secret", limit=True)
+    assert raised.value.problems == [
+        ("slwo", "unknown field, did you mean 'slow'?"),
+        ("devices", "item 1 must be an integer, not str"),
+        ("mode", "must be one of 'fast', 'safe'"),
+        ("limit", "must be an integer or null, not bool"),
+        ("account", "required field is missing"),
+    ]
+
+
+def test_mistakes_in_a_class_are_explained():
+    class Stateful(gdask.WorkerClass):
+        done: threading.Event
+
+    with pytest.raises(TypeError, match="rename it to _done"):
+        Stateful()
+    with pytest.raises(TypeError, match="must be a regular method"):
+
+        class Asynchronous(gdask.WorkerClass):
+            async def execute(self, task): ...
+
+
+def test_a_class_runs_without_a_cluster():
+    def account(suffix):
+        return gdask.current_task().assigned["account"] + suffix
+
+    assert Configured(account="a").execute(gdask.Task.of(account, suffix="!")) == ("account", "a!")
+    with pytest.raises(TypeError, match="must be strings"):
+        gdask.Task.of(account).run({"gpu": 0})
+    with pytest.raises(ValueError, match="no current task"):
+        gdask.current_task()
+
+
+def test_names_neither_hide_nor_import_dask():
+    assert not {"Task", "WorkerClass", "WorkerInfo", "current_task"} & set(dir(distributed))
+    subprocess.run([sys.executable, "-c", "import gdask, sys; gdask.WorkerClass(); assert 'dask' not in sys.modules"], check=True)
