@@ -64,6 +64,15 @@ func (m *mixedCluster) listen(t *testing.T, kind string) string {
 	return address
 }
 
+func (m *mixedCluster) address(kind string) string {
+	for address, k := range m.kinds {
+		if k == kind {
+			return address
+		}
+	}
+	return ""
+}
+
 func (m *mixedCluster) note(kind, op string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -111,6 +120,8 @@ func TestFunctionsRunOnTheWorkersThatSpeakTheirLanguage(t *testing.T) {
 	answer = mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {hook.CallField, []byte("call")}})
 	m.check(t, "a function of Go", "run", answer, "both", "go")
 
+	both := m.address("both")
+	mustRequest(t, m.s, "worker_runtime", "address", both, "runtime", "python", "versions", packages(t, "2026.1.0", "3.12"))
 	c := dialAsDask(t, m.s)
 	request, err := wire.NewRequest("broadcast", "msg", message.OrderedMap{{"op", "versions"}}, "reply", true)
 	if err != nil {

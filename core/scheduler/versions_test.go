@@ -107,8 +107,6 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 	}
 }
 
-// Running `gdask` without arguments starts this type of cluster, so it is the first thing
-// Dask users try.
 func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 	reader := &versionedReader{}
 	s := start(t, func(o *Options) { o.GraphReader = reader })
@@ -127,8 +125,9 @@ func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 		t.Errorf("the reader was asked for %v", reader.asked)
 	}
 	c := newClient(t, s, "c")
-	for range 2 {
-		c.send(&wire.UpdateGraph{ExprSer: wire.Opaque{Raw: []byte{1}}})
+	for _, key := range keysOf("x", "y") {
+		c.send(&wire.UpdateGraph{Keys: []wire.Key{key}, Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("pickle")}}})
+		eventually(t, s, "the task waits", func() bool { _, known := s.loop.Machine.State(key); return known })
 	}
 	c.send(&wire.HeartbeatClient{})
 	var warnings []string
@@ -137,7 +136,7 @@ func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 			warnings = append(warnings, string(e.Event.Raw))
 		}
 	}
-	if len(warnings) != 1 || !strings.Contains(warnings[0], "--worker-class=python") {
+	if len(warnings) != 1 || !strings.Contains(warnings[0], "support the runtime python") {
 		t.Errorf("the client was warned %d times that nobody can run its tasks: %q", len(warnings), warnings)
 	}
 }

@@ -78,6 +78,9 @@ type Worker struct {
 	// OverdueFunctions lists the tasks that timed out but whose functions are still
 	// running. It is empty if there are none.
 	OverdueFunctions string `json:"overdue_functions"`
+	// RuntimeProblem names the runtimes that the worker could not start, with the reasons.
+	// It is empty if there are none.
+	RuntimeProblem string `json:"runtime_problem"`
 	// Managed is the size of the results in memory, and Unmanaged is the rest of Memory.
 	// Spilled is the in-memory size of the results that were spilled to disk.
 	Managed   int64   `json:"managed_bytes"`

@@ -52,7 +52,7 @@ var keyGroups = []keyGroup{
 		`log-level log-format log-file scheduler.otlp-endpoint plugins.hide-output distributed.admin
 		distributed.diagnostics distributed.worker.profile scheduler.dump-directory`},
 	{"Task scheduling", "",
-		`distributed.scheduler.worker-saturation scheduler.unsatisfiable distributed.scheduler.no-workers-timeout
+		`distributed.scheduler.worker-saturation scheduler.unsatisfiable scheduler.unsupported-tasks distributed.scheduler.no-workers-timeout
 		distributed.scheduler.work-stealing distributed.scheduler.work-stealing-interval
 		distributed.scheduler.default-task-durations distributed.scheduler.unknown-task-duration
 		distributed.scheduler.default-data-size distributed.scheduler.bandwidth

@@ -67,7 +67,11 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 func (s *Settings) stateKeys(k *config.Keys) {
 	o := s.Options.Scheduler.State
 	config.Var(k, "scheduler.unsatisfiable", "what to do with a task that no worker can run; wait keeps it pending instead of "+
-		"returning an error, and always applies to tasks from Python clients", failFast, &o.FailFast).Default("fail").AcceptsWords("fail", "wait")
+		"returning an error, and always applies to the worker and resource restrictions of Python tasks", failFast, &o.FailFast).
+		Default("fail").AcceptsWords("fail", "wait")
+	k.Text("scheduler.unsupported-tasks", `what to do with a task whose runtime no worker or pool supports: fail immediately, or wait with a warning; `+
+		`"" means fail if the cluster starts its own workers, and otherwise follows scheduler.unsatisfiable`, &s.Options.Scheduler.UnsupportedTasks).
+		OneOf("fail", "wait")
 	k.Duration("scheduler.watchdog", "time without progress after which a task is reported in the log; 0 for never", &o.Watchdog).Check(func(v any) string {
 		if d := v.(time.Duration); d != 0 && d < minWatchdog {
 			return fmt.Sprintf("must be at least %v, or 0 to turn it off", minWatchdog)

@@ -79,6 +79,7 @@ func TestEveryOptionHasAKey(t *testing.T) {
 		"Scheduler.Wire":                 "only WriteTimeout concerns users",
 		"Scheduler.Coord.UnusedLifetime": "Dask has no key for it",
 		"Scheduler.State.FailFastGrace":  "a detail of scheduler.unsatisfiable",
+		"Scheduler.State.Unsupported":    "follows scheduler.unsupported-tasks",
 		"Scheduler.State.Pipeline":       "a detail of distributed.scheduler.worker-saturation",
 		"Adapt":                          "made of the keys below cluster.adapt",
 		"Pools":                          "made of the keys below pools",

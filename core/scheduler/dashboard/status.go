@@ -11,6 +11,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -105,6 +106,7 @@ func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 			Silent: silent.Seconds(), Unresponsive: silent > usual,
 			Restarts: restarts.Count, LastExit: newExit(restarts.Last, now), DiskProblem: w.Metrics.ExtraText(wire.DiskProblem),
 			SilentPython: w.Metrics.ExtraText(wire.SilentPython), OverdueFunctions: w.Metrics.ExtraText(wire.OverdueFunctions),
+			RuntimeProblem: secrets.RedactText(runtimes.Describe(w.Withdrawn)),
 		})
 	}
 	return workers

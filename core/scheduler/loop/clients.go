@@ -29,12 +29,12 @@ type Client struct {
 	disconnectedAt time.Time  // valid while Conn is nil
 	restored       bool       // restored from the previous scheduler and not yet reconnected
 	Versions       wire.Opaque
-	host           string        // peer host of the latest connection
-	taskWorker     string        // if the client was created inside a task, the worker running that task
-	lastSeen       *atomic.Int64 // arrival time of the last message, in Unix nanoseconds
-	missesEvents   bool          // reading too slowly, so events are dropped
-	pythonWarned   bool          // already warned that no worker runs Python
-	smallResults   bool          // Python client that accepts results inlined in Python workers' reports
+	host           string          // peer host of the latest connection
+	taskWorker     string          // if the client was created inside a task, the worker running that task
+	lastSeen       *atomic.Int64   // arrival time of the last message, in Unix nanoseconds
+	missesEvents   bool            // reading too slowly, so events are dropped
+	warned         map[string]bool // subjects of the warnings it has received
+	smallResults   bool            // Python client that accepts results inlined in Python workers' reports
 	resumption
 	busyPeer
 }

@@ -223,7 +223,6 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // sent by a Python client
 		stimulus = fmt.Sprintf("update-graph-%f", message.UnixNow())
 		r.recordComputation(m, tasks)
-		r.do(func() { l.warnOfMissingPython(r.id) })
 	}
 	if l.SchedulerPlugins.Registered.Load() {
 		r.notifyGraph(m.Keys, tasks)

@@ -19,6 +19,9 @@ func (l *Loop) deliver(out *state.Output) {
 	for i := range out.ClientMessages {
 		l.toClient(out.ClientMessages[i].Client, out.ClientMessages[i].Msg)
 	}
+	for _, u := range out.UnsupportedTasks {
+		l.warnOfUnsupported(u)
+	}
 	for _, b := range l.unsent {
 		b.send()
 	}

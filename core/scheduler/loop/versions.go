@@ -87,33 +87,6 @@ func (l *Loop) refuseRelease(who string, versions wire.Opaque) string {
 	return ""
 }
 
-// warnOfMissingPython warns a Python client, once, if there are only Go workers, since
-// its tasks would otherwise wait silently. It does not warn while there are no workers at
-// all, because clients often connect first.
-func (l *Loop) warnOfMissingPython(client string) {
-	c := l.Clients[client]
-	if c == nil || c.pythonWarned || len(l.Workers) == 0 {
-		return
-	}
-	for _, w := range l.Workers {
-		if w.Runs("python") {
-			return
-		}
-	}
-	c.pythonWarned = true
-	text := fmt.Sprintf("This client's tasks are waiting because none of the %d workers runs Python: they only run Go "+
-		"functions. Start the cluster with --worker-class=python, or add Python workers with: gdask worker "+
-		"--worker-class=python ADDRESS, where ADDRESS is client.scheduler.address", len(l.Workers))
-	l.Log.Warn("Python tasks are waiting because no worker runs Python; start the cluster with --worker-class=python, or add "+
-		"workers with `gdask worker --worker-class=python`", "client", client)
-	msg, err := wire.OpaqueOf(text)
-	if err != nil {
-		l.Log.Warn("failed to encode event", "topic", "warn", "error", err)
-		return
-	}
-	l.toClient(client, &wire.Event{Topic: "warn", Event: Event{l.now, msg}.Encode()}) // Dask clients show this as a Python warning
-}
-
 // workerVersions returns the distinct versions fields of all Python workers.
 func (l *Loop) workerVersions() (different []wire.Opaque) {
 	seen := map[string]bool{}
@@ -184,11 +157,45 @@ func (l *Loop) warnOfVersions(peer wire.Peer, client wire.Opaque, workers []wire
 		return ""
 	}
 	var scheduler map[string]string
+	if !peer.SendsTasks {
+		scheduler = l.PackageVersions(l.ctx, client, nil)
+	}
+	return describeMismatch(peer, own, scheduler, workers)
+}
+
+// warnOfLateVersions warns the connected Python clients whose package versions differ from
+// those of a Python process that has just started.
+func (l *Loop) warnOfLateVersions(started wire.Opaque) {
+	for _, c := range l.Clients {
+		own := wire.PackageVersions(c.Versions)
+		if c.GDask || c.Conn == nil || len(own) == 0 {
+			continue
+		}
+		peer := c.Conn.Peer()
+		mismatch := describeMismatch(peer, own, nil, []wire.Opaque{started})
+		if mismatch == "" || c.warned[mismatch] {
+			continue
+		}
+		var scheduler map[string]string
+		select {
+		case <-l.packages.known:
+			if !peer.SendsTasks {
+				scheduler = l.packages.versions
+			}
+		default: // the loop must not wait for the graph reader
+		}
+		l.warnOnce(c, mismatch, describeMismatch(peer, own, scheduler, l.workerVersions()))
+	}
+}
+
+// describeMismatch returns a table of the packages whose versions differ, or "" if there
+// are none. scheduler is nil if its versions are unknown or do not matter.
+func describeMismatch(peer wire.Peer, own, scheduler map[string]string, workers []wire.Opaque) string {
 	missing, advice := "not used", "Install the same versions on the workers and on this client."
 	if !peer.SendsTasks {
 		missing, advice = "None", "The scheduler reads graphs with its own Python interpreter, which you can select with "+
 			"GDASK_PYTHON. Install the same versions there, on the workers and on this client."
-		if scheduler = l.PackageVersions(l.ctx, client, nil); scheduler == nil {
+		if scheduler == nil {
 			missing = "unknown"
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
@@ -28,8 +29,9 @@ type Worker struct {
 	Registration *wire.RegisterWorker
 	GDask        bool // supports gdask's protocol extensions and reconnects after a disconnect
 	Joined       time.Time
-	LastSeen     atomic.Int64 // Unix nanoseconds
-	Metrics      wire.Metrics // from the last heartbeat
+	LastSeen     atomic.Int64      // Unix nanoseconds
+	Metrics      wire.Metrics      // from the last heartbeat
+	Withdrawn    map[string]string // runtimes that the worker could not start, with the reasons
 
 	Status       string
 	Reported     string // last status reported by the worker itself since registering
@@ -61,16 +63,25 @@ func (w *Worker) Class() (name, version string) {
 
 // Runs reports whether the worker supports the given runtime, such as "go" or "python".
 func (w *Worker) Runs(runtime string) bool {
+	if _, withdrawn := w.Withdrawn[runtime]; withdrawn {
+		return false
+	}
 	if r := w.Registration.Runtimes; len(r) > 0 {
 		return slices.Contains(r, runtime)
 	}
-	return runtime == "python"
+	return runtime == runtimes.Python
 }
 
 // SpeaksPython reports whether the worker accepts Python plugins and handles requests
 // from Dask clients, such as running a function. A gdask worker may do so in addition to
 // serving Go.
 func (w *Worker) SpeaksPython() bool { return !w.GDask || w.Registration.Python }
+
+// StartedPython reports whether the worker has a running Python process. Many workers
+// start theirs only when it is first needed, and report Go's versions until then.
+func (w *Worker) StartedPython() bool {
+	return !w.GDask || w.Runs(runtimes.Python) && wire.PackageVersions(w.Registration.Versions)["distributed"] != ""
+}
 
 // SetLastSeen records that the worker is alive. It may be called from any goroutine.
 func (w *Worker) SetLastSeen(t time.Time) { w.LastSeen.Store(t.UnixNano()) }
@@ -98,6 +109,8 @@ func (l *Loop) addWorker(w *Worker) (refusal string) {
 		delete(l.Workers, w.Address)
 		return l.rejected[0].Reason
 	}
+	info, _ := l.Machine.Worker(w.Address)
+	w.Withdrawn = info.Withdrawn // from before it reconnected
 	l.Totals.WorkersAdded++
 	l.workerAdded(w)
 	return ""
@@ -123,12 +136,13 @@ func (w *Worker) refuseReplacement(by *Worker) string {
 
 func addWorkerEvent(w *Worker) state.AddWorker {
 	m := w.Registration
+	class, _ := w.Class()
 	return state.AddWorker{
 		Address: m.Address, Name: w.Name, Host: message.Host(m.Address), NThreads: m.NThreads,
 		MemoryLimit: int64(m.MemoryLimit), Resources: m.Resources, Runtimes: m.Runtimes,
 		Nanny: w.Nanny, Status: m.Status, LocalDirectory: m.LocalDirectory, ServerID: m.ServerID,
 		Pid: m.Pid, Services: m.Services, Versions: m.Versions, Held: m.Held, StimulusID: m.StimulusID,
-		Program: m.Program, Platform: m.Platform,
+		Program: m.Program, Platform: m.Platform, GDask: w.GDask, Class: class, Schemas: runtimeSchemas(m),
 	}
 }
 
@@ -321,7 +335,7 @@ func (w *Worker) extra(known message.OrderedMap) (more message.OrderedMap) {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if known.Get(name) == nil {
+		if known.Get(name) == nil && name != runtimeSchemasField {
 			v := fields[name]
 			more = append(more, message.Entry{name, &v})
 		}

@@ -66,6 +66,11 @@ type Options struct {
 	// IdleTimeout shuts down the scheduler and its workers once no task has run or
 	// changed state for this long. Zero means no timeout.
 	IdleTimeout time.Duration
+	// UnsupportedTasks decides what happens to a task whose runtime no worker or pool
+	// supports: "fail" fails it immediately, and "wait" keeps it pending and warns its
+	// client. If empty, such tasks fail in a cluster that starts its own workers, unless
+	// State.NoWorkersTimeout is set or State.FailFast is not. Otherwise those two decide.
+	UnsupportedTasks string
 	// ClientGrace is how long a gdask client's futures are kept after it loses its
 	// connection. Zero means 30 seconds, which is how long clients try to reconnect. A
 	// negative value disables the grace period.
@@ -208,6 +213,9 @@ func (o Options) WithDefaults() (_ Options, err error) {
 	if o.LogLength < 0 || o.TaskStreamLength < 0 {
 		return o, field.Errorf("scheduler: %s (%d) and %s (%d) must not be negative; use 0 for the default",
 			field.Name("LogLength"), o.LogLength, field.Name("TaskStreamLength"), o.TaskStreamLength)
+	}
+	if u := o.UnsupportedTasks; u != "" && u != state.FailUnsupported && u != state.AwaitUnsupported {
+		return o, field.Errorf("scheduler: invalid %s %q: must be %s or %s", field.Name("UnsupportedTasks"), u, state.FailUnsupported, state.AwaitUnsupported)
 	}
 	if o.Functions == nil {
 		o.Functions = task.NewRegistry()

@@ -18,6 +18,10 @@ type Config struct {
 	WorkerTTL           time.Duration // timeout for removing an unresponsive worker; default 5m; 0 disables it
 	NoWorkersTimeout    time.Duration // timeout for failing tasks that no worker can run; 0 disables it
 	FailFast            bool          // fail tasks that no worker can run; default true
+	// UnsupportedTasks is the policy for tasks whose runtime the cluster does not support:
+	// [FailUnsupported], [AwaitUnsupported], or "" to decide by the type of cluster. The
+	// scheduler's option of the same name takes precedence.
+	UnsupportedTasks string
 	// FailFastGrace delays FailFast after a worker joins, so that other workers have time
 	// to connect. The default is 1s.
 	FailFastGrace       time.Duration

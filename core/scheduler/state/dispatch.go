@@ -26,6 +26,7 @@ func (p *placement) place(t *task) {
 			}
 		}
 		if first := l.queue.peek(); first != nil && comparePriority(first, t) <= 0 {
+			p.warnIfUnsupported(t)
 			p.enqueue(t)
 			return
 		}
@@ -47,14 +48,26 @@ func (p *placement) place(t *task) {
 		p.machine.setState(t, NoWorker)
 		p.lastStamp++
 		p.addUnrunnable(t)
+		p.warnIfUnsupported(t)
 	}
 }
 
 // failsFast reports whether a task that no running worker can run should fail now. later
-// indicates that a stopped, lost or not yet started worker could run it. Python tasks
-// always wait, as in Dask, because programs often submit them before starting workers.
+// indicates that a stopped, lost or not yet started worker could run it. Python tasks wait
+// unless their runtime is unsupported, because Dask programs often submit them before
+// starting workers.
 func (p *placement) failsFast(l *restrictions, later bool) bool {
-	return p.config.FailFast && !later && l.runtime != pythonRuntime && len(p.workers.list) > 0 && p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
+	if l.support.problem != "" && !l.support.expected && p.failsUnsupported() {
+		return true
+	}
+	return p.failsUnsatisfiable(l, later) && len(p.workers.list) > 0 && p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
+}
+
+// failsUnsatisfiable reports whether Config.FailFast applies to tasks that no running
+// worker can run.
+func (p *placement) failsUnsatisfiable(l *restrictions, later bool) bool {
+	awaitsRuntime := l.support.problem != "" && p.config.UnsupportedTasks == AwaitUnsupported
+	return p.config.FailFast && !later && l.runtime != pythonRuntime && !awaitsRuntime
 }
 
 // addUnrunnable adds t to the set of tasks that no running worker can run.
@@ -180,6 +193,8 @@ func (p *placement) checkQueuesWithoutWorker() {
 			l.queue.each(p.failUnrunnable)
 		} else if limit > 0 && p.event.now.Sub(l.noWorkerSince) > limit {
 			l.queue.each(p.failNoWorkerTimeout)
+		} else if t := l.queue.peek(); t != nil {
+			p.warnIfUnsupported(t)
 		}
 	}
 }
@@ -198,6 +213,9 @@ func (p *placement) failUnrunnable(t *task) {
 }
 
 func (p *placement) whyUnrunnable(t *task) *failure.Cause {
+	if l := t.restrictions; l.support.problem != "" {
+		return failure.Unsupported(t.key, l.describe(), l.support.problem)
+	}
 	return failure.Unrunnable(t.key, t.restrictions.describe(), p.workers.explainUnrunnable(t.restrictions))
 }
 

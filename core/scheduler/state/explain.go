@@ -148,7 +148,7 @@ func (x *explainer) noWorker(t *task) {
 			x.addLine("another worker%s could run %v; see the latest scaling decisions for why none was started", p.describe(), t.key)
 		}
 	}
-	if _, later := x.m.placement.placeable(t.restrictions); x.m.config.FailFast && !later && t.restrictions.runtime != pythonRuntime {
+	if _, later := x.m.placement.placeable(t.restrictions); x.m.placement.failsUnsatisfiable(t.restrictions, later) {
 		x.addLine("%v will fail unless a worker that can run it connects", t.key)
 	}
 }

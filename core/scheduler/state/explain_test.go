@@ -52,7 +52,8 @@ var explanations = map[string]struct {
 		"worker v could run x, but is paused",
 	}},
 	"no worker with the runtime": {func(s *script) { s.join("w"); s.submit("x", goDef("x")) }, []string{
-		"no worker can run x T: it requires runtime go, and 0 of 1 workers support the runtime go (they support python)",
+		"no worker can run x T: it requires runtime go, and 0 of 1 workers support the runtime go (they support python); " +
+			"if the `runtimes` key limits the workers, add \"go\" to it, or add workers of the default class with `gdask worker`",
 		"x will fail unless a worker that can run it connects"}},
 	"no worker with the resource": {func(s *script) { s.join("w"); s.submit("x", needing("x", 2)) }, []string{
 		"no worker can run x T: it requires runtime python, resource GPU >= 2, and 1 of 1 workers support the runtime python, 0 have the resources"}},

@@ -19,7 +19,8 @@
 //
 //   - operations.go: replicate, rebalance and retire, which span many events
 //   - neighbours.go: placing tasks that feed the same dependent on one worker
-//   - stalledtasks.go: tasks waiting for results from a process that holds the GIL
+//   - processing.go: tasks waiting for results from a process that holds the GIL
+//   - runtimes.go: runtimes that workers withdraw or that the cluster does not support
 //   - unreadable.go: inputs that cannot be transferred to a worker
 //   - shuffles.go: P2P shuffles
 package state
@@ -90,7 +91,7 @@ func New(c Config) *Machine {
 			Table: keytable.New(func(t *task) wire.Key { return t.key }), prefixes: map[string]*prefix{}, groups: map[string]*group{},
 		},
 		workers: workerIndex{
-			byAddress: map[string]*worker{}, byName: map[string]*worker{}, version: 1, bandwidth: c.Bandwidth,
+			byAddress: map[string]*worker{}, byName: map[string]*worker{}, departed: map[string]*worker{}, version: 1, bandwidth: c.Bandwidth,
 		},
 		transitions: transitionEngine{table: newTransitionTable()},
 	}}
@@ -203,6 +204,9 @@ type Output struct {
 	Errors []Defect
 	// Warnings describes client mistakes that the caller should log.
 	Warnings []string
+	// UnsupportedTasks lists the clients whose tasks are waiting for a runtime that the
+	// cluster does not support. The same client can be listed again later.
+	UnsupportedTasks []UnsupportedTasks
 	// FailedTasks lists the directly failed tasks, for logging.
 	FailedTasks []*failure.Task
 	// GraphSpans and RunSpans hold trace spans. See Config.Trace.
@@ -336,6 +340,8 @@ func (s *shared) stimulusName() string {
 		return "remove-worker"
 	case WorkerStatus:
 		return "worker-status-change"
+	case WithdrawRuntime:
+		return "withdraw-runtime"
 	case Heartbeat:
 		return "heartbeat"
 	case RemoveClient:

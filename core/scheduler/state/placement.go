@@ -375,10 +375,12 @@ func (p *placement) hasPipelineRoom(w *worker) bool {
 //
 // Users of Dask workers expect worker-saturation to bound the number of intermediate
 // results in memory, so tasks with dependents are never pipelined to those workers. The
-// same applies to other Python workers when worker-saturation is 1 or less.
+// same applies to Python tasks on other workers when worker-saturation is 1 or less.
 func (p *placement) fitsPipeline(w *worker, t *task, n int) bool {
 	stats := t.prefix
-	isStrict := func() bool { return w.isDasks() || p.config.WorkerSaturation <= 1 && w.supportsRuntime(pythonRuntime) }
+	isStrict := func() bool {
+		return w.isDasks() || p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime
+	}
 	return (len(t.dependents) == 0 || !isStrict()) && p.hasPipelineRoom(w) && n < w.slots+stats.samples &&
 		float64(n+1)*stats.meanBytes <= float64(p.config.PipelineBytes) &&
 		w.pipelinedSeconds+stats.meanDuration <= float64(w.nthreads)*p.config.PipelineDuration.Seconds()

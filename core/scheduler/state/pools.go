@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 )
 
 // WorkerPool describes a set of identical workers that a cluster starts and stops on demand.
@@ -17,13 +19,14 @@ type WorkerPool struct {
 	// Ending holds the names of the workers that the pool is stopping. They must not
 	// receive replicas, even if the machine has not seen them leave yet.
 	Ending []string
-	// Next describes the next worker that the pool would start. Only Name, Host,
-	// NThreads, MemoryLimit and Resources are used. The runtimes, program and platform
-	// are taken from the pool's most recent worker; until one joins, they are assumed to
-	// suit every task.
+	// Next describes the next worker that the pool would start. Only Name, Host, Class,
+	// NThreads, MemoryLimit and Resources are used. The program and platform are taken
+	// from the pool's most recent worker; until one joins, they are assumed to suit every
+	// task.
 	Next AddWorker
 	// Runtimes maps the runtimes that the pool's workers are expected to offer to their
 	// JSON schemas, which are empty for built-in runtimes. It is nil if they are unknown.
+	// What the pool's most recent worker announces takes precedence.
 	Runtimes map[string]string
 	// Maximum is the maximum size of the pool. Tasks that a future worker could run wait
 	// instead of failing.
@@ -67,8 +70,9 @@ type PoolLoad struct {
 // workerPool is a WorkerPool plus what the machine has learned about its workers.
 type workerPool struct {
 	WorkerPool
-	next  *worker
-	known bool // whether next's runtimes, program and platform are known
+	next      *worker                        // stands for the workers that have not started
+	newest    *AddWorker                     // registration of the most recent worker; nil if none has joined
+	withdrawn map[string]runtimes.Withdrawal // runtimes that new workers would announce but fail to start
 }
 
 func (e SetWorkerPools) apply(m *Machine) {
@@ -76,22 +80,19 @@ func (e SetWorkerPools) apply(m *Machine) {
 	m.workers.pools = make([]*workerPool, len(e.Pools))
 	changed := len(old) != len(e.Pools)
 	for i, p := range e.Pools {
-		p.Next.Runtimes, p.Next.Program, p.Next.Platform = nil, "", ""
-		n := &workerPool{WorkerPool: p}
-		for _, name := range p.Workers {
-			if w := m.workers.byName[name]; w != nil {
-				n.learn(&w.registration)
+		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
+		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
+		if j >= 0 && maps.Equal(p.Runtimes, old[j].Runtimes) { // otherwise the class has changed
+			n.newest = old[j].newest
+			for name, withdrawal := range old[j].withdrawn {
+				// An empty pool has no worker to restart after a repair, so the next task tries again.
+				if len(p.Workers)+len(p.Ending) > 0 || m.placement.hasWaitingTasks(name) {
+					n.withdrawn[name] = withdrawal
+				}
 			}
 		}
-		if j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name }); j >= 0 {
-			if !n.known && old[j].known {
-				n.learn(&old[j].next.registration)
-			}
-			changed = changed || !n.suitsSameTasks(old[j])
-		} else {
-			changed = true
-		}
-		n.next = m.newWorker(n.Next)
+		n.learn(&m.workers)
+		changed = changed || j < 0 || !n.suitsSameTasks(old[j])
 		m.workers.pools[i] = n
 	}
 	if changed {
@@ -99,24 +100,68 @@ func (e SetWorkerPools) apply(m *Machine) {
 	}
 }
 
-// learn copies the properties that are only known once a worker has registered.
-func (p *workerPool) learn(r *AddWorker) {
-	p.known, p.Next.Runtimes, p.Next.Program, p.Next.Platform = true, r.Runtimes, r.Program, r.Platform
+// updatePoolOf updates the pool that w belongs to, if any.
+func (ix *workerIndex) updatePoolOf(w *worker) {
+	for _, p := range ix.pools {
+		if slices.Contains(p.Workers, w.registration.Name) {
+			p.learn(ix)
+		}
+	}
+}
+
+// learn updates the properties that are only known once a worker has registered. A
+// withdrawal applies to the whole pool, unless another of its workers started the runtime.
+func (p *workerPool) learn(ix *workerIndex) {
+	var newest *worker
+	startedPython := false
+	for _, name := range p.Workers {
+		w := ix.byName[name]
+		if w == nil {
+			continue
+		}
+		w.inPool = true
+		if newest == nil || !w.registeredAt.Before(newest.registeredAt) {
+			newest = w
+		}
+		for runtime, reason := range w.registration.Withdrawn {
+			p.withdrawn[runtime] = runtimes.Withdrawal{Worker: name, Reason: reason}
+		}
+		startedPython = startedPython || w.startedPython && w.supportsRuntime(pythonRuntime)
+	}
+	if startedPython {
+		delete(p.withdrawn, pythonRuntime)
+	}
+	if newest != nil {
+		p.newest = new(newest.registration)
+	}
+	next := &p.next.registration
+	next.Runtimes, next.Schemas = slices.Sorted(maps.Keys(p.Runtimes)), p.Runtimes
+	if r := p.newest; r != nil {
+		next.Runtimes = slices.Concat(r.Runtimes, slices.Sorted(maps.Keys(r.Withdrawn)))
+		next.Schemas, next.Class, next.Program, next.Platform = r.Schemas, r.Class, r.Program, r.Platform
+	}
+	next.Runtimes = slices.DeleteFunc(next.Runtimes, func(name string) bool { return p.withdrawn[name] != runtimes.Withdrawal{} })
+}
+
+// knowsRuntimes reports whether the runtimes of the pool's next worker are known.
+func (p *workerPool) knowsRuntimes() bool { return p.newest != nil || p.Runtimes != nil }
+
+// maySupport reports whether a new worker from the pool could support a runtime.
+func (p *workerPool) maySupport(runtime string) bool {
+	return !p.knowsRuntimes() || p.next.supportsRuntime(runtime)
 }
 
 // suitsSameTasks reports whether new workers from p and o can run the same tasks.
 func (p *workerPool) suitsSameTasks(o *workerPool) bool {
-	a, b := &p.Next, &o.Next
-	return p.known == o.known && (p.Maximum > 0) == (o.Maximum > 0) && a.Name == b.Name && a.Host == b.Host && a.Program == b.Program &&
-		a.Platform == b.Platform && slices.Equal(a.Runtimes, b.Runtimes) && maps.Equal(a.Resources, b.Resources)
+	a, b := &p.next.registration, &o.next.registration
+	return p.knowsRuntimes() == o.knowsRuntimes() && (p.newest == nil) == (o.newest == nil) && (p.Maximum > 0) == (o.Maximum > 0) &&
+		a.Name == b.Name && a.Host == b.Host && a.Program == b.Program && a.Platform == b.Platform &&
+		slices.Equal(a.Runtimes, b.Runtimes) && maps.Equal(a.Resources, b.Resources)
 }
 
 // mayRun reports whether a new worker from the pool could run tasks with restrictions l.
 func (p *workerPool) mayRun(l *restrictions) bool {
-	if p.Maximum == 0 || !l.hasResources(p.next) || !l.loose && !l.names(p.next) {
-		return false
-	}
-	return !p.known || p.next.supportsRuntime(l.runtime) && l.fitsPlatform(p.next)
+	return p.Maximum > 0 && l.selects(p.next) && p.maySupport(l.runtime) && (p.newest == nil || l.fitsPlatform(p.next))
 }
 
 func (p *workerPool) describe() string {

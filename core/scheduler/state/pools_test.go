@@ -111,7 +111,7 @@ func TestTasksWaitForWorkersThatMayStart(t *testing.T) {
 
 // The runtimes of a worker class are unknown until one of its workers joins.
 func TestRuntimesAreLearnedFromWorkers(t *testing.T) {
-	s := newScript(t)
+	s := newScript(t, awaitUnsupported)
 	s.submit("x", "x") // a Python task
 	pool := WorkerPool{Next: poolWorker("", nil), Maximum: 3, Workers: []string{"a"}}
 	if got := s.loads(pool); got != "1 for 0+1" {

@@ -13,11 +13,13 @@ import (
 func TestTasksKeepTheirProgram(t *testing.T) {
 	old, rebuilt := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	s := newScript(t)
-	s.join("v", "w")
-	other := taskDef("y")
+	s.do(ofBoth("v"))
+	s.do(ofBoth("w"))
+	other := goDef("y")
 	other.Program = rebuilt
 	restricted := restricted("z", "v")
-	s.do(UpdateGraph{Client: "c", Program: old, Tasks: []wire.TaskDef{taskDef("x"), other, restricted}, Keys: ks("x", "y", "z")})
+	restricted.Runtime = "go"
+	s.do(UpdateGraph{Client: "c", Program: old, Tasks: []wire.TaskDef{goDef("x"), other, restricted}, Keys: ks("x", "y", "z")})
 	check := func(k, want string) {
 		t.Helper()
 		for _, w := range []string{"u", "v", "w"} {
@@ -33,7 +35,7 @@ func TestTasksKeepTheirProgram(t *testing.T) {
 	check("y", rebuilt)
 	s.do(SetRestrictions{Workers: map[wire.Key][]string{wire.StrKey("x"): {"v", "w", "u"}}})
 	clear(s.runs)
-	s.join("u")
+	s.do(ofBoth("u"))
 	s.do(RemoveWorker{Address: s.where("x"), Expected: true})
 	if len(s.runs) == 0 {
 		t.Fatal("no task runs again")
@@ -46,12 +48,12 @@ func TestTasksKeepTheirProgram(t *testing.T) {
 func TestTasksRunWhereTheirProgramWasBuiltFor(t *testing.T) {
 	s := newScript(t)
 	program, another := strings.Repeat("a", 64), strings.Repeat("b", 64)
-	s.do(AddWorker{Address: "arm", NThreads: 4, Status: "running", Platform: "linux/arm64"})
-	s.do(AddWorker{Address: "itself", NThreads: 1, Status: "running", Platform: "linux/riscv64", Program: program})
+	s.do(AddWorker{Address: "arm", NThreads: 4, Status: "running", Runtimes: []string{"go"}, Platform: "linux/arm64"})
+	s.do(AddWorker{Address: "itself", NThreads: 1, Status: "running", Runtimes: []string{"go"}, Platform: "linux/riscv64", Program: program})
 	submit := func(program string, keys ...string) {
 		g := UpdateGraph{Client: "c", Program: program, Keys: ks(keys...)}
 		for _, k := range keys {
-			g.Tasks = append(g.Tasks, taskDef(k))
+			g.Tasks = append(g.Tasks, goDef(k))
 		}
 		s.do(g)
 	}
@@ -65,7 +67,7 @@ func TestTasksRunWhereTheirProgramWasBuiltFor(t *testing.T) {
 	if s.where("first") != "itself" || s.where("second") == "arm" {
 		t.Errorf("after the reschedule, first runs on %q and second on %q", s.where("first"), s.where("second"))
 	}
-	s.do(AddWorker{Address: "amd", NThreads: 4, Status: "running", Platform: "linux/amd64"})
+	s.do(AddWorker{Address: "amd", NThreads: 4, Status: "running", Runtimes: []string{"go"}, Platform: "linux/amd64"})
 	submit(program, "third")
 	submit(another, "fourth")
 	if s.where("third") != "amd" || s.where("fourth") != "arm" && s.where("fourth") != "amd" {
@@ -75,7 +77,7 @@ func TestTasksRunWhereTheirProgramWasBuiltFor(t *testing.T) {
 	// matching worker.
 	s.do(RemoveWorker{Address: "amd", Expected: true})
 	s.do(RemoveWorker{Address: "itself", Expected: true})
-	s.do(AddWorker{Address: "itself", NThreads: 1, Status: "running", Platform: "linux/riscv64", Program: program})
+	s.do(AddWorker{Address: "itself", NThreads: 1, Status: "running", Runtimes: []string{"go"}, Platform: "linux/riscv64", Program: program})
 	if third := s.m.tasks.Get(ks("third")[0]); s.m.stealing.canTake(s.m.workers.byAddress["arm"], third) {
 		t.Error("a worker of another platform may steal the task")
 	}
@@ -89,9 +91,9 @@ func TestTasksRunWhereTheirProgramWasBuiltFor(t *testing.T) {
 // The scheduler may hold a million tasks from the same program.
 func TestTasksShareTheTextOfTheirProgram(t *testing.T) {
 	s := newScript(t)
-	s.join("w")
+	s.do(ofBoth("w"))
 	for _, k := range []string{"x", "y"} { // two separately decoded messages
-		d := taskDef(k)
+		d := goDef(k)
 		d.Program = strings.Clone(strings.Repeat("a", 64))
 		s.do(UpdateGraph{Client: "c", Tasks: []wire.TaskDef{d}, Keys: ks(k)})
 	}
@@ -107,7 +109,7 @@ func TestTasksShareTheTextOfTheirProgram(t *testing.T) {
 func TestAKeyOfAnotherProgramCausesAWarning(t *testing.T) {
 	m := New(DefaultConfig())
 	submit := func(program string) []string {
-		m.Apply(time.Unix(1e9, 0), UpdateGraph{Client: "c", Program: program, Tasks: []wire.TaskDef{taskDef("x")}, Keys: ks("x")})
+		m.Apply(time.Unix(1e9, 0), UpdateGraph{Client: "c", Program: program, Tasks: []wire.TaskDef{goDef("x")}, Keys: ks("x")})
 		return m.Drain().Warnings
 	}
 	for _, c := range []struct {
@@ -117,5 +119,19 @@ func TestAKeyOfAnotherProgramCausesAWarning(t *testing.T) {
 		if got := submit(c.program); len(got) != c.want || c.want > 0 && !strings.Contains(got[0], "a different program") {
 			t.Errorf("program %s: warnings %q, want %d", c.program, got, c.want)
 		}
+	}
+}
+
+func TestOnlyGoTasksHaveAProgram(t *testing.T) {
+	s := newScript(t)
+	program := strings.Repeat("a", 64)
+	s.do(AddWorker{Address: "amd", NThreads: 4, Status: "running", Runtimes: []string{"go"}, Platform: "linux/amd64"})
+	s.do(AddWorker{Address: "arm", NThreads: 4, Status: "running", Runtimes: []string{"go", "python", "sql"}, Platform: "linux/arm64"})
+	s.do(ProgramPlatforms{Program: program, Platforms: []string{"linux/amd64"}})
+	query := defOf("sql", "query")
+	query.Timeout = 3
+	s.do(UpdateGraph{Client: "c", Program: program, Tasks: []wire.TaskDef{goDef("x"), taskDef("y"), query}, Keys: ks("x", "y", "query")})
+	if x, y, q := s.run("amd", "x"), s.run("arm", "y"), s.run("arm", "query"); x.Program != program || y.Program+q.Program != "" || q.Runtime != "sql" || q.Timeout != 3 {
+		t.Errorf("the workers got %+v, %+v and %+v", x, y, q)
 	}
 }

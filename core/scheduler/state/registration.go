@@ -35,6 +35,11 @@ type AddWorker struct {
 	Program             string        // ID of the worker's executable; empty if unknown
 	Platform            string        // such as "linux/amd64"; empty if unknown
 	StimulusID          string
+
+	GDask     bool              // supports gdask's protocol extensions; implied by any runtime other than Python
+	Class     string            // worker class; empty if unknown
+	Schemas   map[string]string // JSON schemas of the runtimes that have one
+	Withdrawn map[string]string // runtimes that the worker could not start, with the reasons; they are not in Runtimes
 }
 
 func (e AddWorker) apply(m *Machine) {
@@ -49,6 +54,7 @@ func (e AddWorker) apply(m *Machine) {
 		m.rejectWorker(e, fmt.Sprintf("name taken, %s: the worker at %s has it; choose another name", name, other.address))
 		return
 	}
+	m.workers.recallWithdrawals(w)
 	predecessors := m.awayWorkersMatching(e.Address, name, e.Nanny)
 	for _, old := range predecessors {
 		m.replaceAway(old)
@@ -57,6 +63,7 @@ func (e AddWorker) apply(m *Machine) {
 	m.workers.list = append(m.workers.list, w)
 	m.workers.threads += w.nthreads
 	m.workers.lastJoin = m.event.now
+	m.workers.updatePoolOf(w)
 	m.workerJoined(w)
 	m.addJoinEvent(w)
 	m.workers.lost = slices.DeleteFunc(m.workers.lost, func(x *worker) bool { return x.address == e.Address })
@@ -121,9 +128,10 @@ func (e RemoveWorker) apply(m *Machine) {
 	if !expected {
 		m.workers.rememberLost(w)
 	}
+	m.workers.rememberRuntimes(w)
 	m.workerEnded(w, expected, e.Reason)
 	m.replicas.cancelWhere(func(p *pendingReplica) bool { return p.recipient == w })
-	m.shuffles.restartAllOf(w)
+	m.shuffles.restartAllOf(w, "left")
 	for len(w.processing) > 0 {
 		m.taskLostWorker(w.processing[len(w.processing)-1], w, expected)
 	}

@@ -12,9 +12,6 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// pythonRuntime is the default runtime for tasks and workers that do not specify one.
-const pythonRuntime = "python"
-
 // restrictions determines which workers can run a task. Tasks with identical restrictions
 // share one instance and wait in the same queue.
 //
@@ -38,8 +35,9 @@ type restrictions struct {
 	platforms      []string  // platforms the program was built for; nil if irrelevant or unknown
 	anyPlatform    bool      // no otherwise eligible running worker matches platforms
 	checkedVersion uint64
-	placeableNow   bool // a running worker can run the tasks, as of checkedVersion
-	placeableLater bool // a stopped, lost or not yet started worker could run the tasks
+	placeableNow   bool           // a running worker can run the tasks, as of checkedVersion
+	placeableLater bool           // a stopped, lost or not yet started worker could run the tasks
+	support        runtimeSupport // as of checkedVersion
 }
 
 // restrictionsOf returns the shared restrictions for task d, whose function is defined in
@@ -112,8 +110,11 @@ func (p *placement) releaseRestrictions(t *task) {
 
 // allows reports whether w satisfies the restrictions, regardless of its current load.
 func (l *restrictions) allows(w *worker) bool {
-	return w.supportsRuntime(l.runtime) && l.hasResources(w) && (l.loose || l.names(w)) && l.fitsPlatform(w)
+	return w.supportsRuntime(l.runtime) && l.selects(w) && l.fitsPlatform(w)
 }
+
+// selects reports whether w satisfies the worker and resource restrictions.
+func (l *restrictions) selects(w *worker) bool { return l.hasResources(w) && (l.loose || l.names(w)) }
 
 // fitsPlatform reports whether the program was built for w's platform. If it was not
 // built for any worker's platform, every worker matches, so that the worker that receives
@@ -173,6 +174,9 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 	if l.checkedVersion != p.workers.version {
 		l.checkedVersion = p.workers.version
 		l.placeableNow, l.placeableLater = p.findPlaceable(l)
+		if l.support = (runtimeSupport{}); !l.placeableLater {
+			l.support = p.workers.findSupport(l)
+		}
 	}
 	return l.placeableNow, l.placeableLater
 }
@@ -227,15 +231,14 @@ func (l *restrictions) describe() string {
 
 // explainUnrunnable describes how many workers satisfy each type of restriction.
 func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
+	if l.support.problem != "" {
+		return l.support.problem
+	}
 	if len(ix.list) == 0 {
 		return "no worker is connected"
 	}
 	var withRuntime, named, withResources int
-	offered := map[string]bool{}
 	for _, w := range ix.list {
-		for _, r := range w.registration.Runtimes {
-			offered[r] = true
-		}
 		if w.supportsRuntime(l.runtime) {
 			withRuntime++
 		}
@@ -247,12 +250,6 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 		}
 	}
 	s := fmt.Sprintf("%d of %d workers support the runtime %s", withRuntime, len(ix.list), l.runtime)
-	if withRuntime == 0 {
-		s += fmt.Sprintf(" (they support %s)", strings.Join(slices.Sorted(maps.Keys(offered)), ", "))
-		if l.runtime == pythonRuntime {
-			s += "; run `gdask worker --worker-class=python` to start a Python worker"
-		}
-	}
 	if len(l.workers) > 0 && !l.loose {
 		s += fmt.Sprintf(", %d are among %q", named, l.workers)
 	}
@@ -398,7 +395,7 @@ func (ix *workerIndex) missing(l *restrictions) string {
 	switch {
 	case slices.ContainsFunc(ix.list, l.allows):
 		return "all eligible workers are paused or shutting down"
-	case !slices.ContainsFunc(ix.list, l.hasResources):
+	case l.support.problem == "" && !slices.ContainsFunc(ix.list, l.hasResources):
 		return "no worker has the required resources"
 	}
 	return ix.explainUnrunnable(l)

@@ -1,8 +1,12 @@
 package state
 
 import (
+	"maps"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // ofBoth returns a gdask worker that runs both Go and Python tasks.
@@ -56,4 +60,270 @@ func TestAPausedWorkerOfGoAndPythonSavesResults(t *testing.T) {
 	s.status("b", "paused")
 	s.do(Retire{ID: 1, Address: "a", Timeout: time.Minute, Leaves: true})
 	s.contains(s.said("b: fetch"), "x=[a]")
+}
+
+func awaitUnsupported(c *Config) { c.UnsupportedTasks = AwaitUnsupported }
+
+func defOf(runtime, text string) wire.TaskDef {
+	d := taskDef(text)
+	d.Runtime = runtime
+	return d
+}
+
+// ofClass returns a gdask worker with one thread.
+func ofClass(name, class string, runtimes ...string) AddWorker {
+	return AddWorker{Address: name, Name: name, NThreads: 1, Status: "running", GDask: true, Class: class, Runtimes: runtimes}
+}
+
+// poolOf returns a pool with the given workers. runtimes is a space-separated list, and
+// is unknown if empty.
+func poolOf(name, runtimes string, workers ...string) WorkerPool {
+	p := WorkerPool{Name: name, Workers: workers, Next: poolWorker("", nil), Maximum: 3}
+	if runtimes != "" {
+		p.Runtimes = map[string]string{}
+	}
+	for r := range strings.FieldsSeq(runtimes) {
+		p.Runtimes[r] = ""
+	}
+	return p
+}
+
+func (s *script) withdraw(worker string) {
+	s.t.Helper()
+	s.do(WithdrawRuntime{Worker: worker, Runtime: "python", Reason: "no python3"})
+}
+
+func TestAWorkerLimitedToPythonIsNotADaskWorker(t *testing.T) {
+	s := newScript(t)
+	s.do(ofClass("w", "threadpool", "python"))
+	s.submit("y", "x", "y<-x")
+	s.finish("w", "x", 7)
+	if c := s.run("w", "y"); len(c.InputSizes) != 1 {
+		t.Errorf("the worker got %+v", c)
+	}
+}
+
+func TestStrictSaturationLimitsOnlyPythonTasks(t *testing.T) {
+	for runtime, pipelined := range map[string]bool{"go": true, "python": false} {
+		s := newScript(t)
+		s.do(ofClass("w", "threadpool", "go", "python"))
+		s.submit("z", defOf(runtime, "x-0"), defOf(runtime, "x-1"), defOf(runtime, "x-2"), defOf(runtime, "x-3"), "z<-x-0,x-1,x-2,x-3")
+		s.timed("w", s.m.Processing("w")[0].String(), time.Microsecond)
+		if got := len(s.m.Processing("w")); got > 1 != pipelined {
+			t.Errorf("the worker has %d tasks of runtime %s", got, runtime)
+		}
+	}
+}
+
+func TestWithdrawalMovesTasksWithoutBlame(t *testing.T) {
+	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
+	s.do(ofBoth("a"))
+	actor := taskDef("actor")
+	actor.Actor = true
+	s.submit("x actor g", "x", actor, goDef("g"))
+	s.do(ofBoth("b"))
+	s.skip()
+	s.withdraw("a")
+	s.expect("a: free actor x", "b: compute x", "b: compute actor")
+	s.withdraw("a")
+	s.reschedule("a", "x") // reports that crossed the withdrawal
+	s.fail("a", "actor")
+	s.expect()
+	s.submit("y", "y")
+	if s.where("g") != "a" || s.where("y") != "b" {
+		t.Errorf("g runs on %q, and y on %q", s.where("g"), s.where("y"))
+	}
+}
+
+func TestTasksFailWhenTheLastWorkerWithdraws(t *testing.T) {
+	s := newScript(t)
+	s.loads(poolOf("", "go python", "a", "b"))
+	s.do(ofClass("a", "threadpool", "go", "python"))
+	s.do(ofClass("b", "threadpool", "go", "python"))
+	s.submit("x y z pinned", restricted("pinned", "a"), "x", "y", "z<-y")
+	s.withdraw("a")
+	s.states("pinned erred", "x processing", "y queued")
+	s.contains(s.said("c: pinned erred"), "among the eligible workers", "worker a could not start it: no python3")
+	s.withdraw("b")
+	s.states("x erred", "y erred", "z erred")
+	s.contains(s.said("c: z erred"), "runtime python", "class threadpool supports go", "`gdask restart`", "no python3")
+
+	s.leave("a") // restarted after Python was installed
+	s.do(ofClass("a", "threadpool", "go", "python"))
+	s.do(RetryKeys{Keys: ks("x")})
+	s.states("x processing")
+}
+
+func TestAReconnectingWorkerKeepsItsReason(t *testing.T) {
+	s := newScript(t, func(c *Config) { c.UnsupportedTasks = FailUnsupported })
+	s.do(ofBoth("a"))
+	s.withdraw("a")
+	s.lose("a")
+	s.do(ofClass("a", "", "go"))
+	s.submit("x", "x")
+	s.contains(s.said("c: x erred"), "no python3")
+
+	next := newScript(t, func(c *Config) { c.UnsupportedTasks = FailUnsupported })
+	next.do(Restore{s.m.Save(func(string) bool { return false })})
+	next.do(ofClass("a", "", "go"))
+	next.submit("y", "y")
+	next.contains(next.said("c: y erred"), "no python3")
+}
+
+func TestPolicyForUnsupportedTasks(t *testing.T) {
+	own := poolOf("own", "go", "w")
+	empty := func(runtimes string) WorkerPool {
+		p := poolOf("empty", runtimes)
+		p.Maximum = 0
+		return p
+	}
+	fail := func(c *Config) { c.UnsupportedTasks = FailUnsupported }
+	for name, c := range map[string]struct {
+		config   func(*Config)
+		pools    []WorkerPool
+		before   func(*script)
+		want     string
+		complete bool
+	}{
+		"own workers":             {nil, []WorkerPool{own}, nil, "erred", true},
+		"bare scheduler":          {nil, nil, nil, "warned", false},
+		"pool without workers":    {nil, []WorkerPool{empty("go python")}, nil, "warned", false},
+		"fail on a bare one":      {fail, []WorkerPool{empty("go python")}, nil, "erred", true},
+		"fail without any worker": {fail, nil, func(s *script) { s.leave("w") }, "waits", false},
+		"wait":                    {awaitUnsupported, []WorkerPool{own}, nil, "warned", false},
+		"unsatisfiable is wait":   {noFailFast, []WorkerPool{own}, nil, "warned", false},
+		"no-workers-timeout":      {func(c *Config) { c.NoWorkersTimeout = time.Hour }, []WorkerPool{own}, nil, "warned", false},
+		"a pool supports it":      {nil, []WorkerPool{own, poolOf("other", "python")}, nil, "waits", true},
+		"a pool is unknown":       {nil, []WorkerPool{own, poolOf("other", "")}, nil, "waits", false},
+		"a pool may be scaled up": {nil, []WorkerPool{own, empty("python")}, nil, "warned", true},
+		"only a pool is known":    {nil, []WorkerPool{own}, func(s *script) { s.leave("w") }, "erred", true},
+		"a worker is paused":      {nil, []WorkerPool{own}, func(s *script) { s.join("v"); s.status("v", "paused") }, "waits", true},
+		"a worker was lost":       {nil, []WorkerPool{own}, func(s *script) { s.join("v"); s.lose("v") }, "waits", true},
+		"an outside worker left":  {nil, []WorkerPool{own}, func(s *script) { s.join("v"); s.leave("v"); s.wait(time.Minute) }, "warned", true},
+		"it came back without Python": {nil, []WorkerPool{own}, func(s *script) {
+			s.do(ofBoth("v"))
+			s.leave("v")
+			s.do(ofBoth("v"))
+			s.withdraw("v")
+		}, "erred", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(t, func(config *Config) {
+				if c.config != nil {
+					c.config(config)
+				}
+			})
+			s.loads(c.pools...)
+			s.do(ofClass("w", "old", "go"))
+			if c.before != nil {
+				c.before(s)
+			}
+			if _, complete := s.m.Runtimes(); complete != c.complete {
+				t.Errorf("complete is %t", complete)
+			}
+			s.m.Apply(s.now, graph("y", "x", "y<-x"))
+			got := "waits"
+			if warnings := s.m.Drain().UnsupportedTasks; len(warnings) == 1 && warnings[0].Client == "c" {
+				got = "warned"
+			}
+			if state, _ := s.m.State(ks("y")[0]); state == Erred {
+				got = "erred"
+			}
+			if got != c.want {
+				t.Errorf("the task %s, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+func TestWaitAppliesToEveryRuntime(t *testing.T) {
+	s := newScript(t, awaitUnsupported)
+	s.do(ofBoth("w"))
+	gpu := needing("gpu", 1)
+	gpu.Runtime = "go"
+	s.submit("x gpu", defOf("sql", "x"), gpu)
+	s.wait(time.Minute)
+	s.states("x no-worker", "gpu erred")
+}
+
+func TestErrorsOfUnsupportedTasksNameTheFix(t *testing.T) {
+	for _, c := range []struct {
+		runtime string
+		worker  AddWorker
+		want    []string
+	}{
+		{"python", ofClass("w", "licence", "go"), []string{"class licence supports go", "current SDK", `list "python" in worker.Runtimes`, "pool of class python"}},
+		{"python", ofClass("w", "threadpool", "go"), []string{"class threadpool supports go", "`runtimes` key"}},
+		{"go", ofClass("w", "threadpool", "python"), []string{"runtime go", "`runtimes` key"}},
+		{"sqll", ofClass("w", "db", "go", "sql"), []string{"class db supports go, sql", `did you mean "sql"?`}},
+		{"sql", ofClass("w", "threadpool", "go", "python"), []string{"runtime sql", "--worker-class"}},
+	} {
+		s := newScript(t)
+		s.loads(poolOf("", "", "w"))
+		s.do(c.worker)
+		s.submit("x", defOf(c.runtime, "x"))
+		s.contains(s.said("c: x erred"), c.want...)
+	}
+}
+
+func TestPythonTasksFailIfOnlyOtherWorkersHaveTheirResources(t *testing.T) {
+	s := newScript(t)
+	gpu := poolOf("gpu", "go")
+	gpu.Next.Resources = map[string]float64{"GPU": 1}
+	s.loads(poolOf("cpu", "go python"), gpu)
+	s.submit("x y", needing("x", 1), needing("y", 2))
+	s.states("x erred", "y no-worker") // as in Dask, a worker with two GPUs may still join
+	s.contains(s.said("c: x erred"), "pool gpu supports go")
+}
+
+func TestPoolsScaleFromZeroOnlyForTheirRuntimes(t *testing.T) {
+	s := newScript(t)
+	s.submit("x", defOf("sql", "x"))
+	if got := s.loads(poolOf("default", "go python"), poolOf("db", "sql")); got != "0 for 0+0, 1 for 0+1" {
+		t.Error(got)
+	}
+}
+
+func TestAPoolLearnsOfAWithdrawal(t *testing.T) {
+	s := newScript(t, awaitUnsupported)
+	expect := func(when, want string, workers ...string) {
+		t.Helper()
+		if got := s.loads(poolOf("", "go python", workers...)); got != want {
+			t.Errorf("%s: the load is %s, want %s", when, got, want)
+		}
+	}
+	s.submit("x", "x")
+	expect("at first", "1 for 0+1", "a")
+	s.do(ofClass("a", "threadpool", "go", "python"))
+	s.withdraw("a")
+	expect("after the withdrawal", "0 for 0+0", "a")
+	s.leave("a")
+	expect("without workers", "0 for 0+0")
+	s.release("x")
+	expect("without tasks", "0 for 0+0")
+	s.submit("x y", "x", "y")
+	expect("for a later task", "1 for 0+2", "b", "c")
+
+	s.do(ofClass("b", "threadpool", "go", "python"))
+	s.do(ofClass("c", "threadpool", "go", "python"))
+	s.withdraw("c")
+	expect("before b has started Python", "1 for 1+0", "b", "c")
+	s.do(StartedRuntime{Worker: "b", Runtime: "python"})
+	expect("if only one host lacks Python", "1 for 1+1", "b", "c")
+}
+
+func TestRuntimesPreferTheNewestWorkersSchema(t *testing.T) {
+	s := newScript(t)
+	pool := poolOf("db", "sql")
+	pool.Runtimes["sql"], pool.Runtimes["shell"] = "described", "shell"
+	s.loads(pool)
+	for _, name := range []string{"old", "new"} {
+		w := ofClass(name, "db", "go", "sql")
+		w.Schemas = map[string]string{"sql": name}
+		s.do(w)
+	}
+	want := map[string]RuntimeInfo{"go": {"", 2}, "sql": {"new", 2}, "shell": {"shell", 0}}
+	if got, complete := s.m.Runtimes(); !maps.Equal(got, want) || !complete {
+		t.Errorf("got %v and complete %t", got, complete)
+	}
 }

@@ -178,7 +178,7 @@ func (e StartShuffle) apply(m *Machine) {
 	s := &shuffle{id: e.ID, runID: e.RunID, barrier: barrier, runSpec: e.RunSpec, partitionWorkers: e.PartitionWorkers, workers: map[*worker]bool{}}
 	for _, a := range e.OutputWorkers {
 		w := m.workers.byAddress[a]
-		if w == nil {
+		if w == nil || w.hasWithdrawn(pythonRuntime) {
 			return
 		}
 		s.workers[w] = true
@@ -284,11 +284,12 @@ func (e RestartShuffle) apply(m *Machine) {
 	}
 }
 
-// restartAllOf restarts every shuffle in which the lost worker w participated.
-func (ix *shuffleIndex) restartAllOf(w *worker) {
+// restartAllOf restarts every shuffle in which w participated. what describes why it no
+// longer can.
+func (ix *shuffleIndex) restartAllOf(w *worker, what string) {
 	for _, id := range slices.Sorted(maps.Keys(ix.active)) {
 		if s := ix.active[id]; s != nil && s.workers[w] {
-			ix.restart(s, "worker "+w.address+" left")
+			ix.restart(s, "worker "+w.address+" "+what)
 		}
 	}
 }

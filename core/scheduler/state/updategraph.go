@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -15,7 +16,7 @@ import (
 type UpdateGraph struct {
 	Client         string
 	Tasks          []wire.TaskDef
-	Program        string // default for tasks that do not specify a program
+	Program        string // default for Go tasks that do not specify a program
 	Keys           []wire.Key
 	SubmittingTask wire.Key
 	FifoTimeout    time.Duration
@@ -93,12 +94,12 @@ func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation fl
 			t = m.newTask(d.Key)
 		}
 		if t.hasRunSpec() || t.state != Released {
-			m.warnIfRedefined(t, d, cmp.Or(d.Program, program))
+			m.warnIfRedefined(t, d, programOf(d, program))
 			continue
 		}
 		t.set(flagRunSpec | flagNewInGraph)
 		t.runSpec = d.RunSpec
-		t.restrictions = m.placement.restrictionsOf(d, cmp.Or(d.Program, program))
+		t.restrictions = m.placement.restrictionsOf(d, programOf(d, program))
 		t.restrictions.tasks++
 		t.priority = [3]float64{-d.Priority, generation, float64(d.Order)}
 		if math.IsNaN(d.Priority) { // NaN cannot be ordered
@@ -119,6 +120,15 @@ func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation fl
 		created = append(created, t)
 	}
 	return created
+}
+
+// programOf returns the program that defines a task's function, given the program of its
+// graph. Only Go tasks have one; workers supply everything that other runtimes need.
+func programOf(d *wire.TaskDef, ofGraph string) string {
+	if d.Runtime != runtimes.Go {
+		return ""
+	}
+	return cmp.Or(d.Program, ofGraph)
 }
 
 // linkDependencies links a new task to its dependencies. A task with an unknown dependency

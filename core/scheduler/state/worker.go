@@ -26,7 +26,8 @@ type workerIndex struct {
 	runningCount   int // cached number of running workers, as of runningVersion
 	runningVersion uint64
 
-	lost      []*worker // unexpectedly lost workers that may reconnect, newest last
+	lost      []*worker          // unexpectedly lost workers that may reconnect, newest last
+	departed  map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
 	pools     []*workerPool
 	lastJoin  time.Time
 	bandwidth float64 // mean bandwidth between workers, in bytes per second
@@ -54,6 +55,8 @@ type worker struct {
 	usedResources    map[string]float64
 	stalled          map[*task]bool // tasks waiting on an unresponsive Python process, which do not use a slot
 	silentPython     bool
+	startedPython    bool // its Python process is known to work
+	inPool           bool // it is or was a member of a pool
 
 	availability availability
 	neighbours   queueRange // claimed range of related queued tasks
@@ -187,6 +190,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	if len(e.Runtimes) == 0 {
 		e.Runtimes = []string{pythonRuntime}
 	}
+	e.GDask = e.GDask || !slices.Equal(e.Runtimes, []string{pythonRuntime})
 	if e.Status == "" {
 		e.Status = statusInit
 	}
@@ -196,6 +200,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		nthreads: e.NThreads, registeredAt: s.event.now, lastSeen: s.event.now, lastHeartbeat: s.event.now, availability: availability{list: -1},
 	}
 	w.registration.Held, w.history = nil, &history.Worker{Name: e.Name, Address: e.Address, Threads: e.NThreads}
+	w.startedPython = wire.PackageVersions(e.Versions)["distributed"] != ""
 	_, w.hostPort, _ = strings.Cut(e.Address, "://")
 	w.slots = math.MaxInt
 	if s := math.Ceil(s.config.WorkerSaturation * float64(e.NThreads)); s < math.MaxInt32 {
@@ -258,15 +263,8 @@ func (p *placement) updateAvailability(w *worker) {
 	}
 }
 
-func (w *worker) supportsRuntime(runtime string) bool {
-	return slices.Contains(w.registration.Runtimes, runtime)
-}
-
-// isDasks reports whether w is a Dask worker. Dask workers support only the Python
-// runtime, whereas gdask workers that run Python also run Go.
-func (w *worker) isDasks() bool {
-	return len(w.registration.Runtimes) == 1 && w.supportsRuntime(pythonRuntime)
-}
+// isDasks reports whether w is a Dask worker.
+func (w *worker) isDasks() bool { return !w.registration.GDask }
 
 // Heartbeat carries a worker's metrics and the tasks it is executing.
 type Heartbeat struct {

@@ -113,10 +113,8 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 	for {
 		var found []request.Target
 		err := c.Loop.Do(ctx, func() {
-			for _, w := range c.Loop.FindWorkers(names) {
-				if w.Status == "running" {
-					found = append(found, request.ToWorker(w))
-				}
+			for _, w := range c.Loop.ScatterTargets(names, c.FromDask()) {
+				found = append(found, request.ToWorker(w))
 			}
 		})
 		if err == nil && len(found) > 0 {

@@ -29,6 +29,13 @@ func benchmarkHardware(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	python, err := c.StartPython(targets)
+	if err != nil {
+		return nil, err
+	}
+	if len(python) > 0 { // otherwise the responses explain the problem
+		targets = python
+	}
 	out := message.OrderedMap{}
 	for _, part := range []string{"disk", "memory", "network"} { // sequentially, or they would interfere
 		var b bandwidths

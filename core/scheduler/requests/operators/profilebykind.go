@@ -24,7 +24,7 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 	python, others, kinds := []string{}, []string{}, []string(nil)
 	err := c.Read(func(l *loop.Loop) {
 		for _, w := range l.FindWorkers(names) {
-			if w.Runs("python") {
+			if w.StartedPython() {
 				python = append(python, w.Address)
 			} else {
 				others = append(others, w.Address)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -81,6 +82,44 @@ func (c *Call) WorkerAddresses() ([]string, error) {
 		}
 		return addresses
 	})
+}
+
+// StartPython has the targets that support Python start their process if they have not
+// yet, and returns those where it is running.
+func (c *Call) StartPython(targets []Target) ([]Target, error) {
+	targets = slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return !t.Python })
+	without := func(drop func(w *loop.Worker) bool) ([]Target, error) {
+		return Ask(c, func(l *loop.Loop) []Target {
+			return slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return drop(l.Workers[t.Address]) }) // nil for a nanny
+		})
+	}
+	idle, err := without(func(w *loop.Worker) bool { return w == nil || w.StartedPython() })
+	if err != nil {
+		return nil, err
+	}
+	c.CallAll(c.Ctx, idle, "gdask-ping") // a worker that fails withdraws the runtime before it responds
+	return without(func(w *loop.Worker) bool { return w != nil && !w.SpeaksPython() })
+}
+
+// MissingPython returns the reason that a worker could not start Python, if no other
+// worker supports it.
+func (c *Call) MissingPython() (missing error) {
+	err := c.Read(func(l *loop.Loop) {
+		for _, w := range l.ListWorkers() {
+			if w.SpeaksPython() {
+				missing = nil
+				return
+			}
+			if reason := w.Withdrawn[runtimes.Python]; reason != "" {
+				missing = message.PythonError("RuntimeError", "no worker runs Python; fix the following problem and run `gdask restart`: "+
+					"worker %s could not start it: %s", w.Name, reason)
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return missing
 }
 
 // CallAll sends a request to all targets concurrently. A call is aborted when ctx is done

@@ -7,8 +7,10 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
@@ -29,20 +31,28 @@ func broadcast(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if m.Name == "run" && !c.Has("workers") && !c.Has("hosts") {
+	defer c.EndWithCaller()()
+	toAll := !c.Has("workers") && !c.Has("hosts")
+	if m.Name == "run" && toAll {
 		targets = preferAble(targets, m)
 	}
 	if m.Name == "versions" && c.FromDask() {
 		// Otherwise Client.get_versions(check=True) would report every package as missing
-		// on Go workers.
-		targets = withPython(targets)
+		// on workers that have only Go.
+		if targets, err = c.StartPython(targets); err != nil {
+			return nil, err
+		}
 	}
 	onError := c.Text("on_error")
-	defer c.EndWithCaller()()
 	answers, errs := c.Forward(c.Ctx, targets, m)
+	omitted := make([]bool, len(targets))
+	if _, callsGo := m.Map.Field(hook.CallField); toAll && !callsGo {
+		omitted = withoutPython(c, targets, errs)
+	}
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		switch {
+		case omitted[i]:
 		case errs[i] == nil:
 			out = append(out, message.Entry{t.Name, &answers[i]})
 		case onError == "ignore":
@@ -66,7 +76,7 @@ func preferAble(targets []request.Target, m *wire.UnknownMsg) []request.Target {
 	switch {
 	case err != nil:
 	case fields["function"].Raw != nil:
-		able = withPython(targets)
+		able = slices.DeleteFunc(slices.Clone(targets), func(t request.Target) bool { return !t.Python })
 	case fields[hook.CallField].Raw != nil:
 		able = slices.DeleteFunc(slices.Clone(targets), func(t request.Target) bool { return !t.Go })
 	}
@@ -76,9 +86,22 @@ func preferAble(targets []request.Target, m *wire.UnknownMsg) []request.Target {
 	return able
 }
 
-// withPython returns the targets that run Python functions.
-func withPython(targets []request.Target) []request.Target {
-	return slices.DeleteFunc(slices.Clone(targets), func(t request.Target) bool { return !t.Python })
+// withoutPython reports which targets rejected a request because they could not start
+// Python. Like workers that never supported it, they are left out of the response. If no
+// other worker responded, it reports none, so that the client learns the reason.
+func withoutPython(c *request.Call, targets []request.Target, errs []error) []bool {
+	omitted := make([]bool, len(targets))
+	if !slices.Contains(errs, nil) || errors.Join(errs...) == nil {
+		return omitted
+	}
+	_ = c.Read(func(l *loop.Loop) { // if the request is cancelled, the errors are reported
+		for i, t := range targets {
+			_, rejected := errors.AsType[*wire.RemoteError](errs[i])
+			w := l.Workers[t.Address]
+			omitted[i] = rejected && w != nil && w.Withdrawn[runtimes.Python] != ""
+		}
+	})
+	return omitted
 }
 
 // proxy forwards a message to one worker and returns its response.

@@ -112,7 +112,17 @@ func (p *plugins) register(c *request.Call) (any, error) {
 	if program != "" {
 		fields = append(fields, hook.ProgramField, program)
 	}
-	return p.sendToPeers(c, gdask, p.addOp, fields...)
+	answers, err := p.sendToPeers(c, gdask, p.addOp, fields...)
+	if !gdask && !p.nannies {
+		switch missing := c.MissingPython(); {
+		case missing == nil:
+		case strings.HasPrefix(name, forwardLoggingPrefix): // the workers forward their logs without Python
+			return message.NewResponse(message.OrderedMap{}), nil
+		default:
+			return nil, missing
+		}
+	}
+	return answers, err
 }
 
 func (p *plugins) unregister(c *request.Call) (any, error) {
@@ -157,9 +167,11 @@ func (p *plugins) sendToPeers(c *request.Call, gdask bool, op string, fields ...
 		return nil, err
 	}
 	answers, errs := c.CallAll(c.Ctx, targets, op, fields...) // no timeout: plugin setup can be slow
+	omitted := withoutPython(c, targets, errs)
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		switch {
+		case omitted[i] && !gdask:
 		case errs[i] == nil:
 			out = append(out, message.Entry{t.Name, &answers[i]})
 		case t.Ctx.Err() != nil || t.Starting || p.nannies && hasLeft(c, t, errs[i]):

@@ -39,7 +39,7 @@ func New(s *request.Scheduler) *Workers {
 // Handlers returns the package's request handlers.
 func (w *Workers) Handlers() []request.Handlers {
 	return []request.Handlers{
-		workerHandlers, broadcastHandlers, restartHandlers, scaleDownHandlers, poolHandlers,
+		workerHandlers, broadcastHandlers, restartHandlers, scaleDownHandlers, poolHandlers, runtimeHandlers,
 		w.retireHandlers(), w.pluginHandlers(), w.programHandlers(),
 	}
 }
@@ -50,7 +50,7 @@ var workerHandlers = request.Handlers{
 	"worker_exited":    workerExited,
 	"set_resources":    setResources,
 	"ncores":           request.PerWorker(ncores),
-	"ncores_running":   request.PerWorker(runningCores),
+	"ncores_running":   runningCores,
 }
 
 // heartbeat records a worker's metrics. The status "missing" tells an unknown worker to
@@ -172,9 +172,17 @@ func setResources(c *request.Call) (any, error) {
 
 func ncores(_ *loop.Loop, w *loop.Worker) any { return w.Registration.NThreads }
 
-func runningCores(l *loop.Loop, w *loop.Worker) any {
-	if w.Status != "running" {
-		return nil
+// runningCores responds with the workers to which a client may scatter data directly.
+func runningCores(c *request.Call) (any, error) {
+	names, err := c.WorkerNames()
+	if err != nil {
+		return nil, err
 	}
-	return ncores(l, w)
+	out := message.OrderedMap{}
+	err = c.Read(func(l *loop.Loop) {
+		for _, w := range l.ScatterTargets(names, c.FromDask()) {
+			out = append(out, message.Entry{w.Address, w.Registration.NThreads})
+		}
+	})
+	return message.NewResponse(out), err
 }

@@ -105,6 +105,12 @@ func Unrunnable(k wire.Key, requirements, found string) *Cause {
 		"meets these requirements, or change the task's restrictions", k, requirements, found))
 }
 
+// Unsupported returns the cause for a task whose runtime the cluster does not support.
+// problem includes the fix.
+func Unsupported(k wire.Key, requirements, problem string) *Cause {
+	return builtin("RuntimeError", k, fmt.Sprintf("no worker can run task %s, which requires %s: %s", k, requirements, problem))
+}
+
 // NoWorkerTimeout returns the cause for a task that timed out waiting for an eligible
 // worker. Python clients receive the same exception that Dask raises.
 func NoWorkerTimeout(unrunnable *Cause, waited time.Duration, named []string, resources wire.Resources) *Cause {

@@ -1,0 +1,243 @@
+package state
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Most workers announce Python before they have started it, so that Go users need no
+// interpreter. The first Python task therefore ends in StartedRuntime or WithdrawRuntime.
+
+// pythonRuntime is the default runtime for tasks and workers that do not specify one.
+const pythonRuntime = runtimes.Python
+
+// Values of Config.UnsupportedTasks.
+const (
+	FailUnsupported  = "fail" // fail the task immediately
+	AwaitUnsupported = "wait" // keep the task pending, and warn its client
+)
+
+func (w *worker) supportsRuntime(runtime string) bool {
+	return slices.Contains(w.registration.Runtimes, runtime)
+}
+
+func (w *worker) hasWithdrawn(runtime string) bool {
+	_, withdrawn := w.registration.Withdrawn[runtime]
+	return withdrawn
+}
+
+// StartedRuntime reports that a worker started a runtime after registering.
+type StartedRuntime struct {
+	Worker, Runtime string
+	Versions        wire.Opaque // replaces the versions in the worker's registration
+}
+
+func (e StartedRuntime) apply(m *Machine) {
+	w := m.workers.byAddress[e.Worker]
+	if w == nil || !w.supportsRuntime(e.Runtime) {
+		return
+	}
+	w.registration.Versions = e.Versions
+	w.startedPython = w.startedPython || e.Runtime == pythonRuntime
+	m.workers.updatePoolOf(w)
+	m.placement.workersChanged()
+}
+
+// WithdrawRuntime reports that a worker cannot run the tasks of a runtime that it
+// announced. The worker's tasks of that runtime are placed again, and none is blamed.
+type WithdrawRuntime struct{ Worker, Runtime, Reason string }
+
+func (e WithdrawRuntime) apply(m *Machine) {
+	w := m.workers.byAddress[e.Worker]
+	if w == nil || !w.supportsRuntime(e.Runtime) {
+		return
+	}
+	r := &w.registration // snapshots share its slices and maps
+	r.Runtimes = slices.DeleteFunc(slices.Clone(r.Runtimes), func(name string) bool { return name == e.Runtime })
+	withdrawn := map[string]string{e.Runtime: e.Reason}
+	maps.Copy(withdrawn, r.Withdrawn)
+	r.Withdrawn = withdrawn
+	if d := m.workers.departed[e.Runtime]; d != nil && d.registration.Host == r.Host {
+		delete(m.workers.departed, e.Runtime) // it would fail in the same way
+	}
+	m.workers.updatePoolOf(w)
+	if e.Runtime == pythonRuntime {
+		m.shuffles.restartAllOf(w, "cannot run Python")
+	}
+	for _, t := range w.processing {
+		if t.restrictions.runtime == e.Runtime {
+			m.transitions.recommend(t, Released)
+		}
+	}
+	m.placement.workersChanged()
+}
+
+// recallWithdrawals restores the reasons why a reconnecting worker lacks some runtimes,
+// since its new registration merely omits them.
+func (ix *workerIndex) recallWithdrawals(w *worker) {
+	old := ix.byAddress[w.address] // away since a scheduler restart
+	if i := slices.IndexFunc(ix.lost, func(x *worker) bool { return x.address == w.address }); i >= 0 {
+		old = ix.lost[i]
+	}
+	if old != nil && old.registration.ServerID == w.registration.ServerID && len(old.registration.Withdrawn) > 0 {
+		w.registration.Withdrawn = maps.Clone(old.registration.Withdrawn)
+		maps.DeleteFunc(w.registration.Withdrawn, func(name, _ string) bool { return w.supportsRuntime(name) })
+	}
+}
+
+// rememberRuntimes records the runtimes of a worker that left. Whoever started it outside
+// the pools, such as a nanny or a batch system, may start it again at any time.
+func (ix *workerIndex) rememberRuntimes(w *worker) {
+	if !w.inPool {
+		for _, name := range w.registration.Runtimes {
+			ix.departed[name] = w
+		}
+	}
+}
+
+// runtimeSupport tells whether the runtime is what keeps some tasks from running.
+type runtimeSupport struct {
+	problem  string // what the cluster supports instead, and the fix; empty if the runtime is not the obstacle
+	expected bool   // a worker that left, or a pool that is scaled to zero by hand, may support it
+}
+
+// findSupport checks the runtime of tasks that no present or upcoming worker can run. If
+// their other restrictions select some workers or pools, only those count.
+func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
+	pools, counts := ix.ownPools(), l.selects
+	narrowed := slices.ContainsFunc(ix.list, counts) || slices.ContainsFunc(pools, func(p *workerPool) bool { return counts(p.next) })
+	if !narrowed {
+		counts = func(*worker) bool { return true }
+	}
+	var providers []runtimes.Provider
+	for _, w := range ix.list {
+		if !counts(w) {
+			continue
+		}
+		if w.supportsRuntime(l.runtime) {
+			return runtimeSupport{}
+		}
+		provider := runtimes.Provider{Class: w.registration.Class, Runtimes: w.registration.Runtimes}
+		if w.hasWithdrawn(l.runtime) {
+			provider.Withdrawal = runtimes.Withdrawal{Worker: w.registration.Name, Reason: w.registration.Withdrawn[l.runtime]}
+		}
+		providers = append(providers, provider)
+	}
+	for _, p := range pools {
+		switch next := &p.next.registration; {
+		case !counts(p.next):
+		case !p.maySupport(l.runtime):
+			providers = append(providers, runtimes.Provider{Pool: p.title(), Class: next.Class, Runtimes: next.Runtimes, Withdrawal: p.withdrawn[l.runtime]})
+		case p.Maximum > 0:
+			return runtimeSupport{}
+		default:
+			s.expected = true
+		}
+	}
+	if len(providers) == 0 {
+		return runtimeSupport{}
+	}
+	if d := ix.departed[l.runtime]; d != nil && counts(d) {
+		s.expected = true
+	}
+	if s.problem = runtimes.Explain(l.runtime, providers); narrowed && !l.isFree() {
+		s.problem = "among the eligible workers, " + s.problem
+	}
+	return s
+}
+
+// ownPools returns the pools of a cluster that starts its own workers. It returns nil if
+// none of them can have a worker.
+func (ix *workerIndex) ownPools() []*workerPool {
+	if slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.Maximum > 0 }) {
+		return ix.pools
+	}
+	return nil
+}
+
+func (p *workerPool) title() string {
+	if p.Name == "" {
+		return "the cluster's pool"
+	}
+	return "pool " + p.Name
+}
+
+// failsUnsupported reports whether tasks fail immediately if the cluster does not support
+// their runtime. The default defers to the other settings that make tasks wait.
+func (p *placement) failsUnsupported() bool {
+	if p.config.UnsupportedTasks != "" {
+		return p.config.UnsupportedTasks == FailUnsupported
+	}
+	return p.config.FailFast && p.config.NoWorkersTimeout <= 0 && p.workers.ownPools() != nil
+}
+
+// hasWaitingTasks reports whether any ready task of the runtime has no worker yet.
+func (p *placement) hasWaitingTasks(runtime string) bool {
+	for _, l := range p.restrictions {
+		if l.runtime == runtime && l.unrunnable+l.queue.length > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// UnsupportedTasks identifies a client whose tasks are waiting for an unsupported runtime.
+type UnsupportedTasks struct {
+	Client, Runtime string
+	Problem         string // what the cluster supports instead, and the fix
+}
+
+// warnIfUnsupported reports the client of a waiting task if the task's runtime is the
+// obstacle and the task is not about to fail.
+func (p *placement) warnIfUnsupported(t *task) {
+	l := t.restrictions
+	if l.support.problem == "" || l.checkedVersion != p.workers.version || p.failsUnsatisfiable(l, false) {
+		return
+	}
+	if u := (UnsupportedTasks{submitterOf(t), l.runtime, l.support.problem}); !slices.Contains(p.output.UnsupportedTasks, u) {
+		p.output.UnsupportedTasks = append(p.output.UnsupportedTasks, u)
+	}
+}
+
+// RuntimeInfo describes a runtime that the cluster supports or may come to support.
+type RuntimeInfo struct {
+	Schema  string // JSON schema of the run specs; empty if there is none
+	Workers int    // number of connected workers that support it
+}
+
+// Runtimes returns the runtimes of the workers, the pools, and the workers that may
+// return. If their schemas differ, the newest worker's is used. complete reports whether a
+// task of any other runtime would fail immediately.
+func (m *Machine) Runtimes() (all map[string]RuntimeInfo, complete bool) {
+	all = map[string]RuntimeInfo{}
+	add := func(w *worker, count int) {
+		for _, name := range w.registration.Runtimes {
+			all[name] = RuntimeInfo{w.registration.Schemas[name], all[name].Workers + count}
+		}
+	}
+	ix := &m.workers
+	for name, w := range ix.departed {
+		all[name] = RuntimeInfo{Schema: w.registration.Schemas[name]}
+	}
+	for _, w := range ix.lost {
+		if m.event.now.Sub(w.lastSeen) < rejoinTimeout {
+			add(w, 0)
+		}
+	}
+	for _, p := range ix.pools {
+		add(p.next, 0)
+	}
+	for _, w := range ix.list {
+		if w.status == statusAway {
+			add(w, 0)
+		} else {
+			add(w, 1)
+		}
+	}
+	pools := ix.ownPools()
+	unknown := slices.ContainsFunc(pools, func(p *workerPool) bool { return !p.knowsRuntimes() })
+	return all, m.placement.failsUnsupported() && len(ix.list)+len(pools) > 0 && !unknown
+}
