@@ -19,8 +19,20 @@ type Program = suite.Program
 // Worker tests a worker plugin executable written in any language. It covers the file,
 // the handshake, configuration, startup and shutdown, and the plugin's workers. `gdask
 // plugin test` runs the same cases.
+//
+// The workers run real tasks. For Go tasks, Worker builds a small program with the go
+// command. Python tasks need an interpreter with Dask, which GDASK_PYTHON can name. A
+// case that lacks its tasks passes, and logs a line that starts with "not checked".
 func Worker(t *testing.T, p Program) {
 	t.Helper()
+	if p.TaskProgram == "" && p.Specs == nil {
+		path := filepath.Join(t.TempDir(), "program.exe")
+		if err := goBuild(t.Context(), "", taskProgram, path); err != nil { // for example, dependencies are vendored
+			t.Logf("%s: the suite cannot run Go tasks without its program: %v", suite.NotChecked, err)
+		} else {
+			p.TaskProgram = path
+		}
+	}
 	suite.Worker(t, p)
 }
 
@@ -85,18 +97,29 @@ func BuildCluster(t *testing.T, dir, name string) string {
 	return build(t, dir, pluginhandshake.KindCluster, name)
 }
 
+// taskProgram is the package of the program whose functions workers run.
+const taskProgram = "github.com/gdask/gdask/sdk/conformance/internal/program"
+
 // buildTimeout allows for a busy machine with a cold build cache.
 const buildTimeout = 5 * time.Minute
 
 func build(t *testing.T, dir, kind, name string) string {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), pluginhandshake.BinaryName(kind, name))
-	ctx, cancel := context.WithTimeoutCause(t.Context(), buildTimeout, fmt.Errorf("timed out after %v", buildTimeout))
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "go", "build", "-o", out, ".")
-	cmd.Dir, cmd.WaitDelay = dir, time.Second
-	if text, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("go build in %s: %v\n%s", dir, errors.Join(err, context.Cause(ctx)), text)
+	if err := goBuild(t.Context(), dir, ".", out); err != nil {
+		t.Fatalf("in %s: %v", dir, err)
 	}
 	return out
+}
+
+// goBuild builds a package in dir and writes the executable to out.
+func goBuild(ctx context.Context, dir, pkg, out string) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, buildTimeout, fmt.Errorf("timed out after %v", buildTimeout))
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "go", "build", "-o", out, pkg)
+	cmd.Dir, cmd.WaitDelay = dir, time.Second
+	if text, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("go build %s: %w\n%s", pkg, errors.Join(err, context.Cause(ctx)), text)
+	}
+	return nil
 }

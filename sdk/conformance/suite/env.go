@@ -1,6 +1,7 @@
 package suite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	children "github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 )
 
 // env holds the resources of one case: its directories, processes and schedulers.
@@ -62,7 +66,30 @@ func (e *env) environment(more ...string) []string {
 		}
 	}
 	vars = append(vars, "TMPDIR="+e.temp())
-	return append(append(vars, e.program.Env...), more...)
+	vars = append(vars, e.program.Env...)
+	if python := cmp.Or(lookup(vars, interpreter.PythonEnv), os.Getenv(interpreter.PythonEnv)); python != "" {
+		if path, err := filepath.Abs(python); err == nil && filepath.Base(python) != python {
+			python = path // the plugin runs in another directory
+		}
+		vars = children.WithOverrides(vars, map[string]string{interpreter.PythonEnv: python})
+	}
+	return append(vars, more...)
+}
+
+// taskEnvironment returns the environment of the processes that run tasks. Unlike the
+// plugin, they get all of the user's variables, some of which an interpreter may need.
+func (e *env) taskEnvironment() []string {
+	return children.FullEnvironment(append(os.Environ(), e.environment()...), nil)
+}
+
+// lookup returns the value of a variable in environ. The last definition takes precedence.
+func lookup(environ []string, name string) string {
+	for _, variable := range slices.Backward(environ) {
+		if value, ok := strings.CutPrefix(variable, name+"="); ok {
+			return value
+		}
+	}
+	return ""
 }
 
 // atEnd registers f to be called when the case finishes, in reverse order of registration.

@@ -68,11 +68,8 @@ func checkSIGTERM(ctx context.Context, _ *env, p *pluginWithWorker) error {
 }
 
 func checkLongLine(ctx context.Context, e *env, p *pluginWithWorker) error {
-	specs, err := e.findSpecs(ctx, p)
-	if err != nil && !errors.Is(err, errNoSpecs) {
-		return err
-	}
-	if specs.canRun && specs.Runtime == "go" {
+	specs, err := e.findSpecs(ctx, p) // the task cases report its error
+	if err == nil && specs.canRun && specs.Runtime == "go" {
 		spec, err := encodeCall(printName, longLine)
 		if err != nil {
 			return err

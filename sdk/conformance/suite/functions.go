@@ -27,11 +27,17 @@ const (
 // largeSize is the size of a large result.
 const largeSize = 16 << 20
 
+// Values in the suite's Go tasks.
+const (
+	quickResult int64 = 7  // result of Specs.Quick
+	peerValue   int64 = 42 // Specs.Value
+)
+
 // longLine is a line length that exceeds any pipe and most buffers.
 const longLine = 70 << 10
 
-// Functions returns the functions that Go workers run for the suite, by name. If a plugin
-// does not register them, the suite only checks that its workers reject the tasks.
+// Functions returns the functions that Go workers run for the suite, by name. See
+// Program.TaskProgram.
 func Functions() map[string]any {
 	return map[string]any{
 		echoName:  func(n int64) int64 { return n },
@@ -41,7 +47,7 @@ func Functions() map[string]any {
 			<-ctx.Done()
 			return ctx.Err()
 		},
-		largeName: func(n int) []byte { return bytes.Repeat([]byte("gdask"), n/5+1)[:n] },
+		largeName: large,
 		printName: func(n int) error {
 			_, err := fmt.Fprintln(os.Stdout, strings.Repeat("x", n))
 			return err
@@ -50,6 +56,8 @@ func Functions() map[string]any {
 		copyName: func(b []byte) []byte { return b },
 	}
 }
+
+func large(n int) []byte { return bytes.Repeat([]byte("gdask"), n/5+1)[:n] }
 
 // RegisterFunctions adds the suite's functions to a registry.
 func RegisterFunctions(r *task.Registry) error {
@@ -84,11 +92,11 @@ func encodeCall(name string, args ...any) (wire.Opaque, error) {
 func goSpecs() (*Specs, error) {
 	s := &Specs{Runtime: "go"}
 	var errs [6]error
-	s.Quick, errs[0] = encodeCall(echoName, int64(7))
+	s.Quick, errs[0] = encodeCall(echoName, quickResult)
 	s.Fail, errs[1] = encodeCall(failName, failText)
 	s.Wait, errs[2] = encodeCall(waitName)
 	s.Large, errs[3] = encodeCall(largeName, largeSize)
-	s.Value, errs[4] = task.EncodeLarge(int64(42)) // encoded like a result
+	s.Value, errs[4] = task.EncodeLarge(peerValue) // encoded like a result
 	s.Use = func(k wire.Key) wire.Opaque {
 		o, err := encodeCall(echoName, reference(k))
 		errs[5] = err

@@ -4,10 +4,13 @@ package suite
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -43,7 +46,7 @@ func helper(mode string) {
 		}
 	}
 	reg := task.NewRegistry()
-	if mode != "bare" {
+	if mode == "good" || mode == "printing-tasks" || mode == "deaf-tasks" { // the others run the suite's program
 		if err := RegisterFunctions(reg); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
@@ -54,8 +57,11 @@ func helper(mode string) {
 	if mode == "bad-version" {
 		version = "one"
 	}
-	c := worker.New("helper", func(*helperConfig) (worker.Executor, error) { return executor{mode, stdout}, nil },
-		worker.Functions(reg), worker.Version(version))
+	var x worker.Executor = &executor{mode: mode, stdout: stdout}
+	if mode == "isolates" || mode == "cannot-isolate" {
+		x = isolator{x, mode}
+	}
+	c := worker.New("helper", func(*helperConfig) (worker.Executor, error) { return x, nil }, worker.Functions(reg), worker.Version(version))
 	if mode == "good" || mode == "bare" {
 		sdk.Serve(c)
 	}
@@ -66,10 +72,35 @@ func helper(mode string) {
 type executor struct {
 	mode   string
 	stdout int
+	first  atomic.Pointer[int64]
 }
 
-func (x executor) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
+func (x *executor) Setup(context.Context) error {
+	if x.mode == "cannot-start" {
+		return errors.New("no license server")
+	}
+	return nil
+}
+
+// isolator is an executor whose workers do not offer Python.
+type isolator struct {
+	worker.Executor
+	mode string
+}
+
+func (x isolator) ProgramCommand(*exec.Cmd) error {
+	if x.mode == "cannot-isolate" {
+		return errors.New("no sandbox")
+	}
+	return nil
+}
+
+func (x *executor) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
 	switch x.mode {
+	case "skips-tasks":
+		return worker.Result{}, nil
+	case "own-functions":
+		return worker.Result{}, fmt.Errorf("function %s is not allowed", t.Function())
 	case "deaf-tasks":
 		ctx = context.WithoutCancel(ctx)
 	case "printing-tasks":
@@ -85,6 +116,20 @@ func (x executor) Execute(ctx context.Context, t worker.Task) (worker.Result, er
 		}
 	case "wrong-results":
 		r.Value = int64(-1)
+	case "drops-results":
+		r = worker.Result{}
+	case "swaps-results": // like a cache that ignores arguments
+		if v, ok := r.Value.(*worker.HostedValue); ok {
+			var n int64
+			err = v.Decode(&n)
+			x.first.CompareAndSwap(nil, &n)
+			r.Value = *x.first.Load()
+		}
+	case "corrupts-results":
+		var b []byte
+		if v, ok := r.Value.(*worker.HostedValue); ok && v.Nbytes() >= largeSize && v.Decode(&b) == nil {
+			r.Value = append(slices.Clone(b[1:]), 0)
+		}
 	}
 	return r, err
 }

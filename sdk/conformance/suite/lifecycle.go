@@ -211,13 +211,14 @@ func checkUnreachable(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
+	request, err := e.startRequest(nowhere, time.Second)
+	if err != nil {
+		return err
+	}
 	call, cancel := context.WithCancel(ctx) // no deadline, since gRPC would pass it to the plugin
 	defer cancel()
 	defer time.AfterFunc(waitTimeout(ctx), cancel).Stop()
-	_, err = p.workerClient.Start(call, &workerv1.StartRequest{
-		Scheduler: nowhere, Nthreads: 1, LocalDirectory: e.local(), DeathTimeoutMs: time.Second.Milliseconds(),
-	})
-	if err == nil {
+	if _, err = p.workerClient.Start(call, request); err == nil {
 		return fmt.Errorf("the Start call succeeded, but nothing is listening on %s", nowhere)
 	}
 	if call.Err() != nil {

@@ -3,6 +3,7 @@
 package suite
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -40,7 +41,14 @@ func TestMain(m *testing.M) {
 // program returns this test binary as a plugin, under a valid plugin file name.
 func program(t *testing.T, mode string) Program {
 	t.Helper()
-	return programOfKind(t, pluginhandshake.KindWorker, mode)
+	p := programOfKind(t, pluginhandshake.KindWorker, mode)
+	p.TaskProgram = filepath.Join(t.TempDir(), "program")
+	script := fmt.Sprintf("#!/bin/sh\n%s= %s=good exec '%s'\n", helperEnv, programHelperEnv, p.Path)
+	if err := os.WriteFile(p.TaskProgram, []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	p.Env = append(p.Env, "GDASK_PYTHON="+filepath.Join(t.TempDir(), "no-python"))
+	return p
 }
 
 func programOfKind(t *testing.T, kind, mode string) Program {

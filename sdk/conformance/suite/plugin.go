@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/grpc"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
@@ -162,13 +164,35 @@ func (p *plugin) description(ctx context.Context) (sdk.Description, error) {
 func (p *plugin) startWorker(ctx context.Context, e *env, s *scheduler, name string) (*workerv1.StartResponse, error) {
 	ctx, cancel := withTimeout(forStartup(ctx), "Start")
 	defer cancel()
-	r, err := p.workerClient.Start(ctx, &workerv1.StartRequest{
-		Scheduler: s.address(), Name: name, Nthreads: 1, LocalDirectory: e.local(), DeathTimeoutMs: waitTimeout(ctx).Milliseconds(),
-	})
+	request, err := e.startRequest(s.address(), waitTimeout(ctx))
 	if err != nil {
-		return nil, fmt.Errorf("calling Start: %w", err)
+		return nil, err
 	}
+	request.Name = name
+	r, err := p.workerClient.Start(ctx, request)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errStart, err)
+	}
+	e.progress.started = true
 	return r, nil
+}
+
+// errStart is wrapped by the error of a Start call that should have succeeded.
+var errStart = errors.New("calling Start")
+
+// startRequest returns the request for a worker with one thread.
+func (e *env) startRequest(scheduler string, deathTimeout time.Duration) (*workerv1.StartRequest, error) {
+	r := &workerv1.StartRequest{
+		Scheduler: scheduler, Nthreads: 1, LocalDirectory: e.local(), DeathTimeoutMs: deathTimeout.Milliseconds(), Environment: map[string]string{},
+	}
+	for _, variable := range e.taskEnvironment() {
+		if name, value, _ := strings.Cut(variable, "="); utf8.ValidString(variable) { // as protobuf requires
+			r.Environment[name] = value
+		}
+	}
+	var err error
+	r.OptionsJson, err = e.workerOptions()
+	return r, err
 }
 
 func (p *plugin) stopWorker(ctx context.Context, id, reason string) error {

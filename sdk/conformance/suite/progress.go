@@ -3,6 +3,7 @@ package suite
 import (
 	"errors"
 	"fmt"
+	"os"
 )
 
 // progress records the furthest setup step that any case has completed. If a step has
@@ -11,6 +12,11 @@ type progress struct {
 	executed   bool // the file could be executed
 	connected  bool // the handshake completed and the suite connected
 	configured bool // the plugin accepted its configuration
+	started    bool // the plugin started a worker
+	tasksFail  bool // a worker failed the simplest task
+
+	program *taskProgram // nil until a case needs it
+	store   string       // directory in which workers store it; empty until a worker starts
 }
 
 // needed records the success of a step, or returns its error. If the step has never
@@ -33,6 +39,7 @@ func (e *neededError) Unwrap() error { return e.err }
 // runRules runs the cases, stopping early if a step that they all depend on fails.
 func runRules[S T[S]](t S, p Program, rules []rule) {
 	far := &progress{}
+	defer func() { _ = os.RemoveAll(far.store) }()
 	for i, r := range rules {
 		stop := false
 		t.Run(r.name, func(t S) {

@@ -11,13 +11,30 @@ import (
 // whole is a T that runs all cases.
 type whole struct {
 	*report
-	names []string
+	names  []string
+	prefix string // of the cases to run
 }
 
 func (w *whole) Run(name string, f func(*whole)) bool {
+	if !strings.HasPrefix(name, w.prefix) {
+		return true
+	}
 	w.names, w.name = append(w.names, name), name
 	f(w)
 	return true
+}
+
+func TestOneCauseIsReportedOnce(t *testing.T) {
+	for _, c := range []struct{ mode, prefix, says, note string }{
+		{"cannot-start", "", "cannot start any worker: calling Start: ", "skipped the remaining"},
+		{"cannot-isolate", "worker/", "no sandbox", "could not run the simplest task"},
+	} {
+		w := &whole{report: &report{ctx: t.Context()}, prefix: c.prefix}
+		Worker(w, program(t, c.mode))
+		if len(w.failed) != 1 || !strings.Contains(w.text, c.says) || strings.Contains(w.text, "Validate") || !strings.Contains(w.notes, c.note) {
+			t.Errorf("%s: failed are %q, notes %q\n%s", c.mode, w.failed, w.notes, w.text)
+		}
+	}
 }
 
 func TestTheSuiteEndsWhenAllOtherCasesWouldFailForTheSameReason(t *testing.T) {

@@ -78,6 +78,30 @@ func TestTasksOfOtherRuntimesAreNotCheckedWithoutSpecs(t *testing.T) {
 	}
 }
 
+func TestCasesSayWhyTheyRanNoTasks(t *testing.T) {
+	for _, c := range []struct {
+		mode, rule, says string
+		noProgram        bool
+	}{
+		{mode: "bare", rule: "worker/cancel"},
+		{mode: "isolates", rule: "worker/registers"},
+		{mode: "bare", rule: "worker/tasks", says: "only checks that tasks are rejected", noProgram: true},
+		{mode: "own-functions", rule: "worker/error", says: "does not run the suite's program"},
+		{mode: "bare", rule: "worker/python", says: "no-python"},
+		{mode: "isolates", rule: "worker/python", says: "supports only go"},
+		{mode: "text", rule: "worker/python", says: "supports only text"},
+	} {
+		p := program(t, c.mode)
+		if c.noProgram {
+			p.TaskProgram = ""
+		}
+		r := &report{ctx: t.Context(), only: c.rule}
+		if Worker(r, p); len(r.failed) > 0 || !strings.Contains(r.notes, c.says) || strings.HasPrefix(r.notes, NotChecked) != (c.says != "") {
+			t.Errorf("%s %s: failed are %q, notes %q\n%s", c.mode, c.rule, r.failed, r.notes, r.text)
+		}
+	}
+}
+
 func TestCasesEndWithTheirContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

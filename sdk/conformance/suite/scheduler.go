@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -22,6 +23,10 @@ type scheduler struct {
 	pool     *wire.Pool
 	sessions *record[*session]
 	wg       sync.WaitGroup
+
+	program       atomic.Pointer[taskProgram] // nil until a task names it
+	programWanted atomic.Bool                 // a worker has requested the program
+	withdrawn     atomic.Pointer[string]      // why a worker withdrew its Python runtime
 
 	mu       sync.Mutex
 	byAddr   map[string]*session
@@ -92,8 +97,21 @@ func (s *scheduler) answer(m wire.Msg) any {
 	case *wire.GetData:
 		return s.getData(m)
 	}
-	if m.Op() == "retire_workers" { // no other worker can take the data
+	switch m.Op() {
+	case "retire_workers": // no other worker can take the data
 		return encodeMap(map[string]any{})
+	case "worker_runtime":
+		fields, _ := wire.MapOf(m) // an unreadable request withdraws nothing
+		if reason, ok := fields.Field("error"); ok {
+			s.withdrawn.Store(new(reason.Text()))
+		}
+		return encodeMap(map[string]any{"status": "OK"})
+	case "program_find", "program_read":
+		reply, err := s.deliver(m)
+		if err != nil {
+			return wire.FailureOf(err)
+		}
+		return reply
 	}
 	return wire.FailureOf(fmt.Errorf("the conformance suite's scheduler does not support operation %q", m.Op()))
 }

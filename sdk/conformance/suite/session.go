@@ -15,6 +15,7 @@ type session struct {
 	messages   *record[wire.Msg]
 	heartbeats *record[*wire.HeartbeatWorker]
 	runs       int64
+	program    string        // ID of the program that tasks name, if any
 	ended      chan struct{} // closed when the worker's connection closes
 }
 
@@ -65,6 +66,14 @@ func (s *scheduler) waitForWorker(ctx context.Context, name string, after *sessi
 	})
 }
 
+// runtimes returns the runtimes that the worker registered with.
+func (w *session) runtimes() []string {
+	if len(w.reg.Runtimes) == 0 { // Dask workers omit the field
+		return []string{pythonRuntime}
+	}
+	return w.reg.Runtimes
+}
+
 // send sends messages to the worker.
 func (w *session) send(ms ...wire.Msg) error {
 	if err := w.conn.SendBatch(ms); err != nil {
@@ -80,6 +89,9 @@ func (w *session) compute(key, runtime string, spec wire.Opaque, dependencies ..
 		Key: wire.StrKey(key), RunID: w.runs, Priority: wire.Priority{0, 1, float64(w.runs)}, StimulusID: "suite",
 		RunSpec: spec, Runtime: runtime, WhoHas: dependencies,
 	}
+	if runtime == goRuntime {
+		m.Program = w.program
+	}
 	for _, d := range dependencies {
 		m.Nbytes = append(m.Nbytes, wire.KeySize{Key: d.Key, Nbytes: 64})
 	}
@@ -90,8 +102,10 @@ func (w *session) compute(key, runtime string, spec wire.Opaque, dependencies ..
 // *wire.TaskFinished or *wire.TaskErred message.
 func (w *session) waitForResult(ctx context.Context, key string) (wire.Msg, error) {
 	k := wire.StrKey(key)
-	return w.messages.find(ctx, "task-finished or task-erred for "+key, func(m wire.Msg) bool {
+	m, err := w.messages.find(ctx, "task-finished or task-erred for "+key, func(m wire.Msg) bool {
 		switch m := m.(type) {
+		case *wire.Reschedule:
+			return m.Key == k
 		case *wire.TaskFinished:
 			return m.Key == k
 		case *wire.TaskErred:
@@ -99,6 +113,10 @@ func (w *session) waitForResult(ctx context.Context, key string) (wire.Msg, erro
 		}
 		return false
 	})
+	if _, ok := m.(*wire.Reschedule); ok {
+		return nil, fmt.Errorf("the worker returned task %s to the scheduler instead of running it", key)
+	}
+	return m, err
 }
 
 // waitFinished waits for a task to finish, and returns an error if it fails.

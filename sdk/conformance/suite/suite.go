@@ -60,8 +60,8 @@ type Program struct {
 	Path string
 	// Args holds the command-line arguments.
 	Args []string
-	// Env holds environment variables in the form NAME=value. A few others, such as PATH,
-	// are always set.
+	// Env holds environment variables in the form NAME=value. A few others, such as PATH
+	// and GDASK_PYTHON, are inherited. Tasks inherit the whole environment.
 	Env []string
 	// Config is the plugin's configuration as a JSON object. If empty, the defaults are used.
 	Config []byte
@@ -73,7 +73,12 @@ type Program struct {
 	Timeout time.Duration
 	// RequireTLS requires the plugin to serve TLS, as hosts do with the setting mtls: on.
 	RequireTLS bool
-	// Specs provides tasks for classes that do not support the "go" runtime.
+	// TaskProgram is the path of a program host that defines [Functions]. Workers download
+	// it to run the suite's Go tasks, unless they have these functions themselves. Without
+	// either, the suite only checks that they reject the tasks. conformance.Worker builds
+	// such a program if TaskProgram is empty.
+	TaskProgram string
+	// Specs replaces the suite's Go tasks, for classes with a runtime of their own.
 	Specs *Specs
 
 	startupTimeout time.Duration // overrides Timeout during startup; set by tests
@@ -183,27 +188,52 @@ type reporter interface {
 
 // run runs the case and returns its failure, if any.
 func (r *rule) run(t reporter, p Program, far *progress) error {
+	stderr, err := r.attempt(t, p, far)
+	if errors.Is(err, errStart) && !far.started {
+		// Unless this case provoked the failure, its advice would mislead, and all
+		// remaining cases would fail in the same way.
+		if plainStderr, plainErr := canStart.attempt(t, p, far); plainErr != nil {
+			r, stderr, err = &canStart, plainStderr, &neededError{fmt.Errorf("the class cannot start any worker: %w", plainErr)}
+		}
+	}
+	switch {
+	case err == nil:
+	case errors.Is(err, errNotChecked):
+		t.Logf("%v", err) // starts with NotChecked
+	case r.measures:
+		t.Logf("not measured: %v", err)
+	default:
+		t.Errorf("%v\nrule: %s\nto fix: %s%s", err, r.why, r.remedy, stderr)
+		return err
+	}
+	return nil
+}
+
+// canStart is the rule that all cases with a worker depend on.
+var canStart = rule{
+	why:    "a configured class must be able to start a worker on this machine",
+	remedy: "resolve the error above, which usually comes from Setup; if the class needs a configuration, " + howToConfigure,
+	check: func(ctx context.Context, e *env) error {
+		_, err := e.startWorking(ctx)
+		return err
+	},
+}
+
+// attempt runs the rule's check in a new environment. It also returns the last output of
+// the processes that the check started.
+func (r *rule) attempt(t reporter, p Program, far *progress) (stderr string, err error) {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), caseTimeout, fmt.Errorf("case timed out after %v", caseTimeout))
 	defer cancel()
 	ctx = context.WithValue(ctx, timeoutKey{}, p.Timeout)
 	ctx = context.WithValue(ctx, startupTimeoutKey{}, p.startupTimeout)
 	e, err := newEnv(p, t.Logf)
+	if err != nil {
+		return "", err
+	}
 	e.progress = far
-	if err == nil {
-		err = r.check(ctx, e)
-		if cerr := e.close(); err == nil {
-			err = cerr
-		}
+	err = r.check(ctx, e)
+	if cerr := e.close(); err == nil {
+		err = cerr
 	}
-	switch {
-	case err == nil:
-	case errors.Is(err, errNoSpecs):
-		t.Logf("%v", err) // starts with NotChecked
-	case r.measures:
-		t.Logf("not measured: %v", err)
-	default:
-		t.Errorf("%v\nrule: %s\nto fix: %s%s", err, r.why, r.remedy, e.stderrText())
-		return err
-	}
-	return nil
+	return e.stderrText(), err
 }

@@ -70,6 +70,11 @@ var faults = []fault{
 	{mode: "swallows-errors", rule: "worker/error", says: "empty Result"},
 	{mode: "hides-errors", rule: "worker/error", says: "something went wrong"},
 	{mode: "deaf-tasks", rule: "worker/cancel", says: "task-finished or task-erred for next", slow: true},
+	{mode: "drops-results", rule: "worker/tasks", says: "empty Result"},
+	{mode: "skips-tasks", rule: "worker/tasks", says: "empty Result"},
+	{mode: "swaps-results", rule: "worker/tasks", says: "the result of task many-0 is 7, want 0"},
+	{mode: "corrupts-results", rule: "worker/large", says: "differs from the bytes"},
+	{mode: "wrong-results", rule: "worker/result", says: "is -1, want 7"},
 	{mode: "wrong-results", rule: "worker/dependency", says: "differs from the peer's"},
 	{mode: "wrong-results", rule: "worker/large", says: "want at least"},
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync"
 
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
@@ -38,6 +39,28 @@ func checkResult(ctx context.Context, e *env) error {
 	}
 	if !s.canRun && !equalValues(first, s.Value) {
 		return errors.New("a value sent to the worker with update_data came back modified")
+	}
+	if s.canRun && s.own {
+		return wantResult(ctx, p.session, "result", quickResult)
+	}
+	return nil
+}
+
+// wantResult waits for a task to finish and checks its result.
+func wantResult[V comparable](ctx context.Context, w *session, key string, want V) error {
+	if err := w.waitFinished(ctx, key); err != nil {
+		return err
+	}
+	encoded, err := w.value(ctx, key)
+	if err != nil {
+		return err
+	}
+	got, err := task.DecodeValue(encoded, reflect.TypeFor[V]())
+	if err != nil {
+		return fmt.Errorf("the result of task %s is not %v: %w", key, want, err)
+	}
+	if got != any(want) {
+		return fmt.Errorf("the result of task %s is %s, want %v", key, shorten(fmt.Sprint(got)), want)
 	}
 	return nil
 }
@@ -83,8 +106,7 @@ func checkDependency(ctx context.Context, e *env) error {
 		return err
 	}
 	if s.Use == nil {
-		e.logf("fetching was not checked: no run spec with a dependency was provided")
-		return nil
+		return fmt.Errorf("%w: no run spec with a dependency was provided", errNotChecked)
 	}
 	dep := wire.StrKey("elsewhere")
 	p.scheduler.addData(dep, s.Value)
@@ -105,6 +127,12 @@ func checkDependency(ctx context.Context, e *env) error {
 	if !s.canRun || s.Runtime != "go" {
 		return nil
 	}
+	if s.own { // a program host may encode the same value differently
+		if err := wantResult(ctx, p.session, "uses", peerValue); err != nil {
+			return fmt.Errorf("the task returned its dependency, but the value differs from the peer's: %w", err)
+		}
+		return nil
+	}
 	got, err := p.session.value(ctx, "uses")
 	if err == nil && !equalValues(got, s.Value) {
 		err = errors.New("the task returned its dependency, but the value differs from the peer's")
@@ -122,12 +150,11 @@ func checkLarge(ctx context.Context, e *env) error {
 		err = p.produce(ctx, "large", s.Runtime, s.Large)
 	case s.Runtime == "go":
 		var v wire.Opaque
-		if v, err = task.EncodeValue(bytes.Repeat([]byte("gdask"), largeSize/5+1)); err == nil {
+		if v, err = task.EncodeValue(large(largeSize)); err == nil {
 			err = p.scatter(ctx, "large", v)
 		}
 	default:
-		e.logf("large transfers were not checked: no run spec with a large result was provided")
-		return nil
+		return fmt.Errorf("%w: no run spec with a large result was provided", errNotChecked)
 	}
 	if err != nil {
 		return err
@@ -135,6 +162,13 @@ func checkLarge(ctx context.Context, e *env) error {
 	got, err := p.session.value(ctx, "large")
 	if err == nil && got.Nbytes() < largeSize {
 		err = fmt.Errorf("result has %d bytes, want at least %d", got.Nbytes(), largeSize)
+	}
+	if err != nil || !s.own {
+		return err
+	}
+	value, err := task.DecodeValue(got, reflect.TypeFor[[]byte]())
+	if b, _ := value.([]byte); err == nil && !bytes.Equal(b, large(largeSize)) {
+		err = errors.New("the result differs from the bytes that the function returned")
 	}
 	return err
 }

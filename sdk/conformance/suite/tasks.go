@@ -14,20 +14,21 @@ import (
 var taskRules = []rule{
 	{name: "worker/registers", check: with((*env).startWithWorker, checkRegisters),
 		why: "the worker must register with the name and slot count it was started with, the runtimes in the class's " +
-			"description, and a reachable address",
+			"description (it may omit python), and a reachable address",
 		remedy: "send register-worker with name, nthreads, address and runtimes"},
 	{name: "worker/heartbeats", check: with((*env).startWithWorker, checkHeartbeats),
 		why:    "the worker must send heartbeats, or the scheduler considers it dead",
 		remedy: "call heartbeat_worker at the interval given in the scheduler's responses"},
 	{name: "worker/tasks", check: checkTasks,
-		why:    "each of many tasks must either finish, or fail with an error that names the function that the worker does not have",
-		remedy: "respond to every compute-task with task-finished or task-erred, including its key and run_id"},
+		why: "each of many tasks must finish with its own result, or fail with an error that names the function that the worker does not have",
+		remedy: "in Execute, return the result of Task.Run for the same task; without the SDK, respond to every compute-task " +
+			"with task-finished or task-erred, including its key and run_id"},
 	{name: "worker/error", check: checkError,
 		why:    "a task that fails or panics must be reported as task-erred with its message, and the worker must keep running",
-		remedy: "catch errors raised by tasks and send task-erred with exception and exception_text"},
+		remedy: "in Execute, return or wrap the error of Task.Run; without the SDK, send task-erred with exception and exception_text"},
 	{name: "worker/cancel", check: checkCancel,
 		why:    "free-keys must stop a running task and free its slot for the next one",
-		remedy: "on free-keys, cancel the task's context or stop whatever is running it"},
+		remedy: "in Execute, pass ctx to Task.Run; without the SDK, stop whatever is running the task on free-keys"},
 	{name: "worker/result", check: checkResult,
 		why:    "a result must be kept and returned unchanged for every get_data request from a peer",
 		remedy: "keep results until free-keys releases them, and handle get_data"},
@@ -37,6 +38,10 @@ var taskRules = []rule{
 	{name: "worker/large", check: checkLarge,
 		why:    "a 16 MiB result must transfer to a peer just like a small one",
 		remedy: "send data in comm protocol frames, not over the control connection"},
+	{name: "worker/python", check: with((*env).startWithWorker, checkPython),
+		why: "a worker that offers the python runtime must run Dask tasks, and deliver their results and exceptions unchanged",
+		remedy: "in Execute, return the result and error of Task.Run for Python tasks too, without decoding the value; if " +
+			"the class cannot run them, limit it with worker.Runtimes"},
 	{name: "worker/close", check: with((*env).startWithWorker, checkClose),
 		why:    "the scheduler's close message must stop the worker: its stream closes, and the plugin no longer lists it",
 		remedy: "stop the worker when \"close\" arrives, but keep the process running until the host stops it"},
@@ -45,83 +50,17 @@ var taskRules = []rule{
 		remedy: "register again and report the held results, or stop the worker and report it as exited"},
 }
 
-// knownSpecs holds the tasks for a class, and whether its workers can run them. Workers
-// that cannot must reject them with an error that names the function.
-type knownSpecs struct {
-	*Specs
-	canRun bool
-}
-
-// NotChecked is the prefix of the note logged by a case that had nothing to check.
-const NotChecked = "not checked"
-
-// errNoSpecs indicates that the suite has no tasks for the class, as is the case for
-// classes in other languages. Cases that need tasks log a note and check nothing.
-var errNoSpecs = errors.New(NotChecked)
-
-// findSpecs determines which tasks the worker can run. It returns errNoSpecs if the suite
-// has none for it.
-func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, error) {
-	if s := e.program.Specs; s != nil {
-		return knownSpecs{s, true}, nil
-	}
-	s, err := goSpecs()
-	if err != nil {
-		return knownSpecs{}, err
-	}
-	d, err := p.description(ctx)
-	if err != nil {
-		return knownSpecs{}, err
-	}
-	if len(d.Runtimes) > 0 && !slices.Contains(d.Runtimes, "go") {
-		return knownSpecs{}, fmt.Errorf("%w: the plugin's workers support the runtime %s, but the suite only has tasks for "+
-			"go; a Go test can provide others in Program.Specs",
-			errNoSpecs, strings.Join(d.Runtimes, ", "))
-	}
-	if !slices.Contains(p.session.reg.Runtimes, "go") {
-		return knownSpecs{}, fmt.Errorf("the worker's runtimes are %q, but the suite only has run specs for \"go\"; set "+
-			"Program.Specs for other runtimes", p.session.reg.Runtimes)
-	}
-	if err := p.session.compute("probe", "go", s.Quick); err != nil {
-		return knownSpecs{}, err
-	}
-	m, err := p.session.waitForResult(ctx, "probe")
-	if err != nil {
-		return knownSpecs{}, err
-	}
-	erred, ok := m.(*wire.TaskErred)
-	if !ok {
-		return knownSpecs{s, true}, nil
-	}
-	if text := failureText(erred); !strings.Contains(text, echoName) {
-		return knownSpecs{}, fmt.Errorf("calling the unknown function %q failed with %q, which does not name the function", echoName, shorten(text))
-	}
-	e.logf("the class does not register the suite's functions (suite.RegisterFunctions), so the suite only checks that tasks are rejected")
-	return knownSpecs{s, false}, nil
-}
-
-// startWithSpecs calls startWithWorker and then findSpecs.
-func (e *env) startWithSpecs(ctx context.Context) (*pluginWithWorker, knownSpecs, error) {
-	p, err := e.startWithWorker(ctx)
-	if err != nil {
-		return nil, knownSpecs{}, err
-	}
-	s, err := e.findSpecs(ctx, p)
-	return p, s, err
-}
-
 func checkRegisters(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	d, err := p.description(ctx)
 	if err != nil {
 		return err
 	}
 	var errs []error
-	got := slices.Sorted(slices.Values(p.session.reg.Runtimes))
-	if len(got) == 0 { // Dask workers omit the field
-		got = []string{"python"}
-	}
-	if want := slices.Sorted(slices.Values(d.Runtimes)); !slices.Equal(got, want) {
-		errs = append(errs, fmt.Errorf("the worker registered with runtimes %q, but the description lists %q", got, want))
+	// A class cannot always know in advance whether its workers will offer Python.
+	got := p.session.runtimes()
+	if slices.ContainsFunc(got, func(name string) bool { return !slices.Contains(d.Runtimes, name) }) ||
+		slices.ContainsFunc(d.Runtimes, func(name string) bool { return name != pythonRuntime && !slices.Contains(got, name) }) {
+		errs = append(errs, fmt.Errorf("the worker registered with runtimes %q, but the description lists %q", got, d.Runtimes))
 	}
 	if p.session.reg.NThreads != 1 {
 		errs = append(errs, fmt.Errorf("the worker registered with %d slots, want 1", p.session.reg.NThreads))
@@ -152,16 +91,25 @@ func checkTasks(ctx context.Context, e *env) error {
 		return err
 	}
 	for i := range manyTasks {
-		if err := p.session.compute(fmt.Sprint("many-", i), s.Runtime, s.Quick); err != nil {
+		spec := s.Quick
+		if s.own { // distinct results reveal a class that mixes them up
+			if spec, err = encodeCall(echoName, int64(i)); err != nil {
+				return err
+			}
+		}
+		if err := p.session.compute(fmt.Sprint("many-", i), s.Runtime, spec); err != nil {
 			return err
 		}
 	}
 	for i := range manyTasks {
 		key := fmt.Sprint("many-", i)
-		if s.canRun {
-			err = p.session.waitFinished(ctx, key)
-		} else {
+		switch {
+		case !s.canRun:
 			err = p.session.waitForRefusal(ctx, key, echoName)
+		case s.own:
+			err = wantResult(ctx, p.session, key, int64(i))
+		default:
+			err = p.session.waitFinished(ctx, key)
 		}
 		if err != nil {
 			return err
@@ -209,8 +157,11 @@ func checkError(ctx context.Context, e *env) error {
 		if err := p.session.compute("panics", s.Runtime, spec); err != nil {
 			return err
 		}
-		if err := p.session.waitForRefusal(ctx, "panics", "deliberate panic"); err != nil {
+		if text, err = p.session.waitFailed(ctx, "panics"); err != nil {
 			return err
+		}
+		if !strings.Contains(text, "deliberate panic") {
+			return fmt.Errorf("the error of a task that panicked is %q, want it to contain the panic's message", shorten(text))
 		}
 	}
 	return p.health(ctx)
@@ -221,9 +172,11 @@ func checkCancel(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
-	if !s.canRun || len(s.Wait.Raw) == 0 {
-		e.logf("cancellation was not checked: no blocking run spec was provided")
-		return nil
+	if !s.canRun {
+		return nil // startWithSpecs has logged why
+	}
+	if len(s.Wait.Raw) == 0 {
+		return fmt.Errorf("%w: no blocking run spec was provided", errNotChecked)
 	}
 	if err := p.session.compute("waits", s.Runtime, s.Wait); err != nil {
 		return err
