@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"os"
 
 	"github.com/hashicorp/go-hclog"
 )
@@ -21,6 +22,25 @@ type Info struct {
 	Threads int
 	// Logger writes to the worker's log. It is never nil.
 	Logger hclog.Logger
+	// Environment holds the user's environment variables that tasks get but a plugin's own
+	// process does not. It must not be modified. Read it with [Info.LookupEnv].
+	Environment map[string]string
+}
+
+// LookupEnv returns the value that an environment variable has in the worker's tasks, and
+// reports whether it is set. Unlike os.LookupEnv, it sees all of the user's variables, such
+// as CUDA_VISIBLE_DEVICES. To change a variable for tasks, call os.Setenv in [Setup].
+func (i Info) LookupEnv(name string) (value string, ok bool) {
+	if value, ok = os.LookupEnv(name); !ok {
+		value, ok = i.Environment[name]
+	}
+	return value, ok
+}
+
+// Getenv is like [Info.LookupEnv], but returns "" for a variable that is not set.
+func (i Info) Getenv(name string) string {
+	value, _ := i.LookupEnv(name)
+	return value
 }
 
 type infoKey struct{}

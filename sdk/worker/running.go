@@ -44,7 +44,7 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 		}
 	}
 	logger := c.logger()
-	ex, err := c.executor(WithInfo(ctx, Info{Name: o.Name, Pool: o.Pool, Index: o.Index, Threads: max(o.NThreads, 1), Logger: logger}))
+	ex, err := c.executor(WithInfo(ctx, Info{Name: o.Name, Pool: o.Pool, Index: o.Index, Threads: max(o.NThreads, 1), Logger: logger, Environment: o.Environment}))
 	if err != nil {
 		return nil, err
 	}
